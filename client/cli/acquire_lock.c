@@ -5,10 +5,12 @@
 #include <stdlib.h>
 
 #define LOCK_NAMESPACE "tenure.hold"
-#define RELEASE_MS     1000u /* the command waits for the release, and the TTL backs it up */
+/* Timeout of the release. It is short because the command waits for it, and the TTL ends the lock
+ * anyway. */
+#define RELEASE_MS 1000u
 
 struct acquire_lock {
-    struct tenure_client *client; /* has a generated owner */
+    struct tenure_client *client; /* a separate client, with a generated owner name */
     struct tenure_item item;
     int cancel_fd;
     uint64_t ttl_ms;

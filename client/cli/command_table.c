@@ -395,7 +395,7 @@ const struct cli_command *command_find(int argc, char **argv, int *out_words)
 {
     const struct cli_command *found = NULL;
     int words = 0;
-    /* The commands of a group stand behind it, so one pass descends. */
+    /* A group's commands follow it in the table, so one pass finds all the words. */
     for (const struct cli_command *row = command_table; row->name != NULL && words < argc; row++) {
         const char *word = command_word_in(row, found);
         if (word != NULL && strcmp(word, argv[words]) == 0) {

@@ -5,12 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define BATCH_MAX 1000u /* keys of one request; with the longest keys it still fits a message */
+#define BATCH_MAX 1000u /* the most keys in one request; fits a message even with long keys */
 
 struct ttl_entry {
     struct tenure_item item;
     uint64_t ttl_ms;
-    size_t idx; /* of its outcome */
+    size_t idx; /* index of this key's outcome in the merged reply */
 };
 
 struct renewal {
@@ -18,7 +18,7 @@ struct renewal {
     uint64_t end_ns;
     struct ttl_entry *entries;
     size_t entry_count;
-    struct tenure_reply **replies; /* all that came: entries and outcomes point into them */
+    struct tenure_reply **replies; /* every reply received; entries and outcomes point into them */
     size_t reply_count;
     struct tenure_outcome *outcomes;
     struct tenure_reply merged;
@@ -124,7 +124,8 @@ static struct renewal *renewal_create(const struct cli *cli)
     return renewal;
 }
 
-/* Makes the call in the time that is left, and keeps the reply. NULL: it failed. */
+/* Makes the call within the remaining time, and keeps the reply until the renewal is destroyed.
+ * Returns NULL on failure. */
 static const struct tenure_reply *renewal_call(struct renewal *renewal, lease_verb verb,
                                                struct tenure_call call,
                                                struct tenure_failure *out_failure)
@@ -168,7 +169,8 @@ static bool read_named_leases(struct renewal *renewal, const struct tenure_call 
     return true;
 }
 
-/* Each entry is guarded by its token, so that it cannot shorten a later grant of the key. */
+/* Lists the owner's leases into `entries`, and returns false on failure. Each entry names its
+ * token, so that its renewal cannot shorten a later grant of the key. */
 static bool list_own_leases(struct renewal *renewal, struct tenure_failure *out_failure)
 {
     struct tenure_call list = {.owner = tenure_client_owner(renewal->client),
@@ -248,7 +250,7 @@ static int compare_entries(const void *left, const void *right)
     return (a->idx > b->idx) - (a->idx < b->idx);
 }
 
-/* Ends the program if there is no memory, as json_set does. */
+/* Like reallocarray(), but exits the program if there is no memory. */
 static void *resize(void *array, size_t count, size_t size)
 {
     void *resized = reallocarray(array, count > 0 ? count : 1, size);

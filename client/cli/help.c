@@ -111,11 +111,11 @@ static void print_lines(FILE *out, const char *text)
     }
 }
 
-/* Looks in all groups, so that `tenure init` leads to `tenure cluster init`; of two that are as
- * close the one in `group` wins. */
+/* Returns the command most similar to `typed`, or NULL. It searches all groups, so that `tenure
+ * init` suggests `tenure cluster init`. In a tie the command in `group` wins. */
 static const char *closest_command(const struct cli_command *group, const char *typed)
 {
-    /* What other tools call it. */
+    /* Names that other tools use, each with the equivalent command here. */
     static const char *const synonyms[][2] = {
         {"lock", "hold"},     {"unlock", "release"},       {"acquire", "claim"},
         {"get", "owner"},     {"health", "doctor"},        {"join", "cluster invite"},

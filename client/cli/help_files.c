@@ -85,7 +85,7 @@ static void print_man_option(const struct cli_option *option)
     putchar('\n');
 }
 
-/* Text between backquotes becomes bold. */
+/* Prints `text` as roff, with the parts between backquotes in bold. */
 static void print_roff(const char *text)
 {
     bool is_bold = false;
@@ -101,7 +101,8 @@ static void print_roff(const char *text)
     }
 }
 
-/* What may follow a command or group (NULL: `tenure` itself), in the notation of completion.sh. */
+/* Prints the words that may follow a command or group, in the notation of completion.sh. NULL
+ * stands for `tenure` itself. */
 static void print_words(const struct cli_command *command)
 {
     if (command != NULL && command->arguments != NULL && strstr(command->arguments, "FILE")) {

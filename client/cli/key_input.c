@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define KEY_COUNT_MAX   10000u              /* of one request */
-#define INPUT_LEN_MAX   (8ul * 1024 * 1024) /* more than that many keys of 512 bytes need */
+#define KEY_COUNT_MAX   10000u              /* the most keys in one request */
+#define INPUT_LEN_MAX   (8ul * 1024 * 1024) /* enough for KEY_COUNT_MAX keys of 512 bytes */
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 static const char *split_keys(struct options *options, char *text);
@@ -39,7 +39,8 @@ enum exit_code keys_read_stdin(struct cli *cli)
     return why == NULL ? EXIT_CODE_DONE : usage_error(cli, why, NULL);
 }
 
-/* Returns what is wrong, or NULL. Blanks are part of a key; empty lines are skipped. */
+/* Splits `text` into one key for each line. Spaces are part of a key, and empty lines are skipped.
+ * Returns an error message, or NULL on success. */
 static const char *split_keys(struct options *options, char *text)
 {
     if (strncmp(text, BYTE_ORDER_MARK, strlen(BYTE_ORDER_MARK)) == 0) {

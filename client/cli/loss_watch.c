@@ -1,7 +1,7 @@
-/* A loss is what the holder cannot undo. The keeper of a `hold` re-establishes a lease that expired
- * or was purged, under a new token; a teardown marker is never re-established. A release is left to
- * the holder to notice, since the command itself may release the key as its last step. The next
- * grant of the key is a loss in any case. */
+/* Only a change that the holder cannot undo counts as a loss. The keeper of a `hold` re-establishes
+ * an expired or purged lease under a new token, but a teardown marker is never re-established. A
+ * release is left for the holder to notice, since the command may release the key itself as its
+ * last step. Any later grant of the key is a loss. */
 #include "client/cli/loss_watch.h"
 
 #include <poll.h>
@@ -11,7 +11,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define RETRY_MS 250 /* after the node refused the watch or the read */
+#define RETRY_MS 250 /* pause before retrying a watch or a read that failed */
 
 static void watch_lease(const struct watched_lease *lease);
 static void send_report(enum loss_report report);
@@ -70,7 +70,8 @@ void loss_watch_run(void)
     _exit(0);
 }
 
-/* The process ends when this returns, so nothing is freed. */
+/* Watches the key and sends reports until the lease is lost. The process exits when this returns,
+ * so nothing is freed. */
 static void watch_lease(const struct watched_lease *lease)
 {
     const struct tenure_options options = {.socket = lease->socket, .ns = lease->ns};
@@ -127,7 +128,8 @@ static bool change_is_loss(const struct watched_lease *lease, const struct tenur
     return false;
 }
 
-/* Reads the key when the watch begins, and whenever it has missed changes. */
+/* Reads the key's lease, and returns true if it is lost. Called when the watch begins, and whenever
+ * it has missed changes. */
 static bool table_shows_loss(const struct watched_lease *lease, struct tenure_client *client)
 {
     const struct tenure_item item = {.key = lease->key};

@@ -1,10 +1,10 @@
-/* tenure: the words of a command -> its function, and the exit code.
+/* The entry point of `tenure`: finds the command, runs it, and computes the exit code.
  *
- * `hold` and `teardown` end with the exit code of the command that they run, and with OWN_CODE more
- * than ours where they failed themselves.
+ * `hold` and `teardown` exit with the code of the program that they run. If they fail themselves,
+ * they exit with OWN_CODE plus the usual code.
  *
- * A run that could not say what happened has not succeeded: when standard output takes nothing
- * (closed, full disk, a reader that went away) the exit code is that of INTERNAL (hazard O8). */
+ * A run that could not print its result has not succeeded. If standard output is closed, its disk
+ * is full or its reader has gone, the exit code is EXIT_CODE_INTERNAL. */
 #include "client/cli/cli.h"
 
 #include <errno.h>
@@ -61,8 +61,8 @@ int main(int argc, char **argv)
     return code;
 }
 
-/* A closed descriptor would be given to the next thing that is opened, and what we print would go
- * there. */
+/* Opens /dev/null on each standard descriptor that is closed. Otherwise the next file opened would
+ * get that number and receive the program's output. Returns false on failure. */
 static bool open_standard_files(void)
 {
     const int others[] = {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO};
@@ -74,8 +74,9 @@ static bool open_standard_files(void)
     return true;
 }
 
-/* Undoes what a parent may have left: blocked signals, and an ignored SIGCHLD, which would hide the
- * exit codes of children. The kernel does not end PID 1 by a signal, so there a handler does. */
+/* Resets the signal state inherited from the parent: blocked signals, and an ignored SIGCHLD, which
+ * would hide the exit codes of children. As PID 1 it also installs handlers that exit, because the
+ * kernel does not kill PID 1 by a signal's default action. */
 static void reset_signals(void)
 {
     sigset_t signals;
@@ -125,7 +126,8 @@ static bool asks_for_help(int argc, char **argv)
     return false;
 }
 
-/* `hold` and `teardown` print nothing to standard output, so they work with a closed one. */
+/* Returns true if `argv` names `hold` or `teardown`. They print nothing to standard output, so they
+ * work even if it is closed. */
 static bool runs_command(int argc, char **argv)
 {
     int leading = options_leading(argc, argv);
@@ -134,8 +136,8 @@ static bool runs_command(int argc, char **argv)
     return command != NULL && (command->groups & OPTION_GROUP_RUN) != 0;
 }
 
-/* Options may stand before the command, as people know it from other tools: they are put behind its
- * words, where they are read. */
+/* Finds and runs the command, and returns the exit code. As in other tools, options may precede the
+ * command's name; they are moved behind it before parsing. */
 static int dispatch(int argc, char **argv)
 {
     int leading = options_leading(argc, argv);

@@ -1,5 +1,5 @@
-/* Options off one table. Strict: an unknown option, one that means nothing for this command, one
- * that stands twice and a number that is not exactly one are refused before anything is sent. */
+/* Parses options, driven by one table. Before anything is sent, it refuses an unknown option, one
+ * that does not apply to the command, a repeated one, and a malformed number. */
 #include "client/cli/cli.h"
 
 #include <stdlib.h>
@@ -20,7 +20,7 @@
     .flag = AT(has_##member), .rule = "must be a duration such as 500ms, 30s or 1m30s" range
 #define ANY_NUMBER "a whole number in 0..18446744073709551615"
 
-/* In the order of the help. */
+/* All options, in the order in which the help lists them. */
 const struct cli_option option_table[] = {
     {"--owner", TEXT("NAME", owner), .groups = OPTION_GROUP_WRITE,
      .help = "Who acquires the lease (default: $TENURE_OWNER, or a new HOST:UUID for each call)"},
@@ -120,14 +120,14 @@ const struct cli_option option_table[] = {
 
 _Static_assert(sizeof option_table / sizeof option_table[0] <= 64, "one bit each");
 
-/* argv while it is read. */
+/* The state of parsing argv. */
 struct option_reader {
     struct cli *cli;
     unsigned groups;
     char **argv;
     int argc;
     int at;
-    uint64_t seen; /* bits of option_table */
+    uint64_t seen; /* bit i is set once row i of option_table has been given */
 };
 
 static bool read_option(struct option_reader *reader);
@@ -256,7 +256,8 @@ static bool refuse_unknown(const struct option_reader *reader, const char *text)
     return false;
 }
 
-/* The option of "--name" or "--name=value"; of two of one name that of the command's groups. */
+/* Returns the option that "--name" or "--name=value" refers to, or NULL, and sets *out_value to the
+ * value or NULL. Of several rows with that name it prefers the one in `groups`. */
 static const struct cli_option *find(const char *text, unsigned groups, const char **out_value)
 {
     size_t len = strcspn(text, "=");
@@ -302,14 +303,15 @@ static bool store(struct cli *cli, const struct cli_option *option, const char *
     return true;
 }
 
-/* False, always: what the caller returns. */
+/* Prints a usage error and returns false, for the caller to return in turn. */
 static bool refuse_option(const struct cli *cli, const char *what, const char *value)
 {
     (void)usage_error(cli, what, value);
     return false;
 }
 
-/* Asked first, so that a usage error before --json is told in JSON, too. */
+/* Returns true if --json is among the options. It is checked before parsing, so that an error in an
+ * earlier option is also reported in JSON. */
 static bool wants_json(int argc, char **argv)
 {
     for (int i = 0; i < argc && strcmp(argv[i], "--") != 0; i++) {
@@ -320,7 +322,8 @@ static bool wants_json(int argc, char **argv)
     return false;
 }
 
-/* From the environment, as far as no option says it. Not the owner: in reads it is a filter. */
+/* Fills in the socket and the namespace from the environment, unless an option gave them. The owner
+ * is not filled in here, because in reads it is a filter. */
 static void defaults(struct options *options)
 {
     const struct {
@@ -338,7 +341,8 @@ static void defaults(struct options *options)
     }
 }
 
-/* What zero stands for "not given" in the interface below, so that the node never sees it. */
+/* Refuses values that the node could not refuse itself, because the library treats 0 as "not
+ * given". Prints a usage error and returns false for such a value. */
 static bool ranges(const struct cli *cli)
 {
     const struct options *options = &cli->options;

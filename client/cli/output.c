@@ -1,4 +1,5 @@
-/* How things are printed: texts that cannot drive a terminal, JSON on one line in plain ASCII. */
+/* Output helpers: strings are escaped so that they cannot control a terminal, and JSON is printed
+ * on one line in plain ASCII. */
 #include "client/cli/cli.h"
 
 #include <stdlib.h>
@@ -167,7 +168,8 @@ json_t *json_of_field(const struct tenure_field *field)
     return field->is_flag ? json_boolean(field->number != 0) : json_number(field->number);
 }
 
-/* As text where they are one; else NAME_hex. Nothing when there are none. */
+/* Stores the bytes as a string if they are UTF-8, and otherwise in hexadecimal under NAME_hex.
+ * Stores nothing if `bytes` is NULL. */
 void json_set_bytes(json_t *object, const char *name, const void *bytes, size_t len)
 {
     if (bytes == NULL) {
@@ -290,7 +292,8 @@ static void print_complaint(const char *what, const char *value)
     }
 }
 
-/* The API speaks of fields and milliseconds; the user typed an option and a duration. */
+/* If the failure is about a duration, prints it in the user's terms (an option and a duration, not
+ * a field and milliseconds) and returns true. */
 static bool complain_of_duration(const struct cli *cli, const struct tenure_failure *failure)
 {
     bool invites = strcmp(cli->command, "cluster invite") == 0;
@@ -311,7 +314,7 @@ static bool complain_of_duration(const struct cli *cli, const struct tenure_fail
     return false;
 }
 
-/* What to do next, as a line; "" where the message says it all. */
+/* Returns a line of advice for the failure, or "" if its message needs none. */
 static const char *advice_for(const struct tenure_failure *failure)
 {
     static const char *const advice[][2] = {
@@ -328,7 +331,7 @@ static const char *advice_for(const struct tenure_failure *failure)
         {"DEADLINE", "Nothing was changed. Try a longer --deadline, or run `tenure doctor`.\n"},
     };
     if (strstr(failure->message, "an ephemeral node takes no") != NULL) {
-        return ""; /* DENIED, whoever the user is */
+        return ""; /* this DENIED does not depend on the user */
     }
     for (size_t i = 0; i < sizeof advice / sizeof advice[0]; i++) {
         if (strcmp(failure->status, advice[i][0]) == 0) {
@@ -340,8 +343,9 @@ static const char *advice_for(const struct tenure_failure *failure)
                : "";
 }
 
-/* Errors repeat the argument that was wrong, which may be a secret given in the wrong place: a join
- * token for an invitation's id, a private key for the name of its file. */
+/* Returns the length of the part of `text` that is safe to print. An error repeats the bad
+ * argument, which may be a misplaced secret: a join token instead of an invitation's id, or a
+ * private key instead of its file name. */
 static size_t len_before_secret(const char *text)
 {
     static const char *const prefixes[] = {JOIN_TOKEN_PREFIX, PEM_PREFIX};
@@ -370,7 +374,8 @@ static json_t *json_message(const char *text)
     return json_text(shown);
 }
 
-/* For quotes, and for what a terminal shows as a blank or not at all. */
+/* Returns true if the bytes contain a quote, or a character that a terminal shows as a space or not
+ * at all. */
 static bool needs_quotes(const unsigned char *bytes, size_t len)
 {
     static const uint32_t ranges[][2] = {
@@ -391,7 +396,8 @@ static bool needs_quotes(const unsigned char *bytes, size_t len)
     return false;
 }
 
-/* Only the fields that lines have count: keys such as `user=7` print as they are. */
+/* Returns true if `key` begins like a field of this program's output, such as `token=`. Other keys,
+ * such as `user=7`, need no quotes. */
 static bool reads_as_field(const char *key)
 {
     static const char *const fields[] = {
@@ -424,8 +430,9 @@ static void print_quoted(FILE *out, const unsigned char *bytes, size_t len)
     fputc('"', out);
 }
 
-/* `doubled`: a backslash of the text itself is told from ours. Not in messages, whose values were
- * escaped by the node already. */
+/* Prints the bytes with dangerous characters escaped. With `doubled`, a backslash is printed twice,
+ * to tell it from an escape. Messages do without that, since the node has already escaped their
+ * values. */
 static void print_escaped(FILE *out, const void *bytes, size_t len, bool doubled)
 {
     const unsigned char *base = bytes;
@@ -451,7 +458,8 @@ static void print_escaped(FILE *out, const void *bytes, size_t len, bool doubled
     }
 }
 
-/* The code point at `bytes`: its length and value; 0 when the bytes are not UTF-8 (RFC 3629). */
+/* Decodes the UTF-8 character at `bytes` into *out_code and returns its length, or 0 if the bytes
+ * are not UTF-8 (RFC 3629). */
 static unsigned decode(const unsigned char *bytes, size_t len, uint32_t *out_code)
 {
     static const uint32_t smallest[] = {0, 0, 0x80, 0x800, 0x10000};
@@ -476,7 +484,8 @@ static unsigned decode(const unsigned char *bytes, size_t len, uint32_t *out_cod
     return valid ? size : 0;
 }
 
-/* Controls, what changes the direction of writing, line separators, and what cannot be seen. */
+/* Returns true for control characters, characters that change the writing direction, line
+ * separators, and invisible characters. */
 static bool dangerous(uint32_t code)
 {
     return code < 0x20 || (code >= 0x7f && code <= 0x9f) || code == 0x061c || code == 0x200e ||
@@ -504,7 +513,8 @@ static bool is_invisible_on(FILE *out, uint32_t code)
     return false;
 }
 
-/* DEL is ASCII and would be printed as it is. It can only stand inside a text. */
+/* Writes a piece of JSON output, escaping DEL, which jansson prints as it is. DEL can occur only
+ * inside a string. */
 static int on_json(const char *text, size_t len, void *ctx)
 {
     wait_notice_cancel();

@@ -15,15 +15,15 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
-#define LINKS_MAX 40u /* as in the kernel */
+#define LINKS_MAX 40u /* the most symbolic links to follow, as in the kernel */
 
 struct output_file {
     FILE *staged;
     char target[PATH_MAX];    /* the path, with its symbolic links followed */
-    char temporary[PATH_MAX]; /* empty: there is none to rename or remove */
-    int fd;                   /* of a destination that is written in place; else -1 */
-    bool truncates;           /* that destination */
-    char *bytes;              /* what is staged for it */
+    char temporary[PATH_MAX]; /* path of the temporary file; empty if there is none */
+    int fd;                   /* the destination if it is written in place; otherwise -1 */
+    bool truncates;           /* true if `fd` must be truncated before it is written */
+    char *bytes;              /* the content staged in memory for `fd` */
     size_t len;
 };
 
@@ -89,8 +89,9 @@ void output_file_close(struct output_file *file)
     free(file);
 }
 
-/* The kernel resolves the path first, so a link that it refuses to follow (protected_symlinks) is
- * not followed here either. */
+/* Opens the destination, or a temporary file if the destination is to be replaced. The kernel
+ * resolves the path first, so a link that it refuses to follow (protected_symlinks) is not followed
+ * here either. */
 static bool open_destination(struct output_file *file, const char *path)
 {
     if (names_standard_output(path)) {
@@ -113,8 +114,9 @@ static bool open_destination(struct output_file *file, const char *path)
     return file->fd >= 0;
 }
 
-/* Unlike realpath, this also follows a link whose target does not exist yet. It stops at a link of
- * /proc, which stands for an open file and not for a name. */
+/* Follows the symbolic links of `path`, in place. Unlike realpath(), it also follows a link whose
+ * target does not exist yet. At a link in /proc, which stands for an open file and not for a name,
+ * it stops and sets *out_is_descriptor. */
 static bool follow_links(char *path, bool *out_is_descriptor)
 {
     for (unsigned i = 0; i < LINKS_MAX; i++) {
@@ -153,7 +155,7 @@ static bool open_temporary(struct output_file *file)
     return file->staged != NULL;
 }
 
-/* On disk first, then under its name, then the name on disk. */
+/* Replaces the target durably: syncs the temporary file, renames it, then syncs the directory. */
 static bool replace_target(struct output_file *file)
 {
     char buf[PATH_MAX];
@@ -188,7 +190,8 @@ static bool write_in_place(const struct output_file *file)
     return fsync(file->fd) == 0 || errno == EINVAL || errno == EROFS; /* nothing to sync */
 }
 
-/* FOLDER/NAME, or without a folder NAME, into PATH_MAX bytes. */
+/* Writes "`folder`/`name`", or only `name` if `folder` is NULL, to `out`, which has PATH_MAX bytes.
+ * Returns false if the path is too long. */
 static bool path_format(char *out, const char *folder, const char *name)
 {
     int len = snprintf(out, PATH_MAX, "%s%s%s", folder == NULL ? "" : folder,
@@ -200,7 +203,7 @@ static bool path_format(char *out, const char *folder, const char *name)
     return true;
 }
 
-/* `buf` has PATH_MAX bytes. */
+/* Returns the directory part of `path`, using `buf`, which has PATH_MAX bytes. */
 static const char *folder_of(const char *path, char *buf)
 {
     (void)snprintf(buf, PATH_MAX, "%s", path);

@@ -1,8 +1,10 @@
-/* One thread that waits for signals, for news of the lease, and for its next look at the lease.
+/* A single thread waits for signals, for lease events, and for its next periodic check of the
+ * lease.
  *
- * The lease may be let go only when nobody acts under it any more. So orphans of the command come
- * to us, and we go on until its group is empty; what a command leaves behind in there has some time
- * to finish, as the last process of a pipe needs it, and is killed then. */
+ * The lease may be released only when no process acts under it any more. So this process adopts the
+ * command's orphans, and continues until the command's group is empty. Processes left in the group
+ * after the command has exited get some time to finish, as the last stage of a pipeline needs, and
+ * are then killed. */
 #include "client/cli/run_child.h"
 
 #include <errno.h>
@@ -19,28 +21,28 @@
 #include "client/cli/watchdog.h"
 
 #define AHEAD_MS_MAX    5000u
-#define AHEAD_PARTS     6u   /* of the TTL */
-#define LOOK_PARTS      12u  /* of the TTL: a renewal comes each third */
-#define LOOK_MS_MAX     500u /* a teardown's deadline is only seen by looking */
-#define CODE_NOT_FOUND  127  /* as shells have it, like the next */
+#define AHEAD_PARTS     6u   /* SIGTERM comes TTL / 6 before the lease expires */
+#define LOOK_PARTS      12u  /* the lease is checked every TTL / 12; it is renewed every TTL / 3 */
+#define LOOK_MS_MAX     500u /* longest time between checks; a teardown sends no events */
+#define CODE_NOT_FOUND  127  /* this exit code and the next are those that shells use */
 #define CODE_UNRUNNABLE 126
 
 struct child_run {
     const struct run_plan *plan;
     struct watchdog watchdog;
     struct terminal terminal;
-    sigset_t signals; /* that we hear of by signal_fd */
+    sigset_t signals; /* the signals that are read from signal_fd */
     int signal_fd;
-    int gate_fd;      /* tells why the command could not be run */
-    pid_t leader;     /* the command, and its group */
-    bool reads;       /* the terminal, so that it gets that back after a stop */
-    bool interrupted; /* by a SIGINT that was sent to us */
-    bool ended;       /* the command */
-    int status;       /* then */
+    int gate_fd;      /* socket that starts the child, and returns its exec errno */
+    pid_t leader;     /* the command's pid, which is also its process group id */
+    bool reads;       /* true if the command uses the terminal and gets it back after a stop */
+    bool interrupted; /* true if a SIGINT was sent to this process */
+    bool ended;       /* true once the command has exited */
+    int status;       /* the command's wait status, once it has ended */
     bool lost;
     bool unguarded;
-    uint64_t until_ns; /* as the guard knows it */
-    uint64_t rest_ns;  /* when what the command has left behind is killed */
+    uint64_t until_ns; /* the lease's deadline as last sent to the watchdog */
+    uint64_t rest_ns;  /* when the processes that the command left behind are killed */
 };
 
 static void passed_signals(sigset_t *out_signals);
@@ -118,8 +120,9 @@ enum exit_code run_child(const struct run_plan *plan, int *out_code)
 
 /* --- its beginning ---------------------------------------------------------------------------- */
 
-/* All but those of job control and those that report a fault of this process. Ignored ones are
- * among them: Linux queues a blocked signal regardless, and the command may install a handler. */
+/* Fills *out_signals with the signals to pass on to the command: all except those of job control
+ * and those that report a fault in this process. Ignored signals are included, because Linux queues
+ * a blocked signal regardless and the command may install a handler. */
 static void passed_signals(sigset_t *out_signals)
 {
     static const int others[] = {SIGCHLD, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU, SIGSEGV,
@@ -130,7 +133,8 @@ static void passed_signals(sigset_t *out_signals)
     }
 }
 
-/* A SIGUSR1 that came during the wait would kill the command before it has a handler. */
+/* Discards the pending signals, except those that ask a program to end. A SIGUSR1 that arrived
+ * during the wait for the lease would kill the command before it has a handler. */
 static void discard_early_signals(void)
 {
     sigset_t signals;
@@ -146,7 +150,8 @@ static void discard_early_signals(void)
     }
 }
 
-/* The command waits at a gate, in its group, until the guard is there. False: it was not let go. */
+/* Forks the child, which waits in its own group until the watchdog runs and then executes the
+ * command. Returns false if a process or a descriptor could not be created. */
 static bool begin(struct child_run *run)
 {
     int ends[2];
@@ -192,9 +197,9 @@ static bool launch(struct child_run *run)
         close_gate(run);
         return run->lost;
     }
-    /* The command starts once the watch runs, or after one deadline: a watch that begins later
+    /* The command starts once the watch runs, or after the default timeout, because a later watch
      * cannot tell a new grant to the same owner from a re-establishment. Meanwhile the lease is
-     * renewed, and with a short TTL the guard needs to know. */
+     * renewed, and with a short TTL the watchdog must be told. */
     uint64_t end_ns = tenure_now_ns() + TENURE_DEADLINE_MS_DEFAULT * NS_PER_MS;
     do {
         look_at_lease(run);
@@ -214,7 +219,7 @@ static bool launch(struct child_run *run)
     return true;
 }
 
-/* In the child. */
+/* Runs in the child: waits for the parent's go-ahead on `gate_fd`, then executes the command. */
 __attribute__((noreturn)) static void become(const struct run_plan *plan, int gate_fd)
 {
     char go = 0;
@@ -232,7 +237,8 @@ __attribute__((noreturn)) static void become(const struct run_plan *plan, int ga
     _exit(error == ENOENT || error == ENOTDIR ? CODE_NOT_FOUND : CODE_UNRUNNABLE);
 }
 
-/* Whoever reads what the command writes waits until nobody else can write there. */
+/* Points standard input and output at /dev/null. A reader of the command's output sees its end only
+ * when no other process has it open. */
 static void let_go_of_files(void)
 {
     int nothing = open("/dev/null", O_RDWR | O_CLOEXEC);
@@ -243,8 +249,8 @@ static void let_go_of_files(void)
     }
 }
 
-/* Says what came through it. Nobody waits for that: until exec the command may be stopped, or hang
- * with a file system. */
+/* Closes the socket to the child, and prints the exec error if one has arrived. It does not wait
+ * for one, since before exec the child may be stopped or hang in a file system. */
 static void close_gate(struct child_run *run)
 {
     int error = 0;
@@ -291,7 +297,7 @@ static void take_signals(struct child_run *run)
     struct signalfd_siginfo info;
     while (read(run->signal_fd, &info, sizeof info) == sizeof info) {
         int number = (int)info.ssi_signo;
-        /* SIGPIPE from a write of ours, and the terminal's stop of our group, are not for it. */
+        /* Do not pass on a SIGPIPE from our own write, or the terminal's stop of our own group. */
         bool own = (number == SIGPIPE && info.ssi_pid == (uint32_t)getpid()) ||
                    ((number == SIGTTIN || number == SIGTTOU) && info.ssi_code == SI_KERNEL);
         if (number == SIGCONT) {
@@ -302,23 +308,25 @@ static void take_signals(struct child_run *run)
     }
 }
 
-/* What ends or stops a job, or comes from a terminal, goes to the whole group. Any other signal has
- * a meaning that only the command knows, and would kill its children. */
+/* Passes a signal on. One that ends or stops a job, or comes from a terminal, goes to the whole
+ * group. Any other goes to the command alone, since only the command knows its meaning and it would
+ * kill the command's children. */
 static void pass_signal(struct child_run *run, int number)
 {
     run->interrupted = run->interrupted || number == SIGINT;
     if (number == SIGTERM || number == SIGINT || number == SIGHUP || number == SIGQUIT) {
         watchdog_signal(&run->watchdog, number);
-        watchdog_signal(&run->watchdog, SIGCONT); /* a stopped one would not hear of it */
+        watchdog_signal(&run->watchdog, SIGCONT); /* a stopped process would not handle it */
     } else if (number == SIGTSTP || number == SIGWINCH) {
         watchdog_signal(&run->watchdog, number);
     } else if (!run->ended) {
-        (void)kill(run->leader, number); /* not collected yet, so the pid is still its own */
+        (void)kill(run->leader, number); /* not reaped yet, so the pid cannot have been reused */
     }
 }
 
-/* Whoever has ended or stopped, orphans of the command among them. Without its guard the group
- * can't go on; its number is still its own, since one of it was not collected. */
+/* Handles every child that has exited or stopped, including the command's orphans. If the watchdog
+ * has died, kills the command's group; its id cannot have been reused, since one member is not yet
+ * reaped. */
 static void collect(struct child_run *run)
 {
     int status = 0;
@@ -348,13 +356,14 @@ static void note_end(struct child_run *run, int status)
     terminal_take_back(&run->terminal, WIFSIGNALED(status));
 }
 
-/* Who needs the terminal gets it, if we have it. Else we stop as well, for our shell to see; the
- * lease ends then, unless we go on in time. Editors stop themselves by SIGSTOP. */
+/* Handles a stop of the command. If it needs the terminal and this process has it, the command gets
+ * it and continues. Otherwise this process stops too, so that the shell notices, and the lease
+ * expires unless the job is resumed in time. Editors stop themselves with SIGSTOP. */
 static void note_stop(struct child_run *run, int signal_number)
 {
     bool wants_terminal = signal_number == SIGTTIN || signal_number == SIGTTOU;
     if (run->terminal.fd < 0 || (signal_number == SIGSTOP && !run->terminal.lent)) {
-        return; /* by somebody who will let it go on */
+        return; /* the process that stopped it will also resume it */
     }
     if (wants_terminal && terminal_lend(&run->terminal, run->leader)) {
         run->reads = true;
@@ -370,8 +379,8 @@ static void note_stop(struct child_run *run, int signal_number)
     }
 }
 
-/* As if ^Z had been typed to our group. False: the kernel does not stop a group that nobody could
- * let go on. Else SIGCONT is there when this returns, for signal_fd. */
+/* Stops this process's group, as ^Z would. Returns true after it was resumed, with SIGCONT pending
+ * for signal_fd. Returns false if the kernel did not stop it, because the group is orphaned. */
 static bool stop_ourselves(void)
 {
     sigset_t stop;

@@ -25,12 +25,12 @@ struct cell {
 struct table {
     const char *const *headings;
     size_t column_count;
-    size_t widths[COLUMNS_MAX]; /* 0: the column has had no text yet */
+    size_t widths[COLUMNS_MAX]; /* width of each column; 0 if it has had no text yet */
     bool needs_headings;
-    struct cell *cells; /* owned; those not printed yet */
+    struct cell *cells; /* owned; the cells that have not been printed yet */
     size_t cell_count;
     size_t cell_cap;
-    locale_t utf8; /* owned; 0: the system has no such locale */
+    locale_t utf8; /* owned; the C.UTF-8 locale, or 0 if the system lacks it */
 };
 
 static void add_cell(struct table *table, enum colour colour, const void *bytes, size_t len);
@@ -196,7 +196,7 @@ static void add_cell(struct table *table, enum colour colour, const void *bytes,
     append_cell(table, colour, allocated(text));
 }
 
-/* Takes the text. */
+/* Appends a cell and takes ownership of `text`. */
 static void append_cell(struct table *table, enum colour colour, char *text)
 {
     if (table->cell_count == table->cell_cap) {
@@ -212,7 +212,8 @@ static void append_cell(struct table *table, enum colour colour, char *text)
     }
 }
 
-/* Keys are UTF-8 whatever the user's locale is, and a character may take no, one or two columns. */
+/* Returns how many terminal columns `text` takes. Keys are UTF-8 whatever the user's locale is, and
+ * a character may take zero, one or two columns. */
 static size_t width_on_screen(const struct table *table, const char *text)
 {
     size_t len = strlen(text);
@@ -227,7 +228,8 @@ static size_t width_on_screen(const struct table *table, const char *text)
     return width > 0 ? (size_t)width : len;
 }
 
-/* Frees the texts. Padding is printed only before text, so that no line ends in blanks. */
+/* Prints one row and frees its cells' strings. Padding is printed only before text, so that no line
+ * ends in spaces. */
 static void print_row(const struct table *table, const struct cell *cells)
 {
     size_t padding = 0;

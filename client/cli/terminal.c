@@ -1,4 +1,4 @@
-/* The controlling terminal itself, whatever standard input and output are. */
+/* Uses /dev/tty, the controlling terminal, wherever standard input and output are redirected. */
 #include "client/cli/terminal.h"
 
 #include <fcntl.h>

@@ -1,5 +1,5 @@
-/* Calls of the library block, so a thread keeps the time. It takes no lock and receives no signal:
- * `hold` forks, and reads its signals from a descriptor. */
+/* The library's calls block, so a separate thread times the notice. That thread takes no lock and
+ * blocks all signals, because `hold` forks and reads its signals from a descriptor. */
 #include "client/cli/wait_notice.h"
 
 #include <errno.h>
@@ -14,10 +14,11 @@
 
 #define LINE_LEN 1024u
 
-/* There is one standard error, and so one notice. The thread may outlive main(). */
+/* The pending notice. It is static because there is only one standard error, and the thread may
+ * outlive main(). */
 static struct {
     atomic_bool is_pending;
-    struct sockaddr_un socket; /* an empty path: the command needs no running node */
+    struct sockaddr_un socket; /* the node's socket; its path is empty if no node is needed */
     char line[LINE_LEN];
     char line_without_node[LINE_LEN];
 } notice;

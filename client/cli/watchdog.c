@@ -1,9 +1,10 @@
-/* The process is forked and goes on without exec, beside threads that exist only in its parent: it
- * calls nothing that may need a lock of theirs.
+/* The watchdog is forked without exec from a process that has threads, so it calls nothing that may
+ * need a lock which one of them held.
  *
- * Where its parent is gone there is nobody to renew the lease. The command keeps what is left of
- * its time all the same, but whatever it leaves behind ends with it. Under a second lease it has no
- * time left: that one's guard kills only our parent, whose group the command has left. */
+ * If its parent dies, nothing renews the lease. The command still gets the rest of the lease's
+ * time, and any processes that it leaves behind are killed when it exits. Under an outer lease the
+ * command is killed at once, because the outer watchdog kills only the parent's group, which the
+ * command has left. */
 #include "client/cli/watchdog.h"
 
 #include <errno.h>
@@ -19,14 +20,15 @@
 
 #include "client/cli/cli.h"
 
-/* How the process ends. */
+/* The exit code of the watchdog process. */
 enum verdict {
     VERDICT_IDLE,
-    VERDICT_ACTED, /* by the clock, or for a loss */
+    VERDICT_ACTED, /* it signalled the command, because the lease was expiring or lost */
     VERDICT_BROKEN,
 };
 
-/* One of the two is given; neither: it is over. */
+/* A message to the watchdog: either a new deadline or a signal to send. If both fields are 0, the
+ * watchdog kills the group and exits. */
 struct instruction {
     uint64_t until_ns;
     uint64_t signal_number;
@@ -34,12 +36,12 @@ struct instruction {
 
 struct watchdog_state {
     struct watchdog_plan plan;
-    int control_fd; /* -1: nobody is there any more to give any */
+    int control_fd; /* socket to the parent; -1 once the parent has gone */
     int timer_fd;
-    int leader_fd; /* readable when the command has ended; -1: the kernel can't tell */
-    int loss_fd;   /* reports of the loss watch; -1: it has ended, or could not start */
+    int leader_fd; /* pidfd, readable once the command has exited; -1 if unsupported */
+    int loss_fd;   /* socket of the loss watch; -1 if that has ended or did not start */
     pid_t loss_pid;
-    bool warned; /* of this deadline */
+    bool warned; /* true once SIGTERM was sent for the current deadline */
     bool killed;
     bool acted;
 };
@@ -106,7 +108,7 @@ bool watchdog_end(struct watchdog *watchdog)
     return ended && WIFEXITED(status) && WEXITSTATUS(status) == VERDICT_ACTED;
 }
 
-/* To one that is gone: nothing. */
+/* Sends an instruction to the watchdog. Does nothing if the watchdog has exited. */
 static void give(const struct watchdog *watchdog, struct instruction instruction)
 {
     (void)!send(watchdog->control_fd, &instruction, sizeof instruction, MSG_NOSIGNAL);
@@ -136,16 +138,17 @@ __attribute__((noreturn)) static void run(int control_fd, const struct watchdog_
     if (watch.loss_pid > 0) {
         (void)kill(watch.loss_pid, SIGKILL);
     }
-    while (wait(NULL) > 0) { /* the member, too: nothing will be sent to the group any more */
+    while (wait(NULL) > 0) { /* also reaps the child of pin(): no more signals go to the group */
     }
     _exit(watch.acted ? VERDICT_ACTED : VERDICT_IDLE);
 }
 
-/* Somebody may kill or stop its parent by name, or by what stands in its command line. */
+/* Renames the process and overwrites its command line, so that killing or stopping the parent by
+ * name or by command line does not hit the watchdog too. */
 static void change_name(char *const *argv)
 {
     static const char name[] = "lease-guard";
-    char *line = program_invocation_name; /* all arguments stand behind it, one after the other */
+    char *line = program_invocation_name; /* the arguments follow it in memory */
     const char *end = line;
     for (size_t i = 0; argv[i] != NULL; i++) {
         end = argv[i] + strlen(argv[i]);
@@ -157,7 +160,9 @@ static void change_name(char *const *argv)
     }
 }
 
-/* Only from within the group's session can a process enter it. */
+/* Keeps the group id from being reused, by leaving an unreaped child in the group. It must run
+ * before setsid(), since a process can join a group only in its own session. Returns false on
+ * failure. */
 static bool pin(pid_t group)
 {
     siginfo_t info = {0};
@@ -169,7 +174,8 @@ static bool pin(pid_t group)
            info.si_code == CLD_EXITED && info.si_status == 0;
 }
 
-/* What was inherited would keep a pipe open that somebody reads to its end. */
+/* Closes the inherited descriptors, which could keep a pipe's reader from seeing its end, and opens
+ * the timer and the pidfd. Returns false on failure. */
 static bool open_files(struct watchdog_state *watch)
 {
     watch->control_fd = dup2(watch->control_fd, 0);
@@ -179,7 +185,7 @@ static bool open_files(struct watchdog_state *watch)
     return watch->control_fd >= 0 && watch->timer_fd >= 0;
 }
 
-/* False: there is nothing left to guard. */
+/* Waits for the next event and handles it. Returns false when there is nothing left to guard. */
 static bool step(struct watchdog_state *watch)
 {
     bool orphaned = watch->control_fd < 0;
@@ -217,7 +223,8 @@ static void read_loss_report(struct watchdog_state *watch)
     (void)!send(watch->control_fd, &report, sizeof report, MSG_NOSIGNAL | MSG_DONTWAIT);
 }
 
-/* All that was said, so that the clock is held against the newest deadline. False: it is over. */
+/* Carries out all pending instructions, so that the clock is then compared with the newest
+ * deadline. Returns false if the watchdog must kill the group and exit. */
 static bool obey(struct watchdog_state *watch)
 {
     struct instruction instruction;
@@ -253,11 +260,12 @@ static void look_at_clock(struct watchdog_state *watch)
     } else if (!watch->warned && now_ns >= watch->plan.until_ns - watch->plan.ahead_ns) {
         watch->warned = true;
         act(watch, SIGTERM);
-        (void)kill(-watch->plan.group, SIGCONT); /* a stopped one would not hear of it */
+        (void)kill(-watch->plan.group, SIGCONT); /* a stopped process would not handle it */
     }
 }
 
-/* What befalls only those whom the command has left behind is none of its exit code. */
+/* Sends a signal to the group. It counts for the exit code only if the command itself is still
+ * running, and not just processes that it left behind. */
 static void act(struct watchdog_state *watch, int signal_number)
 {
     struct pollfd leader = {.fd = watch->leader_fd, .events = POLLIN};

@@ -1,10 +1,10 @@
-/* Own a sandbox, and stop using it as soon as somebody else may.
+/* Own a sandbox, and stop using it as soon as another owner may have it.
  *
  *     cc keep.c -o keep $(pkg-config --cflags --libs tenure)
  *     ./keep sandbox-1
  *
- * Each line of standard input stands for a request to the sandbox. The keeper renews the lease from
- * a thread of its own; what it can't know is what a loss means here, and on_event tells it. */
+ * Each line of standard input stands for a request to the sandbox. The keeper renews the lease on
+ * its own thread. The application decides in on_event() what to do about a loss. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -29,7 +29,7 @@ static void on_event(void *ctx, const struct tenure_event *event)
     case TENURE_EVENT_SAFE:
         printf("%s: ours, fencing token %ju\n", sandbox->key, (uintmax_t)event->verdict.token);
         break;
-    case TENURE_EVENT_JEOPARDY: /* still ours, but a renewal failed: begin nothing long now */
+    case TENURE_EVENT_JEOPARDY: /* still held, but a renewal failed: start no long work now */
         printf("%s: in danger\n", sandbox->key);
         break;
     case TENURE_EVENT_LOST: /* does nothing if we have acquired the key again in the meantime */
@@ -58,7 +58,7 @@ int main(int argc, char **argv)
         return fail(&failure);
     }
 
-    /* Should we die, others can claim it when the TTL has passed. */
+    /* If this process dies, others can claim the key once the TTL has passed. */
     struct tenure_item item = {.key = sandbox.key};
     struct tenure_call take = {.ttl_ms = 3000, .items = &item, .item_count = 1};
     if (tenure_keeper_take(sandbox.keeper, &take, &reply, &failure) != TENURE_ERROR_NONE) {
@@ -72,14 +72,14 @@ int main(int argc, char **argv)
 
     char request[256];
     while (fgets(request, sizeof request, stdin) != NULL) {
-        /* Costs no round trip: ask it before everything that only the owner may do. */
+        /* This needs no round trip, so check it before every action that needs ownership. */
         bool ours = tenure_keeper_holds(sandbox.keeper, NULL, sandbox.key);
         printf("%s: %s: %s", sandbox.key, ours ? "done" : "not ours", request);
     }
 
     struct tenure_call release = {.items = &item, .item_count = 1};
     if (tenure_keeper_release(sandbox.keeper, &release, &reply, &failure) != TENURE_ERROR_NONE) {
-        return fail(&failure); /* then it ends with its TTL */
+        return fail(&failure); /* the lease then expires with its TTL */
     }
     tenure_reply_free(reply);
     tenure_keeper_destroy(sandbox.keeper);

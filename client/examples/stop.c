@@ -1,11 +1,11 @@
-/* Stop a sandbox while nobody else can get it, however long that takes.
+/* Stop a sandbox while no other owner can acquire it, however long that takes.
  *
  *     cc stop.c -o stop $(pkg-config --cflags --libs tenure)
  *     ./stop sandbox-1 'docker stop sandbox-1'
  *
- * A plain lease would not do: one that ends in the middle of a slow stop gives a dying sandbox to
- * its next user. The marker of a teardown is kept alive by a thread for as long as the command
- * runs, and dies with this process. */
+ * A plain lease is not enough: if it expired during a slow stop, the next user would get a dying
+ * sandbox. A thread refreshes the teardown marker for as long as the command runs. If this process
+ * dies, the marker expires with its TTL. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -34,7 +34,7 @@ int main(int argc, char **argv)
         tenure_teardown_begin(client, &call, &teardown, &reply, &failure) != TENURE_ERROR_NONE) {
         return fail(&failure);
     }
-    if (teardown == NULL) { /* refused: it is in use, or somebody else is stopping it */
+    if (teardown == NULL) { /* refused: the sandbox is in use, or is already being stopped */
         const struct tenure_outcome *outcome = &reply->outcomes[0];
         printf("%s: left alone, %s by %s\n", argv[1], tenure_outcome_name(outcome->kind),
                outcome->holder.owner != NULL ? outcome->holder.owner : "nobody");
@@ -45,14 +45,14 @@ int main(int argc, char **argv)
     tenure_reply_free(reply);
 
     int status = system(argv[2]);
-    if (!tenure_teardown_holds(teardown)) { /* the node was away for longer than the TTL */
+    if (!tenure_teardown_holds(teardown)) { /* no refresh succeeded for a whole TTL */
         printf("%s: somebody may have got it before it was stopped\n", argv[1]);
     }
     printf("%s: %s\n", argv[1], status == 0 ? "stopped" : "the command failed");
 
-    /* On success and on failure: it is for the next one to see what is left. */
+    /* Release the marker even if the command failed; the next owner checks what is left. */
     if (tenure_teardown_end(teardown, 0, &failure) != TENURE_ERROR_NONE) {
-        return fail(&failure); /* then the others wait for the TTL */
+        return fail(&failure); /* the marker then expires with its TTL */
     }
     tenure_client_destroy(client);
     return status == 0 ? 0 : 1;

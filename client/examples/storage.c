@@ -1,20 +1,20 @@
-/* A storage that refuses whoever was the owner once.
+/* A storage service that refuses writes from a former owner.
  *
  *     cc storage.c -o storage $(pkg-config --cflags --libs tenure)
  *     ./storage sandbox-1
  *
- * No lease can stop a write that is under way already: its sender may have been paused between
- * looking at the lease and writing. Therefore each grant carries a fencing token, greater than all
- * before it, and the storage itself looks at the token of each write. */
+ * No lease can stop a write that is already on its way: the sender may have been paused between
+ * checking its lease and writing. So each grant carries a fencing token that is greater than all
+ * earlier ones, and the storage itself checks the token of each write. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include <tenure.h>
 
-/* The token is stored with the data, and compared and replaced in one step with them: a database
- * does it in the transaction of the write. */
+/* The token is stored with the data, and must be compared and replaced atomically with it. A
+ * database does that in the write's transaction. */
 struct storage {
-    uint64_t token; /* the greatest that has written */
+    uint64_t token; /* the greatest token of any write so far */
     char text[64];
 };
 
@@ -28,7 +28,7 @@ static bool storage_write(struct storage *storage, uint64_t token, const char *t
     return true;
 }
 
-/* Make that gateway the owner, and return its fencing token. */
+/* Makes `gateway` the owner of `key`, and returns its fencing token. */
 static uint64_t take(const char *gateway, const char *key)
 {
     struct tenure_options options = {.socket = getenv("TENURE_SOCKET"), .owner = gateway};
@@ -67,11 +67,11 @@ int main(int argc, char **argv)
     uint64_t token_a = take("gateway-a", key);
     write_as("gateway-a", &storage, token_a);
 
-    /* Here gateway-a stands still, and the user's next request reaches another gateway. */
+    /* Now gateway-a is paused, and the user's next request reaches another gateway. */
     uint64_t token_b = take("gateway-b", key);
     write_as("gateway-b", &storage, token_b);
 
-    /* It wakes up in the middle of a write, and does not know yet. */
+    /* gateway-a resumes in the middle of a write, unaware that it has lost the key. */
     write_as("gateway-a", &storage, token_a);
     printf("stored: %s\n", storage.text);
     return 0;

@@ -1,9 +1,9 @@
-/* Know who has which sandbox at any time, without asking again and again.
+/* Track the owner of each sandbox without polling.
  *
  *     cc watch.c -o watch $(pkg-config --cflags --libs tenure)
  *     ./watch sandbox-
  *
- * Prints the owner of each sandbox whose key begins so, and from then on what changes. */
+ * Prints the owner of each key that begins with the given prefix, and then every change. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -15,7 +15,7 @@ static int fail(const struct tenure_failure *failure)
     return 1;
 }
 
-/* What was before the changes that are seen: at the beginning, and where some were missed. */
+/* Prints all current leases. Needed when the watch begins, and whenever it has missed changes. */
 static int list(struct tenure_client *client, const char *prefix)
 {
     char after[513] = "";
@@ -71,7 +71,7 @@ int main(int argc, char **argv)
     for (;;) {
         const struct tenure_change *change = NULL;
         if (tenure_watch_next(watch, 0, &change, &failure) != TENURE_ERROR_NONE) {
-            fail(&failure); /* nobody knows what happens now; the next call goes on */
+            fail(&failure); /* changes are not arriving now; the next call tries again */
         } else if (change != NULL && change->kind == TENURE_CHANGE_LIST_AGAIN) {
             if (list(client, prefix) != 0) {
                 return 1;

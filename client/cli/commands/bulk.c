@@ -112,7 +112,7 @@ static enum exit_code preview_purge(const struct cli *cli)
     return screen_confirm(question) ? EXIT_CODE_DONE : EXIT_CODE_REFUSED;
 }
 
-/* Takes the reply. */
+/* Prints the reply's count, and frees the reply. */
 static enum exit_code show_count(const struct cli *cli, const char *label,
                                  struct tenure_reply *reply)
 {

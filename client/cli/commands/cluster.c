@@ -1,4 +1,5 @@
-/* cluster init, and what is done to members. */
+/* cluster init, transfer, remove, replace and leave, and the printing of replies that are
+ * tables. */
 #include "client/cli/cli.h"
 
 #include <errno.h>
@@ -10,11 +11,12 @@
 #include "client/cli/screen.h"
 #include "client/cli/wait_notice.h"
 
-#define ID_LEN      16u   /* hex digits, as members shows them */
-#define COLUMNS_MAX 32u   /* of a table */
-#define PEM_LEN_MAX 8192u /* as nodes take it */
+#define ID_LEN      16u   /* hexadecimal digits of a member's id */
+#define COLUMNS_MAX 32u   /* the most columns that a table shows */
+#define PEM_LEN_MAX 8192u /* the longest PEM file that a node accepts, in bytes */
 
-/* A standby may have to take a vote over first, and catch up before. */
+/* Default timeout of a reconfiguration, in which a standby may first have to catch up and be
+ * promoted to voter. */
 #define RECONFIG_DEADLINE_MS 30000u
 
 typedef enum tenure_error cluster_call(struct tenure_client *client,
@@ -51,7 +53,7 @@ enum exit_code command_cluster_init(struct cli *cli)
     char *key = cert == NULL ? NULL : read_text(options->ca_key);
     call.ca_cert = cert;
     call.ca_key = key;
-    enum exit_code code = EXIT_CODE_USAGE; /* a file that can't be read: which, and why, was said */
+    enum exit_code code = EXIT_CODE_USAGE; /* for an unreadable file, already reported */
     if (options->ca_cert != NULL && key == NULL) {
         free(cert);
         return code;
@@ -122,7 +124,8 @@ static void print_next_after_init(const struct cli *cli)
     tenure_reply_free(status);
 }
 
-/* NULL: why was said. */
+/* Reads a PEM file, or standard input for "-", into a new string. Prints an error and returns NULL
+ * on failure. */
 static char *read_text(const char *path)
 {
     char *text = calloc(1, PEM_LEN_MAX + 2);
@@ -171,7 +174,8 @@ enum exit_code command_cluster_leave(struct cli *cli)
     return code == EXIT_CODE_DONE ? reconfigure(cli, tenure_cluster_leave, 0, 0) : code;
 }
 
-/* What goes to the leader, with so many ids, and is answered with a sentence. */
+/* Runs a reconfiguration command, whose arguments name `ids_min` to `ids_max` members, and prints
+ * the leader's description of the result. */
 static enum exit_code reconfigure(struct cli *cli, cluster_call *ask, size_t ids_min,
                                   size_t ids_max)
 {
@@ -220,7 +224,7 @@ static enum exit_code reconfigure(struct cli *cli, cluster_call *ask, size_t ids
     return code;
 }
 
-/* Copies a sentence of the leader, with names in place of the members' ids. */
+/* Copies the leader's message `text` to `out`, replacing each member's id with its name. */
 static void put_names(const struct tenure_reply *members, const char *text, char *out, size_t len)
 {
     size_t used = 0;
@@ -235,7 +239,7 @@ static void put_names(const struct tenure_reply *members, const char *text, char
     }
 }
 
-/* NULL unless the member with that id has a name that no other member has. */
+/* Returns the name of the member with this id, or NULL if it has none or shares it with another. */
 static const char *name_of(const struct tenure_reply *members, const char *id)
 {
     const char *name = "";
@@ -271,7 +275,8 @@ void show_rows(const struct cli *cli, const char *name, const struct tenure_repl
     json_print(object);
 }
 
-/* The last column `ephemeral` shows only if a row has it set: scripts count columns. */
+/* Returns how many columns to print. A last column `ephemeral` is left out unless a row has it set,
+ * because scripts count columns. */
 static size_t count_columns(const struct tenure_reply *reply)
 {
     bool needed = reply->field_count == 0;
@@ -282,7 +287,7 @@ static size_t count_columns(const struct tenure_reply *reply)
     return needed || reply->row_len == 0 ? reply->row_len : reply->row_len - 1;
 }
 
-/* Each column as wide as what is in it. */
+/* Prints the reply's rows as a table, with each column as wide as its widest cell. */
 static void show_table(const struct tenure_reply *reply)
 {
     size_t columns = min_u64(count_columns(reply), COLUMNS_MAX);
@@ -323,7 +328,7 @@ static void print_cell(FILE *out, const struct tenure_field *field)
     }
 }
 
-/* In bytes, with quotes and escapes. */
+/* Returns the printed length of a field in bytes, including quotes and escapes. */
 static size_t width_of(const struct tenure_field *field)
 {
     char *text = NULL;

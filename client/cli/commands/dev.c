@@ -1,13 +1,13 @@
-/* cluster dev: a cluster of N nodes on this machine, in the background, to try things on.
+/* cluster dev: runs a cluster of N nodes on this machine, in the background, for experiments.
  *
- * DIR/1 .. DIR/N have each node's data, api.sock, log, pid, address, http-address and, with
- * --redis, redis-address. The first start lets the kernel choose the ports; a node that is started
- * again gets the addresses that it had, so that the others, an open dashboard and Redis clients
- * find it. Running it again starts what does not run. A pid counts as ours only while its command
- * line names our data directory.
+ * DIR/1 to DIR/N hold each node's data, api.sock, log, pid, address, http-address and, with
+ * --redis, redis-address. On the first start the kernel chooses the ports. A restarted node gets
+ * its old addresses, so that the other nodes, an open dashboard and Redis clients still find it.
+ * Running the command again starts the nodes that are not running. A recorded pid counts only while
+ * that process's command line names the node's data directory.
  *
- * The first node founds the cluster. Whoever is no member yet, which shows in its data, is invited
- * by a file `join-token`, once the members run. */
+ * The first node bootstraps the cluster. Once the existing members run, each node whose data
+ * directory shows no membership joins with the token in its file `join-token`. */
 #include "client/cli/cli.h"
 
 #include <errno.h>
@@ -29,8 +29,8 @@
 #define NODES_MAX      15u
 #define SOCKET_LEN_MAX 107u
 #define DIR_DEFAULT    "tenure-dev"
-#define START_NS_MAX   60000000000ull /* of the whole command; a slow disk needs its time */
-#define STOP_NS_MAX    10000000000ull /* then they are killed */
+#define START_NS_MAX   60000000000ull /* timeout of the whole start; generous, for slow disks */
+#define STOP_NS_MAX    10000000000ull /* how long --stop waits before it sends SIGKILL */
 #define STEP_MS        50
 #define VOTERS_WANTED  3u
 #define ENDING_MS_MAX  1000u
@@ -38,7 +38,7 @@
 #define LOOPBACK       "127.0.0.1:"
 #define ANY_PORT       LOOPBACK "0"
 
-/* One node of the cluster and where its things are. */
+/* One node of the development cluster, with the paths of its files. */
 struct dev_node {
     unsigned number;
     char folder[PATH_MAX];
@@ -49,15 +49,15 @@ struct dev_node {
     char address_file[PATH_MAX];
     char http_file[PATH_MAX];
     char redis_file[PATH_MAX];
-    char identity[PATH_MAX]; /* there once it belongs to a cluster */
+    char identity[PATH_MAX]; /* path of a file that exists once the node is a member */
     char token_file[PATH_MAX];
-    pid_t pid;    /* 0: does not run */
-    bool child;   /* started by this process and not collected yet */
-    bool started; /* by this process */
-    bool joins;   /* it belongs to no cluster yet, and is not the first */
+    pid_t pid;    /* 0 if the node is not running */
+    bool child;   /* true if this process started it and has not reaped it yet */
+    bool started; /* true if this process started it */
+    bool joins;   /* true if it must join: it is not a member yet, and not the first node */
     char address[TEXT_LEN_MAX];
-    char http[TEXT_LEN_MAX];  /* "": it was started without */
-    char redis[TEXT_LEN_MAX]; /* "": none is asked for */
+    char http[TEXT_LEN_MAX];  /* the dashboard's address; "" if the node has no HTTP port */
+    char redis[TEXT_LEN_MAX]; /* the Redis port's address; "" without --redis */
     struct tenure_client *client;
 };
 
@@ -65,7 +65,7 @@ struct dev {
     char dir[PATH_MAX];
     bool no_tls;
     bool redis;
-    char program[PATH_MAX]; /* tenured */
+    char program[PATH_MAX]; /* the path of tenured */
     struct dev_node nodes[NODES_MAX];
     unsigned count;
     uint64_t until_ns;
@@ -173,7 +173,8 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
     return EXIT_CODE_DONE;
 }
 
-/* The members, or those that are to become some. */
+/* Starts the nodes after the first: those that must still join if `joining`, and otherwise the
+ * existing members. Returns false on failure. */
 static bool nodes_start(struct dev *dev, bool joining)
 {
     for (unsigned i = 1; i < dev->count; i++) {
@@ -185,7 +186,8 @@ static bool nodes_start(struct dev *dev, bool joining)
     return true;
 }
 
-/* One token for all. After a start of everybody the members have to elect a leader first. */
+/* Creates one join token for all joining nodes, and writes it to their files. Retries while the
+ * cluster is unavailable, since after a full restart it must first elect a leader. */
 static enum exit_code invite(struct cli *cli, struct dev *dev)
 {
     struct tenure_cluster_call call = {0};
@@ -227,7 +229,7 @@ static enum exit_code write_tokens(const struct dev *dev, const struct tenure_re
     return EXIT_CODE_DONE;
 }
 
-/* All are asked at once, then waited for. */
+/* Sends SIGTERM to all nodes, then waits for each to exit. */
 static enum exit_code stop(struct cli *cli, struct dev *dev)
 {
     unsigned stopped = 0;
@@ -321,7 +323,7 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
 
 static bool path_of(char *out, const char *folder, const char *name)
 {
-    char path[PATH_MAX]; /* `folder` may lie beside `out` */
+    char path[PATH_MAX]; /* `folder` and `out` may be in the same struct */
     int len = snprintf(path, sizeof path, "%s/%s", folder, name);
     if (len < 0 || (size_t)len >= sizeof path) {
         complain("the path is too long", folder);
@@ -349,7 +351,7 @@ bool find_program(char *out)
     return true;
 }
 
-/* In the background, unless it runs already. */
+/* Starts the node in the background, unless it is already running. Returns false on failure. */
 static bool node_start(struct dev *dev, struct dev_node *node)
 {
     node->pid = running_pid(node);
@@ -384,7 +386,7 @@ static bool node_start(struct dev *dev, struct dev_node *node)
     return write_line(node->pid_file, line);
 }
 
-/* False also for what is no port of loopback. */
+/* Returns true if `address` is a loopback address whose TCP port can be bound. */
 static bool is_port_free(const char *address)
 {
     uint64_t port = 0;
@@ -406,7 +408,8 @@ static bool is_port_free(const char *address)
     return is_free;
 }
 
-/* In the child: becomes the node, away from terminal and descriptors of ours. */
+/* Runs in the child: detaches from the terminal, redirects output to the log, and executes
+ * tenured. */
 __attribute__((noreturn)) static void node_run(const struct dev *dev, const struct dev_node *node)
 {
     (void)setsid();
@@ -426,14 +429,15 @@ __attribute__((noreturn)) static void node_run(const struct dev *dev, const stru
     _exit(127);
 }
 
-/* Until it answers; then its addresses are known. */
+/* Waits until the node answers, then records its addresses. Prints an error and returns false if it
+ * exits or the time runs out. */
 static bool node_await(struct dev *dev, struct dev_node *node)
 {
     char address[TEXT_LEN_MAX];
     while (!status_field(node, "address", address)) {
         if (!node_is_running(node)) {
             if (!node->started && node_start(dev, node)) {
-                continue; /* it was ending while we took it for running */
+                continue; /* it was already exiting when it was seen as running */
             }
             complain("the node exited; its log is", node->log);
             show_log(node);
@@ -466,12 +470,12 @@ static bool node_is_running(struct dev_node *node)
         node->pid = 0;
         return false;
     }
-    /* Between fork and exec the command line is still ours: a child that was not waited for lives.
-     */
+    /* An unreaped child counts as running: before exec its command line is not the node's. */
     return node->child || running_pid(node) != 0;
 }
 
-/* Until every node is ready and as many vote as shall. */
+/* Waits until every node is ready and the cluster has the wanted number of voters. Prints an error
+ * and returns false if that fails. */
 static bool cluster_await(struct dev *dev)
 {
     unsigned wanted = dev->count >= VOTERS_WANTED ? VOTERS_WANTED : 1;
@@ -519,7 +523,8 @@ static unsigned voters_of(struct dev *dev)
     return voters;
 }
 
-/* A field of the node's status as text, a flag as yes or no. */
+/* Copies a field of the node's status to `out_text`, a boolean as "yes" or "no". Returns false if
+ * the call fails or the field is missing or empty. */
 static bool status_field(struct dev_node *node, const char *name, char *out_text)
 {
     struct tenure_reply *reply = NULL;
@@ -553,7 +558,7 @@ static pid_t running_pid(const struct dev_node *node)
     return 0;
 }
 
-/* What stands in the node's file; 0: nothing. */
+/* Returns the pid in the node's pid file, or 0 if there is none. */
 static pid_t filed_pid(const struct dev_node *node)
 {
     char line[32];
@@ -562,7 +567,8 @@ static pid_t filed_pid(const struct dev_node *node)
     return valid && pid <= INT32_MAX ? (pid_t)pid : 0;
 }
 
-/* The command line of a process, a NUL behind each word; 0 bytes of one that ends or is no more. */
+/* Reads a process's command line, with a NUL after each argument. Returns its length, which is 0 if
+ * the process is exiting or gone. */
 static size_t arguments_of(pid_t pid, char *out, size_t size)
 {
     char path[64];
@@ -577,8 +583,9 @@ static size_t arguments_of(pid_t pid, char *out, size_t size)
     return len;
 }
 
-/* A process that was killed gives up its memory first and its lock on the data directory last: wait
- * for what is in between, but not for ever, since nobody may be there to collect it. */
+/* Waits for the node's previous process to finish exiting. A killed process loses its command line
+ * first and its lock on the data directory last. The wait is bounded, since the process may never
+ * be reaped. */
 static void end_await(const struct dev_node *node)
 {
     char first[2];
@@ -591,7 +598,7 @@ static void end_await(const struct dev_node *node)
     }
 }
 
-/* The first line without its end; false when there is none. */
+/* Reads the first line of a file, without its newline. Returns false if it is missing or empty. */
 static bool read_line(const char *path, char *out, size_t size)
 {
     FILE *file = fopen(path, "re");
@@ -619,7 +626,7 @@ static bool write_line(const char *path, const char *line)
     return written;
 }
 
-/* Its last lines, as far as one buffer holds them. */
+/* Prints the end of the node's log, up to 2 KiB, to standard error. */
 static void show_log(const struct dev_node *node)
 {
     char tail[2048];
@@ -627,7 +634,7 @@ static void show_log(const struct dev_node *node)
     if (file == NULL) {
         return;
     }
-    /* In a shorter file that fails, and it is read from its start. */
+    /* In a shorter file the seek fails, and reading starts at the beginning. */
     (void)fseek(file, -(long)(sizeof tail - 1), SEEK_END);
     size_t len = fread(tail, 1, sizeof tail - 1, file);
     (void)fclose(file);
@@ -647,7 +654,8 @@ static void step_wait(void)
     (void)poll(NULL, 0, STEP_MS);
 }
 
-/* The URLs go to standard error, since programs read a line for each node. */
+/* Prints the nodes. The URLs go to standard error, since programs expect one line of output for
+ * each node. */
 static void show(const struct cli *cli, const struct dev *dev)
 {
     json_t *nodes = cli->options.json ? json_array() : NULL;
@@ -695,7 +703,8 @@ static void show(const struct cli *cli, const struct dev *dev)
     }
 }
 
-/* The line can be pasted into a shell, whatever the path contains. */
+/* Prints a line that sets TENURE_SOCKET, quoted so that it can be pasted into a shell whatever the
+ * path contains. */
 static void print_export(const char *socket)
 {
     fputs("The cluster is ready. To use it from this shell:\n  export TENURE_SOCKET='", stdout);

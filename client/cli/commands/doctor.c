@@ -48,7 +48,7 @@ unsigned doctor_problem_count(const struct tenure_reply *status)
     return findings_examine(status, NULL, NULL);
 }
 
-/* One paragraph: a name to search for, the value, what it means, what to do. */
+/* Prints one finding as text: its name, the related value, what it means, and what to do. */
 static void on_finding_text(void *ctx, const struct finding *finding)
 {
     const struct cli *cli = ctx;

@@ -1,6 +1,6 @@
-/* hold, teardown: get a key, run a command while it is ours, let it go.
+/* hold, teardown: acquire a key, run a command while it is held, then release it.
  *
- * Standard output belongs to the command; what there is to say goes to standard error. */
+ * Standard output belongs to the command, so all messages go to standard error. */
 #include "client/cli/cli.h"
 
 #include <limits.h>
@@ -17,36 +17,36 @@
 #include "client/cli/run_child.h"
 #include "client/cli/wait_notice.h"
 
-#define ASK_MS_MIN    10u /* where the holder's time is over, and its lease not gone yet */
+#define ASK_MS_MIN    10u /* shortest pause between attempts, even if the holder's lease is due */
 #define ASK_MS_MAX    100u
-#define ANSWER_MS_MIN 1000u  /* for a call at the end of the wait */
-#define WAIT_MS_MAX   55000u /* in one call, which has 5 s more to get its answer */
+#define ANSWER_MS_MIN 1000u  /* shortest timeout of a call near the end of the wait */
+#define WAIT_MS_MAX   55000u /* longest wait in one call, whose timeout is 5 s longer */
 #define END_MS_MIN    100u
 
-/* A key that we want or have: through a keeper, or as the marker of a teardown. */
+/* The key that this command acquires and holds: through a keeper, or as a teardown marker. */
 struct held {
     struct cli *cli;
     struct tenure_item item;
     uint64_t ttl_ms;
     uint64_t token;
     bool destroys;
-    bool reported;  /* that it is busy */
-    bool queues;    /* the last answer was a refusal, so the next call may wait at the node */
-    bool unsettled; /* it may have been granted without an answer */
-    int news_fd;    /* the keeper's */
-    int signal_fd;  /* can be read while one of `signals` is pending */
+    bool reported;  /* true once an outcome was printed; later refusals are not */
+    bool queues;    /* true after a refusal, so that the next call may wait at the node */
+    bool unsettled; /* true if the key may have been granted without a reply */
+    int news_fd;    /* eventfd that the keeper's callback signals on a loss */
+    int signal_fd;  /* readable while one of `signals` is pending */
     struct tenure_keeper *keeper;
-    struct tenure_teardown *teardown; /* NULL until it is granted */
-    struct acquire_lock *lock;        /* of a hold whose owner's name others may have, too */
-    sigset_t signals;                 /* that end the wait */
+    struct tenure_teardown *teardown; /* NULL until the marker is granted */
+    struct acquire_lock *lock;        /* only for a hold whose owner name others may share */
+    sigset_t signals;                 /* the signals that end the wait for the key */
 };
 
-/* What came of asking for it. */
+/* The result of one attempt to acquire the key. */
 struct answer {
     enum exit_code code;
-    bool busy; /* somebody has it now, but need not have it for ever */
+    bool busy; /* true if the key or the node is unavailable now, so a later attempt may succeed */
     uint64_t holder_ms_left;
-    struct tenure_failure failure; /* of a call that was not answered */
+    struct tenure_failure failure; /* why the call failed, if it got no outcome */
 };
 
 static enum exit_code run(struct cli *cli, bool destroys);
@@ -89,7 +89,7 @@ static enum exit_code run(struct cli *cli, bool destroys)
     if (code != EXIT_CODE_DONE) {
         return code;
     }
-    struct held *held = calloc(1, sizeof *held); /* the keeper's thread has it, too */
+    struct held *held = calloc(1, sizeof *held); /* on the heap: a keeper thread may outlive us */
     if (held == NULL) {
         complain("INTERNAL: out of memory", NULL);
         return EXIT_CODE_INTERNAL;
@@ -124,8 +124,8 @@ static enum exit_code run(struct cli *cli, bool destroys)
     return code;
 }
 
-/* If one is pending. After ^C shells go on with a script if what they waited for ended otherwise.
- */
+/* Unblocks SIGINT, so that a pending one kills this process. After ^C, a shell continues its script
+ * unless the program that it waited for died of that signal. */
 static void end_by_interrupt(void)
 {
     sigset_t interrupt;
@@ -169,7 +169,7 @@ static bool start(struct held *held, bool named)
                                                       NULL) == TENURE_ERROR_NONE;
 }
 
-/* On the keeper's thread. */
+/* Runs on the keeper's thread, and wakes the main thread when the lease is lost. */
 static void on_event(void *ctx, const struct tenure_event *event)
 {
     const struct held *held = ctx;
@@ -180,7 +180,8 @@ static void on_event(void *ctx, const struct tenure_event *event)
 
 /* --- getting the key -------------------------------------------------------------------------- */
 
-/* False: it is not ours, or somebody ended us; *out_code says how that ends. */
+/* Tries to acquire the key until the wait is over. Returns true if it was granted. Returns false,
+ * with the exit code in *out_code, if it was not or a signal ended the wait. */
 static bool obtain(struct held *held, enum exit_code *out_code)
 {
     uint64_t end_ns = wait_end_ns(held);
@@ -218,8 +219,8 @@ static bool obtain(struct held *held, enum exit_code *out_code)
     }
 }
 
-/* For ever, unless it is said; for a teardown not at all: who uses a sandbox will go on doing so.
- */
+/* Returns when the wait for the key ends. Without --wait, `hold` waits forever and `teardown` not
+ * at all, since a sandbox that is in use is likely to stay so. */
 static uint64_t wait_end_ns(const struct held *held)
 {
     const struct options *options = &held->cli->options;
@@ -231,15 +232,16 @@ static uint64_t wait_end_ns(const struct held *held)
     return fits ? now_ns + options->wait_ms * NS_PER_MS : UINT64_MAX;
 }
 
-/* When the holder's time is over, and at least ten times a second, since the holder may let it go.
- * After a wait at the node that is long past. */
+/* Returns when to try again: when the holder's lease expires, but at least ten times a second,
+ * since the holder may release it. After a wait at the node that time has already passed. */
 static uint64_t ask_again_ns(const struct answer *answer, uint64_t asked_ns)
 {
     uint64_t ms = answer->holder_ms_left < ASK_MS_MAX ? answer->holder_ms_left : ASK_MS_MAX;
     return asked_ns + (ms > ASK_MS_MIN ? ms : ASK_MS_MIN) * NS_PER_MS;
 }
 
-/* 0 or less: none came. */
+/* Waits until `until_ns` for a signal that ends the wait. Returns its number, or 0 or less if none
+ * came. */
 static int wait_for_signal(const struct held *held, uint64_t until_ns)
 {
     uint64_t now_ns = tenure_now_ns();
@@ -249,9 +251,9 @@ static int wait_for_signal(const struct held *held, uint64_t until_ns)
     return sigtimedwait(&held->signals, NULL, &length);
 }
 
-/* A claim waits at the node only after a refusal: until `end_ns`, a minute at a time, and in the
- * order of arrival. A hold with a lock never does: the node would grant the key to all waiters of
- * one name, one after the other. */
+/* Makes one attempt to acquire the key. Only after a refusal does the claim wait at the node, in
+ * order of arrival, until `end_ns` and for at most WAIT_MS_MAX. A hold with a lock never waits
+ * there, because the node would grant the key to every waiter with the same owner name. */
 static struct answer ask(struct held *held, bool again, uint64_t end_ns)
 {
     uint64_t left_ms = ms_until(end_ns) + 1;
@@ -269,9 +271,9 @@ static struct answer ask(struct held *held, bool again, uint64_t end_ns)
     return answer.code == EXIT_CODE_DONE ? claim_under_lock(held, deadline_ms) : answer;
 }
 
-/* A holder with our own name is a holder like any other, but our claim would take the key from it.
- * No other hold can acquire the key between the read and the claim, which both end with the lock.
- */
+/* Reads the key and claims it if it is free, both under the acquire lock, so that no other hold can
+ * acquire it in between. The read is needed because a claim would take the key from a process with
+ * the same owner name. */
 static struct answer claim_under_lock(struct held *held, uint64_t deadline_ms)
 {
     static const struct tenure_failure late = {
@@ -294,7 +296,8 @@ static struct answer claim_under_lock(struct held *held, uint64_t deadline_ms)
     return answer;
 }
 
-/* DONE: the key is free. Else what the claim of another owner would be answered. */
+/* Reads the key. Returns EXIT_CODE_DONE in `code` if it is free, and otherwise the refusal that
+ * another owner's claim would get. */
 static struct answer look_up_holder(struct held *held, uint64_t deadline_ms)
 {
     const struct tenure_item item = {.key = held->item.key}; /* a read takes no metadata */
@@ -342,8 +345,9 @@ static struct answer claim(struct held *held, uint64_t wait_ms, uint64_t deadlin
     return answer.code == EXIT_CODE_DONE && until_ns(held) == 0 ? give_back(held) : answer;
 }
 
-/* A node that is away may be back before the wait is over. What it may have granted unheard is ours
- * when we come back, unless others have our name. */
+/* Turns a failed call into an answer. An unavailable node may be back before the wait is over. A
+ * grant whose reply was lost counts as ours at the next attempt, unless other processes may share
+ * the owner name. */
 static struct answer read_failure(struct held *held, const struct tenure_failure *failure)
 {
     bool unknown = failure->error == TENURE_ERROR_UNKNOWN;
@@ -354,7 +358,7 @@ static struct answer read_failure(struct held *held, const struct tenure_failure
                            .failure = *failure};
 }
 
-/* Says what is new in it, too. */
+/* Turns an outcome into an answer, and prints it unless it is one more refusal of a busy key. */
 static struct answer read_answer(struct held *held, const struct tenure_outcome *outcome)
 {
     struct answer answer = {
@@ -368,9 +372,9 @@ static struct answer read_answer(struct held *held, const struct tenure_outcome 
         print_outcome(stderr, held->cli, outcome);
     }
     if (outcome->held_before && !held->unsettled && !held->destroys) {
-        /* A caller that takes no lock came between the read and the claim. It stops when it hears
-         * of that, at the latest with its lease; we must not begin before, so ours is left to end.
-         */
+        /* A process that takes no lock acquired the key between the read and the claim. It stops
+         * when it learns of our claim, at the latest when its lease ends. The command must not
+         * start before that, so our lease is left to expire. */
         complain("REFUSED: another process holds the key under the same owner name", outcome->key);
         tenure_keeper_destroy(held->keeper);
         held->keeper = NULL;
@@ -380,8 +384,8 @@ static struct answer read_answer(struct held *held, const struct tenure_outcome 
     return answer;
 }
 
-/* It was granted, and had ended before we heard of it, as after ^Z during the wait. What is left of
- * it must not be taken for somebody else's when we ask again. */
+/* Releases a grant that expired before its reply was read, as after ^Z during the wait. Otherwise
+ * the next attempt could mistake what is left of it for another process's lease. */
 static struct answer give_back(struct held *held)
 {
     const struct tenure_item item = {
@@ -428,7 +432,8 @@ static enum exit_code run_under(struct held *held)
     return code;
 }
 
-/* With these a `tenure` inside the command means the same lease at the same node. */
+/* Sets the environment variables through which a `tenure` inside the command refers to the same
+ * lease and node. Returns false on failure. */
 static bool export_lease(const struct held *held)
 {
     const struct options *options = &held->cli->options;
@@ -440,7 +445,8 @@ static bool export_lease(const struct held *held)
            (options->socket == NULL || export_socket(options->socket));
 }
 
-/* The command may change its directory, so the path is made absolute if that fits an address. */
+/* Sets TENURE_SOCKET. The command may change its directory, so the path is made absolute if that
+ * still fits a socket address. */
 static bool export_socket(const char *path)
 {
     char folder[PATH_MAX];
@@ -458,8 +464,8 @@ static uint64_t until_ns(void *ctx)
                           : tenure_keeper_until_ns(held->keeper, NULL, held->item.key);
 }
 
-/* What can't be let go before its own end needs no more time. False: a call hangs; its client and
- * its thread are left to the end of the process, which is near. */
+/* Releases the lease or marker, trying no longer than it would last anyway. Returns false if a call
+ * still hangs; its client and thread are then left to the imminent exit of the process. */
 static bool let_go(struct held *held)
 {
     struct tenure_client **client = &held->cli->client;

@@ -6,7 +6,8 @@
 
 #include "client/cli/screen.h"
 
-/* Members of other machines would not find it, but on each there is somebody at this address. */
+/* Returns true if this node advertises a loopback address. A joining node on another machine would
+ * then connect to its own host instead. */
 static bool is_reached_here_only(struct cli *cli)
 {
     struct tenure_reply *reply = NULL;
@@ -34,7 +35,7 @@ enum exit_code command_cluster_invite(struct cli *cli)
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
     }
-    if (options->has_ttl && options->ttl_ms == 0) { /* which the node would take for none given */
+    if (options->has_ttl && options->ttl_ms == 0) { /* the library would treat 0 as not given */
         return usage_error(cli, "--ttl must be a duration in 1s..30d, got: 0s", NULL);
     }
     if (options->ephemeral && (options->has_ttl || options->has_uses)) {
@@ -152,7 +153,7 @@ enum exit_code command_cluster_revoke(struct cli *cli)
     return EXIT_CODE_DONE;
 }
 
-/* `done` is what a terminal shows afterwards. */
+/* Runs a rotation command. `done` is the message that a terminal shows on success. */
 static enum exit_code rotate(struct cli *cli, const char *done,
                              enum tenure_error (*call)(struct tenure_client *client,
                                                        const struct tenure_cluster_call *call,

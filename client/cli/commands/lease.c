@@ -7,8 +7,10 @@
 
 #include "client/cli/default_ttl.h"
 
-#define RETRY_MS             100u    /* while a node that is waited for does not serve */
-#define GRACE_MS_DEFAULT_MAX 600000u /* the retention of tombstones that a cluster is born with */
+/* Pause between attempts while --wait finds the node unavailable. */
+#define RETRY_MS 100u
+/* cap of the default --grace: the default tombstone retention. */
+#define GRACE_MS_DEFAULT_MAX 600000u
 
 static enum exit_code run(struct cli *cli, lease_verb verb, bool timed);
 static enum tenure_error call_until_served(const struct cli *cli, lease_verb verb,
@@ -163,8 +165,8 @@ static enum exit_code run(struct cli *cli, lease_verb verb, bool timed)
     return code;
 }
 
-/* --wait also covers a node that is still starting. The library retries only part of that time: not
- * while the node belongs to no cluster yet. */
+/* Makes the call, and repeats it during --wait while the node is unavailable, as when it is still
+ * starting. The library's own retries do not cover a node that belongs to no cluster yet. */
 static enum tenure_error call_until_served(const struct cli *cli, lease_verb verb,
                                            struct tenure_call call, struct tenure_reply **out_reply,
                                            struct tenure_failure *out_failure)
@@ -183,7 +185,7 @@ static enum tenure_error call_until_served(const struct cli *cli, lease_verb ver
     }
 }
 
-/* Whoever waits has the usual time beside that, unless it is said. */
+/* Returns the call's timeout: --deadline if given, and otherwise any --wait plus the default. */
 static uint64_t deadline_ms(const struct options *options)
 {
     if (options->has_deadline || !options->has_wait) {
@@ -192,7 +194,8 @@ static uint64_t deadline_ms(const struct options *options)
     return deadline_for_wait_ms(options->wait_ms);
 }
 
-/* The exit code of several is that of the worst: unknown, unavailable, refused, done. */
+/* Prints the outcomes, and returns the exit code of the worst: unknown, then unavailable, refused,
+ * done. */
 static enum exit_code show(const struct cli *cli, const struct tenure_reply *reply)
 {
     enum exit_code code = EXIT_CODE_DONE;

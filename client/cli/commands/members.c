@@ -141,7 +141,8 @@ static size_t match_members(const struct tenure_reply *members, const char *word
     return count;
 }
 
-/* A prefix never ends inside a number: a repeated `cluster remove node1` must not hit node10. */
+/* Returns true if `word` is a prefix of `name` that does not end inside a number. A repeated
+ * `cluster remove node1` must not remove node10. */
 static bool is_name_prefix(const char *word, const char *name)
 {
     size_t len = strlen(word);

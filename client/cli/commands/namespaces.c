@@ -5,7 +5,7 @@
 
 #include "client/cli/screen.h"
 
-#define NAME_LEN_MAX 64u /* of a namespace */
+#define NAME_LEN_MAX 64u /* the longest name of a namespace, in bytes */
 
 static void show_namespace(const struct tenure_reply *row, struct table *table, json_t *array);
 
@@ -52,7 +52,8 @@ enum exit_code command_namespaces(struct cli *cli)
     return EXIT_CODE_DONE;
 }
 
-/* Into the table or the array if there is one; else as a line. */
+/* Adds one namespace to `table` or `array` if either is given, and otherwise prints it as a
+ * line. */
 static void show_namespace(const struct tenure_reply *row, struct table *table, json_t *array)
 {
     const char *name = reply_text(row, "namespace");

@@ -1,5 +1,5 @@
-/* cluster recover, snapshot inspect and restore: work on files, which tenured does. This program
- * becomes it, so that output and exit codes are tenured's. */
+/* cluster recover, snapshot inspect and snapshot restore. They work on files, which is tenured's
+ * job, so this program executes tenured, and the output and exit codes are tenured's. */
 #include "client/cli/cli.h"
 
 #include <errno.h>
@@ -10,7 +10,7 @@
 #define DATA_DEFAULT "/var/lib/tenure"
 #define WORDS_MAX    12u
 
-/* The command line of tenured; texts are borrowed. */
+/* The command line for tenured. The strings are borrowed. */
 struct line {
     const char *words[WORDS_MAX + 1];
     size_t count;

@@ -1,4 +1,4 @@
-/* owner, list, count: what the table has. */
+/* owner, list, count: the commands that read the lease table. */
 #include "client/cli/cli.h"
 
 #include <stdlib.h>
@@ -98,7 +98,7 @@ enum exit_code command_count(struct cli *cli)
     return EXIT_CODE_DONE;
 }
 
-/* Page by page to the end, or one page of --limit; each page is printed as it comes. */
+/* Fetches all pages, or only one with --limit, and prints each as it arrives. */
 static enum exit_code list_pages(const struct cli *cli, struct tenure_call call,
                                  struct table *table)
 {

@@ -14,7 +14,7 @@
 #include "fsm/base/digits.h"
 
 #define SECRET_LEN 32u                  /* random bytes */
-#define TEXT_LEN   (2 * SECRET_LEN + 1) /* in hexadecimal, and a line end */
+#define TEXT_LEN   (2 * SECRET_LEN + 1) /* the secret in hexadecimal, and a newline */
 
 static bool draw_secret(char out_text[TEXT_LEN + 1]);
 static bool create_secret(const char *path, const char *text, bool *out_created);
@@ -62,8 +62,9 @@ static bool draw_secret(char out_text[TEXT_LEN + 1])
     return true;
 }
 
-/* A secret is never replaced, as a rename might: nodes may have read it. A file that a crash has
- * left empty is filled. False leaves the reason in errno. */
+/* Writes the secret to `path`, unless the file has content. An existing secret is never replaced,
+ * as a rename could do, because nodes may have read it. A file that a crash left empty is filled.
+ * Returns false with the reason in errno. */
 static bool create_secret(const char *path, const char *text, bool *out_created)
 {
     struct stat about;
@@ -92,7 +93,7 @@ static bool fill_if_empty(int fd, const char *text, bool *out_created)
         return false;
     }
     *out_created = about.st_size == 0;
-    errno = ENOSPC; /* of a short write */
+    errno = ENOSPC; /* the error to report for a short write */
     if (*out_created && write(fd, text, TEXT_LEN) != (ssize_t)TEXT_LEN) {
         int error = errno;
         errno = ftruncate(fd, 0) == 0 ? error : errno;
@@ -107,7 +108,7 @@ static bool sync_folder(const char *path)
     (void)snprintf(copy, sizeof copy, "%s", path);
     int fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
-        return errno == EACCES; /* a folder that may be written and not listed */
+        return errno == EACCES; /* a directory that is writable but not readable */
     }
     bool synced = fsync(fd) == 0;
     (void)close(fd);

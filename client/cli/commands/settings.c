@@ -1,13 +1,14 @@
-/* cluster settings, cluster set: what the cluster is designed for, and the limits of its table. */
+/* cluster settings, cluster set: show and change the cluster's settings and limits. */
 #include "client/cli/cli.h"
 
 #include <string.h>
 
 #include "client/cli/screen.h"
 
-#define SETTINGS_MAX 32u /* in one call; there are fewer */
+#define SETTINGS_MAX 32u /* the most settings in one call; more than exist */
 
-/* Short names. What is not listed has the name that `cluster settings` shows. */
+/* Short names that `cluster set` accepts. Other settings go by the name that `cluster settings`
+ * shows. */
 static const struct {
     const char *word;
     const char *name;

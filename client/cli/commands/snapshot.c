@@ -12,7 +12,7 @@ struct saving {
     struct cli *cli;
     const char *path;
     struct output_file *file;
-    uint64_t len; /* written */
+    uint64_t len; /* bytes written so far */
     uint64_t index;
     uint64_t clock_ms;
 };
@@ -105,7 +105,7 @@ static void print_summary(const struct saving *saving, FILE *out)
     json_print_to(out, object);
 }
 
-/* Of a file, with errno. */
+/* Reports the error in errno as a failure to write the output file, and returns the exit code. */
 static enum exit_code fail(const struct saving *saving)
 {
     int error = errno;

@@ -1,4 +1,4 @@
-/* status, metrics: the named values that a node says about itself. */
+/* status, metrics: print the named values that a node reports about itself. */
 #include "client/cli/cli.h"
 
 #include <string.h>

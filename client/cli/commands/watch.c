@@ -4,7 +4,7 @@
 static void show(const struct tenure_change *change);
 static json_t *json_of_change(const struct tenure_change *change, const char *resume);
 
-/* Until somebody ends it, or no node shows any changes. */
+/* Prints changes until the program is interrupted, the watch fails, or standard output fails. */
 enum exit_code command_watch(struct cli *cli)
 {
     const struct options *options = &cli->options;
