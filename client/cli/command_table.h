@@ -12,7 +12,7 @@ struct cli_command {
     unsigned groups;       /* bit mask of the enum option_group values that it accepts */
     enum exit_code (*run)(struct cli *cli); /* NULL for a group of commands, such as "cluster" */
     const char *summary;                    /* one line for the list of commands */
-    const char *description;                /* one paragraph; may be NULL */
+    const char *description;                /* one paragraph for the command's help; may be NULL */
     const char *example;                    /* example command lines, separated by newlines */
     const char *exit_codes; /* help on exit codes; NULL means command_exit_codes_usual */
 };
@@ -27,7 +27,7 @@ enum option_kind {
 /* A command-line option. An option that means different things in different commands has one row
  * for each meaning. */
 struct cli_option {
-    const char *name;  /* NULL ends the table */
+    const char *name;  /* such as "--ttl"; NULL ends the table */
     const char *value; /* how the help shows the value: FILE, DIR, own|del and so on */
     enum option_kind kind;
     unsigned groups;  /* the enum option_group bits that it belongs to; 0 if it is common */
@@ -46,7 +46,8 @@ extern const char command_exit_codes_usual[];
  * the number of words matched. Returns a group's row if none of its commands follows its name. */
 const struct cli_command *command_find(int argc, char **argv, int *out_words);
 
-/* The last word of `command` if it is directly in `group` (NULL: the top level); else NULL. */
+/* Returns the last word of `command`'s name if the command is directly in `group`, and otherwise
+ * NULL. A NULL `group` means the top level. */
 const char *command_word_in(const struct cli_command *command, const struct cli_command *group);
 
 /* True if the option has an effect on the command, and so belongs in its help. */

@@ -1,4 +1,4 @@
-/* What the rules of this folder share: the status that they read, and where findings go. */
+/* What the rules in this directory share: the status that they read, and where findings go. */
 #ifndef CLIENT_FINDINGS_REPORT_H_
 #define CLIENT_FINDINGS_REPORT_H_
 
@@ -6,7 +6,7 @@
 
 struct findings_report {
     const struct tenure_reply *status;
-    finding_cb cb; /* may be NULL */
+    finding_cb cb; /* receives each finding; may be NULL */
     void *ctx;
     unsigned problems; /* the number of problems reported so far, without notes */
 };

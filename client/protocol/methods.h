@@ -6,7 +6,8 @@
 #include "fsm/base/check.h"
 #include "fsm/types.h"
 
-/* Messages carry the name, so the numbers and their order mean nothing. */
+/* The methods of the local API. Messages carry a method's name, so the numbers and their order mean
+ * nothing. */
 enum proto_method {
     PROTO_METHOD_HELLO = 1, /* returns the node's versions and identity; never required */
     PROTO_METHOD_TAKE,
@@ -115,8 +116,8 @@ enum proto_shape {
     PROTO_SHAPE_COUNT,
     PROTO_SHAPE_OWNERS, /* a lease or nil for each key */
     PROTO_SHAPE_PAGE,   /* leases in the order of their keys */
-    PROTO_SHAPE_FIELDS, /* a few named values */
-    PROTO_SHAPE_REPORT, /* any number of named values */
+    PROTO_SHAPE_FIELDS, /* named values, of a small bounded size */
+    PROTO_SHAPE_REPORT, /* named values, as many as fit a message */
     PROTO_SHAPE_MEMBERS,
     PROTO_SHAPE_INVITES,
     PROTO_SHAPE_NAMESPACES,

@@ -10,7 +10,7 @@ struct msgpack_object;
 struct msgpack_packer;
 struct msgpack_zone;
 
-/* First element of a message (MessagePack-RPC). */
+/* The types of message, which MessagePack-RPC sends as a message's first element. */
 #define PROTO_TYPE_REQUEST      0u
 #define PROTO_TYPE_REPLY        1u
 #define PROTO_TYPE_NOTIFICATION 2u

@@ -89,7 +89,7 @@ static void print_cluster(const struct tenure_reply *status, const struct tenure
     print_member(reply_text(status, "leader_id"), members);
     printf(", term %" PRIu64 "\n", reply_number(status, "term"));
     if (reply_number(status, "voters") == 0) {
-        return; /* a spare that has not heard who votes */
+        return; /* a spare that does not know the voters yet */
     }
     print_label("Voters");
     printf("%" PRIu64 " of %" PRIu64 " up, %" PRIu64 " wanted", reply_number(status, "voters_up"),
