@@ -14,6 +14,7 @@ import io
 import json
 import logging
 import math
+import os
 import re
 from dataclasses import replace
 from subprocess import DEVNULL, PIPE, STDOUT
@@ -38,6 +39,12 @@ _LIMITS = {
     "user": r"[\w.-]+(:[\w.-]+)?",
 }
 _ENV_LINE_LEN_MAX = 16_000  # characters; Docker reads at most 64 KiB for a line of --env-file
+_ENV_BYTES_MAX = 128 * 1024  # Linux starts no program with a variable or an argument of this size
+# The variables that steer the docker command, its loader, or the ssh and helpers that it starts.
+_CLIENT_VARIABLES = re.compile(
+    r"(?i)(DOCKER|LD|XDG|OTEL|GLIBC|SSL_CERT|SSH_SK)_.*|.*_PROXY|SSH_(AUTH_SOCK|ASKPASS.*)"
+    r"|GO(DEBUG|GC|MAXPROCS|MEMLIMIT|TRACEBACK)|(BASH_)?ENV|PATH|HOME|SHELL|TMPDIR"
+)
 _LOG_LINES = 20
 _LOG_LEN_MAX = 2000
 # Another gateway is creating or removing the same container: wait up to 10 s for the result.
@@ -107,6 +114,9 @@ class DockerBackend:
                 _check_words(name, value)
             elif isinstance(value, bool | None) or not re.fullmatch(_LIMITS[name], str(value)):
                 raise invalid(name, value, f"must match {_LIMITS[name]}")
+        for name, value in spec.env.items():
+            if len(f"--env={name}={value}".encode()) >= _ENV_BYTES_MAX:
+                raise invalid("env", name, "must have less than 128 KiB in each variable")
 
     async def create(
         self,
@@ -121,11 +131,10 @@ class DockerBackend:
         name = f"{self._name}-{sandbox_id}"
         labels = {"pool": self._name, "id": sandbox_id, "identity": identity, "spec": spec.digest}
         labels["mounts"] = "yes" if self._mounts and spec.mounts else "no"
-        env_options, env_file = _env_options(spec)
+        env_options, env_file, env = _env_options(spec, self._docker[0])
         arguments = (
             *self._run_args,
-            *(f"--{key.replace('_', '-')}={spec.options[key]}" for key in _LIMITS
-              if key in spec.options),
+            *(_limit_option(key, spec.options[key]) for key in _LIMITS if key in spec.options),
             *spec.options.get("run_args", ()),
             *(_mount_option(mount) for mount in spec.mounts if self._mounts),
             *env_options,
@@ -137,7 +146,7 @@ class DockerBackend:
         failure = BackendError(f"the container {name} was removed as soon as it started")
         polls = 1
         try:
-            await self._run("run", "--detach", *arguments, stdin=env_file)
+            await self._run("run", "--detach", *arguments, stdin=env_file, env=env)
         except BackendError as error:
             if "already in use" not in str(error):
                 raise
@@ -228,9 +237,10 @@ class DockerBackend:
         if self._port is None:
             return instance
         if self._network is not None:
-            form = '--format={{with index .NetworkSettings.Networks "%s"}}{{.IPAddress}}{{end}}'
-            output = await self._run("inspect", form % self._network, instance.incarnation)
-            if address := output.strip():  # one from before the network was set has a host port
+            form = "--format={{json .NetworkSettings.Networks}}"
+            networks = json.loads(await self._run("inspect", form, instance.incarnation)) or {}
+            # A container from before the network was set has no address there, but a host port.
+            if address := _address(networks, self._network):
                 instance = replace(instance, url=f"http://{address}:{self._port}")
         if instance.url is None:
             return replace(instance, health=Health.STARTING)
@@ -238,7 +248,13 @@ class DockerBackend:
             return instance
         return await probed(instance, self._ready_path)
 
-    async def _run(self, *arguments: str, stdin: bytes = b"", stderr: int = PIPE) -> str:
+    async def _run(
+        self,
+        *arguments: str,
+        stdin: bytes = b"",
+        stderr: int = PIPE,
+        env: dict[str, str] | None = None,
+    ) -> str:
         try:
             process = await asyncio.create_subprocess_exec(
                 *self._docker,
@@ -246,6 +262,7 @@ class DockerBackend:
                 stdin=PIPE if stdin else DEVNULL,
                 stdout=PIPE,
                 stderr=stderr,
+                env={**os.environ, **env} if env else None,
             )
         except OSError as error:
             raise BackendError(f"cannot run {self._docker[0]}: {error}") from error
@@ -270,14 +287,39 @@ def _mount_option(mount: Mount) -> str:
     return f"--mount={line.getvalue()}"
 
 
-def _env_options(spec: Spec) -> tuple[list[str], bytes]:
-    """The options, and the standard input. Every user of the host can read a command line, so a
-    variable goes there only if the format of --env-file cannot hold it."""
-    lines = [f"{name}={value}" for name, value in spec.env.items()]
-    awkward = [one for one in lines if re.search("[\r\n]", one) or len(one) > _ENV_LINE_LEN_MAX]
-    text = "".join(f"{line}\n" for line in lines if line not in awkward)
-    options = [f"--env={line}" for line in awkward] + ["--env-file=/dev/stdin"] * bool(text)
-    return options, text.encode()
+def _limit_option(key: str, value: object) -> str:
+    """Docker refuses a fraction of a nanocore, and reads Kubernetes' "1Gi" only as "1Gib"."""
+    if isinstance(value, float):
+        value = round(value, 9)
+    suffix = "b" if key == "memory" and str(value).lower().endswith("i") else ""
+    return f"--{key.replace('_', '-')}={value}{suffix}"
+
+
+def _env_options(spec: Spec, program: str) -> tuple[list[str], bytes, dict[str, str]]:
+    """The options, the standard input, and more environment for the docker command.
+
+    Every user of the host can read a command line. A value that --env-file cannot hold therefore
+    goes into the command's environment, unless it could steer the command there, or ``program``
+    is a wrapper such as sudo, which would drop it."""
+    options, text, env = [], "", {}
+    is_wrapped = os.path.basename(program) != "docker"
+    for name, value in spec.env.items():
+        line = f"{name}={value}"
+        if len(line) <= _ENV_LINE_LEN_MAX and not re.search("[\r\n]", line):
+            text += f"{line}\n"
+        elif is_wrapped or _CLIENT_VARIABLES.fullmatch(name) or os.getenv(name, value) != value:
+            options.append(f"--env={line}")
+        else:
+            options.append(f"--env={name}")
+            env[name] = value
+    return options + ["--env-file=/dev/stdin"] * bool(text), text.encode(), env
+
+
+def _address(networks: dict[str, Any], network: str) -> str:
+    """Docker takes a network's name or the start of its id, and a name wins."""
+    with_id = (one for one in networks.values() if one["NetworkID"].startswith(network))
+    found = networks.get(network) or next(with_id, None)
+    return str(found["IPAddress"]) if found else ""
 
 
 def _check_image(image: object) -> str:

@@ -11,11 +11,12 @@ parent and without following a symlink, so nothing outside the root is ever made
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import re
 import stat
-from pathlib import Path
-from typing import Sequence
+from pathlib import Path, PurePosixPath
+from typing import BinaryIO, Literal, Sequence
 
 from tenure import derive_id
 from tenure.sandbox.config import invalid
@@ -88,6 +89,33 @@ class Layout:
             raise invalid("name", name, f"must be among {', '.join(names)}")
         return self._root.joinpath(*self._parts(user, thread, name))
 
+    def open(
+        self,
+        user: str,
+        thread: str | None,
+        name: str,
+        file: str | os.PathLike[str],
+        mode: Literal["rb", "wb"] = "rb",
+    ) -> BinaryIO:
+        """Opens the regular file at the relative path ``file`` in one of the directories. It
+        follows no symlink, because a sandbox can point one at any file of the gateway."""
+        path = self.path(user, thread, name)
+        parts = (*path.relative_to(self._root).parts, *_file_parts(file))
+        if mode not in ("rb", "wb"):
+            raise invalid("mode", mode, "must be rb or wb")
+        if mode == "wb":
+            self(user, thread)
+        with contextlib.ExitStack() as opened:
+            parent, path = self._open_root(opened), self._root
+            for part in parts[:-1]:
+                path /= part
+                is_new = mode == "wb" and not os.path.lexists(path)
+                parent = _open_directory(path, parent, 0o777 if is_new else None, opened)
+                if is_new:
+                    _set_mode(parent, 0o777)
+            descriptor = _open_file(path / parts[-1], parent, mode == "wb")
+        return os.fdopen(descriptor, mode)
+
     def _parts(self, user: str, thread: str | None, name: str) -> tuple[str, ...]:
         if thread is None or name in self._shared:
             return ("users", user_key(user), name)
@@ -141,10 +169,42 @@ def thread_parts(user_name: str, thread_name: str) -> tuple[str, ...]:
     return ("users", user_name, "threads", thread_name, "user-data")
 
 
-def _open_directory(path: Path, parent: int | None, mode: int, opened: contextlib.ExitStack) -> int:
+def _file_parts(file: object) -> tuple[str, ...]:
+    text = os.fspath(file) if isinstance(file, os.PathLike) else file
+    if isinstance(text, str) and "\0" not in text and not text.startswith("/"):
+        if (parts := PurePosixPath(text).parts) and ".." not in parts:
+            return parts
+    raise invalid("file", file, "must be a relative path without ..")
+
+
+def _open_file(path: Path, parent: int, is_write: bool) -> int:
+    """O_NONBLOCK keeps a FIFO from holding the caller, and has no effect on a regular file."""
+    flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC if is_write else os.O_RDONLY
+    flags |= os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY
+    refusal = SandboxError(f"{path} must be a regular file, and not a symlink to one")
+    try:
+        file = os.open(path.name, flags, 0o666, dir_fd=parent)
+    except OSError as error:
+        if error.errno in (errno.ELOOP, errno.ENXIO, errno.EISDIR):
+            raise refusal from None
+        raise
+    mode = os.fstat(file).st_mode
+    if not stat.S_ISREG(mode):
+        os.close(file)
+        raise refusal
+    if is_write:
+        _set_mode(file, mode & 0o777 | 0o666)
+    return file
+
+
+def _open_directory(
+    path: Path, parent: int | None, mode: int | None, opened: contextlib.ExitStack
+) -> int:
+    """Makes a missing directory, unless ``mode`` is None."""
     name = str(path) if parent is None else path.name
-    with contextlib.suppress(FileExistsError):
-        os.mkdir(name, mode, dir_fd=parent)
+    if mode is not None:
+        with contextlib.suppress(FileExistsError):
+            os.mkdir(name, mode, dir_fd=parent)
     try:
         directory = os.open(name, _OPEN_FLAGS, dir_fd=parent)
     except NotADirectoryError:
@@ -153,11 +213,11 @@ def _open_directory(path: Path, parent: int | None, mode: int, opened: contextli
     return directory
 
 
-def _set_mode(directory: int, mode: int) -> None:
-    """The umask has no say, and the owner of a directory that is no longer ours has the last."""
-    if os.fstat(directory).st_mode & 0o777 != mode:
+def _set_mode(descriptor: int, mode: int) -> None:
+    """The umask has no say, and the owner of a file that is no longer ours has the last."""
+    if os.fstat(descriptor).st_mode & 0o777 != mode:
         with contextlib.suppress(PermissionError):
-            os.fchmod(directory, mode)
+            os.fchmod(descriptor, mode)
 
 
 def _check_names(field: str, names: Sequence[str]) -> tuple[str, ...]:

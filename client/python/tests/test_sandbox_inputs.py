@@ -1,0 +1,103 @@
+"""What reaches the docker command, and the gateway's access to files that a sandbox can change."""
+
+import asyncio
+import json
+import os
+import sys
+
+import pytest
+from sandbox_bed import ID, IDENTITY, PAIR
+
+from tenure import InvalidError
+from tenure.sandbox import BackendError, DockerBackend, Layout, SandboxError, Spec
+
+KEY = "-----BEGIN-----\nsecret\n"
+
+
+def docker_run(tmp_path, spec, program="docker"):
+    """The arguments and the environment that `docker run` gets."""
+    path = tmp_path / program
+    path.write_text(f"#!{sys.executable}\nimport json, os, sys\n"
+                    "json.dump([sys.argv, dict(os.environ)], open(sys.argv[0] + '.json', 'w'))\n"
+                    "sys.exit(1)\n")
+    path.chmod(0o755)
+    with pytest.raises(BackendError):
+        asyncio.run(DockerBackend("image", docker=[str(path)]).create(ID, IDENTITY, spec=spec))
+    return json.loads(path.with_suffix(".json").read_text())
+
+
+def test_long_and_multiline_values_stay_off_the_command_line(tmp_path):
+    env = {"SSH_PRIVATE_KEY": KEY, "LONG": "secret" * 5000}
+    words, seen = docker_run(tmp_path, Spec(env=env))
+    assert "secret" not in str(words) and {f"--env={name}" for name in env} <= set(words)
+    assert env.items() <= seen.items() and seen["PATH"] == os.environ["PATH"]
+
+
+@pytest.mark.parametrize("program, name", [
+    ("docker", "DOCKER_CONTEXT"), ("docker", "LD_PRELOAD"), ("docker", "https_proxy"),
+    ("docker", "OF_THE_GATEWAY"), ("wrapper", "KEY"),
+])
+def test_a_value_neither_steers_docker_nor_is_lost_in_a_wrapper(
+        tmp_path, monkeypatch, program, name):
+    monkeypatch.setenv("OF_THE_GATEWAY", "1")
+    words, seen = docker_run(tmp_path, Spec(env={name: KEY}), program)
+    assert f"--env={name}={KEY}" in words and seen.get(name) != KEY
+
+
+def test_a_variable_that_no_process_can_have_is_refused():
+    DockerBackend("image").check_spec(Spec(env={"A": "x" * 131_000}))
+    with pytest.raises(InvalidError, match="128 KiB"):
+        DockerBackend("image").check_spec(Spec(env={"A": "é" * 66_000}))
+
+
+def test_limits_are_written_as_docker_reads_them(tmp_path):
+    words, _ = docker_run(tmp_path, Spec(options={"cpus": 1 / 3, "memory": "1Gi", "user": "kai"}))
+    assert {"--cpus=0.333333333", "--memory=1Gib", "--user=kai"} <= set(words)
+
+
+@pytest.mark.parametrize("network, host", [("ab", "10.0.1.2"), ("abcdef012345", "10.0.0.2")])
+def test_a_network_is_found_by_name_or_else_by_id(network, host):
+    networks = json.dumps({"first": {"NetworkID": "abcdef0123456789", "IPAddress": "10.0.0.2"},
+                           "ab": {"NetworkID": "0123", "IPAddress": "10.0.1.2"}})
+    line = "\t".join(("c0ffee", "running", "Up", ID, IDENTITY, "", f"sandboxes-{ID}", "", ""))
+    script = f"case $1 in ps) echo '{line}';; inspect) echo '{networks}';; esac"
+    backend = DockerBackend("image", docker=["sh", "-c", script, "docker"], port=80,
+                            ready_path=None, network=network)
+    assert asyncio.run(backend.find(ID)).url == f"http://{host}:80"
+
+
+def test_a_file_from_the_gateway_is_open_to_any_uid_of_the_sandbox(tmp_path):
+    layout, umask = Layout(tmp_path / "root"), os.umask(0o077)
+    try:
+        for content in (b"a longer text", b"Q3"):
+            with layout.open(*PAIR, "uploads", "2026/report.txt", "wb") as file:
+                file.write(content)
+    finally:
+        os.umask(umask)
+    path = layout.path(*PAIR, "uploads") / "2026/report.txt"
+    assert [one.stat().st_mode & 0o777 for one in (path, path.parent)] == [0o666, 0o777]
+    with layout.open(*PAIR, "uploads", "2026/report.txt") as file:
+        assert file.read() == b"Q3"
+    with pytest.raises(FileNotFoundError):
+        layout.open(*PAIR, "uploads", "2027/report.txt")
+    assert os.listdir(path.parent.parent) == ["2026"]
+
+
+@pytest.mark.parametrize("mode", ["rb", "wb"])
+def test_the_gateway_opens_only_regular_files_inside_the_directory(tmp_path, mode):
+    layout = Layout(tmp_path / "root")
+    layout(*PAIR)
+    uploads, outside = layout.path(*PAIR, "uploads"), tmp_path / "outside"
+    outside.write_text("kept")
+    (uploads / "link").symlink_to(outside)
+    (uploads / "dangling").symlink_to(tmp_path / "new")
+    (uploads / "parent").symlink_to(tmp_path)
+    (uploads / "directory").mkdir()
+    os.mkfifo(uploads / "fifo")
+    for file in ("link", "dangling", "parent/outside", "directory", "fifo"):
+        with pytest.raises(SandboxError):
+            layout.open(*PAIR, "uploads", file, mode)
+    for file in ("../outputs/a", str(outside), "", ".", "a\0", None):
+        with pytest.raises(InvalidError):
+            layout.open(*PAIR, "uploads", file, mode)
+    assert outside.read_text() == "kept" and not (tmp_path / "new").exists()
