@@ -11,7 +11,7 @@
 #include "node/net/peer_frame.h"
 #include "node/net/tls/join_token.h"
 
-#define JOINERS_MAX 64u /* as many as links let in at one time */
+#define JOINERS_MAX 64u /* as many joining nodes as the links accept at once */
 #define JOINER_NS   (4000 * NS_PER_MS)
 
 #define WHY_USED_UP "the invitation is used up"
@@ -21,26 +21,26 @@ struct admission {
     struct roster *roster;
     struct keyring *keyring;
     struct rotation *rotation;
-    struct peer_table *peers;        /* the address book's */
-    struct credentials *credentials; /* the keyring's */
-    struct list joiners;             /* of struct guest */
+    struct peer_table *peers;        /* borrowed from the address book */
+    struct credentials *credentials; /* borrowed from the keyring */
+    struct list joiners;             /* of struct joiner */
     uint32_t joiner_count;
 };
 
-/* A newcomer whose admission is under way. */
+/* A joining node whose JOIN request is being processed. */
 struct joiner {
     struct admission *admission;
     struct list link;
-    uint64_t number; /* of its link */
+    uint64_t number; /* the number of its link, for links_answer() */
     struct dispatch_call call;
     struct proto_request request;
     uint8_t hash[INVITE_HASH_LEN];
     uint64_t node_id;
-    bool invited;   /* it has the secret of an invitation, as far as this node knows */
+    bool invited;   /* true if its secret matches an invitation that this node knows */
     struct buf csr; /* its request for a certificate */
 };
 
-/* Who waits for an admission to be carried out. */
+/* A peer whose ADMIT request waits for the configuration change to complete. */
 struct admit_call {
     struct admission *admission;
     uint64_t peer_id;
@@ -113,7 +113,7 @@ void admission_on_join(struct admission *admission, uint64_t number, struct slic
     }
     if (st == STATUS_OK) {
         joiner->request = (struct proto_request){
-            .method = PROTO_METHOD_CLUSTER_INVITE, /* what comes nearest */
+            .method = PROTO_METHOD_CLUSTER_INVITE, /* the closest method to this operation */
             .op = {.kind = OP_KIND_ADMIT,
                    .invite = slice_from(joiner->hash, sizeof joiner->hash),
                    .node_id = joiner->node_id,
@@ -134,9 +134,9 @@ void admission_on_join(struct admission *admission, uint64_t number, struct slic
     }
 }
 
-/* May it come in? Its uses are the state machine's to count, but whoever finds none left costs the
- * log nothing; nor is one lost to a cluster that has no room. Only who was invited hears who leads,
- * and has his request read. */
+/* Returns OK if the node may join. The state machine counts the uses of an invitation, but checking
+ * here keeps hopeless requests out of the log, and wastes no use on a full cluster. Only for a node
+ * with an invitation is the certificate request parsed and the leader revealed. */
 static enum status validate_join(struct admission *admission, const struct frame_join *join,
                                  struct joiner *joiner, const char **out_why)
 {
@@ -285,7 +285,7 @@ void admission_abort(struct admission *admission)
 void admission_on_admit(struct admission *admission, uint64_t peer_id, struct slice payload)
 {
     struct frame_admit admit;
-    /* A node speaks for itself only. */
+    /* A node may request admission only for itself. */
     if (frame_admit_decode(payload, &admit) != STATUS_OK || admit.node_id != peer_id) {
         return;
     }
@@ -313,8 +313,7 @@ static void on_added(void *ctx, enum status status)
     struct admission *admission = call->admission;
     LOG_EVENT(admission->context->log, LOG_LEVEL_INFO, "admitted", log_id("peer", call->peer_id),
               log_text("status", status_name(status)));
-    if (admission->context->phase !=
-        NODE_PHASE_CLOSING) { /* then the links are closed too, or gone */
+    if (admission->context->phase != NODE_PHASE_CLOSING) { /* when closing, the links are gone */
         admit_reply(admission, call->peer_id, status);
     }
     free(call);

@@ -8,8 +8,8 @@
 #include "fsm/base/check.h"
 #include "node/os/wall_clock.h"
 
-/* Who asked for a cluster, and waits: also when nobody hears the answer any more, so that a birth
- * which hangs must not gather them without end. */
+/* The most `cluster init` calls that may wait. A call stays in the list even after its client has
+ * gone, so a hanging bootstrap must not collect them without limit. */
 #define INIT_CALLS_MAX 64u
 
 #define TEXT_LATE "this node belonged to the cluster already: nothing was changed"
@@ -18,7 +18,7 @@ struct init_call {
     struct list link;
     context_done_cb cb;
     void *call;
-    bool late; /* it was there, or on its way, when this one asked */
+    bool late; /* the cluster existed, or was being bootstrapped, before this call */
 };
 
 struct bootstrap {
@@ -26,7 +26,7 @@ struct bootstrap {
     struct keyring *keyring;
     struct seeds *seeds;
     struct member_claims *claims;
-    struct list callers; /* of struct founder */
+    struct list callers; /* of struct init_call */
     uint32_t caller_count;
     bool under_way;
 };
@@ -51,12 +51,13 @@ void bootstrap_destroy(struct bootstrap *bootstrap)
     free(bootstrap);
 }
 
-/* OK: a cluster is there, or on its way. Whoever asks while it is waits for the same birth. */
+/* OK means that a cluster exists or is being bootstrapped. Calls that arrive during a bootstrap all
+ * wait for it. */
 enum status bootstrap_init_cluster(struct bootstrap *bootstrap, const struct proto_request *request,
                                    const char **out_detail, context_done_cb cb, void *call)
 {
     if (bootstrap->context->phase == NODE_PHASE_CLOSING) {
-        return STATUS_CLOSING; /* the founders have been told already */
+        return STATUS_CLOSING; /* pending calls have been answered already */
     }
     if (bootstrap->caller_count >= INIT_CALLS_MAX) {
         *out_detail = "the bootstrap is in progress, and 64 requests already wait for it";

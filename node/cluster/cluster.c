@@ -7,8 +7,8 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
-#define TICK_NS      (200 * NS_PER_MS)  /* while this node is not a member yet */
-#define TICK_SLOW_NS (5000 * NS_PER_MS) /* afterwards nothing here is urgent */
+#define TICK_NS      (200 * NS_PER_MS)  /* tick interval until this node is a member */
+#define TICK_SLOW_NS (5000 * NS_PER_MS) /* tick interval of a member with nothing urgent to do */
 
 static void on_part_closed(void *ctx);
 static void on_moved(void *ctx);
@@ -17,7 +17,7 @@ static bool misses_member(void *ctx);
 static void on_listed(void *ctx, bool listed);
 static void on_entered(void *ctx);
 
-/* --- life */
+/* --- lifecycle */
 
 struct cluster *cluster_create(struct context *context)
 {
@@ -198,7 +198,7 @@ void cluster_on_view(struct cluster *cluster)
         context_wake(context); /* for trust_sync_tick() */
     }
     if (view.serving && !last->serving) {
-        rotation_expect_joiner(cluster->rotation); /* the last leader may have let one in */
+        rotation_expect_joiner(cluster->rotation); /* the previous leader may have invited one */
     }
     if (view.leader_id == 0 && last->leader_id != 0) {
         dns_refresh(cluster->dns);
@@ -269,7 +269,7 @@ static void on_moved(void *ctx)
     seeds_announce_self(cluster->seeds);
 }
 
-/* Without the token that it waits for, the node could say nothing to a leader. */
+/* Returns false while the node waits for its join token, without which it cannot ask to join. */
 static bool wants_seeds(void *ctx)
 {
     const struct cluster *cluster = ctx;
@@ -326,7 +326,7 @@ static void on_link_down(void *ctx, uint64_t peer_id)
         dns_refresh(cluster->dns);
     }
     if (node_id_is_ephemeral(peer_id) && cluster->context->view.leader) {
-        context_wake(cluster->context); /* a rotation waits for it no more */
+        context_wake(cluster->context); /* a rotation no longer waits for this peer */
     }
 }
 
@@ -350,8 +350,9 @@ static void on_link_resumed(void *ctx, uint64_t peer_id)
     }
 }
 
-/* An ephemeral node asks; it answers nothing and says nothing of the log or of who leads. Each
- * receiver of these frames refuses what only an administrator may ask. */
+/* Returns true if an ephemeral peer may send this frame type. Such a peer only makes requests: it
+ * answers none, and reports nothing about the log or the leader. Each handler of these frames
+ * refuses requests that only an administrator may make. */
 static bool is_for_ephemeral_peers(enum frame_type type)
 {
     return type == FRAME_TYPE_FORWARD || type == FRAME_TYPE_READ_POINT ||
@@ -384,7 +385,7 @@ static void on_frame(void *ctx, uint64_t peer_id, enum frame_type type, struct s
         trust_sync_on_trust(cluster->trust_sync, peer_id, payload);
     } else {
         uint64_t now_ns = loop_refresh_ns(context->loop);
-        context_report_stall(context); /* before what waited in it is judged */
+        context_report_stall(context); /* before handling frames delayed by a stall */
         dispatch_receive(context->dispatch, peer_id, type, payload, now_ns);
     }
 }

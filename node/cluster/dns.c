@@ -1,18 +1,18 @@
-/* Host names: where this node is reached, and where members may be found (M13).
+/* Resolves this node's own host name and those of the seeds.
  *
- * Names are all that stays when every node of a cluster gets another address at once, so they are
- * looked up anew each time: in rounds, one name after the other, half a second apart, for as long
- * as this node's own name leads nowhere or no leader is known. A cluster that has a leader needs
- * no other names: its members tell each other where they are. Each goes on looking its own one up,
- * since a name server may say for a while where it was before. For the same reason a node with
- * --bootstrap-expect keeps resolving its list, ever more rarely, to know whether it is on it.
+ * When all nodes of a cluster get new addresses at once, only their names stay the same, so results
+ * are never cached. The names are resolved one after the other, in rounds half a second apart,
+ * while this node's own name does not resolve or no leader is known. A cluster with a leader needs
+ * no seeds, since its members exchange their addresses. Each node keeps resolving its own name,
+ * because a name server may return the old address for a while. For the same reason a node with
+ * --bootstrap-expect keeps resolving its list, at growing intervals, to know whether it is on it.
  *
- * A voter or standby that misses another one also looks the names up: that member may have been
+ * A voter or standby that misses another one also resolves the seeds: that member may have been
  * emptied and moved, and must be claimed before it bootstraps (formation/member_claims.h).
  *
- * This node speaks with others only once it can say where it is reached. Where its own name can't
- * be looked up that is where it was last: a name server that is down must not keep a cluster from
- * coming back whose nodes are where they were. */
+ * This node talks to peers only once it has an address to advertise. If its own name does not
+ * resolve, it uses its last address, so that a failed name server cannot keep a cluster from
+ * restarting at unchanged addresses. */
 #include "node/cluster/dns.h"
 
 #include <stdio.h>
@@ -26,16 +26,17 @@
 #include "fsm/base/units.h"
 #include "node/os/resolver.h"
 
-#define OWN      0u                /* place of this node's own name */
-#define AGAIN_NS (500 * NS_PER_MS) /* between two rounds */
-#define SAID_NS  (60 * NS_PER_S)   /* between two lines about one name */
+#define OWN      0u                /* index of this node's own name in `items` */
+#define AGAIN_NS (500 * NS_PER_MS) /* pause between two rounds of lookups */
+#define SAID_NS  (60 * NS_PER_S)   /* interval between warnings about one name */
 
-/* Who moves greets everybody anew. A name that leads elsewhere each time must not cost all links
- * each time that one breaks. */
+/* After its advertised address has changed, the node keeps the new one for this long. A change
+ * repeats the handshake on every link, so a name that resolves differently each time must not cost
+ * all links whenever one breaks. */
 #define SETTLES_NS (10 * NS_PER_S)
-#define CHECK_NS   (60 * NS_PER_S) /* from then on, between two looks at the own name */
+#define CHECK_NS   (60 * NS_PER_S) /* interval between later lookups of this node's own name */
 
-#define NAMES_MAX (1u + 2u * CONFIG_JOIN_MAX) /* its own, those of `join`, those of a token */
+#define NAMES_MAX (1u + 2u * CONFIG_JOIN_MAX) /* this node's, those of --join and of a token */
 
 struct host_name {
     struct endpoint endpoint;
@@ -52,8 +53,8 @@ struct dns {
     uint64_t at_ns;                    /* when the timer is due; UINT64_MAX: it is off */
     struct host_name items[NAMES_MAX]; /* first this node's own, empty if it has none */
     unsigned count;
-    unsigned next;        /* in the round that is under way */
-    bool found_itself;    /* at the last look-up of its own name */
+    unsigned next;        /* index of the next name to resolve in this round */
+    bool found_itself;    /* the last lookup of this node's name gave a usable address */
     uint64_t moved_ns;    /* when the advertised address last changed */
     bool listed_as_given; /* a seed is this node's address or advertised name */
     uint64_t list_due_ns; /* when the seeds are resolved next although a leader is known */
@@ -78,7 +79,7 @@ static void complain_unreachable(struct dns *dns, const struct address *first);
 static bool move(struct dns *dns, const char *address);
 static void complain(struct dns *dns, struct host_name *name, const char *why);
 
-/* --- life */
+/* --- lifecycle */
 
 struct dns *dns_create(struct context *context, struct address_book *book,
                        const struct dns_callbacks *callbacks)
@@ -92,7 +93,7 @@ struct dns *dns_create(struct context *context, struct address_book *book,
     if (context->config.advertise[0] != '\0') {
         enum status st =
             endpoint_parse(slice_text(context->config.advertise), &dns->items[OWN].endpoint);
-        CHECK(st == STATUS_OK); /* the configuration was judged */
+        CHECK(st == STATUS_OK); /* the configuration was validated */
     }
     if (context->config.listen_both_families && lacks_ipv6()) {
         context->config.listen_both_families = false;
@@ -108,7 +109,8 @@ void dns_destroy(struct dns *dns)
     free(dns);
 }
 
-/* The kernel was built or started without it, or a sandbox forbids the family. */
+/* Returns true if IPv6 is unavailable: the kernel was built or started without it, or a sandbox
+ * forbids it. */
 static bool lacks_ipv6(void)
 {
     int fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -140,7 +142,7 @@ bool dns_has_own_name(const struct dns *dns)
 
 /* --- seeds */
 
-/* A list may be everybody's, and then has this node as well. */
+/* All nodes may share one list of seeds, which then includes this node. */
 void dns_add_seed(struct dns *dns, const char *text)
 {
     struct endpoint endpoint;
@@ -157,7 +159,7 @@ void dns_add_seed(struct dns *dns, const char *text)
         return;
     }
     if (!parsed || literal) {
-        links_add_seed(dns->context->links, text); /* which says what it can't use */
+        links_add_seed(dns->context->links, text); /* the links report an unusable address */
         return;
     }
     unsigned idx = OWN + 1;
@@ -197,7 +199,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
     struct dns *dns = ctx;
     dns->at_ns = UINT64_MAX;
     if (resolver_is_busy(dns->resolver)) {
-        wake(dns, now_ns + AGAIN_NS); /* what it has asked already may be out of date */
+        wake(dns, now_ns + AGAIN_NS); /* the running lookup may be out of date */
         return;
     }
     dns->next = OWN;
@@ -264,7 +266,7 @@ static void on_found(void *ctx, const struct address *found, unsigned count, con
     CHECK(dns->next < dns->count);
     struct host_name *name = &dns->items[dns->next];
     if (dns->context->phase != NODE_PHASE_RUNNING || dns->context->failed) {
-        return; /* whoever stops needs nobody any more */
+        return; /* a stopping node needs no addresses */
     }
     if (count == 0 && (dns->next == OWN || seeks_leader(dns))) {
         complain(dns, name, why);
@@ -318,9 +320,10 @@ static void find_itself(struct dns *dns, const struct address *found, unsigned c
     }
 }
 
-/* Where the choice of family was left to the node, IPv4 comes first: peers that listen on it alone
- * can't send datagrams over IPv6. And a name that stands for ::1 alone is no accident, as a host's
- * own name for 127.0.1.1 is. */
+/* Picks the address to advertise among those of this node's name; returns false if none is usable.
+ * If the node listens on both families it prefers IPv4, because peers that listen only on IPv4
+ * cannot send datagrams over IPv6. A name that resolves only to ::1 is taken as deliberate, unlike
+ * a host name that resolves to 127.0.1.1. */
 static bool choose_own(const struct dns *dns, const struct address *found, unsigned count,
                        const struct address *present, struct address *out_address)
 {
@@ -351,7 +354,7 @@ static void complain_unreachable(struct dns *dns, const struct address *first)
     complain(dns, &dns->items[OWN], why);
 }
 
-/* False: where this node may not be reached. */
+/* Makes the links advertise `address`. Returns false if they refuse that address. */
 static bool move(struct dns *dns, const char *address)
 {
     struct context *context = dns->context;

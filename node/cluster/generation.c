@@ -1,15 +1,16 @@
-/* One cluster, several generations: what becomes of a node that meets another table of its cluster.
+/* Decides what a node does when it meets another generation of its cluster.
  *
  * A recovery goes on with the table of one survivor, under a higher generation. The nodes that it
  * left behind may still be a majority of the old cluster, and serve until they meet the new one:
  *
- *   the other is newer       this node stops and stays so. A node without a log goes over to it
- *   the other is older       it stops, and what it granted since the recovery is lost just now
- *   two of one generation    both stop, until a person has recovered one of them again: then it is
- *                            the newer, and its tokens and graces begin behind all that either gave
+ *   the other is newer       this node stops permanently. A node without a log joins the other
+ *   the other is older       the other stops, and its grants since the recovery are lost now
+ *   two of one generation    both stop, until an operator recovers one of them again. That one is
+ *                            then newer, and its tokens and grace periods begin after those of both
  *
- * Of two clusters of one generation several nodes may be left that met nobody, and go on. They have
- * outlived another table as well: so who stops says that first. */
+ * When two clusters have the same generation, some nodes may never meet the other cluster, and
+ * keep running. The other cluster's leases are lost to them too, so a node that stops first
+ * records that loss in its own cluster. */
 #include "node/cluster/generation.h"
 
 #include <stdlib.h>
@@ -20,17 +21,17 @@
 #include "node/cluster/superseded.h"
 #include "node/os/wall_clock.h"
 
-/* So long an older node may go on after we met it: until it has read our answer, and its turn has
- * ended. A link gives it as much to take the answer. */
+/* How long a node of an older generation may keep serving after this node met it: until it has read
+ * the answer and finished its turn. A link waits just as long to deliver the answer. */
 #define ENDS_NS (1000 * NS_PER_MS)
-#define LOSS_NS (5000 * NS_PER_MS) /* to be known to the cluster; then it is said again */
+#define LOSS_NS (5000 * NS_PER_MS) /* timeout for committing a loss, which is then resubmitted */
 
 struct generation {
     struct context *context;
     struct roster *roster;
     struct seeds *seeds;
-    bool unreported; /* the cluster has to be told of a loss, or told again */
-    bool submitted;  /* the call is under way */
+    bool unreported; /* a loss still has to be submitted, or submitted again */
+    bool submitted;  /* `call` is pending */
     bool delays_stop;
     uint64_t ends_ns; /* until then an older node that was met may still serve */
     struct dispatch_call call;
@@ -63,7 +64,7 @@ void generation_on_met(struct generation *generation, const struct cluster_ident
     struct replica_view view;
     replica_view(context->replica, &view);
     if (theirs->generation < view.identity.generation && context->config.ephemeral) {
-        return; /* the older node goes on: it takes no such news from this one */
+        return; /* an older node does not stop on an ephemeral node's word */
     }
     if (theirs->generation < view.identity.generation) {
         uint64_t now_ns = loop_now_ns(context->loop);
@@ -78,8 +79,8 @@ void generation_on_met(struct generation *generation, const struct cluster_ident
     }
 }
 
-/* A node without a log has nothing that belongs to the old generation, and asks to be admitted to
- * the new one. */
+/* Moves this node to the newer generation, and returns true on success. Only a node without a log
+ * can move: it holds nothing of the old generation, and asks to be admitted to the new one. */
 static bool follow(struct generation *generation, const struct cluster_identity *theirs)
 {
     struct context *context = generation->context;
@@ -93,7 +94,7 @@ static bool follow(struct generation *generation, const struct cluster_identity 
     roster_set_admitted(generation->roster, false);
     roster_forget_announced(generation->roster);
     seeds_announce_self(generation->seeds);
-    dispatch_begin_anew(context->dispatch); /* behind the last word of the old links */
+    dispatch_begin_anew(context->dispatch); /* after the old links' last events */
     context_wake(context);
     return true;
 }
@@ -140,7 +141,8 @@ void generation_tick(struct generation *generation, uint64_t now_ns)
     generation->submitted =
         dispatch_submit(generation->context->dispatch, &generation->call, now_ns) == STATUS_OK;
     generation->unreported =
-        !generation->submitted || now_ns < generation->ends_ns; /* once more, behind its very end */
+        /* Again after the older node has stopped. */
+        !generation->submitted || now_ns < generation->ends_ns;
     loop_timer_set(generation->context->tick, now_ns + ENDS_NS);
 }
 

@@ -1,20 +1,21 @@
 /* Becoming a member with a join token.
  *
- *   newcomer                                        leader
- *      │ TLS: knows the authority by its fingerprint   │
- *      ├─ JOIN: secret, request for a certificate ────►│ is it good, by the common time?
+ *   joining node                                    leader
+ *      │ TLS: knows the CA by its fingerprint          │
+ *      ├─ JOIN: secret, request for a certificate ────►│ valid, by the majority's clock?
  *      │                                               ├─ admit: counted in the replicated state
  *      │◄─ JOIN_REPLY: certificate, trust ─────────────┤ sign
  *      ├─ both on the disk, then the identity          │
  *      └─ from here on a peer like any other: mutual TLS, ADMIT
  *
- * The newcomer's key is on its disk before it asks, and its id belongs to the key: so it may ask
- * again, in this life or the next, and is counted once.
+ * The joining node stores its key before it asks, and its id is derived from the key. So it may ask
+ * again, even after a restart, and uses the invitation only once.
  *
- * A member may ask as well, if it has no certificate yet because the cluster spoke in clear. Its
- * key says that it is one, so its invitation is not counted and nothing has to be written, and
- * whoever has the authority's key answers: the first member that speaks TLS has no majority to
- * lead. It does need one: an id is 64 bits of a key's hash, too few to keep strangers out. */
+ * A member may also send JOIN, if it has no certificate because the cluster ran in plaintext.
+ * Its key shows that it is a member, so the use of the invitation is not counted and nothing is
+ * written. Any node with the CA's key answers, since the first member that uses TLS has no
+ * majority to lead. The member still needs an invitation: an id is only 64 bits of a key's hash,
+ * too few to authenticate a peer. */
 #include "node/cluster/join.h"
 
 #include <stdio.h>
@@ -29,11 +30,11 @@
 #include "node/net/tls/session.h"
 #include "node/os/wall_clock.h"
 
-#define ALONE_NS      (3000 * NS_PER_MS) /* until the first line about no answer */
-#define REFUSED_NS    (2000 * NS_PER_MS) /* who is refused twice, so far apart, gives up */
-#define UNANSWERED_NS (60 * NS_PER_S)    /* between two lines about it */
-#define REFUSAL_NS    (10 * NS_PER_S)    /* for so long a refusal stands for later ones */
-#define REPEATED_NS   (60 * NS_PER_S)    /* between two lines that say the same */
+#define ALONE_NS      (3000 * NS_PER_MS) /* delay before logging that no seed answers */
+#define REFUSED_NS    (2000 * NS_PER_MS) /* a node that is refused twice, this far apart, stops */
+#define UNANSWERED_NS (60 * NS_PER_S)    /* interval between `join_unanswered` log lines */
+#define REFUSAL_NS    (10 * NS_PER_S)    /* how long a refusal is shown in the status */
+#define REPEATED_NS   (60 * NS_PER_S)    /* interval between log lines with the same reason */
 
 #define WHY_NO_TLS "a join token needs TLS, which is off on this node"
 #define WHY_NO_TOKEN                                                                               \
@@ -48,11 +49,11 @@ _Static_assert(PEER_FRAME_SECRET_LEN == JOIN_TOKEN_SECRET_LEN, "a token's secret
 _Static_assert(PEER_FRAME_TRUST_LEN_MAX == CREDENTIALS_TEXT_LEN_MAX, "as does trust");
 _Static_assert(INVITE_HASH_LEN == JOIN_TOKEN_HASH_LEN, "and its hash the table of invitations");
 
-/* The last refused link of a node that is in no cluster: it dials more than once a second, and may
- * do so for ever. */
+/* The last refused link of a node that is in no cluster. It limits repeated log lines, since the
+ * node dials more than once a second and may do so forever. */
 struct join_refusal {
     char why[LINK_FRAME_WHY_LEN_MAX + 1];
-    uint64_t at_ns;     /* 0: there was none */
+    uint64_t at_ns;     /* when the link was refused; 0: never */
     uint64_t logged_ns; /* when this reason was last logged */
 };
 
@@ -62,12 +63,12 @@ struct join {
     struct roster *roster;
     struct keyring *keyring;
     struct seeds *seeds;
-    struct peer_table *peers;        /* the address book's */
-    struct credentials *credentials; /* the keyring's */
+    struct peer_table *peers;        /* borrowed from the address book */
+    struct credentials *credentials; /* borrowed from the keyring */
     uint64_t denied_ns;              /* when a leader first refused the token; 0: none has */
     uint64_t unanswered_ns;          /* when to log next that no seed answers; 0: not set yet */
     uint64_t answered_ns;            /* see join_answered_ns() */
-    bool unanswered;                 /* that was logged, and none has answered since */
+    bool unanswered;                 /* no seed has answered for a while */
     struct join_refusal outbound;    /* of a link that this node dialled: shown in its status */
     struct join_refusal inbound;     /* of one that it accepted: only logged */
     uint64_t certificate_ns;         /* when a dialled link last failed over a certificate */
@@ -120,7 +121,8 @@ enum status join_check(struct join *join, bool is_new, char *out_why, size_t why
     return check_kind(join, out_why, why_len);
 }
 
-/* The token decides what the cluster makes of this node, which has to be prepared for that. */
+/* Checks that the token's kind, ephemeral or ordinary, matches the node's configuration. The token
+ * decides which kind of member the cluster creates. */
 static enum status check_kind(const struct join *join, char *out_why, size_t why_len)
 {
     const struct join_token *token = seeds_token(join->seeds);
@@ -137,7 +139,8 @@ void join_restart(struct join *join)
     char why[sizeof join->outbound.why];
     join->denied_ns = 0;
     if (node_config_uses_tls(&join->context->config)) {
-        CHECK(ask(join, why, sizeof why) == STATUS_OK); /* it did before, and writes no file */
+        /* It succeeded before, and writes no file. */
+        CHECK(ask(join, why, sizeof why) == STATUS_OK);
     }
     seeds_announce_self(join->seeds);
 }
@@ -243,7 +246,8 @@ uint64_t join_answered_ns(const struct join *join)
     return join->answered_ns;
 }
 
-/* A member that was told to join: done long ago, unless it is another cluster's member. */
+/* Handles a member that was started with a join token. It needs the token only if it lacks a
+ * certificate. Fails with INCOMPATIBLE if the token is for another cluster. */
 static enum status stay(struct join *join, const struct replica_view *view, char *out_why,
                         size_t why_len)
 {
@@ -267,14 +271,15 @@ static enum status stay(struct join *join, const struct replica_view *view, char
     return STATUS_INCOMPATIBLE;
 }
 
-/* Nobody has told a newcomer the time yet (majority_clock.h). */
+/* Returns this node's own wall clock, since a joining node has no peers' clocks to compare
+ * (majority_clock.h). */
 static uint64_t on_time(void *ctx)
 {
     (void)ctx;
     return node_wall_known_s();
 }
 
-/* Prepare the links to ask each seed. */
+/* Builds the JOIN request, and has the links send it to each seed. */
 static enum status ask(struct join *join, char *out_why, size_t why_len)
 {
     if (!node_config_uses_tls(&join->context->config)) {
@@ -292,7 +297,7 @@ static enum status ask(struct join *join, char *out_why, size_t why_len)
     memcpy(options.cluster_id, seeds_token(join->seeds)->cluster_id, CLUSTER_ID_LEN);
     struct certificate_why why;
     struct tls *tls = tls_create(&options, &why);
-    CHECK(tls != NULL); /* there is nothing in it that could be wrong */
+    CHECK(tls != NULL); /* these options cannot be invalid */
     links_set_tls(join->context->links, tls);
 
     struct buf request;
@@ -318,8 +323,8 @@ static enum status ask(struct join *join, char *out_why, size_t why_len)
     return STATUS_OK;
 }
 
-/* A dial that leads nowhere says nothing by itself, and the only address of a token may be this
- * node's own. */
+/* A dial that fails logs nothing by itself, and a token's only address may be this node's own, so
+ * the silence has to be reported here. */
 void join_tick(struct join *join, uint64_t now_ns)
 {
     struct replica_view view;
@@ -341,7 +346,7 @@ void join_tick(struct join *join, uint64_t now_ns)
     join->unanswered = true;
     join->unanswered_ns = now_ns + UNANSWERED_NS;
     if (join_why_refused(join) != NULL) {
-        return; /* somebody answers, and the log has what */
+        return; /* a seed answers, and its refusal was logged */
     }
     LOG_EVENT(join->context->log, LOG_LEVEL_WARN, "join_unanswered",
               log_text("addresses", addresses),
@@ -377,7 +382,7 @@ void join_on_reply(struct join *join, const char *address, struct slice payload)
     char why[PEER_FRAME_WHY_LEN_MAX + 1] = "";
     memcpy(why, reply.why.base, reply.why.len);
     why[reply.why.len] = '\0';
-    /* A leader that was replaced and has not noticed knows nothing of the latest invitations. */
+    /* One refusal is not final: a deposed leader may not know the latest invitations. */
     uint64_t now_ns = loop_now_ns(context->loop);
     bool refused = status_class(reply.status) == STATUS_CLASS_NEVER;
     join->denied_ns = refused && join->denied_ns == 0 ? now_ns : join->denied_ns;
@@ -385,7 +390,7 @@ void join_on_reply(struct join *join, const char *address, struct slice payload)
     LOG_EVENT(context->log, never ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN,
               never ? "join_refused" : "join_waits", log_text("address", address),
               log_text("status", status_name(reply.status)), log_text("why", why));
-    if (never) { /* it takes another token */
+    if (never) { /* only a new token can help */
         context_stop(context, NODE_EXIT_REFUSED);
     }
 }
@@ -397,7 +402,7 @@ static void become_member(struct join *join, const struct frame_join_reply *repl
         return;
     }
     if (!keyring_save_now(join->keyring)) {
-        return; /* asked again in a moment */
+        return; /* the node asks again shortly */
     }
     char leader[PEER_FRAME_ADDRESS_LEN_MAX + 1];
     memcpy(leader, reply->address.base, reply->address.len);
@@ -417,8 +422,8 @@ static void become_member(struct join *join, const struct frame_join_reply *repl
     }
 }
 
-/* What came from a member of the cluster that the token names; still, nothing is taken that does
- * not fit. */
+/* Validates the certificate and credentials in a JOIN reply, and adopts them. Returns false if they
+ * do not match this node and its token, even though the sender is a member of that cluster. */
 static bool take_papers(struct join *join, const struct frame_join_reply *reply)
 {
     struct credentials theirs;
@@ -441,7 +446,7 @@ static bool take_papers(struct join *join, const struct frame_join_reply *reply)
     return good;
 }
 
-/* --- with or without one */
+/* --- with or without a join token */
 
 void join_on_cluster_met(struct join *join, const struct cluster_identity *identity,
                          uint64_t peer_id, const char *address)
@@ -452,10 +457,10 @@ void join_on_cluster_met(struct join *join, const struct cluster_identity *ident
         join->context->phase != NODE_PHASE_RUNNING) {
         return;
     }
-    /* In clear it proves nothing by its key, but may have to later. */
+    /* In plaintext the key proves nothing, but the cluster may move to TLS later. */
     uint64_t node_id = keyring_node_id(join->keyring);
     if (!keyring_save_now(join->keyring)) {
-        return; /* asked again in a moment */
+        return; /* the node asks again shortly */
     }
     enum status st = enter_cluster(join, identity, peer_id, address);
     LOG_EVENT(join->context->log, st == STATUS_OK ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR, "joining",
@@ -466,8 +471,8 @@ void join_on_cluster_met(struct join *join, const struct cluster_identity *ident
     }
 }
 
-/* With an identity and without anybody to ask, a node that was killed in between would be alone
- * for good. */
+/* Saves a peer's address and then the cluster's identity. In the other order, a node killed in
+ * between would have an identity but no peer to ask, and would stay alone permanently. */
 static enum status enter_cluster(struct join *join, const struct cluster_identity *identity,
                                  uint64_t peer_id, const char *address)
 {
@@ -476,7 +481,8 @@ static enum status enter_cluster(struct join *join, const struct cluster_identit
     return replica_join_cluster(join->context->replica, identity, keyring_node_id(join->keyring));
 }
 
-/* Whether the log has to say it, again. */
+/* Records a refusal. Returns true if it should be logged: its reason is new, or was last logged at
+ * least REPEATED_NS ago. */
 static bool is_news(struct join_refusal *refusal, const char *why, uint64_t now_ns)
 {
     bool same = refusal->at_ns != 0 && strcmp(refusal->why, why) == 0;
@@ -489,8 +495,8 @@ static bool is_news(struct join_refusal *refusal, const char *why, uint64_t now_
     return true;
 }
 
-/* Anybody can come here and be refused, which says nothing of the cluster that this node looks for.
- */
+/* Inbound refusals are tracked separately: any host can connect and be refused, which says nothing
+ * about the cluster that this node looks for. */
 void join_on_link_refused(struct join *join, const char *address, const char *why, bool dialled)
 {
     struct join_refusal *refusal = dialled ? &join->outbound : &join->inbound;
@@ -546,7 +552,7 @@ void join_request_admission(struct join *join)
     frame_admit_encode(&admit, &payload);
     for (uint32_t i = 0; i < join->peers->count; i++) {
         uint64_t id = join->peers->items[i].id;
-        /* Whoever does not lead says who does, so asking everybody finds the leader. */
+        /* A follower answers with the leader's address, so asking all peers finds the leader. */
         if (known.leader_id == 0 || known.leader_id == id) {
             context_send(join->context, id, FRAME_TYPE_ADMIT, buf_slice(&payload));
         }

@@ -1,4 +1,5 @@
-/* Silence is no reason to begin again: the cluster may only be down, and the token revoked. */
+/* Silence alone never makes a node give up its id: the cluster may only be down, and the token may
+ * have been revoked. */
 #include "node/cluster/rejoin.h"
 
 #include <stdlib.h>
@@ -7,10 +8,11 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
-/* Refusals without a leader that last so long are not those of a node that is starting. */
+/* An ephemeral node joins again after its links were refused for this long with no link to a
+ * leader. Shorter refusals may come from a peer that is still starting. */
 #define REFUSED_NS (2 * NS_PER_S)
 
-/* After refusals for this long, without a word from a member, the cluster counts as gone. */
+/* The cluster counts as gone after links were refused for this long and no member answered. */
 #define GONE_NS (10 * NS_PER_S)
 
 struct rejoin {
@@ -19,10 +21,10 @@ struct rejoin {
     struct discovery *discovery;
     struct keyring *keyring;
     struct join *join;
-    uint64_t first_refused_ns; /* since the leader was last linked; 0: never */
+    uint64_t first_refused_ns; /* the first refusal since the leader was last linked; 0: none */
     uint64_t last_refused_ns;
     uint64_t alone_since_ns; /* the first refusal since a member was last heard; 0: none */
-    uint64_t alone_until_ns; /* the last one */
+    uint64_t alone_until_ns; /* the latest of those refusals */
 };
 
 static bool is_cluster_gone(struct rejoin *rejoin);
@@ -46,7 +48,8 @@ void rejoin_destroy(struct rejoin *rejoin)
     free(rejoin);
 }
 
-/* Other ephemeral nodes come and go, and their addresses pass to anybody. */
+/* Refusals at the address of another ephemeral node are ignored, since such nodes come and go and
+ * their addresses are reused. */
 void rejoin_on_refused(struct rejoin *rejoin, const char *address)
 {
     const struct gossip *gossip = discovery_gossip(rejoin->discovery);
@@ -93,11 +96,12 @@ void rejoin_turn(struct rejoin *rejoin)
     roster_set_admitted(rejoin->roster, false);
     roster_forget_announced(rejoin->roster);
     join_restart(rejoin->join);
-    dispatch_begin_anew(context->dispatch); /* behind the last word of the old links */
+    dispatch_begin_anew(context->dispatch); /* after the old links' last events */
     context_wake(context);
 }
 
-/* A node that has never been in a cluster keeps waiting, or it would exit after each start. */
+/* Returns true if links have been refused for GONE_NS and no member has answered. Always false on a
+ * node that has never been in a cluster, which would otherwise exit after each start. */
 static bool is_cluster_gone(struct rejoin *rejoin)
 {
     if (rejoin->alone_since_ns == 0) {
@@ -115,7 +119,7 @@ static bool is_cluster_gone(struct rejoin *rejoin)
     return !received && rejoin->alone_until_ns - rejoin->alone_since_ns >= GONE_NS;
 }
 
-/* NULL: this node can go on as it is. */
+/* Returns the reason why this node must join again, or NULL if it can keep its id. */
 static const char *why_lost(struct rejoin *rejoin)
 {
     struct replica_view view;

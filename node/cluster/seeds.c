@@ -13,7 +13,9 @@
 #include "node/config/config_text.h"
 #include "node/os/endpoint.h"
 
-#define ALONE_NS (3000 * NS_PER_MS) /* sooner, the token's addresses would only double links */
+/* How long a node is without links before it dials the token's addresses. Dialling sooner would
+ * only duplicate links. */
+#define ALONE_NS (3000 * NS_PER_MS)
 
 #define TOKEN_FILE_LEN_MAX 16384u /* a token, in UTF-16 and with white space to spare */
 
@@ -22,11 +24,11 @@ struct seeds {
     struct discovery *discovery;
     struct keyring *keyring;
     struct dns *dns;
-    struct peer_table *peers; /* the address book's */
+    struct peer_table *peers; /* borrowed from the address book */
     struct join_token token;
     bool has_token;
     bool awaits_token;
-    uint64_t alone_ns; /* since when there is no link; 0: not looked yet */
+    uint64_t alone_ns; /* when a link was last seen up; 0: not checked yet */
 };
 
 static void add_token_seeds(struct seeds *seeds, bool only_names);
@@ -52,7 +54,7 @@ void seeds_destroy(struct seeds *seeds)
     free(seeds);
 }
 
-/* None is no failure. A token is read once: its file may be a pipe. */
+/* Having no token is not a failure. The token is read only once, since its file may be a pipe. */
 enum status seeds_read_token(struct seeds *seeds, char *out_why, size_t why_len)
 {
     struct context *context = seeds->context;
@@ -82,7 +84,7 @@ enum status seeds_read_token(struct seeds *seeds, char *out_why, size_t why_len)
         struct certificate_why why;
         st = join_token_read(token, &seeds->token, &why);
         seeds->has_token = st == STATUS_OK;
-        if (st != STATUS_OK) { /* options.c has checked that of `join` */
+        if (st != STATUS_OK) { /* options.c has validated a token given in `join` */
             (void)snprintf(out_why, why_len, "%.120s: %s", context->config.join_file, why.text);
         }
     }
@@ -139,8 +141,8 @@ void seeds_set_awaits_token(struct seeds *seeds, bool awaits)
     seeds->awaits_token = awaits;
 }
 
-/* Tell links and gossip who we are. A node without a cluster looks for one where seeds were given;
- * a member whose peers all moved finds them there again (M13). */
+/* A node without a cluster looks for one at the seeds. A member dials them too, to find its peers
+ * again if they all have new addresses. */
 void seeds_announce_self(struct seeds *seeds)
 {
     struct context *context = seeds->context;
@@ -161,7 +163,8 @@ void seeds_announce_self(struct seeds *seeds)
     add_token_seeds(seeds, self.node_id != 0 && seeds->peers->count > 0);
 }
 
-/* An address is dialled from now on, but a name is only looked up while the node needs it. */
+/* Adds the token's addresses as seeds, or only its host names. An IP address is dialled from now
+ * on, but a name is resolved only while the node needs it. */
 static void add_token_seeds(struct seeds *seeds, bool only_names)
 {
     const char *at = seeds->has_token ? seeds->token.addresses : "";
@@ -203,7 +206,8 @@ void seeds_describe(const struct seeds *seeds, char out_text[JOIN_TOKEN_ADDRESSE
     }
 }
 
-/* A rotation keeps the anchor only for invitations that it finds at its second step. */
+/* Puts the anchor's public key into an ephemeral token. Refuses during a CA rotation, which keeps
+ * the anchor only for invitations that exist at its second step. */
 static enum status pin_anchor(const struct credentials *credentials, struct join_token *token,
                               const char **out_detail)
 {
@@ -251,8 +255,9 @@ enum status seeds_issue_token(struct seeds *seeds, bool ephemeral,
     return STATUS_OK;
 }
 
-/* This node's first, and before it the name that it has, which holds for longer; then those of the
- * leader and of others, as far as there is room: any of them says who leads. */
+/* Writes the addresses for a new token, as many as fit: this node's host name, which stays valid
+ * longest, then its IP address, the leader's, and those of other members. Any of them can direct a
+ * joining node to the leader. */
 static void write_addresses(const struct seeds *seeds, const struct replica_view *view,
                             char out_text[JOIN_TOKEN_ADDRESSES_LEN_MAX + 1])
 {

@@ -1,4 +1,4 @@
-/* The file says `GENERATION`, or `GENERATION twice`. One that says nothing is a mark as well. */
+/* The file contains `GENERATION` or `GENERATION twice`. An empty file also counts as a marker. */
 #include "node/cluster/superseded.h"
 
 #include <errno.h>

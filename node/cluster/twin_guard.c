@@ -1,5 +1,5 @@
-/* The check at the start runs the loop itself: until there is a dispatcher the replica gets no
- * turn, so a copy of a sole voter elects nobody and grants nothing. */
+/* The check at startup runs the event loop itself. The replica does not run until there is a
+ * dispatcher, so a copy of a sole voter holds no election and grants nothing meanwhile. */
 #include "node/cluster/twin_guard.h"
 
 #include <inttypes.h>
@@ -14,10 +14,13 @@
 #include "fsm/base/units.h"
 #include "node/os/address.h"
 
-#define FILE_NAME    "twin"
-#define PROBATION_NS (5 * NS_PER_S)   /* longer than a supervisor takes to restart a node */
-#define REPORTED_NS  (600 * NS_PER_S) /* longer than its back-off between two starts of a twin */
-#define REPEATED_NS  (60 * NS_PER_S)  /* between two lines about one twin */
+#define FILE_NAME "twin"
+/* How long a node that stopped as a twin probes at its next start. This is longer than a supervisor
+ * takes to restart the original. */
+#define PROBATION_NS (5 * NS_PER_S)
+/* How long a twin is reported. This is longer than a supervisor's back-off between two starts. */
+#define REPORTED_NS (600 * NS_PER_S)
+#define REPEATED_NS (60 * NS_PER_S) /* interval between log lines about one twin */
 
 #define ADVICE                                                                                     \
     "one of the two data directories is a copy; to add a node, start it on an empty directory "    \
@@ -27,7 +30,7 @@ struct twin_guard {
     struct context *context;
     struct address_book *book;
     struct keyring *keyring;
-    uint64_t node_id; /* of the last twin that this node heard of; 0: none */
+    uint64_t node_id; /* the id of the last twin seen; 0: none */
     char address[ADDRESS_TEXT_LEN];
     uint64_t seen_ns;
     uint64_t logged_ns;
@@ -135,7 +138,8 @@ bool twin_guard_describe(const struct twin_guard *twin_guard, char *out_text, si
     return true;
 }
 
-/* False: there is no such file. One that names no address leaves `out_address` as it is. */
+/* Reads the address from the file `twin`, and returns false if there is no such file. An empty file
+ * leaves `out_address` unchanged. */
 static bool read_mark(const char *path, char out_address[PEER_ADDRESS_LEN_MAX])
 {
     struct buf text;

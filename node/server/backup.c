@@ -1,8 +1,8 @@
-/* A snapshot for whoever wants to save one: encoded over some turns of the loop, and then
- * kept while its parts are fetched. One at a time: it may be as large as the table.
+/* The snapshot is encoded over several turns of the loop, and then kept while a client fetches its
+ * parts. There is only one at a time, since it may be as large as the table.
  *
- * A caller that went away in the middle keeps the next one waiting for PAUSE_NS only; one that is
- * merely slow finds its snapshot for RETAINED_NS, unless another was begun since. */
+ * A client that disappears midway blocks the next one for only PAUSE_NS. A slow client's snapshot
+ * is kept for RETAINED_NS, unless another client has begun a new one. */
 #include "node/server/backup.h"
 
 #include <stdlib.h>
@@ -17,11 +17,11 @@
 struct backup {
     struct context *context;
     struct table_copy *copy; /* owned */
-    uint64_t number;         /* of the snapshot; 0: there is none */
+    uint64_t number;         /* random id of the snapshot; 0: there is none */
     uint64_t index;
     uint64_t clock_ms;
     uint64_t used_ns;
-    bool fetched; /* to its end */
+    bool fetched; /* the last part has been fetched */
 };
 
 static enum status begin(struct backup *backup, uint64_t index);
@@ -89,7 +89,7 @@ static enum status begin(struct backup *backup, uint64_t index)
         return STATUS_BUSY;
     }
     if (fsm == NULL || fsm_index(fsm) < index) {
-        return STATUS_INVALID; /* a spare: its leader has answered the read */
+        return STATUS_INVALID; /* a spare has no current table; the leader answered the read */
     }
     uint64_t number = 0;
     while (number == 0) {

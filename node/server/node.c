@@ -1,4 +1,4 @@
-/* Wiring and life of a node. Everything here happens on the loop's thread.
+/* Wires, starts and stops a node. Everything here happens on the loop's thread.
  *
  *   RUNNING ──stop──► TRANSFERRING ──► DRAINING ──► CLOSING ──► the loop stops
  *      │                (a leader only)                ▲
@@ -30,12 +30,14 @@
 #include "node/server/status.h"
 #include "node/server/web.h"
 
-#define WHY_LEN     512u
-#define TRANSFER_NS (1500 * NS_PER_MS) /* three election time-outs */
+#define WHY_LEN 512u
+/* Timeout of the leadership transfer: three election timeouts. */
+#define TRANSFER_NS (1500 * NS_PER_MS)
 #define DRAIN_NS    (2000 * NS_PER_MS)
-#define PORTS_TRIED 16u /* that are free for links, until one is for gossip as well */
+/* With port 0, how many free TCP ports are tried to find one that is also free for UDP. */
+#define PORTS_TRIED 16u
 
-/* The two are written alike today, in headers that do not know each other. */
+/* The two limits are defined alike, but in independent headers. */
 /* NOLINTNEXTLINE(misc-redundant-expression) */
 _Static_assert(FRAME_REPLICA_LEN_MAX == REPLICA_MESSAGE_LEN_MAX,
                "what a replica sends fits a frame, or libraft sends it again for ever");
@@ -49,11 +51,12 @@ struct node {
     struct status_log *status_log;
     struct api *api;
     struct service *service;
-    struct web *web;          /* NULL: there is no HTTP port */
-    struct resp *resp;        /* NULL: there is no Redis port */
-    struct loop_timer *timer; /* whatever dispatcher and replica want next */
-    bool leaving;             /* an ephemeral node gives up its seat before it drains */
-    unsigned parts_open;      /* that close_all waits for */
+    struct web *web;   /* NULL: there is no HTTP port */
+    struct resp *resp; /* NULL: there is no Redis port */
+    /* Wakes the loop for the dispatcher's or the replica's next deadline. */
+    struct loop_timer *timer;
+    bool leaving;        /* this ephemeral node is leaving the cluster before it drains */
+    unsigned parts_open; /* number of parts that close_all() still waits for */
 };
 
 static bool check_machine(struct node *node);
@@ -92,7 +95,7 @@ static uint64_t on_now(void *ctx);
 static struct replica_callbacks replica_callbacks_of(struct node *node);
 static struct service_node service_node_of(struct node *node);
 
-/* --- life */
+/* --- lifecycle */
 
 enum node_exit node_create(const struct config *config, const struct node_callbacks *callbacks,
                            struct node **out_node)
@@ -196,7 +199,8 @@ struct api *node_api(const struct node *node)
     return node->api;
 }
 
-/* Before the loop, which needs descriptors itself. */
+/* Checks the open file limit and OpenSSL; returns false, and logs why, if the node cannot run. Runs
+ * before the loop is created, which needs descriptors itself. */
 static bool check_machine(struct node *node)
 {
     char why[WHY_LEN] = "";
@@ -264,8 +268,9 @@ static enum node_exit open_all(struct node *node)
     return NODE_EXIT_STOPPED;
 }
 
-/* All that can be refused before the first write. Only this yields NODE_EXIT_CONFIG: what fails
- * later, because a port or path was taken meanwhile, is NODE_EXIT_REFUSED. */
+/* Runs every check that is possible before the first write. Only these checks yield
+ * NODE_EXIT_CONFIG; a later failure, because a port or path was taken meanwhile, yields
+ * NODE_EXIT_REFUSED. */
 static enum node_exit check_start(struct node *node)
 {
     char why[WHY_LEN] = "";
@@ -283,8 +288,9 @@ static enum node_exit check_start(struct node *node)
     return code == NODE_EXIT_STOPPED ? check_addresses(node) : code;
 }
 
-/* Where a node runs on this directory, port and socket are taken to be its own: a start will fail
- * at the lock, and a check is about the next start. */
+/* Checks that the ports and sockets can be opened. If a node is running on this data directory,
+ * those in use are assumed to be its own: a real start will fail at the directory's lock, and
+ * --check-config is about the next start. */
 static enum node_exit check_addresses(struct node *node)
 {
     char why[WHY_LEN] = "";
@@ -323,7 +329,8 @@ static enum node_exit check_addresses(struct node *node)
     return NODE_EXIT_STOPPED;
 }
 
-/* The directory itself, which no recovery may have left behind; its parent must be there. */
+/* Checks that the data directory is writable or can be created in an existing parent, and that a
+ * recovery has not superseded it. */
 static enum node_exit check_directory(struct node *node)
 {
     int error = preflight_directory_error(node->context.config.data);
@@ -380,12 +387,13 @@ static enum node_exit open_replica(struct node *node)
     if (config.dir != NULL) {
         close_on_fork_add(replica_lock_fd(node->context.replica));
     }
-    /* Only now: the lock says that nobody else writes here. */
+    /* Load only now, when the directory's lock guarantees that no other process writes here. */
     cluster_load(node->cluster);
     return NODE_EXIT_STOPPED;
 }
 
-/* With port 0 the port of last time is tried first, so that a restarted node is where it was. */
+/* With port 0, the previous run's port is tried first, so that a restarted node keeps its
+ * address. */
 static enum node_exit open_links(struct node *node)
 {
     char why[WHY_LEN] = "";
@@ -420,7 +428,7 @@ static bool listens_at_any_port(const struct node *node)
     return port != NULL && strcmp(port, ":0") == 0;
 }
 
-/* One port: TCP for the links, UDP for gossip. */
+/* Opens one port number twice: TCP for the links, UDP for gossip. */
 static enum status open_port(struct node *node, const char *listen, char *out_why)
 {
     struct link_config config = {
@@ -454,7 +462,8 @@ static enum node_exit open_trust(struct node *node)
     return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse_start(node, event, st, why);
 }
 
-/* Before the local API, out of whose descriptors it is served. */
+/* Opens the HTTP port, if configured. It takes its descriptors from the local API's share, so it
+ * must be opened first. */
 static enum node_exit open_web(struct node *node)
 {
     if (node->context.config.http[0] == '\0') {
@@ -467,7 +476,7 @@ static enum node_exit open_web(struct node *node)
     return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse_start(node, "http_refused", st, why);
 }
 
-/* Likewise. */
+/* Opens the Redis port, if configured. Like the HTTP port, it must precede the local API. */
 static enum node_exit open_redis(struct node *node)
 {
     if (node->context.config.redis[0] == '\0') {
@@ -532,7 +541,7 @@ static enum node_exit refuse_start(struct node *node, const char *event, enum st
 {
     LOG_EVENT(node->context.log, LOG_LEVEL_ERROR, event, log_text("status", status_name(status)),
               log_text("data", node->context.config.data), log_text("why", why));
-    /* Somebody will make room; nothing is wrong with the node. */
+    /* A full disk is temporary, and nothing is wrong with the node itself. */
     return status == STATUS_DISK_FULL ? NODE_EXIT_FAILED : NODE_EXIT_REFUSED;
 }
 
@@ -567,7 +576,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     }
     if (node->context.superseded && !generation_delays_stop(node->cluster->generation) &&
         node->context.phase != NODE_PHASE_CLOSING) {
-        close_all(node); /* nothing is handed over or drained: there is another table now */
+        close_all(node); /* superseded: no leadership transfer and no drain */
     }
     if (node->context.phase == NODE_PHASE_CLOSING || node->context.failed) {
         return; /* this very turn ended the last call, and the timers with it */
@@ -576,7 +585,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
                                         replica_next_timer_ns(node->context.replica)));
 }
 
-/* The turn's end does the work. */
+/* Only wakes the loop; on_turn_end() does the work. */
 static void on_timer(void *ctx, uint64_t now_ns)
 {
     (void)ctx;
@@ -615,7 +624,8 @@ static void on_transferred(void *ctx, enum status status)
               log_text("status", status_name(status)));
 }
 
-/* True if the leader is being asked. Where that fails, it finds this node dead a little later. */
+/* On an ephemeral member, asks the leader to remove this node, and returns true if the request was
+ * submitted. If it fails, the leader finds this node dead a little later. */
 static bool leave(struct node *node)
 {
     struct dispatch_view known;
@@ -646,14 +656,16 @@ static void on_left(void *ctx, enum status status, const char *text)
     }
 }
 
-/* Whoever leads next may need this node's vote, and has it when it is heard to lead. */
+/* Returns true when a stopping node no longer has to wait for the leadership transfer. The next
+ * leader may need this node's vote, so the node stays until it knows a new leader or has no
+ * links. */
 static bool is_succeeded(const struct node *node)
 {
     struct replica_view view;
     struct link_stats stats;
     replica_view(node->context.replica, &view);
     link_stats(node->context.links, &stats);
-    bool alone = stats.up == 0; /* everybody else has stopped */
+    bool alone = stats.up == 0; /* all other nodes have stopped */
     return view.leader ? !view.transferring : view.leader_id != 0 || alone;
 }
 
@@ -672,7 +684,7 @@ static void on_drained(void *ctx)
     }
 }
 
-/* Everything that was opened, each on its own; the loop stops when the last one is gone. */
+/* Closes everything that was opened, in parallel. The loop stops when the last part has closed. */
 static void close_all(struct node *node)
 {
     node->context.phase = NODE_PHASE_CLOSING;
@@ -712,7 +724,7 @@ static void close_all(struct node *node)
     on_part_closed(node);
 }
 
-/* Gone while other parts still close, whose turns would flush them. */
+/* Clears the pointer to the links, which later turns would flush while other parts still close. */
 static void on_links_closed(void *ctx)
 {
     struct node *node = ctx;
@@ -736,7 +748,7 @@ static void on_part_closed(void *ctx)
     if (node->context.replica != NULL) {
         replica_destroy(node->context.replica);
     }
-    /* Else it never ran, or one line said why it ends. */
+    /* Otherwise the node never ran, or has already logged why it stops. */
     if (node->context.exit == NODE_EXIT_STOPPED && !node->callbacks.checks_only) {
         log_event(node->context.log, LOG_LEVEL_INFO, "stopped");
     }

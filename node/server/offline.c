@@ -1,7 +1,7 @@
-/* The work itself is raft/recovery's; here stands who may ask for it, and what people are told.
+/* raft/recovery does the work; this file validates the command and reports the result.
  *
- * Whatever root does here it does as the owner of the directory: a single file that belongs to root
- * would keep the node from starting (hazard K15). */
+ * When run as root, the command switches to the owner of the directory, because a single file owned
+ * by root would keep the node from starting. */
 #include "node/server/offline.h"
 
 #include <errno.h>
@@ -61,7 +61,7 @@
     " without this node: empty the directory and let it join. Only if all of that cluster is "     \
     "lost: remove the file `superseded` from the directory, and repeat this"
 
-/* The words of these command lines; the first three say what is to be done. */
+/* The options of the offline commands. The first three select the mode. */
 enum word {
     WORD_INSPECT,
     WORD_RECOVER,
@@ -80,7 +80,7 @@ enum word {
 static const struct {
     const char *name;
     bool alone;     /* takes no value */
-    unsigned modes; /* with which it may stand */
+    unsigned modes; /* mask of the modes that accept this option */
 } words[WORD_COUNT] = {
     [WORD_INSPECT] = {"--inspect", false, WITH(WORD_INSPECT)},
     [WORD_RECOVER] = {"--recover", false, WITH(WORD_RECOVER)},
@@ -151,7 +151,7 @@ enum node_exit offline_run(int argc, char **argv)
     struct asked asked = {0};
     struct disk_detail detail = {""};
     enum status status = read_words(argc, argv, &asked, &detail);
-    bool json = false; /* also where another word is refused before this one is read */
+    bool json = false; /* honoured even if an earlier option is invalid */
     for (int i = 1; i < argc; i++) {
         json = json || strcmp(argv[i], words[WORD_JSON].name) == 0;
     }
@@ -171,9 +171,10 @@ enum node_exit offline_run(int argc, char **argv)
     return printed || status != STATUS_OK ? exit_of(status) : NODE_EXIT_FAILED;
 }
 
-/* --- what is asked */
+/* --- parsing the command line */
 
-/* WORD_COUNT: none of ours. */
+/* Returns the option that `text` names, or WORD_COUNT if it is unknown. Sets *out_value to the part
+ * after "=", or to NULL. */
 static enum word word_of(const char *text, const char **out_value)
 {
     size_t len = strcspn(text, "=");
@@ -213,7 +214,7 @@ static enum status read_words(int argc, char **argv, struct asked *asked,
     return validate_arguments(asked, detail);
 }
 
-/* One mode, and nothing that means nothing with it. */
+/* Determines the mode, checks that every given option applies to it, and parses --token-floor. */
 static enum status validate_arguments(struct asked *asked, struct disk_detail *detail)
 {
     while (asked->values[asked->mode] == NULL) {
@@ -241,7 +242,8 @@ static bool read_number(const char *text, uint64_t *out_number)
            (decimal_parse(slice_text(text), out_number) && *out_number <= TOKEN_FLOOR_MAX);
 }
 
-/* That is the user's mistake, and no internal error. Of --data only the parent must exist. */
+/* Returns true if a path on the command line does not exist, which is the user's mistake and not an
+ * internal error. Of --data, only the parent must exist. */
 static bool names_missing_path(const struct asked *asked)
 {
     const char *path = asked->values[asked->mode];
@@ -252,7 +254,7 @@ static bool names_missing_path(const struct asked *asked)
            (access(dirname(parent), F_OK) != 0 && errno != EACCES);
 }
 
-/* --- what is done */
+/* --- the commands */
 
 static enum status run(const struct asked *asked, struct offline_report *report,
                        struct disk_detail *detail)
@@ -327,7 +329,7 @@ static enum status recover(const struct asked *asked, struct offline_report *rep
     if (!dry && !superseded_forget(dir)) {
         return failed(detail, MARK_STAYS);
     }
-    if (!dry) { /* what is there now, as a start will find it */
+    if (!dry) { /* read the result back, as the next start will */
         status = recovery_look(dir, &found, detail);
     }
     if (!dry && status == STATUS_OK) {
@@ -343,14 +345,15 @@ static enum status recover(const struct asked *asked, struct offline_report *rep
     return status;
 }
 
-/* Whoever recovers a node that was merely down makes all the others stop, and their table ends. The
- * quorum is not lost either where this one has only to be started. */
+/* Refuses the recovery, with BUSY, if the running voters and this node together are a majority,
+ * since starting this node would restore the quorum. A needless recovery would stop all other nodes
+ * and discard their table. */
 static enum status expect_quorum_lost(const char *dir, struct disk_detail *detail)
 {
     struct recovery_found found;
     struct disk_detail ignored;
     if (recovery_look(dir, &found, &ignored) != STATUS_OK) {
-        return STATUS_OK; /* what is wrong the recovery says itself, or ends */
+        return STATUS_OK; /* the recovery reports or repairs the problem itself */
     }
     unsigned running = count_running(dir, &found);
     unsigned with_this = running;
@@ -364,7 +367,7 @@ static enum status expect_quorum_lost(const char *dir, struct disk_detail *detai
     return STATUS_BUSY;
 }
 
-/* Of the other voters; takes a second for each that does not answer at all. */
+/* Counts the other voters that accept a TCP connection. Takes a second for each that is silent. */
 static unsigned count_running(const char *dir, const struct recovery_found *found)
 {
     struct peer_table peers;
@@ -411,7 +414,7 @@ static enum status restore(const struct asked *asked, struct offline_report *rep
     if (status == STATUS_OK) {
         status = save_trust(dir, &credentials, options.random, detail);
     }
-    if (status == STATUS_OK && !superseded_forget(dir)) { /* all else was emptied by hand */
+    if (status == STATUS_OK && !superseded_forget(dir)) { /* the operator deleted the other files */
         status = failed(detail, MARK_STAYS);
     }
     credentials_deinit(&credentials);
@@ -428,7 +431,8 @@ static enum status restore(const struct asked *asked, struct offline_report *rep
     return status;
 }
 
-/* Only at a terminal, and only where the steps take long enough to be noticed. */
+/* Prints a progress line, if standard error is a terminal and the snapshot is large enough for the
+ * steps to take noticeable time. */
 static void show_progress(size_t snapshot_len, const char *step)
 {
     if (snapshot_len > READ_LEN && isatty(STDERR_FILENO)) {
@@ -436,9 +440,9 @@ static void show_progress(size_t snapshot_len, const char *step)
     }
 }
 
-/* A survivor that had become a voter a moment ago may not have been given the authority's key yet,
- * and would let nobody in. Others join it anew in any case, so it may have an authority of its own.
- * Without credentials the cluster speaks in clear. */
+/* Gives the recovered node a new CA if it lacks the CA's key, as it may if it had only just become
+ * a voter; it could otherwise admit no node. A new CA is harmless, since all other nodes must join
+ * again anyway. A node without a credentials file runs in plaintext, and is left alone. */
 static enum status have_trust(const char *dir, const struct cluster_identity *cluster,
                               struct disk_detail *detail)
 {
@@ -465,7 +469,8 @@ static enum status have_trust(const char *dir, const struct cluster_identity *cl
     return absent ? STATUS_OK : status;
 }
 
-/* The new cluster's own authority, also where its nodes are to speak without TLS. */
+/* Generates the new cluster's CA and writes the file `credentials`, even if the nodes will run
+ * without TLS. */
 static enum status save_trust(const char *dir, struct credentials *credentials,
                               const uint8_t cluster_id[CLUSTER_ID_LEN], struct disk_detail *detail)
 {
@@ -500,7 +505,8 @@ static enum status options_draw(const struct asked *asked, struct recovery_optio
     return STATUS_OK;
 }
 
-/* Of the directory or, where that is still to be made, of the one that it will stand in. */
+/* If running as root, switches to the owner of `dir`, or of its parent if `dir` does not exist
+ * yet. */
 static enum status become_owner(const char *dir, struct disk_detail *detail)
 {
     struct stat about;
@@ -547,7 +553,7 @@ static enum status read_snapshot(const char *path, struct buf *out, struct disk_
     return status;
 }
 
-/* Standard input may be inherited non-blocking. */
+/* Waits until `fd` is readable, since standard input may have been inherited non-blocking. */
 static bool await_input(int fd)
 {
     return poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, -1) >= 0 || errno == EINTR;
@@ -558,7 +564,7 @@ static enum status inspect_snapshot(const char *path, struct offline_report *rep
 {
     struct buf bytes;
     struct fsm *fsm = NULL;
-    const struct hash_key none = {0}; /* nobody is kept waiting by keys that fall together */
+    const struct hash_key none = {0}; /* hash collisions delay no client here */
     uint32_t version = 0;
     const char *why = "";
     buf_init(&bytes, SNAPSHOT_FILE_LEN_MAX);
@@ -593,7 +599,7 @@ static enum status inspect_snapshot(const char *path, struct offline_report *rep
     return status;
 }
 
-/* --- what people are told */
+/* --- reports */
 
 static void report_directory(const struct recovery_found *found, struct offline_report *report)
 {
@@ -610,7 +616,7 @@ static void report_directory(const struct recovery_found *found, struct offline_
     }
 }
 
-/* Named as in the status of a node. */
+/* Adds the cluster's id and generation, under the same names as in a node's status. */
 static void report_cluster(const struct cluster_identity *cluster, struct offline_report *report)
 {
     char id[2 * CLUSTER_ID_LEN + 1];
@@ -619,8 +625,8 @@ static void report_cluster(const struct cluster_identity *cluster, struct offlin
     fields_add_u64(&report->fields, "generation", cluster->generation);
 }
 
-/* The other voters. Where there are none, as after a recovery, whoever was known here: what was
- * left behind is among them. */
+/* Lists the other voters. If there are none, as after a recovery, lists all known peers instead,
+ * which include the nodes that were left behind. */
 static void report_others(const char *name, const char *dir, const struct recovery_found *found,
                           struct offline_report *report)
 {
@@ -642,7 +648,7 @@ static void report_others(const char *name, const char *dir, const struct recove
     peer_table_deinit(&peers);
 }
 
-/* A hint and no more: without it addresses are missing. */
+/* Reads the peers file if possible. Errors are ignored, since they only leave addresses unknown. */
 static void read_peers(const char *dir, struct peer_table *peers)
 {
     char path[PATH_LEN];
@@ -670,7 +676,8 @@ static enum node_exit exit_of(enum status status)
     if (status == STATUS_INVALID) {
         return NODE_EXIT_CONFIG;
     }
-    /* A full disk wants room; what may be there and may not wants a look: nothing is damaged. */
+    /* After a full disk or a write of unknown outcome nothing is damaged: the operator only has to
+     * make room or to check the result. */
     return status == STATUS_DISK_FULL || status == STATUS_UNKNOWN ? NODE_EXIT_FAILED
                                                                   : NODE_EXIT_REFUSED;
 }

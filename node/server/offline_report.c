@@ -77,7 +77,7 @@ static void print_value(const struct proto_field *field, bool json)
 {
     switch (field->kind) {
     case PROTO_VALUE_KIND_U64:
-        /* As the command line has it: beyond what JSON's readers hold exactly, a text. */
+        /* As in the CLI, a number too large for JSON readers to hold exactly is a string. */
         printf(json && field->number > JSON_EXACT_MAX ? "\"%" PRIu64 "\"" : "%" PRIu64,
                field->number);
         return;

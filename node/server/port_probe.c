@@ -1,4 +1,4 @@
-/* A connection is made and closed again, which costs a node nothing and tells it nothing. */
+/* The probe connects and closes again without sending anything, which is harmless to a node. */
 #include "node/server/port_probe.h"
 
 #include <errno.h>

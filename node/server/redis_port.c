@@ -59,7 +59,8 @@ static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
                : (struct slice){0};
 }
 
-/* All members report the format, or the state has reached it already. */
+/* Returns true if the log format that Redis commands need may be used: all members support it, or
+ * the state machine has reached it already. */
 static bool has_format(void *ctx)
 {
     struct context *context = ctx;

@@ -1,5 +1,5 @@
-/* What a node says of itself: greeting, status, metrics. Names are part of the API and
- * listed in docs/monitoring.md; units stand in the names. */
+/* Builds the replies to hello, status and metrics. The field names are part of the API, are listed
+ * in docs/monitoring.md, and include their units. */
 #include "node/server/status.h"
 
 #include <stdio.h>
@@ -26,15 +26,15 @@ struct census {
     unsigned count;
     unsigned voters;
     uint64_t voters_wanted;
-    unsigned voters_up; /* that a majority can be made of */
+    unsigned voters_up; /* voters that can count towards a majority */
     unsigned standbys;
-    uint64_t voter_lag_max; /* on the leader: entries that the last of the voters lacks */
+    uint64_t voter_lag_max; /* on the leader: entries that the slowest voter lacks */
 };
 
-/* Whether writes through this node can be expected to work, and whose fault it is if not. */
+/* Whether writes through this node can be expected to work and, if not, the cause. */
 struct diagnosis {
     const char *name;   /* for programs, such as doctor; docs/monitoring.md lists them */
-    const char *reason; /* NULL: they can */
+    const char *reason; /* why writes would fail; NULL if they should work */
 };
 
 struct metric_row {
@@ -81,7 +81,7 @@ void status_report_hello(const struct status_sources *sources, struct fields *ou
 void status_report(const struct status_sources *sources, struct fields *out_fields)
 {
     struct context *context = sources->context;
-    context_report_stall(context); /* the question may have waited in it */
+    context_report_stall(context); /* the request may have been delayed by a stall */
     struct replica_view view;
     replica_view(context->replica, &view);
     fields_add_text(out_fields, "version", TENURE_VERSION);
@@ -409,8 +409,8 @@ static void add_identity(const struct status_sources *sources, const struct repl
     }
 }
 
-/* As the cluster was born, not as this node is configured; a node whose table is not born yet has
- * nothing else to show. */
+/* Returns the number of voters that the cluster's settings ask for. Falls back on this node's
+ * configuration only while it has no bootstrapped table. */
 static uint64_t voters_designed(const struct status_sources *sources)
 {
     const struct fsm *fsm = replica_fsm(sources->context->replica);
@@ -438,7 +438,7 @@ static void add_health(const struct status_sources *sources, const struct replic
     bool reads = view->disk_full || (known.ready && health.commit_stalled);
     const char *role = status_role_name(view->role);
     if (known.spare || (view->role == ROLE_NONE && roster_is_admitted(sources->cluster->roster))) {
-        role = "spare"; /* no log says so; the leader does */
+        role = "spare"; /* known from the leader, not from a log */
     }
     fields_add_text(out, "role", role);
     fields_add_bool(out, "ephemeral", sources->context->config.ephemeral);
@@ -454,7 +454,7 @@ static void add_health(const struct status_sources *sources, const struct replic
                     is_ready(sources) && succession_is_complete(sources->cluster->succession));
     fields_add_bool(out, "read", reason == NULL || (reads && inconsistency == NULL));
     fields_add_bool(out, "write", reason == NULL);
-    /* Who is not let in may be served all the same, by the leader. */
+    /* A node that was not admitted may still have its requests served by the leader. */
     const char *reported = reason != NULL ? reason : outside;
     fields_add_text(out, "reason", reported == NULL ? "" : reported);
     fields_add_bool(out, "members_full", roster_is_full(sources->cluster->roster));
@@ -512,7 +512,8 @@ static unsigned redundancy_left(const struct census *census)
     return census->voters_up > majority ? census->voters_up - majority : 0;
 }
 
-/* A node without the configuration can't judge. */
+/* Returns true if the cluster has fewer voters than it should, or a voter is down. Returns false if
+ * this node knows no members. */
 static bool is_degraded(const struct census *census)
 {
     return census->count > 0 &&
@@ -555,7 +556,8 @@ static void add_table_counts(const struct fsm *fsm, struct fields *out)
     fields_add_u64(out, "table_bytes", stats.memory_len);
 }
 
-/* Index 0: nothing was compared yet. */
+/* Adds the result of the last comparison of state digests. Index 0 means that there was none
+ * yet. */
 static void add_digest_vote(const struct status_sources *sources, struct fields *out)
 {
     const struct digest_vote_finding *finding =
@@ -589,7 +591,7 @@ static const char *state_name(const struct status_sources *sources, const struct
     return "closed";
 }
 
-/* NULL while the state here may be believed. */
+/* Returns why this node's state cannot be trusted, or NULL if the digests are consistent. */
 static const char *why_not_consistent(enum digest_vote_verdict verdict)
 {
     switch (verdict) {
@@ -603,7 +605,7 @@ static const char *why_not_consistent(enum digest_vote_verdict verdict)
     return NULL;
 }
 
-/* What this node waits for to be let into its cluster, or NULL. */
+/* Returns the reason why this node has not been admitted to a cluster yet, or NULL. */
 static const char *why_outside(const struct status_sources *sources)
 {
     const char *waiting = formation_why_waiting(sources->cluster->formation);

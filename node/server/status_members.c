@@ -1,8 +1,7 @@
-/* What a node says of the others: the list of members, and what of it belongs to status and
- * metrics.
+/* Builds the list of members, and the parts of status and metrics that concern them.
  *
- * The configuration says who has a role, gossip who is there. A spare holds no configuration; it
- * knows the roles that the leader told it. */
+ * The Raft configuration gives the roles, and gossip says which nodes are alive. A spare has no
+ * configuration, and uses the roles that the leader announced. */
 #include "node/server/status.h"
 
 #include <inttypes.h>
@@ -16,12 +15,12 @@
 
 #define MEMBERS_ROW_LEN 13u
 #define ROWS_MAX        (SWIM_MEMBERS_MAX + CONFIGURED_MEMBERS_MAX)
-#define WALL_DIFFERS_MS 60000u /* what people see as one time: a minute */
+#define WALL_DIFFERS_MS 60000u /* wall clocks within a minute count as agreeing */
 #define NAMES_LEN       512u
 
 _Static_assert(ROWS_MAX *MEMBERS_ROW_LEN <= FIELDS_MAX, "the list fits a reply");
 
-/* Everybody, at one moment. */
+/* A snapshot of all nodes that this node knows. */
 struct member_list {
     struct replica_view view;
     uint64_t leader_id;
@@ -145,7 +144,7 @@ void status_add_member_metrics(const struct status_sources *sources, struct fiel
     free(list.rows);
 }
 
-/* Empty while this node belongs to no cluster. */
+/* Fills in the list of members, which is empty while this node belongs to no cluster. */
 static void collect_members(const struct status_sources *sources, struct member_list *out_list)
 {
     *out_list = (struct member_list){.now_ns = loop_now_ns(sources->context->loop)};
@@ -174,7 +173,8 @@ static void collect_members(const struct status_sources *sources, struct member_
     }
 }
 
-/* True if all that speaks for this node's life may be old packets, or an old file of peers. */
+/* Returns true if the only evidence that this member is alive may be old packets or an old peers
+ * file. */
 static bool is_only_rumoured(const struct swim_member *known)
 {
     return known != NULL && known->link != SWIM_LINK_UP && !known->confirmed;
@@ -316,7 +316,7 @@ static void add_member(const struct status_sources *sources, const struct member
     if (list->view.leader && row->has_lag) {
         fields_add_u64(out, "lag_entries", row->lag);
     } else {
-        fields_add_text(out, "lag_entries", ""); /* not known is not none */
+        fields_add_text(out, "lag_entries", ""); /* empty means unknown, unlike 0 */
     }
     fields_add_text(out, "version", row->about == NULL ? "" : row->about->version);
     fields_add_bool(out, "tls",
@@ -347,8 +347,8 @@ static const char *reach_name(enum members_reach reach)
     return "down";
 }
 
-/* Of those who have a role: who was removed, or only passed by, is nobody's worry. Nor is an
- * ephemeral node that has died. */
+/* Counts the members whose reachability is `reach`. Nodes without a role, such as removed ones, are
+ * not counted, nor are ephemeral nodes that are down. */
 static unsigned count_of(const struct member_list *list, enum members_reach reach)
 {
     unsigned count = 0;
@@ -360,7 +360,7 @@ static unsigned count_of(const struct member_list *list, enum members_reach reac
     return count;
 }
 
-/* The most that the wall clock of somebody whose link is up is off ours. */
+/* Returns the largest difference between this node's wall clock and that of a linked peer. */
 static uint64_t wall_differs_ms(const struct status_sources *sources)
 {
     uint64_t most_ms = 0;
@@ -381,7 +381,7 @@ static uint64_t wall_offset_ms(const struct status_sources *sources, uint64_t id
     return (uint64_t)(peer->wall_ahead_ms < 0 ? -peer->wall_ahead_ms : peer->wall_ahead_ms);
 }
 
-/* The cluster's keys have a version, see credentials.h: the highest that anybody has. */
+/* Returns the highest trust version (credentials.h) of this node and its non-ephemeral peers. */
 static uint64_t newest_trust(const struct status_sources *sources)
 {
     uint64_t newest = discovery_trust_version(sources->cluster->discovery);
@@ -394,7 +394,8 @@ static uint64_t newest_trust(const struct status_sources *sources)
     return newest;
 }
 
-/* Who has not been heard since this node's start may have any; an authority waits for it. */
+/* Returns true if the member has an outdated trust version. A member that has not reported one
+ * since this node started counts only during a CA rotation, which waits for it. */
 static bool has_old_keys(const struct status_sources *sources, const struct member_list *list,
                          const struct members_row *row)
 {
@@ -409,7 +410,7 @@ static bool has_old_keys(const struct status_sources *sources, const struct memb
            (version != 0 || awaited);
 }
 
-/* As many as fit, by their names; by their ids where they have none. */
+/* Lists the members with outdated keys, by name or else by id, as many as fit. */
 static void name_old_keys(const struct status_sources *sources, const struct member_list *list,
                           char out_names[NAMES_LEN])
 {

@@ -21,7 +21,7 @@ struct warning {
     const char *what_field;
     const char *advice_field;
     const char *metric;
-    /* True while the problem stands; then it writes a sentence with the values. */
+    /* Returns true while the problem exists, and then describes it in `out_what`. */
     bool (*detect)(const struct status_sources *sources, char out_what[WHAT_LEN]);
     const char *advice;
 };
@@ -150,8 +150,9 @@ static bool detect_certificate_refused(const struct status_sources *sources,
     return why != NULL;
 }
 
-/* More voters than the list has are no mistake: others may have joined with tokens. Only a node
- * that is caught up with the log knows the present setting. */
+/* Detects that the cluster's setting `voters` is lower than --bootstrap-expect. A higher one is no
+ * mistake, since others may have joined with tokens. Only a node that has caught up with the log
+ * knows the current setting. */
 static bool detect_voters_fewer(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
     const struct fsm *fsm = replica_fsm(sources->context->replica);

@@ -10,7 +10,8 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
-#define STARTS_PER_S 256u /* more than any node can make */
+/* Boot counter steps per second of wall time; no node can restart that often. */
+#define STARTS_PER_S 256u
 
 struct address_book {
     struct context *context;
@@ -57,8 +58,9 @@ void address_book_load(struct address_book *book)
     buf_deinit(&text);
 }
 
-/* Others refuse what seems to come from an earlier start. The wall clock helps where the file is
- * lost, or could not be written; the file where the clock is wrong. */
+/* Peers refuse gossip that seems to come from an earlier start, so the counter must rise. The wall
+ * clock ensures that if the file is lost or could not be written, and the file does if the clock is
+ * wrong. */
 void address_book_count_start(struct address_book *book)
 {
     struct timespec t;
@@ -145,7 +147,7 @@ struct atomic_file *address_book_file(const struct address_book *book)
     return book->file;
 }
 
-/* Into a new buffer. */
+/* Initializes `out` and encodes the peer table into it. The caller frees the buffer. */
 static void write_peers(struct address_book *book, struct buf *out)
 {
     if (links_address(book->context->links)[0] != '\0') {
@@ -162,7 +164,7 @@ static void on_peers_written(void *ctx, int error)
     if (error == 0) {
         return;
     }
-    book->dirty = true; /* the next upkeep tries again */
+    book->dirty = true; /* the next tick tries again */
     LOG_EVENT(book->context->log, LOG_LEVEL_WARN, "peers_file_unwritten",
               log_text("why", strerror(error)));
 }

@@ -1,9 +1,9 @@
-/* Gossip within a node: what it is told, and what becomes of what it finds.
+/* Connects gossip to the rest of the node.
  *
- * Gossip has the port of the links, over UDP, and their help: it is told which links are up, and
- * members compare all that they know over them (GOSSIP frames), at once where a link comes up. In
- * return a node dials whoever gossip found, where gossip found it. Whoever has a link up knows the
- * address from that.
+ * Gossip uses the links' port number, over UDP. It is notified of which links are up, and members
+ * exchange their full member tables over the links (GOSSIP frames), starting as soon as a link
+ * comes up. In return, the node dials each peer that gossip finds, at the address that gossip
+ * reports. While a link to a peer is up, the address from that link takes precedence.
  *
  * Nothing here touches a lease, a vote or a term. */
 #include "node/cluster/base/discovery.h"
@@ -23,19 +23,22 @@
 #include "node/net/peer_frame.h"
 #include "node/os/address.h"
 
-/* So long after it met the first member a node may find that its name is somebody else's. Later it
- * stays: who runs is not ended by who comes. */
+/* For this long after meeting its first member, a node may stop because another node has its name.
+ * After that it keeps running, so that a new node cannot stop an established one. */
 #define NAME_SETTLES_NS (10 * NS_PER_S)
 
-/* Whoever is said to live for longer does. A machine that lost its disk comes back as a new node,
- * and finds its own ghost. */
+/* How long gossip must report an unlinked node with this node's name as alive before this node
+ * believes it. A machine that lost its disk returns as a new node, and finds its own old id in
+ * gossip. */
 #define GHOST_NS (3 * NS_PER_S)
 
-#define TROUBLES_NS (60 * NS_PER_S) /* between lines about what does not get through */
+#define TROUBLES_NS (60 * NS_PER_S) /* interval between warnings about network problems */
 
-#define REMEMBER_NS (3600 * NS_PER_S) /* ages in the peers file are that exact */
+/* The peers file is rewritten at least this often, to update how long peers have been dead. */
+#define REMEMBER_NS (3600 * NS_PER_S)
 
-/* Upkeeps follow each other closely while keys change, one for each member that says so. */
+/* The minimum interval between two resends. Ticks follow each other closely during a key rotation,
+ * one for each member that reports the new version. */
 #define AGAIN_NS_MIN NS_PER_S
 
 _Static_assert(REPLICA_MEMBERS_MAX <= CONFIGURED_MEMBERS_MAX, "each has a seat");
@@ -48,18 +51,19 @@ struct discovery {
     struct context *context;
     struct address_book *book;
     struct roster *roster;
-    struct peer_table *peers; /* the address book's */
+    struct peer_table *peers; /* borrowed from the address book */
     struct gossip *gossip;    /* NULL: closed */
     bool begun;
     bool listed;
     struct seal_key keys[SEAL_KEYS_MAX];
-    unsigned key_count; /* 0: the cluster has no secret */
+    unsigned key_count; /* number of `keys`; 0 until a key is set */
     uint64_t trust_version;
-    uint64_t name_settled_ns;  /* from then on this node keeps its name; 0: it has met no member */
+    /* The time after which this node keeps its name in a conflict; 0 until it has met a member. */
+    uint64_t name_settled_ns;
     uint64_t name_conflict_id; /* the peer last logged as having this node's name */
-    uint64_t udp_checked_ns;   /* when members without UDP were last looked for */
+    uint64_t udp_checked_ns;   /* when the node last checked for members that UDP does not reach */
     uint64_t foreign_ns;       /* when foreign packets were last logged; 0: never */
-    uint64_t foreign_logged;   /* how many there were then */
+    uint64_t foreign_logged;   /* the count of foreign packets at the last check */
     uint64_t resent_ns;
 };
 
@@ -84,7 +88,7 @@ static bool votes(const struct discovery *discovery, uint64_t id);
 static void give_way(struct discovery *discovery, const struct swim_member *other);
 static const struct swim_member *namesake(const struct discovery *discovery, uint64_t id);
 
-/* --- life */
+/* --- lifecycle */
 
 struct discovery *discovery_create(struct context *context, struct address_book *book,
                                    struct roster *roster)
@@ -151,7 +155,7 @@ void discovery_begin(struct discovery *discovery)
         .seed = discovery->context->start_ns ^ view.node_id,
     };
     describe_self(discovery, &options.about);
-    if (discovery->begun) { /* and may have moved, or followed its cluster to another generation */
+    if (discovery->begun) { /* the address or the generation may have changed */
         gossip_set_identity(discovery->gossip, &view.identity);
         gossip_set_about(discovery->gossip, &options.about);
         return;
@@ -197,7 +201,7 @@ struct gossip *discovery_gossip(const struct discovery *discovery)
     return discovery->begun ? discovery->gossip : NULL;
 }
 
-/* Tell gossip of a peer that was dead for so long. */
+/* Adds a peer from the address book to gossip, as dead for `gone_s` seconds (0: not dead). */
 static void introduce(struct discovery *discovery, const struct peer *peer, uint32_t gone_s)
 {
     struct member_about about;
@@ -238,8 +242,8 @@ static void write_mark(uint32_t mark, char out_text[DISCOVERY_KEY_MARK_LEN])
     (void)snprintf(out_text, DISCOVERY_KEY_MARK_LEN, "%08" PRIx32, mark);
 }
 
-/* What others are told. A name that nobody gave is the host's with the port; the colon in it is in
- * no name that anybody can give. */
+/* Fills in the description of this node that gossip spreads. The default name is HOSTNAME:PORT. A
+ * configured name cannot contain a colon, so the two kinds never collide. */
 static void describe_self(const struct discovery *discovery, struct member_about *out_about)
 {
     struct context *context = discovery->context;
@@ -289,7 +293,7 @@ void discovery_set_link(struct discovery *discovery, uint64_t peer_id, enum swim
     }
     gossip_link(discovery->gossip, peer_id, link);
     if (link == SWIM_LINK_UP) {
-        send_table(discovery, peer_id, false); /* it sends its own as well */
+        send_table(discovery, peer_id, false); /* the peer sends its own table too */
     }
 }
 
@@ -350,7 +354,8 @@ void discovery_receive(struct discovery *discovery, uint64_t peer_id, struct sli
     validate_name(discovery, peer_id, frame.uptime_ms);
 }
 
-/* Which of the cluster's keys it has: a leader may have waited for that. */
+/* Records a peer's trust version. A leader ticks at once on a change, since a rotation may be
+ * waiting for it. */
 static void receive_trust(struct discovery *discovery, struct peer *peer, uint64_t version)
 {
     if (peer->trust_version != version && discovery->context->view.leader &&
@@ -367,15 +372,15 @@ static uint64_t wall_ms(void)
     return t.tv_sec < 0 ? 0 : (uint64_t)t.tv_sec * MS_PER_S + (uint64_t)t.tv_nsec / NS_PER_MS;
 }
 
-/* What a node tells a peer when their link comes up, and afterwards only when it has changed: its
- * table of members, with its clock and the version of its keys, and as the leader who has which
- * role.
+/* A node sends a peer its member table, wall clock and trust version, and as the leader also the
+ * roles, when their link comes up and afterwards only on a change.
  *
- * The transport drops a frame that finds its queue full, and the link stays. Nobody answers these
- * frames, so nothing else would show the loss: a leader would wait with other keys for a member
- * that has them. So whoever has missed one is told all of it again with an upkeep. So is a peer
- * whose keys seem to be other than ours, for its answer: what we heard last need not be what it
- * said last. Where all agree and nothing was dropped, nothing is sent. */
+ * The transport drops a frame if its queue is full, and the link stays up. These frames are not
+ * acknowledged, so nothing else would reveal the loss, and a rotation would keep waiting for a
+ * member that already has the keys. So a tick sends everything again to each peer that missed a
+ * frame. It also does for a peer whose trust version seems to differ, to get an answer, since that
+ * peer's latest frame may have been dropped. If all versions agree and nothing was dropped, nothing
+ * is sent. */
 void discovery_resend(struct discovery *discovery, uint64_t now_ns)
 {
     if (!discovery->begun || now_ns - discovery->resent_ns < AGAIN_NS_MIN) {
@@ -385,7 +390,7 @@ void discovery_resend(struct discovery *discovery, uint64_t now_ns)
     for (uint32_t i = 0; i < discovery->peers->count; i++) {
         struct peer *peer = &discovery->peers->items[i];
         bool due = peer->missed || peer->trust_version != discovery->trust_version;
-        peer->missed = false; /* without a link it hears all when the next one comes up */
+        peer->missed = false; /* an unlinked peer gets everything when its link comes up */
         if (due && links_peer_up(discovery->context->links, peer->id)) {
             send_table(discovery, peer->id, true);
             roster_announce_to(discovery->roster, peer->id);
@@ -393,7 +398,7 @@ void discovery_resend(struct discovery *discovery, uint64_t now_ns)
     }
 }
 
-/* --- what was found */
+/* --- changes that gossip reports */
 
 static void on_changed(void *ctx, const struct swim_member *member)
 {
@@ -475,9 +480,9 @@ void discovery_tick(struct discovery *discovery, uint64_t now_ns)
     }
 }
 
-/* Somebody speaks to us with a key that we lack, or with one that we gave up (G7); or as one of
- * another cluster, at an address that was somebody else's (G6). The first line comes with the next
- * upkeep, further ones once a minute. */
+/* Logs packets sent with an unknown gossip key. The sender has a key that this node lacks or has
+ * dropped, or belongs to another cluster and uses an address that changed hands. The first line is
+ * logged at the next tick, further ones once a minute. */
 static void log_foreign(struct discovery *discovery, uint64_t now_ns)
 {
     struct gossip_stats stats;
@@ -495,7 +500,8 @@ static void log_foreign(struct discovery *discovery, uint64_t now_ns)
     discovery->foreign_logged = stats.foreign;
 }
 
-/* Nothing but finding the dead suffers, so that one line a minute will do (G4). */
+/* Logs linked members that do not answer over UDP. Only failure detection suffers, so one line a
+ * minute is enough. */
 static void log_udp_lost(struct discovery *discovery)
 {
     const struct swim *swim = gossip_swim(discovery->gossip);
@@ -514,7 +520,8 @@ static void log_udp_lost(struct discovery *discovery)
     }
 }
 
-/* A wrong --advertise, or a firewall: all is well until the links that they made break (M7). */
+/* Logs peers that this node cannot dial although they can dial it, because of a wrong --advertise
+ * or a firewall. Everything works until the links that they dialled break. */
 static void log_one_way(struct discovery *discovery)
 {
     const struct peer *lost = NULL;
@@ -531,8 +538,9 @@ static void log_one_way(struct discovery *discovery)
     }
 }
 
-/* Gossip forgets who was dead for long. Who has a role may come back to it, and what it understands
- * still counts: gossip hears of it again. Nobody needs to know the others. */
+/* Handles peers that gossip has dropped after they were long dead. A peer with a role may return,
+ * and the formats that it supports still count, so it is added to gossip again. The others are
+ * forgotten. */
 static void forget_lost(struct discovery *discovery)
 {
     const struct swim *swim = gossip_swim(discovery->gossip);
@@ -550,7 +558,8 @@ static void forget_lost(struct discovery *discovery)
     }
 }
 
-/* All but those that gossip or a link shows to be alive. One that is alive after all dials us. */
+/* Forgets every ephemeral peer that neither gossip nor a link shows to be alive. One that is alive
+ * after all dials this node again. */
 static void forget_ephemeral(struct discovery *discovery)
 {
     for (uint32_t i = discovery->peers->count; i > 0; i--) {
@@ -571,7 +580,7 @@ static void forget_peer(struct discovery *discovery, uint64_t id)
     peer_table_forget(discovery->peers, id);
 }
 
-/* --- everybody */
+/* --- the view of all members */
 
 void discovery_members(const struct discovery *discovery,
                        struct configured_member out_configuration[CONFIGURED_MEMBERS_MAX],
@@ -606,7 +615,7 @@ void discovery_members(const struct discovery *discovery,
     };
 }
 
-/* A node that knows of nobody's role leaves it to the leader. */
+/* A node that knows no member's role leaves the choice of the format to the leader. */
 void discovery_update_format(struct discovery *discovery)
 {
     if (!discovery->begun || discovery->context->dispatch == NULL) {
@@ -637,14 +646,15 @@ bool discovery_may_join(struct discovery *discovery)
     return other == NULL;
 }
 
-/* Of two members with one name one ends, if it has only started (G8). */
+/* Checks whether `peer_id` has this node's name. In such a conflict a node stops only if it has
+ * just started; otherwise the conflict is logged. */
 static void validate_name(struct discovery *discovery, uint64_t peer_id, uint64_t uptime_ms)
 {
     struct context *context = discovery->context;
     uint64_t now_ns = loop_now_ns(context->loop);
     if (discovery->name_settled_ns == 0) {
         discovery->name_settled_ns = now_ns + NAME_SETTLES_NS;
-        loop_timer_set(context->tick, now_ns); /* to be admitted */
+        loop_timer_set(context->tick, now_ns); /* the tick asks for admission */
     }
     struct replica_view view;
     replica_view(context->replica, &view);
@@ -667,7 +677,7 @@ static void validate_name(struct discovery *discovery, uint64_t peer_id, uint64_
     }
 }
 
-/* As far as this node knows. */
+/* Returns true if the node `id` is a voter, as far as this node knows. */
 static bool votes(const struct discovery *discovery, uint64_t id)
 {
     struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
@@ -690,9 +700,10 @@ static void give_way(struct discovery *discovery, const struct swim_member *othe
     }
 }
 
-/* Another node that lives and has this one's name: that member, or any for 0. Not who was known
- * before this start and has not been heard since, nor who was reached where this node is: that is
- * its forerunner. Names of ephemeral nodes decide nothing: a pod may overlap with its successor. */
+/* Returns a live node with this node's name, or NULL. Considers only the member `id`, or all if
+ * `id` is 0. Ignores a node that has not been heard from since this start, and one with this node's
+ * address, which is its predecessor. Names of ephemeral nodes never conflict, since a pod may
+ * overlap with its successor. */
 static const struct swim_member *namesake(const struct discovery *discovery, uint64_t id)
 {
     const struct swim *swim = gossip_swim(discovery->gossip);

@@ -1,7 +1,7 @@
-/* Whether this node is a member, and what an administrator wants done to one.
+/* Tracks this node's membership and the members' roles, and submits reconfigurations.
  *
- * A node without a log knows from the file `member` alone that it was a member once. One that was
- * removed while it was down must not ask to be added again: its id never comes back (hazard M6). */
+ * A node without a log knows only from the file `member` that it was once a member. A node that was
+ * removed while it was down must not ask to be added again, because a removed id never returns. */
 #include "node/cluster/base/roster.h"
 
 #include <inttypes.h>
@@ -18,22 +18,23 @@
 
 #define MEMBER_FILE_LEN_MAX 256u
 
-/* Why an order was not carried out is said before the caller gives up. */
+/* A reconfiguration times out this long before the caller's deadline, so that the caller still
+ * receives the reason. */
 #define RECONFIG_MARGIN_NS (50u * NS_PER_MS)
 
-#define FULL_NS (60 * NS_PER_S) /* between two lines about it */
+#define FULL_NS (60 * NS_PER_S) /* interval between `cluster_full` log lines */
 _Static_assert(REPLICA_MEMBERS_MAX == 64u, "as ROSTER_WHY_FULL has it");
 
 struct roster {
     struct context *context;
     struct address_book *book;
-    struct peer_table *peers; /* the address book's */
+    struct peer_table *peers; /* borrowed from the address book */
     struct atomic_file *file;
     bool admitted;
     bool excluded;
     struct replica_member announced[REPLICA_MEMBERS_MAX];
     unsigned announced_count;
-    uint64_t full_logged_ns; /* 0: never */
+    uint64_t full_logged_ns; /* when `cluster_full` was last logged; 0: never */
 };
 
 struct pending_reconfig {
@@ -42,7 +43,7 @@ struct pending_reconfig {
     void *call;
 };
 
-/* A dead member that is taken out for somebody who would join. */
+/* A pending removal of a dead member, which makes room for a joining node. */
 struct removal {
     struct roster *roster;
     uint64_t removed_id;
@@ -139,7 +140,8 @@ static void save_membership(struct roster *roster)
     buf_deinit(&text);
 }
 
-/* Only a removal while this node is down is missed by that. */
+/* A failed write is only logged. Without the file, the node merely fails to notice a removal that
+ * happens while it is down. */
 static void on_member_written(void *ctx, int error)
 {
     struct roster *roster = ctx;
@@ -151,7 +153,7 @@ static void on_member_written(void *ctx, int error)
 
 /* --- members */
 
-/* The log of a spare that was more ends where it lost its role, or before. */
+/* The log of a node that was demoted to spare ends at its demotion, or earlier. */
 unsigned roster_configuration(const struct roster *roster,
                               struct replica_member out_members[REPLICA_MEMBERS_MAX])
 {
@@ -205,7 +207,7 @@ bool roster_is_full(const struct roster *roster)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = roster_configuration(roster, members);
-    count = count == 0 ? roster->announced_count : count; /* who has the log was told long ago */
+    count = count == 0 ? roster->announced_count : count; /* a log is newer than the announcement */
     return (roster->excluded && !roster->admitted) || count >= REPLICA_MEMBERS_MAX;
 }
 
@@ -230,12 +232,12 @@ enum status roster_make_room(struct roster *roster, uint64_t joiner_id)
     *removal = (struct removal){.roster = roster, .removed_id = dead_id, .joiner_id = joiner_id};
     if (replica_assign(roster->context->replica, dead_id, ROLE_NONE, on_removed, removal) !=
         STATUS_OK) {
-        free(removal); /* most likely another change is under way: the next asking tries again */
+        free(removal); /* probably another change is pending; the next request retries */
     }
     return STATUS_BUSY;
 }
 
-/* A change that was not committed may be lost with this leader. */
+/* Logs the removal only if it was committed; otherwise it may be lost with this leader. */
 static void on_removed(void *ctx, enum status status)
 {
     struct removal *removal = ctx;
@@ -259,8 +261,8 @@ void roster_announce(struct roster *roster)
     }
 }
 
-/* Only the leader's word on roles is worth something; it names itself too, since whoever hears it
- * lists all members. */
+/* Only the leader's view of the roles is authoritative. The leader includes itself, since the
+ * receiver uses the frame to list all members. */
 void roster_announce_to(struct roster *roster, uint64_t peer_id)
 {
     struct replica_view view;
@@ -312,7 +314,8 @@ void roster_receive(struct roster *roster, struct slice payload)
     free(reported);
 }
 
-/* As the leader told last; a frame without any role is not the leader's. */
+/* Stores the roles from a PEERS frame. A frame without any role is not from a leader, and changes
+ * nothing. */
 static void learn_roles(struct roster *roster, const struct frame_peer *reported, uint32_t count)
 {
     unsigned members = 0;

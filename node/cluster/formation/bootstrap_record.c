@@ -8,7 +8,7 @@
 #define VERSION 1u
 #define CRC_LEN 4u
 
-/* The places are the numbers on the wire. */
+/* The answers that a report can carry. The index in this array is the number on the wire. */
 static const enum bootstrap_answer answers[] = {BOOTSTRAP_ANSWER_OTHER_LIST,
                                                 BOOTSTRAP_ANSWER_WAITING, BOOTSTRAP_ANSWER_MEMBER,
                                                 BOOTSTRAP_ANSWER_ADMITS};
@@ -172,7 +172,8 @@ static void read_member(struct mp_reader *reader, struct bootstrap_member *out_m
     read_word(reader, out_member->address, MEMBER_ADDRESS_LEN_MAX);
 }
 
-/* Printable ASCII without blanks: it gets into the file `peers`, and into gossip. */
+/* Reads a string and fails the reader unless it is printable ASCII without spaces, since the string
+ * ends up in the file `peers` and in gossip. */
 static void read_word(struct mp_reader *reader, char *out_text, size_t len_max)
 {
     struct slice word = mp_read_bin(reader);

@@ -10,19 +10,19 @@
 #include "node/net/link/link_frame.h"
 #include "node/os/resolver.h"
 
-#define ROUND_NS (2 * NS_PER_S) /* as long as a link may be silent */
+#define ROUND_NS (2 * NS_PER_S) /* timeout of a round; the same as a silent link's */
 
 struct listed_node {
     struct bootstrap_round *round;
     struct endpoint endpoint;
-    struct resolver *resolver;                /* NULL: it is an address */
-    struct address found[RESOLVER_FOUND_MAX]; /* by the last look-up */
+    struct resolver *resolver;                /* NULL if the entry is an IP address */
+    struct address found[RESOLVER_FOUND_MAX]; /* results of the last lookup */
     unsigned found_count;
     bool looked_up;          /* a lookup has ended, with or without addresses */
-    struct address address;  /* that was asked last */
-    struct inquiry *inquiry; /* NULL: none is under way */
+    struct address address;  /* the address that was asked last */
+    struct inquiry *inquiry; /* the pending question; NULL if there is none */
     enum bootstrap_answer failure;
-    struct buf reply; /* empty: `failure` says why */
+    struct buf reply; /* empty if there was no reply; `failure` then says why */
 };
 
 struct bootstrap_round {
@@ -30,7 +30,7 @@ struct bootstrap_round {
     struct tls_secret secret;
     void (*on_done)(void *ctx);
     void *ctx;
-    struct loop_timer *timer; /* for the beginning of a round, then for its end */
+    struct loop_timer *timer; /* fires at the start of a round, then at its end */
     bool asking;
     bool lacked_lookup;
     struct buf question;
@@ -64,7 +64,7 @@ struct bootstrap_round *bootstrap_round_create(struct context *context,
         entry->round = round;
         buf_init(&entry->reply, BOOTSTRAP_RECORD_LEN_MAX);
         enum status st = endpoint_parse(slice_text(context->config.join[i]), &entry->endpoint);
-        CHECK(st == STATUS_OK); /* the configuration was judged */
+        CHECK(st == STATUS_OK); /* the configuration was validated */
         if (entry->endpoint.name[0] == '\0') {
             entry->found[entry->found_count++] = entry->endpoint.address;
         } else {
@@ -83,7 +83,7 @@ void bootstrap_round_begin(struct bootstrap_round *round, struct slice question,
     loop_timer_set(round->timer, at_ns);
 }
 
-/* Behind a router, a node may not reach its own public address. */
+/* A node does not ask itself: behind NAT it may be unable to reach its own public address. */
 bool bootstrap_round_is_self(const struct bootstrap_round *round, unsigned idx)
 {
     const struct config *config = &round->context->config;
@@ -172,7 +172,7 @@ static void ask(struct bootstrap_round *round, unsigned idx)
     entry->inquiry = inquiry_open(round->context->loop, &options);
 }
 
-/* Of the addresses of a name: the one that has answered, or else the next. */
+/* Picks one of a host name's addresses: the same as last time if that answered, else the next. */
 static struct address choose_address(const struct listed_node *entry, bool answered)
 {
     for (unsigned i = 0; i < entry->found_count; i++) {

@@ -1,4 +1,5 @@
-/* A cluster that exists comes first; only where every listed node denies one is it founded. */
+/* Joining an existing cluster takes priority. A new cluster is bootstrapped only if every listed
+ * node reports that it is in none. */
 #include "node/cluster/formation/bootstrap_state.h"
 
 #include <string.h>
@@ -57,8 +58,8 @@ bool bootstrap_acceptance_names(const struct bootstrap_acceptance *acceptance, u
     return false;
 }
 
-/* False: no member has answered. A founder needs no leader to take its seat, since the election may
- * be waiting for its vote. */
+/* If a member of a cluster has answered, sets *out_step and returns true. An initial voter starts
+ * without waiting for a leader, since the election may need its vote. */
 static bool follow_members(const struct bootstrap_state *state, struct bootstrap_step *out_step)
 {
     const struct bootstrap_report *admitting = NULL;
@@ -85,7 +86,8 @@ static bool follow_members(const struct bootstrap_state *state, struct bootstrap
     return met;
 }
 
-/* All are there and in no cluster. The lowest id drafts, so that no two do for the same nodes. */
+/* Returns the next step when all listed nodes have answered and none is in a cluster. Only the node
+ * with the lowest id drafts a record, so that two nodes never draft one for the same set. */
 static struct bootstrap_step found(const struct bootstrap_state *state)
 {
     unsigned first = 0;

@@ -22,7 +22,7 @@ struct bootstrap_store {
     struct context *context;
     struct address_book *book;
     struct keyring *keyring;
-    struct credentials *credentials; /* the keyring's */
+    struct credentials *credentials; /* borrowed from the keyring */
     struct buf file;
     struct bootstrap_record record; /* borrows from `file` */
 };
@@ -68,7 +68,7 @@ enum status bootstrap_store_open(struct bootstrap_store *store, char *out_why, s
         (void)snprintf(out_why, why_len, "%s: %s", path, strerror(errno));
         return st;
     }
-    /* Raft has never run here, so a damaged charter is no worse than an emptied disk. */
+    /* Raft has never run here, so a damaged record is no worse than an emptied disk. */
     if (st == STATUS_OK) {
         st = bootstrap_record_file_decode(buf_slice(&store->file), &store->record);
     }
@@ -121,7 +121,8 @@ static int compare_members(const void *one, const void *other)
     return one_id < other_id ? -1 : one_id > other_id ? 1 : 0;
 }
 
-/* The key first: the charter names this node by it. A node that could not start does not pledge. */
+/* Saves the node's key first, because the record names this node by the id derived from it. A node
+ * whose clock would not let it start does not accept the record. */
 const char *bootstrap_store_accept(struct bootstrap_store *store,
                                    const struct bootstrap_record *record)
 {
@@ -146,7 +147,7 @@ const char *bootstrap_store_accept(struct bootstrap_store *store,
     return NULL;
 }
 
-/* Every founder has the CA's key, and signs its own certificate. */
+/* Every initial voter has the CA's key, and signs its own certificate. */
 const char *bootstrap_store_start(struct bootstrap_store *store,
                                   const struct bootstrap_record *record)
 {
@@ -205,7 +206,8 @@ const char *bootstrap_store_join(struct bootstrap_store *store,
     return conclude_entry(store, replica_join_cluster(store->context->replica, identity, node_id));
 }
 
-/* Keeps nothing but the node's key of what it had. */
+/* Replaces all credentials but the node's key with those serialized in `text`. Returns false if
+ * they are unusable. */
 static bool take_trust(struct bootstrap_store *store, struct slice text)
 {
     struct credentials theirs;
@@ -217,8 +219,8 @@ static bool take_trust(struct bootstrap_store *store, struct slice text)
     return good;
 }
 
-/* With its name: a founder may be emptied before it ever gossips, and its successor has to find the
- * seat. */
+/* Adds a member to the address book, including its name. An initial voter may be emptied before it
+ * ever gossips, and its successor finds it by that name. */
 static void learn_member(struct bootstrap_store *store, const struct bootstrap_member *member)
 {
     if (member->address[0] == '\0') {
@@ -240,7 +242,8 @@ static const char *conclude_entry(struct bootstrap_store *store, enum status sta
     return NULL;
 }
 
-/* It holds the CA's key, which a rotation would not replace there. */
+/* Deletes the bootstrap record. It holds the CA's key, and a rotation would not replace that
+ * copy. */
 static void forget_record(struct bootstrap_store *store)
 {
     char path[CONTEXT_PATH_LEN];

@@ -13,14 +13,16 @@
 #include "node/config/config_text.h"
 #include "node/net/link/link_frame.h"
 
-/* Whoever is asked can test guesses at the secret offline: 32 hexadecimal digits are 128 bits. */
+/* The minimum length of the bootstrap secret. Any host that is asked can test guesses at the secret
+ * offline; 32 hexadecimal digits are 128 bits. */
 #define SECRET_LEN_MIN 32u
 #define SECRET_LEN_MAX 1024u
 
-#define SOON_NS   (100 * NS_PER_MS) /* between two rounds */
-#define STUCK_NS  (1 * NS_PER_S)    /* without a change: the log says for whom the node waits */
-#define PAUSE_NS  (500 * NS_PER_MS) /* between two rounds from then on */
-#define REPEAT_NS (60 * NS_PER_S)   /* between two lines that say the same */
+#define SOON_NS (100 * NS_PER_MS) /* normal pause between two rounds */
+/* After this long without progress, the node logs why it waits. */
+#define STUCK_NS  (1 * NS_PER_S)
+#define PAUSE_NS  (500 * NS_PER_MS) /* pause between two rounds after STUCK_NS */
+#define REPEAT_NS (60 * NS_PER_S)   /* interval between log lines with the same reason */
 #define WHY_LEN   480u
 
 #define WHY_LISTENING "listening for a cluster that has this node as a member"
@@ -34,14 +36,14 @@ struct formation {
     struct formation_callback callback;
     struct tls_secret secret;
     uint64_t list;       /* hash of --join, in any order */
-    uint64_t node_id;    /* while empty */
-    struct buf question; /* likewise */
+    uint64_t node_id;    /* this node's id while it is in no cluster */
+    struct buf question; /* the encoded question that each round sends */
     char why[WHY_LEN];
     uint64_t since_ns;  /* when `why` last changed */
-    uint64_t log_at_ns; /* when the log is to say it next */
+    uint64_t log_at_ns; /* when `why` is to be logged next */
 };
 
-/* What one round has found, in the order of the list. */
+/* The answers of one round, in the order of --join. */
 struct round {
     struct bootstrap_state state;
     struct bootstrap_record_report reports[BOOTSTRAP_MEMBERS_MAX];
@@ -173,7 +175,8 @@ void formation_abort(struct formation *formation)
 
 /* --- answering */
 
-/* A node whose replica has failed says nothing: it may or may not have an identity on its disk. */
+/* A node whose replica has failed sends an empty answer, since it does not know whether an identity
+ * reached its disk. */
 void formation_on_inquiry(struct formation *formation, uint64_t joiner, struct slice payload)
 {
     struct context *context = formation->context;
@@ -227,9 +230,10 @@ static void describe_self(const struct formation *formation, uint64_t node_id,
                    links_address(formation->context->links));
 }
 
-/* A fellow founder gets the charter, with the credentials of today. Anybody else gets a certificate
- * if there is a leader to admit it; no entry is needed, as the secret is never used up. The report
- * borrows `out_texts`. */
+/* Fills in the report of a node that is in a cluster. Another initial voter gets the bootstrap
+ * record, with the current credentials. Any other node gets a certificate if there is a leader to
+ * admit it; that needs no log entry, since the secret is never used up. The report borrows
+ * `out_texts`. */
 static void report_as_member(struct formation *formation, struct slice request, uint64_t asker_id,
                              struct bootstrap_record_report *report, struct buf out_texts[2])
 {
@@ -325,9 +329,9 @@ static void gather(const struct formation *formation, struct round *out_round)
     }
 }
 
-/* Why a step towards a new cluster has to wait, or NULL. Members that are not on the list answer no
- * question, so they make themselves known by claims. A node that has pledged has listened for these
- * before. Joining a cluster that exists never waits. */
+/* Returns the reason why a step towards a new cluster must wait, or NULL. Members that are not on
+ * the list are never asked, so the node first listens for their claims (member_claims.h). A node
+ * that has accepted a record has listened already. Joining an existing cluster never waits. */
 static const char *why_not_found(struct formation *formation, struct bootstrap_step step)
 {
     bool listened = member_claims_listen(formation->claims) ||
@@ -341,8 +345,8 @@ static const char *why_not_found(struct formation *formation, struct bootstrap_s
     return claimed != NULL || listened ? claimed : WHY_LISTENING;
 }
 
-/* Among nodes that would found a cluster: one of the two would stop, and the other take it for its
- * predecessor. */
+/* Returns true if all listed nodes are waiting to bootstrap and two have the same name. One of the
+ * two would stop, and the other would take it for its predecessor. */
 static bool has_namesakes(const struct round *round)
 {
     bool found = false;
@@ -359,7 +363,7 @@ static bool has_namesakes(const struct round *round)
     return found;
 }
 
-/* NULL, or why it was not taken. */
+/* Carries out `step`. Returns NULL on success, or else the reason for the failure. */
 static const char *take_step(struct formation *formation, const struct round *round,
                              struct bootstrap_step step)
 {
@@ -406,7 +410,7 @@ static const char *take_step(struct formation *formation, const struct round *ro
     return failure;
 }
 
-/* --- saying for whom it waits */
+/* --- explaining what the node waits for */
 
 static void explain(const struct config *config, const struct bootstrap_state *state,
                     struct bootstrap_step step, char out_why[WHY_LEN])
@@ -444,7 +448,7 @@ static void explain(const struct config *config, const struct bootstrap_state *s
     }
 }
 
-/* As many as fit. */
+/* Writes the listed nodes that did not answer WAITING, each with its reason, as many as fit. */
 static void list_absent(const struct config *config, const struct bootstrap_state *state,
                         char out_why[WHY_LEN])
 {
@@ -482,7 +486,8 @@ static const char *answer_text(enum bootstrap_answer answer)
     return "no answer";
 }
 
-/* True if the reason has lasted; nodes that start together pass through several in a moment. */
+/* Records why the node waits, and logs it if it persists. Returns true if the reason has not
+ * changed for STUCK_NS; nodes that start together pass through several reasons in a moment. */
 static bool set_why(struct formation *formation, const char *why)
 {
     uint64_t now_ns = loop_now_ns(formation->context->loop);

@@ -10,7 +10,8 @@
 
 #define TEXT_LEN 256u
 
-/* A longer gap between two calls may be a pause of the process, in which it heard nothing. */
+/* The most listening time that one call can add. A longer gap between calls may be a pause of the
+ * process, during which it received nothing. */
 #define LISTEN_STEP_NS_MAX (1 * NS_PER_S)
 
 struct member_claims {
@@ -140,7 +141,7 @@ const char *member_claims_why_claimed(const struct member_claims *claims)
     return valid ? claims->why_claimed : NULL;
 }
 
-/* The links accept nobody until they know this node's address. */
+/* Time counts only once this node has an address, since the links accept no connection before. */
 bool member_claims_listen(struct member_claims *claims)
 {
     uint64_t now_ns = loop_now_ns(claims->context->loop);

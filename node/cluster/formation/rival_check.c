@@ -9,13 +9,15 @@
 #include "node/cluster/formation/bootstrap_round.h"
 
 #define TEXT_LEN 480u
-#define PAUSE_NS (500 * NS_PER_MS) /* between two rounds */
-#define SOON_NS  (50 * NS_PER_MS)  /* likewise, while a first name lookup is under way */
+#define PAUSE_NS (500 * NS_PER_MS) /* pause between two rounds */
+#define SOON_NS  (50 * NS_PER_MS)  /* the same pause, while a first name lookup is pending */
 
-/* A name server that hangs delays the first grant after a start by this much. */
+/* How long the check waits for name lookups. A hanging name server delays the first grant after a
+ * start by this much. */
 #define LOOKUP_NS_MAX (2 * NS_PER_S)
 
-/* One round counts for no more silence than this, since the process may have been paused. */
+/* The most that one round deducts from the time for which a silent rival still counts, since the
+ * process may have been paused. */
 #define SILENCE_STEP_NS_MAX (1 * NS_PER_S)
 
 struct rival_check {
@@ -27,9 +29,10 @@ struct rival_check {
     bool has_asked;    /* a round with every name looked up has ended, or none was needed */
     uint64_t round_ns; /* when the last round ended, or the first began */
     uint64_t begun_ns;
-    uint64_t rival_left_ns[BOOTSTRAP_MEMBERS_MAX]; /* for each address of the list; 0: no rival */
+    /* For each address of --join, how much longer it counts as a rival; 0 if it has none. */
+    uint64_t rival_left_ns[BOOTSTRAP_MEMBERS_MAX];
     enum status fence;
-    char conflict[TEXT_LEN]; /* empty: no rival */
+    char conflict[TEXT_LEN]; /* describes the rival; empty if there is none */
 };
 
 static unsigned count_members_of_single_voter(const struct rival_check *check);
@@ -97,7 +100,7 @@ void rival_check_update(struct rival_check *check)
     dispatch_set_fence(context->dispatch, fence);
 }
 
-/* The members that are not ephemeral, if exactly one of them votes; else 0. */
+/* Returns the number of non-ephemeral members if exactly one member is a voter, and 0 otherwise. */
 static unsigned count_members_of_single_voter(const struct rival_check *check)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];

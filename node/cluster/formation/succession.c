@@ -6,13 +6,13 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
-#define RECONFIG_NS (10 * NS_PER_S) /* then it is given anew */
+#define RECONFIG_NS (10 * NS_PER_S) /* timeout of a removal request, which is then repeated */
 
 struct succession {
     struct context *context;
     struct roster *roster;
     struct discovery *discovery;
-    uint64_t ordered_id; /* whose removal is under way; 0: nobody's */
+    uint64_t ordered_id; /* the member whose removal is pending; 0: none */
     bool complete;
 };
 
@@ -80,7 +80,8 @@ bool succession_is_complete(const struct succession *succession)
     return succession->complete;
 }
 
-/* A predecessor with at least that role. 0: there is none, or this node is no member itself yet. */
+/* Returns the id of a predecessor of this node whose role is at least `role_min`. Returns 0 if
+ * there is none, or if this node is not a member yet. */
 static uint64_t find_predecessor(const struct succession *succession, enum role role_min)
 {
     if (discovery_gossip(succession->discovery) == NULL) {
@@ -103,8 +104,9 @@ static uint64_t find_predecessor(const struct succession *succession, enum role 
     return configured ? found_id : 0;
 }
 
-/* Addresses pass from one container to another, so they count only where no names were given; a
- * name that nobody gave has a colon. */
+/* Returns true if `about` describes an earlier incarnation of this node: it has the same name or,
+ * if neither has a configured name, the same address. Names come first because addresses pass from
+ * one container to another. A default name is recognized by its colon. */
 static bool is_predecessor(const struct context *context, const struct member_about *about)
 {
     if (context->config.name[0] != '\0') {

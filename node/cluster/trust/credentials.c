@@ -1,4 +1,4 @@
-/* Lengths stand before the bytes, so that nothing in them has to be looked for or escaped. */
+/* Each value is preceded by its length, so the format needs no delimiters and no escaping. */
 #include "node/cluster/trust/credentials.h"
 
 #include <inttypes.h>
@@ -14,12 +14,12 @@
 #define VERSION      1u
 #define LINE_LEN_MAX 64u
 #define DIGITS_MAX   18u
-#define TERM_BITS    20u /* changes in one term */
+#define TERM_BITS    20u /* low bits of a trust version, which count changes within a term */
 
-/* The one that people gave, and another. */
+/* Room for two CAs during a rotation: one that an operator supplied, and its successor. */
 #define CA_CERTS_LEN_MAX (2u * CERTIFICATE_TEXT_LEN_MAX)
 
-/* --- life ------------------------------------------------------------------------------------- */
+/* --- lifecycle -------------------------------------------------------------------------------- */
 
 void credentials_wipe(struct buf *text)
 {
@@ -89,7 +89,7 @@ static void begin_trust(struct credentials *credentials, const struct certificat
     credentials->trust_version = 1;
 }
 
-/* No handshake is tried: a node in plaintext works whatever the machine's policy for TLS is. */
+/* No handshake is tried, so that a plaintext node works whatever the machine's TLS policy is. */
 void credentials_found(struct credentials *credentials, const struct certificate_subject *self,
                        uint64_t now_s)
 {
@@ -113,8 +113,8 @@ static uint64_t reported_s(void *ctx)
     return *(const uint64_t *)ctx;
 }
 
-/* Have two nodes that show this certificate greet each other. An authority that may sign can still
- * be one that TLS does not take: by what it is for, whom it may name, or the length of its key. */
+/* Runs a test TLS handshake with this node's certificate on both ends. TLS may reject a CA that is
+ * able to sign, because of its key usage, its name constraints or its key length. */
 static enum status try_handshake(const struct credentials *credentials,
                                  const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s,
                                  struct certificate_why *out_why)
@@ -180,13 +180,13 @@ enum status credentials_sign(const struct credentials *credentials, struct slice
     struct certificate_why why;
     const struct certificate_signer signer = {
         .key = buf_slice(&credentials->ca_key),
-        .certificate = buf_slice(&credentials->ca_certs), /* its own is the first */
+        .certificate = buf_slice(&credentials->ca_certs), /* the signing CA comes first */
         .now_s = now_s,
     };
     return certificate_sign(&signer, request, subject, out_certificate, &why);
 }
 
-/* --- the text --------------------------------------------------------------------------------- */
+/* --- serialization ---------------------------------------------------------------------------- */
 
 static void write_line(struct buf *out, const char *name, uint64_t number)
 {
@@ -250,7 +250,7 @@ static bool take_line(struct slice *text, const char *name, uint64_t *out_number
     return true;
 }
 
-/* The same, and the bytes behind it. */
+/* Takes "NAME LENGTH\n" and that many bytes, plus a newline, from the front of the text. */
 static bool take_bytes(struct slice *text, const char *name, size_t len_max, struct slice *out)
 {
     uint64_t len = 0;
@@ -272,7 +272,7 @@ static void take_text(struct slice *text, const char *name, struct buf *out)
     }
 }
 
-/* Cuts the last line off if it tells the truth of what is before it. */
+/* Cuts the `crc` line off the end of the text. Returns true if it matches the rest. */
 static bool check_crc(struct slice *text)
 {
     static const size_t line_len = sizeof "crc 01234567\n" - 1;
@@ -285,7 +285,7 @@ static bool check_crc(struct slice *text)
     return memcmp(text->base + text->len, line, line_len) == 0;
 }
 
-/* Where the last of several PEM texts begins; where there is one, or none: 0. */
+/* Returns the offset of the last PEM block in `texts`; 0 if there is only one, or none. */
 static size_t last_at(struct slice texts)
 {
     static const char begin[] = "-----BEGIN ";
@@ -307,7 +307,8 @@ static struct slice last_of(struct slice texts)
     return slice_from(texts.base + at, texts.len - at);
 }
 
-/* Whether whoever has this can sign, now and after the next step. */
+/* Returns true if `ca_key` holds the key of the signing CA and, during a rotation, of the next
+ * CA. */
 static bool can_sign(const struct credentials *credentials, struct slice ca_key)
 {
     struct slice ca_certs = buf_slice(&credentials->ca_certs);
@@ -343,7 +344,7 @@ static bool is_valid(const struct credentials *credentials)
     return valid;
 }
 
-/* Nothing is accepted that would not have been written like that. */
+/* Returns true if serializing `credentials` reproduces `text`. Only canonical input is accepted. */
 static bool is_written_so(const struct credentials *credentials, struct slice text)
 {
     struct buf again;
@@ -354,7 +355,7 @@ static bool is_written_so(const struct credentials *credentials, struct slice te
     return same;
 }
 
-/* In the order in which it was written; what is missing there is empty. */
+/* Fields are read in the order in which they are written; a missing field stays empty. */
 enum status credentials_read(struct slice text, struct credentials *out_credentials)
 {
     uint64_t version = 0;
@@ -399,14 +400,14 @@ enum status credentials_read(struct slice text, struct credentials *out_credenti
                                                                         : STATUS_MALFORMED;
 }
 
-/* --- what changes ----------------------------------------------------------------------------- */
+/* --- merging and rotation --------------------------------------------------------------------- */
 
-/* Whether others who trust these will believe this node. */
+/* Returns true if peers that trust the CAs of `theirs` would accept this node's certificate. */
 static bool vouches_for_us(const struct credentials *theirs, const struct credentials *ours)
 {
     struct certificate_about about;
     if (ours->certificate.len == 0) {
-        return true; /* there is nothing to be believed yet */
+        return true; /* this node has no certificate yet */
     }
     struct certificate_why why;
     struct tls_options options = {.key = buf_slice(&ours->key),
@@ -449,7 +450,7 @@ bool credentials_would_lose_key(const struct credentials *credentials,
            theirs->ca_key.len == 0 && !can_sign(theirs, buf_slice(&credentials->ca_key));
 }
 
-/* One change more in this term. */
+/* Raises the trust version by one, and at least to the first version of `term`. */
 static void raise_version(struct credentials *credentials, uint64_t term)
 {
     credentials->trust_version = max_u64(credentials->trust_version + 1, term << TERM_BITS);
@@ -490,14 +491,14 @@ void credentials_rotate(struct credentials *credentials, uint64_t term)
     raise_version(credentials, term);
 }
 
-/* Draw an authority, behind the one that there is. */
+/* Generates a new CA and appends it to the current one. */
 static void add_ca(struct credentials *credentials, const uint8_t cluster_id[CLUSTER_ID_LEN],
                    uint64_t now_s)
 {
     struct buf key;
     buf_init(&key, CERTIFICATE_TEXT_LEN_MAX);
     certificate_draw_key(&key);
-    buf_append_u8(&credentials->ca_certs, '\n'); /* what people gave may end without one */
+    buf_append_u8(&credentials->ca_certs, '\n'); /* an operator's PEM may lack a final newline */
     buf_append_u8(&credentials->ca_key, '\n');
     CHECK(certificate_found(buf_slice(&key), cluster_id, now_s, &credentials->ca_certs) ==
           STATUS_OK);
@@ -506,7 +507,7 @@ static void add_ca(struct credentials *credentials, const uint8_t cluster_id[CLU
     credentials_wipe(&key);
 }
 
-/* Let the last one sign, and forget the key of the one that did. */
+/* Makes the newest CA the signing one, and discards the key of the previous CA. */
 static void use_last_ca(struct credentials *credentials)
 {
     struct buf texts;
@@ -523,7 +524,7 @@ static void use_last_ca(struct credentials *credentials)
     credentials_wipe(&texts);
 }
 
-/* Of the one before there may be several, each signed by the next. */
+/* Drops all CA certificates but the first. The old CA may have been a chain of several. */
 static void keep_first_ca(struct credentials *credentials)
 {
     struct buf *ca_certs = &credentials->ca_certs;
@@ -578,8 +579,8 @@ bool credentials_is_superseded(const struct credentials *credentials)
                                      buf_slice(&credentials->ca_certs));
 }
 
-/* Reading the node's own one takes a millisecond, which is much for an idle node that looks every
- * five seconds. */
+/* Returns the parsed certificate of this node, from a cache if possible. Parsing takes a
+ * millisecond, which is a lot for an idle node that checks every five seconds. */
 static bool read_own(struct credentials *credentials, struct certificate_about *out_about)
 {
     struct slice text = buf_slice(&credentials->certificate);
@@ -596,9 +597,9 @@ static bool read_own(struct credentials *credentials, struct certificate_about *
     return true;
 }
 
-/* One that begins or ends with its authority is followed by none that begins earlier or ends later:
- * it would be due again at once. A certificate that is not valid yet was made under a clock that
- * went wrong. */
+/* A certificate cannot begin earlier or end later than its CA. If it is at that limit already, a
+ * new one would be due again at once, so it is not renewed. A certificate that is not valid yet was
+ * issued under a wrong clock. */
 bool credentials_is_due(struct credentials *credentials, uint64_t now_s)
 {
     struct certificate_about own;

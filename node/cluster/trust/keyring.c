@@ -1,5 +1,4 @@
-/* What a node proves itself with, and whom it lets in: keys and certificates in the data directory,
- * and what becomes of them. */
+/* Stores this node's keys and certificates in the data directory, and keeps them up to date. */
 #include "node/cluster/trust/keyring.h"
 
 #include <errno.h>
@@ -17,21 +16,22 @@
 
 #define FILE_NAME "credentials"
 
-/* After a start others are reached within a second, or refuse a certificate that has ended. */
+/* How long a starting node without peers suspects its own clock if its certificate seems invalid.
+ * Within a second, peers are either reached or refuse an expired certificate. */
 #define ALONE_NS (3 * NS_PER_S)
 
 struct keyring {
     struct context *context;
     struct address_book *book;
     struct discovery *discovery;
-    struct peer_table *peers; /* the address book's */
+    struct peer_table *peers; /* borrowed from the address book */
     struct credentials credentials;
     struct atomic_file *file;
     bool write_failed;
     bool missed_rotation;
-    bool on_disk;                      /* the file holds the credentials as they are here */
-    uint64_t wall_at_0_s;              /* as in struct peer, for this node, at the last tick */
-    bool wall_jumped;                  /* between the last two ticks */
+    bool on_disk;                      /* true if the file matches `credentials` */
+    uint64_t wall_at_0_s;              /* the wall clock minus the loop's clock, at the last tick */
+    bool wall_jumped;                  /* the wall clock jumped between the last two ticks */
     struct certificate_why ca_refused; /* why the CA of the last `cluster init` was refused */
 };
 
@@ -158,13 +158,13 @@ void keyring_use(struct keyring *keyring)
     struct tls *tls = make_tls(keyring, &why);
     if (tls != NULL) {
         links_set_tls(keyring->context->links, tls);
-    } else { /* those that there are go on */
+    } else { /* the links keep their previous credentials */
         LOG_EVENT(keyring->context->log, LOG_LEVEL_ERROR, "credentials_unusable",
                   log_text("why", why.text));
     }
 }
 
-/* Absent: a node that is in no cluster yet. */
+/* Reads the file `credentials`. A missing file is no error: the node is in no cluster yet. */
 static enum status read_file(struct keyring *keyring, char *out_why, size_t why_len)
 {
     char path[CONTEXT_PATH_LEN];
@@ -194,7 +194,7 @@ static enum status read_file(struct keyring *keyring, char *out_why, size_t why_
     return st;
 }
 
-/* Do they belong to the node that this directory is? */
+/* Checks that the credentials belong to the node and the cluster of this data directory. */
 static enum status validate_credentials(struct keyring *keyring, char *out_why, size_t why_len)
 {
     struct replica_view view;
@@ -209,7 +209,7 @@ static enum status validate_credentials(struct keyring *keyring, char *out_why, 
                     credentials_node_id(&keyring->credentials) == view.node_id;
         if (same && (keyring->context->config.join_token[0] != '\0' ||
                      keyring->context->config.join_file[0] != '\0')) {
-            return STATUS_OK; /* it asks for one */
+            return STATUS_OK; /* the node will request a certificate */
         }
         (void)snprintf(out_why, why_len, "%s",
                        same ? "there is no certificate: use --no-tls if the cluster runs in "
@@ -243,7 +243,7 @@ static struct tls *make_tls(struct keyring *keyring, struct certificate_why *out
         .ca_certs = buf_slice(&keyring->credentials.ca_certs),
         .now_s = on_time,
         .is_member = is_known_member,
-        .now_ctx = keyring, /* which the links don't outlive */
+        .now_ctx = keyring, /* the keyring outlives the links */
     };
     memcpy(options.cluster_id, view.identity.id, CLUSTER_ID_LEN);
     uint8_t anchor[ANCHOR_LEN];
@@ -288,14 +288,14 @@ static void on_written(void *ctx, int error)
 {
     struct keyring *keyring = ctx;
     keyring->on_disk = error == 0;
-    keyring->write_failed = error != 0; /* tried again with the next upkeep */
+    keyring->write_failed = error != 0; /* retried at the next tick */
     if (error != 0) {
         LOG_EVENT(keyring->context->log, LOG_LEVEL_ERROR, "credentials_unwritten",
                   log_text("why", strerror(error)));
     } else if (keyring->context->phase == NODE_PHASE_RUNNING &&
                discovery_trust_version(keyring->discovery) != keyring->credentials.trust_version) {
         loop_timer_set(keyring->context->tick,
-                       loop_now_ns(keyring->context->loop)); /* others may wait for it */
+                       loop_now_ns(keyring->context->loop)); /* a rotation may be waiting */
     }
 }
 
@@ -306,14 +306,14 @@ void keyring_tick(struct keyring *keyring, const struct replica_view *view)
     CHECK(view->state == REPLICA_STATE_RUNNING);
     watch_clock(keyring);
     if (keyring->credentials.ca_key.len > 0 && !keyring->wall_jumped) {
-        renew_own(keyring, view); /* in clear, too: the cluster may leave that any day */
+        renew_own(keyring, view); /* also in plaintext, since the cluster may move to TLS */
     }
     if (node_config_uses_tls(&keyring->context->config)) {
         settle(keyring);
     }
 }
 
-/* What is on the disk, and used, is what others may rely on: they hear of it. */
+/* Announces the trust version to peers once it is on disk and in use, since they rely on it. */
 static void settle(struct keyring *keyring)
 {
     const struct credentials *credentials = &keyring->credentials;
@@ -353,9 +353,10 @@ bool keyring_receive(struct keyring *keyring, const struct replica_view *view,
     return changed;
 }
 
-/* A leader that is lost may have told a spare alone of the next authority, and nobody has its key
- * any more. Whoever may lead keeps the key that there is, and whoever leads says again what goes
- * with it, so that the spare follows. */
+/* Adopts the CA certificates and gossip keys in `trust`; returns true if anything changed. A failed
+ * leader may have sent the next CA only to a spare, so that no node has that CA's key. Voters and
+ * standbys therefore refuse a change that would leave them unable to sign, and the leader sends its
+ * own credentials again under a higher version, so that the spare follows. */
 static bool take_trust(struct keyring *keyring, const struct replica_view *view, struct slice trust)
 {
     struct credentials theirs;
@@ -389,14 +390,15 @@ void keyring_spread(struct keyring *keyring, const struct replica_view *view)
     }
 }
 
-/* --- certificates that end -------------------------------------------------------------------- */
+/* --- certificate expiry ----------------------------------------------------------------------- */
 
 static uint64_t on_time(void *ctx)
 {
     return time_s(ctx);
 }
 
-/* A spare knows no roles until it reaches the leader, and goes by its file of peers meanwhile. */
+/* Returns true if `node_id` is a member. A spare knows no roles until it reaches the leader, and
+ * uses its peers file until then. */
 static bool is_known_member(void *ctx, uint64_t node_id)
 {
     const struct keyring *keyring = ctx;
@@ -413,8 +415,8 @@ static bool is_known_member(void *ctx, uint64_t node_id)
     return view.configuration_count == 0 && peer_table_find(keyring->peers, node_id) != NULL;
 }
 
-/* Seconds since 1970; 0: not known. Only linked peers count, because a peer that is gone cannot
- * report that its clock was corrected. */
+/* Returns the majority's wall clock in seconds since 1970, or 0 if it is unknown. Only linked peers
+ * count, because a peer that is gone cannot report that its clock was corrected. */
 static uint64_t time_s(const struct keyring *keyring)
 {
     uint64_t clocks_s[MAJORITY_CLOCK_CLOCKS_MAX] = {node_wall_s()};
@@ -439,7 +441,8 @@ bool keyring_knows_time(const struct keyring *keyring)
            (time_s(keyring) != 0 && !keyring->wall_jumped);
 }
 
-/* What the others' clocks show is known from before, and theirs may have jumped, too. */
+/* Detects a jump of this node's wall clock, and then asks the peers for their clocks again, since
+ * those may have jumped too. */
 static void watch_clock(struct keyring *keyring)
 {
     uint64_t at_0_s =
@@ -484,7 +487,8 @@ bool keyring_is_renewal_due(struct keyring *keyring)
            (now_s != 0 && credentials_is_due(&keyring->credentials, now_s));
 }
 
-/* Whoever can sign needs nobody for it, and comes back with any clock and after any time. */
+/* Renews this node's certificate if it is due. A node with the CA's key needs no peer for that, so
+ * it can return after any absence and with any clock. */
 static void renew_own(struct keyring *keyring, const struct replica_view *view)
 {
     if (!keyring_is_renewal_due(keyring)) {
@@ -521,7 +525,7 @@ void keyring_sign_renewal(struct keyring *keyring, uint64_t node_id, struct slic
     }
 }
 
-/* True when it is one for this node, and another than the one that it has. */
+/* Adopts `certificate` and returns true if it is for this node and differs from the current one. */
 static bool take_certificate(struct keyring *keyring, const struct replica_view *view,
                              struct slice certificate)
 {

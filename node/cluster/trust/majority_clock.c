@@ -1,4 +1,5 @@
-/* Counted, not sorted: a median of two clocks that differ would be a time that neither shows. */
+/* Counts agreeing clocks instead of taking a median, because the median of two different clocks
+ * would be a time that neither shows. */
 #include "node/cluster/trust/majority_clock.h"
 
 #include "fsm/base/check.h"

@@ -1,17 +1,18 @@
-/* Other keys for gossip, and another authority for certificates, without a stop.
+/* Rotates the gossip key and the CA without downtime.
  *
- *     one ──► a second one is accepted ──► and used ──► the first one counts no more
+ *     one key ──► a new one is accepted ──► the new one is used ──► the old one is dropped
  *
- * The leader takes each step when members have the last one on their disks and use it, which each
- * says over its links (GOSSIP), and tells all. So whoever leads next goes on from what it hears.
+ * The leader takes each step, and sends it to all members, once they have stored the previous step
+ * and use it. Each member reports that in its GOSSIP frames, so a new leader can continue.
  *
- * A gossip key waits for members that are linked: who is away needs no gossip to come back, it gets
- * the keys over its first link. An authority waits for all, since who is away could believe nobody
- * and would not be believed; one that won't come back has to be removed. An ephemeral member is
- * waited for only while it is linked and keeps up, and not for long: it can join again.
+ * A gossip key rotation waits only for linked members: an absent member needs no gossip to return,
+ * and gets the keys over its first link. A CA rotation waits for all members, since an absent one
+ * could neither trust the others nor be trusted; a member that will not return must be removed. The
+ * leader waits for an ephemeral member only briefly, and only while it is linked and keeps up,
+ * since it can join again.
  *
- * The wish may be any member's, which asks until it sees the first step, and knows by the last one
- * that it is done; so it outlives leaders. */
+ * Any member may receive the request. It repeats the request to the leader until it sees the
+ * first step, and completes it when it sees the last, so a request survives a change of leader. */
 #include "node/cluster/trust/rotation.h"
 
 #include <stdlib.h>
@@ -23,10 +24,12 @@
 
 #define CALLERS_MAX 64u
 
-/* Who was let in asks to be a member within a second or two. */
+/* How long a CA rotation waits for a node that has just received a certificate. Such a node
+ * normally asks to become a member within a second or two. */
 #define JOINER_NS (10 * NS_PER_S)
 
-#define EPHEMERAL_NS (2 * NS_PER_S) /* as long as a link may be silent */
+/* How long a step waits for ephemeral members; the same as the timeout of a silent link. */
+#define EPHEMERAL_NS (2 * NS_PER_S)
 
 struct caller {
     struct list link;
@@ -36,8 +39,8 @@ struct caller {
 
 enum request_state {
     REQUEST_STATE_NONE,
-    REQUEST_STATE_ASKED, /* until the first step shows that the leader has it */
-    REQUEST_STATE_BEGUN, /* until the last step */
+    REQUEST_STATE_ASKED, /* requested, but the first step has not been seen yet */
+    REQUEST_STATE_BEGUN, /* the first step has been seen, but not the last */
 };
 
 struct pending {
@@ -51,11 +54,11 @@ struct rotation {
     struct roster *roster;
     struct discovery *discovery;
     struct keyring *keyring;
-    struct peer_table *peers;        /* the address book's */
-    struct credentials *credentials; /* the keyring's */
+    struct peer_table *peers;        /* borrowed from the address book */
+    struct credentials *credentials; /* borrowed from the keyring */
     struct pending pending[ROTATION_KIND_COUNT];
-    uint64_t spread_ns;      /* when this node last told all of a change */
-    uint64_t version_before; /* that change */
+    uint64_t spread_ns;      /* when this node last sent changed credentials to all members */
+    uint64_t version_before; /* the trust version before that change */
     uint64_t joiner_ns; /* when a joining node may last have got a certificate, here or elsewhere */
 };
 
@@ -97,7 +100,7 @@ void rotation_destroy(struct rotation *rotation)
     free(rotation);
 }
 
-/* --- who wants it ----------------------------------------------------------------------------- */
+/* --- requests --------------------------------------------------------------------------------- */
 
 enum status rotation_request(struct rotation *rotation, enum rotation_kind kind,
                              const char **out_detail, context_done_cb cb, void *call)
@@ -219,14 +222,15 @@ void rotation_step(struct rotation *rotation, const struct replica_view *view)
     }
 }
 
-/* Here, or by what was begun. */
+/* Returns true if a rotation of this kind is in progress, or was requested on this node. */
 static bool is_wanted(const struct rotation *rotation, enum rotation_kind kind)
 {
     return state_of(rotation, kind) != CREDENTIALS_ROTATION_NONE ||
            rotation_is_requested(rotation, kind);
 }
 
-/* To accept one authority more shuts nobody out. */
+/* Returns true if the members are ready for the next step. The first step of a CA rotation does not
+ * wait for absent members, since accepting one more CA locks no node out. */
 static bool may_step(const struct rotation *rotation, const struct replica_view *view,
                      enum rotation_kind kind)
 {
@@ -238,8 +242,8 @@ static bool may_step(const struct rotation *rotation, const struct replica_view 
            !(begun && expects_joiner(rotation));
 }
 
-/* Somebody who was let in has a certificate and is no member yet: we would wait for it. Who was
- * removed since looks the same, which is why this ends. */
+/* Returns true if an invited node may have a certificate but is not a member yet, so that a CA
+ * rotation must wait for it. A removed node looks the same, so the wait ends after JOINER_NS. */
 static bool expects_joiner(const struct rotation *rotation)
 {
     const struct invites *invites = fsm_invites(replica_fsm(rotation->context->replica));

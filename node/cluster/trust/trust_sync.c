@@ -1,6 +1,6 @@
-/* Members ask the leader, saying what they have; it answers with what they lack. A leader that
- * hears of newer trust than its own, or of the key that signs and it has not, asks in turn.
- * Voters and standbys get the key that signs, so that whoever leads next has it. */
+/* Each member sends the leader its trust version, and the leader answers with what the member
+ * lacks. A leader asks in turn if a member has a newer version, or has the CA's key while the
+ * leader does not. Voters and standbys get the CA's key, so that the next leader has it. */
 #include "node/cluster/trust/trust_sync.h"
 
 #include <stdlib.h>
@@ -13,7 +13,7 @@ struct trust_sync {
     struct roster *roster;
     struct keyring *keyring;
     struct rotation *rotation;
-    struct credentials *credentials; /* the keyring's */
+    struct credentials *credentials; /* borrowed from the keyring */
 };
 
 static void ask(struct trust_sync *trust_sync, uint64_t peer_id);
@@ -65,7 +65,7 @@ void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct s
     }
     enum role role = roster_role_of(trust_sync->roster, peer_id);
     if (role == ROLE_NONE) {
-        return; /* not admitted yet, or removed: then its certificate ends for good */
+        return; /* not admitted yet, or removed: its certificate is never renewed */
     }
     struct buf certificate;
     buf_init(&certificate, CERTIFICATE_TEXT_LEN_MAX);
@@ -97,7 +97,8 @@ void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct s
     }
 }
 
-/* The leader's word counts, and to a leader that of those who may lead. */
+/* A follower accepts credentials only from the leader, and the leader only from voters and
+ * standbys. */
 void trust_sync_on_trust(struct trust_sync *trust_sync, uint64_t peer_id, struct slice payload)
 {
     struct context *context = trust_sync->context;
@@ -114,11 +115,12 @@ void trust_sync_on_trust(struct trust_sync *trust_sync, uint64_t peer_id, struct
     }
     if (keyring_receive(trust_sync->keyring, &view, &frame)) {
         rotation_on_trust_changed(trust_sync->rotation);
-        loop_timer_set(context->tick, loop_now_ns(context->loop)); /* to have another certificate */
+        loop_timer_set(context->tick, loop_now_ns(context->loop)); /* renewal may be due now */
     }
 }
 
-/* Say what this node has, and ask for what it needs. */
+/* Sends a TRUST_ASK frame with this node's trust version, its pending rotation requests and, if
+ * renewal is due, a certificate request. */
 static void ask(struct trust_sync *trust_sync, uint64_t peer_id)
 {
     struct buf request;
