@@ -40,18 +40,19 @@
 
 struct host_name {
     struct endpoint endpoint;
-    uint64_t said_ns; /* when the log last said that it does not resolve; 0: never */
-    bool is_self;     /* it led to this node's address when it last resolved */
+    uint64_t said_ns; /* when this name was last logged as unresolved; 0: never */
+    bool is_self;     /* the name's last lookup gave this node's own address */
 };
 
 struct dns {
     struct context *context;
     struct address_book *book;
     struct dns_callbacks callbacks;
-    struct resolver *resolver; /* NULL: closed */
+    struct resolver *resolver; /* NULL after dns_close() */
     struct loop_timer *timer;
-    uint64_t at_ns;                    /* when the timer is due; UINT64_MAX: it is off */
-    struct host_name items[NAMES_MAX]; /* first this node's own, empty if it has none */
+    uint64_t at_ns; /* when the timer is due; UINT64_MAX: it is off */
+    /* The names to resolve. The first is this node's own, and is empty if it has none. */
+    struct host_name items[NAMES_MAX];
     unsigned count;
     unsigned next;        /* index of the next name to resolve in this round */
     bool found_itself;    /* the last lookup of this node's name gave a usable address */

@@ -67,10 +67,10 @@ struct join {
     struct credentials *credentials; /* borrowed from the keyring */
     uint64_t denied_ns;              /* when a leader first refused the token; 0: none has */
     uint64_t unanswered_ns;          /* when to log next that no seed answers; 0: not set yet */
-    uint64_t answered_ns;            /* see join_answered_ns() */
+    uint64_t answered_ns;            /* when a member last answered a JOIN; 0: never */
     bool unanswered;                 /* no seed has answered for a while */
-    struct join_refusal outbound;    /* of a link that this node dialled: shown in its status */
-    struct join_refusal inbound;     /* of one that it accepted: only logged */
+    struct join_refusal outbound;    /* last refusal of a dialled link; shown in the status */
+    struct join_refusal inbound;     /* last refusal of an accepted link; only logged */
     uint64_t certificate_ns;         /* when a dialled link last failed over a certificate */
     char certificate_why[PEER_ADDRESS_LEN_MAX + LINK_FRAME_WHY_LEN_MAX + 2];
 };

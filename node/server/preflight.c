@@ -79,8 +79,8 @@ bool preflight_is_socket(const char *path)
     return lstat(path, &about) == 0 && S_ISSOCK(about.st_mode);
 }
 
-/* Spells the path one way: the part that exists is resolved, and the other names follow it. The
- * result ends with a slash, so that a prefix of it is a directory above it. */
+/* Normalizes a path that need not exist: resolves the part that exists, and appends the remaining
+ * names. The result ends with a slash, so that a prefix of it is a directory above it. */
 static void resolve_path(const char *path, char out_path[RESOLVED_LEN])
 {
     char existing[PATH_LEN];
@@ -107,7 +107,7 @@ static void resolve_path(const char *path, char out_path[RESOLVED_LEN])
     (void)stpcpy(end, "/");
 }
 
-/* Returns true if a socket at the first path leaves no room for the second. */
+/* Returns true if `other_path` equals `socket_path` or lies below it, so that both cannot exist. */
 static bool is_blocked_by_socket(const char *socket_path, const char *other_path)
 {
     if (socket_path[0] == '\0' || other_path[0] == '\0') {

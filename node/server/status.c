@@ -330,7 +330,8 @@ static void add_raft_metrics(const struct status_sources *sources, struct fields
     fields_add_histogram(out, "tenure_disk_sync_duration_seconds", &raft.disk_writes);
 }
 
-/* A spare's table is missing or out of date, and a zero would say that there are no leases. */
+/* Adds the metrics of the lease table, except on a spare: its table is missing or out of date, and
+ * a zero would claim that there are no leases. */
 static void add_table_metrics(const struct status_sources *sources, struct fields *out)
 {
     const struct fsm *fsm = replica_fsm(sources->context->replica);
@@ -352,9 +353,10 @@ static void add_table_metrics(const struct status_sources *sources, struct field
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
 }
 
-/* The leader knows which voters keep up, and reports that. A follower adds what it sees itself. A
- * spare has no current configuration or table, so it repeats the leader's figures, and falls back
- * on its own links only while it has no report. */
+/* Counts the voters, the standbys and the voters that are up. The leader knows which voters keep
+ * up, and reports that. A follower adds what it sees itself. A spare has no current configuration
+ * or table, so it repeats the leader's figures, and uses its own links only while it has no
+ * report. */
 static void take_census(const struct status_sources *sources, const struct replica_view *view,
                         struct census *out_census)
 {
@@ -497,7 +499,8 @@ static void add_health_metrics(const struct status_sources *sources, struct fiel
     }
 }
 
-/* A node that is shutting down is about to refuse calls. */
+/* Returns true if the dispatcher is ready and the node is running. A node that is shutting down is
+ * about to refuse calls. */
 static bool is_ready(const struct status_sources *sources)
 {
     struct dispatch_view known;
@@ -656,8 +659,9 @@ static struct diagnosis diagnose(const struct status_sources *sources,
                              : (struct diagnosis){"behind", "not caught up with the leader yet"};
 }
 
-/* Silence proves nothing: the voters that this node does not hear may have a leader. So a quorum
- * counts as lost only if too many voters are evidently not running. */
+/* Diagnoses why this node knows no leader. Silence proves nothing, since the voters that this node
+ * cannot reach may have a leader. So a quorum counts as lost only if too many voters are evidently
+ * not running. */
 static struct diagnosis diagnose_no_leader(const struct status_sources *sources,
                                            const struct dispatch_health *health)
 {

@@ -190,7 +190,8 @@ static bool detect_disk_slow(const struct status_sources *sources, char out_what
     return text != NULL;
 }
 
-/* A spare is sent no entries, and is refilled before it is given a vote. */
+/* Detects a log that may lack acknowledged entries. A spare is exempt: it is sent no entries, and
+ * its log is refilled before it becomes a voter. */
 static bool detect_log_incomplete(const struct status_sources *sources, char out_what[WHAT_LEN])
 {
     struct replica_view view;

@@ -52,7 +52,7 @@ struct discovery {
     struct address_book *book;
     struct roster *roster;
     struct peer_table *peers; /* borrowed from the address book */
-    struct gossip *gossip;    /* NULL: closed */
+    struct gossip *gossip;    /* NULL while the UDP socket is closed */
     bool begun;
     bool listed;
     struct seal_key keys[SEAL_KEYS_MAX];

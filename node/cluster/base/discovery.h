@@ -21,7 +21,8 @@ void discovery_destroy(struct discovery *discovery);
 NODISCARD enum status discovery_open(struct discovery *discovery, const char *listen,
                                      char *out_why);
 
-/* Closes the socket, if it is open, and calls `cb`, which may be NULL. It may be opened again. */
+/* Closes the gossip socket, if it is open, and then calls `cb`, which may be NULL. discovery_open()
+ * may be called again afterwards. */
 void discovery_close(struct discovery *discovery, void (*cb)(void *ctx), void *ctx);
 
 /* Starts gossip once this node is in a cluster. Later calls update its identity and address. */

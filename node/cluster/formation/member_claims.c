@@ -18,7 +18,7 @@ struct member_claims {
     struct context *context;
     struct roster *roster;
     uint64_t listen_left_ns;
-    uint64_t listened_ns; /* up to this time the listening is counted; 0: not begun */
+    uint64_t listened_ns; /* when member_claims_listen() last counted time; 0: not begun */
     char why_claimed[TEXT_LEN];
     uint64_t claimed_until_ns;
     char conflict[TEXT_LEN];
@@ -68,8 +68,9 @@ bool member_claims_covers(const struct member_claims *claims, uint64_t peer_id)
     return may_claim && (expected || (lasting_peer && is_rebuilding(context, voters)));
 }
 
-/* True from a recovery until the cluster has its voters again. The peers that it still dials then
- * include the members that it left behind, whose hosts are about to start with empty disks. */
+/* Returns true from a recovery until the cluster has its voters again. The peers that this node
+ * still dials then include the members that the recovery left behind, whose hosts are about to
+ * start with empty disks. */
 static bool is_rebuilding(const struct context *context, unsigned voters)
 {
     const struct fsm *fsm = replica_fsm(context->replica);
