@@ -16,7 +16,7 @@ static uint64_t renewal_after(const struct held_lease *lease, uint64_t after_ns)
 static void close_open(struct held_lease *lease, uint64_t number, bool answered);
 static void overtake(struct held_lease *lease, const struct held_lease_answer *answer);
 static void extend(struct held_lease *lease, const struct held_lease_answer *answer);
-static void refuse_lease(struct held_lease *lease, const struct held_lease_answer *answer);
+static void apply_refusal(struct held_lease *lease, const struct held_lease_answer *answer);
 static void lose(struct held_lease *lease);
 static void fail(struct held_lease *lease);
 
@@ -64,18 +64,18 @@ void held_lease_answered(struct held_lease *lease, const struct held_lease_answe
     /* Within one log a later write has a later position, so the position only orders writes that
      * were in flight together. A later write with a lower position means that the log has started
      * again. */
-    bool newest =
-        answer->number > lease->received || held_lease_is_later(answer->position, lease->position);
+    bool newest = answer->number > lease->asked_at_last_answer ||
+                  held_lease_is_later(answer->position, lease->position);
     if (answer->number <= lease->let_go || !newest) {
         overtake(lease, answer);
         return;
     }
     lease->position = answer->position;
-    lease->received = lease->asked;
+    lease->asked_at_last_answer = lease->asked;
     if (extends) {
         extend(lease, answer);
     } else {
-        refuse_lease(lease, answer);
+        apply_refusal(lease, answer);
     }
 }
 
@@ -240,7 +240,7 @@ static void extend(struct held_lease *lease, const struct held_lease_answer *ans
 /* Applies a refusal. If it names this very lease as the holder, the lease continues, but no longer
  * than the answer says: an earlier write that ended UNKNOWN may have shortened it. Otherwise the
  * lease is permanently lost. */
-static void refuse_lease(struct held_lease *lease, const struct held_lease_answer *answer)
+static void apply_refusal(struct held_lease *lease, const struct held_lease_answer *answer)
 {
     const struct holder *holder = &answer->outcome->holder;
     bool own = holder->owner.base != NULL && slice_equal(holder->owner, answer->owner);

@@ -62,8 +62,8 @@ struct held_lease {
     uint64_t until_ns;        /* the lease's deadline according to the newest answer */
     uint64_t ttl_ms;
     uint64_t renew_ns;
-    uint64_t asked;    /* the number of writes sent so far; numbers the writes */
-    uint64_t received; /* the value of `asked` when the newest answer arrived */
+    uint64_t asked;                /* the number of writes sent so far; numbers the writes */
+    uint64_t asked_at_last_answer; /* the value of `asked` when the newest answer arrived */
     /* The number of the last write sent before the lease was released. Answers to writes up to this
      * one cannot revive the lease. */
     uint64_t let_go;

@@ -166,7 +166,7 @@ static void expire(struct lease_set *lease_set, uint64_t now_ns)
 }
 
 /* Makes the lease's current state be reported again. */
-static void resend(struct lease_set_entry *entry)
+static void report_again(struct lease_set_entry *entry)
 {
     entry->lease.reported = HELD_LEASE_STATE_NONE;
 }
@@ -317,7 +317,7 @@ static void end_acquire(struct lease_set *lease_set, struct lease_set_entry *ent
     }
     entry->epoch = ++lease_set->epoch;
     if (entry->lease.state == HELD_LEASE_STATE_LOST) {
-        resend(entry); /* the earlier report has an obsolete epoch */
+        report_again(entry); /* the earlier report has an obsolete epoch */
     }
     settle(lease_set, entry);
 }
@@ -556,7 +556,7 @@ void lease_set_renewed(struct lease_set *lease_set, struct lease_set_entry *entr
     }
     note_settled(entry, answer->number, outcome);
     if (entry->lease.is_final && !was_final) {
-        resend(entry); /* report that the loss is now final */
+        report_again(entry); /* report that the loss is now final */
     }
     uint64_t leftover = leftover_of(entry, outcome, ours);
     if (leftover != 0) {
@@ -633,7 +633,7 @@ void lease_set_taken(struct lease_set *lease_set, const struct lease_set_loss *l
     };
     meet(entry, &answer);
     take_answer(entry, &answer);
-    resend(entry); /* an earlier report of the loss was not final */
+    report_again(entry); /* an earlier report of the loss was not final */
     entry->lapsed = false;
     entry->retry_ns = 0;
     settle(lease_set, entry);

@@ -54,7 +54,7 @@ struct service *service_create(const struct service_config *config)
     service->decoder = proto_decoder_create();
     buf_init(&service->reply, REPLY_LEN_MAX);
     list_init(&service->pool);
-    list_init(&service->watchings);
+    list_init(&service->subscriptions);
     shared_owners_init(&service->owners);
     return service;
 }

@@ -75,7 +75,7 @@ struct service_node {
     /* Asks the leader for a reconfiguration: to transfer leadership, or to remove or replace a
      * member, or to let this node leave. If it returns OK, `cb` is called once, later, with the
      * result. INVALID means that the request does not apply to the named member. */
-    enum status (*reconfigure)(void *ctx, const struct reconfig_request *order,
+    enum status (*reconfigure)(void *ctx, const struct reconfig_request *request,
                                uint64_t deadline_ns, service_later_cb cb, void *call);
 
     /* Fetches the snapshot chunk at the request's offset. If the request has no snapshot number,

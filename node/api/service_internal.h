@@ -82,7 +82,7 @@ struct service {
     struct list pool;
     uint32_t pool_count;
     uint32_t tasks; /* number of tasks that the node has not completed yet */
-    struct list watchings;
+    struct list subscriptions;
     struct shared_owners owners;
     struct service_stats stats;
 };

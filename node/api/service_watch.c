@@ -37,14 +37,14 @@ void call_watch(struct service_call *call)
     call_forget_request(call); /* the stream may last indefinitely, and needs only the id */
     api_call_keep(service->api, &call->api, sizeof *call);
     list_init(&subscription->link);
-    list_append(&service->watchings, &subscription->link);
+    list_append(&service->subscriptions, &subscription->link);
 }
 
 struct subscription *subscription_of(struct service *service, const struct api_conn *conn)
 {
     struct list *link;
     struct list *after;
-    LIST_FOR_EACH(link, after, &service->watchings)
+    LIST_FOR_EACH(link, after, &service->subscriptions)
     {
         struct subscription *subscription = CONTAINER_OF(link, struct subscription, link);
         if (subscription->call->api.conn == conn) {

@@ -19,11 +19,11 @@
 
 /* Least time between two attempts to transfer leadership away from a leader that may not vote.
  * During a failed attempt no client is served for the length of an election. */
-#define TRANSFER_TARGET_NS (2000u * NS_PER_MS)
+#define TRANSFER_RETRY_NS (2000u * NS_PER_MS)
 
 /* Least time between attempts to transfer leadership if the leader may keep its vote, such as an
  * isolated one. It goes on serving in between. */
-#define TRANSFER_TARGET_ISOLATED_NS (20ull * NS_PER_S)
+#define TRANSFER_RETRY_ISOLATED_NS (20ull * NS_PER_S)
 
 /* The leader checks at the short interval for a lagging standby only until it has lagged this
  * long. */
@@ -51,8 +51,8 @@ struct autopilot {
     struct roles roles;
     uint64_t look_term; /* the term in which `members` and `roles` were last reset */
     uint64_t look_at_ns;
-    uint32_t transfer_targets;      /* transfers begun so far; rotates the choice of the target */
-    uint64_t transfer_target_at_ns; /* earliest time for the next leadership transfer */
+    uint32_t transfer_attempts; /* transfers begun so far; rotates the choice of the target */
+    uint64_t transfer_at_ns;    /* earliest time for the next leadership transfer */
     struct relief reliefs[REPLICA_MEMBERS_MAX];
 };
 
@@ -179,15 +179,13 @@ static void look(struct autopilot *autopilot)
     struct roles_member members[CONFIGURED_MEMBERS_MAX];
     struct roles_view view;
     autopilot_members(autopilot, members, &view);
-    uint64_t transfer_target_id = roles_transfer_target(&view, autopilot->transfer_targets);
-    if (transfer_target_id != 0 &&
-        view_now_ns(autopilot->view) >= autopilot->transfer_target_at_ns &&
+    uint64_t transfer_target_id = roles_transfer_target(&view, autopilot->transfer_attempts);
+    if (transfer_target_id != 0 && view_now_ns(autopilot->view) >= autopilot->transfer_at_ns &&
         view_transfer_leadership(autopilot->view, transfer_target_id) == STATUS_OK) {
-        autopilot->transfer_targets++;
+        autopilot->transfer_attempts++;
         bool urgent = !view.isolated && !roles_leader_makes_way(&view);
-        autopilot->transfer_target_at_ns =
-            view_now_ns(autopilot->view) +
-            (urgent ? TRANSFER_TARGET_NS : TRANSFER_TARGET_ISOLATED_NS);
+        autopilot->transfer_at_ns = view_now_ns(autopilot->view) +
+                                    (urgent ? TRANSFER_RETRY_NS : TRANSFER_RETRY_ISOLATED_NS);
         autopilot->look_at_ns = UINT64_MAX;
         return;
     }

@@ -138,19 +138,19 @@ static void validate_transfer(const struct reconfig_request *request, const stru
         say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " leads already", view->self_id);
         return;
     }
-    const struct roles_member *replacement = find(view, request->id);
-    if (request->id != 0 && (replacement == NULL || replacement->role != ROLE_VOTER)) {
+    const struct roles_member *target = find(view, request->id);
+    if (request->id != 0 && (target == NULL || target->role != ROLE_VOTER)) {
         refuse_reconfig(out, RULE_TRANSFER_TARGET);
         return;
     }
     for (unsigned i = 0; i < view->count && request->id == 0; i++) {
         const struct roles_member *member = &view->members[i];
         if (member->id != view->self_id && member->role == ROLE_VOTER && roles_well(member)) {
-            replacement = member;
+            target = member;
         }
     }
-    if (replacement == NULL || !roles_well(replacement)) {
-        hinder(out, "%s", why_not_transfer_target(replacement));
+    if (target == NULL || !roles_well(target)) {
+        hinder(out, "%s", why_not_transfer_target(target));
         return;
     }
     out->step = RECONFIG_STEP_TRANSFER;
@@ -159,7 +159,7 @@ static void validate_transfer(const struct reconfig_request *request, const stru
             view->self_id);
     } else {
         say(out, RECONFIG_STATE_UNDER_WAY, "%016" PRIx64 " hands leadership to %016" PRIx64,
-            view->self_id, replacement->id);
+            view->self_id, target->id);
     }
 }
 

@@ -10,12 +10,13 @@
 static bool next_round_effect(struct read_queue *reads, struct read_effect *out_effect);
 static bool ask(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect);
 static bool query(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect);
-static struct read_batch *round_free(struct read_queue *reads);
-static struct read_batch *round_asked_peer(struct read_queue *reads);
-static void round_begin(struct read_queue *reads, struct read_batch *round);
-static void round_answer(struct read_queue *reads, struct read_batch *round);
-static void round_fail(struct read_queue *reads, struct read_batch *round, enum status status);
-static void round_end(struct read_batch *round);
+static struct pending_read_round *round_free(struct read_queue *reads);
+static struct pending_read_round *round_asked_peer(struct read_queue *reads);
+static void round_begin(struct read_queue *reads, struct pending_read_round *round);
+static void round_answer(struct read_queue *reads, struct pending_read_round *round);
+static void round_fail(struct read_queue *reads, struct pending_read_round *round,
+                       enum status status);
+static void round_end(struct pending_read_round *round);
 static void query_end(struct read_queue *reads, struct request *request);
 static void give_back(struct read_queue *reads, struct list *list, enum status status);
 static void pause_before_retry(struct read_queue *reads, uint64_t now_ns);
@@ -47,7 +48,7 @@ void read_queue_set_route(struct read_queue *reads, const struct route *route)
     reads->retry_at_ns = 0;
     reads->pause_ns = 0;
     reads->silence_ns = READ_QUEUE_SILENCE_NS_MIN;
-    struct read_batch *asked = round_asked_peer(reads);
+    struct pending_read_round *asked = round_asked_peer(reads);
     if (asked != NULL) {
         round_fail(reads, asked, STATUS_WRONG_TERM);
     }
@@ -95,7 +96,7 @@ void read_queue_remove(struct read_queue *reads, struct request *request)
     }
     list_remove(&request->link);
     for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
-        struct read_batch *round = &reads->rounds[i];
+        struct pending_read_round *round = &reads->rounds[i];
         if (round->state == READ_ROUND_STATE_FREE || !list_empty(&round->requests) ||
             round->probe) {
             continue;
@@ -172,7 +173,7 @@ uint64_t read_queue_reached(struct read_queue *reads, uint32_t round_idx, enum s
                             uint64_t clock_ms, uint64_t now_ns)
 {
     CHECK(round_idx < READ_QUEUE_ROUNDS_MAX);
-    struct read_batch *round = &reads->rounds[round_idx];
+    struct pending_read_round *round = &reads->rounds[round_idx];
     CHECK(round->state == READ_ROUND_STATE_ASKED_HERE || round->state == READ_ROUND_STATE_WAITING ||
           round->state == READ_ROUND_STATE_UNWANTED);
     if (round->state == READ_ROUND_STATE_UNWANTED) {
@@ -195,7 +196,7 @@ uint64_t read_queue_reached(struct read_queue *reads, uint32_t round_idx, enum s
 void read_queue_point(struct read_queue *reads, const struct read_queue_point_reply *reply,
                       uint64_t now_ns)
 {
-    struct read_batch *round = round_asked_peer(reads);
+    struct pending_read_round *round = round_asked_peer(reads);
     if (round == NULL || round->ticket != reply->ticket) {
         return;
     }
@@ -257,7 +258,7 @@ void read_queue_applied(struct read_queue *reads)
 
 void read_queue_peer_down(struct read_queue *reads, uint64_t peer_id)
 {
-    struct read_batch *asked = round_asked_peer(reads);
+    struct pending_read_round *asked = round_asked_peer(reads);
     if (asked != NULL && asked->peer_id == peer_id) {
         round_fail(reads, asked, STATUS_NOT_CONNECTED);
     }
@@ -290,7 +291,7 @@ void read_queue_tick(struct read_queue *reads, uint64_t now_ns)
             query_end(reads, request);
         }
     }
-    struct read_batch *asked = round_asked_peer(reads);
+    struct pending_read_round *asked = round_asked_peer(reads);
     if (asked != NULL && now_ns >= asked->asked_ns + asked->silence_ns) {
         see_unanswered(reads, asked->silence_ns);
         round_fail(reads, asked, STATUS_NO_LEADER);
@@ -308,7 +309,7 @@ uint64_t read_queue_next_timer_ns(const struct read_queue *reads)
         next_ns = min_u64(next_ns, request->query_ns + request->query_wait_ns);
     }
     for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
-        const struct read_batch *round = &reads->rounds[i];
+        const struct pending_read_round *round = &reads->rounds[i];
         if (round->state == READ_ROUND_STATE_ASKED_PEER) {
             next_ns = min_u64(next_ns, round->asked_ns + round->silence_ns);
         }
@@ -325,7 +326,7 @@ uint64_t read_queue_next_timer_ns(const struct read_queue *reads)
 static bool next_round_effect(struct read_queue *reads, struct read_effect *out_effect)
 {
     for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
-        struct read_batch *round = &reads->rounds[i];
+        struct pending_read_round *round = &reads->rounds[i];
         if (round->state == READ_ROUND_STATE_UNWANTED) {
             round_end(round);
             out_effect->kind = READ_EFFECT_KIND_CANCEL;
@@ -348,7 +349,7 @@ static bool next_round_effect(struct read_queue *reads, struct read_effect *out_
 static bool ask(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect)
 {
     bool here = reads->route.kind == ROUTE_KIND_SELF;
-    struct read_batch *round = round_free(reads);
+    struct pending_read_round *round = round_free(reads);
     if (round == NULL || (!here && round_asked_peer(reads) != NULL)) {
         return false;
     }
@@ -390,7 +391,7 @@ static bool query(struct read_queue *reads, uint64_t now_ns, struct read_effect 
     return true;
 }
 
-static struct read_batch *round_free(struct read_queue *reads)
+static struct pending_read_round *round_free(struct read_queue *reads)
 {
     for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
         if (reads->rounds[i].state == READ_ROUND_STATE_FREE) {
@@ -400,7 +401,7 @@ static struct read_batch *round_free(struct read_queue *reads)
     return NULL;
 }
 
-static struct read_batch *round_asked_peer(struct read_queue *reads)
+static struct pending_read_round *round_asked_peer(struct read_queue *reads)
 {
     for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
         if (reads->rounds[i].state == READ_ROUND_STATE_ASKED_PEER) {
@@ -410,7 +411,7 @@ static struct read_batch *round_asked_peer(struct read_queue *reads)
     return NULL;
 }
 
-static void round_begin(struct read_queue *reads, struct read_batch *round)
+static void round_begin(struct read_queue *reads, struct pending_read_round *round)
 {
     CHECK(list_empty(&round->requests));
     struct list *link;
@@ -424,7 +425,7 @@ static void round_begin(struct read_queue *reads, struct read_batch *round)
     reads->probe = false;
 }
 
-static void round_answer(struct read_queue *reads, struct read_batch *round)
+static void round_answer(struct read_queue *reads, struct pending_read_round *round)
 {
     struct list *link;
     while ((link = list_pop(&round->requests)) != NULL) {
@@ -435,13 +436,14 @@ static void round_answer(struct read_queue *reads, struct read_batch *round)
     round_end(round);
 }
 
-static void round_fail(struct read_queue *reads, struct read_batch *round, enum status status)
+static void round_fail(struct read_queue *reads, struct pending_read_round *round,
+                       enum status status)
 {
     give_back(reads, &round->requests, status);
     round_end(round);
 }
 
-static void round_end(struct read_batch *round)
+static void round_end(struct pending_read_round *round)
 {
     CHECK(list_empty(&round->requests));
     round->state = READ_ROUND_STATE_FREE;

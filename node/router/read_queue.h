@@ -46,7 +46,7 @@ enum read_round_state {
 };
 
 /* One round: a batch of reads that share a read point. */
-struct read_batch {
+struct pending_read_round {
     enum read_round_state state;
     uint64_t ticket;
     uint64_t term;
@@ -90,7 +90,7 @@ struct read_queue {
     struct list querying;
     struct list answering;
     struct list failing;
-    struct read_batch rounds[READ_QUEUE_ROUNDS_MAX];
+    struct pending_read_round rounds[READ_QUEUE_ROUNDS_MAX];
     uint32_t query_count;
     uint64_t ticket_last;
     uint64_t retry_at_ns;

@@ -313,7 +313,7 @@ static void add_raft_metrics(const struct status_sources *sources, struct fields
         {"tenure_raft_messages_sent_total", raft.messages_sent},
         {"tenure_raft_messages_received_total", raft.messages_received},
         {"tenure_raft_messages_refused_total", raft.messages_refused},
-        {"tenure_raft_guard_cures_total", raft.guard_has_workaround},
+        {"tenure_raft_guard_cures_total", raft.guard_workarounds},
         {"tenure_digest_comparisons_total",
          dispatch_digest_vote(sources->context->dispatch)->comparisons},
         {"tenure_digest_differs", verdict_of(sources) == DIGEST_VOTE_VERDICT_EQUAL ? 0 : 1},

@@ -38,7 +38,7 @@ struct uv_loop_s;
 /* The versions of the identity file. Version 1 has only the ids, version 2 adds the bootstrap
  * settings, and version 3 adds the ids of the initial voters. */
 #define DISK_IDENTITY_VERSION                1u
-#define DISK_IDENTITY_VERSION_INITIAL_VOTER  2u
+#define DISK_IDENTITY_VERSION_BOOTSTRAP      2u
 #define DISK_IDENTITY_VERSION_INITIAL_VOTERS 3u
 
 #define DISK_INITIAL_VOTERS_MAX 5u

@@ -121,7 +121,7 @@ static size_t identity_encode(const struct disk_identity *identity,
     char id[2 * CLUSTER_ID_LEN + 1];
     hex_encode(identity->cluster.id, CLUSTER_ID_LEN, id);
     unsigned version = identity->bootstrap.ids[0] != 0   ? DISK_IDENTITY_VERSION_INITIAL_VOTERS
-                       : identity->bootstrap.voters != 0 ? DISK_IDENTITY_VERSION_INITIAL_VOTER
+                       : identity->bootstrap.voters != 0 ? DISK_IDENTITY_VERSION_BOOTSTRAP
                                                          : DISK_IDENTITY_VERSION;
     int len = snprintf(out_text, IDENTITY_TEXT_LEN_MAX,
                        "tenure_identity=%u\ncluster_id=%s\ngeneration=%llu\n"

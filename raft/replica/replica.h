@@ -136,7 +136,7 @@ struct replica_stats {
      * which no slot was free. */
     uint64_t messages_refused;
     /* How often one of the guard's workarounds for libraft took effect. */
-    uint64_t guard_has_workaround;
+    uint64_t guard_workarounds;
     uint64_t batch_len_max;      /* The most commands that one appended entry has carried. */
     uint64_t disk_write_last_us; /* duration of the last log write */
     uint64_t disk_write_max_us;

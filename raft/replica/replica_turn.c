@@ -323,7 +323,7 @@ void replica_stats(const struct replica *replica, struct replica_stats *out_stat
                          &out_stats->disk_write_max_us);
         out_stats->disk_writes = *disk_write_histogram(replica->disk);
     }
-    out_stats->guard_has_workaround =
+    out_stats->guard_workarounds =
         guard->commits_held + guard->messages_split + guard->snapshots_refused +
         guard->snapshots_spared + guard->terms_corrected + guard->snapshots_unread +
         guard->results_dropped + guard->votes_opened + guard->votes_ignored + guard->terms_sent;

@@ -43,7 +43,7 @@ struct http_request {
     bool is_suspended;
     bool is_head;
     bool was_served;
-    struct slice ca;                 /* host and port of an absolute request URL; otherwise empty */
+    struct slice target_host;        /* host and port of an absolute request URL; otherwise empty */
     const struct http_route *route;  /* NULL if no route matches the request's path */
     struct http_callbacks callbacks; /* zeroed unless a route keeps the request */
     struct MHD_Response *response;   /* owned; the prepared reply, until libmicrohttpd fetches it */

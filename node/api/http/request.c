@@ -27,7 +27,7 @@ static void close_connection(struct http_request *request);
 static struct http_request *request_of(struct MHD_Connection *connection);
 static bool is_head_too_large(const struct http_request *request);
 static void refuse_large_head(struct http_request *request);
-static const char *path_of_target(const char *target, struct slice *out_ca);
+static const char *path_of_target(const char *target, struct slice *out_target_host);
 static void check_head(struct http_request *request, const char *method, const char *version);
 static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind kind, const char *name,
                                  const char *value);
@@ -119,7 +119,7 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
             refuse_large_head(request);
             return MHD_NO;
         }
-        request->route = find_route(http, path_of_target(path, &request->ca));
+        request->route = find_route(http, path_of_target(path, &request->target_host));
         check_head(request, method, version);
     } else if (request->state == REQUEST_STATE_READING) {
         request_enter(request, REQUEST_STATE_QUEUED);
@@ -306,16 +306,17 @@ static void refuse_large_head(struct http_request *request)
 }
 
 /* Returns the path of a request target. If the target is an absolute URL, which a server must
- * accept, *out_ca receives its host and port, which replace the Host header (RFC 9112, 3.2.2). */
-static const char *path_of_target(const char *target, struct slice *out_ca)
+ * accept, *out_target_host receives its host and port, which replace the Host header (RFC
+ * 9112, 3.2.2). */
+static const char *path_of_target(const char *target, struct slice *out_target_host)
 {
-    *out_ca = (struct slice){0};
+    *out_target_host = (struct slice){0};
     if (strncasecmp(target, "http://", 7) != 0 && strncasecmp(target, "https://", 8) != 0) {
         return target;
     }
-    const char *ca = strchr(target, '/') + 2;
-    const char *path = strchrnul(ca, '/');
-    *out_ca = slice_from(ca, (size_t)(path - ca));
+    const char *target_host = strchr(target, '/') + 2;
+    const char *path = strchrnul(target_host, '/');
+    *out_target_host = slice_from(target_host, (size_t)(path - target_host));
     return path[0] == '\0' ? "/" : path;
 }
 
@@ -331,7 +332,8 @@ static void check_head(struct http_request *request, const char *method, const c
                       (request->route == NULL || !request->route->is_public);
     if (scan.host_count > 1 || (scan.host_count == 0 && needs_host)) {
         scan.mistake = "A request must have one Host header.";
-    } else if (request->ca.base != NULL && (request->ca.len == 0 || !is_host(request->ca))) {
+    } else if (request->target_host.base != NULL &&
+               (request->target_host.len == 0 || !is_host(request->target_host))) {
         scan.mistake = "The host in the request's target is malformed.";
     }
     request->is_head = strcmp(method, "HEAD") == 0;
@@ -406,7 +408,8 @@ static void end_request(struct http_request *request)
 /* Returns true if the guard allows the request. Otherwise answers it with 401 or 403. */
 static bool passes_guard(struct http_request *request)
 {
-    struct slice host = request->ca.len > 0 ? request->ca : header_or_empty(request, "Host");
+    struct slice host =
+        request->target_host.len > 0 ? request->target_host : header_or_empty(request, "Host");
     switch (
         guard_validate(&request->http->guard, host, header_or_empty(request, "Authorization"))) {
     case GUARD_VERDICT_ALLOWED:

@@ -161,16 +161,16 @@ static bool run_keyed(const struct command_run *run)
 
 static bool run_scan(const struct command_run *run)
 {
-    struct resp_action *reconfig = run->action;
-    reconfig->value = slice_text("*");
-    reconfig->count = LIST_PAGE_MAX;
-    bool fine = resp_number(run->args[0], &reconfig->cursor) && run->count % 2 == 1;
+    struct resp_action *action = run->action;
+    action->value = slice_text("*");
+    action->count = LIST_PAGE_MAX;
+    bool fine = resp_number(run->args[0], &action->cursor) && run->count % 2 == 1;
     for (uint32_t i = 1; fine && i < run->count; i += 2) {
         if (resp_is(run->args[i], "match")) {
-            reconfig->value = run->args[i + 1];
+            action->value = run->args[i + 1];
         } else {
             fine = resp_is(run->args[i], "count") &&
-                   resp_number(run->args[i + 1], &reconfig->count) && reconfig->count > 0;
+                   resp_number(run->args[i + 1], &action->count) && action->count > 0;
         }
     }
     return fine || refuse_usage(run);
@@ -392,18 +392,18 @@ static bool parse_script(const struct command_run *run, const struct resp_row *r
 
 static bool read_script_arg(const struct command_run *run, char letter, struct slice arg)
 {
-    struct resp_action *reconfig = run->action;
+    struct resp_action *action = run->action;
     if (letter == 't') {
         return read_ttl(run, arg, 1);
     }
     if (letter == 'n') {
-        return (resp_number(arg, &reconfig->token_len) && reconfig->token_len > 0 &&
-                reconfig->token_len <= reconfig->value.len) ||
+        return (resp_number(arg, &action->token_len) && action->token_len > 0 &&
+                action->token_len <= action->value.len) ||
                refuse_with(run, "INVALID the token's length must be 1..the value's length");
     }
     CHECK(letter == 'r' || letter == 'd');
     if (resp_is(arg, "1")) {
-        reconfig->verb = letter == 'r' ? RESP_VERB_EXPIRE : RESP_VERB_DEERFLOW_DESTROY;
+        action->verb = letter == 'r' ? RESP_VERB_EXPIRE : RESP_VERB_DEERFLOW_DESTROY;
         return true;
     }
     return resp_is(arg, "0") ||

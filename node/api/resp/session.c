@@ -106,10 +106,10 @@ static bool run_next_command(struct resp_session *session, uint64_t now_ns)
         session->deadline_ns = now_ns + RESP_COMMAND_NS;
     }
     caller->shared->stats.commands++;
-    struct resp_action reconfig;
+    struct resp_action action;
     session->asking =
-        resp_command_run(caller, &command, &reconfig) &&
-        resp_task_begin(&session->task, &caller->shared->table, &reconfig, &caller->writer);
+        resp_command_run(caller, &command, &action) &&
+        resp_task_begin(&session->task, &caller->shared->table, &action, &caller->writer);
     count_error(session, reply_at);
     if (!caller->authenticated && session->command_count >= RESP_UNAUTHENTICATED_COMMANDS_MAX) {
         session->fault = "too many commands without the password";

@@ -50,9 +50,9 @@ static bool step_read(struct resp_task *task, const struct proto_reply *reply,
                       struct resp_writer *writer);
 static bool step_write(struct resp_task *task, const struct outcome *outcome,
                        struct resp_writer *writer);
-static void put_read(const struct resp_action *reconfig, const struct lease_view *lease,
+static void put_read(const struct resp_action *action, const struct lease_view *lease,
                      uint64_t clock_ms, struct resp_writer *writer);
-static void put_page(const struct resp_action *reconfig, struct resp_table *table,
+static void put_page(const struct resp_action *action, struct resp_table *table,
                      const struct proto_reply *reply, struct resp_writer *writer);
 static void put_held(struct resp_task *task, struct slice holder, struct resp_writer *writer);
 static void put_styled(enum resp_style style, int64_t number, struct resp_writer *writer);
@@ -65,34 +65,34 @@ static bool is_acquiring(enum resp_verb verb);
 static bool is_deerflow(enum resp_verb verb);
 
 bool resp_task_begin(struct resp_task *task, struct resp_table *table,
-                     const struct resp_action *reconfig, struct resp_writer *writer)
+                     const struct resp_action *action, struct resp_writer *writer)
 {
-    CHECK(reconfig->database < RESP_DATABASES);
-    size_t state_len = is_deerflow(reconfig->verb) ? STATE_LEN : 0;
+    CHECK(action->database < RESP_DATABASES);
+    size_t state_len = is_deerflow(action->verb) ? STATE_LEN : 0;
     struct violation violation;
-    if (reconfig->verb != RESP_VERB_SCAN && key_validate(reconfig->key, &violation) != STATUS_OK) {
+    if (action->verb != RESP_VERB_SCAN && key_validate(action->key, &violation) != STATUS_OK) {
         resp_put_error(writer, "INVALID the key " RULE_KEY);
         return false;
     }
-    if (state_len + reconfig->value.len > META_LEN_MAX) {
+    if (state_len + action->value.len > META_LEN_MAX) {
         resp_put_error(writer, "INVALID the %s " RULE_META,
-                       reconfig->verb == RESP_VERB_SCAN ? "pattern" : "value");
+                       action->verb == RESP_VERB_SCAN ? "pattern" : "value");
         return false;
     }
-    task->action = *reconfig;
-    task->action.key = keep_in(task->key, reconfig->key);
-    task->action.value = keep_in(task->meta + state_len, reconfig->value);
-    memcpy(task->meta, reconfig->verb == RESP_VERB_DEERFLOW_DESTROY ? "del:" : "own:", state_len);
-    if (reconfig->verb == RESP_VERB_SCAN) {
+    task->action = *action;
+    task->action.key = keep_in(task->key, action->key);
+    task->action.value = keep_in(task->meta + state_len, action->value);
+    memcpy(task->meta, action->verb == RESP_VERB_DEERFLOW_DESTROY ? "del:" : "own:", state_len);
+    if (action->verb == RESP_VERB_SCAN) {
         return begin_scan(task, table, writer);
     }
-    if (methods[reconfig->verb] == PROTO_METHOD_OWNER) {
+    if (methods[action->verb] == PROTO_METHOD_OWNER) {
         ask(task, PROTO_METHOD_OWNER);
         return true;
     }
     task->identity = rng_next(&table->rng);
     ask_write(task);
-    if (is_acquiring(reconfig->verb) && seems_held(task, table)) {
+    if (is_acquiring(action->verb) && seems_held(task, table)) {
         ask(task, PROTO_METHOD_OWNER);
     }
     task->refused_hash = 0;
@@ -124,25 +124,25 @@ bool resp_task_step(struct resp_task *task, struct resp_table *table,
 static bool begin_scan(struct resp_task *task, const struct resp_table *table,
                        struct resp_writer *writer)
 {
-    const struct resp_action *reconfig = &task->action;
-    struct slice after = resp_cursor_find(&table->cursors, reconfig->cursor);
-    if (reconfig->cursor != 0 && after.base == NULL) {
+    const struct resp_action *action = &task->action;
+    struct slice after = resp_cursor_find(&table->cursors, action->cursor);
+    if (action->cursor != 0 && after.base == NULL) {
         resp_put_error(writer, "INVALID this node does not know the cursor: scan again from 0, "
                                "at one node");
         return false;
     }
     ask(task, PROTO_METHOD_LIST);
     struct violation violation;
-    struct slice prefix = resp_pattern_prefix(reconfig->value);
+    struct slice prefix = resp_pattern_prefix(action->value);
     if (key_validate(prefix, &violation) == STATUS_OK) {
         task->request.prefix = prefix;
     }
     if (after.base != NULL) {
         task->request.after = keep_in(task->key, after);
     }
-    uint64_t key_steps = (reconfig->value.len - prefix.len + 1) * KEY_LEN_MAX;
+    uint64_t key_steps = (action->value.len - prefix.len + 1) * KEY_LEN_MAX;
     task->request.limit =
-        (uint32_t)min_u64(min_u64(reconfig->count, LIST_PAGE_MAX), MATCH_STEPS_MAX / key_steps);
+        (uint32_t)min_u64(min_u64(action->count, LIST_PAGE_MAX), MATCH_STEPS_MAX / key_steps);
     return true;
 }
 
@@ -207,18 +207,18 @@ static void ask_release_of(struct resp_task *task, const struct lease_view *leas
 static bool step_read(struct resp_task *task, const struct proto_reply *reply,
                       struct resp_writer *writer)
 {
-    const struct resp_action *reconfig = &task->action;
+    const struct resp_action *action = &task->action;
     const struct lease_view *lease = reply->leases[0].key.base != NULL ? &reply->leases[0] : NULL;
-    if (reconfig->verb == RESP_VERB_DEL && lease != NULL) {
+    if (action->verb == RESP_VERB_DEL && lease != NULL) {
         ask_release_of(task, lease);
         return true;
     }
-    if (!is_acquiring(reconfig->verb)) {
-        put_read(reconfig, lease, reply->clock_ms, writer);
+    if (!is_acquiring(action->verb)) {
+        put_read(action, lease, reply->clock_ms, writer);
         return false;
     }
     if (lease == NULL ||
-        (reconfig->verb == RESP_VERB_OBTAIN && slice_equal(value_of(lease), reconfig->value))) {
+        (action->verb == RESP_VERB_OBTAIN && slice_equal(value_of(lease), action->value))) {
         ask_write(task);
         return true;
     }
@@ -229,17 +229,17 @@ static bool step_read(struct resp_task *task, const struct proto_reply *reply,
 static bool step_write(struct resp_task *task, const struct outcome *outcome,
                        struct resp_writer *writer)
 {
-    const struct resp_action *reconfig = &task->action;
+    const struct resp_action *action = &task->action;
     switch (outcome->kind) {
     case OUTCOME_KIND_RELEASED:
         task->released_hash = key_hash(task);
         task->refused_hash = 0;
-        put_styled(reconfig->style, 1, writer);
+        put_styled(action->style, 1, writer);
         return false;
     case OUTCOME_KIND_GRANTED:
     case OUTCOME_KIND_RENEWED:
     case OUTCOME_KIND_REESTABLISHED:
-        put_styled(reconfig->style, 1, writer);
+        put_styled(action->style, 1, writer);
         return false;
     case OUTCOME_KIND_UNAVAILABLE:
     case OUTCOME_KIND_UNKNOWN:
@@ -256,26 +256,26 @@ static bool step_write(struct resp_task *task, const struct outcome *outcome,
     case OUTCOME_KIND_MISMATCH:
         break;
     }
-    if (reconfig->verb == RESP_VERB_DEL) {
+    if (action->verb == RESP_VERB_DEL) {
         ask(task, PROTO_METHOD_OWNER);
         return true;
     }
-    if (outcome->kind == OUTCOME_KIND_MISMATCH && is_deerflow(reconfig->verb)) {
+    if (outcome->kind == OUTCOME_KIND_MISMATCH && is_deerflow(action->verb)) {
         resp_put_error(writer, "INVALID the key is a plain lock: DeerFlow's scripts need keys of "
                                "their own");
-    } else if (is_acquiring(reconfig->verb)) {
+    } else if (is_acquiring(action->verb)) {
         put_held(task, outcome->holder.owner, writer);
     } else {
-        put_styled(reconfig->style, outcome->holder.owner.base == NULL ? -1 : 0, writer);
+        put_styled(action->style, outcome->holder.owner.base == NULL ? -1 : 0, writer);
     }
     return false;
 }
 
 /* Writes the reply to a read command. `lease` is NULL if the key does not exist. */
-static void put_read(const struct resp_action *reconfig, const struct lease_view *lease,
+static void put_read(const struct resp_action *action, const struct lease_view *lease,
                      uint64_t clock_ms, struct resp_writer *writer)
 {
-    enum resp_verb verb = reconfig->verb;
+    enum resp_verb verb = action->verb;
     int64_t left_ms = lease == NULL ? 0 : (int64_t)sub_or_zero_u64(lease->expiry_ms, clock_ms);
     if (verb == RESP_VERB_EXISTS || verb == RESP_VERB_DEL) {
         resp_put_integer(writer, lease != NULL ? 1 : 0);
@@ -284,8 +284,8 @@ static void put_read(const struct resp_action *reconfig, const struct lease_view
     } else if (verb == RESP_VERB_TTL) {
         resp_put_integer(writer, lease != NULL ? (left_ms + 500) / 1000 : -2);
     } else if (lease == NULL ||
-               (verb != RESP_VERB_GET && !slice_equal(value_of(lease), reconfig->value))) {
-        if (reconfig->style == RESP_STYLE_SIGNED) {
+               (verb != RESP_VERB_GET && !slice_equal(value_of(lease), action->value))) {
+        if (action->style == RESP_STYLE_SIGNED) {
             resp_put_integer(writer, -3);
         } else {
             resp_put_nil(writer);
@@ -300,19 +300,19 @@ static void put_read(const struct resp_action *reconfig, const struct lease_view
     }
 }
 
-static void put_page(const struct resp_action *reconfig, struct resp_table *table,
+static void put_page(const struct resp_action *action, struct resp_table *table,
                      const struct proto_reply *reply, struct resp_writer *writer)
 {
     bool matches[LIST_PAGE_MAX];
     uint32_t lease_count = (uint32_t)min_u64(reply->lease_count, LIST_PAGE_MAX);
     uint32_t match_count = 0;
     for (uint32_t i = 0; i < lease_count; i++) {
-        matches[i] = resp_pattern_matches(reconfig->value, reply->leases[i].key);
+        matches[i] = resp_pattern_matches(action->value, reply->leases[i].key);
         match_count += matches[i] ? 1 : 0;
     }
     uint64_t cursor = 0;
     if (reply->more && lease_count > 0) {
-        cursor = resp_cursor_save(&table->cursors, &table->rng, reconfig->cursor,
+        cursor = resp_cursor_save(&table->cursors, &table->rng, action->cursor,
                                   reply->leases[lease_count - 1].key);
     }
     resp_put_array(writer, 2);
@@ -329,14 +329,14 @@ static void put_page(const struct resp_action *reconfig, struct resp_table *tabl
  * the owner name derived from that value. */
 static void put_held(struct resp_task *task, struct slice holder, struct resp_writer *writer)
 {
-    const struct resp_action *reconfig = &task->action;
+    const struct resp_action *action = &task->action;
     task->refused_hash = key_hash(task);
-    if (reconfig->token_len > 0 &&
-        slice_starts_with(holder, slice_from(reconfig->value.base, reconfig->token_len))) {
+    if (action->token_len > 0 &&
+        slice_starts_with(holder, slice_from(action->value.base, action->token_len))) {
         resp_put_error(writer, "INVALID the lock is held with this token and other metadata: "
                                "obtain it with the same metadata, or release it first");
     } else {
-        put_styled(reconfig->style, 0, writer);
+        put_styled(action->style, 0, writer);
     }
 }
 

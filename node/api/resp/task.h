@@ -92,7 +92,7 @@ struct resp_task {
  * reply. Both return true if the caller must submit task->request, and false once the command's
  * reply has been written to `writer`. */
 bool resp_task_begin(struct resp_task *task, struct resp_table *table,
-                     const struct resp_action *reconfig, struct resp_writer *writer);
+                     const struct resp_action *action, struct resp_writer *writer);
 bool resp_task_step(struct resp_task *task, struct resp_table *table,
                     const struct proto_reply *reply, struct resp_writer *writer);
 

@@ -10,16 +10,16 @@
 #define DIGITS_MAX    18u
 #define ERROR_LEN_MAX 512u
 
-struct resp_cursor {
+struct parse_cursor {
     struct slice bytes;
     size_t at;
 };
 
 static enum resp_verdict parse_array(struct slice bytes, struct resp_command *command);
 static enum resp_verdict parse_line(struct slice bytes, struct resp_command *command);
-static enum resp_verdict parse_head(struct resp_cursor *cursor, uint8_t type, size_t *out_number);
-static enum resp_verdict parse_byte(struct resp_cursor *cursor, uint8_t wanted);
-static enum resp_verdict parse_line_end(struct resp_cursor *cursor);
+static enum resp_verdict parse_head(struct parse_cursor *cursor, uint8_t type, size_t *out_number);
+static enum resp_verdict parse_byte(struct parse_cursor *cursor, uint8_t wanted);
+static enum resp_verdict parse_line_end(struct parse_cursor *cursor);
 static void add_arg(struct resp_command *command, struct slice arg);
 static enum resp_verdict refuse_bytes(struct resp_command *command, const char *why);
 static void put_head(struct resp_writer *writer, const char *type, uint64_t number);
@@ -129,7 +129,7 @@ void resp_put_error(struct resp_writer *writer, const char *format, ...)
 
 static enum resp_verdict parse_array(struct slice bytes, struct resp_command *command)
 {
-    struct resp_cursor cursor = {.bytes = bytes};
+    struct parse_cursor cursor = {.bytes = bytes};
     size_t count = 0;
     enum resp_verdict verdict = parse_head(&cursor, '*', &count);
     if (count > RESP_ARGS_READ_MAX) {
@@ -188,7 +188,7 @@ static enum resp_verdict parse_line(struct slice bytes, struct resp_command *com
 
 /* Parses the header of an array or a bulk string, such as `*3` or `$5` followed by CR LF, into
  * *out_number. `type` is the expected first byte. */
-static enum resp_verdict parse_head(struct resp_cursor *cursor, uint8_t type, size_t *out_number)
+static enum resp_verdict parse_head(struct parse_cursor *cursor, uint8_t type, size_t *out_number)
 {
     enum resp_verdict verdict = parse_byte(cursor, type);
     if (verdict != RESP_VERDICT_WHOLE) {
@@ -209,7 +209,7 @@ static enum resp_verdict parse_head(struct resp_cursor *cursor, uint8_t type, si
     return verdict;
 }
 
-static enum resp_verdict parse_byte(struct resp_cursor *cursor, uint8_t wanted)
+static enum resp_verdict parse_byte(struct parse_cursor *cursor, uint8_t wanted)
 {
     if (cursor->at >= cursor->bytes.len) {
         return RESP_VERDICT_MORE;
@@ -217,7 +217,7 @@ static enum resp_verdict parse_byte(struct resp_cursor *cursor, uint8_t wanted)
     return cursor->bytes.base[cursor->at++] == wanted ? RESP_VERDICT_WHOLE : RESP_VERDICT_MALFORMED;
 }
 
-static enum resp_verdict parse_line_end(struct resp_cursor *cursor)
+static enum resp_verdict parse_line_end(struct parse_cursor *cursor)
 {
     enum resp_verdict verdict = parse_byte(cursor, '\r');
     return verdict == RESP_VERDICT_WHOLE ? parse_byte(cursor, '\n') : verdict;

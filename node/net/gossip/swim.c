@@ -373,7 +373,7 @@ static uint64_t probe_next_ns(const struct swim *swim, const struct probe *probe
 {
     uint64_t wait_ns = SWIM_DIRECT_NS + (probe->asked_others ? SWIM_INDIRECT_NS : 0);
     const struct swim_entry *subject = swim_entry(swim, probe->subject_id);
-    return probe->start_ns + wait_ns * swim_suspicion_timeout_ns(swim, subject);
+    return probe->start_ns + wait_ns * swim_timeout_factor(swim, subject);
 }
 
 /* Starts the indirect phase of a probe: asks other members to probe the subject. Their timeout
@@ -385,7 +385,7 @@ static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns)
     if (subject != NULL && ++subject->misses >= MISSES_MAX) {
         subject->member.answers = false;
     }
-    probe->start_ns = now_ns - SWIM_DIRECT_NS * swim_suspicion_timeout_ns(swim, subject);
+    probe->start_ns = now_ns - SWIM_DIRECT_NS * swim_timeout_factor(swim, subject);
     probe->asked_others = true;
     uint64_t voucher_id = subject == NULL ? 0 : subject->voucher_id;
     unsigned asked = 0;

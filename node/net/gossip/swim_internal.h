@@ -127,7 +127,7 @@ void swim_forget_old(struct swim *swim, uint64_t now_ns);
 
 /* Returns the factor (not a duration) by which timeouts for this member are stretched: 1 + this
  * node's health score, or 1 if the member's link is down, which is evidence enough. */
-uint64_t swim_suspicion_timeout_ns(const struct swim *swim, const struct swim_entry *entry);
+uint64_t swim_timeout_factor(const struct swim *swim, const struct swim_entry *entry);
 
 /* Returns true if the member's link is up or a packet from it arrived recently. Other nodes'
  * suspicions of it are then not believed. */

@@ -12,21 +12,21 @@
 #include "node/net/gossip/swim_internal.h"
 
 /* A packet counts as proof that its sender is alive for this long. */
-#define RECEIVED_NS      (500 * NS_PER_MS)
-#define SWIM_LEARN_S_MAX (SWIM_FORGET_S - 3600u)
+#define RECENT_CONTACT_NS (500 * NS_PER_MS)
+#define SWIM_LEARN_S_MAX  (SWIM_FORGET_S - 3600u)
 
 /* The highest incarnations accepted in a rumour of suspicion or death, and in one of life. No
  * member gets this far by restarts and refutations. Higher values are ignored, or no larger number
  * would be left to refute them with. */
-#define SUSPECTED_MAX (UINT64_MAX / 4)
-#define LIVED_MAX     (UINT64_MAX / 2)
+#define SUSPECT_INCARNATION_MAX (UINT64_MAX / 4)
+#define ALIVE_INCARNATION_MAX   (UINT64_MAX / 2)
 
 static uint32_t place_of(const struct swim *swim, uint64_t id);
 static void receive_own_rumour(struct swim *swim, const struct rumour *rumour);
 static struct swim_entry *meet(struct swim *swim, uint64_t id, uint64_t now_ns);
 static struct swim_entry *oldest_dead(const struct swim *swim, uint64_t now_ns);
 static void forget(struct swim *swim, struct swim_entry *entry);
-static bool has_suspicions(const struct swim_entry *entry);
+static bool has_second_witness(const struct swim_entry *entry);
 static void live(struct swim *swim, struct swim_entry *entry, const struct rumour *rumour,
                  uint64_t now_ns);
 static void suspect(struct swim *swim, struct swim_entry *entry, uint64_t by_id, uint64_t now_ns);
@@ -98,7 +98,7 @@ void swim_announce(struct swim *swim, uint64_t incarnation)
 void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_ns)
 {
     bool alive = rumour->state == MEMBER_STATE_ALIVE;
-    if (rumour->incarnation > (alive ? LIVED_MAX : SUSPECTED_MAX)) {
+    if (rumour->incarnation > (alive ? ALIVE_INCARNATION_MAX : SUSPECT_INCARNATION_MAX)) {
         return;
     }
     if (rumour->member_id == swim->self.member.id) {
@@ -131,7 +131,7 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
     } else {
         entry->member.incarnation = rumour->incarnation;
         uint64_t since_ns = now_ns - rumour->age_s * NS_PER_S;
-        if (rumour->state == MEMBER_STATE_DEAD && (met || has_suspicions(entry))) {
+        if (rumour->state == MEMBER_STATE_DEAD && (met || has_second_witness(entry))) {
             die(swim, entry, rumour->by_id, since_ns);
         } else {
             entry->gone_ns = rumour->state == MEMBER_STATE_DEAD ? since_ns : entry->gone_ns;
@@ -217,7 +217,7 @@ void swim_forget_old(struct swim *swim, uint64_t now_ns)
     }
 }
 
-uint64_t swim_suspicion_timeout_ns(const struct swim *swim, const struct swim_entry *entry)
+uint64_t swim_timeout_factor(const struct swim *swim, const struct swim_entry *entry)
 {
     return entry != NULL && entry->member.link == SWIM_LINK_DOWN ? 1 : 1 + swim->health;
 }
@@ -225,7 +225,7 @@ uint64_t swim_suspicion_timeout_ns(const struct swim *swim, const struct swim_en
 bool swim_has_recent_contact(const struct swim_entry *entry, uint64_t now_ns)
 {
     return entry->member.link == SWIM_LINK_UP ||
-           (entry->member.contacted && now_ns - entry->received_ns < RECEIVED_NS);
+           (entry->member.contacted && now_ns - entry->received_ns < RECENT_CONTACT_NS);
 }
 
 struct rumour swim_rumour_of(const struct swim_entry *entry, bool with_about, uint64_t now_ns)
@@ -370,7 +370,7 @@ static void forget(struct swim *swim, struct swim_entry *entry)
 /* Returns true if there is a second witness for a rumour of this member's death: our own failed
  * probe, a broken link or several accusers. A node with bad reception finds every member dead, so
  * its word alone only makes a member suspect, which leaves time to refute it. */
-static bool has_suspicions(const struct swim_entry *entry)
+static bool has_second_witness(const struct swim_entry *entry)
 {
     return entry->unanswered || entry->member.link == SWIM_LINK_DOWN ||
            (entry->member.state == MEMBER_STATE_SUSPECT && entry->accuser_count > 1);
@@ -444,9 +444,9 @@ static void die(struct swim *swim, struct swim_entry *entry, uint64_t by_id, uin
 static void date_death(struct swim_entry *entry, const struct rumour *rumour, uint64_t now_ns)
 {
     uint64_t age_ns = rumour->age_s * NS_PER_S;
-    bool later_boot = rumour->incarnation > entry->member.incarnation;
+    bool later_incarnation = rumour->incarnation > entry->member.incarnation;
     if (rumour->state == MEMBER_STATE_DEAD &&
-        (later_boot || age_ns > now_ns - entry->member.since_ns)) {
+        (later_incarnation || age_ns > now_ns - entry->member.since_ns)) {
         entry->member.since_ns = now_ns - age_ns;
         entry->member.incarnation = rumour->incarnation;
     }
@@ -494,5 +494,5 @@ static uint64_t suspicion_ns(const struct swim *swim, const struct swim_entry *e
     confirmed += entry->member.link == SWIM_LINK_DOWN ? 1 : 0;
     uint64_t done = done_per_mille[expected][min_u64(confirmed, ACCUSERS_MAX - 1)];
     uint64_t span_ns = SWIM_SUSPECT_NS_MAX - SWIM_SUSPECT_NS_MIN;
-    return (SWIM_SUSPECT_NS_MAX - span_ns / 1000 * done) * swim_suspicion_timeout_ns(swim, entry);
+    return (SWIM_SUSPECT_NS_MAX - span_ns / 1000 * done) * swim_timeout_factor(swim, entry);
 }
