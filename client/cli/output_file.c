@@ -32,8 +32,8 @@ static bool follow_links(char *path, bool *out_is_descriptor);
 static bool open_temporary(struct output_file *file);
 static bool replace_target(struct output_file *file);
 static bool write_in_place(const struct output_file *file);
-static bool path_format(char *out, const char *folder, const char *name);
-static const char *folder_of(const char *path, char *buf);
+static bool path_format(char *out, const char *directory, const char *name);
+static const char *directory_of(const char *path, char *buf);
 
 bool names_standard_output(const char *path)
 {
@@ -126,12 +126,12 @@ static bool follow_links(char *path, bool *out_is_descriptor)
         if (readlink(path, link, sizeof link - 1) < 0) {
             return errno == EINVAL || errno == ENOENT;
         }
-        const char *folder = folder_of(path, buf);
-        if (statfs(folder, &about) == 0 && about.f_type == PROC_SUPER_MAGIC) {
+        const char *directory = directory_of(path, buf);
+        if (statfs(directory, &about) == 0 && about.f_type == PROC_SUPER_MAGIC) {
             *out_is_descriptor = true;
             return true;
         }
-        if (!path_format(path, link[0] == '/' ? NULL : folder, link)) {
+        if (!path_format(path, link[0] == '/' ? NULL : directory, link)) {
             return false;
         }
     }
@@ -142,7 +142,7 @@ static bool follow_links(char *path, bool *out_is_descriptor)
 static bool open_temporary(struct output_file *file)
 {
     char buf[PATH_MAX];
-    bool named = path_format(file->temporary, folder_of(file->target, buf), ".tenure-XXXXXX");
+    bool named = path_format(file->temporary, directory_of(file->target, buf), ".tenure-XXXXXX");
     int fd = named ? mkostemp(file->temporary, O_CLOEXEC) : -1;
     if (fd < 0) {
         file->temporary[0] = '\0';
@@ -163,7 +163,7 @@ static bool replace_target(struct output_file *file)
         return false;
     }
     file->temporary[0] = '\0';
-    int fd = open(folder_of(file->target, buf), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = open(directory_of(file->target, buf), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
         return false;
     }
@@ -190,12 +190,12 @@ static bool write_in_place(const struct output_file *file)
     return fsync(file->fd) == 0 || errno == EINVAL || errno == EROFS; /* nothing to sync */
 }
 
-/* Writes "`folder`/`name`", or only `name` if `folder` is NULL, to `out`, which has PATH_MAX bytes.
- * Returns false if the path is too long. */
-static bool path_format(char *out, const char *folder, const char *name)
+/* Writes "`directory`/`name`", or only `name` if `directory` is NULL, to `out`, which has PATH_MAX
+ * bytes. Returns false if the path is too long. */
+static bool path_format(char *out, const char *directory, const char *name)
 {
-    int len = snprintf(out, PATH_MAX, "%s%s%s", folder == NULL ? "" : folder,
-                       folder == NULL ? "" : "/", name);
+    int len = snprintf(out, PATH_MAX, "%s%s%s", directory == NULL ? "" : directory,
+                       directory == NULL ? "" : "/", name);
     if (len < 0 || len >= PATH_MAX) {
         errno = ENAMETOOLONG;
         return false;
@@ -204,7 +204,7 @@ static bool path_format(char *out, const char *folder, const char *name)
 }
 
 /* Returns the directory part of `path`, using `buf`, which has PATH_MAX bytes. */
-static const char *folder_of(const char *path, char *buf)
+static const char *directory_of(const char *path, char *buf)
 {
     (void)snprintf(buf, PATH_MAX, "%s", path);
     return dirname(buf);

@@ -79,7 +79,7 @@ struct api_config {
     const char *path;         /* path of the unix socket, at most 107 bytes */
     uint32_t mode;            /* permissions of the socket file; 0600 by default */
     int64_t gid;              /* group of the socket file; -1: the group of this process */
-    bool insecure_folder;     /* allow a socket directory that every user can write to */
+    bool insecure_directory;  /* allow a socket directory that every user can write to */
     struct log *log;          /* borrowed; NULL: nothing is logged */
     uint32_t connections_max; /* limit on open connections; 0: API_CONNECTIONS_MAX */
 };

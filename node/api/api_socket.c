@@ -13,11 +13,11 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define FOLDER_MODE 0755u /* for a new directory; the socket's own mode controls access */
+#define DIRECTORY_MODE 0755u /* for a new directory; the socket's own mode controls access */
 
 struct place {
-    int folder; /* O_PATH descriptor of the socket's directory; -1 if not open */
-    char folder_path[API_SOCKET_PATH_LEN_MAX + 1];
+    int directory; /* O_PATH descriptor of the socket's directory; -1 if not open */
+    char directory_path[API_SOCKET_PATH_LEN_MAX + 1];
     struct stat about; /* fstat() of the socket's directory */
     const char *name;
 };
@@ -29,9 +29,10 @@ static enum status prepare_socket(const struct api_config *config, struct api_so
 static enum status split_path(const char *path, struct place *out_place, char *out_why);
 static bool is_missing(const char *path);
 static enum status check_parent(const struct place *place, char *out_why);
-static enum status make_folder(const struct api_socket *socket, const struct place *place,
-                               char *out_why);
-static enum status open_folder(const struct api_socket *socket, struct place *place, char *out_why);
+static enum status make_directory(const struct api_socket *socket, const struct place *place,
+                                  char *out_why);
+static enum status open_directory(const struct api_socket *socket, struct place *place,
+                                  char *out_why);
 static bool is_exposed(const struct place *place);
 static bool is_mount_point(const struct place *place);
 static enum status check_place(const char *path, const struct place *place, bool clear,
@@ -43,12 +44,12 @@ static enum status bind_and_listen(struct api_socket *own, const struct place *p
                                    char *out_why);
 static int bind_with_mode(int fd, const struct api_socket *socket);
 static bool set_access(const struct api_socket *socket, const struct place *place);
-static struct api_file_id file_id(int folder, const char *name);
+static struct api_file_id file_id(int directory, const char *name);
 static bool same_file(struct api_file_id a, struct api_file_id b);
 static bool address_of(const char *path, struct sockaddr_un *out_address);
 static enum status refuse_socket_path(char *out_why, enum status status, const char *path,
                                       const char *why);
-static enum status refuse_folder(const struct place *place, char *out_why);
+static enum status refuse_directory(const struct place *place, char *out_why);
 
 enum status api_socket_bind(const struct api_config *config, struct api_socket *out_socket,
                             char *out_why)
@@ -67,28 +68,29 @@ enum status api_socket_bind(const struct api_config *config, struct api_socket *
 enum status api_socket_check(const struct api_config *config, char *out_why)
 {
     struct api_socket socket;
-    struct place place = {.folder = -1};
+    struct place place = {.directory = -1};
     enum status st = prepare_socket(config, &socket, out_why);
     if (st == STATUS_OK) {
         st = split_path(socket.path, &place, out_why);
     }
     if (st == STATUS_OK) {
-        st = is_missing(place.folder_path) ? check_parent(&place, out_why)
-                                           : open_folder(&socket, &place, out_why);
+        st = is_missing(place.directory_path) ? check_parent(&place, out_why)
+                                              : open_directory(&socket, &place, out_why);
     }
     if (st == STATUS_OK) {
         st = check_group(&socket, &place, out_why);
     }
-    if (place.folder < 0) {
+    if (place.directory < 0) {
         return st;
     }
     if (st == STATUS_OK) {
         st = check_place(socket.path, &place, false, out_why);
     }
-    if (st == STATUS_OK && faccessat(AT_FDCWD, place.folder_path, W_OK | X_OK, AT_EACCESS) != 0) {
+    if (st == STATUS_OK &&
+        faccessat(AT_FDCWD, place.directory_path, W_OK | X_OK, AT_EACCESS) != 0) {
         st = refuse_socket_path(out_why, STATUS_IO, socket.path, strerror(errno));
     }
-    (void)close(place.folder);
+    (void)close(place.directory);
     return st;
 }
 
@@ -133,12 +135,12 @@ static enum status rebind(struct api_socket *socket, char *out_why)
     if (st != STATUS_OK) {
         return st;
     }
-    bool missing = is_missing(place.folder_path);
+    bool missing = is_missing(place.directory_path);
     if (missing) {
-        st = make_folder(socket, &place, out_why);
+        st = make_directory(socket, &place, out_why);
     }
     if (st == STATUS_OK) {
-        st = open_folder(socket, &place, out_why);
+        st = open_directory(socket, &place, out_why);
     }
     if (st == STATUS_OK) {
         st = check_place(socket->path, &place, true, out_why);
@@ -146,11 +148,11 @@ static enum status rebind(struct api_socket *socket, char *out_why)
     if (st == STATUS_OK) {
         st = bind_and_listen(socket, &place, out_why);
     }
-    if (place.folder >= 0) {
-        (void)close(place.folder);
+    if (place.directory >= 0) {
+        (void)close(place.directory);
     }
     if (st != STATUS_OK && missing) {
-        (void)rmdir(place.folder_path);
+        (void)rmdir(place.directory_path);
     }
     return st;
 }
@@ -160,13 +162,13 @@ void api_socket_unlink(const struct api_socket *socket)
     struct place place;
     char why[API_SOCKET_WHY_LEN];
     if (split_path(socket->path, &place, why) != STATUS_OK ||
-        open_folder(socket, &place, why) != STATUS_OK) {
+        open_directory(socket, &place, why) != STATUS_OK) {
         return;
     }
-    if (same_file(file_id(place.folder, place.name), socket->file)) {
-        (void)unlinkat(place.folder, place.name, 0);
+    if (same_file(file_id(place.directory, place.name), socket->file)) {
+        (void)unlinkat(place.directory, place.name, 0);
     }
-    (void)close(place.folder);
+    (void)close(place.directory);
 }
 
 static enum status prepare_socket(const struct api_config *config, struct api_socket *out_socket,
@@ -183,9 +185,9 @@ static enum status prepare_socket(const struct api_config *config, struct api_so
         .fd = -1,
         .mode = config->mode,
         .gid = config->gid,
-        .insecure_folder = config->insecure_folder,
-        .folder_mode = FOLDER_MODE,
-        .folder_gid = -1,
+        .insecure_directory = config->insecure_directory,
+        .directory_mode = DIRECTORY_MODE,
+        .directory_gid = -1,
         .cwd = file_id(AT_FDCWD, "."),
     };
     memcpy(out_socket->path, config->path, len + 1);
@@ -199,9 +201,9 @@ static enum status split_path(const char *path, struct place *out_place, char *o
     if (name[0] == '\0' || strcmp(name, ".") == 0 || strcmp(name, "..") == 0) {
         return refuse_socket_path(out_why, STATUS_INVALID, path, "has no file name");
     }
-    *out_place = (struct place){.folder = -1, .folder_path = ".", .name = name};
+    *out_place = (struct place){.directory = -1, .directory_path = ".", .name = name};
     if (slash != NULL) {
-        memcpy(out_place->folder_path, path, slash == path ? 1 : (size_t)(slash - path));
+        memcpy(out_place->directory_path, path, slash == path ? 1 : (size_t)(slash - path));
     }
     return STATUS_OK;
 }
@@ -217,22 +219,22 @@ static bool is_missing(const char *path)
 /* Returns OK if this process has permission to create the socket's missing directory. */
 static enum status check_parent(const struct place *place, char *out_why)
 {
-    char path[sizeof place->folder_path];
-    memcpy(path, place->folder_path, sizeof path);
+    char path[sizeof place->directory_path];
+    memcpy(path, place->directory_path, sizeof path);
     return faccessat(AT_FDCWD, dirname(path), W_OK | X_OK, AT_EACCESS) == 0
                ? STATUS_OK
-               : refuse_folder(place, out_why);
+               : refuse_directory(place, out_why);
 }
 
-static enum status make_folder(const struct api_socket *socket, const struct place *place,
-                               char *out_why)
+static enum status make_directory(const struct api_socket *socket, const struct place *place,
+                                  char *out_why)
 {
-    const char *path = place->folder_path;
-    mode_t mode = (mode_t)socket->folder_mode;
+    const char *path = place->directory_path;
+    mode_t mode = (mode_t)socket->directory_mode;
     if (mkdir(path, mode & ~(mode_t)S_IRWXG) != 0) {
-        return errno == EEXIST ? STATUS_OK : refuse_folder(place, out_why);
+        return errno == EEXIST ? STATUS_OK : refuse_directory(place, out_why);
     }
-    if (socket->folder_gid >= 0 && lchown(path, (uid_t)-1, (gid_t)socket->folder_gid) != 0) {
+    if (socket->directory_gid >= 0 && lchown(path, (uid_t)-1, (gid_t)socket->directory_gid) != 0) {
         mode = (mode & ~(mode_t)S_IRWXG) | (mode & S_IRWXO) << 3; /* meant for another group */
     }
     /* Set the mode regardless of the umask. O_NOFOLLOW guards against a link put there
@@ -249,21 +251,22 @@ static enum status make_folder(const struct api_socket *socket, const struct pla
  * configuration allows that or it is a mount point. A world-writable mount point is a volume made
  * for sharing, like a Kubernetes emptyDir, and only processes that were given the mount can reach
  * it. */
-static enum status open_folder(const struct api_socket *socket, struct place *place, char *out_why)
+static enum status open_directory(const struct api_socket *socket, struct place *place,
+                                  char *out_why)
 {
     enum status st = STATUS_OK;
-    place->folder = open(place->folder_path, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (place->folder < 0 || fstat(place->folder, &place->about) != 0) {
-        st = refuse_socket_path(out_why, STATUS_IO, place->folder_path, strerror(errno));
-    } else if (is_exposed(place) && !socket->insecure_folder && !is_mount_point(place)) {
+    place->directory = open(place->directory_path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    if (place->directory < 0 || fstat(place->directory, &place->about) != 0) {
+        st = refuse_socket_path(out_why, STATUS_IO, place->directory_path, strerror(errno));
+    } else if (is_exposed(place) && !socket->insecure_directory && !is_mount_point(place)) {
         st = refuse_socket_path(
-            out_why, STATUS_INVALID, place->folder_path,
+            out_why, STATUS_INVALID, place->directory_path,
             "any user may replace files in this folder; choose another one, chmod +t it, "
             "or allow it with --insecure-socket-folder");
     }
-    if (st != STATUS_OK && place->folder >= 0) {
-        (void)close(place->folder);
-        place->folder = -1;
+    if (st != STATUS_OK && place->directory >= 0) {
+        (void)close(place->directory);
+        place->directory = -1;
     }
     return st;
 }
@@ -278,11 +281,11 @@ static bool is_exposed(const struct place *place)
 static bool is_mount_point(const struct place *place)
 {
     struct statx about;
-    if (statx(place->folder, "", AT_EMPTY_PATH, 0, &about) == 0 &&
+    if (statx(place->directory, "", AT_EMPTY_PATH, 0, &about) == 0 &&
         (about.stx_attributes_mask & STATX_ATTR_MOUNT_ROOT) != 0) {
         return (about.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
     }
-    struct api_file_id parent = file_id(place->folder, "..");
+    struct api_file_id parent = file_id(place->directory, "..");
     return parent.inode != 0 && parent.device != place->about.st_dev;
 }
 
@@ -292,7 +295,7 @@ static enum status check_place(const char *path, const struct place *place, bool
                                char *out_why)
 {
     struct stat about;
-    if (fstatat(place->folder, place->name, &about, AT_SYMLINK_NOFOLLOW) != 0) {
+    if (fstatat(place->directory, place->name, &about, AT_SYMLINK_NOFOLLOW) != 0) {
         return errno == ENOENT ? STATUS_OK
                                : refuse_socket_path(out_why, STATUS_IO, path, strerror(errno));
     }
@@ -310,12 +313,12 @@ static enum status check_place(const char *path, const struct place *place, bool
     if (st != STATUS_OK || !clear) {
         return st;
     }
-    if (!same_file(file_id(place->folder, place->name),
+    if (!same_file(file_id(place->directory, place->name),
                    (struct api_file_id){about.st_dev, about.st_ino})) {
         return refuse_socket_path(out_why, STATUS_IN_USE, path,
                                   "changed while it was being checked; try again");
     }
-    if (unlinkat(place->folder, place->name, 0) != 0) {
+    if (unlinkat(place->directory, place->name, 0) != 0) {
         return refuse_socket_path(out_why, STATUS_IO, path, strerror(errno));
     }
     return STATUS_OK;
@@ -378,12 +381,12 @@ static enum status bind_and_listen(struct api_socket *own, const struct place *p
         return st;
     }
     struct stat about = {0};
-    bool known = fstatat(place->folder, place->name, &about, AT_SYMLINK_NOFOLLOW) == 0 &&
+    bool known = fstatat(place->directory, place->name, &about, AT_SYMLINK_NOFOLLOW) == 0 &&
                  S_ISSOCK(about.st_mode);
     if (!known || !set_access(own, place) || listen(fd, SOMAXCONN) != 0) {
         (void)refuse_socket_path(out_why, STATUS_IO, own->path, strerror(errno));
         if (known) {
-            (void)unlinkat(place->folder, place->name, 0);
+            (void)unlinkat(place->directory, place->name, 0);
         }
         (void)close(fd);
         return STATUS_IO;
@@ -392,8 +395,8 @@ static enum status bind_and_listen(struct api_socket *own, const struct place *p
     own->file = (struct api_file_id){about.st_dev, about.st_ino};
     own->seen = own->file;
     own->exposed = is_exposed(place);
-    own->folder_mode = place->about.st_mode & 07777;
-    own->folder_gid = place->about.st_gid;
+    own->directory_mode = place->about.st_mode & 07777;
+    own->directory_gid = place->about.st_gid;
     return STATUS_OK;
 }
 
@@ -412,20 +415,21 @@ static int bind_with_mode(int fd, const struct api_socket *socket)
  * no client can connect yet. */
 static bool set_access(const struct api_socket *socket, const struct place *place)
 {
-    if (socket->gid >= 0 && fchownat(place->folder, place->name, (uid_t)-1, (gid_t)socket->gid,
+    if (socket->gid >= 0 && fchownat(place->directory, place->name, (uid_t)-1, (gid_t)socket->gid,
                                      AT_SYMLINK_NOFOLLOW) != 0) {
         return false;
     }
     struct stat about;
-    return fstatat(place->folder, place->name, &about, AT_SYMLINK_NOFOLLOW) == 0 &&
+    return fstatat(place->directory, place->name, &about, AT_SYMLINK_NOFOLLOW) == 0 &&
            ((about.st_mode & 07777) == socket->mode ||
-            fchmodat(place->folder, place->name, (mode_t)socket->mode, AT_SYMLINK_NOFOLLOW) == 0);
+            fchmodat(place->directory, place->name, (mode_t)socket->mode, AT_SYMLINK_NOFOLLOW) ==
+                0);
 }
 
-static struct api_file_id file_id(int folder, const char *name)
+static struct api_file_id file_id(int directory, const char *name)
 {
     struct stat about;
-    return fstatat(folder, name, &about, AT_SYMLINK_NOFOLLOW) == 0
+    return fstatat(directory, name, &about, AT_SYMLINK_NOFOLLOW) == 0
                ? (struct api_file_id){about.st_dev, about.st_ino}
                : (struct api_file_id){0};
 }
@@ -455,10 +459,10 @@ static enum status refuse_socket_path(char *out_why, enum status status, const c
 
 /* Writes a message with errno about the socket's missing directory to `out_why`, and returns
  * STATUS_IO. */
-static enum status refuse_folder(const struct place *place, char *out_why)
+static enum status refuse_directory(const struct place *place, char *out_why)
 {
     (void)snprintf(out_why, API_SOCKET_WHY_LEN,
                    "%s: %s; create this folder for the socket, or choose another with --socket",
-                   place->folder_path, strerror(errno));
+                   place->directory_path, strerror(errno));
     return STATUS_IO;
 }

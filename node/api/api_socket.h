@@ -23,10 +23,10 @@ struct api_socket {
     char path[API_SOCKET_PATH_LEN_MAX + 1];
     uint32_t mode;
     int64_t gid;
-    bool insecure_folder;
-    bool exposed;         /* the directory lets every user replace the socket file */
-    uint32_t folder_mode; /* with folder_gid: used to create the directory if it is missing */
-    int64_t folder_gid;
+    bool insecure_directory;
+    bool exposed;            /* the directory lets every user replace the socket file */
+    uint32_t directory_mode; /* with directory_gid: used to create the directory if it is missing */
+    int64_t directory_gid;
     struct api_file_id file; /* the socket file that this process created */
     struct api_file_id seen; /* the file found at `path` by the last check */
     struct api_file_id cwd;  /* the working directory against which `path` was first resolved */

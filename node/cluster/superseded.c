@@ -15,7 +15,7 @@ static void path_of(const char *dir, char out_path[PATH_LEN])
     (void)snprintf(out_path, PATH_LEN, "%s/superseded", dir);
 }
 
-static bool sync_folder(const char *dir)
+static bool sync_directory(const char *dir)
 {
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     bool synced = fd >= 0 && fsync(fd) == 0;
@@ -34,7 +34,7 @@ void superseded_mark(const char *dir, enum superseded how, uint64_t generation)
         (void)dprintf(fd, "%" PRIu64 "%s\n", generation, how == SUPERSEDED_TWICE ? " twice" : "");
         (void)fsync(fd);
         (void)close(fd);
-        (void)sync_folder(dir);
+        (void)sync_directory(dir);
     }
 }
 
@@ -71,5 +71,5 @@ bool superseded_forget(const char *dir)
     if (unlink(path) != 0) {
         return errno == ENOENT;
     }
-    return sync_folder(dir);
+    return sync_directory(dir);
 }

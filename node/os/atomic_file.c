@@ -36,7 +36,7 @@ static void start(struct atomic_file *file);
 static void write_in_pool(uv_work_t *work);
 static void on_work_done(uv_work_t *work, int st);
 static int write_all(int fd, struct slice bytes);
-static int sync_folder(const char *path);
+static int sync_directory(const char *path);
 static void free_all(struct atomic_file *file);
 static void wipe(struct buf *buf);
 
@@ -88,7 +88,7 @@ int atomic_file_replace(const char *path, struct slice bytes)
     if (error == 0 && rename(temporary, path) != 0) {
         error = errno;
     }
-    return error != 0 ? error : sync_folder(path);
+    return error != 0 ? error : sync_directory(path);
 }
 
 struct atomic_file *atomic_file_create(struct loop *loop, const char *path,
@@ -186,7 +186,7 @@ static int write_all(int fd, struct slice bytes)
     return 0;
 }
 
-static int sync_folder(const char *path)
+static int sync_directory(const char *path)
 {
     char copy[PATH_LEN_MAX];
     (void)snprintf(copy, sizeof copy, "%s", path);

@@ -530,7 +530,7 @@ static enum status configure_api(const struct node *node, struct api_config *out
         .mode = node->context.config.socket_mode,
         .gid = gid,
         .connections_max = (uint32_t)min_u64(callers, node->descriptors.callers),
-        .insecure_folder = node->context.config.insecure_socket_folder,
+        .insecure_directory = node->context.config.insecure_socket_folder,
         .log = node->context.log,
     };
     return STATUS_OK;

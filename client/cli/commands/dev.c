@@ -41,7 +41,7 @@
 /* One node of the development cluster, with the paths of its files. */
 struct dev_node {
     unsigned number;
-    char folder[PATH_MAX];
+    char directory[PATH_MAX];
     char data[PATH_MAX];
     char socket[PATH_MAX];
     char log[PATH_MAX];
@@ -75,7 +75,7 @@ static enum exit_code start(struct cli *cli, struct dev *dev);
 static enum exit_code stop(struct cli *cli, struct dev *dev);
 static bool dev_open(struct dev *dev, const char *dir, bool create);
 static bool node_open(struct dev *dev, unsigned number, bool create);
-static bool path_of(char *out, const char *folder, const char *name);
+static bool path_of(char *out, const char *directory, const char *name);
 static bool nodes_start(struct dev *dev, bool joining);
 static enum exit_code invite(struct cli *cli, struct dev *dev);
 static enum exit_code write_tokens(const struct dev *dev, const struct tenure_reply *reply);
@@ -288,26 +288,28 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
     struct dev_node *node = &dev->nodes[number - 1];
     char name[16];
     (void)snprintf(name, sizeof name, "%u", number);
-    if (!path_of(node->folder, dev->dir, name) || !path_of(node->data, node->folder, "data") ||
-        !path_of(node->socket, node->folder, "api.sock") ||
-        !path_of(node->log, node->folder, "log") || !path_of(node->pid_file, node->folder, "pid") ||
-        !path_of(node->address_file, node->folder, "address") ||
-        !path_of(node->http_file, node->folder, "http-address") ||
-        !path_of(node->redis_file, node->folder, "redis-address") ||
+    if (!path_of(node->directory, dev->dir, name) ||
+        !path_of(node->data, node->directory, "data") ||
+        !path_of(node->socket, node->directory, "api.sock") ||
+        !path_of(node->log, node->directory, "log") ||
+        !path_of(node->pid_file, node->directory, "pid") ||
+        !path_of(node->address_file, node->directory, "address") ||
+        !path_of(node->http_file, node->directory, "http-address") ||
+        !path_of(node->redis_file, node->directory, "redis-address") ||
         !path_of(node->identity, node->data, "identity") ||
-        !path_of(node->token_file, node->folder, "join-token")) {
+        !path_of(node->token_file, node->directory, "join-token")) {
         return false;
     }
-    if (!create && access(node->folder, F_OK) != 0) {
+    if (!create && access(node->directory, F_OK) != 0) {
         return true; /* number stays 0: there is no such node */
     }
     if (strlen(node->socket) > SOCKET_LEN_MAX) {
         complain("--dir must be shorter: a socket's path has at most 107 bytes", node->socket);
         return false;
     }
-    if (create && ((mkdir(node->folder, 0700) != 0 && errno != EEXIST) ||
+    if (create && ((mkdir(node->directory, 0700) != 0 && errno != EEXIST) ||
                    (mkdir(node->data, 0700) != 0 && errno != EEXIST))) {
-        complain(node->folder, strerror(errno));
+        complain(node->directory, strerror(errno));
         return false;
     }
     node->number = number;
@@ -321,12 +323,12 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
     return true;
 }
 
-static bool path_of(char *out, const char *folder, const char *name)
+static bool path_of(char *out, const char *directory, const char *name)
 {
-    char path[PATH_MAX]; /* `folder` and `out` may be in the same struct */
-    int len = snprintf(path, sizeof path, "%s/%s", folder, name);
+    char path[PATH_MAX]; /* `directory` and `out` may be in the same struct */
+    int len = snprintf(path, sizeof path, "%s/%s", directory, name);
     if (len < 0 || (size_t)len >= sizeof path) {
-        complain("the path is too long", folder);
+        complain("the path is too long", directory);
         return false;
     }
     memcpy(out, path, (size_t)len + 1);
@@ -455,7 +457,7 @@ static bool node_await(struct dev *dev, struct dev_node *node)
         node->http[0] = '\0';
     }
     if (dev->redis && !status_field(node, "redis_address", node->redis)) {
-        complain("the node runs without a Redis port; use --stop first", node->folder);
+        complain("the node runs without a Redis port; use --stop first", node->directory);
         return false;
     }
     return write_line(node->address_file, address) && write_line(node->http_file, node->http) &&

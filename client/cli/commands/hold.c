@@ -449,10 +449,10 @@ static bool export_lease(const struct held *held)
  * still fits a socket address. */
 static bool export_socket(const char *path)
 {
-    char folder[PATH_MAX];
+    char directory[PATH_MAX];
     struct sockaddr_un address;
-    bool joins = path[0] != '/' && getcwd(folder, sizeof folder) != NULL &&
-                 (size_t)snprintf(address.sun_path, sizeof address.sun_path, "%s/%s", folder,
+    bool joins = path[0] != '/' && getcwd(directory, sizeof directory) != NULL &&
+                 (size_t)snprintf(address.sun_path, sizeof address.sun_path, "%s/%s", directory,
                                   path) < sizeof address.sun_path;
     return setenv("TENURE_SOCKET", joins ? address.sun_path : path, 1) == 0;
 }

@@ -19,7 +19,7 @@
 static bool draw_secret(char out_text[TEXT_LEN + 1]);
 static bool create_secret(const char *path, const char *text, bool *out_created);
 static bool fill_if_empty(int fd, const char *text, bool *out_created);
-static bool sync_folder(const char *path);
+static bool sync_directory(const char *path);
 
 enum exit_code command_cluster_secret(struct cli *cli)
 {
@@ -79,7 +79,7 @@ static bool create_secret(const char *path, const char *text, bool *out_created)
     int error = errno;
     (void)close(fd);
     errno = error;
-    return done && sync_folder(path);
+    return done && sync_directory(path);
 }
 
 static bool fill_if_empty(int fd, const char *text, bool *out_created)
@@ -102,7 +102,7 @@ static bool fill_if_empty(int fd, const char *text, bool *out_created)
     return fsync(fd) == 0;
 }
 
-static bool sync_folder(const char *path)
+static bool sync_directory(const char *path)
 {
     char copy[PATH_MAX];
     (void)snprintf(copy, sizeof copy, "%s", path);

@@ -207,7 +207,7 @@ static enum status bind_port(struct resp *resp, bool checks_only, char *out_why,
     struct api_config config = {
         .path = options->redis,
         .mode = options->socket_mode,
-        .insecure_folder = options->insecure_socket_folder,
+        .insecure_directory = options->insecure_socket_folder,
     };
     struct config_error error;
     if (options_group(options, &config.gid, &error) != STATUS_OK) {
