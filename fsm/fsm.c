@@ -236,7 +236,7 @@ static void apply_command(struct fsm *fsm, const struct command *command, fsm_re
 static struct slice answer_numbered(struct fsm *fsm, const struct command *command)
 {
     enum op_kind kind = command->op.kind;
-    struct origin *origin = fsm_meet_origin(fsm, command->origin);
+    struct origin *origin = fsm_find_live_origin(fsm, command->origin);
     if (origin == NULL) {
         return answer_status(fsm, kind, STATUS_ORIGIN_UNKNOWN);
     }

@@ -3,7 +3,7 @@
 #include "fsm/fsm_state.h"
 
 static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome);
-static void begin_anew(struct fsm *fsm, const struct op *op);
+static void start_generation(struct fsm *fsm, const struct op *op);
 static void extend_survivors(struct fsm *fsm);
 
 void fsm_apply_open_origin(struct fsm *fsm, struct result *out_result)
@@ -20,7 +20,7 @@ void fsm_apply_open_origin(struct fsm *fsm, struct result *out_result)
  * settle gets the same answer as the first. */
 void fsm_apply_settle(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
-    struct origin *origin = fsm_meet_origin(fsm, op->target_origin);
+    struct origin *origin = fsm_find_live_origin(fsm, op->target_origin);
     if (origin == NULL) {
         out_result->status = STATUS_ORIGIN_UNKNOWN;
         return;
@@ -61,7 +61,7 @@ void fsm_apply_bootstrap(struct fsm *fsm, const struct op *op, struct result *ou
     }
     fsm->bootstrapped = true;
     fsm_set_settings(fsm, &op->settings);
-    begin_anew(fsm, op);
+    start_generation(fsm, op);
 }
 
 void fsm_apply_configure(struct fsm *fsm, const struct op *op)
@@ -98,7 +98,7 @@ void fsm_apply_restore(struct fsm *fsm, const struct op *op, struct result *out_
         out_result->status = STATUS_INVALID;
         return;
     }
-    begin_anew(fsm, op);
+    start_generation(fsm, op);
     origin_table_forget_all(&fsm->origins);
     invites_deinit(&fsm->invites);
     invites_init(&fsm->invites);
@@ -127,7 +127,7 @@ void fsm_apply_recover(struct fsm *fsm, const struct op *op, struct result *out_
         out_result->status = STATUS_INVALID;
         return;
     }
-    begin_anew(fsm, op);
+    start_generation(fsm, op);
     fsm_end_all_dead(fsm);
     extend_survivors(fsm);
 }
@@ -162,7 +162,7 @@ static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome)
         rest.len == 0 ? NULL : namespace_find(&fsm->table, origin_outcome_ns(outcome));
     struct origin_grant grant;
     while (ns != NULL && origin_grant_next(&rest, &grant)) {
-        struct lease *lease = fsm_meet(fsm, ns, grant.key);
+        struct lease *lease = fsm_find_live_lease(fsm, ns, grant.key);
         if (lease != NULL && lease->token == grant.token &&
             lease->written_index == outcome->index && lease->written_place == outcome->place) {
             fsm_lease_end(fsm, lease, END_REASON_SETTLED, fsm->clock_ms);
@@ -174,7 +174,7 @@ static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome)
 
 /* Sets the cluster's identity, raises the token counter to the floor, and restarts all grace
  * periods. */
-static void begin_anew(struct fsm *fsm, const struct op *op)
+static void start_generation(struct fsm *fsm, const struct op *op)
 {
     fsm_set_identity(fsm, &op->identity);
     fsm->token = max_u64(fsm->token, op->token_floor);

@@ -107,7 +107,7 @@ bool fsm_forgotten_after(struct fsm *fsm, uint64_t token)
     return fsm_forgotten(fsm).token > token;
 }
 
-struct origin *fsm_meet_origin(struct fsm *fsm, uint64_t number)
+struct origin *fsm_find_live_origin(struct fsm *fsm, uint64_t number)
 {
     struct origin *origin = origin_find(&fsm->origins, number);
     if (origin != NULL && silent_for_too_long(fsm, origin)) {

@@ -120,7 +120,8 @@ void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_res
 static bool adds_too_much(struct fsm *fsm, const struct op *op)
 {
     const struct key_item *item = &op->keys[0];
-    const struct lease *lease = fsm_meet(fsm, namespace_find(&fsm->table, op->ns), item->key);
+    const struct lease *lease =
+        fsm_find_live_lease(fsm, namespace_find(&fsm->table, op->ns), item->key);
     return lease != NULL && lease->state == LEASE_STATE_OWN &&
            slice_equal(owner_name(lease->owner), op->owner) &&
            (!item->has_if_token || item->if_token == lease->token) &&
@@ -141,9 +142,9 @@ static void attempt_key(struct attempt *attempt, const struct key_item *item,
     attempt->outcome = out_outcome;
     if (attempt->hash != NULL) {
         struct lease *found = lease_find_hashed(attempt->ns, item->key, *attempt->hash);
-        attempt->lease = fsm_meet_found(attempt->fsm, attempt->ns, item->key, found);
+        attempt->lease = fsm_keep_if_live(attempt->fsm, attempt->ns, item->key, found);
     } else {
-        attempt->lease = fsm_meet(attempt->fsm, attempt->ns, item->key);
+        attempt->lease = fsm_find_live_lease(attempt->fsm, attempt->ns, item->key);
     }
     attempt->key_state = key_state_of(attempt->lease, attempt->owner);
     enum action action = decisions[attempt->row][attempt->key_state];
@@ -337,8 +338,8 @@ static void carry_out(struct attempt *attempt, enum action action)
     case ACTION_BEGIN:
         lease = fsm_lease_begin(fsm, op, attempt->item,
                                 op->destroy ? LEASE_STATE_DEL : LEASE_STATE_OWN);
-        fsm_note(fsm, op->destroy ? CHANGE_KIND_TEARDOWN : CHANGE_KIND_GRANTED, lease,
-                 slice_from(NULL, 0));
+        fsm_record_change(fsm, op->destroy ? CHANGE_KIND_TEARDOWN : CHANGE_KIND_GRANTED, lease,
+                          slice_from(NULL, 0));
         answer_granted(attempt, lease, false);
         return;
     case ACTION_REGRANT:
@@ -350,7 +351,7 @@ static void carry_out(struct attempt *attempt, enum action action)
         return;
     case ACTION_REESTABLISH:
         lease = fsm_lease_begin(fsm, op, attempt->item, LEASE_STATE_OWN);
-        fsm_note(fsm, CHANGE_KIND_REESTABLISHED, lease, slice_from(NULL, 0));
+        fsm_record_change(fsm, CHANGE_KIND_REESTABLISHED, lease, slice_from(NULL, 0));
         outcome->kind = OUTCOME_KIND_REESTABLISHED;
         break;
     case ACTION_EXTEND:

@@ -32,7 +32,7 @@ void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason,
         .reason = reason,
         .ended_ms = ended_ms,
     };
-    fsm_note(fsm, change_of(reason), lease, slice_from(NULL, 0));
+    fsm_record_change(fsm, change_of(reason), lease, slice_from(NULL, 0));
     if (lease->state == LEASE_STATE_OWN) {
         depart(fsm, lease, reason);
     }
@@ -52,13 +52,13 @@ void fsm_lease_end_dead(struct fsm *fsm, struct lease *lease)
     fsm_lease_end(fsm, lease, end.reason, end.ended_ms);
 }
 
-struct lease *fsm_meet(struct fsm *fsm, struct lease_namespace *ns, struct slice key)
+struct lease *fsm_find_live_lease(struct fsm *fsm, struct lease_namespace *ns, struct slice key)
 {
-    return ns == NULL ? NULL : fsm_meet_found(fsm, ns, key, lease_find(ns, key));
+    return ns == NULL ? NULL : fsm_keep_if_live(fsm, ns, key, lease_find(ns, key));
 }
 
-struct lease *fsm_meet_found(struct fsm *fsm, struct lease_namespace *ns, struct slice key,
-                             struct lease *found)
+struct lease *fsm_keep_if_live(struct fsm *fsm, struct lease_namespace *ns, struct slice key,
+                               struct lease *found)
 {
     if (found != NULL) {
         if (!fsm_lease_dead(found, fsm->clock_ms)) {
@@ -138,15 +138,15 @@ void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op
     owner_unlink(&fsm->owners, lease, fsm->clock_ms);
     lease_regrant(&fsm->table, lease, owner, &grant);
     owner_link(&fsm->owners, lease);
-    fsm_note(fsm,
-             destroy ? CHANGE_KIND_TEARDOWN
-             : self  ? CHANGE_KIND_REGRANTED
-                     : CHANGE_KIND_TRANSFERRED,
-             lease, previous);
+    fsm_record_change(fsm,
+                      destroy ? CHANGE_KIND_TEARDOWN
+                      : self  ? CHANGE_KIND_REGRANTED
+                              : CHANGE_KIND_TRANSFERRED,
+                      lease, previous);
 }
 
-void fsm_note(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
-              struct slice previous_owner)
+void fsm_record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
+                       struct slice previous_owner)
 {
     struct change change = {
         .kind = kind,

@@ -100,7 +100,7 @@ bool fsm_forgotten_after(struct fsm *fsm, uint64_t token);
 
 /* Returns the origin with this number, or NULL. An origin that is past its retention is removed and
  * NULL is returned, so that the result does not depend on how far the sweep has come. */
-struct origin *fsm_meet_origin(struct fsm *fsm, uint64_t number);
+struct origin *fsm_find_live_origin(struct fsm *fsm, uint64_t number);
 
 /* --- fsm_lease.c: begins and ends leases, and updates owners, tombstones and marks to match. */
 
@@ -134,11 +134,11 @@ void fsm_lease_end_dead(struct fsm *fsm, struct lease *lease);
 /* Returns the live lease of the key, or NULL. Also ends a dead lease of the key and removes a
  * tombstone that is past its retention, so that the command's result does not depend on how far the
  * sweep has come. */
-struct lease *fsm_meet(struct fsm *fsm, struct lease_namespace *ns, struct slice key);
-/* Like fsm_meet, for a caller that has already looked up the key: `found` is the result of
- * lease_find. */
-struct lease *fsm_meet_found(struct fsm *fsm, struct lease_namespace *ns, struct slice key,
-                             struct lease *found);
+struct lease *fsm_find_live_lease(struct fsm *fsm, struct lease_namespace *ns, struct slice key);
+/* Like fsm_find_live_lease, for a caller that has already looked up the key: `found` is the result
+ * of lease_find. */
+struct lease *fsm_keep_if_live(struct fsm *fsm, struct lease_namespace *ns, struct slice key,
+                               struct lease *found);
 
 /* Removes every lease that is dead now. */
 void fsm_end_all_dead(struct fsm *fsm);
@@ -150,8 +150,8 @@ struct lease *fsm_lease_begin(struct fsm *fsm, const struct op *op, const struct
 void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op,
                        const struct key_item *item);
 
-void fsm_note(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
-              struct slice previous_owner);
+void fsm_record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
+                       struct slice previous_owner);
 
 /* --- fsm_keys.c, fsm_sets.c, fsm_admin.c: each executes one operation and fills in its result. */
 

@@ -22,7 +22,7 @@ struct attachment {
 
 static struct slice key_of_lease(const void *lease);
 static struct slice key_of_key_node(const struct key_index_node *node);
-static uint64_t digest_fixed_anew(const struct lease *lease);
+static uint64_t compute_fixed_digest(const struct lease *lease);
 static uint64_t digest_with_expiry(const struct lease *lease, uint64_t expiry_ms);
 static bool lease_due_before(const struct expiry_node *a, const struct expiry_node *b);
 static bool namespace_due_before(const struct expiry_node *a, const struct expiry_node *b);
@@ -312,7 +312,7 @@ uint64_t lease_digest(const struct lease *lease)
 bool lease_digest_consistent(const struct lease *lease)
 {
     uint64_t stored = lease->attached ? lease->attachment->digest_fixed : lease->digest_fixed;
-    return stored == digest_fixed_anew(lease);
+    return stored == compute_fixed_digest(lease);
 }
 
 struct lease *lease_table_first_due(const struct lease_table *table)
@@ -419,7 +419,7 @@ static struct slice key_of_key_node(const struct key_index_node *node)
     return lease_key(CONTAINER_OF_CONST(node, struct lease, key_node));
 }
 
-static uint64_t digest_fixed_anew(const struct lease *lease)
+static uint64_t compute_fixed_digest(const struct lease *lease)
 {
     uint64_t digest = digest_slice(DIGEST_SEED_LEASE, namespace_name(lease_namespace(lease)));
     digest = digest_slice(digest, lease_key(lease));
@@ -559,7 +559,7 @@ static void write_grant(struct lease_table *table, struct lease *lease,
     lease->since_ms = grant->since_ms;
     attach(table, lease, grant);
     uint64_t *fixed = lease->attached ? &lease->attachment->digest_fixed : &lease->digest_fixed;
-    *fixed = digest_fixed_anew(lease);
+    *fixed = compute_fixed_digest(lease);
     write_extension(table, lease, grant->ttl_ms, grant->expiry_ms, grant->written);
     count_lease(table, lease, 1);
     namespace_due_changed(table, lease_namespace(lease));

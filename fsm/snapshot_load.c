@@ -46,10 +46,10 @@ static enum status unwrap(struct slice bytes, struct slice *out_body, uint32_t *
                           const char **out_why);
 static bool has_header(struct slice bytes);
 static void load_body(struct loader *loader);
-static void keep_loose(struct fsm *fsm);
+static void clear_loose_lists(struct fsm *fsm);
 static void load_section(struct loader *loader, enum snapshot_section section, load_cb load);
 static void fail(struct loader *loader, const char *why);
-static bool text_fine(enum status st);
+static bool status_is_ok(enum status st);
 static void load_head(struct loader *loader);
 static void load_settings(struct loader *loader);
 static void load_counts(struct loader *loader);
@@ -211,14 +211,14 @@ static void load_body(struct loader *loader)
     }
     if (loader->why == NULL) {
         link_silence(loader);
-        keep_loose(loader->fsm);
+        clear_loose_lists(loader->fsm);
     }
 }
 
 /* Empties the `loose` lists without freeing anything: each owner and namespace was put there while
  * it was still empty. One that is still empty makes the snapshot invalid, which the invariants
  * report. */
-static void keep_loose(struct fsm *fsm)
+static void clear_loose_lists(struct fsm *fsm)
 {
     while (list_pop(&fsm->table.loose) != NULL) {
     }
@@ -247,7 +247,7 @@ static void fail(struct loader *loader, const char *why)
     }
 }
 
-static bool text_fine(enum status st)
+static bool status_is_ok(enum status st)
 {
     return st == STATUS_OK;
 }
@@ -284,7 +284,7 @@ static void load_head(struct loader *loader)
     }
     load_counts(loader);
     struct violation violation;
-    if (reader->failed || !text_fine(settings_validate(&fsm->settings, &violation))) {
+    if (reader->failed || !status_is_ok(settings_validate(&fsm->settings, &violation))) {
         fail(loader, "the header is malformed");
     }
 }
@@ -327,7 +327,7 @@ static void load_namespace(struct loader *loader, uint64_t number)
     struct violation violation;
     struct slice name = mp_read_bin(reader);
     uint64_t purged_ms = mp_read_u64(reader);
-    if (reader->failed || !text_fine(namespace_validate(name, &violation))) {
+    if (reader->failed || !status_is_ok(namespace_validate(name, &violation))) {
         fail(loader, "a namespace is malformed");
         return;
     }
@@ -350,7 +350,7 @@ static void load_owner(struct loader *loader, uint64_t number)
     };
     memory.forgotten_version = mp_read_u64(reader);
     memory.idle_ms = mp_read_optional_u64(reader, &memory.idle);
-    if (reader->failed || !text_fine(owner_validate(name, &violation))) {
+    if (reader->failed || !status_is_ok(owner_validate(name, &violation))) {
         fail(loader, "an owner is malformed");
         return;
     }
@@ -377,7 +377,7 @@ static void load_departure(struct loader *loader, uint64_t number)
     departing.reason =
         (enum end_reason)mp_read_u64_within(reader, END_REASON_RELEASED, END_REASON_TEARDOWN);
     departing.key = mp_read_bin(reader);
-    if (reader->failed || !text_fine(key_validate(departing.key, &violation))) {
+    if (reader->failed || !status_is_ok(key_validate(departing.key, &violation))) {
         fail(loader, "a departure is malformed");
         return;
     }
@@ -402,7 +402,7 @@ static void load_lease(struct loader *loader, uint64_t number)
     grant.written.place = (uint32_t)mp_read_u64_within(reader, 0, UINT32_MAX);
     grant.meta = mp_read_optional_bin(reader);
     grant.identity = mp_read_optional_bin(reader);
-    if (reader->failed || !text_fine(key_validate(key, &violation)) ||
+    if (reader->failed || !status_is_ok(key_validate(key, &violation)) ||
         grant.meta.len > META_LEN_MAX || grant.identity.len > IDENTITY_LEN_MAX) {
         fail(loader, "a lease is malformed");
         return;
@@ -435,8 +435,8 @@ static void load_tombstone(struct loader *loader, uint64_t number)
     end.reason =
         (enum end_reason)mp_read_u64_within(reader, END_REASON_RELEASED, END_REASON_RESTORED);
     end.ended_ms = mp_read_u64(reader);
-    if (reader->failed || !text_fine(key_validate(key, &violation)) ||
-        !text_fine(owner_validate(end.owner, &violation))) {
+    if (reader->failed || !status_is_ok(key_validate(key, &violation)) ||
+        !status_is_ok(owner_validate(end.owner, &violation))) {
         fail(loader, "a tombstone is malformed");
         return;
     }
@@ -548,10 +548,10 @@ static bool grants_fine(struct slice ns, struct slice grants, uint64_t count)
     }
     struct origin_grant grant;
     while (count > 0 && origin_grant_next(&grants, &grant) &&
-           text_fine(key_validate(grant.key, &violation))) {
+           status_is_ok(key_validate(grant.key, &violation))) {
         count--;
     }
-    return count == 0 && grants.len == 0 && text_fine(namespace_validate(ns, &violation));
+    return count == 0 && grants.len == 0 && status_is_ok(namespace_validate(ns, &violation));
 }
 
 /* Builds the hash indexes and the lists in token order, and checks that no two leases share a token

@@ -40,7 +40,7 @@ struct child_run {
     bool ended;       /* true once the command has exited */
     int status;       /* the command's wait status, once it has ended */
     bool lost;
-    bool unguarded;
+    bool no_watchdog;
     uint64_t until_ns; /* the lease's deadline as last sent to the watchdog */
     uint64_t rest_ns;  /* when the processes that the command left behind are killed */
 };
@@ -49,11 +49,11 @@ static void passed_signals(sigset_t *out_signals);
 static void discard_early_signals(void);
 static bool begin(struct child_run *run);
 static bool launch(struct child_run *run);
-__attribute__((noreturn)) static void become(const struct run_plan *plan, int gate_fd);
+__attribute__((noreturn)) static void exec_command(const struct run_plan *plan, int gate_fd);
 static void let_go_of_files(void);
 static void close_gate(struct child_run *run);
 static bool goes_on(const struct child_run *run);
-static void tend(struct child_run *run);
+static void poll_child(struct child_run *run);
 static void take_signals(struct child_run *run);
 static void pass_signal(struct child_run *run, int number);
 static void collect(struct child_run *run);
@@ -96,10 +96,10 @@ enum exit_code run_child(const struct run_plan *plan, int *out_code)
     terminal_open(&run.terminal);
     if (!begin(&run)) {
         complain("INTERNAL: out of processes or file descriptors; check `ulimit -u -n`", NULL);
-        run.unguarded = true;
+        run.no_watchdog = true;
     }
     while (goes_on(&run)) {
-        tend(&run);
+        poll_child(&run);
     }
     run.lost = watchdog_end(&run.watchdog) || run.lost;
     close_gate(&run);
@@ -115,7 +115,7 @@ enum exit_code run_child(const struct run_plan *plan, int *out_code)
     }
     *out_code =
         WIFSIGNALED(run.status) ? CODE_SIGNALLED + WTERMSIG(run.status) : WEXITSTATUS(run.status);
-    return run.unguarded ? EXIT_CODE_INTERNAL : EXIT_CODE_DONE;
+    return run.no_watchdog ? EXIT_CODE_INTERNAL : EXIT_CODE_DONE;
 }
 
 /* --- its beginning ---------------------------------------------------------------------------- */
@@ -172,7 +172,7 @@ static bool begin(struct child_run *run)
     run->leader = fork();
     if (run->leader == 0) {
         (void)close(ends[0]);
-        become(run->plan, ends[1]);
+        exec_command(run->plan, ends[1]);
     }
     (void)close(ends[1]);
     run->ended = run->leader < 0;
@@ -220,7 +220,7 @@ static bool launch(struct child_run *run)
 }
 
 /* Runs in the child: waits for the parent's go-ahead on `gate_fd`, then executes the command. */
-__attribute__((noreturn)) static void become(const struct run_plan *plan, int gate_fd)
+__attribute__((noreturn)) static void exec_command(const struct run_plan *plan, int gate_fd)
 {
     char go = 0;
     sigset_t none;
@@ -275,7 +275,7 @@ static bool goes_on(const struct child_run *run)
                                                      WEXITED | WNOHANG | WNOWAIT) == 0);
 }
 
-static void tend(struct child_run *run)
+static void poll_child(struct child_run *run)
 {
     struct pollfd files[] = {{.fd = run->signal_fd, .events = POLLIN},
                              {.fd = run->plan->news_fd, .events = POLLIN}};
@@ -338,7 +338,7 @@ static void collect(struct child_run *run)
             note_end(run, status);
         } else if (pid == run->watchdog.pid && !WIFSTOPPED(status)) {
             run->watchdog.pid = 0;
-            run->unguarded = !run->ended;
+            run->no_watchdog = !run->ended;
             if (goes_on(run)) {
                 complain("INTERNAL: the watchdog process was killed, so the command is stopped",
                          NULL);

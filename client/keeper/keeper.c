@@ -24,7 +24,7 @@
 #define RULE_PROCESS "belongs to another process: a child inherits no lease"
 
 /* Index of the teller thread; it is last, so it can join the others. */
-#define TELLER_IDX (KEEPER_THREADS - 1u)
+#define NOTIFIER_IDX (KEEPER_THREADS - 1u)
 
 static void free_all(struct tenure_keeper *keeper);
 
@@ -33,7 +33,7 @@ static void free_all(struct tenure_keeper *keeper);
 void keeper_wake(struct tenure_keeper *keeper)
 {
     sleeper_wake(&keeper->renewer_sleeper);
-    sleeper_wake(&keeper->teller_sleeper);
+    sleeper_wake(&keeper->notifier_sleeper);
 }
 
 /* Delivers an event to the application. The caller holds the lock, which is released during the
@@ -68,7 +68,7 @@ static void end_thread(struct tenure_keeper *keeper)
     keeper_unlock(keeper);
 }
 
-static void *run_teller(void *ctx)
+static void *run_notifier(void *ctx)
 {
     struct tenure_keeper *keeper = ctx;
     keeper_lock_first(keeper);
@@ -87,7 +87,7 @@ static void *run_teller(void *ctx)
         }
         uint64_t at_ns = lease_set_news_ns(&keeper->lease_set);
         keeper_unlock(keeper);
-        sleeper_wait(&keeper->teller_sleeper, at_ns);
+        sleeper_wait(&keeper->notifier_sleeper, at_ns);
         keeper_lock_first(keeper);
     }
     bool abandoned = keeper->abandoned;
@@ -121,7 +121,7 @@ static void *run_watcher(void *ctx)
 static void free_all(struct tenure_keeper *keeper)
 {
     sleeper_deinit(&keeper->renewer_sleeper);
-    sleeper_deinit(&keeper->teller_sleeper);
+    sleeper_deinit(&keeper->notifier_sleeper);
     sleeper_deinit(&keeper->watcher_sleeper);
     lease_set_deinit(&keeper->lease_set);
     (void)pthread_cond_destroy(&keeper->changed);
@@ -143,7 +143,7 @@ static void stop(struct tenure_keeper *keeper)
 
 static bool in_listener(const struct tenure_keeper *keeper)
 {
-    return pthread_equal(pthread_self(), keeper->thread[TELLER_IDX]) != 0;
+    return pthread_equal(pthread_self(), keeper->thread[NOTIFIER_IDX]) != 0;
 }
 
 /* Stops the keeper and joins its first `count` threads. */
@@ -211,7 +211,8 @@ bool keeper_wait(struct tenure_keeper *keeper, const struct keeper_time *time)
     return true;
 }
 
-struct tenure_call keeper_rest(const struct tenure_call *call, const struct keeper_time *time)
+struct tenure_call keeper_remaining_call(const struct tenure_call *call,
+                                         const struct keeper_time *time)
 {
     struct tenure_call rest = *call;
     uint64_t left_ms = sub_or_zero_u64(time->end_ns, tenure_now_ns()) / NS_PER_MS;
@@ -248,7 +249,8 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
                                        struct tenure_keeper **out_keeper,
                                        struct tenure_failure *out_failure)
 {
-    static void *(*const runs[KEEPER_THREADS])(void *ctx) = {run_renewer, run_watcher, run_teller};
+    static void *(*const runs[KEEPER_THREADS])(void *ctx) = {run_renewer, run_watcher,
+                                                             run_notifier};
     struct tenure_keeper *keeper = calloc(1, sizeof *keeper);
     if (keeper == NULL) {
         return failure_set(out_failure, STATUS_NO_MEMORY, (struct slice){0}, NULL);
@@ -265,7 +267,7 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     keeper->threads = KEEPER_THREADS;
     keeper->due = xcalloc(LEASE_SET_BATCH_MAX, sizeof *keeper->due);
     bool files = sleeper_init(&keeper->renewer_sleeper);
-    files = sleeper_init(&keeper->teller_sleeper) && files;
+    files = sleeper_init(&keeper->notifier_sleeper) && files;
     files = sleeper_init(&keeper->watcher_sleeper) && files;
     unsigned count = 0;
     while (files && count < KEEPER_THREADS &&
@@ -289,7 +291,7 @@ void tenure_keeper_destroy(struct tenure_keeper *keeper)
         return;
     }
     if (in_listener(keeper)) {
-        stop_and_join(keeper, TELLER_IDX);
+        stop_and_join(keeper, NOTIFIER_IDX);
         CHECK(pthread_detach(pthread_self()) == 0);
         keeper->abandoned = true;
         return;
@@ -450,7 +452,7 @@ static enum tenure_error acquire(struct tenure_keeper *keeper, lease_call_fn ask
     bool *reserved = make_reserved(call);
     int cancel_state = keeper_defer_cancel();
     if (begin(keeper, call, &time, parts, reserved)) {
-        const struct tenure_call rest = keeper_rest(call, &time);
+        const struct tenure_call rest = keeper_remaining_call(call, &time);
         struct tenure_client view;
         client_init_view(&view, keeper->client);
         const struct partial_call partial = {.client = &view,

@@ -27,7 +27,7 @@ struct tenure_keeper {
      * reachable in a forked child, which has no renewer thread. */
     struct lease_set_entry **due;
     struct sleeper renewer_sleeper;
-    struct sleeper teller_sleeper;
+    struct sleeper notifier_sleeper;
     struct sleeper watcher_sleeper;
     /* True while one of the keeper's threads waits for `lock`. keeper_lock.c uses this flag and the
      * next two mutexes to give those threads priority over callers. */
@@ -55,7 +55,7 @@ void keeper_unlock(struct tenure_keeper *keeper);
 
 /* Unlocks and locks again, so that a waiting thread gets its turn. The caller must hold the
  * lock. */
-void keeper_give_way(struct tenure_keeper *keeper);
+void keeper_yield(struct tenure_keeper *keeper);
 
 /* Tells the keeper's threads to stop, and waits for them until `end_ns`. Returns true if all have
  * ended, not counting the calling thread; the lease set then no longer changes. The keeper must
@@ -83,7 +83,8 @@ enum tenure_error keeper_time_of(const struct tenure_keeper *keeper, const struc
 bool keeper_wait(struct tenure_keeper *keeper, const struct keeper_time *time);
 
 /* Returns a copy of `call` whose `deadline_ms` and `wait_ms` are cut to the time that is left. */
-struct tenure_call keeper_rest(const struct tenure_call *call, const struct keeper_time *time);
+struct tenure_call keeper_remaining_call(const struct tenure_call *call,
+                                         const struct keeper_time *time);
 
 /* Disable and restore pthread cancellation around a call that marks keys as busy: a thread
  * cancelled there would leave them busy forever. Pass the result of the first to the second. */

@@ -41,7 +41,7 @@ void keeper_unlock(struct tenure_keeper *keeper)
     pthread_mutex_unlock(&keeper->lock);
 }
 
-void keeper_give_way(struct tenure_keeper *keeper)
+void keeper_yield(struct tenure_keeper *keeper)
 {
     keeper_unlock(keeper);
     keeper_lock_first(keeper);

@@ -68,7 +68,7 @@ static enum tenure_error send_releases(struct release_call *run, struct tenure_r
         run->items[i].has_if_token = true;
         run->items[i].if_token = run->releases[i].token;
     }
-    struct tenure_call rest = keeper_rest(run->call, &run->time);
+    struct tenure_call rest = keeper_remaining_call(run->call, &run->time);
     rest.items = run->items;
     const struct partial_call partial = {.client = run->client,
                                          .ask = tenure_release,

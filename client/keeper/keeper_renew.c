@@ -80,7 +80,7 @@ static void add_call(struct pass *pass, enum proto_method method,
 static void end_slice(struct tenure_keeper *keeper, uint64_t began_ns)
 {
     if (tenure_now_ns() - began_ns < TIMEOUT_NS) {
-        keeper_give_way(keeper);
+        keeper_yield(keeper);
     }
 }
 
@@ -185,7 +185,7 @@ static void on_call_done(void *ctx, size_t idx, enum tenure_error error,
     (void)pthread_cond_broadcast(&keeper->changed);
     keeper_unlock(keeper);
     if (sooner) {
-        sleeper_wake(&keeper->teller_sleeper);
+        sleeper_wake(&keeper->notifier_sleeper);
     }
 }
 
@@ -210,7 +210,7 @@ static bool run_pass(struct tenure_keeper *keeper)
     buf_deinit(&pass.calls);
     buf_deinit(&pass.items);
     buf_deinit(&pass.attached);
-    sleeper_wake(&keeper->teller_sleeper);
+    sleeper_wake(&keeper->notifier_sleeper);
     keeper_lock_first(keeper);
     return true;
 }

@@ -51,7 +51,7 @@ static void take_change(struct tenure_keeper *keeper, const struct tenure_change
                                             .token = change->token,
                                             .position = position};
         lease_set_taken(&keeper->lease_set, &loss, now_ns);
-        sleeper_wake(&keeper->teller_sleeper);
+        sleeper_wake(&keeper->notifier_sleeper);
     } else if (change->kind == TENURE_CHANGE_REGRANTED) {
         lease_set_regranted(&keeper->lease_set, slice_text(change->ns), slice_text(change->key),
                             position, now_ns);

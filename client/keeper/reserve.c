@@ -160,7 +160,7 @@ enum tenure_error tenure_reservation_promote(struct tenure_reservation **reserva
         keeper_allow_cancel(cancel_state);
         return failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
     }
-    claim = keeper_rest(&claim, &time);
+    claim = keeper_remaining_call(&claim, &time);
     uint64_t called_ns = tenure_now_ns();
     error = tenure_teardown_begin(reserved->keeper->client, &claim, out_teardown, out_reply,
                                   out_failure);

@@ -35,8 +35,8 @@ static bool is_gone(enum tenure_outcome_kind kind)
 
 /* Returns true if `outcome` is a STALE refusal that names our own lease under a newer token. That
  * happens when an acquire whose reply was lost drew a token that the keeper never learned. */
-static bool is_renamed(const struct lease_set_entry *entry, uint64_t token,
-                       const struct tenure_outcome *outcome)
+static bool has_newer_token(const struct lease_set_entry *entry, uint64_t token,
+                            const struct tenure_outcome *outcome)
 {
     return outcome->kind == TENURE_OUTCOME_STALE && entry->unsettled != 0 &&
            outcome->holder.state == TENURE_STATE_OWN && outcome->holder.token > token;
@@ -64,7 +64,7 @@ static struct tenure_teardown *claim(const struct ending *ending,
                TENURE_ERROR_NONE) {
         const struct tenure_outcome *outcome = &reply->outcomes[0];
         bool lapsed = outcome->kind == TENURE_OUTCOME_LAPSED && item.has_if_token;
-        bool again = lapsed || is_renamed(entry, item.if_token, outcome);
+        bool again = lapsed || has_newer_token(entry, item.if_token, outcome);
         *out_gone = is_gone(outcome->kind);
         item.has_if_token = !lapsed;
         item.if_token = outcome->holder.token;
@@ -116,7 +116,7 @@ static void on_released(void *ctx, size_t idx, enum tenure_error error,
     for (size_t i = 0; i < call->item_count; i++) {
         struct tenure_item *item = &releases->items[first + i];
         if (reply != NULL &&
-            is_renamed(releases->leases[first + i], item->if_token, &reply->outcomes[i])) {
+            has_newer_token(releases->leases[first + i], item->if_token, &reply->outcomes[i])) {
             item->if_token = reply->outcomes[i].holder.token;
             continue;
         }

@@ -502,7 +502,7 @@ unsigned lease_set_due(struct lease_set *lease_set, uint64_t now_ns, unsigned mo
 
 /* Returns true if the outcome shows our own lease under a later token, which one of our acquires
  * may have drawn. */
-static bool is_ours_anew(const struct lease_set_entry *entry, const struct outcome *outcome)
+static bool is_ours_regranted(const struct lease_set_entry *entry, const struct outcome *outcome)
 {
     /* The later token was learned in time, but renewed too late. */
     if (outcome->kind == OUTCOME_KIND_RENEWED) {
@@ -533,22 +533,22 @@ void lease_set_renewed(struct lease_set *lease_set, struct lease_set_entry *entr
     }
     expire(lease_set, now_ns);
     note_absent(entry, answer);
-    bool ours = is_ours_anew(entry, outcome);
+    bool ours = is_ours_regranted(entry, outcome);
     if (ours && entry->acquires > 0 && (!is_held(entry) || entry->unsettled == 0)) {
         lease_set_not_renewed(lease_set, entry, false,
                               now_ns); /* the acquire's answer will decide */
         return;
     }
-    bool anew = is_held(entry) && ours;
+    bool regranted = is_held(entry) && ours;
     bool was_final = entry->lease.is_final;
     /* LAPSED in answer to a re-establishment means that another owner had the key meanwhile. */
     entry->lapsed = outcome->kind == OUTCOME_KIND_LAPSED && is_held(entry) && !entry->restoring;
     entry->renewal = 0;
     entry->restoring = false;
-    if (entry->lapsed || anew) {
+    if (entry->lapsed || regranted) {
         held_lease_not_done(&entry->lease, answer->number);
-        entry->token = anew ? outcome->holder.token : entry->token;
-        entry->retry_ns = anew ? AT_ONCE_NS : entry->retry_ns;
+        entry->token = regranted ? outcome->holder.token : entry->token;
+        entry->retry_ns = regranted ? AT_ONCE_NS : entry->retry_ns;
     } else {
         meet(entry, answer);
         take_answer(entry, answer);

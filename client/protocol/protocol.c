@@ -111,7 +111,7 @@ enum status proto_reply_id(struct slice bytes, uint32_t *out_id)
     return STATUS_OK;
 }
 
-void *proto_room(void *array, uint32_t *cap, uint32_t count, size_t size)
+void *proto_reserve(void *array, uint32_t *cap, uint32_t count, size_t size)
 {
     if (count <= *cap) {
         return array;

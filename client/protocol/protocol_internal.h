@@ -50,7 +50,7 @@ struct proto_decoder {
 
 /* Returns `array`, or a larger replacement, with room for `count` elements of `size` bytes, and
  * updates *cap. The old contents may be lost. */
-void *proto_room(void *array, uint32_t *cap, uint32_t count, size_t size);
+void *proto_reserve(void *array, uint32_t *cap, uint32_t count, size_t size);
 
 /* Parses `bytes`, which must be exactly one MessagePack object with at most `items` nested objects.
  * The result points into `bytes` and into the decoder's zone, which is cleared first. Returns NULL
@@ -139,6 +139,6 @@ enum reply_slot {
 };
 
 /* Returns true if a successful reply to `method` must contain the name `slot`. */
-bool proto_method_answers(enum proto_method method, enum reply_slot slot);
+bool proto_reply_requires(enum proto_method method, enum reply_slot slot);
 
 #endif

@@ -191,8 +191,8 @@ enum status proto_decode_changes(struct proto_decoder *decoder, struct slice byt
     if (slots.failed || id > UINT32_MAX || resume.base == NULL || array == NULL) {
         return STATUS_MALFORMED;
     }
-    decoder->changes =
-        proto_room(decoder->changes, &decoder->change_cap, array->size, sizeof *decoder->changes);
+    decoder->changes = proto_reserve(decoder->changes, &decoder->change_cap, array->size,
+                                     sizeof *decoder->changes);
     for (uint32_t i = 0; i < array->size; i++) {
         if (!change_read(&array->ptr[i], &decoder->changes[i])) {
             return STATUS_MALFORMED;
@@ -366,7 +366,7 @@ static bool result_read(struct proto_decoder *decoder, const msgpack_object *obj
                                                                   : REPLY_SLOT_MEMBERS;
     const msgpack_object_array *rows = slot_array(&slots, rows_slot);
     for (int i = REPLY_SLOT_OUTCOMES; i < REPLY_SLOT_NAMES; i++) {
-        bool needed = proto_method_answers(reply->method, (enum reply_slot)i);
+        bool needed = proto_reply_requires(reply->method, (enum reply_slot)i);
         slots.failed = slots.failed || (needed && slots.values[i] == NULL);
     }
     if (slots.failed || place > UINT32_MAX) {
@@ -379,8 +379,8 @@ static bool result_read(struct proto_decoder *decoder, const msgpack_object *obj
             return false;
         }
         reply->field_count = fields->via.map.size;
-        decoder->fields = proto_room(decoder->fields, &decoder->field_cap, reply->field_count,
-                                     sizeof *decoder->fields);
+        decoder->fields = proto_reserve(decoder->fields, &decoder->field_cap, reply->field_count,
+                                        sizeof *decoder->fields);
         reply->fields = decoder->fields;
         if (!fields_read(fields, decoder->fields)) {
             return false;
@@ -395,8 +395,8 @@ static bool result_read(struct proto_decoder *decoder, const msgpack_object *obj
 static bool outcomes_read(struct proto_decoder *decoder, const msgpack_object_array *array,
                           struct proto_reply *reply)
 {
-    decoder->outcomes = proto_room(decoder->outcomes, &decoder->outcome_cap, array->size,
-                                   sizeof *decoder->outcomes);
+    decoder->outcomes = proto_reserve(decoder->outcomes, &decoder->outcome_cap, array->size,
+                                      sizeof *decoder->outcomes);
     for (uint32_t i = 0; i < array->size; i++) {
         if (!outcome_read(&array->ptr[i], reply, &decoder->outcomes[i])) {
             return false;
@@ -450,8 +450,8 @@ static bool holder_read(const msgpack_object *object, struct holder *holder)
 static bool departures_read(struct proto_decoder *decoder, const msgpack_object_array *array,
                             struct proto_reply *reply)
 {
-    decoder->departures = proto_room(decoder->departures, &decoder->departure_cap, array->size,
-                                     sizeof *decoder->departures);
+    decoder->departures = proto_reserve(decoder->departures, &decoder->departure_cap, array->size,
+                                        sizeof *decoder->departures);
     for (uint32_t i = 0; i < array->size; i++) {
         struct slots slots = slots_of(&array->ptr[i], departure_names, DEPARTURE_SLOT_NAMES);
         struct departure *departure = &decoder->departures[i];
@@ -471,7 +471,7 @@ static bool leases_read(struct proto_decoder *decoder, const msgpack_object_arra
                         struct proto_reply *reply)
 {
     decoder->leases =
-        proto_room(decoder->leases, &decoder->lease_cap, array->size, sizeof *decoder->leases);
+        proto_reserve(decoder->leases, &decoder->lease_cap, array->size, sizeof *decoder->leases);
     for (uint32_t i = 0; i < array->size; i++) {
         decoder->leases[i] = (struct lease_view){0};
         if (array->ptr[i].type != MSGPACK_OBJECT_NIL &&
@@ -517,7 +517,7 @@ static bool rows_read(struct proto_decoder *decoder, const msgpack_object_array 
     }
     uint32_t count = array->size * row_len; /* bounded by the items of a message */
     decoder->fields =
-        proto_room(decoder->fields, &decoder->field_cap, count, sizeof *decoder->fields);
+        proto_reserve(decoder->fields, &decoder->field_cap, count, sizeof *decoder->fields);
     for (uint32_t i = 0; i < array->size; i++) {
         if (!fields_read(&array->ptr[i], &decoder->fields[i * row_len])) {
             return false;

@@ -102,7 +102,7 @@ size_t proto_reply_len_max(const struct proto_request *request)
     return 0;
 }
 
-bool proto_method_answers(enum proto_method method, enum reply_slot slot)
+bool proto_reply_requires(enum proto_method method, enum reply_slot slot)
 {
 #define SLOT(name) (1u << REPLY_SLOT_##name)
     static const uint32_t slots[] = {
@@ -153,7 +153,7 @@ static void pack_result(struct proto_map *map, const struct proto_reply *reply)
     if (reply->waited_ms != 0) {
         proto_map_u64(map, "waited_ms", reply->waited_ms);
     }
-    if (proto_method_answers(reply->method, REPLY_SLOT_OUTCOMES)) {
+    if (proto_reply_requires(reply->method, REPLY_SLOT_OUTCOMES)) {
         proto_map_name(map, "outcomes");
         (void)msgpack_pack_array(packer, reply->outcome_count);
         for (uint32_t i = 0; i < reply->outcome_count; i++) {
@@ -161,7 +161,7 @@ static void pack_result(struct proto_map *map, const struct proto_reply *reply)
         }
     }
     pack_sets(map, reply);
-    if (proto_method_answers(reply->method, REPLY_SLOT_LEASES)) {
+    if (proto_reply_requires(reply->method, REPLY_SLOT_LEASES)) {
         proto_map_name(map, "leases");
         (void)msgpack_pack_array(packer, reply->lease_count);
         for (uint32_t i = 0; i < reply->lease_count; i++) {
@@ -171,18 +171,18 @@ static void pack_result(struct proto_map *map, const struct proto_reply *reply)
     if (reply->more) {
         proto_map_bool(map, "more", true);
     }
-    if (proto_method_answers(reply->method, REPLY_SLOT_FIELDS)) {
+    if (proto_reply_requires(reply->method, REPLY_SLOT_FIELDS)) {
         proto_map_name(map, "fields");
         pack_fields(packer, reply->fields, reply->field_count);
     }
-    if (proto_method_answers(reply->method, REPLY_SLOT_MEMBERS)) {
+    if (proto_reply_requires(reply->method, REPLY_SLOT_MEMBERS)) {
         pack_rows(map, "members", reply);
-    } else if (proto_method_answers(reply->method, REPLY_SLOT_INVITES)) {
+    } else if (proto_reply_requires(reply->method, REPLY_SLOT_INVITES)) {
         pack_rows(map, "invites", reply);
-    } else if (proto_method_answers(reply->method, REPLY_SLOT_NAMESPACES)) {
+    } else if (proto_reply_requires(reply->method, REPLY_SLOT_NAMESPACES)) {
         pack_rows(map, "namespaces", reply);
     }
-    if (proto_method_answers(reply->method, REPLY_SLOT_DATA)) {
+    if (proto_reply_requires(reply->method, REPLY_SLOT_DATA)) {
         proto_map_name(map, "data");
         proto_pack_bytes(packer, reply->data);
     }
@@ -251,13 +251,13 @@ static void pack_holder(struct proto_map *outcome, const struct holder *holder)
  * version and the departures. */
 static void pack_sets(struct proto_map *map, const struct proto_reply *reply)
 {
-    if (proto_method_answers(reply->method, REPLY_SLOT_COUNT)) {
+    if (proto_reply_requires(reply->method, REPLY_SLOT_COUNT)) {
         proto_map_u64(map, "count", reply->count);
     }
-    if (proto_method_answers(reply->method, REPLY_SLOT_LIST_AGAIN)) {
+    if (proto_reply_requires(reply->method, REPLY_SLOT_LIST_AGAIN)) {
         proto_map_bool(map, "list_again", reply->list_again);
     }
-    if (!proto_method_answers(reply->method, REPLY_SLOT_SET_VERSION)) {
+    if (!proto_reply_requires(reply->method, REPLY_SLOT_SET_VERSION)) {
         return;
     }
     proto_map_u64(map, "set_version", reply->set_version);

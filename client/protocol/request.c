@@ -329,7 +329,8 @@ static enum status keys_read(struct reading *reading, const msgpack_object *obje
         return STATUS_INVALID;
     }
     struct proto_decoder *decoder = reading->decoder;
-    decoder->items = proto_room(decoder->items, &decoder->item_cap, count, sizeof *decoder->items);
+    decoder->items =
+        proto_reserve(decoder->items, &decoder->item_cap, count, sizeof *decoder->items);
     for (uint32_t i = 0; i < count; i++) {
         enum status st = key_read(reading, &object->via.array.ptr[i], &decoder->items[i]);
         if (st != STATUS_OK) {
@@ -503,7 +504,7 @@ static enum status keys_join(struct reading *reading)
         return STATUS_OK;
     }
     struct proto_decoder *decoder = reading->decoder;
-    decoder->items = proto_room(decoder->items, &decoder->item_cap, 1, sizeof *decoder->items);
+    decoder->items = proto_reserve(decoder->items, &decoder->item_cap, 1, sizeof *decoder->items);
     decoder->items[0] = reading->single;
     reading->request->op.keys = decoder->items;
     reading->request->op.key_count = 1;

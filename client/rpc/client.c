@@ -26,8 +26,8 @@
 
 /* An owner name that the client generated for one process. After a fork the older names are kept,
  * since the application may still point to them. */
-struct made_owner {
-    struct made_owner *older;
+struct generated_owner {
+    struct generated_owner *older;
     uint64_t process;
     char text[HOST_LEN_MAX + 1 + UUID_LEN + 1];
 };
@@ -79,7 +79,7 @@ static enum status receive_more(struct exchange *exchange);
 static bool read_message(struct exchange *exchange, struct slice message,
                          enum retry_event *out_event, enum status *out_status);
 static const char *owner_of_process(struct tenure_client *client);
-static struct made_owner *owner_make(void);
+static struct generated_owner *owner_make(void);
 static bool read_only(enum proto_method method);
 static enum tenure_error refuse_argument(struct tenure_failure *out_failure, const char *field,
                                          struct slice value, const char *rule);
@@ -134,9 +134,9 @@ void tenure_client_destroy(struct tenure_client *client)
         return;
     }
     pooled_conns_clear(client);
-    struct made_owner *made = atomic_load(&client->made);
+    struct generated_owner *made = atomic_load(&client->made);
     while (made != NULL) {
-        struct made_owner *older = made->older;
+        struct generated_owner *older = made->older;
         free(made);
         made = older;
     }
@@ -613,11 +613,11 @@ static bool read_message(struct exchange *exchange, struct slice message,
 static const char *owner_of_process(struct tenure_client *client)
 {
     uint64_t process = process_stamp();
-    struct made_owner *newest = atomic_load(&client->made);
+    struct generated_owner *newest = atomic_load(&client->made);
     if (newest != NULL && newest->process == process) {
         return newest->text;
     }
-    struct made_owner *owner = owner_make();
+    struct generated_owner *owner = owner_make();
     owner->process = process;
     owner->older = newest;
     while (!atomic_compare_exchange_strong(&client->made, &newest, owner)) {
@@ -631,9 +631,9 @@ static const char *owner_of_process(struct tenure_client *client)
 }
 
 /* Generates an owner name HOST:UUID with a random UUID (RFC 9562, version 4). */
-static struct made_owner *owner_make(void)
+static struct generated_owner *owner_make(void)
 {
-    struct made_owner *owner = xcalloc(1, sizeof *owner);
+    struct generated_owner *owner = xcalloc(1, sizeof *owner);
     char host[HOST_LEN_MAX + 1] = "host";
     if (gethostname(host, sizeof host - 1) != 0 || host[0] == '\0') {
         memcpy(host, "host", sizeof "host");

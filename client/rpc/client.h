@@ -15,7 +15,7 @@
  * deadline, and that reply may say that the request was certainly not executed. */
 #define CLIENT_ANSWER_GRACE_NS (50 * NS_PER_MS)
 
-struct made_owner;
+struct generated_owner;
 struct pooled_conn;
 
 struct tenure_client {
@@ -24,7 +24,7 @@ struct tenure_client {
     char *ns;
     char *owner; /* the configured owner name; NULL if each process generates its own */
     uint64_t deadline_ms;
-    _Atomic(struct made_owner *) made;
+    _Atomic(struct generated_owner *) made;
     _Atomic uint32_t last_id;
     _Atomic(struct pooled_conn *) idle[CLIENT_IDLE_MAX];
     /* The idle connection with large buffers, for calls of many keys. */

@@ -54,7 +54,7 @@ static const char *copy_name(struct buf *names, struct slice name);
 static bool act(struct tenure_watch *watch, uint64_t deadline_ns);
 static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns);
 static uint64_t silent_ns(const struct tenure_watch *watch);
-static void look_after(struct tenure_watch *watch);
+static void probe_silent_node(struct tenure_watch *watch);
 static void step(struct tenure_watch *watch, enum retry_event event, enum status status);
 static void fail(struct tenure_watch *watch, enum retry_event event, enum status status);
 static void disconnect(struct tenure_watch *watch);
@@ -293,7 +293,7 @@ static bool act(struct tenure_watch *watch, uint64_t deadline_ns)
         step(watch, RETRY_EVENT_CONNECTED, st);
         return true;
     case RETRY_ACTION_SEND:
-        watch_stream_ask(&watch->stream, &watch->request);
+        watch_stream_encode_request(&watch->stream, &watch->request);
         st = io->send(io->ctx, watch->conn, buf_slice(&watch->request), deadline_ns, 0);
         if (st != STATUS_OK) {
             fail(watch, RETRY_EVENT_SEND_FAILED, st);
@@ -329,7 +329,7 @@ static bool wait_for_more(struct tenure_watch *watch, uint64_t deadline_ns)
     if (pauses) {
         step(watch, RETRY_EVENT_WAITED, STATUS_OK);
     } else if (event == IO_EVENT_TIME) {
-        look_after(watch);
+        probe_silent_node(watch);
     } else if (io->receive(io->ctx, watch->conn, &watch->stream.in, 0) == STATUS_NOT_CONNECTED) {
         (void)failure_set(&watch->failure, STATUS_NOT_CONNECTED, slice_text(watch->client->socket),
                           NULL);
@@ -354,7 +354,7 @@ static uint64_t silent_ns(const struct tenure_watch *watch)
 /* Handles a silent stream, which looks the same whether nothing changes or the node hangs. The
  * first time it sends a probe. If that goes unanswered, the stream counts as broken since the
  * node's last message. */
-static void look_after(struct tenure_watch *watch)
+static void probe_silent_node(struct tenure_watch *watch)
 {
     const struct io *io = watch->client->io;
     uint64_t now_ns = io->now(io->ctx);

@@ -34,7 +34,7 @@ void watch_stream_deinit(struct watch_stream *stream)
     proto_decoder_destroy(stream->decoder);
 }
 
-void watch_stream_ask(struct watch_stream *stream, struct buf *out)
+void watch_stream_encode_request(struct watch_stream *stream, struct buf *out)
 {
     stream->begins = stream->resume.len == 0;
     stream->repeats = stream->seen_count;

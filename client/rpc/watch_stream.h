@@ -1,9 +1,9 @@
 /* Turns the messages that a node sends to a watcher into one sequence of changes: each change once,
  * in log order, across any number of reconnections.
  *
- *   watch_stream_ask ──► connection ──► bytes into `in` ──► watch_stream_next: change by change
- *        ▲                                                  │
- *        └─────────────── BROKEN, REFUSED, ASK ◄────────────┘
+ *   watch_stream_encode_request ──► connection ──► bytes into `in` ──► watch_stream_next: change by
+ * change ▲                                                  │ └─────────────── BROKEN, REFUSED, ASK
+ * ◄────────────┘
  *
  * Each message carries a resume point, which takes effect once the message's last change has been
  * returned. Changes that the next stream repeats are dropped. If there is no resume point, or the
@@ -52,7 +52,7 @@ void watch_stream_init(struct watch_stream *stream, const struct proto_request *
 void watch_stream_deinit(struct watch_stream *stream);
 
 /* Encodes into `out` the watch request that starts or resumes the stream. */
-void watch_stream_ask(struct watch_stream *stream, struct buf *out);
+void watch_stream_encode_request(struct watch_stream *stream, struct buf *out);
 
 /* Encodes into `out` a `hello` request, to check that a silent node is still alive.
  * watch_stream_next() skips the reply. */

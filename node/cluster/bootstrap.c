@@ -31,8 +31,8 @@ struct bootstrap {
     bool under_way;
 };
 
-static enum status found(struct bootstrap *bootstrap, const struct proto_request *request,
-                         const char **out_detail);
+static enum status start_bootstrap(struct bootstrap *bootstrap, const struct proto_request *request,
+                                   const char **out_detail);
 static void answer_all(struct bootstrap *bootstrap, enum status status);
 
 struct bootstrap *bootstrap_create(struct context *context, struct keyring *keyring,
@@ -70,7 +70,7 @@ enum status bootstrap_init_cluster(struct bootstrap *bootstrap, const struct pro
         if (bootstrap->context->phase != NODE_PHASE_RUNNING) {
             return STATUS_CLOSING;
         }
-        enum status st = found(bootstrap, request, out_detail);
+        enum status st = start_bootstrap(bootstrap, request, out_detail);
         if (st != STATUS_OK) {
             return st;
         }
@@ -83,8 +83,8 @@ enum status bootstrap_init_cluster(struct bootstrap *bootstrap, const struct pro
     return STATUS_OK;
 }
 
-static enum status found(struct bootstrap *bootstrap, const struct proto_request *request,
-                         const char **out_detail)
+static enum status start_bootstrap(struct bootstrap *bootstrap, const struct proto_request *request,
+                                   const char **out_detail)
 {
     if (bootstrap->context->config.join_count > 0 || seeds_token(bootstrap->seeds) != NULL ||
         seeds_awaits_token(bootstrap->seeds)) {

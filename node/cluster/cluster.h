@@ -2,8 +2,9 @@
  * This is the only wiring between them; the server and the simulator both run it.
  *
  * The owner calls, in this order: cluster_create(), cluster_check(), cluster_load(),
- * discovery_open(), cluster_open(), address_book_count_start(), cluster_attach(), cluster_start().
- * From any of these points on: cluster_abort(), cluster_close(), cluster_destroy(). */
+ * discovery_open(), cluster_open(), address_book_raise_boot_counter(), cluster_attach(),
+ * cluster_start(). From any of these points on: cluster_abort(), cluster_close(),
+ * cluster_destroy(). */
 #ifndef NODE_CLUSTER_CLUSTER_H_
 #define NODE_CLUSTER_CLUSTER_H_
 

@@ -94,7 +94,7 @@ static bool follow(struct generation *generation, const struct cluster_identity 
     roster_set_admitted(generation->roster, false);
     roster_forget_announced(generation->roster);
     seeds_announce_self(generation->seeds);
-    dispatch_begin_anew(context->dispatch); /* after the old links' last events */
+    dispatch_reset_membership(context->dispatch); /* after the old links' last events */
     context_wake(context);
     return true;
 }

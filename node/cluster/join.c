@@ -80,7 +80,7 @@ static enum status stay(struct join *join, const struct replica_view *view, char
 static enum status check_kind(const struct join *join, char *out_why, size_t why_len);
 static enum status ask(struct join *join, char *out_why, size_t why_len);
 static void become_member(struct join *join, const struct frame_join_reply *reply);
-static bool take_papers(struct join *join, const struct frame_join_reply *reply);
+static bool adopt_credentials(struct join *join, const struct frame_join_reply *reply);
 static enum status enter_cluster(struct join *join, const struct cluster_identity *identity,
                                  uint64_t peer_id, const char *address);
 
@@ -397,7 +397,7 @@ void join_on_reply(struct join *join, const char *address, struct slice payload)
 
 static void become_member(struct join *join, const struct frame_join_reply *reply)
 {
-    if (!take_papers(join, reply)) {
+    if (!adopt_credentials(join, reply)) {
         log_event(join->context->log, LOG_LEVEL_ERROR, "join_answer_unusable");
         return;
     }
@@ -424,7 +424,7 @@ static void become_member(struct join *join, const struct frame_join_reply *repl
 
 /* Validates the certificate and credentials in a JOIN reply, and adopts them. Returns false if they
  * do not match this node and its token, even though the sender is a member of that cluster. */
-static bool take_papers(struct join *join, const struct frame_join_reply *reply)
+static bool adopt_credentials(struct join *join, const struct frame_join_reply *reply)
 {
     struct credentials theirs;
     struct certificate_about about;

@@ -96,7 +96,7 @@ void rejoin_turn(struct rejoin *rejoin)
     roster_set_admitted(rejoin->roster, false);
     roster_forget_announced(rejoin->roster);
     join_restart(rejoin->join);
-    dispatch_begin_anew(context->dispatch); /* after the old links' last events */
+    dispatch_reset_membership(context->dispatch); /* after the old links' last events */
     context_wake(context);
 }
 
@@ -107,16 +107,16 @@ static bool is_cluster_gone(struct rejoin *rejoin)
     if (rejoin->alone_since_ns == 0) {
         return false;
     }
-    bool received = rejoin->context->view.state != REPLICA_STATE_RUNNING ||
-                    join_answered_ns(rejoin->join) >= rejoin->alone_since_ns;
+    bool member_answered = rejoin->context->view.state != REPLICA_STATE_RUNNING ||
+                           join_answered_ns(rejoin->join) >= rejoin->alone_since_ns;
     const struct gossip *gossip = discovery_gossip(rejoin->discovery);
     for (uint32_t i = 0; gossip != NULL && i < swim_count(gossip_swim(gossip)); i++) {
         uint64_t id = swim_at(gossip_swim(gossip), i)->id;
-        received =
-            received || (!node_id_is_ephemeral(id) && links_peer_up(rejoin->context->links, id));
+        member_answered = member_answered ||
+                          (!node_id_is_ephemeral(id) && links_peer_up(rejoin->context->links, id));
     }
-    rejoin->alone_since_ns = received ? 0 : rejoin->alone_since_ns;
-    return !received && rejoin->alone_until_ns - rejoin->alone_since_ns >= GONE_NS;
+    rejoin->alone_since_ns = member_answered ? 0 : rejoin->alone_since_ns;
+    return !member_answered && rejoin->alone_until_ns - rejoin->alone_since_ns >= GONE_NS;
 }
 
 /* Returns the reason why this node must join again, or NULL if it can keep its id. */

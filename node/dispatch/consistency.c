@@ -26,8 +26,8 @@ struct consistency {
 
 static void say(struct consistency *consistency);
 static void send_digest(struct consistency *consistency, uint64_t peer_id,
-                        const struct digest_vote_word *word);
-static void notify_members(struct consistency *consistency, const struct digest_vote_word *word);
+                        const struct digest_vote_report *word);
+static void notify_members(struct consistency *consistency, const struct digest_vote_report *word);
 static void resend(struct consistency *consistency);
 static enum replica_standing standing_of(enum digest_vote_verdict verdict);
 static void hand_over(struct consistency *consistency);
@@ -91,7 +91,7 @@ void consistency_turn(struct consistency *consistency)
     if (view_now_ns(consistency->deps.view) >= consistency->digests_at_ns) {
         resend(consistency);
     }
-    struct digest_vote_word word;
+    struct digest_vote_report word;
     while (digest_vote_next_to_send(digest_vote, &word)) {
         notify_members(consistency, &word);
     }
@@ -120,7 +120,7 @@ uint64_t consistency_next_timer_ns(const struct consistency *consistency)
  * again. */
 void consistency_peer_up(struct consistency *consistency, uint64_t peer_id)
 {
-    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
+    struct digest_vote_report words[DIGEST_VOTE_WORDS_MAX];
     uint32_t word_count = digest_vote_words(&consistency->digest_vote, words);
     for (uint32_t i = 0; i < word_count; i++) {
         send_digest(consistency, peer_id, &words[i]);
@@ -131,7 +131,7 @@ void consistency_receive(struct consistency *consistency, uint64_t peer_id, stru
 {
     struct frame_digest frame;
     if (frame_digest_decode(payload, &frame) == STATUS_OK) {
-        struct digest_vote_word word = {.index = frame.index, .digest = frame.digest};
+        struct digest_vote_report word = {.index = frame.index, .digest = frame.digest};
         digest_vote_receive(&consistency->digest_vote, peer_id, &word);
     }
 }
@@ -140,12 +140,12 @@ static void say(struct consistency *consistency)
 {
     const struct fsm *fsm = replica_fsm(consistency->deps.replica);
     if (fsm != NULL) {
-        digest_vote_say(&consistency->digest_vote, fsm_digest(fsm));
+        digest_vote_record(&consistency->digest_vote, fsm_digest(fsm));
     }
 }
 
 static void send_digest(struct consistency *consistency, uint64_t peer_id,
-                        const struct digest_vote_word *word)
+                        const struct digest_vote_report *word)
 {
     struct frame_digest frame = {.index = word->index, .digest = word->digest};
     frame_digest_encode(&frame, outbox_frame(consistency->deps.outbox));
@@ -158,7 +158,7 @@ static void send_digest(struct consistency *consistency, uint64_t peer_id,
 
 /* Sends a digest to all other voters and standbys. Every member with a log compares its state,
  * whether it votes or not. */
-static void notify_members(struct consistency *consistency, const struct digest_vote_word *word)
+static void notify_members(struct consistency *consistency, const struct digest_vote_report *word)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned member_count = replica_members(consistency->deps.replica, members);
@@ -175,7 +175,7 @@ static void notify_members(struct consistency *consistency, const struct digest_
 static void resend(struct consistency *consistency)
 {
     consistency->digests_at_ns = UINT64_MAX;
-    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
+    struct digest_vote_report words[DIGEST_VOTE_WORDS_MAX];
     uint32_t word_count = digest_vote_words(&consistency->digest_vote, words);
     for (uint32_t i = 0; i < word_count; i++) {
         notify_members(consistency, &words[i]);

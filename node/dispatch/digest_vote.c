@@ -25,11 +25,11 @@ struct tally {
     uint64_t differing_id; /* a voter that differs from this node; 0: none */
 };
 
-static void keep(struct digest_vote_speaker *speaker, const struct digest_vote_word *word);
-static const struct digest_vote_word *word_at(const struct digest_vote_speaker *speaker,
-                                              uint64_t index);
+static void keep(struct digest_vote_node *speaker, const struct digest_vote_report *word);
+static const struct digest_vote_report *word_at(const struct digest_vote_node *speaker,
+                                                uint64_t index);
 static struct tally count(const struct digest_vote *digest_vote,
-                          const struct digest_vote_word *own);
+                          const struct digest_vote_report *own);
 static enum weight weigh(const struct digest_vote *digest_vote, const struct tally *tally);
 static bool replaces(const struct digest_vote_finding *finding, const struct tally *tally);
 static void conclude(struct digest_vote *digest_vote, const struct tally *tally, uint64_t now_ns);
@@ -45,7 +45,7 @@ void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, c
                             uint32_t count_now)
 {
     CHECK(count_now <= DIGEST_VOTE_VOTERS_MAX);
-    struct digest_vote_speaker voters[DIGEST_VOTE_VOTERS_MAX];
+    struct digest_vote_node voters[DIGEST_VOTE_VOTERS_MAX];
     uint32_t voter_count = 0;
     uint32_t known = 0;
     bool self_votes = false;
@@ -54,8 +54,8 @@ void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, c
             self_votes = true;
             continue;
         }
-        struct digest_vote_speaker *voter = &voters[voter_count++];
-        *voter = (struct digest_vote_speaker){.id = ids[i]};
+        struct digest_vote_node *voter = &voters[voter_count++];
+        *voter = (struct digest_vote_node){.id = ids[i]};
         for (uint32_t j = 0; j < digest_vote->voter_count; j++) {
             if (digest_vote->voters[j].id == ids[i]) {
                 *voter = digest_vote->voters[j];
@@ -110,21 +110,21 @@ bool digest_vote_quiet(struct digest_vote *digest_vote, uint64_t now_ns)
             now_ns >= digest_vote->quiet_since_ns + DIGEST_VOTE_QUIET_NS);
 }
 
-void digest_vote_say(struct digest_vote *digest_vote, uint64_t digest)
+void digest_vote_record(struct digest_vote *digest_vote, uint64_t digest)
 {
     CHECK(digest_vote->applied_index > digest_vote->said_index);
     digest_vote->said_index = digest_vote->applied_index;
     digest_vote->received_news = true;
     keep(&digest_vote->self,
-         &(struct digest_vote_word){.index = digest_vote->said_index, .digest = digest});
+         &(struct digest_vote_report){.index = digest_vote->said_index, .digest = digest});
 }
 
-bool digest_vote_next_to_send(struct digest_vote *digest_vote, struct digest_vote_word *out_word)
+bool digest_vote_next_to_send(struct digest_vote *digest_vote, struct digest_vote_report *out_word)
 {
     if (digest_vote->sent_index == digest_vote->said_index || !speaks(digest_vote)) {
         return false;
     }
-    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
+    struct digest_vote_report words[DIGEST_VOTE_WORDS_MAX];
     uint32_t word_count = digest_vote_words(digest_vote, words);
     for (uint32_t i = 0; i < word_count; i++) {
         if (words[i].index > digest_vote->sent_index) {
@@ -138,11 +138,11 @@ bool digest_vote_next_to_send(struct digest_vote *digest_vote, struct digest_vot
 }
 
 uint32_t digest_vote_words(const struct digest_vote *digest_vote,
-                           struct digest_vote_word *out_words)
+                           struct digest_vote_report *out_words)
 {
     uint32_t word_count = 0;
     for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
-        struct digest_vote_word word = digest_vote->self.words[i];
+        struct digest_vote_report word = digest_vote->self.words[i];
         if (word.index == 0 || !digest_vote->self_votes || !speaks(digest_vote)) {
             continue;
         }
@@ -156,7 +156,7 @@ uint32_t digest_vote_words(const struct digest_vote *digest_vote,
 }
 
 void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
-                         const struct digest_vote_word *word)
+                         const struct digest_vote_report *word)
 {
     for (uint32_t i = 0; i < digest_vote->voter_count; i++) {
         if (digest_vote->voters[i].id == peer_id && word->index != 0) {
@@ -177,7 +177,7 @@ bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns)
     digest_vote->received_news = false;
     struct tally latest[WEIGHT_NONE + 1] = {0};
     for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
-        const struct digest_vote_word *own = &digest_vote->self.words[i];
+        const struct digest_vote_report *own = &digest_vote->self.words[i];
         if (own->index == 0) {
             continue;
         }
@@ -233,7 +233,7 @@ uint64_t digest_vote_consistent_voter(const struct digest_vote *digest_vote, uin
     uint64_t ids[DIGEST_VOTE_VOTERS_MAX];
     uint32_t consistent = 0;
     for (uint32_t i = 0; i < digest_vote->voter_count; i++) {
-        const struct digest_vote_word *word =
+        const struct digest_vote_report *word =
             word_at(&digest_vote->voters[i], digest_vote->finding.index);
         if (word != NULL && word->digest == digest_vote->finding.digest) {
             ids[consistent++] = digest_vote->voters[i].id;
@@ -244,11 +244,11 @@ uint64_t digest_vote_consistent_voter(const struct digest_vote *digest_vote, uin
 
 /* Stores a node's digest, replacing the one for the same index or else the one with the lowest
  * index. A digest older than all stored ones is dropped if no slot is free. */
-static void keep(struct digest_vote_speaker *speaker, const struct digest_vote_word *word)
+static void keep(struct digest_vote_node *speaker, const struct digest_vote_report *word)
 {
-    struct digest_vote_word *place = &speaker->words[0];
+    struct digest_vote_report *place = &speaker->words[0];
     for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
-        struct digest_vote_word *other = &speaker->words[i];
+        struct digest_vote_report *other = &speaker->words[i];
         if (other->index == word->index) {
             *other = *word;
             return;
@@ -260,8 +260,8 @@ static void keep(struct digest_vote_speaker *speaker, const struct digest_vote_w
     }
 }
 
-static const struct digest_vote_word *word_at(const struct digest_vote_speaker *speaker,
-                                              uint64_t index)
+static const struct digest_vote_report *word_at(const struct digest_vote_node *speaker,
+                                                uint64_t index)
 {
     for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
         if (speaker->words[i].index == index) {
@@ -272,7 +272,8 @@ static const struct digest_vote_word *word_at(const struct digest_vote_speaker *
 }
 
 /* Counts the voters' digests for the index of `own`, which is one of this node's digests. */
-static struct tally count(const struct digest_vote *digest_vote, const struct digest_vote_word *own)
+static struct tally count(const struct digest_vote *digest_vote,
+                          const struct digest_vote_report *own)
 {
     struct tally tally = {.index = own->index, .own = own->digest};
     uint64_t digests[DIGEST_VOTE_VOTERS_MAX + 1];
@@ -282,7 +283,7 @@ static struct tally count(const struct digest_vote *digest_vote, const struct di
         digests[tally.reporters++] = own->digest;
     }
     for (uint32_t i = 0; i < digest_vote->voter_count; i++) {
-        const struct digest_vote_word *word = word_at(&digest_vote->voters[i], own->index);
+        const struct digest_vote_report *word = word_at(&digest_vote->voters[i], own->index);
         if (word != NULL) {
             digests[tally.reporters++] = word->digest;
             if (word->digest != own->digest) {
@@ -348,7 +349,7 @@ static void absolve(struct digest_vote *digest_vote)
 {
     for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {
         if (digest_vote->self.words[i].index < digest_vote->finding.index) {
-            digest_vote->self.words[i] = (struct digest_vote_word){0};
+            digest_vote->self.words[i] = (struct digest_vote_report){0};
         }
     }
 }

@@ -37,15 +37,15 @@
 #define DIGEST_VOTE_VOTERS_MAX 64u
 
 /* One node's report: the digest of its state after it applied the log entry `index`. */
-struct digest_vote_word {
+struct digest_vote_report {
     uint64_t index; /* log index of the digest; 0: this slot is empty */
     uint64_t digest;
 };
 
-struct digest_vote_speaker {
+struct digest_vote_node {
     uint64_t id;
     /* The node's latest digests, unordered. */
-    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
+    struct digest_vote_report words[DIGEST_VOTE_WORDS_MAX];
 };
 
 enum digest_vote_verdict {
@@ -63,10 +63,10 @@ struct digest_vote_finding {
 };
 
 struct digest_vote {
-    struct digest_vote_speaker self;
+    struct digest_vote_node self;
     bool self_votes;
     /* The digests of each voter except this node. */
-    struct digest_vote_speaker voters[DIGEST_VOTE_VOTERS_MAX];
+    struct digest_vote_node voters[DIGEST_VOTE_VOTERS_MAX];
     uint32_t voter_count;
 
     uint64_t applied_index; /* the last log index applied on this node; 0: none */
@@ -95,34 +95,34 @@ void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, c
                             uint32_t count);
 
 /* Records that entry `index` was applied. Returns true if the caller must compute a digest and pass
- * it to digest_vote_say() before applying the next entry. That happens at the first applied entry
- * at or after each multiple of DIGEST_VOTE_STEP, which is the same entry on every node. */
+ * it to digest_vote_record() before applying the next entry. That happens at the first applied
+ * entry at or after each multiple of DIGEST_VOTE_STEP, which is the same entry on every node. */
 bool digest_vote_applied(struct digest_vote *digest_vote, uint64_t index);
 
 /* Records that a snapshot at `index` has replaced the state. Discards this node's earlier digests
  * and the verdict. */
 void digest_vote_restored(struct digest_vote *digest_vote, uint64_t index);
 
-/* Returns true if the caller must compute a digest now and pass it to digest_vote_say(): the last
- * applied index has none yet, and either nothing was applied for DIGEST_VOTE_QUIET_NS or a voter
- * has sent its digest for that index. */
+/* Returns true if the caller must compute a digest now and pass it to digest_vote_record(): the
+ * last applied index has none yet, and either nothing was applied for DIGEST_VOTE_QUIET_NS or a
+ * voter has sent its digest for that index. */
 bool digest_vote_quiet(struct digest_vote *digest_vote, uint64_t now_ns);
 
 /* Records the digest of this node's state at the last applied index. */
-void digest_vote_say(struct digest_vote *digest_vote, uint64_t digest);
+void digest_vote_record(struct digest_vote *digest_vote, uint64_t digest);
 
 /* Stores the next digest of this node that has to be sent to its peers. Returns false if there is
  * none. */
-bool digest_vote_next_to_send(struct digest_vote *digest_vote, struct digest_vote_word *out_word);
+bool digest_vote_next_to_send(struct digest_vote *digest_vote, struct digest_vote_report *out_word);
 
 /* Stores the digests that this node reports, for sending to a newly connected peer: at most
  * DIGEST_VOTE_WORDS_MAX, lowest index first. Returns their number, which is 0 if this node is not a
  * voter or was found wrong. */
 uint32_t digest_vote_words(const struct digest_vote *digest_vote,
-                           struct digest_vote_word *out_words);
+                           struct digest_vote_report *out_words);
 
 void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
-                         const struct digest_vote_word *word);
+                         const struct digest_vote_report *word);
 
 /* Compares the digests recorded since the last call. Returns true if the verdict has changed. */
 bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns);

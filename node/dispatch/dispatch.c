@@ -296,7 +296,7 @@ void dispatch_admitted(struct dispatch *dispatch)
     role_notice_admitted(dispatch->notice);
 }
 
-void dispatch_begin_anew(struct dispatch *dispatch)
+void dispatch_reset_membership(struct dispatch *dispatch)
 {
     role_notice_reset(dispatch->notice);
     leadership_init(view_leadership(dispatch->view));
@@ -308,7 +308,7 @@ enum status dispatch_reconfigure(struct dispatch *dispatch, struct reconfig_call
     return reconfig_submit(dispatch->reconfig, call);
 }
 
-uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t joiner_id)
+uint64_t dispatch_eviction_candidate(struct dispatch *dispatch, uint64_t joiner_id)
 {
     return reconfig_eviction_candidate(dispatch->reconfig, joiner_id);
 }

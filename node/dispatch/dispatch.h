@@ -101,7 +101,7 @@ void dispatch_admitted(struct dispatch *dispatch);
 
 /* Reports that this node has switched to another generation of its cluster or to a new id, and is
  * not a member yet. Forgets the known leader, since terms may now be lower. */
-void dispatch_begin_anew(struct dispatch *dispatch);
+void dispatch_reset_membership(struct dispatch *dispatch);
 
 /* Submits an administrator's reconfiguration (reconfig.h) to the current leader. A node that is
  * still joining leaves only once it is a member; the call ends HINDERED if it is not one by the
@@ -110,7 +110,7 @@ NODISCARD enum status dispatch_reconfigure(struct dispatch *dispatch, struct rec
 
 /* Returns the member to remove from a full cluster so that `joiner_id` can join
  * (reconfig_member_to_evict). Returns 0 if no member qualifies or this node does not lead. */
-uint64_t dispatch_who_makes_room(struct dispatch *dispatch, uint64_t joiner_id);
+uint64_t dispatch_eviction_candidate(struct dispatch *dispatch, uint64_t joiner_id);
 
 /* Completes all pending reconfiguration calls because the node is closing: UNKNOWN if a call may
  * have begun, otherwise CLOSING. */

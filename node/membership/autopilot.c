@@ -225,8 +225,9 @@ static bool waits_for_standby(const struct roles_view *view)
     bool waits = false;
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
-        waits = waits || (member->role == ROLE_STANDBY && member->there && !roles_well(member) &&
-                          view->now_ns - member->ill_since_ns < SOON_NS);
+        waits =
+            waits || (member->role == ROLE_STANDBY && member->reachable && !roles_healthy(member) &&
+                      view->now_ns - member->unhealthy_since_ns < SOON_NS);
     }
     return waits;
 }

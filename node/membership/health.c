@@ -135,7 +135,7 @@ bool health_may_lead(const struct health *health, const struct roles_view *view,
                      const struct roles_member *member)
 {
     const struct frame_health *report = health_report_of(health, member->id);
-    return roles_may_inherit(view, member) && (report == NULL || !report->unfit);
+    return roles_may_lead(view, member) && (report == NULL || !report->unfit);
 }
 
 uint64_t health_better_leader(struct health *health, const struct roles_view *view, uint64_t term,
@@ -195,8 +195,8 @@ static uint64_t best_connected(const struct health *health, const struct roles_v
     bool someone_cut_off = false;
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
-        best += member->there ? connectivity(member->role == ROLE_VOTER ? 1 : 0, 1) : 0;
-        someone_cut_off = someone_cut_off || (!member->there && member->dead_ns == 0);
+        best += member->reachable ? connectivity(member->role == ROLE_VOTER ? 1 : 0, 1) : 0;
+        someone_cut_off = someone_cut_off || (!member->reachable && member->dead_ns == 0);
     }
     best = disk_slow ? 0 : best;
     uint64_t best_id = 0;

@@ -72,7 +72,7 @@ note_of(struct members *members, const struct configured_member *configured_memb
     if (found->id != configured_member->id || found->role != configured_member->role) {
         *found = (struct members_note){.id = configured_member->id,
                                        .role = configured_member->role,
-                                       .well = true,
+                                       .healthy = true,
                                        .since_ns = now_ns};
     }
     return found;
@@ -98,25 +98,25 @@ static bool has_caught_up(const struct members_view *view,
     return lag <= MEMBERS_LAG_MAX && !stuck && !note->lag.behind;
 }
 
-/* Updates the member's health record and returns its ill_since_ns (roles.h). Only a voter's earlier
- * unhealthy periods are added. Other members are useful whenever they are up, and would otherwise
- * alternate between standby and spare forever. */
-static uint64_t ill_since_ns(struct members_note *note, bool well, uint64_t now_ns)
+/* Updates the member's health record and returns its unhealthy_since_ns (roles.h). Only a voter's
+ * earlier unhealthy periods are added. Other members are useful whenever they are up, and would
+ * otherwise alternate between standby and spare forever. */
+static uint64_t unhealthy_since_ns(struct members_note *note, bool healthy, uint64_t now_ns)
 {
     uint64_t lasted_ns = now_ns - note->since_ns;
-    if (note->well && lasted_ns >= MEMBERS_HEALED_NS) {
-        note->ill_before_ns = 0;
+    if (note->healthy && lasted_ns >= MEMBERS_HEALED_NS) {
+        note->unhealthy_before_ns = 0;
     }
     /* Healthy time cancels as much unhealthy time. */
-    if (note->well && !well) {
-        note->ill_before_ns = sub_or_zero_u64(note->ill_before_ns, lasted_ns);
+    if (note->healthy && !healthy) {
+        note->unhealthy_before_ns = sub_or_zero_u64(note->unhealthy_before_ns, lasted_ns);
     }
-    if (note->well != well) {
-        note->ill_before_ns += well && note->role == ROLE_VOTER ? lasted_ns : 0;
-        note->well = well;
+    if (note->healthy != healthy) {
+        note->unhealthy_before_ns += healthy && note->role == ROLE_VOTER ? lasted_ns : 0;
+        note->healthy = healthy;
         note->since_ns = now_ns;
     }
-    return (well ? now_ns : note->since_ns) - note->ill_before_ns;
+    return (healthy ? now_ns : note->since_ns) - note->unhealthy_before_ns;
 }
 
 /* Returns the time since `since_ns`, which may lie before the clock's 0, modulo 2^64. Returns 0 if
@@ -175,16 +175,16 @@ void members_for_roles(struct members *members, const struct members_view *view,
             .zone = known != NULL ? zone_of(view, known->about.zone) : 0,
             .may_vote = may_vote(view, configured_member, known),
             .listed = known != NULL && known->about.listed,
-            .there = configured_member->link_up,
+            .reachable = configured_member->link_up,
             .isolated = isolated,
             .one_way = configured_member->one_way,
             .caught_up = has_caught_up(view, configured_member, note),
             .dead_ns = dead_ns(view, configured_member, known, note),
         };
-        bool well = roles_well(&out_members[i]);
-        out_members[i].ill_since_ns = ill_since_ns(note, well, view->now_ns);
-        uint64_t steady_ns = out_members[i].listed ? MEMBERS_LISTED_WELL_NS : MEMBERS_HEALED_NS;
-        out_members[i].shaky = well && view->now_ns - note->since_ns < steady_ns;
+        bool healthy = roles_healthy(&out_members[i]);
+        out_members[i].unhealthy_since_ns = unhealthy_since_ns(note, healthy, view->now_ns);
+        uint64_t steady_ns = out_members[i].listed ? MEMBERS_LISTED_HEALTHY_NS : MEMBERS_HEALED_NS;
+        out_members[i].recently_recovered = healthy && view->now_ns - note->since_ns < steady_ns;
     }
 }
 

@@ -34,7 +34,7 @@
 /* A member listed in --bootstrap-expect takes a vote back from a healthy, unlisted voter once it
  * has been healthy for this long. A move between zones waits longer (MEMBERS_HEALED_NS); this wait
  * is short because the unlisted voter is often about to be stopped. */
-#define MEMBERS_LISTED_WELL_NS 3000000000ull
+#define MEMBERS_LISTED_HEALTHY_NS 3000000000ull
 
 /* A member of the Raft configuration, with the state of this node's link to it. */
 struct configured_member {
@@ -64,9 +64,9 @@ struct members {
     struct members_note {
         uint64_t id;
         enum role role;
-        bool well;
+        bool healthy;
         uint64_t since_ns;
-        uint64_t ill_before_ns; /* unhealthy time before since_ns that still counts */
+        uint64_t unhealthy_before_ns; /* unhealthy time before since_ns that still counts */
         uint64_t match_index;
         /* Since when the member has lagged at the same match_index; 0: it has the whole log. */
         uint64_t behind_since_ns;

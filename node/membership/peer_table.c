@@ -173,11 +173,11 @@ enum status peer_table_decode(struct peer_table *peers, struct slice text)
     peer_table_init(&fresh);
     struct slice first = line_take(&text);
     bool old = slice_equal(first, slice_text(FIRST_LINE_OLD));
-    bool well = old || slice_equal(first, slice_text(FIRST_LINE));
-    while (well && text.len > 0) {
-        well = line_decode(&fresh, line_take(&text), old);
+    bool healthy = old || slice_equal(first, slice_text(FIRST_LINE));
+    while (healthy && text.len > 0) {
+        healthy = line_decode(&fresh, line_take(&text), old);
     }
-    if (!well) {
+    if (!healthy) {
         peer_table_deinit(&fresh);
         return STATUS_MALFORMED;
     }

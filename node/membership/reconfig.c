@@ -363,10 +363,10 @@ static void take_step(struct reconfig *reconfig, const struct reconfig_request *
         view_invalidate(reconfig->deps.view);
         return;
     }
-    case RECONFIG_STEP_RELIEVE:
+    case RECONFIG_STEP_DEMOTE:
         autopilot_demote(reconfig->deps.autopilot, request->id);
         return;
-    case RECONFIG_STEP_TAKE_OUT:
+    case RECONFIG_STEP_REMOVE:
         (void)!replica_assign(reconfig->deps.replica, request->id, ROLE_NONE, on_step_done,
                               reconfig);
         return;

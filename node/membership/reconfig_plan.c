@@ -13,15 +13,15 @@
 #define RULE_VOTER           RULE_TRANSFER_TARGET ", and not the leader"
 #define RULE_MEMBER          "must be a member of this cluster"
 #define RULE_LEADER          "must not be the leader: transfer leadership first"
-#define RULE_THERE                                                                                 \
+#define RULE_REACHABLE                                                                             \
     "must be unreachable: run `tenure cluster leave` on a running member, or remove it with "      \
     "--force"
-#define RULE_WELL "must be unreachable or far behind: this one is neither"
+#define RULE_HEALTHY "must be unreachable or far behind: this one is neither"
 
 /* The voters and possible replacements that would remain if one member lost its vote. */
 struct rest {
     unsigned voters;
-    unsigned well;
+    unsigned healthy;
     /* A standby that can be promoted at once; NULL: none. */
     const struct roles_member *replacement;
     /* A member that can be promoted after catching up; NULL: none. */
@@ -110,7 +110,7 @@ static const char *why_not_transfer_target(const struct roles_member *replacemen
     if (replacement == NULL) {
         return "no other voter is reachable and up to date, so none can become the leader";
     }
-    if (!replacement->there) {
+    if (!replacement->reachable) {
         return "that voter is unreachable";
     }
     return replacement->isolated ? "most other voters can't reach that voter"
@@ -145,11 +145,11 @@ static void validate_transfer(const struct reconfig_request *request, const stru
     }
     for (unsigned i = 0; i < view->count && request->id == 0; i++) {
         const struct roles_member *member = &view->members[i];
-        if (member->id != view->self_id && member->role == ROLE_VOTER && roles_well(member)) {
+        if (member->id != view->self_id && member->role == ROLE_VOTER && roles_healthy(member)) {
             target = member;
         }
     }
-    if (target == NULL || !roles_well(target)) {
+    if (target == NULL || !roles_healthy(target)) {
         hinder(out, "%s", why_not_transfer_target(target));
         return;
     }
@@ -175,8 +175,8 @@ static void validate_remove(const struct reconfig_request *request, const struct
         refuse_reconfig(out, RULE_MEMBER);
     } else if (member->id == view->self_id) {
         refuse_reconfig(out, RULE_LEADER);
-    } else if (member->there && !request->force && !request->begun) {
-        refuse_reconfig(out, RULE_THERE);
+    } else if (member->reachable && !request->force && !request->begun) {
+        refuse_reconfig(out, RULE_REACHABLE);
     } else {
         let_go(request, view, out);
     }
@@ -197,8 +197,8 @@ static void validate_replace(const struct reconfig_request *request, const struc
             request->id, rest.voters);
     } else if (!votes || member->id == view->self_id) {
         refuse_reconfig(out, RULE_VOTER);
-    } else if (roles_well(member) && !request->begun) {
-        refuse_reconfig(out, RULE_WELL);
+    } else if (roles_healthy(member) && !request->begun) {
+        refuse_reconfig(out, RULE_HEALTHY);
     } else if (rest.replacement == NULL && !request->begun) {
         hinder(out, "no standby is reachable and up to date, so none can replace it as a voter");
     } else {
@@ -225,7 +225,7 @@ static void validate_leave(const struct reconfig_request *request, const struct 
         hinder(out, "no other member has the whole log yet; wait until one has caught up");
     } else {
         let_go(request, view, out);
-        bool can_transfer = member->id == view->self_id && rest.well > 0;
+        bool can_transfer = member->id == view->self_id && rest.healthy > 0;
         out->step = can_transfer && out->status == STATUS_OK ? RECONFIG_STEP_TRANSFER : out->step;
     }
 }
@@ -237,7 +237,7 @@ static void let_go(const struct reconfig_request *request, const struct roles_vi
 {
     const struct roles_member *member = find(view, request->id);
     if (member->role != ROLE_VOTER) {
-        out->step = RECONFIG_STEP_TAKE_OUT;
+        out->step = RECONFIG_STEP_REMOVE;
         say(out, RECONFIG_STATE_UNDER_WAY, "%016" PRIx64 ", which does not vote, is being removed",
             member->id);
         return;
@@ -245,7 +245,7 @@ static void let_go(const struct reconfig_request *request, const struct roles_vi
     struct rest rest;
     see_rest(view, request->id, &rest);
     unsigned voters = rest.voters + (rest.replacement != NULL ? 1 : 0);
-    unsigned within_reach = rest.well + (rest.replacement != NULL ? 1 : 0);
+    unsigned within_reach = rest.healthy + (rest.replacement != NULL ? 1 : 0);
     if (within_reach <= voters / 2) {
         hinder(out,
                "of the %u voters that would remain %u can be reached and are up to date, and %u "
@@ -264,7 +264,7 @@ static void let_go(const struct reconfig_request *request, const struct roles_vi
                view->voters_wanted, left);
         return;
     }
-    out->step = RECONFIG_STEP_RELIEVE;
+    out->step = RECONFIG_STEP_DEMOTE;
     if (alone) {
         say(out, RECONFIG_STATE_UNDER_WAY,
             "%016" PRIx64 " is demoted without a replacement; voters that remain: %u", member->id,
@@ -299,9 +299,9 @@ static void see_rest(const struct roles_view *view, uint64_t without_id, struct 
         }
         if (member->role == ROLE_VOTER) {
             out->voters++;
-            out->well += roles_well(member) ? 1 : 0;
-            out->lost = roles_well(member) ? out->lost : member;
-        } else if (member->role == ROLE_STANDBY && roles_well(member) && member->may_vote) {
+            out->healthy += roles_healthy(member) ? 1 : 0;
+            out->lost = roles_healthy(member) ? out->lost : member;
+        } else if (member->role == ROLE_STANDBY && roles_healthy(member) && member->may_vote) {
             out->replacement = member;
         } else if (roles_may_come(view, member)) {
             out->next = member;

@@ -8,7 +8,7 @@
  *
  * A request is resent until it is done, so it survives a change of leader. The leader keeps no list
  * of requests: each time it derives the next step from the current members. It only remembers,
- * briefly, which members it was asked to demote (RECONFIG_STEP_RELIEVE). roles.h finds a
+ * briefly, which members it was asked to demote (RECONFIG_STEP_DEMOTE). roles.h finds a
  * replacement for them, or demotes them without one if the other voters have a majority.
  *
  * No request may cost the cluster its majority, even with --force: nothing could be committed
@@ -33,8 +33,8 @@ enum reconfig_step {
     /* Transfer leadership to request->id; to the best voter if that is 0 or the leader itself is
      * leaving. */
     RECONFIG_STEP_TRANSFER,
-    RECONFIG_STEP_RELIEVE,  /* demote the member, so that it no longer votes */
-    RECONFIG_STEP_TAKE_OUT, /* remove the member from the Raft configuration */
+    RECONFIG_STEP_DEMOTE, /* demote the member, so that it no longer votes */
+    RECONFIG_STEP_REMOVE, /* remove the member from the Raft configuration */
     /* Notify a leaving node that it is no longer a member, as soon as that is certain. */
     RECONFIG_STEP_NOTIFY,
 };

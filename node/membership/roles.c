@@ -12,13 +12,13 @@ struct role_census {
     bool leaves;          /* the leader itself may not vote, and has to hand over */
     bool listed_may_come; /* a listed member has no vote, and could have one soon */
     unsigned voters;
-    unsigned voters_well;
+    unsigned voters_healthy;
     unsigned voters_unlisted;
     unsigned voters_up;  /* voters that are reachable and caught up */
     unsigned failing;    /* voters other than the leader that should be replaced */
     unsigned standbys;   /* standbys that may vote and have not been unhealthy for long */
     unsigned candidates; /* standbys that can be promoted to voter at once */
-    unsigned astray;     /* long-unhealthy standbys that the leader cannot dial */
+    unsigned undialable; /* long-unhealthy standbys that the leader cannot dial */
     const struct roles_member *worst;     /* the voter to demote first; never the leader */
     const struct roles_member *leaver;    /* a voter, not the leader, that may not vote */
     const struct roles_member *candidate; /* the standby to promote to voter first */
@@ -47,43 +47,43 @@ static struct roles_step demote(const struct roles_member *member)
     return make(member, member->may_vote ? ROLE_STANDBY : ROLE_SPARE);
 }
 
-static bool is_astray(const struct roles_member *member)
+static bool is_undialable(const struct roles_member *member)
 {
     return member->one_way && member->role != ROLE_VOTER;
 }
 
 bool roles_keeps_up(const struct roles_member *member)
 {
-    return member->there && member->caught_up;
+    return member->reachable && member->caught_up;
 }
 
-bool roles_well(const struct roles_member *member)
+bool roles_healthy(const struct roles_member *member)
 {
-    return roles_keeps_up(member) && !member->isolated && !is_astray(member);
+    return roles_keeps_up(member) && !member->isolated && !is_undialable(member);
 }
 
 /* Returns true if the member's recent unhealthy time adds up to replace_after_ns. It may be healthy
  * right now, between two crashes. */
 static bool sickly(const struct roles_view *view, const struct roles_member *member)
 {
-    return view->now_ns - member->ill_since_ns >= view->replace_after_ns;
+    return view->now_ns - member->unhealthy_since_ns >= view->replace_after_ns;
 }
 
-static bool ill(const struct roles_view *view, const struct roles_member *member)
+static bool unhealthy(const struct roles_view *view, const struct roles_member *member)
 {
-    return !roles_well(member) && sickly(view, member);
+    return !roles_healthy(member) && sickly(view, member);
 }
 
 static bool failing(const struct roles_view *view, const struct roles_member *member)
 {
-    return !member->may_vote || ill(view, member);
+    return !member->may_vote || unhealthy(view, member);
 }
 
 bool roles_may_come(const struct roles_view *view, const struct roles_member *member)
 {
-    bool standby = member->role == ROLE_STANDBY && !ill(view, member);
-    bool spare = member->role == ROLE_SPARE && member->there && !member->isolated;
-    return (standby || spare) && member->may_vote && !is_astray(member);
+    bool standby = member->role == ROLE_STANDBY && !unhealthy(view, member);
+    bool spare = member->role == ROLE_SPARE && member->reachable && !member->isolated;
+    return (standby || spare) && member->may_vote && !is_undialable(member);
 }
 
 /* Returns true if the voter `member` may be demoted: the remaining healthy voters must be a
@@ -93,8 +93,8 @@ static bool may_demote(const struct role_census *census, const struct roles_memb
     if (member == NULL || (census->leaves && member->may_vote)) {
         return false;
     }
-    unsigned remaining_well = census->voters_well - (roles_well(member) ? 1 : 0);
-    return remaining_well > (census->voters - 1) / 2;
+    unsigned remaining_healthy = census->voters_healthy - (roles_healthy(member) ? 1 : 0);
+    return remaining_healthy > (census->voters - 1) / 2;
 }
 
 /* Returns true if a standby is ready and its promotion could be committed. A new voter counts as
@@ -149,10 +149,10 @@ static bool passed(const struct roles *roles, const struct roles_view *view, uin
     return found;
 }
 
-bool roles_may_inherit(const struct roles_view *view, const struct roles_member *member)
+bool roles_may_lead(const struct roles_view *view, const struct roles_member *member)
 {
     return member->id != view->self_id && member->role == ROLE_VOTER && member->may_vote &&
-           roles_well(member);
+           roles_healthy(member);
 }
 
 bool roles_leader_makes_way(const struct roles_view *view)
@@ -161,13 +161,14 @@ bool roles_leader_makes_way(const struct roles_view *view)
     bool successor = false;
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
-        bool fit = member->listed && member->may_vote && roles_well(member);
+        bool fit = member->listed && member->may_vote && roles_healthy(member);
         bool self = member->id == view->self_id;
         if (self ? member->listed || !member->may_vote : member->role == ROLE_VOTER && !fit) {
             return false;
         }
         listed_voters += member->role == ROLE_VOTER && fit ? 1 : 0;
-        successor = successor || (member->role == ROLE_STANDBY && fit && !member->shaky);
+        successor =
+            successor || (member->role == ROLE_STANDBY && fit && !member->recently_recovered);
     }
     return listed_voters >= view->voters_wanted ||
            (successor && listed_voters + 1 == view->voters_wanted);
@@ -179,12 +180,12 @@ uint64_t roles_transfer_target(const struct roles_view *view, uint32_t attempt)
     bool leaves = view->isolated || roles_leader_makes_way(view);
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
-        transfer_targets += roles_may_inherit(view, member) ? 1 : 0;
+        transfer_targets += roles_may_lead(view, member) ? 1 : 0;
         leaves = leaves || (member->id == view->self_id && !member->may_vote);
     }
     uint32_t before = transfer_targets > 0 ? attempt % transfer_targets : 0;
     for (unsigned i = 0; i < view->count && leaves; i++) {
-        if (roles_may_inherit(view, &view->members[i]) && before-- == 0) {
+        if (roles_may_lead(view, &view->members[i]) && before-- == 0) {
             return view->members[i].id;
         }
     }
@@ -212,8 +213,8 @@ uint64_t roles_timer_ns(const struct roles *roles, const struct roles_view *view
     }
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
-        if (!roles_well(member) && member->role != ROLE_SPARE) {
-            at_ns = earlier(view, at_ns, member->ill_since_ns + view->replace_after_ns);
+        if (!roles_healthy(member) && member->role != ROLE_SPARE) {
+            at_ns = earlier(view, at_ns, member->unhealthy_since_ns + view->replace_after_ns);
         }
     }
     return at_ns;
@@ -253,7 +254,7 @@ static unsigned neighbours(const struct roles_view *view, const struct roles_mem
 static bool spreads(const struct roles_view *view, const struct role_census *census,
                     const struct roles_member *member)
 {
-    return member != NULL && census->worst != NULL && census->voters_well == census->voters &&
+    return member != NULL && census->worst != NULL && census->voters_healthy == census->voters &&
            (member->listed || !census->worst->listed) &&
            neighbours(view, census->worst) > neighbours(view, member);
 }
@@ -263,7 +264,7 @@ static bool spreads(const struct roles_view *view, const struct role_census *cen
 static bool takes_vote_back(const struct role_census *census, const struct roles_member *member)
 {
     bool unlisted = census->worst != NULL ? !census->worst->listed : census->voters_unlisted > 0;
-    return member != NULL && member->listed && unlisted && census->voters_well == census->voters;
+    return member != NULL && member->listed && unlisted && census->voters_healthy == census->voters;
 }
 
 static struct roles_step step_odd(const struct roles *roles, const struct roles_view *view,
@@ -275,8 +276,8 @@ static struct roles_step step_odd(const struct roles *roles, const struct roles_
     bool improves =
         spreads(view, census, census->candidate) ||
         (takes_vote_back(census, census->candidate) && census->voters == view->voters_wanted);
-    bool replaces =
-        census->failing > 0 || census->leaves || (improves && !census->candidate->shaky);
+    bool replaces = census->failing > 0 || census->leaves ||
+                    (improves && !census->candidate->recently_recovered);
     bool wanted = replaces || census->voters < view->voters_wanted;
     if (wanted && may_promote(census) && census->candidates >= (replaces ? 1u : 2u) &&
         view->now_ns >= roles->pause_until_ns) {
@@ -312,7 +313,7 @@ static struct roles_step step_standbys(const struct roles_view *view,
                   neighbours(view, census->surplus) > neighbours(view, census->spare);
     if (census->spare != NULL && census->surplus != NULL &&
         census->spare->listed != census->surplus->listed) {
-        better = census->spare->listed && !is_astray(census->spare);
+        better = census->spare->listed && !is_undialable(census->spare);
     }
     if (census->spare != NULL &&
         (census->standbys < needed || (better && census->standbys == needed))) {
@@ -333,14 +334,14 @@ static struct roles_step step_standbys(const struct roles_view *view,
 static bool is_worse(const struct roles_view *view, const struct roles_member *one,
                      const struct roles_member *other)
 {
-    if (is_astray(one) != is_astray(other)) {
-        return is_astray(one);
+    if (is_undialable(one) != is_undialable(other)) {
+        return is_undialable(one);
     }
     if (failing(view, one) != failing(view, other)) {
         return failing(view, one);
     }
-    if (roles_well(one) != roles_well(other)) {
-        return !roles_well(one);
+    if (roles_healthy(one) != roles_healthy(other)) {
+        return !roles_healthy(one);
     }
     if (sickly(view, one) != sickly(view, other)) {
         return sickly(view, one);
@@ -364,8 +365,8 @@ static void take_worse(const struct roles_view *view, const struct roles_member 
 static void take_better(const struct roles_view *view, const struct roles_member *member,
                         const struct roles_member **best)
 {
-    bool by_list = *best != NULL && (*best)->listed != member->listed && !is_astray(*best) &&
-                   !is_astray(member);
+    bool by_list = *best != NULL && (*best)->listed != member->listed && !is_undialable(*best) &&
+                   !is_undialable(member);
     if (*best == NULL || (by_list ? member->listed : is_worse(view, *best, member))) {
         *best = member;
     }
@@ -375,7 +376,7 @@ static void count_voter(const struct roles_view *view, const struct roles_member
                         struct role_census *out)
 {
     out->voters++;
-    out->voters_well += roles_well(member) ? 1 : 0;
+    out->voters_healthy += roles_healthy(member) ? 1 : 0;
     out->voters_unlisted += member->listed ? 0 : 1;
     out->voters_up += roles_keeps_up(member) ? 1 : 0;
     if (member->id == view->self_id) {
@@ -404,19 +405,19 @@ static bool is_needed_less(const struct roles_view *view, const struct roles_mem
 static void count_standby(const struct roles *roles, const struct roles_view *view,
                           const struct roles_member *member, struct role_census *out)
 {
-    if (!member->may_vote || (!member->there && ill(view, member))) {
+    if (!member->may_vote || (!member->reachable && unhealthy(view, member))) {
         out->idle = member;
         return;
     }
-    if (ill(view, member)) {
-        out->astray += is_astray(member) ? 1 : 0;
+    if (unhealthy(view, member)) {
+        out->undialable += is_undialable(member) ? 1 : 0;
         return; /* it may still catch up, but the leader does not wait for it */
     }
     out->standbys++;
     if (out->surplus == NULL || is_needed_less(view, member, out->surplus)) {
         out->surplus = member;
     }
-    if (roles_well(member) && !passed(roles, view, member->id)) {
+    if (roles_healthy(member) && !passed(roles, view, member->id)) {
         out->candidates++;
         take_better(view, member, &out->candidate);
     }
@@ -433,15 +434,15 @@ static void take_census(const struct roles *roles, const struct roles_view *view
             count_voter(view, member, out);
         } else if (member->role == ROLE_STANDBY) {
             count_standby(roles, view, member, out);
-        } else if (member->there && !member->isolated && member->may_vote) {
+        } else if (member->reachable && !member->isolated && member->may_vote) {
             take_better(view, member, &out->spare);
         }
     }
     /* Promote a spare that cannot be dialled only while standbys are lacking, counting those that
      * cannot be dialled either. Otherwise every such spare would get the log in turn, and none
      * could vote. */
-    if (out->spare != NULL && is_astray(out->spare) &&
-        out->standbys + out->astray >= standbys_needed(view, out)) {
+    if (out->spare != NULL && is_undialable(out->spare) &&
+        out->standbys + out->undialable >= standbys_needed(view, out)) {
         out->spare = NULL;
     }
 }

@@ -65,15 +65,15 @@ struct roles_member {
     uint32_t zone;
     bool may_vote;  /* false if the member must not be a voter: it was started so, or is leaving */
     bool listed;    /* the member is named in the list given to --bootstrap-expect */
-    bool there;     /* the leader has a working link to the member */
+    bool reachable; /* the leader has a working link to the member */
     bool isolated;  /* most other members cannot reach the member */
     bool one_way;   /* the member has a link, but the leader cannot dial its advertised address */
     bool caught_up; /* the member's log is close to the leader's, and is not stuck */
-    bool shaky;     /* the member is healthy, but became so only recently */
-    uint64_t dead_ns; /* how long the member is known to have been dead; 0: it is not dead */
+    bool recently_recovered; /* the member is healthy, but became so only recently */
+    uint64_t dead_ns;        /* how long the member is known to have been dead; 0: it is not dead */
     /* When the member became unhealthy, moved back by its recent earlier unhealthy periods, so that
      * now minus this is their total. Equal to now for a member that has been healthy. */
-    uint64_t ill_since_ns;
+    uint64_t unhealthy_since_ns;
 };
 
 /* Returns true if the member is reachable and caught up, so that as a voter it would help to commit
@@ -83,7 +83,7 @@ bool roles_keeps_up(const struct roles_member *member);
 /* Returns true if the member is healthy: it is reachable and caught up, most other members reach
  * it, and it is a voter or the leader can dial it. Such a member could lead, or follow another
  * leader. */
-bool roles_well(const struct roles_member *member);
+bool roles_healthy(const struct roles_member *member);
 
 struct roles_view {
     uint64_t self_id; /* the leader's own id; it always counts as reachable */
@@ -124,7 +124,7 @@ struct roles_step roles_next(struct roles *roles, const struct roles_view *view)
 
 /* Returns true if the leader could transfer leadership to the member now: it is another voter, is
  * healthy, and may keep its vote. */
-bool roles_may_inherit(const struct roles_view *view, const struct roles_member *member);
+bool roles_may_lead(const struct roles_view *view, const struct roles_member *member);
 
 /* Returns true if the leader is the last voter that --bootstrap-expect does not list, and a listed
  * member is ready to take its vote. The leader has to transfer leadership first, since it cannot

@@ -214,7 +214,7 @@ size_t conn_output_len(const struct conn *conn)
     return (size_t)(conn->sent - conn->written);
 }
 
-uint64_t conn_taken(const struct conn *conn)
+uint64_t conn_written_position(const struct conn *conn)
 {
     return conn->written;
 }

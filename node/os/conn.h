@@ -108,7 +108,7 @@ uint64_t conn_position(const struct conn *conn);
 size_t conn_output_len(const struct conn *conn);
 
 /* Returns the total bytes of output that the kernel has accepted so far. */
-uint64_t conn_taken(const struct conn *conn);
+uint64_t conn_written_position(const struct conn *conn);
 
 /* Returns true while output waits in the background for room in the socket. conn_flush does nothing
  * during that time. */

@@ -241,7 +241,7 @@ static enum node_exit open_all(struct node *node)
     if (!twin_guard_check(node->cluster->twin_guard)) {
         return NODE_EXIT_REFUSED;
     }
-    address_book_count_start(node->cluster->book);
+    address_book_raise_boot_counter(node->cluster->book);
     node->context.dispatch = dispatch_create(&(struct dispatch_config){
         .replica = node->context.replica,
         .transport = links_transport(node->context.links),

@@ -477,7 +477,7 @@ static enum status save_trust(const char *dir, struct credentials *credentials,
     char path[PATH_LEN];
     struct certificate_subject self = {.node_id = credentials_node_id(credentials)};
     memcpy(self.cluster_id, cluster_id, CLUSTER_ID_LEN);
-    credentials_found(credentials, &self, node_wall_s());
+    credentials_bootstrap(credentials, &self, node_wall_s());
     struct buf text;
     buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
     credentials_write(credentials, CREDENTIALS_PART_ALL, &text);

@@ -75,9 +75,8 @@ static void meet_write_failure(struct disk *disk, const char *what, const char *
 {
     static const char before[] = "write failed: -";
     const char *number = strstr(text, before);
-    disk_meet_failure(disk, what,
-                      number == NULL ? text
-                                     : strerror((int)strtol(number + sizeof before - 1, NULL, 10)));
+    disk_fail(disk, what,
+              number == NULL ? text : strerror((int)strtol(number + sizeof before - 1, NULL, 10)));
 }
 
 static void note_retry(struct disk *disk, enum disk_task task, enum last_error_kind kind)
@@ -91,7 +90,7 @@ static void meet_snapshot_failure(struct disk *disk, const char *what)
 {
     struct disk_detail why;
     last_error_get(LAST_ERROR_KIND_SNAPSHOT, why.text, sizeof why.text);
-    disk_meet_failure(disk, what, why.text);
+    disk_fail(disk, what, why.text);
 }
 
 /* Acts on a trace message from a known place in libraft. `text` names the file and the error, and
@@ -107,7 +106,7 @@ static void take_trace(struct disk *disk, const struct trace_place *place, const
         meet_write_failure(disk, place->what, text);
         return;
     case TRACE_KIND_FAILURE:
-        disk_meet_failure(disk, place->what, text);
+        disk_fail(disk, place->what, text);
         return;
     case TRACE_KIND_SNAPSHOT_STAYS:
         atomic_store(&disk->put_retained_old, true);
@@ -255,7 +254,7 @@ static void job_done_watermark(struct disk *disk)
 {
     disk->probe_ticket = 0;
     if (disk->job_error != 0) {
-        disk_meet_failure(disk, "writing the watermark failed", strerror(disk->job_error));
+        disk_fail(disk, "writing the watermark failed", strerror(disk->job_error));
         return;
     }
     disk->watermark_sequence++;

@@ -618,7 +618,7 @@ static void hold_thread(struct disk *disk)
     }
 }
 
-void disk_meet_failure(struct disk *disk, const char *what, const char *why)
+void disk_fail(struct disk *disk, const char *what, const char *why)
 {
     uv_mutex_lock(&disk->failure_mutex);
     bool first = !disk->failure_met;

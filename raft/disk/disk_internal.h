@@ -194,7 +194,7 @@ void disk_old_report(struct disk *disk);
 /* Reports a fatal disk failure to the owner; only the first is reported. Any thread may call it.
  * While the node runs, it never returns to a pool thread, so that no work follows the failed
  * step. */
-void disk_meet_failure(struct disk *disk, const char *what, const char *why);
+void disk_fail(struct disk *disk, const char *what, const char *why);
 
 /* Durably writes job_watermark to the next slot of the watermark file. The caller sets its `index`;
  * this function computes `closed`. Runs in the pool. Returns 0, or -1 with errno. */

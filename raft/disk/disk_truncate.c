@@ -35,7 +35,7 @@ static void end_call(int code, const char *why)
     struct disk *disk = cut_disk;
     cut_disk = NULL;
     if (code != 0 && disk != NULL) {
-        disk_meet_failure(disk, "truncating the log failed", why);
+        disk_fail(disk, "truncating the log failed", why);
     }
 }
 

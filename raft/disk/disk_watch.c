@@ -156,7 +156,7 @@ static void on_scan_done(uv_work_t *work, int status)
     struct disk_watch *watch = CONTAINER_OF(work, struct disk_watch, work);
     watch->scanning = false;
     if (watch->scan.loss.text[0] != '\0') {
-        disk_meet_failure(watch->disk, "files of the running node are gone", watch->scan.loss.text);
+        disk_fail(watch->disk, "files of the running node are gone", watch->scan.loss.text);
     }
     if (watch->scan.snapshot_misses >= SCANS_TO_CONFIRM) {
         watch->scan.snapshot_misses = 0;

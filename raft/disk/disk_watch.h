@@ -4,7 +4,7 @@
  * entries that no restart can find. The watch compares the names in the data directory with what
  * the node has open and has stored: the directory itself, raft/, lock, watermark, identity,
  * libraft's metadata, and the segments that hold the log behind the newest snapshot. A loss is a
- * failure of the disk (disk_meet_failure). A missing snapshot is only reported, since it can be
+ * failure of the disk (disk_fail). A missing snapshot is only reported, since it can be
  * written again from memory. A file that has become shorter counts as lost; other changes of its
  * contents are not noticed.
  *

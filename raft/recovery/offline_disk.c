@@ -12,17 +12,18 @@
 
 #define RETRY_MS 1000u
 
-enum status shelf_open(struct shelf *shelf, const char *dir, struct disk_detail *detail)
+enum status offline_disk_open(struct offline_disk *offline_disk, const char *dir,
+                              struct disk_detail *detail)
 {
-    *shelf = (struct shelf){.detail = detail};
-    int code = uv_loop_init(&shelf->loop);
+    *offline_disk = (struct offline_disk){.detail = detail};
+    int code = uv_loop_init(&offline_disk->loop);
     if (code != 0) {
         disk_say(detail, "can't create an event loop: %s", uv_strerror(code));
         return STATUS_IO;
     }
-    enum status status = disk_open(dir, &shelf->disk, detail);
+    enum status status = disk_open(dir, &offline_disk->disk, detail);
     if (status != STATUS_OK) {
-        CHECK(uv_loop_close(&shelf->loop) == 0);
+        CHECK(uv_loop_close(&offline_disk->loop) == 0);
     }
     return status;
 }
@@ -31,14 +32,14 @@ enum status shelf_open(struct shelf *shelf, const char *dir, struct disk_detail 
  * the loop; those from pool threads are ignored. */
 static void on_trace(struct raft_tracer *tracer, int type, const void *info)
 {
-    struct shelf *shelf = tracer->impl;
+    struct offline_disk *offline_disk = tracer->impl;
     if (type != RAFT_TRACER_DIAGNOSTIC) {
         return;
     }
     const struct trace_place *place = trace_place_find(info);
     if (place != NULL && place->kind == TRACE_KIND_SNAPSHOT_RETRY) {
-        shelf->code = RAFT_NOSPACE;
-        shelf->waits = false;
+        offline_disk->code = RAFT_NOSPACE;
+        offline_disk->waits = false;
     }
 }
 
@@ -49,67 +50,74 @@ static void no_failure(void *ctx, enum status status, const char *detail)
     (void)detail;
 }
 
-enum status shelf_start(struct shelf *shelf, uint64_t node_id)
+enum status offline_disk_start(struct offline_disk *offline_disk, uint64_t node_id)
 {
-    struct disk_options options = {.on_failure = no_failure, .ctx = shelf, .retry_ms = RETRY_MS};
-    enum status status = disk_start(shelf->disk, &shelf->loop, &options, &shelf->io, shelf->detail);
+    struct disk_options options = {
+        .on_failure = no_failure, .ctx = offline_disk, .retry_ms = RETRY_MS};
+    enum status status = disk_start(offline_disk->disk, &offline_disk->loop, &options,
+                                    &offline_disk->io, offline_disk->detail);
     if (status != STATUS_OK) {
-        shelf->io = NULL;
+        offline_disk->io = NULL;
         return status;
     }
-    shelf->tracer = (struct raft_tracer){.impl = shelf, .version = 2, .emit = on_trace};
-    raft_uv_set_tracer(shelf->io, &shelf->tracer);
-    (void)snprintf(shelf->address, sizeof shelf->address, "%" PRIu64, node_id);
-    raft_configuration_init(&shelf->snapshot.configuration);
-    if (shelf->io->init(shelf->io, node_id, shelf->address) != 0) {
-        disk_say(shelf->detail, "%s", shelf->io->errmsg);
+    offline_disk->tracer =
+        (struct raft_tracer){.impl = offline_disk, .version = 2, .emit = on_trace};
+    raft_uv_set_tracer(offline_disk->io, &offline_disk->tracer);
+    (void)snprintf(offline_disk->address, sizeof offline_disk->address, "%" PRIu64, node_id);
+    raft_configuration_init(&offline_disk->snapshot.configuration);
+    if (offline_disk->io->init(offline_disk->io, node_id, offline_disk->address) != 0) {
+        disk_say(offline_disk->detail, "%s", offline_disk->io->errmsg);
         return STATUS_IO;
     }
-    CHECK(raft_configuration_add(&shelf->snapshot.configuration, node_id, shelf->address,
-                                 RAFT_VOTER) == 0);
+    CHECK(raft_configuration_add(&offline_disk->snapshot.configuration, node_id,
+                                 offline_disk->address, RAFT_VOTER) == 0);
     return STATUS_OK;
 }
 
 static void on_put(struct raft_io_snapshot_put *put, int code)
 {
-    struct shelf *shelf = put->data;
-    shelf->code = shelf->code != 0 ? shelf->code : code;
-    shelf->waits = false;
+    struct offline_disk *offline_disk = put->data;
+    offline_disk->code = offline_disk->code != 0 ? offline_disk->code : code;
+    offline_disk->waits = false;
 }
 
-enum status shelf_put(struct shelf *shelf, struct buf *bytes, uint64_t index, uint64_t term)
+enum status offline_disk_put(struct offline_disk *offline_disk, struct buf *bytes, uint64_t index,
+                             uint64_t term)
 {
-    shelf->bytes = *bytes;
+    offline_disk->bytes = *bytes;
     *bytes = (struct buf){0};
-    shelf->buffer = (struct raft_buffer){.base = shelf->bytes.base, .len = shelf->bytes.len};
-    shelf->snapshot.index = index;
-    shelf->snapshot.term = term;
-    shelf->snapshot.configuration_index = index;
-    shelf->snapshot.bufs = &shelf->buffer;
-    shelf->snapshot.n_bufs = 1;
-    shelf->put.data = shelf;
-    shelf->waits = true;
-    int code = shelf->io->set_term(shelf->io, term);
+    offline_disk->buffer =
+        (struct raft_buffer){.base = offline_disk->bytes.base, .len = offline_disk->bytes.len};
+    offline_disk->snapshot.index = index;
+    offline_disk->snapshot.term = term;
+    offline_disk->snapshot.configuration_index = index;
+    offline_disk->snapshot.bufs = &offline_disk->buffer;
+    offline_disk->snapshot.n_bufs = 1;
+    offline_disk->put.data = offline_disk;
+    offline_disk->waits = true;
+    int code = offline_disk->io->set_term(offline_disk->io, term);
     if (code == 0) {
-        code = shelf->io->snapshot_put(shelf->io, 0, &shelf->put, &shelf->snapshot, on_put);
+        code = offline_disk->io->snapshot_put(offline_disk->io, 0, &offline_disk->put,
+                                              &offline_disk->snapshot, on_put);
     }
     if (code == 0) {
-        while (shelf->waits) {
-            (void)uv_run(&shelf->loop, UV_RUN_ONCE);
+        while (offline_disk->waits) {
+            (void)uv_run(&offline_disk->loop, UV_RUN_ONCE);
         }
-        code = shelf->code;
+        code = offline_disk->code;
     }
-    shelf->waits = false;
+    offline_disk->waits = false;
     if (code == RAFT_NOSPACE) {
         struct disk_detail why;
         last_error_get(LAST_ERROR_KIND_SNAPSHOT, why.text, sizeof why.text);
-        disk_say(shelf->detail,
+        disk_say(offline_disk->detail,
                  "can't create a snapshot file of %zu bytes; check free disk space (%.300s)",
-                 shelf->bytes.len, why.text);
+                 offline_disk->bytes.len, why.text);
         return STATUS_DISK_FULL;
     }
     if (code != 0) {
-        disk_say(shelf->detail, "the new log can't be written: %s", shelf->io->errmsg);
+        disk_say(offline_disk->detail, "the new log can't be written: %s",
+                 offline_disk->io->errmsg);
         return STATUS_IO;
     }
     return STATUS_OK;
@@ -117,8 +125,8 @@ enum status shelf_put(struct shelf *shelf, struct buf *bytes, uint64_t index, ui
 
 static void on_closed(void *ctx)
 {
-    struct shelf *shelf = ctx;
-    shelf->closed = true;
+    struct offline_disk *offline_disk = ctx;
+    offline_disk->closed = true;
 }
 
 static void on_io_closed(struct raft_io *io)
@@ -126,24 +134,24 @@ static void on_io_closed(struct raft_io *io)
     on_closed(io->data);
 }
 
-static void wait_for_end(struct shelf *shelf)
+static void wait_for_end(struct offline_disk *offline_disk)
 {
-    while (!shelf->closed) {
-        (void)uv_run(&shelf->loop, UV_RUN_ONCE);
+    while (!offline_disk->closed) {
+        (void)uv_run(&offline_disk->loop, UV_RUN_ONCE);
     }
-    shelf->closed = false;
+    offline_disk->closed = false;
 }
 
-void shelf_close(struct shelf *shelf)
+void offline_disk_close(struct offline_disk *offline_disk)
 {
-    if (shelf->io != NULL) {
-        shelf->io->data = shelf;
-        shelf->io->close(shelf->io, on_io_closed);
-        wait_for_end(shelf);
-        raft_configuration_close(&shelf->snapshot.configuration);
-        buf_deinit(&shelf->bytes);
+    if (offline_disk->io != NULL) {
+        offline_disk->io->data = offline_disk;
+        offline_disk->io->close(offline_disk->io, on_io_closed);
+        wait_for_end(offline_disk);
+        raft_configuration_close(&offline_disk->snapshot.configuration);
+        buf_deinit(&offline_disk->bytes);
     }
-    disk_close(shelf->disk, on_closed, shelf);
-    wait_for_end(shelf);
-    CHECK(uv_loop_close(&shelf->loop) == 0);
+    disk_close(offline_disk->disk, on_closed, offline_disk);
+    wait_for_end(offline_disk);
+    CHECK(uv_loop_close(&offline_disk->loop) == 0);
 }

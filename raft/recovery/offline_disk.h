@@ -9,17 +9,17 @@
 #include "fsm/base/buf.h"
 #include "raft/disk/disk.h"
 
-#define SHELF_ADDRESS_LEN 24u
+#define OFFLINE_DISK_ADDRESS_LEN 24u
 
-struct shelf {
+struct offline_disk {
     uv_loop_t loop;
     struct disk *disk;
-    struct raft_io *io; /* libraft's disk backend; NULL until shelf_start(). */
+    struct raft_io *io; /* libraft's disk backend; NULL until offline_disk_start(). */
     struct raft_tracer tracer;
     struct disk_detail *detail;
     /* The node's libraft address, which is its id in decimal, as in a running replica. */
-    char address[SHELF_ADDRESS_LEN];
-    bool waits; /* True while shelf_put() waits for the snapshot to be stored. */
+    char address[OFFLINE_DISK_ADDRESS_LEN];
+    bool waits; /* True while offline_disk_put() waits for the snapshot to be stored. */
     bool closed;
 
     /* The snapshot that is being stored. Libraft may use these fields until it is closed. */
@@ -32,18 +32,19 @@ struct shelf {
 
 /* Opens and locks the data directory as disk_open() does, and creates it if needed. The shelf keeps
  * `detail`, and later calls write their error messages there too. */
-NODISCARD enum status shelf_open(struct shelf *shelf, const char *dir, struct disk_detail *detail);
+NODISCARD enum status offline_disk_open(struct offline_disk *offline_disk, const char *dir,
+                                        struct disk_detail *detail);
 
 /* Starts libraft's disk backend, after which the storage functions of shelf->io may be used.
- * Whatever the result, the caller must call shelf_close(). */
-NODISCARD enum status shelf_start(struct shelf *shelf, uint64_t node_id);
+ * Whatever the result, the caller must call offline_disk_close(). */
+NODISCARD enum status offline_disk_start(struct offline_disk *offline_disk, uint64_t node_id);
 
 /* Stores a snapshot that replaces the log and has this node as the only voter, and waits until it
  * is on disk. Takes ownership of `bytes`. May be called only once. Fails with STATUS_IO or
  * STATUS_DISK_FULL. */
-NODISCARD enum status shelf_put(struct shelf *shelf, struct buf *bytes, uint64_t index,
-                                uint64_t term);
+NODISCARD enum status offline_disk_put(struct offline_disk *offline_disk, struct buf *bytes,
+                                       uint64_t index, uint64_t term);
 
-void shelf_close(struct shelf *shelf);
+void offline_disk_close(struct offline_disk *offline_disk);
 
 #endif

@@ -241,8 +241,8 @@ static enum status verify_snapshot(void *ctx, struct slice bytes, struct disk_de
 
 /* Verifies the directory, starts the shelf, and builds the table from the snapshot and all log
  * entries. */
-static enum status load(struct shelf *shelf, uint64_t node_id, struct recovery_found *found,
-                        struct fsm **out_fsm)
+static enum status load(struct offline_disk *offline_disk, uint64_t node_id,
+                        struct recovery_found *found, struct fsm **out_fsm)
 {
     struct disk_state state;
     struct looking looking = {.found = found, .decoder = command_decoder_create()};
@@ -252,23 +252,23 @@ static enum status load(struct shelf *shelf, uint64_t node_id, struct recovery_f
         .on_report = on_repair,
         .ctx = &looking,
     };
-    enum status status = disk_verify(shelf->disk, &check, &state, shelf->detail);
+    enum status status = disk_verify(offline_disk->disk, &check, &state, offline_disk->detail);
     command_decoder_destroy(looking.decoder);
-    found->incomplete = disk_marked(shelf->disk, DISK_MARK_INCOMPLETE);
+    found->incomplete = disk_marked(offline_disk->disk, DISK_MARK_INCOMPLETE);
     if (status == STATUS_OK) {
-        status = shelf_start(shelf, node_id);
+        status = offline_disk_start(offline_disk, node_id);
     }
     if (status != STATUS_OK) {
         return status;
     }
     struct raft_log log = {0};
     raft_id vote = 0;
-    if (shelf->io->load(shelf->io, &log.term, &vote, &log.snapshot, &log.start, &log.entries,
-                        &log.count) != 0) {
-        disk_say(shelf->detail, "%s", shelf->io->errmsg);
+    if (offline_disk->io->load(offline_disk->io, &log.term, &vote, &log.snapshot, &log.start,
+                               &log.entries, &log.count) != 0) {
+        disk_say(offline_disk->detail, "%s", offline_disk->io->errmsg);
         return STATUS_IO;
     }
-    status = build(&log, found, out_fsm, shelf->detail);
+    status = build(&log, found, out_fsm, offline_disk->detail);
     log_free(&log);
     return status;
 }
@@ -303,13 +303,13 @@ static enum status change(struct fsm *fsm, uint64_t index, const struct op *op,
     return STATUS_OK;
 }
 
-static enum status put(struct shelf *shelf, const struct fsm *fsm, uint64_t term)
+static enum status put(struct offline_disk *offline_disk, const struct fsm *fsm, uint64_t term)
 {
     struct buf bytes;
     buf_init(&bytes, MESSAGE_SNAPSHOT_LEN_MAX);
     snapshot_encode(fsm, &bytes);
     CHECK(!buf_overflown(&bytes));
-    return shelf_put(shelf, &bytes, fsm_index(fsm), term);
+    return offline_disk_put(offline_disk, &bytes, fsm_index(fsm), term);
 }
 
 static int remove_one(const char *path, const struct stat *info, int kind, struct FTW *place)
@@ -384,8 +384,10 @@ static bool has(const char *dir, const char *name)
 
 /* --- recovery --------------------------------------------------------------------------------- */
 
-/* Opens `dir` only if it already is a data directory, because shelf_open() would create one. */
-static enum status open_existing(struct shelf *shelf, const char *dir, struct disk_detail *detail)
+/* Opens `dir` only if it already is a data directory, because offline_disk_open() would create one.
+ */
+static enum status open_existing(struct offline_disk *offline_disk, const char *dir,
+                                 struct disk_detail *detail)
 {
     if (strlen(dir) > PATH_LEN / 2) {
         disk_say(detail, "the path of the data directory is longer than %u bytes", PATH_LEN / 2);
@@ -395,7 +397,7 @@ static enum status open_existing(struct shelf *shelf, const char *dir, struct di
         disk_say(detail, "%s is not a data directory", dir);
         return STATUS_UNINITIALISED;
     }
-    return shelf_open(shelf, dir, detail);
+    return offline_disk_open(offline_disk, dir, detail);
 }
 
 /* Returns the highest N for which before-generation-N holds an identity file, or 0 if there is
@@ -427,8 +429,8 @@ static void beside_of(const char *dir, uint64_t generation, char out_path[PATH_L
 enum status recovery_look(const char *dir, struct recovery_found *out_found,
                           struct disk_detail *out_detail)
 {
-    struct shelf shelf;
-    enum status status = open_existing(&shelf, dir, out_detail);
+    struct offline_disk offline_disk;
+    enum status status = open_existing(&offline_disk, dir, out_detail);
     if (status != STATUS_OK) {
         return status;
     }
@@ -438,15 +440,15 @@ enum status recovery_look(const char *dir, struct recovery_found *out_found,
         disk_say(out_detail, "a recovery was interrupted: repeat the recovery");
         status = STATUS_BUSY;
     } else {
-        status = disk_identity_load(shelf.disk, &identity, out_detail);
+        status = disk_identity_load(offline_disk.disk, &identity, out_detail);
     }
     if (status == STATUS_OK) {
         *out_found =
             (struct recovery_found){.cluster = identity.cluster, .node_id = identity.node_id};
-        status = load(&shelf, identity.node_id, out_found, &fsm);
+        status = load(&offline_disk, identity.node_id, out_found, &fsm);
     }
     fsm_destroy(fsm);
-    shelf_close(&shelf);
+    offline_disk_close(&offline_disk);
     return status;
 }
 
@@ -454,11 +456,11 @@ enum status recovery_look(const char *dir, struct recovery_found *out_found,
 static enum status load_old_identity(const char *beside, struct disk_identity *out_identity,
                                      struct disk_detail *detail)
 {
-    struct shelf shelf;
-    enum status status = shelf_open(&shelf, beside, detail);
+    struct offline_disk offline_disk;
+    enum status status = offline_disk_open(&offline_disk, beside, detail);
     if (status == STATUS_OK) {
-        status = disk_identity_load(shelf.disk, out_identity, detail);
-        shelf_close(&shelf);
+        status = disk_identity_load(offline_disk.disk, out_identity, detail);
+        offline_disk_close(&offline_disk);
     }
     return status;
 }
@@ -466,7 +468,7 @@ static enum status load_old_identity(const char *beside, struct disk_identity *o
 /* Handles a recovery to `generation` that was interrupted after it moved the identity away. If the
  * new table is in place, stores the new identity and sets *out_done. Otherwise moves the old
  * identity back. */
-static enum status resume(struct shelf *shelf, const char *dir, uint64_t generation,
+static enum status resume(struct offline_disk *offline_disk, const char *dir, uint64_t generation,
                           struct recovery_found *found, bool *out_done)
 {
     char beside[PATH_LEN];
@@ -476,12 +478,12 @@ static enum status resume(struct shelf *shelf, const char *dir, uint64_t generat
     /* This rename can replace only the empty directory that opening has created, never a log. */
     struct disk_detail ignored;
     (void)!move(dir, "raft-new", dir, "raft", &ignored);
-    enum status status = load_old_identity(beside, &identity, shelf->detail);
+    enum status status = load_old_identity(beside, &identity, offline_disk->detail);
     if (status != STATUS_OK) {
         return status;
     }
     *found = (struct recovery_found){.node_id = identity.node_id};
-    status = load(shelf, identity.node_id, found, &fsm);
+    status = load(offline_disk, identity.node_id, found, &fsm);
     if (status != STATUS_OK) {
         return status;
     }
@@ -489,67 +491,68 @@ static enum status resume(struct shelf *shelf, const char *dir, uint64_t generat
     *out_done = found->cluster.generation == generation;
     fsm_destroy(fsm);
     if (!*out_done) {
-        return move(beside, "identity", dir, "identity", shelf->detail);
+        return move(beside, "identity", dir, "identity", offline_disk->detail);
     }
     identity = (struct disk_identity){.cluster = found->cluster, .node_id = identity.node_id};
-    return disk_identity_store(shelf->disk, &identity, shelf->detail);
+    return disk_identity_store(offline_disk->disk, &identity, offline_disk->detail);
 }
 
 static enum status write_beside(const char *beside, const struct fsm *fsm, uint64_t node_id,
                                 uint64_t term, struct disk_detail *detail)
 {
-    struct shelf shelf;
+    struct offline_disk offline_disk;
     enum status status = remove_tree(beside, detail); /* left by an interrupted attempt */
     if (status == STATUS_OK) {
-        status = shelf_open(&shelf, beside, detail);
+        status = offline_disk_open(&offline_disk, beside, detail);
     }
     if (status != STATUS_OK) {
         return status;
     }
-    status = shelf_start(&shelf, node_id);
+    status = offline_disk_start(&offline_disk, node_id);
     if (status == STATUS_OK) {
-        status = put(&shelf, fsm, term);
+        status = put(&offline_disk, fsm, term);
     }
-    shelf_close(&shelf);
+    offline_disk_close(&offline_disk);
     return status;
 }
 
 /* Performs steps 2 to 4 of a recovery. If the exchange of the logs is refused, the old identity is
  * moved back, so nothing has changed. */
-static enum status take_over(struct shelf *shelf, const char *dir, const char *beside,
+static enum status take_over(struct offline_disk *offline_disk, const char *dir, const char *beside,
                              const struct disk_identity *identity)
 {
-    enum status status = move(dir, "identity", beside, "identity", shelf->detail);
+    enum status status = move(dir, "identity", beside, "identity", offline_disk->detail);
     if (status == STATUS_OK) {
-        status = exchange_logs(beside, dir, shelf->detail);
+        status = exchange_logs(beside, dir, offline_disk->detail);
         if (status != STATUS_OK && has(dir, "raft") && !has(dir, "raft-new")) {
             struct disk_detail ignored;
             (void)!move(beside, "identity", dir, "identity", &ignored);
         }
     }
     if (status == STATUS_OK) {
-        status = disk_identity_store(shelf->disk, identity, shelf->detail);
+        status = disk_identity_store(offline_disk->disk, identity, offline_disk->detail);
     }
     if (status == STATUS_OK) {
         struct disk_detail ignored; /* the recovery is done, and the next start repeats this */
-        (void)!disk_owner_record(shelf->disk, &ignored);
+        (void)!disk_owner_record(offline_disk->disk, &ignored);
     }
     return status;
 }
 
-static enum status recover(struct shelf *shelf, const char *dir,
+static enum status recover(struct offline_disk *offline_disk, const char *dir,
                            const struct recovery_options *options, struct recovery_found *found)
 {
     struct disk_identity identity;
     struct fsm *fsm = NULL;
-    enum status status = disk_identity_load(shelf->disk, &identity, shelf->detail);
+    enum status status = disk_identity_load(offline_disk->disk, &identity, offline_disk->detail);
     if (status == STATUS_OK) {
         *found = (struct recovery_found){.cluster = identity.cluster, .node_id = identity.node_id};
-        status = load(shelf, identity.node_id, found, &fsm);
+        status = load(offline_disk, identity.node_id, found, &fsm);
     }
     if (status == STATUS_OK && !found->member) {
-        disk_say(shelf->detail, "this node was removed from its cluster, which continues without "
-                                "it: recover one of its members, or restore a snapshot");
+        disk_say(offline_disk->detail,
+                 "this node was removed from its cluster, which continues without "
+                 "it: recover one of its members, or restore a snapshot");
         fsm_destroy(fsm);
         return STATUS_DENIED;
     }
@@ -563,19 +566,22 @@ static enum status recover(struct shelf *shelf, const char *dir,
     identity = (struct disk_identity){.cluster = op.identity, .node_id = identity.node_id};
     char beside[PATH_LEN];
     beside_of(dir, op.identity.generation, beside);
-    status = change(fsm, found->index + 1, &op, shelf->detail);
+    status = change(fsm, found->index + 1, &op, offline_disk->detail);
     if (status == STATUS_OK && has(beside, "identity")) {
-        disk_say(shelf->detail, "%s holds the state of an earlier recovery: move it away", beside);
+        disk_say(offline_disk->detail, "%s holds the state of an earlier recovery: move it away",
+                 beside);
         status = STATUS_BUSY;
     }
     if (status == STATUS_OK) {
-        status = write_beside(beside, fsm, identity.node_id, found->term_seen + 1, shelf->detail);
+        status =
+            write_beside(beside, fsm, identity.node_id, found->term_seen + 1, offline_disk->detail);
     }
-    if (status == STATUS_OK && disk_marked(shelf->disk, DISK_MARK_CONTRADICTED)) {
-        status = disk_mark_store(shelf->disk, DISK_MARK_CONTRADICTED, false, shelf->detail);
+    if (status == STATUS_OK && disk_marked(offline_disk->disk, DISK_MARK_CONTRADICTED)) {
+        status = disk_mark_store(offline_disk->disk, DISK_MARK_CONTRADICTED, false,
+                                 offline_disk->detail);
     }
     if (status == STATUS_OK) {
-        status = take_over(shelf, dir, beside, &identity);
+        status = take_over(offline_disk, dir, beside, &identity);
     }
     fsm_destroy(fsm);
     return status;
@@ -584,22 +590,22 @@ static enum status recover(struct shelf *shelf, const char *dir,
 enum status recovery_recover(const char *dir, const struct recovery_options *options,
                              struct recovery_found *out_found, struct disk_detail *out_detail)
 {
-    struct shelf shelf;
-    enum status status = open_existing(&shelf, dir, out_detail);
+    struct offline_disk offline_disk;
+    enum status status = open_existing(&offline_disk, dir, out_detail);
     uint64_t begun = status != STATUS_OK || has(dir, "identity") ? 0 : last_begun(dir);
     bool done = false;
     if (begun > 0) {
-        status = resume(&shelf, dir, begun, out_found, &done);
-        shelf_close(&shelf);
+        status = resume(&offline_disk, dir, begun, out_found, &done);
+        offline_disk_close(&offline_disk);
         if (status == STATUS_OK && !done) {
-            status = shelf_open(&shelf, dir, out_detail);
+            status = offline_disk_open(&offline_disk, dir, out_detail);
         } else {
             return status;
         }
     }
     if (status == STATUS_OK) {
-        status = recover(&shelf, dir, options, out_found);
-        shelf_close(&shelf);
+        status = recover(&offline_disk, dir, options, out_found);
+        offline_disk_close(&offline_disk);
     }
     return status;
 }
@@ -608,33 +614,34 @@ enum status recovery_recover(const char *dir, const struct recovery_options *opt
 
 /* Removes what an interrupted restore has left in a directory without an identity. A log counts as
  * such a leftover only if it has no entries and its term is at most 1; any other is refused. */
-static enum status clean(struct shelf *shelf, const char *dir)
+static enum status clean(struct offline_disk *offline_disk, const char *dir)
 {
     char path[PATH_LEN + 16];
     struct disk_state state;
     const struct fsck_options check = {0};
-    enum status status = disk_verify(shelf->disk, &check, &state, shelf->detail);
+    enum status status = disk_verify(offline_disk->disk, &check, &state, offline_disk->detail);
     if (status != STATUS_OK) {
         return status;
     }
     if (state.term > 1 || state.first_index != 0) {
-        disk_say(shelf->detail, "%s holds a log: restore into an empty directory", dir);
+        disk_say(offline_disk->detail, "%s holds a log: restore into an empty directory", dir);
         return STATUS_CORRUPT;
     }
     (void)snprintf(path, sizeof path, "%s/watermark", dir);
-    status = remove_tree(path, shelf->detail);
+    status = remove_tree(path, offline_disk->detail);
     if (status == STATUS_OK) {
         (void)snprintf(path, sizeof path, "%s/raft", dir);
-        status = remove_tree(path, shelf->detail);
+        status = remove_tree(path, offline_disk->detail);
     }
     return status;
 }
 
 /* Opens `dir` for a restore. It refuses a directory that has an identity, removes leftovers, and
  * reopens the directory so that the shelf keeps no state from them. */
-static enum status open_empty(struct shelf *shelf, const char *dir, struct disk_detail *detail)
+static enum status open_empty(struct offline_disk *offline_disk, const char *dir,
+                              struct disk_detail *detail)
 {
-    enum status status = shelf_open(shelf, dir, detail);
+    enum status status = offline_disk_open(offline_disk, dir, detail);
     if (status != STATUS_OK) {
         return status;
     }
@@ -645,33 +652,33 @@ static enum status open_empty(struct shelf *shelf, const char *dir, struct disk_
                  dir);
         status = STATUS_BUSY;
     } else {
-        status = clean(shelf, dir);
+        status = clean(offline_disk, dir);
     }
-    shelf_close(shelf);
-    return status == STATUS_OK ? shelf_open(shelf, dir, detail) : status;
+    offline_disk_close(offline_disk);
+    return status == STATUS_OK ? offline_disk_open(offline_disk, dir, detail) : status;
 }
 
 static enum status restore(const char *dir, const struct fsm *fsm,
                            const struct disk_identity *identity, struct disk_detail *detail)
 {
-    struct shelf shelf;
+    struct offline_disk offline_disk;
     struct disk_identity none;
-    enum status status = open_empty(&shelf, dir, detail);
+    enum status status = open_empty(&offline_disk, dir, detail);
     if (status != STATUS_OK) {
         return status;
     }
-    status = disk_identity_load(shelf.disk, &none, detail);
+    status = disk_identity_load(offline_disk.disk, &none, detail);
     status = status == STATUS_UNINITIALISED ? STATUS_OK : STATUS_BUSY;
     if (status == STATUS_OK) {
-        status = shelf_start(&shelf, identity->node_id);
+        status = offline_disk_start(&offline_disk, identity->node_id);
     }
     if (status == STATUS_OK) {
-        status = put(&shelf, fsm, 1);
+        status = put(&offline_disk, fsm, 1);
     }
     if (status == STATUS_OK) {
-        status = disk_identity_store(shelf.disk, identity, detail);
+        status = disk_identity_store(offline_disk.disk, identity, detail);
     }
-    shelf_close(&shelf);
+    offline_disk_close(&offline_disk);
     return status;
 }
 

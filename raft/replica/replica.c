@@ -50,9 +50,9 @@
 _Static_assert(REPLICA_INITIAL_VOTERS_MAX == DISK_INITIAL_VOTERS_MAX,
                "the identity names every founder");
 
-static enum status become(struct replica *replica, const struct disk_identity *identity,
-                          const char *what);
-static enum status found(struct replica *replica, const struct disk_identity *identity);
+static enum status store_identity(struct replica *replica, const struct disk_identity *identity,
+                                  const char *what);
+static enum status bootstrap_cluster(struct replica *replica, const struct disk_identity *identity);
 static void config_default(struct replica_config *config);
 static enum status open_disk(struct replica *replica, char *out_why);
 static enum status start(struct replica *replica, bool bootstrap, char *out_why);
@@ -175,13 +175,13 @@ enum status replica_init_cluster(struct replica *replica, uint64_t token_floor,
         .voters = voters_wanted != 0 ? voters_wanted : replica->config.voters_wanted,
         .token_floor = token_floor,
     };
-    return found(replica, &identity);
+    return bootstrap_cluster(replica, &identity);
 }
 
-enum status replica_found_together(struct replica *replica, const struct cluster_identity *cluster,
-                                   uint64_t node_id,
-                                   const struct replica_initial_voters *initial_voters,
-                                   uint64_t token_floor)
+enum status replica_bootstrap_together(struct replica *replica,
+                                       const struct cluster_identity *cluster, uint64_t node_id,
+                                       const struct replica_initial_voters *initial_voters,
+                                       uint64_t token_floor)
 {
     CHECK(initial_voters->count <= REPLICA_INITIAL_VOTERS_MAX);
     if (replica->state != REPLICA_STATE_EMPTY) {
@@ -198,7 +198,7 @@ enum status replica_found_together(struct replica *replica, const struct cluster
         identity.bootstrap.ids[i] = initial_voters->ids[i];
         named = named || initial_voters->ids[i] == node_id;
     }
-    return named ? found(replica, &identity) : STATUS_INVALID;
+    return named ? bootstrap_cluster(replica, &identity) : STATUS_INVALID;
 }
 
 struct replica_initial_voters replica_initial_voters(const struct replica *replica)
@@ -212,14 +212,14 @@ struct replica_initial_voters replica_initial_voters(const struct replica *repli
     return initial_voters;
 }
 
-static enum status found(struct replica *replica, const struct disk_identity *identity)
+static enum status bootstrap_cluster(struct replica *replica, const struct disk_identity *identity)
 {
     struct op bootstrap = replica_bootstrap_op(identity);
     struct violation violation;
     if (op_validate(&bootstrap, &violation) != STATUS_OK) {
         return STATUS_INVALID;
     }
-    enum status status = become(replica, identity, "init");
+    enum status status = store_identity(replica, identity, "init");
     if (status != STATUS_OK) {
         return status;
     }
@@ -238,7 +238,7 @@ enum status replica_join_cluster(struct replica *replica, const struct cluster_i
     if (node_id == 0 || is_initial_voter(&identity)) {
         return STATUS_INVALID;
     }
-    enum status status = become(replica, &identity, "join");
+    enum status status = store_identity(replica, &identity, "join");
     if (status != STATUS_OK) {
         return status;
     }
@@ -284,8 +284,8 @@ void replica_change_id(struct replica *replica, uint64_t node_id)
 /* Stores the node's identity; `what` names the operation in the log. If it is unknown whether the
  * identity reached the disk, the node stops. If it continued as an empty node, it could be asked
  * again and wrongly answer that no bootstrap was begun. */
-static enum status become(struct replica *replica, const struct disk_identity *identity,
-                          const char *what)
+static enum status store_identity(struct replica *replica, const struct disk_identity *identity,
+                                  const char *what)
 {
     struct disk_detail detail = {""};
     enum status status = STATUS_OK;

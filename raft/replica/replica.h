@@ -284,14 +284,13 @@ struct replica_initial_voters {
 /* Like replica_init_cluster(), for one of several nodes that bootstrap a cluster together as its
  * initial voters. Each calls this with the same `identity` and `initial_voters`, and the cluster
  * exists once a majority has. Also returns INVALID if `node_id` is not an initial voter. */
-NODISCARD enum status replica_found_together(struct replica *replica,
-                                             const struct cluster_identity *identity,
-                                             uint64_t node_id,
-                                             const struct replica_initial_voters *initial_voters,
-                                             uint64_t token_floor);
+NODISCARD enum status
+replica_bootstrap_together(struct replica *replica, const struct cluster_identity *identity,
+                           uint64_t node_id, const struct replica_initial_voters *initial_voters,
+                           uint64_t token_floor);
 
-/* Returns the initial voters that were passed to replica_found_together(), even before a restart.
- * The list is empty on other nodes, and after a recovery. */
+/* Returns the initial voters that were passed to replica_bootstrap_together(), even before a
+ * restart. The list is empty on other nodes, and after a recovery. */
 struct replica_initial_voters replica_initial_voters(const struct replica *replica);
 
 /* Makes an EMPTY replica a node of an existing cluster: stores the identity with the new `node_id`,

@@ -145,9 +145,9 @@ struct replica {
     uint64_t ticked_ns; /* When libraft's tick last ran. */
     uint64_t watched_ns;
     /* When the last log index or the term was last seen to change; see replica_quiet(). */
-    uint64_t stirred_ns;
-    raft_index stirred_index;
-    raft_term stirred_term;
+    uint64_t activity_ns;
+    raft_index activity_index;
+    raft_term activity_term;
 
     enum replica_standing standing;
     struct replica_lead lead;

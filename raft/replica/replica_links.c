@@ -50,7 +50,7 @@ static void start_snapshot(struct replica *replica, const struct raft_message *m
 static void pump_snapshot(struct replica *replica, struct replica_peer *peer, uint64_t now_ns);
 static void end_snapshot(struct replica *replica, struct replica_peer *peer);
 static void leader_link_lost(struct replica *replica, uint64_t peer_id, uint64_t now_ns);
-static bool stands_before(const struct replica *replica, const struct raft_request_vote *asked);
+static bool campaigns_first(const struct replica *replica, const struct raft_request_vote *asked);
 static void campaign_turn(struct replica *replica, uint64_t now_ns);
 
 /* --- links */
@@ -260,7 +260,7 @@ static void receive_raft(struct replica *replica, uint64_t peer_id, struct messa
         return;
     }
     if (message->kind == MESSAGE_KIND_REQUEST_VOTE &&
-        stands_before(replica, &message->raft.request_vote)) {
+        campaigns_first(replica, &message->raft.request_vote)) {
         return;
     }
     if (message->kind == MESSAGE_KIND_APPEND_ENTRIES &&
@@ -477,7 +477,7 @@ static void leader_link_lost(struct replica *replica, uint64_t peer_id, uint64_t
  * first. Two voters that ask at once would grant each other a pre-vote and split the vote, which
  * costs an election timeout. So the lower id goes first, as long as it keeps asking and its log is
  * recent enough for the other to vote for it. */
-static bool stands_before(const struct replica *replica, const struct raft_request_vote *asked)
+static bool campaigns_first(const struct replica *replica, const struct raft_request_vote *asked)
 {
     bool asking = replica->campaign_ns != 0 && replica->campaign_asked > 0 &&
                   guard_campaign_open(replica->guard);

@@ -23,7 +23,7 @@
 
 static void tick_turn(struct replica *replica, uint64_t now_ns);
 static raft_index last_index(const struct replica *replica);
-static void note_stir(struct replica *replica, uint64_t now_ns);
+static void note_activity(struct replica *replica, uint64_t now_ns);
 static uint64_t tick_ns(const struct replica *replica);
 static uint64_t tick_slack_ns(const struct replica *replica);
 static void fire_completed(struct replica *replica);
@@ -144,7 +144,7 @@ void replica_log(struct replica *replica, int level, const char *format, ...)
  * wake-ups are the main cost of an idle node. */
 static void tick_turn(struct replica *replica, uint64_t now_ns)
 {
-    note_stir(replica, now_ns);
+    note_activity(replica, now_ns);
     uint64_t due_ns = replica->ticked_ns + tick_ns(replica);
     if (replica_running(replica) && now_ns + tick_slack_ns(replica) >= due_ns) {
         replica->ticked_ns = now_ns;
@@ -158,16 +158,16 @@ static raft_index last_index(const struct replica *replica)
     return raft_last_index((struct raft *)(uintptr_t)&replica->raft);
 }
 
-static void note_stir(struct replica *replica, uint64_t now_ns)
+static void note_activity(struct replica *replica, uint64_t now_ns)
 {
     if (!replica_running(replica)) {
         return;
     }
     raft_index last = last_index(replica);
-    if (last != replica->stirred_index || replica->raft.current_term != replica->stirred_term) {
-        replica->stirred_index = last;
-        replica->stirred_term = replica->raft.current_term;
-        replica->stirred_ns = now_ns;
+    if (last != replica->activity_index || replica->raft.current_term != replica->activity_term) {
+        replica->activity_index = last;
+        replica->activity_term = replica->raft.current_term;
+        replica->activity_ns = now_ns;
     }
 }
 
@@ -181,8 +181,8 @@ bool replica_quiet(const struct replica *replica)
                (raft->state == RAFT_FOLLOWER && raft->follower_state.current_leader.id != 0);
     raft_index last = last_index(replica);
     bool waits = last != raft->last_applied || guard_pending_entries(replica->guard) > 0;
-    return led && !waits && last == replica->stirred_index &&
-           replica->now_ns - replica->stirred_ns >= QUIET_AFTER_NS;
+    return led && !waits && last == replica->activity_index &&
+           replica->now_ns - replica->activity_ns >= QUIET_AFTER_NS;
 }
 
 static uint64_t tick_ns(const struct replica *replica)

@@ -24,7 +24,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     struct bootstrap_record_report report;
     if (bootstrap_record_report_decode(bytes, &report) == STATUS_OK) {
         struct bootstrap_acceptance pledge = bootstrap_record_acceptance(&report.record);
-        CHECK(pledge.count <= BOOTSTRAP_MEMBERS_MAX && !bootstrap_acceptance_names(&pledge, 0));
+        CHECK(pledge.count <= BOOTSTRAP_MEMBERS_MAX && !bootstrap_acceptance_includes(&pledge, 0));
         bootstrap_record_report_encode(&report, &again);
         CHECK(bootstrap_record_report_decode(buf_slice(&again), &report) == STATUS_OK);
     }

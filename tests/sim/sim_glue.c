@@ -52,7 +52,7 @@ void sim_glue_open(struct sim_node *sim_node)
     const char *event = NULL;
     CHECK(discovery_open(cluster->discovery, sim_node->address, why) == STATUS_OK);
     CHECK(cluster_open(cluster, &event, why, sizeof why) == STATUS_OK);
-    address_book_count_start(cluster->book);
+    address_book_raise_boot_counter(cluster->book);
     cluster_attach(cluster);
     cluster_start(cluster);
 }

@@ -63,7 +63,7 @@ static void warm_up(void)
 {
     struct credentials credentials;
     credentials_init(&credentials);
-    credentials_found(&credentials, &(struct certificate_subject){.node_id = 1}, node_wall_s());
+    credentials_bootstrap(&credentials, &(struct certificate_subject){.node_id = 1}, node_wall_s());
     credentials_deinit(&credentials);
 }
 

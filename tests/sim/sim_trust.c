@@ -344,7 +344,7 @@ void sim_trust_check(struct sim *sim)
         const struct credentials *stolen = &sim->trust->stolen;
         struct certificate_subject subject = {.node_id = other->node_id};
         memcpy(subject.cluster_id, other->identity.id, CLUSTER_ID_LEN);
-        credentials_found(&forged, &subject, node_wall_s());
+        credentials_bootstrap(&forged, &subject, node_wall_s());
         expect(node, keyring_credentials(other->self->keyring), true);
         expect(node, &forged, false);
         if (stolen->certificate.len > 0) {

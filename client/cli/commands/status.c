@@ -6,7 +6,7 @@
 #include "client/cli/commands/status_summary.h"
 #include "client/cli/screen.h"
 
-static bool asked_to_be(const struct cli *cli, const struct tenure_reply *reply);
+static bool is_ready_as_required(const struct cli *cli, const struct tenure_reply *reply);
 
 enum exit_code command_status(struct cli *cli)
 {
@@ -27,7 +27,7 @@ enum exit_code command_status(struct cli *cli)
     } else {
         show_fields(cli, reply);
     }
-    bool refused = cli->options.ready && !asked_to_be(cli, reply);
+    bool refused = cli->options.ready && !is_ready_as_required(cli, reply);
     tenure_reply_free(reply);
     return refused ? EXIT_CODE_REFUSED : EXIT_CODE_DONE;
 }
@@ -49,7 +49,7 @@ enum exit_code command_metrics(struct cli *cli)
 }
 
 /* True when the node is ready and, if that was asked, a voter. */
-static bool asked_to_be(const struct cli *cli, const struct tenure_reply *reply)
+static bool is_ready_as_required(const struct cli *cli, const struct tenure_reply *reply)
 {
     const struct tenure_field *ready = reply_field(reply, "ready");
     const struct tenure_field *role = reply_field(reply, "role");

@@ -61,7 +61,7 @@ void address_book_load(struct address_book *book)
 /* Peers refuse gossip that seems to come from an earlier start, so the counter must rise. The wall
  * clock ensures that if the file is lost or could not be written, and the file does if the clock is
  * wrong. */
-void address_book_count_start(struct address_book *book)
+void address_book_raise_boot_counter(struct address_book *book)
 {
     struct timespec t;
     (void)clock_gettime(CLOCK_REALTIME, &t);

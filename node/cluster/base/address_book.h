@@ -17,7 +17,7 @@ void address_book_destroy(struct address_book *book);
 void address_book_load(struct address_book *book);
 
 /* Raises the boot counter and writes it to disk. Call it before gossip sends anything. */
-void address_book_count_start(struct address_book *book);
+void address_book_raise_boot_counter(struct address_book *book);
 
 /* Returns the peer table, which is valid as long as the book. A caller that changes data that is
  * stored in the file must call address_book_mark_dirty(). */

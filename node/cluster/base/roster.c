@@ -223,7 +223,7 @@ void roster_log_full(struct roster *roster, uint64_t refused_id)
 
 enum status roster_make_room(struct roster *roster, uint64_t joiner_id)
 {
-    uint64_t dead_id = dispatch_who_makes_room(roster->context->dispatch, joiner_id);
+    uint64_t dead_id = dispatch_eviction_candidate(roster->context->dispatch, joiner_id);
     if (dead_id == 0) {
         roster_log_full(roster, joiner_id);
         return STATUS_LIMIT;

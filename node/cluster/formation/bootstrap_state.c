@@ -7,7 +7,7 @@
 #include "fsm/base/check.h"
 
 static bool follow_members(const struct bootstrap_state *state, struct bootstrap_step *out_step);
-static struct bootstrap_step found(const struct bootstrap_state *state);
+static struct bootstrap_step next_bootstrap_step(const struct bootstrap_state *state);
 static bool names_all(const struct bootstrap_state *state,
                       const struct bootstrap_acceptance *acceptance);
 static bool is_same_record(const struct bootstrap_acceptance *one,
@@ -45,10 +45,10 @@ struct bootstrap_step bootstrap_next(const struct bootstrap_state *state)
         }
         listed = listed || state->reports[i].node_id == state->self_id;
     }
-    return listed ? found(state) : hold(BOOTSTRAP_HINDRANCE_NOT_LISTED, 0);
+    return listed ? next_bootstrap_step(state) : hold(BOOTSTRAP_HINDRANCE_NOT_LISTED, 0);
 }
 
-bool bootstrap_acceptance_names(const struct bootstrap_acceptance *acceptance, uint64_t node_id)
+bool bootstrap_acceptance_includes(const struct bootstrap_acceptance *acceptance, uint64_t node_id)
 {
     for (unsigned i = 0; i < acceptance->count; i++) {
         if (acceptance->ids[i] == node_id) {
@@ -67,7 +67,7 @@ static bool follow_members(const struct bootstrap_state *state, struct bootstrap
     for (unsigned i = 0; i < state->count; i++) {
         const struct bootstrap_report *report = &state->reports[i];
         if (report->answer == BOOTSTRAP_ANSWER_MEMBER &&
-            bootstrap_acceptance_names(&report->acceptance, state->self_id)) {
+            bootstrap_acceptance_includes(&report->acceptance, state->self_id)) {
             *out_step = act(BOOTSTRAP_ACTION_RESUME, i);
             return true;
         }
@@ -88,7 +88,7 @@ static bool follow_members(const struct bootstrap_state *state, struct bootstrap
 
 /* Returns the next step when all listed nodes have answered and none is in a cluster. Only the node
  * with the lowest id drafts a record, so that two nodes never draft one for the same set. */
-static struct bootstrap_step found(const struct bootstrap_state *state)
+static struct bootstrap_step next_bootstrap_step(const struct bootstrap_state *state)
 {
     unsigned first = 0;
     for (unsigned i = 1; i < state->count; i++) {
@@ -117,7 +117,7 @@ static bool names_all(const struct bootstrap_state *state,
 {
     bool all = acceptance->count == state->count;
     for (unsigned i = 0; i < state->count; i++) {
-        all = all && bootstrap_acceptance_names(acceptance, state->reports[i].node_id);
+        all = all && bootstrap_acceptance_includes(acceptance, state->reports[i].node_id);
     }
     return all;
 }

@@ -95,6 +95,6 @@ struct bootstrap_step {
 
 struct bootstrap_step bootstrap_next(const struct bootstrap_state *state);
 
-bool bootstrap_acceptance_names(const struct bootstrap_acceptance *acceptance, uint64_t node_id);
+bool bootstrap_acceptance_includes(const struct bootstrap_acceptance *acceptance, uint64_t node_id);
 
 #endif

@@ -74,7 +74,7 @@ enum status bootstrap_store_open(struct bootstrap_store *store, char *out_why, s
     }
     struct bootstrap_acceptance acceptance = bootstrap_record_acceptance(&store->record);
     if (st != STATUS_OK ||
-        !bootstrap_acceptance_names(&acceptance, credentials_node_id(store->credentials))) {
+        !bootstrap_acceptance_includes(&acceptance, credentials_node_id(store->credentials))) {
         forget_record(store);
         credentials_deinit(store->credentials);
         credentials_init(store->credentials);
@@ -105,7 +105,7 @@ const char *bootstrap_store_draft(struct bootstrap_store *store,
     struct buf text;
     credentials_init(&drawn);
     buf_init(&text, CREDENTIALS_TEXT_LEN_MAX);
-    credentials_found(&drawn, &subject, node_wall_s());
+    credentials_bootstrap(&drawn, &subject, node_wall_s());
     credentials_write(&drawn, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &text);
     credentials_deinit(&drawn);
     record.credentials = buf_slice(&text);
@@ -180,8 +180,8 @@ const char *bootstrap_store_start(struct bootstrap_store *store,
     }
     address_book_save_now(store->book);
     return conclude_entry(store,
-                          replica_found_together(store->context->replica, &record->identity,
-                                                 self.node_id, &initial_voters, token_floor));
+                          replica_bootstrap_together(store->context->replica, &record->identity,
+                                                     self.node_id, &initial_voters, token_floor));
 }
 
 const char *bootstrap_store_join(struct bootstrap_store *store,

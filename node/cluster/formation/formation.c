@@ -55,7 +55,7 @@ static void report_as_member(struct formation *formation, struct slice request, 
                              struct bootstrap_record_report *report, struct buf out_texts[2]);
 static void on_round(void *ctx);
 static void gather(const struct formation *formation, struct round *out_round);
-static const char *why_not_found(struct formation *formation, struct bootstrap_step step);
+static const char *why_bootstrap_waits(struct formation *formation, struct bootstrap_step step);
 static bool has_namesakes(const struct round *round);
 static const char *take_step(struct formation *formation, const struct round *round,
                              struct bootstrap_step step);
@@ -207,7 +207,7 @@ void formation_on_inquiry(struct formation *formation, uint64_t joiner, struct s
         report.answer = BOOTSTRAP_ANSWER_OTHER_LIST;
     } else if (!empty) {
         report_as_member(formation, question.request, asker_id, &report, texts);
-    } else if (bootstrap_acceptance_names(&acceptance, asker_id)) {
+    } else if (bootstrap_acceptance_includes(&acceptance, asker_id)) {
         report.record = *bootstrap_store_record(formation->store);
     }
     struct buf reply;
@@ -283,7 +283,7 @@ static void on_round(void *ctx)
     gather(formation, &round);
     struct bootstrap_step step = bootstrap_next(&round.state);
     char why[WHY_LEN] = "waiting for the other nodes to store the cluster's id";
-    const char *failure = why_not_found(formation, step);
+    const char *failure = why_bootstrap_waits(formation, step);
     if (has_namesakes(&round)) {
         failure = "waiting for different names: two nodes of --join have the same --name";
     } else if (step.action == BOOTSTRAP_ACTION_WAIT) {
@@ -332,7 +332,7 @@ static void gather(const struct formation *formation, struct round *out_round)
 /* Returns the reason why a step towards a new cluster must wait, or NULL. Members that are not on
  * the list are never asked, so the node first listens for their claims (member_claims.h). A node
  * that has accepted a record has listened already. Joining an existing cluster never waits. */
-static const char *why_not_found(struct formation *formation, struct bootstrap_step step)
+static const char *why_bootstrap_waits(struct formation *formation, struct bootstrap_step step)
 {
     bool listened = member_claims_listen(formation->claims) ||
                     bootstrap_store_record(formation->store)->count > 0;

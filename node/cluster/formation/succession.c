@@ -12,7 +12,7 @@ struct succession {
     struct context *context;
     struct roster *roster;
     struct discovery *discovery;
-    uint64_t ordered_id; /* the member whose removal is pending; 0: none */
+    uint64_t removing_id; /* the member whose removal is pending; 0: none */
     bool complete;
 };
 
@@ -35,14 +35,14 @@ void succession_destroy(struct succession *succession)
 
 bool succession_tick(struct succession *succession, uint64_t now_ns)
 {
-    if (succession->ordered_id != 0) {
+    if (succession->removing_id != 0) {
         return true;
     }
     struct reconfig_request request = {.kind = RECONFIG_KIND_REMOVE,
                                        .id = find_predecessor(succession, ROLE_SPARE)};
     if (request.id != 0 && roster_reconfigure(succession->roster, &request, now_ns + RECONFIG_NS,
                                               on_done, succession) == STATUS_OK) {
-        succession->ordered_id = request.id;
+        succession->removing_id = request.id;
     }
     return request.id != 0;
 }
@@ -123,6 +123,6 @@ static void on_done(void *call, enum status status, const char *text)
     struct succession *succession = call;
     LOG_EVENT(succession->context->log, status == STATUS_OK ? LOG_LEVEL_INFO : LOG_LEVEL_DEBUG,
               status == STATUS_OK ? "predecessor_removed" : "predecessor_stays",
-              log_id("member", succession->ordered_id), log_text("why", text != NULL ? text : ""));
-    succession->ordered_id = 0;
+              log_id("member", succession->removing_id), log_text("why", text != NULL ? text : ""));
+    succession->removing_id = 0;
 }

@@ -90,8 +90,8 @@ static void begin_trust(struct credentials *credentials, const struct certificat
 }
 
 /* No handshake is tried, so that a plaintext node works whatever the machine's TLS policy is. */
-void credentials_found(struct credentials *credentials, const struct certificate_subject *self,
-                       uint64_t now_s)
+void credentials_bootstrap(struct credentials *credentials, const struct certificate_subject *self,
+                           uint64_t now_s)
 {
     struct buf key;
     struct buf ca;
@@ -99,7 +99,7 @@ void credentials_found(struct credentials *credentials, const struct certificate
     buf_init(&key, CERTIFICATE_TEXT_LEN_MAX);
     buf_init(&ca, CERTIFICATE_TEXT_LEN_MAX);
     certificate_draw_key(&key);
-    CHECK(certificate_found(buf_slice(&key), self->cluster_id, now_s, &ca) == STATUS_OK);
+    CHECK(certificate_create_ca(buf_slice(&key), self->cluster_id, now_s, &ca) == STATUS_OK);
     const struct certificate_signer signer = {buf_slice(&key), buf_slice(&ca), now_s};
     credentials_forget_cluster(credentials);
     CHECK(sign_own(credentials, self, &signer, &why) == STATUS_OK);
@@ -108,7 +108,7 @@ void credentials_found(struct credentials *credentials, const struct certificate
     buf_deinit(&ca);
 }
 
-static uint64_t reported_s(void *ctx)
+static uint64_t fixed_now_s(void *ctx)
 {
     return *(const uint64_t *)ctx;
 }
@@ -122,16 +122,16 @@ static enum status try_handshake(const struct credentials *credentials,
     struct tls_options options = {.key = buf_slice(&credentials->key),
                                   .certificate = buf_slice(&credentials->certificate),
                                   .ca_certs = buf_slice(&credentials->ca_certs),
-                                  .now_s = reported_s,
+                                  .now_s = fixed_now_s,
                                   .now_ctx = &now_s};
     memcpy(options.cluster_id, cluster_id, CLUSTER_ID_LEN);
     return tls_try_handshake(&options, out_why) ? STATUS_OK : STATUS_INVALID;
 }
 
-enum status credentials_found_by(struct credentials *credentials,
-                                 const struct certificate_subject *self,
-                                 const struct certificate_signer *ca,
-                                 struct certificate_why *out_why)
+enum status credentials_bootstrap_with(struct credentials *credentials,
+                                       const struct certificate_subject *self,
+                                       const struct certificate_signer *ca,
+                                       struct certificate_why *out_why)
 {
     credentials_forget_cluster(credentials);
     if (ca->certificate.len > CERTIFICATE_TEXT_LEN_MAX || ca->key.len > CERTIFICATE_TEXT_LEN_MAX) {
@@ -500,7 +500,7 @@ static void add_ca(struct credentials *credentials, const uint8_t cluster_id[CLU
     certificate_draw_key(&key);
     buf_append_u8(&credentials->ca_certs, '\n'); /* an operator's PEM may lack a final newline */
     buf_append_u8(&credentials->ca_key, '\n');
-    CHECK(certificate_found(buf_slice(&key), cluster_id, now_s, &credentials->ca_certs) ==
+    CHECK(certificate_create_ca(buf_slice(&key), cluster_id, now_s, &credentials->ca_certs) ==
           STATUS_OK);
     buf_append(&credentials->ca_key, key.base, key.len);
     CHECK(!buf_overflown(&credentials->ca_certs) && !buf_overflown(&credentials->ca_key));

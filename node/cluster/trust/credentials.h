@@ -87,16 +87,16 @@ void credentials_forget_cluster(struct credentials *credentials);
 
 /* Creates the credentials of a new cluster: discards those of the old cluster, generates a CA and
  * the first gossip key, and signs this node's certificate. */
-void credentials_found(struct credentials *credentials, const struct certificate_subject *self,
-                       uint64_t now_s);
+void credentials_bootstrap(struct credentials *credentials, const struct certificate_subject *self,
+                           uint64_t now_s);
 
-/* Like credentials_found(), but uses the existing CA `ca`, whose certificate may be followed by
+/* Like credentials_bootstrap(), but uses the existing CA `ca`, whose certificate may be followed by
  * those of its issuers. Returns STATUS_INVALID, with the reason in *out_why, if that CA cannot sign
  * node certificates; only the node's key is left then. */
-NODISCARD enum status credentials_found_by(struct credentials *credentials,
-                                           const struct certificate_subject *self,
-                                           const struct certificate_signer *ca,
-                                           struct certificate_why *out_why);
+NODISCARD enum status credentials_bootstrap_with(struct credentials *credentials,
+                                                 const struct certificate_subject *self,
+                                                 const struct certificate_signer *ca,
+                                                 struct certificate_why *out_why);
 
 /* Appends a certificate signing request to `out_request`. Generates the node's key if there is
  * none. */

@@ -132,10 +132,11 @@ enum status keyring_bootstrap(struct keyring *keyring, struct slice ca_cert, str
     memcpy(random, &self.node_id, sizeof self.node_id);
     memcpy(self.cluster_id, random, sizeof self.cluster_id);
     if (!by_ca) {
-        credentials_found(&keyring->credentials, &self, node_wall_s());
-    } else if (credentials_found_by(&keyring->credentials, &self,
-                                    &(struct certificate_signer){ca_key, ca_cert, node_wall_s()},
-                                    &keyring->ca_refused) != STATUS_OK) {
+        credentials_bootstrap(&keyring->credentials, &self, node_wall_s());
+    } else if (credentials_bootstrap_with(
+                   &keyring->credentials, &self,
+                   &(struct certificate_signer){ca_key, ca_cert, node_wall_s()},
+                   &keyring->ca_refused) != STATUS_OK) {
         *out_detail = keyring->ca_refused.text;
         return STATUS_INVALID;
     }

@@ -208,8 +208,8 @@ static void answer_callers(struct rotation *rotation, enum rotation_kind kind, e
 void rotation_step(struct rotation *rotation, const struct replica_view *view)
 {
     bool key = is_wanted(rotation, ROTATION_KIND_GOSSIP_KEY);
-    bool is_ca = is_wanted(rotation, ROTATION_KIND_CA);
-    if (!view->serving || (!key && !is_ca)) {
+    bool ca_wanted = is_wanted(rotation, ROTATION_KIND_CA);
+    if (!view->serving || (!key && !ca_wanted)) {
         return;
     }
     uint64_t version = rotation->credentials->trust_version;
@@ -217,7 +217,7 @@ void rotation_step(struct rotation *rotation, const struct replica_view *view)
         spread(rotation, view, version);
     } else if (key && may_step(rotation, view, ROTATION_KIND_GOSSIP_KEY)) {
         step(rotation, view, ROTATION_KIND_GOSSIP_KEY);
-    } else if (is_ca && may_step(rotation, view, ROTATION_KIND_CA)) {
+    } else if (ca_wanted && may_step(rotation, view, ROTATION_KIND_CA)) {
         step(rotation, view, ROTATION_KIND_CA);
     }
 }

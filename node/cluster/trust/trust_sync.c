@@ -107,9 +107,9 @@ void trust_sync_on_trust(struct trust_sync *trust_sync, uint64_t peer_id, struct
     struct dispatch_view known;
     replica_view(context->replica, &view);
     dispatch_view(context->dispatch, &known);
-    bool received = view.leader ? roster_role_of(trust_sync->roster, peer_id) >= ROLE_STANDBY
-                                : known.leader_id == peer_id;
-    if (!node_config_uses_tls(&context->config) || !received ||
+    bool is_authorized = view.leader ? roster_role_of(trust_sync->roster, peer_id) >= ROLE_STANDBY
+                                     : known.leader_id == peer_id;
+    if (!node_config_uses_tls(&context->config) || !is_authorized ||
         frame_trust_decode(payload, &frame) != STATUS_OK) {
         return;
     }

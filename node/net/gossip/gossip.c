@@ -242,7 +242,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
     /* After a twin of this node has sent packets, the others take ours for replays. The twin's boot
      * counter shows in the incarnation with which this node has refuted it. */
     uint64_t incarnation = swim_find(gossip->swim, gossip->self_id)->incarnation;
-    seal_outlive(gossip->seal, incarnation / SWIM_INCARNATIONS);
+    seal_raise_boot_counter(gossip->seal, incarnation / SWIM_INCARNATIONS);
     while (swim_next_effect(gossip->swim, now_ns, &effect)) {
         switch (effect.kind) {
         case SWIM_EFFECT_KIND_SEND:

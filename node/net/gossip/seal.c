@@ -69,7 +69,7 @@ void seal_set_identity(struct seal *seal, const struct cluster_identity *identit
     bytes_store_u64(&seal->bound[9 + CLUSTER_ID_LEN], identity->generation_random);
 }
 
-void seal_outlive(struct seal *seal, uint64_t boot_counter)
+void seal_raise_boot_counter(struct seal *seal, uint64_t boot_counter)
 {
     if (boot_counter > seal->boot_counter) {
         seal->boot_counter = boot_counter + 1;

@@ -53,7 +53,7 @@ void seal_set_identity(struct seal *seal, const struct cluster_identity *identit
 
 /* Raises this node's boot counter above `boot_counter` if that is higher. Another process with our
  * id may have used it, and peers would then drop our packets as replays. */
-void seal_outlive(struct seal *seal, uint64_t boot_counter);
+void seal_raise_boot_counter(struct seal *seal, uint64_t boot_counter);
 
 /* Sets the keys. Packets under any of them are accepted, and the first is used for sending. */
 void seal_set_keys(struct seal *seal, const struct seal_key *keys, unsigned count);

@@ -33,13 +33,13 @@ static void probes_turn(struct swim *swim, uint64_t now_ns);
 static uint64_t probe_next_ns(const struct swim *swim, const struct probe *probe);
 static void ask_others(struct swim *swim, struct probe *probe, uint64_t now_ns);
 static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns);
-static bool links_speak(const struct swim *swim);
+static bool links_cover_all(const struct swim *swim);
 static void ask_next(struct swim *swim, uint64_t now_ns);
 static struct swim_entry *relinked(const struct swim *swim);
 static struct swim_entry *successor_due(struct swim *swim);
 static struct swim_entry *next_in_order(struct swim *swim);
 static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns);
-static struct swim_entry *anybody(struct swim *swim, bool dead);
+static struct swim_entry *random_member(struct swim *swim, bool dead);
 static void send_news(struct swim *swim);
 static void exchange(struct swim *swim, uint64_t now_ns);
 static bool next_packet(struct swim *swim, uint64_t now_ns, struct swim_effect *out_effect);
@@ -190,7 +190,7 @@ void swim_tick(struct swim *swim, uint64_t now_ns)
     probes_turn(swim, now_ns);
     swim_expire_suspects(swim, now_ns);
     if (now_ns >= swim->period_ns) {
-        swim->period_ns = now_ns + (links_speak(swim) ? REST_NS : SWIM_PERIOD_NS);
+        swim->period_ns = now_ns + (links_cover_all(swim) ? REST_NS : SWIM_PERIOD_NS);
         ask_next(swim, now_ns);
         swim_check_isolation(swim, now_ns);
     }
@@ -199,7 +199,7 @@ void swim_tick(struct swim *swim, uint64_t now_ns)
         send_news(swim);
     }
     if (now_ns >= swim->revive_ns) {
-        struct swim_entry *dead = anybody(swim, true);
+        struct swim_entry *dead = random_member(swim, true);
         swim->revive_ns = dead == NULL ? UINT64_MAX : now_ns + SWIM_REVIVE_NS;
         if (dead != NULL && dead->member.link == SWIM_LINK_UP) {
             swim->exchange_id = dead->member.id;
@@ -428,7 +428,7 @@ static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns)
 /* Returns true if probing can slow down: every live member has a working link, and it is settled
  * whether it answers probes. A link reports a failure at once, so probes then only test whether UDP
  * gets through, which is not urgent. */
-static bool links_speak(const struct swim *swim)
+static bool links_cover_all(const struct swim *swim)
 {
     bool speak = true;
     for (uint32_t i = 0; i < swim->count && speak; i++) {
@@ -528,7 +528,7 @@ static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns)
 
 /* Returns a random dead member if `dead`, or else a random member that is not dead. Returns NULL if
  * there is none. */
-static struct swim_entry *anybody(struct swim *swim, bool dead)
+static struct swim_entry *random_member(struct swim *swim, bool dead)
 {
     if (swim->count == 0) {
         return NULL;
@@ -548,7 +548,7 @@ static struct swim_entry *anybody(struct swim *swim, bool dead)
 static void send_news(struct swim *swim)
 {
     for (unsigned i = 0; i < NEWS_RECEIVERS; i++) {
-        const struct swim_entry *entry = anybody(swim, false);
+        const struct swim_entry *entry = random_member(swim, false);
         if (entry != NULL) {
             swim_send(swim, entry->member.id, PACKET_TYPE_NEWS, 0, 0);
         }
@@ -560,7 +560,7 @@ static void send_news(struct swim *swim)
 static void exchange(struct swim *swim, uint64_t now_ns)
 {
     swim_forget_old(swim, now_ns);
-    const struct swim_entry *entry = anybody(swim, false);
+    const struct swim_entry *entry = random_member(swim, false);
     swim->exchange_id =
         entry == NULL || entry->member.link == SWIM_LINK_DOWN ? 0 : entry->member.id;
     bool early = swim->exchanges++ < EXCHANGES_EARLY;

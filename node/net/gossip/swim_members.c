@@ -142,7 +142,7 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
 
 /* Copies the fields by which the leader chooses voters. A member sends its table over its links
  * when they change. */
-static void copy_terms(struct member_about *about, const struct member_about *from)
+static void copy_voter_criteria(struct member_about *about, const struct member_about *from)
 {
     about->preference = from->preference;
     about->listed = from->listed;
@@ -164,7 +164,7 @@ void swim_introduce(struct swim *swim, const struct rumour *rumour)
                 about->format_min == rumour->about.format_min &&
                 about->format_max == rumour->about.format_max &&
                 strcmp(about->name, rumour->about.name) == 0;
-    copy_terms(about, &rumour->about);
+    copy_voter_criteria(about, &rumour->about);
     memcpy(about->name, rumour->about.name, sizeof about->name);
     entry->introduced = true;
     if (!same && !list_linked(&entry->changed)) {
@@ -394,7 +394,7 @@ static void live(struct swim *swim, struct swim_entry *entry, const struct rumou
         struct member_about before = member->about;
         member->about = rumour->about;
         if (entry->introduced) {
-            copy_terms(&member->about, &before);
+            copy_voter_criteria(&member->about, &before);
         }
         if (before.name[0] != '\0') {
             memcpy(member->about.name, before.name, sizeof before.name);

@@ -9,7 +9,7 @@
 #define KEEP_CAP 65536u /* a buffer that is empty keeps at most this much memory */
 
 /* The most bytes that are encrypted in one step, which takes about half a millisecond. */
-#define SEAL_LEN_MAX (1u << 20)
+#define ENCRYPT_LEN_MAX (1u << 20)
 
 struct channel {
     struct conn *conn;
@@ -61,7 +61,7 @@ struct channel *channel_create(struct conn_pool *pool, struct tls *tls, bool dia
     return channel;
 }
 
-void channel_allow_clear(struct channel *channel)
+void channel_allow_plaintext(struct channel *channel)
 {
     channel->allows_clear = true;
 }
@@ -132,11 +132,11 @@ void channel_send(struct channel *channel, struct slice bytes)
     }
 }
 
-static void seal_output(struct channel *channel)
+static void encrypt_output(struct channel *channel)
 {
     size_t len = channel->output.len - channel->output_from;
     struct slice next = slice_from(channel->output.base + channel->output_from,
-                                   len < SEAL_LEN_MAX ? len : SEAL_LEN_MAX);
+                                   len < ENCRYPT_LEN_MAX ? len : ENCRYPT_LEN_MAX);
     tls_session_send(channel->session, next, &channel->ciphertext);
     channel->output_from += next.len;
     if (channel->output_from == channel->output.len) {
@@ -160,7 +160,7 @@ void channel_flush(struct channel *channel)
             return;
         }
         if (sealing && channel->output.len > 0) {
-            seal_output(channel);
+            encrypt_output(channel);
         }
         conn_flush(channel->conn);
     } while (sealing && channel->output.len > 0 && !channel->ended);
@@ -256,7 +256,7 @@ const char *channel_why(const struct channel *channel)
     return channel->session != NULL ? tls_session_why(channel->session) : "";
 }
 
-void channel_unseal(struct channel *channel)
+void channel_use_plaintext(struct channel *channel)
 {
     CHECK(channel->ended && channel->verdict == STATUS_INCOMPATIBLE && channel->input.len == 0);
     tls_session_destroy(channel->session);

@@ -26,7 +26,7 @@ struct channel *channel_create(struct conn_pool *pool, struct tls *tls, bool dia
 
 /* Lets a TLS channel fall back to plaintext if the first byte received is not TLS. Call before
  * channel_start(). */
-void channel_allow_clear(struct channel *channel);
+void channel_allow_plaintext(struct channel *channel);
 
 /* Enables authentication by a shared secret; see tls_session_use_secret(). Call before
  * channel_start(). */
@@ -42,8 +42,8 @@ void channel_claim(struct channel *channel, const uint8_t cluster_id[CLUSTER_ID_
 bool channel_claimed(const struct channel *channel, uint8_t out_cluster_id[CLUSTER_ID_LEN]);
 bool channel_met_other_cluster(const struct channel *channel);
 
-/* Returns true if the channel uses TLS. After channel_allow_clear() the result is final only once
- * the first bytes have arrived. */
+/* Returns true if the channel uses TLS. After channel_allow_plaintext() the result is final only
+ * once the first bytes have arrived. */
 bool channel_uses_tls(const struct channel *channel);
 
 /* Returns the libuv stream, for uv_accept(), uv_tcp_connect() and socket options. */
@@ -74,7 +74,7 @@ const char *channel_why(const struct channel *channel);
 
 /* Switches to plaintext after the session ended with STATUS_INCOMPATIBLE, so that the owner can
  * send a refusal that the other end can read. on_end may be called once more. */
-void channel_unseal(struct channel *channel);
+void channel_use_plaintext(struct channel *channel);
 
 /* Closes the connection; the channel frees itself and then calls on_closed. May be called more than
  * once before that. */

@@ -161,7 +161,7 @@ static void on_connection(uv_stream_t *server, int st)
     struct tls *tls = anonymous ? links->anonymous_tls : links->tls;
     struct link *link = create_link(links, LINK_STATE_EXPECTING, tls);
     if (anonymous) {
-        channel_allow_clear(
+        channel_allow_plaintext(
             link->channel); /* link_on_handshake_frame() reads the claim, and refuses */
     }
     if (links->has_secret) {
@@ -227,7 +227,7 @@ static struct link *create_link(struct links *links, enum link_state state, stru
     link->dialled = state == LINK_STATE_DIALLING;
     link->channel = channel_create(&links->pool, tls, link->dialled, &link_conn_callbacks, link);
     if (!links->uses_tls) {
-        channel_allow_clear(link->channel);
+        channel_allow_plaintext(link->channel);
     }
     return link;
 }

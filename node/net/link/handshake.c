@@ -65,7 +65,7 @@ void link_send_hello(struct link *link)
 
 void links_ask_to_join(struct links *links, struct slice payload)
 {
-    links_forget_question(links);
+    links_wipe_join_request(links);
     buf_append(&links->join, payload.base, payload.len);
     CHECK(!buf_overflown(&links->join));
 }
@@ -172,7 +172,7 @@ void link_end(struct link *link, enum status status)
         report_refusal(link, text, why);
     } else if (status == STATUS_INCOMPATIBLE) {
         /* Probably not a node, so report nothing here. A node reports the refusal itself. */
-        channel_unseal(link->channel);
+        channel_use_plaintext(link->channel);
         link_refuse(link, LINK_REFUSAL_TLS, PEER_REQUIRES_TLS);
     } else {
         link_close(link, true);

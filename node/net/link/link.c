@@ -121,7 +121,7 @@ void links_finish_close(struct links *links)
     explicit_bzero(&links->secret, sizeof links->secret);
     conn_pool_deinit(&links->pool);
     buf_deinit(&links->scratch);
-    links_forget_question(links);
+    links_wipe_join_request(links);
     buf_deinit(&links->join);
     free(links);
     if (cb != NULL) {
@@ -145,7 +145,7 @@ bool links_joining(const struct links *links)
     return links->join.len > 0 && link_identity_none(&links->self.identity);
 }
 
-void links_forget_question(struct links *links)
+void links_wipe_join_request(struct links *links)
 {
     if (links->join.base != NULL) {
         explicit_bzero(links->join.base, links->join.cap);

@@ -154,7 +154,7 @@ void links_wake(struct links *links, uint64_t at_ns);
 bool links_joining(const struct links *links);
 
 /* Wipes the JOIN payload of links_ask_to_join(), because it contains a join token's secret. */
-void links_forget_question(struct links *links);
+void links_wipe_join_request(struct links *links);
 
 /* Sends a REFUSED frame with this code and reason, then closes the connection. */
 void link_refuse(struct link *link, enum link_refusal code, const char *why);

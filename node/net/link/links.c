@@ -81,7 +81,7 @@ void links_set_self(struct links *links, const struct link_self *self)
                  strcmp(self->address, links->self.address) != 0;
     links->self = *self;
     if (!link_identity_none(&self->identity)) {
-        links_forget_question(links);
+        links_wipe_join_request(links);
     }
     if (!other) {
         return;

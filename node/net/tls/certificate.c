@@ -177,7 +177,7 @@ static bool read_time(const ASN1_TIME *time, uint64_t *out_s)
     return true;
 }
 
-/* True for a self-issued certificate with a name as certificate_found() writes it. */
+/* True for a self-issued certificate with a name as certificate_create_ca() writes it. */
 static bool is_generated_ca(X509 *certificate)
 {
     char title[CA_TITLE_LEN + 2] = "";
@@ -298,8 +298,8 @@ void certificate_draw_key(struct buf *out_key)
     EVP_PKEY_free(key);
 }
 
-enum status certificate_found(struct slice key, const uint8_t cluster_id[CLUSTER_ID_LEN],
-                              uint64_t now_s, struct buf *out_certificate)
+enum status certificate_create_ca(struct slice key, const uint8_t cluster_id[CLUSTER_ID_LEN],
+                                  uint64_t now_s, struct buf *out_certificate)
 {
     EVP_PKEY *pair = certificate_take_key(&key);
     if (pair == NULL) {

@@ -42,8 +42,8 @@ struct certificate_why {
 
 struct certificate_about {
     bool is_ca; /* a CA certificate; cluster_id and node_id are then zero */
-    /* A CA that certificate_found() generated. Its dates are ignored: from_s is 0 and until_s is
-     * UINT64_MAX. */
+    /* A CA that certificate_create_ca() generated. Its dates are ignored: from_s is 0 and until_s
+     * is UINT64_MAX. */
     bool generated;
     uint8_t cluster_id[CLUSTER_ID_LEN];
     uint64_t node_id;
@@ -69,8 +69,9 @@ void certificate_draw_key(struct buf *out_key);
 
 /* Creates a self-signed CA certificate for the cluster and appends it in PEM. Returns
  * STATUS_MALFORMED if `key` is not a private key that can sign. */
-NODISCARD enum status certificate_found(struct slice key, const uint8_t cluster_id[CLUSTER_ID_LEN],
-                                        uint64_t now_s, struct buf *out_certificate);
+NODISCARD enum status certificate_create_ca(struct slice key,
+                                            const uint8_t cluster_id[CLUSTER_ID_LEN],
+                                            uint64_t now_s, struct buf *out_certificate);
 
 /* Appends a certificate signing request for `key`, in PEM. Returns STATUS_MALFORMED if `key` is not
  * a private key that can sign. */

@@ -98,8 +98,9 @@ static bool try_certificates(bool sessions, struct certificate_why *out_why)
     buf_init(&certificate, CERTIFICATE_TEXT_LEN_MAX);
     const struct certificate_subject subject = {.node_id = 1};
     certificate_draw_key(&key);
-    bool good = certificate_found(buf_slice(&key), subject.cluster_id, NOW_S, &ca) == STATUS_OK &&
-                certificate_request(buf_slice(&key), &request) == STATUS_OK;
+    bool good =
+        certificate_create_ca(buf_slice(&key), subject.cluster_id, NOW_S, &ca) == STATUS_OK &&
+        certificate_request(buf_slice(&key), &request) == STATUS_OK;
     const struct certificate_signer signer = {buf_slice(&key), buf_slice(&ca), NOW_S};
     good = good && certificate_sign(&signer, buf_slice(&request), &subject, &certificate,
                                     out_why) == STATUS_OK;

@@ -224,7 +224,7 @@ static void say_foreign(struct tls_session *session, const struct certificate_ab
 }
 
 /* Returns true if `error` is one of OpenSSL's codes for a chain that leads to no trusted CA. */
-static bool ends_at_nobody(int error)
+static bool is_untrusted_chain(int error)
 {
     return error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT ||
            error == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
@@ -236,7 +236,7 @@ static bool ends_at_nobody(int error)
  * do. */
 static const char *refusal_of(const struct tls *tls, int error)
 {
-    if (!ends_at_nobody(error)) {
+    if (!is_untrusted_chain(error)) {
         return X509_verify_cert_error_string(error);
     }
     if (tls->has_anchor) {
@@ -450,8 +450,8 @@ static const char *verify_own(SSL_CTX *context, STACK_OF(X509) * own)
     case X509_V_ERR_UNSUPPORTED_NAME_SYNTAX:
         return "the CA's name constraints do not allow the names of nodes";
     default:
-        return ends_at_nobody(error) ? "the node's certificate is not signed by a trusted CA"
-                                     : X509_verify_cert_error_string(error);
+        return is_untrusted_chain(error) ? "the node's certificate is not signed by a trusted CA"
+                                         : X509_verify_cert_error_string(error);
     }
 }
 
@@ -772,7 +772,7 @@ void tls_session_begin(struct tls_session *session, struct buf *out)
 
 /* Checks the size limits on an unauthenticated peer's bytes before OpenSSL allocates memory for
  * them. Returns NULL, or the reason to refuse the peer. */
-static const char *mistrust(struct tls_session *session, struct slice bytes)
+static const char *check_unauthenticated_limits(struct tls_session *session, struct slice bytes)
 {
     size_t before = session->received_len;
     for (size_t at = before; at < HEAD_LEN && at - before < bytes.len; at++) {
@@ -829,7 +829,7 @@ enum status tls_session_receive(struct tls_session *session, struct slice bytes,
         if (!session->ready) {
             session->input.len =
                 min_u64(bytes.len, TLS_UNAUTHENTICATED_LEN_MAX - session->received_len);
-            const char *why = mistrust(session, session->input);
+            const char *why = check_unauthenticated_limits(session, session->input);
             uint8_t first = session->head[0];
             if (first != SSL3_RT_HANDSHAKE && first != SSL3_RT_ALERT) {
                 refuse_handshake(session, STATUS_INCOMPATIBLE, "the peer does not speak TLS");

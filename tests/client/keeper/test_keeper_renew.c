@@ -42,7 +42,7 @@ static void test_keeper_renew__who_waits_for_the_lock_has_it_between_slices(void
         (void)pthread_mutex_unlock(&keeper.gate);
         sleep_ms(1);
     }
-    keeper_give_way(&keeper);
+    keeper_yield(&keeper);
     bool had = had_the_lock;
     keeper_unlock(&keeper);
     assert_int_equal(pthread_join(waiter, NULL), 0);

@@ -51,7 +51,7 @@ static const char *ask(struct bed *bed)
     struct proto_decoder *decoder = proto_decoder_create();
     struct proto_request request;
     struct violation violation;
-    watch_stream_ask(&bed->watching, &bed->request);
+    watch_stream_encode_request(&bed->watching, &bed->request);
     assert_int_equal(
         proto_decode_request(decoder, buf_slice(&bed->request), 1, &request, &violation),
         STATUS_OK);

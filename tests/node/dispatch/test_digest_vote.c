@@ -37,8 +37,8 @@ static void bed_init(struct bed *bed, unsigned count, bool self_votes)
 static unsigned say(struct bed *bed, uint64_t index, uint64_t digest)
 {
     assert_true(digest_vote_applied(&bed->agreement, index));
-    digest_vote_say(&bed->agreement, digest);
-    struct digest_vote_word word;
+    digest_vote_record(&bed->agreement, digest);
+    struct digest_vote_report word;
     unsigned told = 0;
     while (digest_vote_next_to_send(&bed->agreement, &word)) {
         assert_true(word.index == index && word.digest == digest);
@@ -49,7 +49,7 @@ static unsigned say(struct bed *bed, uint64_t index, uint64_t digest)
 
 static void hear(struct bed *bed, uint64_t peer_id, uint64_t index, uint64_t digest)
 {
-    struct digest_vote_word word = {.index = index, .digest = digest};
+    struct digest_vote_report word = {.index = index, .digest = digest};
     digest_vote_receive(&bed->agreement, peer_id, &word);
 }
 
@@ -245,7 +245,7 @@ static void test_digest_vote__a_wrong_node_says_nothing_until_it_is_right(void *
     bed_init(&bed, 3, true);
     speak(&bed, STEP, "abb");
     assert_int_equal(judge(&bed), DIFFERS);
-    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
+    struct digest_vote_report words[DIGEST_VOTE_WORDS_MAX];
     assert_int_equal(digest_vote_words(&bed.agreement, words), 0);
     /* One voice does not absolve it, nor does it condemn anybody. */
     assert_int_equal(say(&bed, 2 * STEP, 'c'), 0);
@@ -326,7 +326,7 @@ static void test_digest_vote__the_last_index_is_compared_after_a_quiet_minute(vo
     assert_int_equal(digest_vote_next_timer_ns(&bed.agreement), due_ns);
     assert_false(digest_vote_quiet(&bed.agreement, due_ns - 1));
     assert_true(digest_vote_quiet(&bed.agreement, due_ns));
-    digest_vote_say(&bed.agreement, 'a');
+    digest_vote_record(&bed.agreement, 'a');
     assert_false(digest_vote_quiet(&bed.agreement, due_ns)); /* once */
     assert_int_equal(digest_vote_next_timer_ns(&bed.agreement), UINT64_MAX);
     hear(&bed, 2, 7, 'b');
@@ -341,7 +341,7 @@ static void test_digest_vote__the_last_index_is_compared_after_a_quiet_minute(vo
     assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns));
     assert_false(digest_vote_applied(&bed.agreement, 8));
     assert_true(digest_vote_quiet(&bed.agreement, bed.now_ns));
-    digest_vote_say(&bed.agreement, 'a');
+    digest_vote_record(&bed.agreement, 'a');
     assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns));
 
     /* An entry in the last moment, and a cluster of one. */
@@ -363,7 +363,7 @@ static void test_digest_vote__a_peer_is_told_what_it_missed(void **state)
     (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
-    struct digest_vote_word words[DIGEST_VOTE_WORDS_MAX];
+    struct digest_vote_report words[DIGEST_VOTE_WORDS_MAX];
     assert_int_equal(digest_vote_words(&bed.agreement, words), 0);
     for (uint64_t i = 1; i <= DIGEST_VOTE_WORDS_MAX + 3; i++) {
         (void)say(&bed, i * STEP, i);

@@ -356,7 +356,7 @@ static void test_dispatch__a_spare_goes_on_in_another_generation(void **state)
     dispatch_receive(spare->dispatch, lost_id, FRAME_TYPE_LEADER, buf_slice(&payload),
                      sim->clock.now_ns);
 
-    dispatch_begin_anew(spare->dispatch);
+    dispatch_reset_membership(spare->dispatch);
     buf_clear(&payload);
     frame_role_encode(&(struct frame_role_notice){.term = term, .member = false}, &payload);
     dispatch_receive(spare->dispatch, leader->node_id, FRAME_TYPE_ROLE, buf_slice(&payload),

@@ -66,24 +66,24 @@ static void test_members__says_since_when_a_seat_is_ill(void **state)
     (void)state;
     struct bench bench;
     set_up(&bench);
-    assert_true(ask(&bench, 10, 1).there && ask(&bench, 10, 1).caught_up);
+    assert_true(ask(&bench, 10, 1).reachable && ask(&bench, 10, 1).caught_up);
     bench.seats[1].link_up = false;
-    assert_int_equal(ask(&bench, 20, 1).ill_since_ns, 20 * SECOND_NS);
+    assert_int_equal(ask(&bench, 20, 1).unhealthy_since_ns, 20 * SECOND_NS);
     bench.seats[1].match_index = 5000 - MEMBERS_LAG_MAX - 1; /* and now this as well */
     struct roles_member ill = ask(&bench, 30, 1);
-    assert_false(ill.there || ill.caught_up);
-    assert_int_equal(ill.ill_since_ns, 20 * SECOND_NS);
+    assert_false(ill.reachable || ill.caught_up);
+    assert_int_equal(ill.unhealthy_since_ns, 20 * SECOND_NS);
     bench.seats[1].link_up = true;
-    assert_int_equal(ask(&bench, 40, 1).ill_since_ns, 20 * SECOND_NS);
+    assert_int_equal(ask(&bench, 40, 1).unhealthy_since_ns, 20 * SECOND_NS);
     bench.seats[1].match_index++;
     assert_true(ask(&bench, 50, 1).caught_up);
     bench.seats[1].match_index = 5000;
-    assert_true(ask(&bench, 59, 1).shaky);
-    assert_false(ask(&bench, 60, 1).shaky);
+    assert_true(ask(&bench, 59, 1).recently_recovered);
+    assert_false(ask(&bench, 60, 1).recently_recovered);
     bench.seats[1].link_up = false;
-    assert_int_equal(ask(&bench, 60, 1).ill_since_ns, 60 * SECOND_NS);
+    assert_int_equal(ask(&bench, 60, 1).unhealthy_since_ns, 60 * SECOND_NS);
     bench.seats[1].role = ROLE_STANDBY; /* in another role its time begins anew */
-    assert_int_equal(ask(&bench, 70, 1).ill_since_ns, 70 * SECOND_NS);
+    assert_int_equal(ask(&bench, 70, 1).unhealthy_since_ns, 70 * SECOND_NS);
     swim_destroy(bench.swim);
 }
 
@@ -104,7 +104,7 @@ static void test_members__who_is_behind_and_gets_nothing_is_ill(void **state)
     members_for_roles(&bench.members, &bench.view, members);
     assert_true(members[0].caught_up); /* this node itself */
     assert_false(members[1].caught_up);
-    assert_int_equal(ask(&bench, 30, 1).ill_since_ns, 21 * SECOND_NS);
+    assert_int_equal(ask(&bench, 30, 1).unhealthy_since_ns, 21 * SECOND_NS);
     bench.seats[1].match_index = 5001;
     assert_true(ask(&bench, 40, 1).caught_up);
     for (uint64_t second = 50; second < 60; second++) { /* behind all the time, and busy */
@@ -131,7 +131,7 @@ static uint64_t ill_for_s(enum role role, uint64_t up_s)
         (void)ask(&bench, now_s, 1);
         now_s += i < 2 ? up_s : 0;
     }
-    uint64_t ill_since_ns = ask(&bench, now_s, 1).ill_since_ns;
+    uint64_t ill_since_ns = ask(&bench, now_s, 1).unhealthy_since_ns;
     swim_destroy(bench.swim);
     return now_s - ill_since_ns / SECOND_NS;
 }
@@ -158,7 +158,7 @@ static void test_members__a_voter_that_stumbles_now_and_then_is_hardly_ill(void 
         (void)ask(&bench, 100 + 3ull * i, 1);
         bench.view.now_ns += SECOND_NS / 4;
         members_for_roles(&bench.members, &bench.view, members);
-        assert_true(bench.view.now_ns - members[1].ill_since_ns < SECOND_NS);
+        assert_true(bench.view.now_ns - members[1].unhealthy_since_ns < SECOND_NS);
         bench.seats[1].link_up = true;
         members_for_roles(&bench.members, &bench.view, members);
     }
@@ -175,8 +175,8 @@ static void test_members__one_way_is_an_illness_of_who_has_no_vote(void **state)
     bench.seats[1].one_way = true;
     bench.seats[3].one_way = true;
     assert_true(ask(&bench, 20, 3).one_way);
-    assert_int_equal(ask(&bench, 30, 3).ill_since_ns, 20 * SECOND_NS);
-    assert_int_equal(ask(&bench, 30, 1).ill_since_ns, 30 * SECOND_NS);
+    assert_int_equal(ask(&bench, 30, 3).unhealthy_since_ns, 20 * SECOND_NS);
+    assert_int_equal(ask(&bench, 30, 1).unhealthy_since_ns, 30 * SECOND_NS);
     swim_destroy(bench.swim);
 }
 
@@ -190,7 +190,7 @@ static void test_members__a_seat_that_was_taken_away_is_forgotten(void **state)
     bench.view.configuration_count = 3;
     (void)ask(&bench, 20, 0);
     bench.view.configuration_count = 4;
-    assert_int_equal(ask(&bench, 30, 3).ill_since_ns, 30 * SECOND_NS);
+    assert_int_equal(ask(&bench, 30, 3).unhealthy_since_ns, 30 * SECOND_NS);
     assert_int_equal(bench.members.count, 4);
     swim_destroy(bench.swim);
 }
@@ -444,8 +444,8 @@ static void test_members__says_who_is_isolated(void **state)
     swim_read_table(bench.swim, 2, buf_slice(&table), SECOND_NS);
     buf_deinit(&table);
     assert_int_equal(reach(&bench, 1), MEMBERS_REACH_ISOLATED);
-    assert_true(ask(&bench, 20, 1).isolated && ask(&bench, 20, 1).there);
-    assert_int_equal(ask(&bench, 30, 1).ill_since_ns, 20 * SECOND_NS);
+    assert_true(ask(&bench, 20, 1).isolated && ask(&bench, 20, 1).reachable);
+    assert_int_equal(ask(&bench, 30, 1).unhealthy_since_ns, 20 * SECOND_NS);
     swim_link(bench.swim, 2, SWIM_LINK_DOWN); /* as most see it */
     assert_int_equal(reach(&bench, 1), MEMBERS_REACH_ISOLATED);
     swim_destroy(bench.swim);

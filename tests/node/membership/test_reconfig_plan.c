@@ -31,8 +31,10 @@ static void draw(struct picture *picture, const char *text)
     for (const char *at = text; *at != '\0'; at++) {
         if (*at >= '1' && *at <= '9') {
             member = &picture->members[picture->view.count++];
-            *member = (struct roles_member){
-                .id = (uint64_t)(*at - '0'), .may_vote = true, .there = true, .caught_up = true};
+            *member = (struct roles_member){.id = (uint64_t)(*at - '0'),
+                                            .may_vote = true,
+                                            .reachable = true,
+                                            .caught_up = true};
         } else if (*at == 'V' || *at == 'S') {
             member->role = *at == 'V' ? ROLE_VOTER : ROLE_STANDBY;
         } else if (*at == '<') {
@@ -40,7 +42,7 @@ static void draw(struct picture *picture, const char *text)
         } else if (*at == '*') {
             picture->view.self_id = member->id;
         } else if (*at == '-' || *at == '~') {
-            member->there = *at == '~';
+            member->reachable = *at == '~';
             member->caught_up = false;
         }
     }
@@ -122,24 +124,24 @@ static void test_reconfig_plan__remove(void **state)
         {"1V* 2V 3V", ORDER(REMOVE, 3, .term = TERM - 1), NEVER, "must be unreachable"},
         {"1V* 2V 3V-", ORDER(REMOVE, 1, .force = true), NEVER, "transfer leadership first"},
         {"1V* 2V 3V", ORDER(REMOVE, 3, ), NEVER, "--force"},
-        {"1V* 2V 3V", ORDER(REMOVE, 3, .force = true), UNDER_WAY, RECONFIG_STEP_RELIEVE,
+        {"1V* 2V 3V", ORDER(REMOVE, 3, .force = true), UNDER_WAY, RECONFIG_STEP_DEMOTE,
          "remain: 1"},
         {"1V* 2V 3V-", ORDER(REMOVE, 3, ), NOT_NOW, "only 1 would remain"},
         {"1V* 2V 3V-", ORDER(REMOVE, 3, .dry_run = true), NOT_NOW, "--force"},
         {"1V* 2V 3V-", ORDER(REMOVE, 3, .begun = true), NOT_NOW, "--force"},
-        {"1V* 2V 3V-", ORDER(REMOVE, 3, .force = true), UNDER_WAY, RECONFIG_STEP_RELIEVE,
+        {"1V* 2V 3V-", ORDER(REMOVE, 3, .force = true), UNDER_WAY, RECONFIG_STEP_DEMOTE,
          "remain: 1"},
-        {"1V* 2V 3V 4V 5V-", ORDER(REMOVE, 5, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "remain: 3"},
-        {"1V* 2V 3V- 4S~", ORDER(REMOVE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE,
+        {"1V* 2V 3V 4V 5V-", ORDER(REMOVE, 5, ), UNDER_WAY, RECONFIG_STEP_DEMOTE, "remain: 3"},
+        {"1V* 2V 3V- 4S~", ORDER(REMOVE, 3, ), UNDER_WAY, RECONFIG_STEP_DEMOTE,
          "4 is catching up"},
-        {"1V* 2V 3V- 4s", ORDER(REMOVE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "4 is catching up"},
+        {"1V* 2V 3V- 4s", ORDER(REMOVE, 3, ), UNDER_WAY, RECONFIG_STEP_DEMOTE, "4 is catching up"},
         {"1V* 2V 3V- 4s-", ORDER(REMOVE, 3, ), NOT_NOW, "--force"},
-        {"1V* 2V 3V- 4S", ORDER(REMOVE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "4 becomes a"},
-        {"1V* 2V 3S-", ORDER(REMOVE, 3, .begun = true), UNDER_WAY, RECONFIG_STEP_TAKE_OUT,
+        {"1V* 2V 3V- 4S", ORDER(REMOVE, 3, ), UNDER_WAY, RECONFIG_STEP_DEMOTE, "4 becomes a"},
+        {"1V* 2V 3S-", ORDER(REMOVE, 3, .begun = true), UNDER_WAY, RECONFIG_STEP_REMOVE,
          "removed"},
-        {"1V* 2V- 3V 4s-", ORDER(REMOVE, 4, ), UNDER_WAY, RECONFIG_STEP_TAKE_OUT, "removed"},
+        {"1V* 2V- 3V 4s-", ORDER(REMOVE, 4, ), UNDER_WAY, RECONFIG_STEP_REMOVE, "removed"},
         {"1V* 2V 3V-", ORDER(REMOVE, 2, .force = true), NOT_NOW, "start 0000000000000003 first"},
-        {"1V* 2V 3V- 4S", ORDER(REMOVE, 2, .force = true), UNDER_WAY, RECONFIG_STEP_RELIEVE,
+        {"1V* 2V 3V- 4S", ORDER(REMOVE, 2, .force = true), UNDER_WAY, RECONFIG_STEP_DEMOTE,
          "0004"},
         {"1V* 2V 3V-", ORDER(REMOVE, 3, .force = true, .dry_run = true), STATUS_OK,
          RECONFIG_STATE_PLANNED, RECONFIG_STEP_NONE, "can be done: 0000000000000003 is demoted"},
@@ -151,8 +153,8 @@ static void test_reconfig_plan__replace(void **state)
 {
     (void)state;
     const struct row rows[] = {
-        {"1V* 2V 3V- 4S", ORDER(REPLACE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "0004 becomes a"},
-        {"1V* 2V 3V~ 4S", ORDER(REPLACE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "0004 becomes a"},
+        {"1V* 2V 3V- 4S", ORDER(REPLACE, 3, ), UNDER_WAY, RECONFIG_STEP_DEMOTE, "0004 becomes a"},
+        {"1V* 2V 3V~ 4S", ORDER(REPLACE, 3, ), UNDER_WAY, RECONFIG_STEP_DEMOTE, "0004 becomes a"},
         {"1V* 2V 3V 4S", ORDER(REPLACE, 3, ), NEVER, "unreachable or far behind"},
         {"1V* 2V 3V- 4S~", ORDER(REPLACE, 3, ), NOT_NOW, "no standby is reachable"},
         {"1V* 2V 3V- 4S<", ORDER(REPLACE, 3, ), NOT_NOW, "reachable and up to date"},
@@ -162,7 +164,7 @@ static void test_reconfig_plan__replace(void **state)
         {"1V* 2V 3S- 4V", ORDER(REPLACE, 3, .term = TERM - 1), DONE,
          "not a voter; there are 3 voters"},
         {"1V* 2V 3V", ORDER(REPLACE, 9, .term = TERM - 1), DONE, "is not a voter"},
-        {"1V* 2V 3V 4V", ORDER(REPLACE, 3, .begun = true), UNDER_WAY, RECONFIG_STEP_RELIEVE, ""},
+        {"1V* 2V 3V 4V", ORDER(REPLACE, 3, .begun = true), UNDER_WAY, RECONFIG_STEP_DEMOTE, ""},
     };
     JUDGE(rows);
 }
@@ -173,12 +175,12 @@ static void test_reconfig_plan__leave(void **state)
     const struct row rows[] = {
         {"1V*", ORDER(LEAVE, 1, ), NOT_NOW, "only member"},
         {"1V* 2S~", ORDER(LEAVE, 1, ), NOT_NOW, "whole log"},
-        {"1V* 2S", ORDER(LEAVE, 1, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "0002 becomes a"},
+        {"1V* 2S", ORDER(LEAVE, 1, ), UNDER_WAY, RECONFIG_STEP_DEMOTE, "0002 becomes a"},
         {"1V* 2V", ORDER(LEAVE, 1, ), UNDER_WAY, RECONFIG_STEP_TRANSFER, ""},
-        {"1V* 2V 3V", ORDER(LEAVE, 3, ), UNDER_WAY, RECONFIG_STEP_RELIEVE, "remain: 1"},
+        {"1V* 2V 3V", ORDER(LEAVE, 3, ), UNDER_WAY, RECONFIG_STEP_DEMOTE, "remain: 1"},
         {"1V* 2V 3V-", ORDER(LEAVE, 2, ), NOT_NOW, "start 0000000000000003 first"},
         {"1V* 2V 3V-", ORDER(LEAVE, 1, ), NOT_NOW, "start 0000000000000003 first"},
-        {"1V* 2V 3S", ORDER(LEAVE, 3, ), UNDER_WAY, RECONFIG_STEP_TAKE_OUT, "being removed"},
+        {"1V* 2V 3S", ORDER(LEAVE, 3, ), UNDER_WAY, RECONFIG_STEP_REMOVE, "being removed"},
         {"1V* 2V", ORDER(LEAVE, 3, ), UNDER_WAY, RECONFIG_STEP_NOTIFY, "has to confirm"},
         {"1V* 2V", ORDER(LEAVE, 3, .begun = true), UNDER_WAY, RECONFIG_STEP_NOTIFY,
          "has to confirm"},

@@ -28,23 +28,24 @@
 static struct roles_member parse_member(const char **text)
 {
     char *end = NULL;
-    struct roles_member member = {.id = strtoull(*text, &end, 10), .may_vote = true, .there = true};
+    struct roles_member member = {
+        .id = strtoull(*text, &end, 10), .may_vote = true, .reachable = true};
     member.role = *end == 'V' ? ROLE_VOTER : *end == 'o' ? ROLE_SPARE : ROLE_STANDBY;
     member.caught_up = *end != 's';
-    member.ill_since_ns = NOW_NS - SECOND_NS;
+    member.unhealthy_since_ns = NOW_NS - SECOND_NS;
     for (end++; *end != ' ' && *end != '\0'; end++) {
         if (*end == '-' || *end == '~' || *end == '!') {
-            member.there = *end == '!';
+            member.reachable = *end == '!';
             member.caught_up = false;
-            member.ill_since_ns = *end == '~' ? NOW_NS - SECOND_NS : NOW_NS - 61 * SECOND_NS;
+            member.unhealthy_since_ns = *end == '~' ? NOW_NS - SECOND_NS : NOW_NS - 61 * SECOND_NS;
         } else if (*end == '?') {
-            member.shaky = true;
-            member.ill_since_ns = NOW_NS - 61 * SECOND_NS;
+            member.recently_recovered = true;
+            member.unhealthy_since_ns = NOW_NS - 61 * SECOND_NS;
         } else if (*end == '/') {
             member.isolated = true;
-            member.ill_since_ns = NOW_NS - 61 * SECOND_NS;
+            member.unhealthy_since_ns = NOW_NS - 61 * SECOND_NS;
         } else if (*end == '<') {
-            member.ill_since_ns = NOW_NS - (member.one_way ? 61 : 1) * SECOND_NS;
+            member.unhealthy_since_ns = NOW_NS - (member.one_way ? 61 : 1) * SECOND_NS;
             member.one_way = true;
         } else if (*end == 'L') {
             member.listed = true;
@@ -440,7 +441,7 @@ static unsigned count(const struct walk *walk, bool well_only)
     for (unsigned i = 0; i < walk->view.count; i++) {
         const struct roles_member *member = &walk->members[i];
         voters +=
-            member->role == ROLE_VOTER && ((member->there && member->caught_up) || !well_only);
+            member->role == ROLE_VOTER && ((member->reachable && member->caught_up) || !well_only);
     }
     return voters;
 }
@@ -450,19 +451,19 @@ static void shake(struct walk *walk)
     struct roles_member *member = &walk->members[1 + rng_below(&walk->rng, walk->view.count - 1)];
     switch (rng_below(&walk->rng, 5)) {
     case 0:
-        member->there = !member->there;
-        member->ill_since_ns = walk->view.now_ns;
+        member->reachable = !member->reachable;
+        member->unhealthy_since_ns = walk->view.now_ns;
         break;
     case 1:
         member->caught_up = !member->caught_up;
-        member->ill_since_ns = walk->view.now_ns;
+        member->unhealthy_since_ns = walk->view.now_ns;
         break;
     case 2:
         member->may_vote = rng_below(&walk->rng, 4) != 0;
         break;
     case 3:
         member->one_way = !member->one_way;
-        member->ill_since_ns = walk->view.now_ns;
+        member->unhealthy_since_ns = walk->view.now_ns;
         break;
     default:
         walk->view.voters_wanted = 1 + 2 * (unsigned)rng_below(&walk->rng, 3);
@@ -537,10 +538,10 @@ static void settle(struct walk *walk)
 {
     unsigned able = 0;
     for (unsigned i = 0; i < walk->view.count; i++) {
-        walk->members[i].there = true;
+        walk->members[i].reachable = true;
         walk->members[i].one_way = false;
         walk->members[i].caught_up = true;
-        walk->members[i].ill_since_ns = walk->view.now_ns;
+        walk->members[i].unhealthy_since_ns = walk->view.now_ns;
         able += walk->members[i].may_vote ? 1 : 0;
     }
     rest(walk);
@@ -571,7 +572,7 @@ static void test_roles__any_luck_ends_well(void **state)
                 .role = i == 0 ? ROLE_VOTER : ROLE_SPARE,
                 .zone = (uint32_t)rng_below(&walk.rng, 4),
                 .may_vote = true,
-                .there = true,
+                .reachable = true,
                 .caught_up = true,
             };
         }
@@ -604,18 +605,18 @@ static void test_roles__the_dead_are_replaced_by_whoever_is_left(void **state)
                                                     .role = i == 0 ? ROLE_VOTER : ROLE_SPARE,
                                                     .zone = (uint32_t)rng_below(&walk.rng, 4),
                                                     .may_vote = true,
-                                                    .there = true,
+                                                    .reachable = true,
                                                     .caught_up = true};
         }
         rest(&walk);
         for (unsigned left = MEMBERS_MAX; left > walk.view.voters_wanted; left--) {
             struct roles_member *victim = NULL;
-            while (victim == NULL || !victim->there) {
+            while (victim == NULL || !victim->reachable) {
                 victim = &walk.members[1 + rng_below(&walk.rng, MEMBERS_MAX - 1)];
             }
-            victim->there = false;
+            victim->reachable = false;
             victim->caught_up = false;
-            victim->ill_since_ns = walk.view.now_ns;
+            victim->unhealthy_since_ns = walk.view.now_ns;
             walk.view.now_ns += ROLES_REPLACE_AFTER_NS;
             rest(&walk);
             assert_int_equal(count(&walk, true), walk.view.voters_wanted);

@@ -154,7 +154,7 @@ static struct bootstrap_report report_of(const struct world *world, const struct
         .node_id = node->muster.self_id,
         .cluster_id = {node->cluster},
     };
-    if (bootstrap_acceptance_names(&node->muster.acceptance, asker_id)) {
+    if (bootstrap_acceptance_includes(&node->muster.acceptance, asker_id)) {
         report.acceptance = node->muster.acceptance;
     } else if (node->member && has_quorum(world, node->cluster)) {
         report.answer = BOOTSTRAP_ANSWER_ADMITS;
@@ -186,7 +186,7 @@ static void take_step(struct world *world, unsigned seat)
     uint8_t cluster = muster->acceptance.cluster_id[0];
     if (step.action == BOOTSTRAP_ACTION_START || step.action == BOOTSTRAP_ACTION_RESUME) {
         assert_int_equal(world->pledged[cluster], (1u << world->count) - 1);
-        assert_true(bootstrap_acceptance_names(&muster->acceptance, muster->self_id));
+        assert_true(bootstrap_acceptance_includes(&muster->acceptance, muster->self_id));
         node->member = node->votes = true;
         node->cluster = cluster;
     }

@@ -26,7 +26,7 @@ static void found(struct credentials *credentials)
 {
     struct certificate_subject self = node_of(5);
     credentials_init(credentials);
-    credentials_found(credentials, &self, people_now_s());
+    credentials_bootstrap(credentials, &self, people_now_s());
 }
 
 /* By an authority that people bring along. */
@@ -37,7 +37,7 @@ static enum status found_by(const struct papers *authority, struct certificate_w
     struct certificate_signer signer = {buf_slice(&authority->key),
                                         buf_slice(&authority->certificate), people_now_s()};
     credentials_init(&credentials);
-    enum status status = credentials_found_by(&credentials, &self, &signer, out_why);
+    enum status status = credentials_bootstrap_with(&credentials, &self, &signer, out_why);
     assert_int_equal(credentials.certificate.len > 0, status == STATUS_OK);
     assert_int_equal(credentials.trust_version, status == STATUS_OK);
     credentials_deinit(&credentials);
@@ -120,8 +120,8 @@ static void test_credentials__a_node_keeps_its_key_and_its_id(void **state)
     struct certificate_subject self = node_of(credentials_node_id(&credentials));
     assert_int_not_equal(self.node_id, 0);
     assert_int_not_equal(self.node_id, credentials_node_id(&other));
-    credentials_found(&credentials, &self, people_now_s());
-    credentials_found(&credentials, &self, people_now_s());
+    credentials_bootstrap(&credentials, &self, people_now_s());
+    credentials_bootstrap(&credentials, &self, people_now_s());
     assert_int_equal(credentials_node_id(&credentials), self.node_id);
     struct certificate_about about;
     assert_int_equal(certificate_read(buf_slice(&credentials.certificate), &about), STATUS_OK);
@@ -303,7 +303,7 @@ static void test_credentials__the_last_certificate_of_an_authority_is_not_renewe
                                         people_now_s()};
     struct certificate_why why;
     credentials_init(&member);
-    assert_int_equal(credentials_found_by(&member, &self, &signer, &why), STATUS_OK);
+    assert_int_equal(credentials_bootstrap_with(&member, &self, &signer, &why), STATUS_OK);
     people_free(&above);
     people_free(&below);
     assert_int_equal(certificate_read(buf_slice(&member.ca_certs), &authority), STATUS_OK);

@@ -27,7 +27,7 @@ static struct papers new_papers(void)
 struct papers people_found(const uint8_t cluster_id[CLUSTER_ID_LEN])
 {
     struct papers papers = new_papers();
-    CHECK(certificate_found(buf_slice(&papers.key), cluster_id, people_now_s(),
+    CHECK(certificate_create_ca(buf_slice(&papers.key), cluster_id, people_now_s(),
                             &papers.certificate) == STATUS_OK);
     return papers;
 }
@@ -44,7 +44,7 @@ static struct papers found_with(EVP_PKEY *key)
     buf_append(&papers.key, base, (size_t)len);
     BIO_free(text);
     EVP_PKEY_free(key);
-    CHECK(certificate_found(buf_slice(&papers.key), people_cluster, people_now_s(),
+    CHECK(certificate_create_ca(buf_slice(&papers.key), people_cluster, people_now_s(),
                             &papers.certificate) == STATUS_OK);
     return papers;
 }
