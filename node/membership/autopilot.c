@@ -33,7 +33,7 @@
  * repeated within this time. */
 #define RELIEF_NS (1000u * NS_PER_MS)
 
-_Static_assert(REPLICA_MEMBERS_MAX <= CONFIGURED_MEMBERS_MAX, "every member has a seat");
+_Static_assert(REPLICA_MEMBERS_MAX <= CONFIGURED_MEMBERS_MAX, "every member fits");
 
 /* A member that counts as unable to vote until `until_ns`, because autopilot_demote() was called
  * for it. */

@@ -31,7 +31,7 @@
 #include "fsm/base/check.h"
 #include "fsm/base/status.h"
 
-_Static_assert(RAFT_VERSION_NUMBER == 2201, "the cures were written and tested for libraft 0.22.1");
+_Static_assert(RAFT_VERSION_NUMBER == 2201, "the workarounds are for libraft 0.22.1");
 
 /* One bit for each workaround of a libraft defect (docs/libraft.md). The product enables all of
  * them; a test clears one to show the defect. */

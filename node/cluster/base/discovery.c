@@ -41,7 +41,7 @@
  * one for each member that reports the new version. */
 #define AGAIN_NS_MIN NS_PER_S
 
-_Static_assert(REPLICA_MEMBERS_MAX <= CONFIGURED_MEMBERS_MAX, "each has a seat");
+_Static_assert(REPLICA_MEMBERS_MAX <= CONFIGURED_MEMBERS_MAX, "every member fits");
 /* NOLINTNEXTLINE(misc-redundant-expression) */
 _Static_assert(PEER_FRAME_TABLE_LEN_MAX == PACKET_TABLE_LEN_MAX, "a table fits its frame");
 _Static_assert(CONFIG_NAME_LEN_MAX == MEMBER_NAME_LEN_MAX, "a name can be told");

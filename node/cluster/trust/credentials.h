@@ -3,7 +3,7 @@
  *   own      the key and the certificate of this node; never leave it
  *   trust    the CA certificates and the gossip keys; every member has them
  *   signing  the key of the cluster's CA. Voters and standbys have it, so that any leader
- *            can admit nodes. Empty elsewhere, and where operators sign certificates themselves.
+ *            can admit nodes. Empty on spares.
  *            Includes the anchor (anchor.h), if that stems from an earlier CA
  *
  * The same format is used for the node's file, of mode 0600, and, without `own`, for what one node
