@@ -1,4 +1,6 @@
 """A released commit: its build, and the record of what it exports and stores."""
+import contextlib
+import fcntl
 import json
 import os
 import re
@@ -18,6 +20,15 @@ REDIS_NAMESPACE = "redis:0"
 DAY_MS = 24 * 3600 * 1000
 
 
+@contextlib.contextmanager
+def locked(name):
+    """Cases that run at the same time share the sources and builds, so one at a time makes them."""
+    with open(os.path.join(os.environ["TENURE_BUILD"], f"releases-{name}.lock"), "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+@locked("source")
 def unpack(commit):
     """Returns a folder with the commit's source."""
     source = os.path.join(os.environ["TENURE_BUILD"], "releases", commit, "source")
@@ -32,6 +43,7 @@ def unpack(commit):
     return source
 
 
+@locked("build")
 def build(commit):
     """Builds the commit's programs and libraries, once; returns the folder that has them."""
     source = unpack(commit)
