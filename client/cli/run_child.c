@@ -197,10 +197,10 @@ static bool launch(struct child_run *run)
         close_gate(run);
         return run->lost;
     }
-    /* The command starts once the watch runs, or after the default timeout, because a later watch
-     * cannot tell a new grant to the same owner from a re-establishment. Meanwhile the lease is
-     * renewed, and with a short TTL the watchdog must be told. */
-    uint64_t end_ns = tenure_now_ns() + TENURE_DEADLINE_MS_DEFAULT * NS_PER_MS;
+    /* The command starts once the watch runs, because a later watch cannot tell a new grant to the
+     * same owner from a re-establishment. It waits 5 s or a sixth of the TTL at most. Meanwhile the
+     * lease is renewed, and with a short TTL the watchdog must be told. */
+    uint64_t end_ns = tenure_now_ns() + ahead_ns_of(plan->ttl_ms);
     do {
         look_at_lease(run);
     } while (!run->lost && tenure_now_ns() < end_ns &&
