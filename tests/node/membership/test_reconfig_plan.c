@@ -32,6 +32,7 @@ static void draw(struct picture *picture, const char *text)
         if (*at >= '1' && *at <= '9') {
             member = &picture->members[picture->view.count++];
             *member = (struct roles_member){.id = (uint64_t)(*at - '0'),
+                                            .role = ROLE_SPARE,
                                             .may_vote = true,
                                             .reachable = true,
                                             .caught_up = true};

@@ -85,7 +85,7 @@ static void expect_step(struct roles *roles, const struct roles_view *view, cons
     char found[32] = "";
     if (step.id != 0) {
         (void)snprintf(found, sizeof found, "%llu%c", (unsigned long long)step.id,
-                       "oSV"[step.role]);
+                       "-oSV"[step.role]);
     }
     if (strcmp(found, expected) != 0) {
         fail_msg("%s: \"%s\", expected \"%s\"", picture, found, expected);
