@@ -3,6 +3,7 @@
 Output is cmocka's, so that tests/summary counts each test; a case that cannot run here says why and
 is counted as skipped.
 """
+import glob
 import importlib.util
 import os
 import signal
@@ -10,12 +11,14 @@ import subprocess
 import sys
 import time
 import traceback
+from concurrent.futures import ThreadPoolExecutor
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PACKAGE = os.path.join(HERE, "..", "..", "client", "python")
 sys.path[:0] = [PACKAGE, os.path.join(HERE, "..", "cluster")]
 
 SKIPPED = 77
+SHARDS = 3
 
 
 class Report:
@@ -49,15 +52,27 @@ def missing(*modules):
 
 
 def case_client(rounds):
-    """Every test of client/python/tests."""
+    """Every test of client/python/tests, in several processes: they wait more than they compute."""
     if missing("pytest", "msgpack"):
         return SKIPPED
-    import pytest
-    options = ["-q", "-p", "no:cacheprovider", "--tb=short", os.path.join(PACKAGE, "tests")]
+
+    def run(shard):
+        return subprocess.run([sys.executable, "-B", __file__, "--shard", str(shard)], text=True,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
     for _ in range(rounds):
-        if pytest.main(options, plugins=[Report()]) != 0:
+        with ThreadPoolExecutor(SHARDS) as pool:
+            done = list(pool.map(run, range(SHARDS)))
+        print(*(shard.stdout for shard in done), sep="")
+        if any(shard.returncode != 0 for shard in done):
             return 1
     return 0
+
+
+def play_shard(shard):
+    """Runs every SHARDS-th file of the tests."""
+    import pytest
+    files = sorted(glob.glob(os.path.join(PACKAGE, "tests", "test_*.py")))[shard::SHARDS]
+    return pytest.main(["-q", "-p", "no:cacheprovider", "--tb=short", *files], plugins=[Report()])
 
 
 def case_types(rounds):
@@ -132,6 +147,8 @@ def short_rounds():
 def main():
     # ctest ends a hanging test by SIGTERM first: the nodes must not outlive it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    if sys.argv[1:2] == ["--shard"]:
+        sys.exit(play_shard(int(sys.argv[2])))
     cases = {name.removeprefix("case_"): function for name, function in globals().items()
              if name.startswith("case_")}
     counts = short_rounds()
