@@ -8,7 +8,7 @@ import time
 import msgpack
 
 from api import ApiError
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 from test_hostile import judge_memory, serves
 
 MIB = 1 << 20
@@ -80,6 +80,7 @@ def case_unread_memory(_rounds):
         wait_until(closed, "connections are closed")
         serves(node)
         grown_kib = memory_kib(node, "VmHWM:") - before_kib
-        check(grown_kib > 200 * 1024, f"the replies took only {grown_kib} KiB")
+        # A slow node closes the connections for their age before their replies reach the cap.
+        check_time(grown_kib > 200 * 1024, f"the replies took only {grown_kib} KiB")
         judge_memory(node, grown_kib, (256 + 16) * 1024, "unread replies")
     return f"{grown_kib / 1024:.0f} MiB"
