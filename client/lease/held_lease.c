@@ -176,9 +176,10 @@ static uint64_t renewal_after(const struct held_lease *lease, uint64_t after_ns)
     return lease->renew_ns + periods * period_ns;
 }
 
-/* Removes write `number` from the unresolved writes. If it was `answered`, also removes the writes
- * that had ended UNKNOWN before it was sent: the node holds back an owner's requests until such a
- * write is settled, so this answer reflects them. */
+/* Removes the request `number` from the list of writes whose effect on the lease is not known yet.
+ * If it was `answered`, also removes the writes that had ended UNKNOWN before it was sent: the node
+ * holds back an owner's requests until the effect of such a write is decided, so this answer
+ * reflects them. */
 static void close_open(struct held_lease *lease, uint64_t number, bool answered)
 {
     unsigned retained = 0;

@@ -28,7 +28,8 @@
 
 #include "fsm/types.h"
 
-/* The most unresolved writes that are tracked per lease. Beyond it, the two oldest are merged. */
+/* The most writes (acquires and renewals) of unknown effect that are tracked per lease. Beyond this
+ * number, the two oldest are merged into one. */
 #define HELD_LEASE_OPEN_MAX 8u
 
 enum held_lease_state {
@@ -43,17 +44,19 @@ enum held_lease_state {
 struct held_lease_open {
     uint64_t number;
     uint64_t until_ns;
-    /* If the write ended UNKNOWN: how many writes had been sent by then (held_lease.asked).
-     * Otherwise 0. */
+    /* 0 while this write awaits its answer. Once it has ended UNKNOWN: how many writes of the lease
+     * had been sent by then. Only the answer to a later write reflects this one's effect. */
     uint64_t ended;
 };
 
 struct held_lease {
     enum held_lease_state state;
     enum held_lease_state reported; /* the state that held_lease_news() last returned */
-    uint64_t reported_token;        /* the token that was reported with that state */
-    /* The token of a loss that has not been reported yet, or 0. The loss is reported even if the
-     * lease has been regained since. */
+    /* The fencing token that went with the state that held_lease_news() last returned. */
+    uint64_t reported_token;
+    /* The fencing token under which the lease was lost, if that loss has not been reported to the
+     * application yet; otherwise 0. The loss is reported even if the lease has been regained
+     * since. */
     uint64_t lost_token;
     /* The cluster has confirmed the loss, so no renewal can undo it. */
     bool is_final;
@@ -62,10 +65,14 @@ struct held_lease {
     uint64_t until_ns;        /* the lease's deadline according to the newest answer */
     uint64_t ttl_ms;
     uint64_t renew_ns;
-    uint64_t asked;                /* the number of writes sent so far; numbers the writes */
-    uint64_t asked_at_last_answer; /* the value of `asked` when the newest answer arrived */
-    /* The number of the last write sent before the lease was released. Answers to writes up to this
-     * one cannot revive the lease. */
+    /* How many writes (acquires and renewals) of this lease have been sent. Each write takes the
+     * new count as its sequence number. */
+    uint64_t asked;
+    /* How many writes (acquires and renewals) of this lease had been sent when the newest answer
+     * arrived. */
+    uint64_t asked_at_last_answer;
+    /* The sequence number of the last write (an acquire or a renewal) sent before the lease was
+     * released. Answers to writes up to this one cannot revive the lease. */
     uint64_t let_go;
     struct held_lease_open open[HELD_LEASE_OPEN_MAX];
     unsigned open_count;
@@ -96,15 +103,18 @@ struct held_lease_answer {
     struct slice owner;
 };
 
-/* Applies the answer to a write. The outcome UNKNOWN is handled as by held_lease_unknown(), and
- * UNAVAILABLE as by held_lease_not_done(). */
+/* Updates the lease's state and deadline from the node's answer to an acquire or a renewal. The
+ * outcome UNKNOWN is handled as by held_lease_unknown(), and UNAVAILABLE as by
+ * held_lease_not_done(). */
 void held_lease_answered(struct held_lease *lease, const struct held_lease_answer *answer);
 
-/* Records that write `number` ended UNKNOWN: it may have taken effect, or may do so later. A SAFE
- * lease is then in jeopardy. */
+/* Records that the write (an acquire or a renewal) with this sequence number ended UNKNOWN: it may
+ * have taken effect, or may do so later. A lease in state SAFE moves to JEOPARDY: still held, but
+ * in danger. */
 void held_lease_unknown(struct held_lease *lease, uint64_t number);
 
-/* Records that write `number` certainly had no effect. A SAFE lease is then in jeopardy. */
+/* Records that the write (an acquire or a renewal) with this sequence number certainly had no
+ * effect. A lease in state SAFE moves to JEOPARDY: still held, but in danger. */
 void held_lease_not_done(struct held_lease *lease, uint64_t number);
 
 /* Gives the lease up, for a release. From now on it is not held, however the release ends. */

@@ -14,20 +14,23 @@
 struct release {
     struct slice ns;
     struct slice key;
-    bool named;     /* the caller has given `token` */
+    /* True if the caller has chosen the fencing token to release. If false, the keeper's own token
+     * for the key is used. */
+    bool named;
     uint64_t token; /* release only a lease with this token; 0 matches no lease */
 
-    /* The keeper's entry for the key, closed until release_end(). NULL if the release does not
-     * concern the keeper's lease. */
+    /* The keeper's record of the key's lease, which may be neither acquired nor renewed until
+     * release_end(). NULL if the release does not concern the keeper's lease. */
     struct lease_set_entry *entry;
     /* An acquire of this key ended UNKNOWN, so the lease may have a later token than we know. */
     bool unsettled;
 };
 
-/* Chooses the token for a release, and closes the keeper's entry if the release concerns it. Call
- * it when lease_set_busy() is false, or is true only because of other keys of the same call.
- * Returns false if no token was named and the key has a reservation's teardown marker; the caller
- * then sends nothing and does not call release_end(). */
+/* Chooses the fencing token that a release sends. If the release concerns the keeper's own lease,
+ * also blocks acquires and renewals of that lease until release_end(). Call it when
+ * lease_set_busy() is false, or is true only because of other keys of the same call. Returns false
+ * if the caller named no token and this process holds a teardown marker on the key
+ * (lease_set_is_claimed()); the caller then sends nothing and does not call release_end(). */
 bool release_begin(struct lease_set *lease_set, struct release *release);
 
 /* Returns true if the release was refused because our own lease has a later token, from an acquire

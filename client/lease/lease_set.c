@@ -185,10 +185,11 @@ static uint64_t token_in(const struct outcome *outcome)
     return max_u64(outcome->token, outcome->holder.token);
 }
 
-/* Applies an answer to the lease. If the answer extends the lease, also moves the deadlines of the
- * unresolved writes forward. Such a write is assumed to take effect when sent, but it may wait at
- * the node for longer than its TTL. If it ran before this extension, it no longer matters; if it
- * runs later, the lease lasts for its TTL from then on. */
+/* Applies the node's answer to the lease. If the answer extends the lease, also postpones the
+ * deadlines that are assumed for other writes (acquires and renewals) whose effect is not known
+ * yet. Such a write is assumed to take effect when sent, but it may wait at the node for longer
+ * than its TTL. If it ran before this extension, it no longer matters; if it runs later, the lease
+ * lasts for its TTL from then on. */
 static void take_answer(struct lease_set_entry *entry, const struct held_lease_answer *answer)
 {
     enum outcome_kind kind = answer->outcome->kind;
@@ -237,8 +238,9 @@ static void meet(struct lease_set_entry *entry, const struct held_lease_answer *
     }
 }
 
-/* Records that the key was not ours at `position`, if an acquire is in flight: its grant may turn
- * out to be older. */
+/* Remembers that the key was not ours at log position `position`, if an acquire of it is in flight.
+ * If that acquire's grant turns out to be from before this position, a renewal verifies it at
+ * once. */
 static void suspect_grants(struct lease_set_entry *entry, struct position position)
 {
     if (entry->acquires > 0 && held_lease_is_later(position, entry->suspected_at)) {
@@ -254,8 +256,9 @@ static void note_absent(struct lease_set_entry *entry, const struct held_lease_a
     }
 }
 
-/* Clears `unsettled` on a definite answer to a write sent after the UNKNOWN one ended, because that
- * answer reflects whatever the UNKNOWN write did. */
+/* Clears entry->unsettled, the note that an earlier write ended UNKNOWN and may have changed the
+ * token, if write `number` was sent after that and has a definite outcome. Such an outcome reflects
+ * whatever the UNKNOWN write did. */
 static void note_settled(struct lease_set_entry *entry, uint64_t number,
                          const struct outcome *outcome)
 {
@@ -266,8 +269,9 @@ static void note_settled(struct lease_set_entry *entry, uint64_t number,
 
 /* --- acquiring -------------------------------------------------------------------------------- */
 
-/* A reserved key is refused at once even while its entry is closed: waiting would end in the same
- * answer. */
+/* Returns whether an acquire of the key may begin, must wait, or is refused because this process
+ * has reserved the key for a teardown. A reserved key is refused at once even while it is being
+ * released: waiting would end in the same answer. */
 enum lease_set_admission lease_set_admission(const struct lease_set *lease_set, struct slice ns,
                                              struct slice key)
 {
@@ -514,7 +518,8 @@ static bool is_ours_regranted(const struct lease_set_entry *entry, const struct 
 }
 
 /* Returns the token of a leftover lease, or 0. A leftover is ours according to `outcome`, but this
- * process no longer relies on it, because the answer came after the deadline or a drop. */
+ * process no longer relies on it, because the answer came after the deadline or after the lost
+ * lease was discarded. */
 static uint64_t leftover_of(const struct lease_set_entry *entry, const struct outcome *outcome,
                             bool ours)
 {
@@ -607,8 +612,8 @@ void lease_set_suspect(struct lease_set *lease_set, struct slice ns, struct slic
     }
 }
 
-/* The loss is applied as the answer to a write sent now, so that answers to earlier writes cannot
- * override it. */
+/* Handles a report that another owner was granted the key. The loss is applied as if it were the
+ * answer to a request sent now, so that answers to earlier requests cannot override it. */
 void lease_set_taken(struct lease_set *lease_set, const struct lease_set_loss *loss,
                      uint64_t now_ns)
 {

@@ -41,35 +41,53 @@
 /* How far this process has got in reserving a key for a teardown. */
 enum entry_mark {
     ENTRY_MARK_NONE,
-    ENTRY_MARK_ASKED,    /* the application is being asked if the key is idle; acquires wait */
-    ENTRY_MARK_RESERVED, /* the key is reserved; this process's acquires are refused */
-    ENTRY_MARK_CLAIMED,  /* the cluster holds our teardown marker; releases are refused too */
+    /* Before a teardown, the application is being asked whether the key is idle. This process's
+     * acquires of the key wait for the answer. */
+    ENTRY_MARK_ASKED,
+    /* This process has reserved the key for a teardown, and refuses its own acquires of it. */
+    ENTRY_MARK_RESERVED,
+    /* The cluster has granted this process a teardown marker on the key. The process refuses its
+     * own acquires of the key, and releases that name no token. */
+    ENTRY_MARK_CLAIMED,
 };
 
 /* The leases with one namespace and TTL, which can be renewed in one call. */
 struct renew_group {
-    struct tree_node node; /* in lease_set.groups */
-    struct heap_node turn; /* in lease_set.turns */
-    struct buf id;         /* the key in lease_set.groups: TTL and namespace */
+    /* Links this group into lease_set.groups, the tree of all renewal groups. */
+    struct tree_node node;
+    /* Links this group into lease_set.turns, the heap that orders the groups by their next
+     * renewal. */
+    struct heap_node turn;
+    /* The group's TTL and namespace, encoded as its key in the tree of all renewal groups. */
+    struct buf id;
     uint64_t ttl_ms;
-    struct heap due; /* the group's entries, ordered by due_ns; never empty */
+    /* The group's leases, ordered by when their next renewal is due. Never empty. */
+    struct heap due;
 };
 
 struct lease_set_entry {
-    /* Each heap node is next to its sort key, so that a step in a large heap misses the cache once,
-     * not twice. */
-    struct heap_node end; /* in lease_set.ends */
-    uint64_t end_ns;      /* the lease's local deadline; UINT64_MAX if it is not held */
-    struct heap_node due; /* in group->due */
-    uint64_t due_ns;      /* when the next renewal is due */
+    /* Links this entry into lease_set.ends, the heap of leases ordered by deadline. The node is
+     * next to its sort key, so that a step in a large heap misses the cache once, not twice. */
+    struct heap_node end;
+    uint64_t end_ns; /* the lease's local deadline; UINT64_MAX if it is not held */
+    /* Links this entry into its renewal group's heap, which orders leases by their next renewal. */
+    struct heap_node due;
+    uint64_t due_ns; /* when the next renewal is due */
 
-    struct tree_node node;     /* in lease_set.all */
-    struct list news;          /* in lease_set.news */
-    struct list late;          /* in lease_set.late */
-    struct renew_group *group; /* the lease's renewal group; NULL if it was never granted */
+    /* Links this entry into lease_set.all, the tree of all entries by namespace and key. */
+    struct tree_node node;
+    /* Links this entry into lease_set.news while it has an event to report to the application. */
+    struct list news;
+    /* Links this entry into lease_set.late, the queue of leases to release because the cluster
+     * granted them after this process had stopped relying on them. */
+    struct list late;
+    /* The leases with the same namespace and TTL, with which this one is renewed. NULL if the lease
+     * was never granted. */
+    struct renew_group *group;
     struct held_lease lease;
-    struct buf id;   /* the namespace and the key, each terminated by NUL */
-    struct slice ns; /* `ns` and `key` point into `id` */
+    struct buf id; /* the namespace and the key, each terminated by NUL */
+    /* The lease's namespace. The bytes belong to this entry's `id` buffer. */
+    struct slice ns;
     struct slice key;
     /* The lease's metadata. It and `identity` are sent again to re-establish a lease that the
      * cluster has lost. */
@@ -81,24 +99,37 @@ struct lease_set_entry {
     /* The latest log position at which we learned, during an acquire, that the key was granted to
      * our owner name. That grant may be another process's. */
     struct position regranted;
-    /* The token of the newest grant, which set `meta` and `identity`. */
+    /* The fencing token of the newest grant to one of our acquires. Only a grant with a larger
+     * token replaces the stored metadata and identity. */
     uint64_t granted;
-    uint64_t named;           /* the largest token, of any owner, that an answer has named */
-    struct position named_at; /* the log position of the last answer that named that token */
-    uint64_t open_ttl_ms;     /* the smallest TTL among the unresolved writes */
-    uint64_t slot_ns;         /* the time on the renewal schedule that was last served */
+    /* The largest fencing token, ours or another owner's, that any answer about this key has
+     * contained. */
+    uint64_t named;
+    /* The log position of the last answer that contained the largest fencing token seen so far for
+     * this key. */
+    struct position named_at;
+    /* The smallest TTL sent in an acquire or a renewal of this lease since the last time that no
+     * such request was awaiting its result. */
+    uint64_t open_ttl_ms;
+    /* When the lease was last requested or renewed, or when that renewal was due if it was sent
+     * early. The next regular renewal is the first scheduled time after this one. */
+    uint64_t slot_ns;
     /* When to renew ahead of schedule, as after a failure; 0: no need. */
     uint64_t retry_ns;
     uint64_t epoch;
     uint64_t token; /* the token to send in renewals and releases */
-    /* Nonzero while a write that ended UNKNOWN may have drawn a new token: the number of writes
-     * sent by then. A definite answer to a later write resets it to 0. */
+    /* Nonzero while a write that ended UNKNOWN may have given the lease a fencing token that we do
+     * not know. The value is how many writes (acquires and renewals) had been sent by then; a
+     * definite answer to a later write resets it to 0. */
     uint64_t unsettled;
-    uint64_t renewal; /* the write number of the renewal in flight; 0: none */
+    /* The sequence number, from held_lease_ask(), of the renewal in flight; 0 if there is none. */
+    uint64_t renewal;
     /* The token of a lease that the cluster gave us after we had stopped relying on it, and that
      * must be released; 0 if there is none. */
     uint64_t leftover;
-    bool restoring;    /* the renewal in flight re-establishes the lease */
+    /* True if the renewal in flight asks the cluster to re-establish the lease, which the cluster
+     * has lost while this process still relied on it. */
+    bool restoring;
     bool lapsed;       /* the cluster has lost the lease; the next renewal re-establishes it */
     unsigned acquires; /* the number of acquires of this key in flight */
     /* True while the lease is being released or dropped. It may then be neither acquired nor
@@ -108,13 +139,19 @@ struct lease_set_entry {
 };
 
 struct lease_set {
-    struct tree all;    /* all entries, by namespace and key */
-    struct heap ends;   /* all entries, ordered by their deadline (end_ns) */
-    struct list news;   /* entries with an event to report, oldest first */
-    struct list late;   /* entries whose `leftover` lease is waiting to be released */
+    struct tree all;  /* all entries, by namespace and key */
+    struct heap ends; /* all entries, ordered by their deadline (end_ns) */
+    struct list news; /* entries with an event to report, oldest first */
+    /* The entries with a lease that waits to be released, because the cluster granted it after this
+     * process had stopped relying on it. */
+    struct list late;
     struct tree groups; /* the renewal groups, by TTL and namespace */
-    struct heap turns;  /* the groups, by the due_ns of their first lease */
-    uint64_t epoch;     /* the last epoch that was given to an entry */
+    /* The renewal groups (leases with one namespace and TTL), ordered by their earliest due
+     * renewal. */
+    struct heap turns;
+    /* The last epoch given to an entry. An entry gets a new epoch (a serial number) whenever an
+     * acquire of its key begins or ends, which makes earlier reports of a loss obsolete. */
+    uint64_t epoch;
 };
 
 void lease_set_init(struct lease_set *lease_set);
@@ -133,7 +170,9 @@ bool lease_set_believes(const struct lease_set_entry *entry, uint64_t now_ns);
 
 enum lease_set_admission {
     LEASE_SET_ADMISSION_FREE, /* an acquire of the key may begin */
-    LEASE_SET_ADMISSION_WAIT, /* wait until a release, drop or idle check of the key ends */
+    /* An acquire of the key must wait: its lease is being released or discarded, or the application
+     * is being asked whether the key is idle. */
+    LEASE_SET_ADMISSION_WAIT,
     LEASE_SET_ADMISSION_RESERVED,
 };
 
@@ -169,11 +208,12 @@ void lease_set_not_acquired(struct lease_set *lease_set, struct lease_set_entry 
 /* --- Releasing. lease_release.h decides which releases concern the lease. */
 
 /* Returns true if a release of the key must wait: an acquire or re-establishment is in flight and
- * could reach the node after the release, or the entry is already closed. */
+ * could reach the node after the release, or the lease is already being released or discarded. */
 bool lease_set_busy(const struct lease_set *lease_set, struct slice ns, struct slice key);
 
-/* Call before sending a release. The entry is `closed`, and the lease counts as not held, until
- * lease_set_released(). */
+/* Begins a release of the key; call it before sending the request. Returns the key's entry, which
+ * is created if necessary. Until lease_set_released(), the lease counts as not held and is neither
+ * acquired nor renewed. */
 struct lease_set_entry *lease_set_release(struct lease_set *lease_set, struct slice ns,
                                           struct slice key);
 
@@ -188,21 +228,25 @@ void lease_set_released(struct lease_set *lease_set, struct lease_set_entry *ent
  *               └─ not idle ─┴─ no marker ────────►
  */
 
-/* Begins a reservation: marks the key ASKED, so that acquires wait while the caller checks whether
- * it is idle. The entry stays valid until lease_set_unreserve(). Returns NULL if the key is being
- * acquired or is already marked. */
+/* Begins reserving the key for a teardown: this process's acquires of it wait while the caller
+ * checks whether it is idle. Returns the key's entry, which stays valid until
+ * lease_set_unreserve(), or NULL if the key is being acquired or another reservation of it has
+ * begun. */
 struct lease_set_entry *lease_set_ask_idle(struct lease_set *lease_set, struct slice ns,
                                            struct slice key);
 void lease_set_reserve(struct lease_set *lease_set, struct lease_set_entry *entry);
 void lease_set_unreserve(struct lease_set *lease_set, struct lease_set_entry *entry);
 
-/* Ends the claim of a teardown marker for a reserved key, whose entry the caller had closed with
- * lease_set_release(). If the marker was granted, the entry becomes CLAIMED. Otherwise the answer
- * updates the lease as an acquire's would. answer->number is ignored. */
+/* Applies the node's answer to the claim of a teardown marker, on a key that this process has
+ * reserved for a teardown. The caller must have blocked the lease's renewals with
+ * lease_set_release(); this call ends that. If the marker was granted, entry->mark becomes
+ * ENTRY_MARK_CLAIMED. Otherwise the answer updates the lease as an acquire's would. answer->number
+ * is ignored. */
 void lease_set_claimed(struct lease_set *lease_set, struct lease_set_entry *entry,
                        const struct held_lease_answer *answer, uint64_t now_ns);
 
-/* Returns true if this process holds a teardown marker on the key through a reservation. */
+/* Returns true if this process has reserved the key for a teardown and has been granted the
+ * teardown marker. */
 bool lease_set_is_claimed(const struct lease_set *lease_set, struct slice ns, struct slice key);
 
 /* --- Renewing. */
@@ -246,7 +290,8 @@ void lease_set_suspect_all(struct lease_set *lease_set, uint64_t now_ns);
 struct lease_set_loss {
     struct slice ns;
     struct slice key;
-    struct slice owner; /* the new holder; `token` is its token */
+    /* The owner that now holds the key. */
+    struct slice owner;
     uint64_t token;
     struct position position;
 };
@@ -269,9 +314,10 @@ uint64_t lease_set_due_ns(const struct lease_set *lease_set);
 /* --- Releasing leftovers: leases that the cluster gave us after this process had stopped relying
  * on them. Unreleased, such a lease would block other owners for its whole TTL. */
 
-/* Picks up to `entries_max` entries of one namespace, and returns how many. The caller releases
- * each under its token `leftover`, and acquires of those keys wait meanwhile. It then calls
- * lease_set_late_ended() once for each, even on failure: an unreleased lease expires by itself. */
+/* Picks up to `entries_max` leases of one namespace that the cluster granted after this process had
+ * stopped relying on them, and returns how many. The caller releases each under the token in
+ * entry->leftover, and acquires of those keys wait meanwhile. It then calls lease_set_late_ended()
+ * once for each, even on failure: an unreleased lease expires by itself. */
 unsigned lease_set_late(struct lease_set *lease_set, struct lease_set_entry **out_entry,
                         unsigned entries_max);
 void lease_set_late_ended(struct lease_set *lease_set, struct lease_set_entry *entry);
@@ -279,10 +325,13 @@ void lease_set_late_ended(struct lease_set *lease_set, struct lease_set_entry *e
 /* --- Reporting events. */
 
 struct lease_set_event {
-    struct lease_set_entry *entry; /* borrowed until the next call */
+    /* The lease that the event is about. Borrowed until the next call on the lease set. */
+    struct lease_set_entry *entry;
     enum held_lease_state state;
     uint64_t token;
-    uint64_t present_token; /* for a final loss: the key's later token, if known; else 0 */
+    /* If the cluster has confirmed the loss of the lease: the larger fencing token under which the
+     * key was granted since, if known. Otherwise 0. */
+    uint64_t present_token;
     uint64_t epoch;
     bool is_final;
 };
@@ -295,9 +344,10 @@ bool lease_set_news(struct lease_set *lease_set, uint64_t now_ns,
  * deadline of a lease, or UINT64_MAX if no lease is held. */
 uint64_t lease_set_news_ns(const struct lease_set *lease_set);
 
-/* Begins dropping a lost lease, given the `epoch` of the event that reported the loss. Returns the
- * entry, which is `closed` until lease_set_dropped() removes it. Returns NULL if the event is
- * obsolete, or if the key is held, being acquired or already closed. */
+/* Begins discarding a lost lease; `epoch` is the serial number in the event that reported the loss.
+ * Returns the entry, whose key may be neither acquired nor renewed until lease_set_dropped().
+ * Returns NULL if an acquire has begun or ended since that event, or if the key is unknown, held,
+ * or being acquired, released or discarded. */
 struct lease_set_entry *lease_set_drop(struct lease_set *lease_set, struct slice ns,
                                        struct slice key, uint64_t epoch);
 void lease_set_dropped(struct lease_set *lease_set, struct lease_set_entry *entry);

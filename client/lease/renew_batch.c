@@ -137,7 +137,9 @@ uint64_t lease_set_due_ns(const struct lease_set *lease_set)
     return group != NULL ? first_of(group)->due_ns : UINT64_MAX;
 }
 
-/* A key that is being acquired is skipped until the acquire ends, since it may be granted again. */
+/* Picks leases to release because the cluster granted them after this process had stopped relying
+ * on them, and returns how many. A key that is being acquired is skipped until the acquire ends,
+ * since it may be granted again. */
 unsigned lease_set_late(struct lease_set *lease_set, struct lease_set_entry **out_entry,
                         unsigned entries_max)
 {

@@ -19,9 +19,10 @@ void renew_batch_leave(struct lease_set *lease_set, struct lease_set_entry *entr
 void renew_batch_schedule(struct lease_set *lease_set, struct lease_set_entry *entry,
                           uint64_t due_ns);
 
-/* Returns the renewal group from which to fill `batch`: that of its entries or, for an empty batch,
- * the group that is due first. Returns NULL if there is none, or if nothing is due for an empty
- * batch without `joins`. */
+/* Returns the renewal group (leases with one namespace and TTL) from which to fill `batch`: the
+ * group of the leases already in it or, for an empty batch, the group that is due first. Returns
+ * NULL if there is no group, or if the batch is empty, nothing is due yet, and batch->joins does
+ * not allow early renewals. */
 const struct renew_group *renew_batch_of_batch(const struct lease_set *lease_set,
                                                const struct lease_set_batch *batch,
                                                uint64_t now_ns);
