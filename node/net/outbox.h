@@ -12,25 +12,29 @@ struct outbox;
 struct outbox *outbox_create(const struct transport *transport);
 void outbox_destroy(struct outbox *outbox);
 
-/* Record that the link to a peer came up or broke. Repeating either call is harmless. */
+/* Records that the link to a peer has come up; outbox_peer_down() records that it broke. Repeating
+ * either call is harmless. */
 void outbox_peer_up(struct outbox *outbox, uint64_t peer_id);
 void outbox_peer_down(struct outbox *outbox, uint64_t peer_id);
 bool outbox_is_linked(const struct outbox *outbox, uint64_t peer_id);
 
-/* The ids of the linked peers. Their order changes when a link breaks. */
+/* Returns the number of linked peers. outbox_peer() returns their ids by index, in an order that
+ * changes when a link breaks. */
 uint32_t outbox_peer_count(const struct outbox *outbox);
 uint64_t outbox_peer(const struct outbox *outbox, uint32_t idx);
 
 /* Clears and returns the buffer for the next frame's payload. */
 struct buf *outbox_frame(struct outbox *outbox);
 
-/* Clears and returns a second buffer, for an API message that the next frame will contain. */
+/* Clears and returns a buffer, separate from that of outbox_frame(), in which to encode an API
+ * message that the next frame will contain. */
 struct buf *outbox_message(struct outbox *outbox);
 
-/* Sends the payload in the frame buffer. False: no link or a full queue; the frame is dropped. */
+/* Sends the payload that the caller has encoded into outbox_frame(); a `bulk` frame waits behind
+ * all others. Returns false, and drops the frame, if there is no link or its queue is full. */
 bool outbox_send(struct outbox *outbox, uint64_t peer_id, enum frame_type type, bool bulk);
 
-/* Returns true while bytes from an earlier loop turn are still queued for the peer. */
+/* Returns true while bytes from an earlier event loop iteration are still queued for the peer. */
 bool outbox_is_backlogged(const struct outbox *outbox, uint64_t peer_id);
 
 /* Returns true if the peer is linked, but this node has not yet reached it at its advertised

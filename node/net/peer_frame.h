@@ -14,26 +14,31 @@
 #include "fsm/base/status.h"
 #include "fsm/types.h"
 
-/* The maximum size in bytes of a forwarded command: one part of a request, which fits a log
- * entry. */
+/* The maximum size in bytes of a command that a node forwards to the leader. A command must fit one
+ * log entry. */
 #define PEER_FRAME_COMMAND_LEN_MAX ENTRY_LEN_MAX
 
 /* The maximum size in bytes of a query's request, its reply, or a forwarded command's result. */
 #define PEER_FRAME_MESSAGE_LEN_MAX MESSAGE_LEN_MAX
-#define PEER_FRAME_ADDRESS_LEN_MAX 127u /* host:port */
-#define PEER_FRAME_PEERS_MAX       1024u
-#define PEER_FRAME_TABLE_LEN_MAX   (256u * 1024u)
 
-/* The value of a frame's `left_ms` for a request without a deadline, such as a settle command. */
+/* The maximum length in bytes of a node's address (host:port) in a frame. */
+#define PEER_FRAME_ADDRESS_LEN_MAX 127u
+
+#define PEER_FRAME_PEERS_MAX     1024u
+#define PEER_FRAME_TABLE_LEN_MAX (256u * 1024u)
+
+/* The value that a forwarded request carries as its remaining time (`left_ms`) if it has no
+ * deadline. */
 #define PEER_FRAME_NO_DEADLINE UINT32_MAX
 
 /* FORWARD: a node passes one command to the leader of a given term. */
 struct frame_forward {
     /* Increases with each FORWARD frame of the sender, so that the leader can detect duplicates. */
     uint64_t number;
-    uint64_t ticket;  /* the sender's id for this request; echoed in the reply */
-    uint32_t attempt; /* which attempt at that ticket this is; echoed in the reply */
-    uint64_t term;    /* the term of the leader that should execute the command */
+    uint64_t ticket; /* the sender's id for this request; echoed in the reply */
+    /* Which attempt at sending this request this is. Echoed in the reply. */
+    uint32_t attempt;
+    uint64_t term; /* the term of the leader that should execute the command */
     /* Milliseconds from receipt until the command's deadline, or PEER_FRAME_NO_DEADLINE. */
     uint32_t left_ms;
     struct slice command;
@@ -43,7 +48,8 @@ struct frame_forward_reply {
     uint64_t ticket;
     uint32_t attempt;
     enum status status;
-    struct slice result; /* the encoded struct result; only with STATUS_OK */
+    /* The encoded result of applying the forwarded command. Present only with STATUS_OK. */
+    struct slice result;
 };
 
 struct frame_read_point {
@@ -54,7 +60,9 @@ struct frame_read_point {
 struct frame_read_point_reply {
     uint64_t ticket;
     enum status status;
-    uint64_t index; /* the read point's log index; valid only with STATUS_OK */
+    /* The log index that the requester must have applied before it serves a linearizable read.
+     * Valid only with STATUS_OK. */
+    uint64_t index;
     uint64_t clock_ms;
 };
 
@@ -70,14 +78,17 @@ struct frame_query {
 struct frame_query_reply {
     uint64_t ticket;
     enum status status;
-    struct slice reply; /* encoded as in the local API; only with STATUS_OK */
+    /* The reply to the forwarded read, encoded as in the API between a client and its node. Present
+     * only with STATUS_OK. */
+    struct slice reply;
 };
 
 /* LEADER: the leader and term that the sender knows of. A leader sends this about itself. */
 struct frame_leader {
     uint64_t term;
-    uint64_t leader_id; /* 0: unknown */
-    bool serving;       /* the leader has applied an entry of its own term */
+    /* The id of the leader that the sender knows of; 0 if it knows none. */
+    uint64_t leader_id;
+    bool serving; /* the leader has applied an entry of its own term */
 };
 
 /* Bits of frame_health.conditions. A receiver ignores those that it does not know. */
@@ -101,8 +112,9 @@ struct frame_health {
     uint8_t voters_linked;  /* from a voter: how many voters it has a link to, plus itself */
     uint8_t members_linked; /* from a voter: how many members it has a link to, plus itself */
 
-    /* True if the report includes `conditions` and `voters_wanted`. Release 0.2.0 ignores a report
-     * of that length, so a node sends each report in both forms. */
+    /* True if the report has the longer form, which adds the sender's problems and the configured
+     * number of voters. Release 0.2.0 ignores a report of that length, so a node sends each report
+     * in both forms. */
     bool extended;
     uint16_t conditions;   /* the sender's problems, as bits of enum frame_condition */
     uint8_t voters_wanted; /* from a leader: the configured number of voters */
@@ -111,8 +123,9 @@ struct frame_health {
 /* One entry of a PEERS frame, in which the leader lists each node's role and address. */
 struct frame_peer {
     uint64_t id;
-    uint8_t role;         /* enum role of fsm/role.h; any other number counts as ROLE_NONE */
-    struct slice address; /* 1..PEER_FRAME_ADDRESS_LEN_MAX bytes */
+    uint8_t role; /* enum role of fsm/role.h; any other number counts as ROLE_NONE */
+    /* The node's address as host:port, in 1 to PEER_FRAME_ADDRESS_LEN_MAX bytes. */
+    struct slice address;
 };
 
 /* ADMIT: a node asks the leader to add it to the cluster. A node that is not the leader replies
@@ -124,13 +137,15 @@ struct frame_admit {
 
 struct frame_admit_reply {
     enum status status;
-    uint64_t leader_id;   /* 0: unknown */
+    /* The id of the leader that the sender knows of; 0 if it knows none. */
+    uint64_t leader_id;
     struct slice address; /* the leader's address; empty if unknown */
 };
 
 /* DIGEST: a hash of the sender's whole state after it applied the log entry at `index`. */
 struct frame_digest {
-    uint64_t index; /* a log index, at least 1 */
+    /* The index of the last log entry that the hashed state includes; at least 1. */
+    uint64_t index;
     uint64_t digest;
 };
 
@@ -147,7 +162,8 @@ struct frame_gossip {
     struct slice table;
 };
 
-/* Sizes in bytes of the fields of the JOIN, JOIN_REPLY, TRUST_ASK and TRUST frames. */
+/* The size in bytes of a join token's secret in a JOIN frame. The constants after it limit the
+ * other fields of the frames that carry certificates and keys. */
 #define PEER_FRAME_SECRET_LEN          16u
 #define PEER_FRAME_REQUEST_LEN_MAX     960u
 #define PEER_FRAME_CERTIFICATE_LEN_MAX 8192u
@@ -167,10 +183,11 @@ struct frame_join {
  * leader's id and address. */
 struct frame_join_reply {
     enum status status;
-    uint64_t leader_id;   /* 0: unknown */
+    /* The id of the leader that the sender knows of; 0 if it knows none. */
+    uint64_t leader_id;
     struct slice address; /* the leader's address; empty if unknown */
-    /* The reason for a refusal; set unless the status is STATUS_OK. The fields below are set only
-     * with STATUS_OK. */
+    /* The reason why the join was refused; set unless the status is STATUS_OK. A refusal carries no
+     * cluster identity, certificate or keys. */
     struct slice why;
     struct cluster_identity identity;
     struct slice certificate;
@@ -223,8 +240,8 @@ enum reconfig_state {
     RECONFIG_STATE_UNDER_WAY = 3, /* accepted but not finished; the requester asks again */
 };
 
-/* RECONFIG: a request for the leader's reconfig_validate(). A member may send a LEAVE only for
- * itself. */
+/* RECONFIG: a node asks the leader to transfer the leadership, or to remove or replace a member. A
+ * member may also ask to leave, but only for itself. */
 struct frame_reconfig {
     uint64_t ticket;
     struct reconfig_request request;
@@ -232,11 +249,14 @@ struct frame_reconfig {
 
 struct frame_reconfig_reply {
     uint64_t ticket;
-    /* STATUS_OK, a refusal from reconfig_validate(), or the reason why the replying node cannot
-     * validate the request. */
+    /* STATUS_OK, the leader's reason for refusing the change, or the reason why the replying node
+     * cannot validate the request. */
     enum status status;
-    enum reconfig_state state; /* valid only with STATUS_OK */
-    struct slice text;         /* printable ASCII, shorter than RECONFIG_TEXT_LEN */
+    /* How far the requested change has got. Valid only if the reply's status is STATUS_OK. */
+    enum reconfig_state state;
+    /* The leader's explanation for the operator, in printable ASCII; shorter than
+     * RECONFIG_TEXT_LEN. */
+    struct slice text;
 };
 
 /* ROLE: the leader notifies a node that does not receive the log whether it is a member. */

@@ -20,14 +20,18 @@ enum frame_type {
     FRAME_TYPE_PING = 4,    /* a keepalive; a link silent for 300 ms is suspect, for 2 s dead */
     FRAME_TYPE_JOIN = 5,    /* sent instead of HELLO by a joining node, to request a certificate */
     FRAME_TYPE_JOIN_REPLY = 6,
-    FRAME_TYPE_REST = 7, /* a ping from an idle node, whose silence is suspect only after 600 ms */
+    /* A ping that also announces that the sender is idle and pings less often, so the receiver
+     * reports it silent only after 600 ms. */
+    FRAME_TYPE_REST = 7,
     /* Detects two processes with one node id (twin.h). Sent only to a peer whose hello had an
      * uptime. */
     FRAME_TYPE_TWIN = 8,
     FRAME_TYPE_REPLICA = 16,
     FRAME_TYPE_FORWARD = 17, /* a command forwarded to the leader of a term */
     FRAME_TYPE_FORWARD_REPLY = 18,
-    FRAME_TYPE_READ_POINT = 19, /* asks the leader for a read point */
+    /* Asks the leader for the log index that the sender must apply before it serves a linearizable
+     * read (Raft's read index). */
+    FRAME_TYPE_READ_POINT = 19,
     FRAME_TYPE_READ_POINT_REPLY = 20,
     FRAME_TYPE_QUERY = 21, /* a read that a node without a log forwards to be answered for it */
     FRAME_TYPE_QUERY_REPLY = 22,
@@ -35,11 +39,16 @@ enum frame_type {
     FRAME_TYPE_PEERS = 24,  /* from the leader: the members and their roles */
     FRAME_TYPE_ADMIT = 25,  /* a new node asks to be added */
     FRAME_TYPE_ADMIT_REPLY = 26,
-    FRAME_TYPE_DIGEST = 27,    /* a hash of the sender's whole state at a log index */
-    FRAME_TYPE_GOSSIP = 28,    /* the sender's complete gossip table of members */
-    FRAME_TYPE_TRUST_ASK = 29, /* says which cluster keys the sender has, and what it requests */
-    FRAME_TYPE_TRUST = 30,     /* keys and certificates */
-    FRAME_TYPE_RECONFIG = 31,  /* asks the leader to reconfigure a member */
+    FRAME_TYPE_DIGEST = 27, /* a hash of the sender's whole state at a log index */
+    FRAME_TYPE_GOSSIP = 28, /* the sender's complete gossip table of members */
+    /* Reports which version of the cluster's keys the sender has, and may request a new certificate
+     * or a key rotation. */
+    FRAME_TYPE_TRUST_ASK = 29,
+    /* Delivers the cluster's keys to a member, and a new certificate if it has requested one. */
+    FRAME_TYPE_TRUST = 30,
+    /* Asks the leader to transfer the leadership, to remove or replace a member, or to let the
+     * sender leave. */
+    FRAME_TYPE_RECONFIG = 31,
     FRAME_TYPE_RECONFIG_REPLY = 32,
     FRAME_TYPE_ROLE = 33, /* from the leader: the receiver is a spare, or is not a member */
 };
@@ -58,8 +67,9 @@ struct transport {
     bool (*send)(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk,
                  struct slice payload);
 
-    /* Returns true while bytes from an earlier loop turn are still queued for this peer, so a new
-     * frame would wait behind them. It becomes false in a later turn, or the link breaks. */
+    /* Returns true while bytes from an earlier event loop iteration are still queued for this peer,
+     * so a new frame would wait behind them. It becomes false in a later iteration, or the link
+     * breaks. */
     bool (*waits)(void *ctx, uint64_t peer_id);
 
     /* Returns true if the peer has connected to this node, but this node has not yet reached the

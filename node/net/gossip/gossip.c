@@ -22,10 +22,14 @@ struct gossip {
     struct gossip_callbacks callbacks;
     uv_udp_t socket;
     struct loop_timer *timer;
-    struct swim *swim; /* `swim` and `seal` are NULL before gossip_begin() */
+    /* The state of the SWIM membership protocol. NULL before gossip_begin(), as is `seal`, the
+     * encryption state. */
+    struct swim *swim;
     struct seal *seal;
     uint64_t self_id;
-    bool dual_stack; /* bound to [::]: IPv4 addresses are mapped */
+    /* True if the socket is bound to [::], so IPv4 destinations must be written as IPv4-mapped IPv6
+     * addresses. */
+    bool dual_stack;
     bool has_key;
     struct buf output; /* the datagram being sent */
     /* The datagram being received. The extra byte reveals one that is too long to be gossip. */

@@ -24,18 +24,21 @@ struct gossip;
 struct gossip_callbacks {
     void *ctx;
 
-    /* Called when a member is discovered, changes its state or changes its member_about. */
+    /* Called when a member is discovered, changes its state or changes what it announces about
+     * itself. */
     void (*on_changed)(void *ctx, const struct swim_member *member);
 
-    /* Asks the owner to send gossip_write_table() to that member over its link. The member replies
-     * with its own table. */
+    /* Asks the user of this module to send the table of members (gossip_write_table()) to that
+     * member over their TCP link. The member replies with its own table. */
     void (*on_exchange)(void *ctx, uint64_t member_id);
 };
 
 struct gossip_options {
     const struct cluster_identity *identity;
     uint64_t self_id;
-    uint64_t boot_counter; /* at least 1, and larger than at every earlier start */
+    /* Numbers this node's process starts, so that peers can reject packets from earlier ones. At
+     * least 1, and larger than at every earlier start. */
+    uint64_t boot_counter;
     /* What this node announces about itself, including the address at which others reach it. */
     struct member_about about;
     uint64_t seed;
@@ -48,7 +51,8 @@ struct gossip_stats {
     uint64_t foreign;  /* datagrams that are not gossip, or use a key that this node lacks */
     uint64_t forged;
     uint64_t replayed;
-    /* The seal_key_mark() of the key that the last foreign datagram used; 0 if it named none. */
+    /* The short public hash (seal_key_mark()) of the encryption key in the last datagram that was
+     * dropped for not being gossip or for using an unknown key. 0 if that datagram named no key. */
     uint32_t foreign_mark;
 };
 
@@ -58,8 +62,8 @@ NODISCARD enum status gossip_open(struct loop *loop, const char *listen,
                                   const struct gossip_callbacks *callbacks, char *out_why,
                                   struct gossip **out_gossip);
 
-/* Starts gossiping, once this node belongs to a cluster. Call it once, before the functions below.
- * Nothing is sent until gossip_set_keys(). */
+/* Starts gossiping, once this node belongs to a cluster. Call it once, after gossip_open() and
+ * before setting keys, members or links. Nothing is sent until gossip_set_keys(). */
 void gossip_begin(struct gossip *gossip, const struct gossip_options *options);
 
 /* Stops gossiping and forgets all members; gossip_begin() may follow. Must not be called from a
@@ -70,7 +74,8 @@ void gossip_end(struct gossip *gossip);
  * from a callback. */
 void gossip_close(struct gossip *gossip, void (*cb)(void *ctx), void *ctx);
 
-/* Switches to the cluster's new generation. Packets from the old one are rejected from now on. */
+/* Switches to the cluster's new identity, after a recovery has raised its generation number.
+ * Packets sent under the old identity are rejected from now on. */
 void gossip_set_identity(struct gossip *gossip, const struct cluster_identity *identity);
 
 /* Updates what this node announces about itself; see swim_set_about(). */

@@ -5,7 +5,10 @@
 #include <string.h>
 
 #define RUMOUR_FIELDS 6u
-#define ABOUT_FIELDS  7u /* the required fields of a member_about; optional ones may follow */
+
+/* How many fields every encoded member_about (what a member announces about itself) has. Optional
+ * ones may follow. */
+#define ABOUT_FIELDS 7u
 
 static void read_word(struct mp_reader *reader, size_t len_max, char *out_text);
 

@@ -26,10 +26,14 @@
 #define MEMBER_ZONE_LEN_MAX    32u
 
 enum packet_type {
-    PACKET_TYPE_PING = 1, /* probes the subject, which replies with an ACK of the same number */
-    PACKET_TYPE_ASK = 2,  /* asks the receiver to probe the subject for the sender */
-    PACKET_TYPE_ACK = 3,  /* reports that the subject is alive */
-    PACKET_TYPE_NEWS = 4, /* rumours only */
+    /* Probes a member, which replies with an ACK that repeats the probe's number. */
+    PACKET_TYPE_PING = 1,
+    /* Asks the receiver to probe another member (packet.subject_id) on the sender's behalf. */
+    PACKET_TYPE_ASK = 2,
+    /* Reports that the probed member (packet.subject_id) is alive. */
+    PACKET_TYPE_ACK = 3,
+    /* Carries only rumours (updates about members' states), and is no part of a probe. */
+    PACKET_TYPE_NEWS = 4,
 };
 
 /* A member's state in SWIM. The values are part of the gossip protocol. */
@@ -50,7 +54,8 @@ enum member_preference {
  * The strings are printable ASCII without spaces. */
 struct member_about {
     char address[MEMBER_ADDRESS_LEN_MAX + 1]; /* host:port */
-    char name[MEMBER_NAME_LEN_MAX + 1];       /* the node's name; it and `version` may be empty */
+    /* The node's name. It may be empty, and so may the `version` string. */
+    char name[MEMBER_NAME_LEN_MAX + 1];
     char version[MEMBER_VERSION_LEN_MAX + 1];
     /* The member's failure zone: members of one zone may fail together. Empty if it has none. */
     char zone[MEMBER_ZONE_LEN_MAX + 1];
@@ -60,14 +65,18 @@ struct member_about {
     uint16_t format_min;
     uint16_t format_max;
     bool isolated; /* the member reaches fewer than half of the other live members */
-    bool listed;   /* the member runs with --bootstrap-expect, and its --join list names it */
+    /* True if the member was started with --bootstrap-expect (to form a new cluster) and its own
+     * --join list includes it. */
+    bool listed;
 };
 
 struct rumour {
     enum member_state state;
     uint64_t member_id;
     uint64_t incarnation;
-    uint64_t by_id; /* the node that suspected it or declared it dead; member_id if ALIVE */
+    /* The id of the node that suspected the member or declared it dead. In a rumour that the member
+     * is alive, the member's own id. */
+    uint64_t by_id;
     uint32_t age_s; /* seconds since the member died; 0 in other states */
     bool has_about;
     struct member_about about;
@@ -76,7 +85,8 @@ struct rumour {
 struct packet {
     enum packet_type type;
     uint32_t number;
-    uint64_t subject_id; /* the member being probed; 0 for NEWS */
+    /* The id of the member being probed; 0 in a packet that carries only rumours. */
+    uint64_t subject_id;
 };
 
 /* Appends a packet's header. The rumours follow it. */

@@ -14,10 +14,18 @@
 #define NONCE_LEN    crypto_aead_xchacha20poly1305_ietf_NPUBBYTES
 #define TAG_LEN      crypto_aead_xchacha20poly1305_ietf_ABYTES
 #define HEAD_LEN     (1u + MARK_LEN + NONCE_LEN)
-#define INNER_LEN    24u /* the encrypted header: sender, boot counter, counter */
-#define BOUND_LEN    (1u + CLUSTER_ID_LEN + 24u)
-#define BOUND_TO_AT  (BOUND_LEN - 8u) /* the offset of the receiver's id in seal.bound */
-#define WINDOW       64u
+
+/* The bytes of a packet's encrypted header: the sender's id, its boot counter and the packet's
+ * number. */
+#define INNER_LEN 24u
+
+#define BOUND_LEN (1u + CLUSTER_ID_LEN + 24u)
+
+/* The offset of the receiver's node id within the associated data that is authenticated with each
+ * packet. */
+#define BOUND_TO_AT (BOUND_LEN - 8u)
+
+#define WINDOW 64u
 
 _Static_assert(HEAD_LEN + INNER_LEN + TAG_LEN == SEAL_OVERHEAD, "as the header says");
 _Static_assert(SEAL_KEY_LEN == crypto_aead_xchacha20poly1305_ietf_KEYBYTES, "likewise");
@@ -26,12 +34,17 @@ struct sender {
     uint64_t id; /* the sender's node id; 0: the slot is free */
     uint64_t boot_counter;
     uint64_t newest;
-    uint64_t seen;     /* bit n is set if packet number `newest` - n has arrived */
-    uint64_t received; /* seal.received at this sender's last packet, for eviction */
+    /* The replay window: bit n is set if the packet numbered n below this sender's newest one has
+     * arrived. */
+    uint64_t seen;
+    /* This node's total count of received packets when this sender's last one arrived. The sender
+     * with the lowest value is evicted first. */
+    uint64_t received;
 };
 
 struct seal {
-    /* The associated data that the tag covers: version, cluster identity and receiver's id. */
+    /* The associated data that each packet's authentication tag covers: version, cluster identity
+     * and receiver's id. */
     uint8_t bound[BOUND_LEN];
     uint64_t self_id;
     uint64_t boot_counter;
@@ -206,8 +219,8 @@ static bool is_new(struct seal *seal, uint64_t id, uint64_t boot_counter, uint64
     return true;
 }
 
-/* Returns the sender's replay state. A new sender takes the slot of the one that has been silent
- * longest. */
+/* Returns the record of which packets have arrived from node `id`, for detecting replays. A new
+ * sender takes the slot of the one that has been silent longest. */
 static struct sender *sender_of(struct seal *seal, uint64_t id)
 {
     struct sender *oldest = &seal->senders[0];

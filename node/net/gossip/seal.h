@@ -48,11 +48,13 @@ struct seal *seal_create(const struct cluster_identity *identity, uint64_t self_
                          uint64_t boot_counter);
 void seal_destroy(struct seal *seal);
 
-/* Switches to the cluster's new generation. Packets from the old one are rejected from now on. */
+/* Switches to the cluster's new identity, after a recovery has raised its generation number.
+ * Packets sent under the old identity are rejected from now on. */
 void seal_set_identity(struct seal *seal, const struct cluster_identity *identity);
 
-/* Raises this node's boot counter above `boot_counter` if that is higher. Another process with our
- * id may have used it, and peers would then drop our packets as replays. */
+/* Raises this node's boot counter (the number of its process start, sent in each packet) above
+ * `boot_counter` if that is higher. Another process with our id may have used that value, and peers
+ * would then drop our packets as replays. */
 void seal_raise_boot_counter(struct seal *seal, uint64_t boot_counter);
 
 /* Sets the keys. Packets under any of them are accepted, and the first is used for sending. */

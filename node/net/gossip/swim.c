@@ -425,9 +425,9 @@ static void probe_fail(struct swim *swim, struct probe *probe, uint64_t now_ns)
     }
 }
 
-/* Returns true if probing can slow down: every live member has a working link, and it is settled
- * whether it answers probes. A link reports a failure at once, so probes then only test whether UDP
- * gets through, which is not urgent. */
+/* Returns true if probing can slow down: every live member has a working link, and has either
+ * answered its last probe or missed MISSES_MAX in a row. A link reports a failure at once, so
+ * probes then only test whether UDP gets through, which is not urgent. */
 static bool links_cover_all(const struct swim *swim)
 {
     bool speak = true;
@@ -459,8 +459,8 @@ static void ask_next(struct swim *swim, uint64_t now_ns)
 }
 
 /* Returns a member whose link is up again but which has not answered a probe since, or NULL. It
- * shows as reachable only by TCP until it answers, and its regular turn may be two rounds away. The
- * member with the fewest missed probes comes first. */
+ * shows as reachable only by TCP until it answers, and its next regular probe may be two rounds
+ * away. The member with the fewest missed probes comes first. */
 static struct swim_entry *relinked(const struct swim *swim)
 {
     struct swim_entry *found = NULL;
@@ -475,10 +475,11 @@ static struct swim_entry *relinked(const struct swim *swim)
     return found;
 }
 
-/* Returns the next member by id if this period's probe should go to it, or else NULL. In a large
- * cluster, random probing leaves one member in 150 unprobed for five periods. So every other probe
- * goes to the successor, unless a link watches it, and each member is probed within two periods. An
- * unhealthy node skips this: it has every member to probe, and no turn to spend on one twice. */
+/* Returns this node's successor (the live member with the next higher id) if it should get this
+ * period's probe, or else NULL. In a large cluster, random probing leaves one member in 150
+ * unprobed for five periods. So every other probe goes to the successor, unless a TCP link already
+ * watches it, and each member is probed within two periods. A node whose own health score is bad
+ * skips this, because it needs all its probes to check every member. */
 static struct swim_entry *successor_due(struct swim *swim)
 {
     swim->successors_turn = !swim->successors_turn;

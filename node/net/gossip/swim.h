@@ -32,20 +32,26 @@
 
 #include "node/net/gossip/packet.h"
 
-#define SWIM_MEMBERS_MAX 1024u /* this node and the dead included */
+/* The most members that the table holds, including this node and dead members. */
+#define SWIM_MEMBERS_MAX 1024u
 
-/* One member is probed each period, or less often while all members have working links. After
- * SWIM_DIRECT_NS without a reply other members are asked to probe it, and have SWIM_INDIRECT_NS. */
+/* The protocol period in nanoseconds: this node probes one member per period, or less often while
+ * all members have working TCP links. If a probe gets no reply within SWIM_DIRECT_NS, other members
+ * are asked to probe that member, and have SWIM_INDIRECT_NS to do so. */
 #define SWIM_PERIOD_NS   200000000ull
 #define SWIM_DIRECT_NS   100000000ull
 #define SWIM_INDIRECT_NS 150000000ull
 
-/* The time until a suspect is declared dead: MIN when all the accusers that can be expected have
- * confirmed the suspicion, MAX with a single accuser. */
+/* The time until a suspected member is declared dead. The minimum applies when as many nodes as can
+ * be expected have confirmed the suspicion, and SWIM_SUSPECT_NS_MAX when only one node suspects the
+ * member. */
 #define SWIM_SUSPECT_NS_MIN 500000000ull
 #define SWIM_SUSPECT_NS_MAX 1000000000ull
 
-#define SWIM_NEWS_NS  100000000ull /* the interval between rumour-only packets */
+/* The interval in nanoseconds between packets that are sent only to spread rumours (updates about
+ * members). */
+#define SWIM_NEWS_NS 100000000ull
+
 #define SWIM_FORGET_S (72u * 3600u)
 
 /* Seconds until a dead ephemeral node is forgotten. Such a node never restarts with the same id. */
@@ -55,8 +61,8 @@
  * cluster a round of probes is short enough without that. */
 #define SWIM_RING_MEMBERS_MIN 12u
 
-/* The number of incarnations that a node may use per start. The next start begins at a higher
- * multiple of this. */
+/* How many SWIM incarnation numbers (which a node raises to refute a suspicion) a node may use per
+ * process start. The next start begins at a higher multiple of this. */
 #define SWIM_INCARNATIONS (1ull << 20)
 
 enum swim_link {
@@ -83,22 +89,28 @@ struct swim_member {
 
 struct swim_config {
     uint64_t self_id;
-    uint64_t incarnation; /* higher than any incarnation of this node's earlier starts */
+    /* This node's first SWIM incarnation number. It must be higher than any that the node used
+     * before this start. */
+    uint64_t incarnation;
     struct member_about about;
     uint64_t seed;
 };
 
 enum swim_effect_kind {
     SWIM_EFFECT_KIND_SEND, /* send `bytes` as a packet to the member's address */
-    /* Send swim_write_table() to the member over its link. It replies with its own table. */
+    /* The caller must send the table of members (swim_write_table()) to the member over their TCP
+     * link. The member replies with its own table. */
     SWIM_EFFECT_KIND_EXCHANGE,
-    SWIM_EFFECT_KIND_CHANGED, /* the member's state or member_about has changed */
+    /* The member's state, or what it announces about itself, has changed. */
+    SWIM_EFFECT_KIND_CHANGED,
 };
 
 struct swim_effect {
     enum swim_effect_kind kind;
-    /* The member concerned. It and `bytes` are valid until the next call. */
+    /* The member to send to, or whose state has changed. Valid until the next call into this
+     * module. */
     const struct swim_member *member;
+    /* The packet to send, for SWIM_EFFECT_KIND_SEND. Valid until the next call into this module. */
     struct slice bytes;
 };
 
@@ -118,8 +130,8 @@ struct swim *swim_create(const struct swim_config *config, uint64_t now_ns);
 void swim_destroy(struct swim *swim);
 
 /* Adds a member remembered from before this start, with its last known address. It counts as alive
- * until it fails to answer. Its death is then backdated by `gone_s`, the seconds for which it had
- * already been dead (0: it was alive). */
+ * until it fails to answer. If it is declared dead, its death is backdated by `gone_s`, the seconds
+ * for which it had already been dead (0: it was alive). */
 void swim_know(struct swim *swim, uint64_t id, const struct member_about *about, uint32_t gone_s,
                uint64_t now_ns);
 
@@ -151,7 +163,9 @@ bool swim_next_effect(struct swim *swim, uint64_t now_ns, struct swim_effect *ou
  * id. */
 uint32_t swim_count(const struct swim *swim);
 const struct swim_member *swim_at(const struct swim *swim, uint32_t idx);
-const struct swim_member *swim_find(const struct swim *swim, uint64_t id); /* NULL if unknown */
+
+/* Returns the member with this id, or NULL if it is unknown. */
+const struct swim_member *swim_find(const struct swim *swim, uint64_t id);
 
 void swim_stats(const struct swim *swim, struct swim_stats *out_stats);
 

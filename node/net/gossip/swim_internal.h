@@ -7,10 +7,13 @@
 #include "fsm/base/units.h"
 #include "node/net/gossip/swim.h"
 
-#define ACCUSERS_MAX 4u  /* accusers tracked per suspect; more would not shorten the suspicion */
-#define PROBES_MAX   32u /* probes in progress, our own and those run for other members */
-#define PARCELS_MAX  128u
-#define HEALTH_MAX   3u
+/* The most nodes recorded as suspecting one member. More confirmations would not shorten the time
+ * until it is declared dead. */
+#define ACCUSERS_MAX 4u
+
+#define PROBES_MAX  32u /* probes in progress, our own and those run for other members */
+#define PARCELS_MAX 128u
+#define HEALTH_MAX  3u
 
 /* After this many missed probes in a row a member counts as not answering. Even a good network
  * loses some packets. */
@@ -22,21 +25,29 @@
 /* A member, and this node's probing and gossip state for it. */
 struct swim_entry {
     struct swim_member member;
-    struct list news; /* in swim->news while a rumour about the member is being spread */
+    /* Links this entry into swim->news while a rumour about the member is being spread. */
+    struct list news;
     uint8_t transmits_left;
-    struct list changed; /* in swim->changed until its CHANGED effect is taken */
+    /* Links this entry into swim->changed, until swim_next_effect() has reported the member's
+     * change to the caller. */
+    struct list changed;
     struct list suspect; /* in swim->suspects while the member is suspect */
     uint64_t accusers[ACCUSERS_MAX];
     unsigned accuser_count;
-    uint64_t by_id;   /* the accuser named in the rumour about this member */
+    /* The id of the node that suspected this member or declared it dead, as named in the rumour
+     * that this node spreads. */
+    uint64_t by_id;
     uint64_t gone_ns; /* when the member is reported to have died; 0: no such report */
     bool unanswered;  /* our last probe of the member failed, directly and indirectly */
     unsigned misses;  /* consecutive direct probes that the member did not answer */
-    /* Others suspect this incarnation, but this node is in contact with the member, and passes the
-     * suspicion on to it so that it can refute it. */
+    /* True if other nodes suspect the member although this node is in contact with it. This node
+     * passes the suspicion on to the member, so that the member can refute it. */
     bool accused;
-    bool knows_us;        /* the member has acknowledged a packet with our member_about */
-    bool introduced;      /* the member has sent its own member_about over its link */
+    /* True if the member has acknowledged a packet that carried this node's current announcement
+     * about itself. */
+    bool knows_us;
+    /* True if the member has itself sent its details (name, zone and so on) over its TCP link. */
+    bool introduced;
     uint64_t received_ns; /* when the member's last packet arrived */
     /* The node that last reported reaching this member, or 0. It is asked first in an indirect
      * probe. */
@@ -63,8 +74,10 @@ struct swim {
     uint32_t count;
     struct swim_entry **order; /* the members in probe order; shuffled for each round */
     uint32_t order_at;
-    bool successors_turn; /* this period's probe goes to the next member by id */
-    uint64_t urgent_id;   /* a member to probe next because its link broke; 0: none */
+    /* Alternates between probes. While true, the probe may go to the live member with the next
+     * higher id instead of the next one in the random order. */
+    bool successors_turn;
+    uint64_t urgent_id; /* a member to probe next because its link broke; 0: none */
 
     struct probe probes[PROBES_MAX];
     uint32_t number_last;
@@ -80,17 +93,18 @@ struct swim {
     uint64_t exchange_id; /* the member to exchange tables with now; 0: none */
     unsigned exchanges;   /* periodic table exchanges since this node started */
     uint64_t tick_ns;     /* when swim_tick() last ran */
-    /* When the next probe is due. The next three fields are the due times of the other periodic
-     * work. */
+    /* When the next periodic probe is due. */
     uint64_t period_ns;
     uint64_t news_ns;
     uint64_t exchange_ns;
     uint64_t revive_ns;
     uint64_t isolation_checked_ns; /* when this node last checked whether it is isolated */
-    /* How long this node's announced `isolated` flag has differed from what it observes. */
+    /* For how long this node's announcement of whether it is isolated (reaches fewer than half of
+     * the live members) has contradicted what it observes. */
     uint64_t wrong_for_ns;
 
-    struct buf bytes; /* the packet of the last SEND effect */
+    /* The encoded packet that swim_next_effect() last gave the caller to send. */
+    struct buf bytes;
     struct rng rng;
     struct swim_stats stats;
 };
@@ -105,15 +119,17 @@ struct swim_entry *swim_entry(const struct swim *swim, uint64_t id);
  * Returns NULL if no other member is alive. */
 struct swim_entry *swim_successor(const struct swim *swim);
 
-/* Sets this node's incarnation and spreads its member_about. The rumour goes into every packet to a
- * member until that member answers, so that it reaches all members and not just a random few. */
+/* Sets this node's incarnation and spreads a rumour with what it announces about itself. The rumour
+ * goes into every packet to a member until that member answers, so that it reaches all members and
+ * not just a random few. */
 void swim_announce(struct swim *swim, uint64_t incarnation);
 
 /* Applies a rumour to the table of members, unless it is outdated or implausible. */
 void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_ns);
 
-/* Applies the name, preference, zone and formats that a member sent about itself over its link,
- * which packets cannot override. Call after swim_believe() for the same rumour. */
+/* Stores the name, role preference, zone and format versions that a member has sent about itself
+ * over its TCP link. UDP packets cannot override these afterwards. Call after swim_believe() for
+ * the same rumour. */
 void swim_introduce(struct swim *swim, const struct rumour *rumour);
 
 /* Suspects a member because this node's probe of it has failed. */

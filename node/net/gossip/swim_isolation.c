@@ -7,12 +7,12 @@
  * not dead, since others vouch for it. */
 #include "node/net/gossip/swim_internal.h"
 
-/* A change in isolation must last this long before it is announced. Ordinary packet loss is
- * shorter. */
+/* A node announces that it has become isolated (reaches fewer than half of the live members), or no
+ * longer is, only after the change has lasted this long. Ordinary packet loss is shorter. */
 #define ISOLATED_NS (10 * NS_PER_S)
 
-/* The most time that one check adds towards ISOLATED_NS. Checks normally come sooner, so a long
- * pause of this node counts only this much. */
+/* The most time that one check adds to how long this node has been isolated, or no longer isolated.
+ * Checks normally come sooner, so a long pause of this node counts only this much. */
 #define LOOK_NS NS_PER_S
 
 /* Returns true if the member's link is up or, where no link is maintained, if it answers probes. */

@@ -15,9 +15,9 @@
 #define RECENT_CONTACT_NS (500 * NS_PER_MS)
 #define SWIM_LEARN_S_MAX  (SWIM_FORGET_S - 3600u)
 
-/* The highest incarnations accepted in a rumour of suspicion or death, and in one of life. No
- * member gets this far by restarts and refutations. Higher values are ignored, or no larger number
- * would be left to refute them with. */
+/* The highest incarnation number accepted in a rumour that a member is suspect or dead. No member
+ * gets this far by restarts and refutations. A rumour with a higher one is ignored, so that a
+ * larger number is always left to refute a rumour with. */
 #define SUSPECT_INCARNATION_MAX (UINT64_MAX / 4)
 #define ALIVE_INCARNATION_MAX   (UINT64_MAX / 2)
 

@@ -19,11 +19,13 @@ struct channel {
     struct conn_callbacks callbacks;
     void *ctx;
     struct conn_pool *pool;
-    struct buf input;      /* decrypted bytes that the owner has not consumed */
-    struct buf output;     /* bytes queued for encryption */
-    size_t output_from;    /* the bytes of `output` before this offset are already encrypted */
-    struct buf ciphertext; /* on its way from the session to the connection */
-    enum status verdict;   /* the TLS session's error, or STATUS_OK */
+    struct buf input;   /* decrypted bytes that the owner has not consumed */
+    struct buf output;  /* bytes queued for encryption */
+    size_t output_from; /* the bytes of `output` before this offset are already encrypted */
+    /* Encrypted bytes that the TLS session has produced, before they are passed to the
+     * connection. */
+    struct buf ciphertext;
+    enum status verdict; /* the TLS session's error, or STATUS_OK */
     bool ended;
 };
 

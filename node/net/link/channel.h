@@ -35,11 +35,16 @@ void channel_use_secret(struct channel *channel, const struct tls_secret *secret
 /* Returns true if the other end has proved that it knows the shared secret. */
 bool channel_proves_secret(const struct channel *channel);
 
-/* Send and read the claim that a cluster expects a member at the dialled address: wrappers of
- * tls_session_claim(), tls_session_claimed() and tls_session_met_other_cluster(). In plaintext the
- * first does nothing and the others return false. */
+/* Makes the TLS handshake notify the dialled node that the cluster `cluster_id` expects a member at
+ * its address. Does nothing in plaintext. */
 void channel_claim(struct channel *channel, const uint8_t cluster_id[CLUSTER_ID_LEN]);
+
+/* Returns true, and the cluster's id, if the dialling node announced in its TLS handshake that its
+ * cluster expects a member at this address. Returns false in plaintext. */
 bool channel_claimed(const struct channel *channel, uint8_t out_cluster_id[CLUSTER_ID_LEN]);
+
+/* Returns true if the TLS handshake failed because the other end's certificate names another
+ * cluster. Returns false in plaintext. */
 bool channel_met_other_cluster(const struct channel *channel);
 
 /* Returns true if the channel uses TLS. After channel_allow_plaintext() the result is final only
@@ -61,8 +66,8 @@ void channel_flush(struct channel *channel);
 /* Returns the number of queued bytes that the kernel has not accepted yet. */
 size_t channel_output_len(const struct channel *channel);
 
-/* Returns true while output that the kernel did not accept at once is still being written. Until
- * then channel_flush() does nothing. */
+/* Returns true while output that the kernel did not accept at once is still being written. During
+ * that time channel_flush() does nothing. */
 bool channel_writing(const struct channel *channel);
 
 /* Returns the node id in the other end's verified certificate, even if the session has failed
@@ -72,8 +77,9 @@ uint64_t channel_peer_id(const struct channel *channel);
 /* Returns the reason why the TLS session failed, or "" if it has not failed. */
 const char *channel_why(const struct channel *channel);
 
-/* Switches to plaintext after the session ended with STATUS_INCOMPATIBLE, so that the owner can
- * send a refusal that the other end can read. on_end may be called once more. */
+/* Switches to plaintext after the TLS session failed because the other end does not speak TLS
+ * (STATUS_INCOMPATIBLE), so that the owner can send a refusal that the other end can read. on_end
+ * may be called once more. */
 void channel_use_plaintext(struct channel *channel);
 
 /* Closes the connection; the channel frees itself and then calls on_closed. May be called more than

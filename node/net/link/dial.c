@@ -21,7 +21,8 @@
 #define UNAUTHENTICATED_MAX 64u
 #define NOTSENT_LEN         (128u * 1024u)
 
-/* The pause between two twin probes is a quarter of the uptime, within these bounds. */
+/* This node checks repeatedly whether another process runs with its node id. The pause between two
+ * checks is its uptime divided by this number, kept between PROBE_NS_MIN and PROBE_NS_MAX. */
 #define PROBE_PART   4u
 #define PROBE_NS_MIN (250 * NS_PER_MS)
 #define PROBE_NS_MAX (10 * NS_PER_S)
@@ -302,16 +303,17 @@ static void on_connect(uv_connect_t *connect, int st)
 }
 
 /* Returns true if the target's address now belongs to another linked peer or to this node, so it
- * must not be dialled. A linked target is still probed even if another peer has the same address: a
- * probe does that peer no harm, and shows which of the two is really there. */
+ * must not be dialled. A target whose link is up is still dialled to check its address, even if
+ * another peer has the same one: that check does the other peer no harm, and shows which of the two
+ * is really there. */
 static bool is_gone(const struct links *links, const struct link_target *target)
 {
     return (target->up == NULL && link_targets_taken(&links->targets, target)) ||
            (target->id != 0 && strcmp(target->text, links_address(links)) == 0);
 }
 
-/* Returns true if this node must neither dial nor accept: the links are held, TLS is required but
- * `tls` is NULL, or the node does not know its advertised address. */
+/* Returns true if this node must neither dial nor accept: links_hold() has suspended networking,
+ * TLS is required but `tls` is NULL, or the node does not know its advertised address. */
 static bool mute(const struct links *links, const struct tls *tls)
 {
     return links->held || (links->uses_tls && tls == NULL) || links->address[0] == '\0';

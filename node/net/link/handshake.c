@@ -284,8 +284,9 @@ static void take_welcome(struct link *link, const struct link_hello *hello)
     }
 }
 
-/* Handles the WELCOME that answers a probe: records whether the linked peer was found at its
- * advertised address. The existing link is not affected. */
+/* Handles the handshake reply (WELCOME) on an extra connection that only checks a linked peer's
+ * advertised address: records whether the peer was found there. The existing link is not
+ * affected. */
 static void take_proof(struct link *link, const struct link_hello *hello)
 {
     struct link_target *target = link->target;
@@ -298,9 +299,10 @@ static void take_proof(struct link *link, const struct link_hello *hello)
     }
 }
 
-/* Handles the WELCOME from an address that was resolved from a name. Unless that node is already
- * linked, schedules a second dial with a full HELLO. An old copy of a linked peer is dialled too,
- * because it must learn that the generation has changed. */
+/* Handles the handshake reply (WELCOME) from an address that was resolved from a host name, and
+ * dialled only to learn which node is there. Unless that node is already linked, schedules a second
+ * dial that asks for a link. A copy of a linked peer from before a recovery is dialled too, because
+ * it must learn of the recovery. */
 static void take_name(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
@@ -341,8 +343,8 @@ static void take_refused(struct link *link, struct slice payload)
     }
 }
 
-/* Handles a WELCOME while this node is in no cluster. The owner adopts the cluster's identity in
- * on_cluster_met, and the seed is then dialled again. */
+/* Handles a handshake reply (WELCOME) while this node is in no cluster. The on_cluster_met callback
+ * adopts the cluster's identity, and the address is then dialled again. */
 static void meet_cluster(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
@@ -442,9 +444,10 @@ static bool validate_cluster(struct link *link, const struct link_hello *hello)
     return true;
 }
 
-/* Handles a hello from another generation of our cluster. No link results, but each end must learn
- * the other's generation: the older one must not continue, and neither may if the numbers are
- * equal. So the accepting end sends a WELCOME, since a refusal carries no identity. */
+/* Handles a hello from another generation of our cluster (each recovery starts a new one). No link
+ * results, but each end must learn the other's generation: the older one must not continue, and
+ * neither may if the numbers are equal. So the accepting end sends a WELCOME, since a refusal
+ * carries no identity. */
 static void meet_generation(struct link *link, const struct link_hello *hello)
 {
     struct links *links = link->links;
@@ -577,8 +580,8 @@ static void send_hello(struct link *link, enum frame_type type)
     link_mark_dirty(link);
 }
 
-/* Records a refusal and passes it to on_refused. A failed probe is not reported, because the peer
- * already shows as one-way. */
+/* Records a refusal and passes it to on_refused. A failed check of a linked peer's advertised
+ * address is not reported, because links_peer_one_way() already shows it. */
 static void report_refusal(struct link *link, const char *address, const char *why)
 {
     struct links *links = link->links;

@@ -13,13 +13,16 @@ struct inquiry {
     struct conn_pool pool;
     struct channel *channel;
     uv_connect_t connect;
-    void (*on_reply)(void *ctx, enum status status, struct slice reply); /* NULL once finished */
+    /* Called with the result of the request. NULL once the inquiry has finished. */
+    void (*on_reply)(void *ctx, enum status status, struct slice reply);
     void *ctx;
     struct loop *loop;
     struct address address;
     struct tls_secret secret;
     struct buf question;
-    struct inquiry *retry; /* the second attempt, with the decoded key, or NULL; owned */
+    /* A second attempt at the request, with the key derived from the decoded text of the secret
+     * instead of its raw bytes. NULL if there is none. Owned. */
+    struct inquiry *retry;
 };
 
 static void on_connect(uv_connect_t *connect, int st);
@@ -122,8 +125,9 @@ static void on_end(void *ctx, enum status status)
     }
 }
 
-/* Finishes an inquiry with the result of its second attempt. Any failure counts as STATUS_DENIED,
- * like the first, because a node that does not know the decoded key fails in several ways. */
+/* Finishes an inquiry (one request authenticated by a shared secret) with the result of its second
+ * attempt, which used the secret's other key after the first was denied. Any failure is reported as
+ * STATUS_DENIED, because a node that does not know that key fails in several ways. */
 static void on_retry_reply(void *ctx, enum status status, struct slice reply)
 {
     finish(ctx, status == STATUS_OK ? STATUS_OK : STATUS_DENIED, reply);

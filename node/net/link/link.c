@@ -91,8 +91,9 @@ void link_free(struct link *link)
     }
 }
 
-/* If this node is resting, makes the link send a REST frame at the end of this turn. Otherwise the
- * peer would report the first long pause as silence. */
+/* If this node is resting (idle, and pinging less often), makes the link announce that with a REST
+ * frame at the end of this event loop iteration. Otherwise the peer would report the first long
+ * pause as silence. */
 void link_send_rest(struct link *link)
 {
     if (link->links->rests && link->state == LINK_STATE_UP) {
@@ -176,7 +177,8 @@ void link_leave(struct link *link)
     link_mark_dirty(link);
 }
 
-/* A plaintext connection has no certificate, so any node id is believed. */
+/* Returns true if the other end may be taken to be node `id`. A plaintext connection has no
+ * certificate, so any node id is believed. */
 bool link_proves_id(const struct link *link, uint64_t id)
 {
     bool proves = link->links->uses_tls || channel_uses_tls(link->channel);

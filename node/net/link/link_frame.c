@@ -19,7 +19,9 @@
 #define FORWARD_REPLY_LEN_MAX (UNCONFIRMED_LEN_MAX + SMALL_LEN_MAX)
 #define PEERS_LEN_MAX         (256u * 1024u)
 #define GOSSIP_LEN_MAX        (257u * 1024u) /* a member table of 256 KiB and its header */
-#define TRUST_LEN_MAX         (80u * 1024u)  /* credentials, a certificate, and little else */
+
+/* The maximum payload in bytes of a frame that carries the cluster's keys and a certificate. */
+#define TRUST_LEN_MAX (80u * 1024u)
 
 _Static_assert(FORWARD_LEN_MAX > ENTRY_LEN_MAX, "what fits an entry can be forwarded");
 _Static_assert(MESSAGE_LEN_MAX + SMALL_LEN_MAX <= FRAME_LEN_MAX, "a request fits a query");

@@ -66,17 +66,20 @@ void link_frame_head(enum frame_type type, size_t payload_len, struct buf *out);
 struct link_hello {
     uint16_t version_min;
     uint16_t version_max;
-    struct cluster_identity identity; /* all zero: in no cluster yet */
-    uint64_t node_id;                 /* the sender's node id; 0 if it has none yet */
-    uint64_t instance;                /* a random id of the sender's process, new at each start */
+    /* The identity of the sender's cluster; all zero if the sender is in no cluster yet. */
+    struct cluster_identity identity;
+    uint64_t node_id;  /* the sender's node id; 0 if it has none yet */
+    uint64_t instance; /* a random id of the sender's process, new at each start */
     char address[LINK_FRAME_ADDRESS_LEN_MAX + 1];
     bool has_uptime;
-    uint64_t uptime_ns; /* how long the sender has run; 0 unless has_uptime */
-    /* The sender's cluster expects a member at the dialled address. Requires has_uptime. */
+    /* How long the sender's process has run; 0 if its hello carries no uptime. */
+    uint64_t uptime_ns;
+    /* True if the sender's cluster expects one of its members at the dialled address. Can be
+     * encoded only in a hello that also carries the sender's uptime. */
     bool claims;
 };
 
-/* Append a whole frame; `type` is HELLO or WELCOME. */
+/* Appends a whole handshake frame to `out`; `type` is FRAME_TYPE_HELLO or FRAME_TYPE_WELCOME. */
 void link_frame_write_hello(enum frame_type type, const struct link_hello *hello, struct buf *out);
 
 /* Decodes the payload of a HELLO or WELCOME, or returns STATUS_MALFORMED. The address is checked
@@ -86,8 +89,8 @@ NODISCARD enum status link_frame_read_hello(struct slice payload, struct link_he
 /* Why a handshake was refused. The values are part of the peer protocol. */
 enum link_refusal {
     LINK_REFUSAL_VERSION = 1,
-    /* The nodes belong to different clusters. Another generation of the same cluster gets a WELCOME
-     * instead. */
+    /* The nodes belong to different clusters. A node of the same cluster from before or after a
+     * recovery is not refused, but gets a WELCOME. */
     LINK_REFUSAL_CLUSTER = 2,
     LINK_REFUSAL_UNINITIALISED = 3, /* the refusing node is in no cluster yet */
     LINK_REFUSAL_DUPLICATE = 4,     /* the two nodes keep another connection instead */
@@ -95,7 +98,8 @@ enum link_refusal {
     LINK_REFUSAL_MALFORMED = 6,
     LINK_REFUSAL_BUSY = 7, /* no room for another peer */
     LINK_REFUSAL_TLS = 8,  /* one node uses TLS and the other plaintext */
-    LINK_REFUSAL_TWIN = 9, /* an older process has the refused node's id, so it must stop */
+    /* A process that started earlier has the same node id, so the refused process must stop. */
+    LINK_REFUSAL_TWIN = 9,
 };
 
 struct link_refused {
@@ -112,13 +116,16 @@ NODISCARD enum status link_frame_read_refused(struct slice payload,
 enum link_twin_kind {
     LINK_TWIN_CHALLENGE = 1, /* asks the receiver to respond, which proves that it is running */
     LINK_TWIN_RESPONSE = 2,
-    LINK_TWIN_NOTICE = 3, /* a second process with `node_id` was seen at `address` */
+    /* Reports that a second process runs with some node's id. The frame has that id and the
+     * process's address. */
+    LINK_TWIN_NOTICE = 3,
 };
 
 struct link_twin_frame {
     enum link_twin_kind kind;
     uint64_t node_id;
-    /* The second process's address, in printable ASCII. Empty except in a notice. */
+    /* In a notice that two processes run with one node id: the second process's address, in
+     * printable ASCII. Empty in the other kinds of frame. */
     char address[LINK_FRAME_ADDRESS_LEN_MAX + 1];
 };
 
@@ -126,7 +133,8 @@ void link_frame_twin(const struct link_twin_frame *frame, struct buf *out);
 NODISCARD enum status link_frame_read_twin(struct slice payload, struct link_twin_frame *out_frame);
 
 /* The buffer size for a printed cluster identity: the id in 32 hexadecimal digits, '.', the
- * generation, '.', and the generation's random part in 16 digits. */
+ * generation (a number that each recovery raises), '.', and the random number chosen for that
+ * generation in 16 digits. */
 #define LINK_IDENTITY_TEXT_LEN 96u
 void link_identity_text(const struct cluster_identity *identity,
                         char out_text[LINK_IDENTITY_TEXT_LEN]);

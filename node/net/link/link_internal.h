@@ -47,31 +47,46 @@ struct link {
     uv_connect_t connect;
     enum link_state state;
     bool dialled; /* this node opened the connection */
-    bool probes;  /* only checks a linked peer's advertised address */
+    /* True if this is an extra connection to a peer that is already linked, made only to check that
+     * the peer is reachable at its advertised address. */
+    bool probes;
     /* Our HELLO omits the cluster identity, so the other end only identifies itself and no link
      * results. */
     bool asks;
-    bool claims;            /* the dial carries a claim; see claims_peer in links.h */
+    /* True if the handshake notifies the dialled node that this cluster expects a member at its
+     * address. */
+    bool claims;
     struct address address; /* the address that this node dialled */
-    /* The peer or seed that this node dialled or, while UP, the linked peer. Borrowed. */
+    /* The peer, or seed (an address whose node id is not known yet), that this node dialled. While
+     * the link is up, the linked peer. Borrowed. */
     struct link_target *target;
-    struct list link;                 /* in links->all */
-    struct list dirty;                /* in links->dirty */
-    struct list unauthenticated_link; /* in links->unauthenticated */
-    struct list bulk;                 /* queued bulk frames, sent after all other frames */
+    /* Links this connection into links->all, the list of the node's connections. */
+    struct list link;
+    /* Links this connection into links->dirty, the list of those with output to write at the end of
+     * the event loop iteration. */
+    struct list dirty;
+    /* Links this connection into links->unauthenticated, the list of accepted connections that have
+     * not completed the handshake. */
+    struct list unauthenticated_link;
+    /* The queued low-priority (bulk) frames, which are sent after all other frames. */
+    struct list bulk;
     size_t bulk_len;
     /* Identifies a joining node's connection once it has sent its JOIN; otherwise 0. */
     uint64_t joiner;
-    uint64_t peer_id;                /* the peer's node id; valid while UP */
-    uint64_t peer_instance;          /* the random id of the peer's process; valid while UP */
-    uint64_t deadline_ns;            /* when the connection is closed, unless it is UP */
-    uint64_t received_ns;            /* when bytes were last received */
-    uint64_t sent_ns;                /* when bytes were sent last */
-    uint64_t written;                /* bytes written so far, for the statistics */
-    struct twin_incumbent incumbent; /* twin detection for the peer's process; valid while UP */
+    uint64_t peer_id;       /* the peer's node id; valid while UP */
+    uint64_t peer_instance; /* the random id of the peer's process; valid while UP */
+    uint64_t deadline_ns;   /* when the connection is closed, unless it is UP */
+    uint64_t received_ns;   /* when bytes were last received */
+    uint64_t sent_ns;       /* when bytes were sent last */
+    uint64_t written;       /* bytes written so far, for the statistics */
+    /* The record of the peer's process, used to detect a second process with the same node id.
+     * Valid while the link is up. */
+    struct twin_incumbent incumbent;
     bool takes_twin_frames;
     bool silence_reported;
-    bool rests; /* the peer is resting: the last frame that it sent was REST */
+    /* True if the peer's last frame was REST, which announces that it is idle and pings less
+     * often. */
+    bool rests;
 };
 
 struct bulk_frame {
@@ -93,29 +108,36 @@ struct links {
     bool has_secret;
     struct tls_secret secret;
     bool anywhere; /* addresses other than loopback are allowed */
-    bool rests;    /* this node is resting; see links_rest() */
+    /* True while this node is idle and pings its peers less often (links_rest()). */
+    bool rests;
     bool closing;
     void (*on_closed)(void *ctx);
     void *closed_ctx;
     struct conn_pool pool;
     struct link_self self;
-    /* The payload of the JOIN to send to seeds. If it is empty, they get a HELLO. */
+    /* The request for a certificate that this node sends, as a JOIN frame, to the addresses through
+     * which it joins. If it is empty, the node sends an ordinary HELLO. */
     struct buf join;
     uint64_t last_joiner; /* the last number given to a joining node's connection */
     /* A random id of this process, by which peers distinguish a restart from a second dial. */
     uint64_t instance;
-    /* The advertised address; empty until links_move() if link_config.moves is set. */
+    /* The address that this node advertises to its peers. If the node was configured to learn it
+     * later (link_config.moves), it is empty until links_move(). */
     char address[ADDRESS_TEXT_LEN];
     struct link_targets targets;
-    /* The address to probe for a twin, for as long as its `wanted` is set. Not part of
-     * `targets`. */
+    /* The address that this node dials to look for another process with its own node id, for as
+     * long as twin_probe.wanted is set. Not in the table of peers. */
     struct link_target twin_probe;
     uint64_t twin_probe_at_ns;
-    struct link_twin_frame twin_notice; /* the last twin that this node has noticed */
-    /* Links that come up before this time are sent `twin_notice` too. */
+    /* The notice about the last case that this node has seen of two processes with one node id. */
+    struct link_twin_frame twin_notice;
+    /* Until this time, every link that comes up is also sent the latest notice that two processes
+     * run with one node id. */
     uint64_t twin_notice_until_ns;
     uint64_t started_ns; /* the time from which this node's uptime counts */
-    bool held;           /* see links_hold() */
+    /* True while links_hold() has suspended networking: the node closes incoming connections, and
+     * dials only to look for another process with its node id. */
+    bool held;
     struct list all;
     struct list dirty;
     struct list unauthenticated; /* accepted connections that are not UP yet, oldest first */
@@ -140,8 +162,8 @@ void link_move(struct link *link, enum link_state state);
  * longer. */
 void link_close(struct link *link, bool refused);
 
-/* Detaches the connection from its target and schedules the target's next dial, which waits longer
- * if `refused`. */
+/* Detaches the connection from its target (the peer or address that it serves) and schedules the
+ * next dial to that target, which waits longer if `refused`. */
 void link_detach(struct link *link, bool refused);
 
 /* Frees a link whose connection has finished closing. */
@@ -150,7 +172,8 @@ void link_free(struct link *link);
 /* Makes the links' timer fire no later than `at_ns`. */
 void links_wake(struct links *links, uint64_t at_ns);
 
-/* Returns true if this node is in no cluster and asks its seeds for a certificate. */
+/* Returns true if this node is in no cluster and asks the nodes at its join addresses for a
+ * certificate. */
 bool links_joining(const struct links *links);
 
 /* Wipes the JOIN payload of links_ask_to_join(), because it contains a join token's secret. */
@@ -187,7 +210,8 @@ NODISCARD enum status links_set_addresses(struct links *links, const struct link
 NODISCARD enum status links_bind_server(struct links *links, const struct address *address,
                                         char *out_why);
 
-/* Dials every peer and seed that is due, and sets the timer for the others. */
+/* Dials every peer and seed (an address whose node id is not known yet) that is due, and sets the
+ * timer for the others. */
 void links_step_targets(struct links *links, uint64_t now_ns);
 
 void links_step_twin_probe(struct links *links, uint64_t now_ns);
@@ -212,19 +236,23 @@ void link_refuse_tls(struct link *link);
 
 /* link_twin.c: two processes with one node id. */
 
-/* Returns the uptime that this node puts in its hellos, which is 0 while the links are held. */
+/* Returns the uptime that this node puts in its hellos. It is 0 while links_hold() has suspended
+ * networking. */
 uint64_t links_uptime_ns(const struct links *links);
 bool link_is_twin_probe(const struct link *link);
 
-/* Handles the WELCOME that answers our twin probe. Calls on_yield if it comes from an older process
- * with our node id. */
+/* Handles the handshake reply (WELCOME) from an address that this node dialled to look for another
+ * process with its node id. If the reply comes from such a process that started earlier, calls
+ * on_yield so that this process stops. */
 void link_take_twin_welcome(struct link *link, const struct link_hello *hello);
 
-/* Handles a hello that carries our own node id: reports the twin, and probes it if it is older. */
+/* Handles a hello from another process with our own node id: reports the duplicate and, if that
+ * process started earlier, dials it to verify that. */
 void link_take_twin_hello(struct link *link, const struct link_hello *hello);
 
-/* Handles a refusal that answers our twin probe or tells this process to stop, closes the
- * connection and returns true. For any other refusal, does nothing and returns false. */
+/* Handles a refusal that tells this process to stop, or that answers a dial made to look for
+ * another process with our node id: closes the connection and returns true. For any other refusal,
+ * does nothing and returns false. */
 bool link_take_twin_refusal(struct link *link, const struct link_refused *refused);
 
 /* Returns true if the sender of `hello` may have the link for its node id. Otherwise another
@@ -235,11 +263,13 @@ bool link_admits(struct link *link, const struct link_hello *hello);
 void link_set_incumbent(struct link *link, const struct link_hello *hello);
 void link_take_twin_frame(struct link *link, struct slice payload);
 
-/* link_io.c sends and receives frames. These are the callbacks of every link's channel. */
+/* The callbacks through which every link's connection delivers its input and events. Defined in
+ * link_io.c, which sends and receives frames. */
 extern const struct conn_callbacks link_conn_callbacks;
 void link_write(struct link *link);
 
-/* Pings every linked peer to which nothing was sent for a while. Called at the end of a turn. */
+/* Pings every linked peer to which nothing was sent for a while. Called at the end of an event loop
+ * iteration. */
 void links_ping(struct links *links, uint64_t now_ns);
 bool links_send(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk, struct slice payload);
 bool links_wait(void *ctx, uint64_t peer_id);

@@ -17,13 +17,17 @@
 #include "node/net/link/link_internal.h"
 
 #define BULK_SLICE (64u * 1024u)
-#define BULK_TURN  (1024u * 1024u) /* bulk bytes that one link may send in one loop turn */
+
+/* The most bytes of low-priority (bulk) frames that one link may send in one event loop
+ * iteration. */
+#define BULK_TURN (1024u * 1024u)
 
 /* A link is pinged after this long without output. A leader and its followers exchange messages
  * every 50 ms anyway. */
 #define PING_NS (60 * NS_PER_MS)
 
-/* The ping interval while this node rests. A quiet cluster exchanges messages every 250 ms. */
+/* The ping interval while this node is idle (links_rest()). A quiet cluster exchanges messages
+ * every 250 ms. */
 #define REST_PING_NS (200 * NS_PER_MS)
 
 static size_t on_bytes(void *ctx, struct slice bytes);

@@ -15,8 +15,9 @@
 
 #include "node/net/link/link_internal.h"
 
-/* For this long after a twin is noticed, new links are sent the notice too. Links that the twin had
- * taken over are back within this time. */
+/* For this long after this node has noticed two processes with one node id, it also notifies every
+ * peer whose link comes up. Links that the second process had taken over are back within this
+ * time. */
 #define NOTICE_NS (5 * NS_PER_S)
 
 static struct twin_process process_of(const struct link_hello *hello);
@@ -195,8 +196,9 @@ static void yield_to_probed(struct links *links)
     yield_to_twin(links, why);
 }
 
-/* Queues a TWIN frame, or drops it if the queue is far over its limit: a peer that sends challenges
- * and never reads must not make the queue grow without bound. */
+/* Queues a TWIN frame (used to detect two processes with one node id), or drops it if the queue is
+ * far over its limit: a peer that sends challenges and never reads must not make the queue grow
+ * without bound. */
 static void send_twin_frame(struct link *link, const struct link_twin_frame *frame)
 {
     struct links *links = link->links;

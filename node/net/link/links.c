@@ -17,11 +17,18 @@
 #include "node/net/link/link_internal.h"
 #include "node/os/close_on_fork.h"
 
-#define SILENT_NS      (300 * NS_PER_MS)
-#define REST_SILENT_NS (600 * NS_PER_MS) /* a resting peer is reported silent after this long */
-#define STALL_NS       (200 * NS_PER_MS) /* a longer gap between turns means this node stalled */
+#define SILENT_NS (300 * NS_PER_MS)
 
-/* The gap between loop turns that counts as a stall while this node rests. */
+/* A peer that has announced that it is idle, and so pings less often, is reported silent after this
+ * long without input. */
+#define REST_SILENT_NS (600 * NS_PER_MS)
+
+/* A gap longer than this between two event loop iterations means that this node itself has stalled.
+ * An idle node uses REST_STALL_NS instead. */
+#define STALL_NS (200 * NS_PER_MS)
+
+/* While this node is idle (links_rest()), a gap longer than this between two event loop iterations
+ * means that the node itself has stalled. */
 #define REST_STALL_NS (450 * NS_PER_MS)
 
 /* The limit in bytes on buffered input over all links. Each link holds at most one incomplete
@@ -260,7 +267,8 @@ bool links_peer_one_way(const struct links *links, uint64_t peer_id)
 }
 
 /* Returns true if the peer is linked but was not yet reached at its advertised address. Unlike
- * links_peer_one_way(), this is also true before the first probe has ended. */
+ * links_peer_one_way(), this is also true before the first attempt to reach that address has
+ * ended. */
 static bool is_one_way(void *ctx, uint64_t peer_id)
 {
     const struct links *links = ctx;

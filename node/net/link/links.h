@@ -54,16 +54,16 @@ struct link_callbacks {
     void *ctx;
     void (*on_up)(void *ctx, uint64_t peer_id);
     void (*on_down)(void *ctx, uint64_t peer_id);
-    /* Nothing has arrived from the peer for 300 ms (600 ms if it rests). Called once per
-     * silence. */
+    /* Nothing has arrived from the peer for 300 ms (600 ms if it has announced that it is idle).
+     * Called once per silence. */
     void (*on_silent)(void *ctx, uint64_t peer_id);
     /* The peer has sent something again after on_silent. */
     void (*on_resumed)(void *ctx, uint64_t peer_id);
     void (*on_frame)(void *ctx, uint64_t peer_id, enum frame_type type, struct slice payload);
 
-    /* This node belongs to no cluster, and a seed has answered with its cluster's identity, its
-     * node id and its address. The owner adopts the identity (links_set_self), and the seed is
-     * dialled again. */
+    /* Called when this node belongs to no cluster and a seed (an address to join through) has
+     * answered with its cluster's identity, its node id and its address. The callback adopts the
+     * identity with links_set_self(), and the seed is dialled again. */
     void (*on_cluster_met)(void *ctx, const struct cluster_identity *identity, uint64_t peer_id,
                            const char *address);
 
@@ -71,48 +71,53 @@ struct link_callbacks {
      * owner replies with links_answer(), now or later; `joiner` identifies the connection. */
     void (*on_join)(void *ctx, uint64_t joiner, struct slice payload);
 
-    /* The seed at `address` has replied to the request of links_ask_to_join() with this JOIN_REPLY
-     * payload. */
+    /* Called when the node at `address` has replied to this node's request for a certificate
+     * (links_ask_to_join()). `payload` is that of its JOIN_REPLY frame. */
     void (*on_joined)(void *ctx, const char *address, struct slice payload);
 
-    /* The handshake has found a node with our cluster id but another generation: higher, lower, or
-     * equal with another random part. No link results. The owner of the older node adopts the other
-     * identity (links_set_self) or stops. It does so only after this loop turn, so that our own
-     * identity is still sent to the other node. */
+    /* Called when a handshake finds a node with our cluster id but from another generation (each
+     * recovery starts a new one). Its generation may be higher, lower, or equal in number but from
+     * a separate recovery. No link results. The node of the older generation adopts the other
+     * identity (links_set_self()) or stops. It does so only after this event loop iteration, so
+     * that our own identity is still sent to the other node. */
     void (*on_generation)(void *ctx, const struct cluster_identity *identity);
 
-    /* A peer or seed at `address` refused this node, or was refused by it; `why` is a sentence.
-     * `dialled` is true for an outgoing connection, and false for an incoming one, which may come
-     * from any host. */
+    /* The node at `address` refused this node, or was refused by it; `why` is a sentence. `dialled`
+     * is true for an outgoing connection, and false for an incoming one, which may come from any
+     * host. */
     void (*on_refused)(void *ctx, const char *address, const char *why, bool dialled);
 
     /* Two processes run with `node_id`, which may be our own; this node or a peer has noticed it.
      * `address` is that of the process without a link, or "". Called repeatedly while both run. */
     void (*on_twin)(void *ctx, uint64_t node_id, const char *address);
 
-    /* Another process with our node id started earlier, so the owner must stop this one at the end
-     * of the loop turn. `address` is that of the last links_probe_twin(), or ""; `why` is a
-     * sentence. */
+    /* Called when another process with our node id started earlier, so this process must stop at
+     * the end of the event loop iteration. `address` is where this node last looked for such a
+     * process (links_probe_twin()), or ""; `why` is a sentence. */
     void (*on_yield)(void *ctx, const char *address, const char *why);
 
-    /* Returns true if a dial to that peer (0: to a seed) should carry a claim: a notice to the node
-     * that answers that this cluster expects a member at its address. The claim is sent before any
-     * authentication. May be NULL. */
+    /* Returns true if a dial to that peer (0: to an address whose node id is not known) should
+     * carry a claim: a notice to the node that answers that this cluster expects a member at its
+     * address. The claim is sent before any authentication. May be NULL. */
     bool (*claims_peer)(void *ctx, uint64_t peer_id);
 
     /* An incoming connection from `host` (which may be "") claims that the cluster `cluster_id`
      * expects a member at this node's address. The claim is not authenticated. May be NULL. */
     void (*on_claimed)(void *ctx, const uint8_t cluster_id[CLUSTER_ID_LEN], const char *host);
 
-    /* This node dialled `address` with a claim (see claims_peer), and a node of another cluster
-     * answered. The answer is not authenticated. Required only if claims_peer is set. */
+    /* Called when this node dialled `address`, announcing that its cluster expects a member there,
+     * and a node of another cluster answered. The answer is not authenticated. Required only if the
+     * claims_peer callback is set. */
     void (*on_other_cluster)(void *ctx, const char *address);
 };
 
 struct link_config {
-    const char *listen;    /* host:port; port 0: any, see links_address */
+    /* The host:port to listen on. With port 0 the kernel chooses a port, which links_address()
+     * shows. */
+    const char *listen;
     const char *advertise; /* host:port that peers should dial; NULL: the listen address */
-    /* If true, `advertise` is ignored, and links_move() supplies the advertised address. */
+    /* If true, the address that this node advertises to peers is not taken from this configuration,
+     * but supplied later by links_move(). */
     bool moves;
     bool uses_tls;         /* require TLS; links_set_tls() supplies the credentials */
     bool insecure_network; /* allow plaintext on addresses other than loopback */
@@ -136,7 +141,8 @@ void links_set_self(struct links *links, const struct link_self *self);
 
 /* Sets the certificate and trusted CAs for new connections, and takes ownership of `tls`. Links
  * that are up stay up. Until the first call, a node that requires TLS dials no peer and admits
- * none, but still reports incoming claims (on_claimed). */
+ * none, but still reports (on_claimed) when another node announces that its cluster expects a
+ * member here. */
 void links_set_tls(struct links *links, struct tls *tls);
 
 /* Also accepts TLS connections that authenticate with this shared secret instead of a certificate
@@ -148,8 +154,8 @@ void links_set_secret(struct links *links, const struct tls_secret *secret);
  * secret of links_set_secret(). */
 bool links_joiner_has_secret(const struct links *links, uint64_t joiner);
 
-/* Until this node belongs to a cluster, sends seeds a JOIN frame with this payload, which requests
- * a certificate, instead of a HELLO. Copies the payload. */
+/* Until this node belongs to a cluster, sends its seeds (the addresses to join through) a JOIN
+ * frame with this payload, which requests a certificate, instead of a HELLO. Copies the payload. */
 void links_ask_to_join(struct links *links, struct slice payload);
 
 /* Sends a JOIN_REPLY with this payload to the joining node `joiner` of on_join. Does nothing if its
@@ -172,9 +178,9 @@ void links_remove_peer(struct links *links, uint64_t peer_id);
  * id. */
 void links_add_seed(struct links *links, const char *address);
 
-/* Like links_add_seed(), but forgets the address if the dial fails. Meant for an address resolved
- * from a name, which may resolve differently next time. Returns false if the address may not be
- * used. */
+/* Adds an address to dial whose node id is not known yet, like links_add_seed(), but forgets the
+ * address if the dial fails. Meant for an address resolved from a name, which may resolve
+ * differently next time. Returns false if the address may not be used. */
 bool links_try_seed(struct links *links, const char *address);
 void links_clear_seeds(struct links *links);
 
@@ -183,12 +189,13 @@ void links_clear_seeds(struct links *links);
  * Call after links_set_self(). An address that may not be used is ignored. */
 void links_probe_twin(struct links *links, const char *address);
 
-/* Returns true once the first probe of links_probe_twin() has ended, or if no probe is wanted. */
+/* Returns true once the first attempt of links_probe_twin() to find another process with our node
+ * id has ended, or if no such search is wanted. */
 bool links_twin_probed(const struct links *links);
 
-/* Holds or releases the links. While they are held, this node dials only the twin probe and closes
- * incoming connections. The uptime in its hellos counts from the release. Call before the first
- * link comes up. */
+/* Suspends (`held`) or resumes networking with peers. While it is suspended, this node closes
+ * incoming connections, and dials only to look for another process with its node id. The uptime in
+ * its hellos counts from when it resumes. Call before the first link comes up. */
 void links_hold(struct links *links, bool held);
 
 /* Returns the peer's address, or NULL if the peer is unknown. */
@@ -215,8 +222,8 @@ unsigned links_peers(const struct links *links, uint64_t *out_ids, unsigned coun
 
 struct transport links_transport(struct links *links);
 
-/* Writes the frames queued during this loop turn, and any pings that are due. Call once at the end
- * of every turn. */
+/* Writes the frames queued during this event loop iteration, and any pings that are due. Call once
+ * at the end of every iteration. */
 void links_flush(struct links *links);
 
 /* Turns resting on or off. A resting node pings less often, which suits a node that no request is

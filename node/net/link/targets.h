@@ -13,11 +13,11 @@
 #define LINK_REFUSAL_LEN 256u
 #define LINK_TARGETS_MAX 1024u
 
-/* Back-off between dials. A failed dial is repeated after 25..50 ms, doubling up to 200..400 ms;
- * with the 500 ms timeout of a dial, a link is back within a second after the network recovers.
- * After a refusal the wait is longer, because the cause usually needs an operator. For a linked
- * peer that is unreachable at its advertised address, the wait between probes keeps doubling, up to
- * 15..30 s, for as long as the link lasts. */
+/* The first back-off, in milliseconds, between dials to a peer. A failed dial is repeated after
+ * 25..50 ms, doubling up to 200..400 ms; with the 500 ms timeout of a dial, a link is back within a
+ * second after the network recovers. After a refusal the wait is longer, because the cause usually
+ * needs an operator. For a linked peer that is unreachable at its advertised address, the wait
+ * between attempts to reach it keeps doubling, up to 15..30 s, for as long as the link lasts. */
 #define LINK_RETRY_MS_FIRST   50u
 #define LINK_RETRY_MS_MAX     400u
 #define LINK_RETRY_MS_REFUSED 1000u
@@ -26,22 +26,29 @@
 struct link;
 
 struct link_target {
-    uint64_t id; /* 0: a seed, whose id is not known */
+    /* The peer's node id; 0 for a seed, which is an address whose node id is not known yet. */
+    uint64_t id;
     struct address address;
-    char text[ADDRESS_TEXT_LEN]; /* `address` as a string */
+    /* The address to dial, as a string. */
+    char text[ADDRESS_TEXT_LEN];
     uint64_t dial_at_ns;
     unsigned failures; /* failures since the link last came up or a dial found the peer */
     /* A dial from this node has found the peer at `address`. Cleared when the link breaks. */
     bool reached;
-    /* This seed was resolved from a name, and is forgotten when a dial to it fails. */
+    /* True if this address was resolved from a host name and its node id is not known. It is
+     * forgotten when a dial to it fails. */
     bool once;
-    /* For a `once` seed: a first connection found a node there that is not linked yet, so the next
-     * dial asks for a link. For the twin probe: probing is active. */
+    /* For an address resolved from a host name: a first connection found a node there that is not
+     * linked yet, so the next dial asks for a link. For the address at which this node looks for
+     * another process with its own node id: that search is active. */
     bool wanted;
-    bool fell_silent; /* its last link ended in silence, not by a close */
+    /* True if the last link to this peer ended because nothing arrived any more, and not because it
+     * was closed. */
+    bool fell_silent;
     /* When the target's host last refused a TCP connection; 0 if it has not since the last link. */
     uint64_t port_closed_ns;
-    uint64_t refused_ns; /* when a handshake was last refused; `refusal` has the reason */
+    /* When a handshake with this target was last refused, by either end. */
+    uint64_t refused_ns;
     char refusal[LINK_REFUSAL_LEN];
     struct link *dial; /* the outgoing connection in progress, or NULL; borrowed */
     struct link *up;   /* the link that is up, or NULL; borrowed */
@@ -64,12 +71,13 @@ struct link_target *link_targets_find(const struct link_targets *targets, uint64
 struct link_target *link_targets_put(struct link_targets *targets, uint64_t id,
                                      const struct address *address, uint64_t now_ns);
 
-/* Adds a seed, unless the address is already a seed's or a peer's, or the table is full. A `once`
- * seed is forgotten after a failed dial. */
+/* Adds a seed (an address to dial whose node id is not known yet), unless the table already has
+ * that address or is full. If `once`, the seed is forgotten after a failed dial. */
 void link_targets_put_seed(struct link_targets *targets, const struct address *address, bool once,
                            uint64_t now_ns);
 
-/* Removes the `once` seeds whose dial has failed and whose back-off has passed. */
+/* Removes the addresses that were to be tried only once (those resolved from a host name), if their
+ * dial has failed and their back-off has passed. */
 void link_targets_forget_tried(struct link_targets *targets, uint64_t now_ns);
 
 /* Removes and frees the target. The caller must have detached its connections. */

@@ -3,8 +3,9 @@
  * the same time. */
 #include "node/net/link/twin.h"
 
-/* The new process's uptime is reduced by 1/DRIFT_PART, because its clock may run faster than ours.
- * No working clock drifts by an eighth. */
+/* When a second process presents the id of a linked node, its reported uptime is reduced by
+ * 1/DRIFT_PART before it is compared, because its clock may run faster than ours. No working clock
+ * drifts by an eighth. */
 #define DRIFT_PART 8u
 
 static bool started_first(const struct twin_incumbent *incumbent,

@@ -21,8 +21,9 @@
 
 #include "fsm/base/units.h"
 
-/* If an incumbent that cannot answer challenges is still linked this long after a second process
- * appeared, it is presumed alive. The value is twice the silence that breaks a link. */
+/* A linked process of an earlier release cannot be asked to prove that it is alive. If it is still
+ * linked this long after a second process with its node id appeared, it is presumed alive. The
+ * value is twice the silence that breaks a link. */
 #define TWIN_SUSPECT_NS (4000 * NS_PER_MS)
 
 /* What a hello says about the process that sent it. */
@@ -37,21 +38,34 @@ struct twin_process {
 struct twin_incumbent {
     struct twin_process process;
     uint64_t hello_ns;
-    uint64_t challenged_ns; /* when the open challenge was sent; 0: none is open */
-    /* When the last answered challenge was sent, so the process was alive then; 0: none was
-     * answered. */
+    /* When this node sent the linked process a challenge (a request to prove that it is alive) that
+     * is still unanswered; 0 if there is none. */
+    uint64_t challenged_ns;
+    /* When this node sent the latest challenge (a request to prove that it is running) that the
+     * linked process has answered, so a time at which that process was alive. 0 if it has answered
+     * none. */
     uint64_t alive_ns;
-    uint64_t rival_instance; /* the instance id of the last process that was refused the link */
-    uint64_t rival_since_ns; /* when that refused process first sent a hello; 0: there is none */
+    /* The random process id of the last process that presented the linked node's id and was
+     * refused. */
+    uint64_t rival_instance;
+    /* When the latest rival (another process with the linked node's id) was first refused; 0 if
+     * there has been none. */
+    uint64_t rival_since_ns;
 };
 
 enum twin_verdict {
-    /* The new connection may take the link: it comes from the same process, or from an older
-     * one. */
+    /* A new connection with an already linked node id may replace the link: it comes from the same
+     * process, or from one that started earlier. */
     TWIN_VERDICT_ADMIT,
-    TWIN_VERDICT_WAIT,    /* refuse the new process for now; it will dial again */
-    TWIN_VERDICT_SUSPECT, /* refuse and warn: probably a twin, but the incumbent cannot prove it */
-    TWIN_VERDICT_STOP,    /* refuse the new process and tell it to stop: it is the later twin */
+    /* Refuse the second process with this node id for now, since it is not known yet whether the
+     * linked one is alive. It will dial again. */
+    TWIN_VERDICT_WAIT,
+    /* Refuse the new process and warn: two processes probably run with one node id, but the linked
+     * one is of an earlier release and cannot prove that it is alive. */
+    TWIN_VERDICT_SUSPECT,
+    /* Refuse the new process and tell it to stop: a process with the same node id started earlier
+     * and is still running. */
+    TWIN_VERDICT_STOP,
 };
 
 /* Records the process whose link has just come up. All times passed to this module are above 0 and
@@ -64,11 +78,13 @@ void twin_incumbent_init(struct twin_incumbent *incumbent, const struct twin_pro
 enum twin_verdict twin_decide(struct twin_incumbent *incumbent,
                               const struct twin_process *new_process, uint64_t now_ns);
 
-/* Call after TWIN_VERDICT_WAIT. Returns true if the caller should now send the incumbent a
- * challenge, to find out whether it is alive. Only one challenge is outstanding at a time. */
+/* Call after twin_decide() has returned TWIN_VERDICT_WAIT. Returns true if the caller should now
+ * send the process that holds the link a challenge, which it must answer to prove that it is alive.
+ * Only one challenge is outstanding at a time. */
 bool twin_challenge(struct twin_incumbent *incumbent, uint64_t now_ns);
 
-/* Records that the incumbent has answered the outstanding challenge, if there is one. */
+/* Records that the process that holds the link has answered the outstanding challenge (a request to
+ * prove that it is alive), if there is one. */
 void twin_answered(struct twin_incumbent *incumbent);
 
 #endif

@@ -16,7 +16,10 @@
 #include "node/net/tls/certificate_internal.h"
 #include "node/net/tls/key_screen.h"
 
-#define NAME_LEN          58u /* tenure://, 32 digits, a slash, 16 digits */
+/* The length of the URI that names a node in its certificate: "tenure://", the cluster id in 32
+ * hexadecimal digits, a slash, and the node id in 16. */
+#define NAME_LEN 58u
+
 #define SERIAL_LEN        16u
 #define SECURITY_BITS_MIN 112 /* the minimum strength of a key to be certified: RSA 2048 */
 
@@ -177,7 +180,8 @@ static bool read_time(const ASN1_TIME *time, uint64_t *out_s)
     return true;
 }
 
-/* True for a self-issued certificate with a name as certificate_create_ca() writes it. */
+/* Returns true if the certificate is self-issued and has the name that certificate_create_ca()
+ * gives to a CA that the cluster generates. */
 static bool is_generated_ca(X509 *certificate)
 {
     char title[CA_TITLE_LEN + 2] = "";
@@ -494,8 +498,8 @@ bool certificate_has_key(struct slice text, struct slice key_text)
     return fits;
 }
 
-/* The subtraction saturates: a certificate that was signed long before its CA became valid ends
- * before it begins. */
+/* Returns the Unix time at which to renew the certificate. A lifetime that would be negative counts
+ * as 0: a certificate that was signed long before its CA became valid ends before it begins. */
 uint64_t certificate_renewal_s(const struct certificate_about *about)
 {
     return about->from_s + sub_or_zero_u64(about->until_s, about->from_s) / 3 * 2;

@@ -7,21 +7,25 @@
 
 #include "node/net/tls/certificate.h"
 
-/* Parse the next private key or certificate in a PEM string, and advance `*text` past it. Return
- * NULL if there is none. The caller frees the result. */
+/* Parses the next private key in a PEM string and advances `*text` past it. Returns NULL if there
+ * is none. The caller frees the result. */
 EVP_PKEY *certificate_take_key(struct slice *text);
+
+/* Parses the next certificate in a PEM string and advances `*text` past it. Returns NULL if there
+ * is none. The caller frees the result. */
 X509 *certificate_take(struct slice *text);
 
 void certificate_say(struct certificate_why *out_why, const char *text);
 
-/* Like certificate_read(), for a parsed certificate. Returns false if it is neither a CA's nor a
- * node's. */
+/* Fills *out_about with a parsed certificate's identity and dates. Returns false if the certificate
+ * is neither a CA's nor a node's. */
 bool certificate_describe(X509 *certificate, struct certificate_about *out_about);
 
 void certificate_hash(X509 *certificate, uint8_t out_hash[CERTIFICATE_FINGERPRINT_LEN]);
 
-/* Returns a copy of the certificate, signed with the anchor's secret key (anchor.h), or NULL if
- * signing fails. The caller frees the copy. */
+/* Returns a copy of the certificate, signed with the secret key of the anchor (the key pair by
+ * which joining nodes recognise the cluster), or NULL if signing fails. The caller frees the
+ * copy. */
 X509 *anchor_sign(const uint8_t *secret, X509 *certificate);
 bool anchor_has_signed(const uint8_t *public_key, X509 *certificate);
 

@@ -27,7 +27,8 @@
 struct join_token {
     bool ephemeral;
     uint8_t cluster_id[CLUSTER_ID_LEN];
-    /* The CA certificate's fingerprint or, if `ephemeral`, the anchor's public key. */
+    /* What the joining node recognises the cluster by: the CA certificate's fingerprint or, in a
+     * token for ephemeral nodes, a public key that survives CA rotations (anchor.h). */
     uint8_t fingerprint[CERTIFICATE_FINGERPRINT_LEN];
     uint8_t secret[JOIN_TOKEN_SECRET_LEN];
     /* Members' addresses, in the form of `--join`. */

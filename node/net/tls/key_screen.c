@@ -13,9 +13,13 @@
  * indefinite. */
 #define LENGTH_LONG 0x80u
 
-/* The number of DER sequences between the first integer and the public key. */
-#define BEFORE_KEY_CERTIFICATE 4u /* signature, issuer, validity, subject */
-#define BEFORE_KEY_REQUEST     1u /* subject */
+/* The number of DER sequences to skip in a certificate between its serial number and its public
+ * key: signature algorithm, issuer, validity and subject. */
+#define BEFORE_KEY_CERTIFICATE 4u
+
+/* The number of DER sequences to skip in a signing request between its version and its public key:
+ * only the subject. */
+#define BEFORE_KEY_REQUEST 1u
 
 /* The OIDs of the key types whose parameters are a sequence but not a curve (RFC 3279, RFC
  * 4055). */

@@ -21,8 +21,9 @@
 
 #define KEY_SCREEN_RULE "at most 32, in DER, with named curves and uncompressed points"
 
-/* Returns true if the body of a TLS Certificate message (RFC 8446, section 4.4.2) follows
- * KEY_SCREEN_RULE, so that OpenSSL can parse its keys cheaply. */
+/* Returns true if the body of a TLS Certificate message (RFC 8446, section 4.4.2) has at most
+ * KEY_SCREEN_CHAIN_MAX certificates, in DER, with only named curves and uncompressed points, so
+ * that OpenSSL can parse its keys cheaply. */
 bool key_screen_chain(struct slice body);
 
 /* Returns true if OpenSSL can cheaply parse the key in this DER certificate signing request (RFC

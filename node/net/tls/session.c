@@ -37,13 +37,16 @@
 #define SECRET_NAME  "tenure bootstrap 1" /* the pre-shared key's identity, sent in plaintext */
 #define DECODED_NAME "tenure bootstrap 2" /* the identity of the secret's decoded key */
 
-#define POINT_FULL_NAME 0 /* the type of a DIST_POINT_NAME; OpenSSL has no name for it */
+/* The value of DIST_POINT_NAME.type for a CRL distribution point with a full name rather than a
+ * relative one. OpenSSL has no constant for it. */
+#define POINT_FULL_NAME 0
 
-/* The server name by which a joining node asks for a certificate that the anchor has signed. */
+/* The TLS server name by which a joining node asks for a certificate signed by the anchor, the key
+ * pair that identifies the cluster across CA rotations. */
 #define ANCHOR_NAME "anchor.tenure.invalid"
 
-/* A claim (tls_session_claim()) is a server name: the cluster's id in hexadecimal, followed by this
- * suffix. */
+/* A dialling node announces that its cluster expects a member at the dialled address by sending a
+ * TLS server name: the cluster's id in hexadecimal, followed by this suffix. */
 #define CLAIM_SUFFIX ".member.tenure.invalid"
 #define CLAIM_ID_LEN (2 * (size_t)CLUSTER_ID_LEN)
 
@@ -55,7 +58,9 @@ struct tls {
     uint8_t fingerprint[CERTIFICATE_FINGERPRINT_LEN];
     bool has_anchor;
     uint8_t anchor[ANCHOR_LEN];
-    X509 *anchored; /* owned: this node's certificate as the anchor signed it, or NULL */
+    /* This node's certificate, signed by the anchor (the key pair by which joining nodes recognise
+     * the cluster), or NULL. Owned. */
+    X509 *anchored;
     uint64_t (*now_s)(void *ctx);
     bool (*is_member)(void *ctx, uint64_t node_id);
     void *now_ctx;
@@ -149,8 +154,9 @@ static int verify_by_fingerprint(const struct tls *tls, X509_STORE_CTX *store)
     return good;
 }
 
-/* Accepts a certificate that the anchor has signed. Dates would add nothing: a node that has the
- * anchor's signature also has its key. */
+/* Accepts the peer's certificate if it is signed by the anchor, the key pair that identifies the
+ * cluster to joining nodes. Dates are not checked: a node that has the anchor's signature also has
+ * its secret key, and could sign any dates. */
 static int verify_by_anchor(const struct tls *tls, X509_STORE_CTX *store)
 {
     if (anchor_has_signed(tls->anchor, X509_STORE_CTX_get0_cert(store))) {
@@ -697,7 +703,9 @@ void tls_session_use_secret(struct tls_session *session, const struct tls_secret
     }
 }
 
-/* A resumed session proves the secret: without tickets or a cache, nothing else can be resumed. */
+/* Returns true if the peer has proved that it knows the shared secret. OpenSSL reports a handshake
+ * with a pre-shared key as resumed, and without tickets or a cache no other session can be
+ * resumed. */
 bool tls_session_proves_secret(const struct tls_session *session)
 {
     return session->ready && session->secret_offered && SSL_session_reused(session->ssl) == 1;

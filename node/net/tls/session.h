@@ -39,13 +39,16 @@ struct tls_options {
     struct slice key;
     struct slice certificate;
     struct slice ca_certs; /* the trusted CA certificates, concatenated, in PEM */
-    /* Instead of ca_certs: the fingerprint of the one CA to trust, from a join token. Or NULL. */
+    /* The fingerprint of the one CA to trust, from a join token, for a node that has no CA
+     * certificates yet. NULL if not used. */
     const uint8_t *fingerprint;
-    /* Instead of ca_certs or a fingerprint: the anchor's public key to trust (anchor.h). Or
+    /* The public key of the anchor, the key pair that identifies the cluster across CA rotations.
+     * If set, a peer is trusted for a certificate signed with that key, instead of by a CA. May be
      * NULL. */
     const uint8_t *anchor;
-    /* The anchor's secret key, for answering joining nodes that trust only the anchor. NULL if this
-     * node does not have it. */
+    /* The secret key of the anchor, the key pair that identifies the cluster across CA rotations.
+     * This node signs its certificate with it for joining nodes that trust only the anchor. NULL if
+     * this node does not have it. */
     const uint8_t *anchor_secret;
 
     /* Returns the time against which the peer's certificate is validated, in seconds since 1970, or
@@ -57,7 +60,8 @@ struct tls_options {
      * ignored: a clock may have been wrong at signing, and a member needs a link to get a new
      * certificate. Dates serve only to end the access of removed nodes. May be NULL. */
     bool (*is_member)(void *ctx, uint64_t node_id);
-    void *now_ctx; /* passed to now_s and is_member */
+    /* The context pointer that is passed to the now_s and is_member callbacks. */
+    void *now_ctx;
 };
 
 /* The two pre-shared keys derived from a shared secret. `key` comes from the raw bytes of the
@@ -113,8 +117,9 @@ bool tls_session_proves_secret(const struct tls_session *session);
  * nothing. Call before tls_session_begin(). */
 void tls_session_claim(struct tls_session *session, const uint8_t cluster_id[CLUSTER_ID_LEN]);
 
-/* Returns true, and the cluster's id, if the dialling end sent a claim (see tls_session_claim()).
- * Works even after the handshake has failed. */
+/* Returns true, and the cluster's id, if the dialling end announced that its cluster expects a
+ * member at the dialled address (tls_session_claim()). Works even after the handshake has
+ * failed. */
 bool tls_session_claimed(const struct tls_session *session, uint8_t out_cluster_id[CLUSTER_ID_LEN]);
 
 /* True if the handshake failed because the other end's certificate names another cluster. */
@@ -125,10 +130,11 @@ bool tls_session_met_other_cluster(const struct tls_session *session);
 void tls_session_begin(struct tls_session *session, struct buf *out);
 
 /* Processes bytes from the peer. Appends the decrypted data to `out_plain`, which must have room
- * for TLS_PLAIN_LEN_MAX(bytes.len) (CHECK), and any bytes to send back to `out`. Any status but
- * STATUS_OK ends the session, and tls_session_why() has the reason. STATUS_DENIED: one end rejects
- * the other's identity. STATUS_INCOMPATIBLE: the first byte is not TLS, and nothing was answered.
- * STATUS_MALFORMED: not TLS 1.3, or damaged. STATUS_NOT_CONNECTED: the peer closed the session. */
+ * for TLS_PLAIN_LEN_MAX(bytes.len) more bytes, or the process aborts, and any bytes to send back to
+ * `out`. Any status but STATUS_OK ends the session, and tls_session_why() has the reason.
+ * STATUS_DENIED: one end rejects the other's identity. STATUS_INCOMPATIBLE: the first byte is not
+ * TLS, and nothing was answered. STATUS_MALFORMED: not TLS 1.3, or damaged. STATUS_NOT_CONNECTED:
+ * the peer closed the session. */
 NODISCARD enum status tls_session_receive(struct tls_session *session, struct slice bytes,
                                           struct buf *out_plain, struct buf *out);
 
