@@ -11,7 +11,8 @@
 #include "node/net/peer_frame.h"
 #include "node/net/tls/join_token.h"
 
-#define JOINERS_MAX 64u /* as many joining nodes as the links accept at once */
+/* The most JOIN requests in progress at once; the transport accepts no more joining nodes. */
+#define JOINERS_MAX 64u
 #define JOINER_NS   (4000 * NS_PER_MS)
 
 #define WHY_USED_UP "the invitation is used up"
@@ -23,7 +24,8 @@ struct admission {
     struct rotation *rotation;
     struct peer_table *peers;        /* borrowed from the address book */
     struct credentials *credentials; /* borrowed from the keyring */
-    struct list joiners;             /* of struct joiner */
+    /* The JOIN requests in progress, as a list of struct joiner. */
+    struct list joiners;
     uint32_t joiner_count;
 };
 
@@ -31,13 +33,16 @@ struct admission {
 struct joiner {
     struct admission *admission;
     struct list link;
-    uint64_t number; /* the number of its link, for links_answer() */
+    /* Identifies the joining node's connection, so that links_answer() can send the reply on it. */
+    uint64_t number;
     struct dispatch_call call;
     struct proto_request request;
     uint8_t hash[INVITE_HASH_LEN];
     uint64_t node_id;
-    bool invited;   /* true if its secret matches an invitation that this node knows */
-    struct buf csr; /* its request for a certificate */
+    /* True if the secret in the node's join token matches an invitation that this node knows. */
+    bool invited;
+    /* The joining node's certificate signing request. */
+    struct buf csr;
 };
 
 /* A peer whose ADMIT request waits for the configuration change to complete. */
@@ -134,9 +139,10 @@ void admission_on_join(struct admission *admission, uint64_t number, struct slic
     }
 }
 
-/* Returns OK if the node may join. The state machine counts the uses of an invitation, but checking
- * here keeps hopeless requests out of the log, and wastes no use on a full cluster. Only for a node
- * with an invitation is the certificate request parsed and the leader revealed. */
+/* Returns OK if the sender of a JOIN request may join the cluster. The state machine makes the
+ * final check of the invitation (the record behind a join token), but checking here keeps hopeless
+ * requests out of the log, and does not use up an invitation on a full cluster. Only a node with an
+ * invitation has its certificate request parsed and is told which node leads. */
 static enum status validate_join(struct admission *admission, const struct frame_join *join,
                                  struct joiner *joiner, const char **out_why)
 {

@@ -12,9 +12,10 @@ struct admission *admission_create(struct context *context, struct address_book 
                                    struct rotation *rotation);
 void admission_destroy(struct admission *admission);
 
-/* Handles a JOIN request from the unauthenticated link `number` (on_join of struct link_callbacks).
- * Answers that link once: immediately, or after the use of the invitation is committed. Only a node
- * with a valid invitation is told which node is the leader. */
+/* Handles a JOIN request, in which a node presents its join token and asks for a certificate.
+ * `number` identifies the unauthenticated connection, which is answered once: immediately, or after
+ * the use of the token is committed. Only a node with a valid token is told which node is the
+ * leader. Implements on_join of struct link_callbacks. */
 void admission_on_join(struct admission *admission, uint64_t number, struct slice payload);
 
 /* Handles an ADMIT frame, in which a peer asks to become a member. The leader adds the peer to the

@@ -26,7 +26,8 @@ struct bootstrap {
     struct keyring *keyring;
     struct seeds *seeds;
     struct member_claims *claims;
-    struct list callers; /* of struct init_call */
+    /* The `cluster init` calls that wait for an answer, as a list of struct init_call. */
+    struct list callers;
     uint32_t caller_count;
     bool under_way;
 };
@@ -51,8 +52,8 @@ void bootstrap_destroy(struct bootstrap *bootstrap)
     free(bootstrap);
 }
 
-/* OK means that a cluster exists or is being bootstrapped. Calls that arrive during a bootstrap all
- * wait for it. */
+/* Handles `cluster init`. Returns OK if a cluster exists or is being bootstrapped, and calls `cb`
+ * later. All calls that arrive during a bootstrap wait for that bootstrap to finish. */
 enum status bootstrap_init_cluster(struct bootstrap *bootstrap, const struct proto_request *request,
                                    const char **out_detail, context_done_cb cb, void *call)
 {

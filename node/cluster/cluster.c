@@ -7,8 +7,11 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
-#define TICK_NS      (200 * NS_PER_MS)  /* tick interval until this node is a member */
-#define TICK_SLOW_NS (5000 * NS_PER_MS) /* tick interval of a member with nothing urgent to do */
+/* The interval of the periodic work (cluster_tick) until this node is a member, and while a member
+ * has something urgent to do, such as a step of a key rotation. */
+#define TICK_NS (200 * NS_PER_MS)
+/* The interval of the periodic work (cluster_tick) on a member with nothing urgent to do. */
+#define TICK_SLOW_NS (5000 * NS_PER_MS)
 
 static void on_part_closed(void *ctx);
 static void on_moved(void *ctx);
@@ -269,7 +272,8 @@ static void on_moved(void *ctx)
     seeds_announce_self(cluster->seeds);
 }
 
-/* Returns false while the node waits for its join token, without which it cannot ask to join. */
+/* Returns true if dialling the seeds (the addresses at which a node looks for its cluster) is of
+ * use. It is not while the node waits for its join token, without which it cannot ask to join. */
 static bool wants_seeds(void *ctx)
 {
     const struct cluster *cluster = ctx;

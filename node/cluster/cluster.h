@@ -36,12 +36,14 @@ struct cluster {
     struct admission *admission;
     struct member_claims *claims;
     struct bootstrap *bootstrap;
-    struct formation *formation; /* NULL without --bootstrap-expect, as is `rival_check` */
+    /* Forms a cluster with the other nodes of --join. NULL without --bootstrap-expect. */
+    struct formation *formation;
     struct rival_check *rival_check;
     struct succession *succession;
     struct generation *generation;
     struct twin_guard *twin_guard;
-    unsigned parts_open; /* number of parts that cluster_close() still waits for */
+    /* The number of asynchronous closes (gossip, files) that cluster_close() still waits for. */
+    unsigned parts_open;
     void (*on_closed)(void *ctx);
     void *closed_ctx;
 };
@@ -68,19 +70,20 @@ void cluster_load(struct cluster *cluster);
 NODISCARD enum status cluster_open(struct cluster *cluster, const char **out_event, char *out_why,
                                    size_t why_len);
 
-/* Passes the loaded membership and the replica's view to the dispatcher. Call it once the
- * dispatcher has been created. */
+/* Tells the dispatcher (which routes client requests) the membership read from disk and the
+ * replica's term, leader and role. Call it once the dispatcher has been created. */
 void cluster_attach(struct cluster *cluster);
 
-/* Dials peers and seeds, and schedules the first tick. */
+/* Dials the known peers and the seeds (the addresses from --join or the join token), and schedules
+ * the first cluster_tick(). */
 void cluster_start(struct cluster *cluster);
 
 /* Call it when the replica's view (term, leader, role) has changed. Updates the modules and
  * notifies the dispatcher. */
 void cluster_on_view(struct cluster *cluster);
 
-/* Runs the modules' work for the end of a turn of the event loop. Call it after each
- * dispatch_turn(). */
+/* Runs the work that the cluster modules do at the end of each iteration of the event loop. Call it
+ * after each dispatch_turn(). */
 void cluster_turn(struct cluster *cluster);
 
 /* Runs the modules' periodic work when the context's tick timer fires, and schedules the next tick.
@@ -91,8 +94,9 @@ void cluster_tick(struct cluster *cluster, uint64_t now_ns);
  * same keys, and NULL otherwise. */
 const char *cluster_conflict(const struct cluster *cluster);
 
-/* Returns the reason why this node refuses to grant leases although Raft would allow it
- * (rival_check.h), or NULL if it is not fenced. */
+/* Returns the reason why this node refuses to grant leases although Raft would allow it: a second
+ * cluster answers at an address of --join, or the check for one has not finished. Returns NULL if
+ * there is no such reason. */
 const char *cluster_why_fenced(const struct cluster *cluster);
 
 /* Ends pending requests while their callers can still be answered. The node's phase must be

@@ -26,17 +26,23 @@
 #include "fsm/base/units.h"
 #include "node/os/resolver.h"
 
-#define OWN      0u                /* index of this node's own name in `items` */
+/* The index of this node's own host name in the array of names to resolve (`items` of struct
+ * dns). */
+#define OWN      0u
 #define AGAIN_NS (500 * NS_PER_MS) /* pause between two rounds of lookups */
-#define SAID_NS  (60 * NS_PER_S)   /* interval between warnings about one name */
+/* The interval between two warnings that the same host name does not resolve. */
+#define SAID_NS (60 * NS_PER_S)
 
 /* After its advertised address has changed, the node keeps the new one for this long. A change
  * repeats the handshake on every link, so a name that resolves differently each time must not cost
  * all links whenever one breaks. */
 #define SETTLES_NS (10 * NS_PER_S)
-#define CHECK_NS   (60 * NS_PER_S) /* interval between later lookups of this node's own name */
+/* The longest interval between routine lookups of this node's own host name, and of the host names
+ * of --join that may lead to this node. */
+#define CHECK_NS (60 * NS_PER_S)
 
-#define NAMES_MAX (1u + 2u * CONFIG_JOIN_MAX) /* this node's, those of --join and of a token */
+/* The most host names to resolve: this node's own, those of --join, and those of a join token. */
+#define NAMES_MAX (1u + 2u * CONFIG_JOIN_MAX)
 
 struct host_name {
     struct endpoint endpoint;
@@ -54,11 +60,15 @@ struct dns {
     /* The names to resolve. The first is this node's own, and is empty if it has none. */
     struct host_name items[NAMES_MAX];
     unsigned count;
-    unsigned next;        /* index of the next name to resolve in this round */
-    bool found_itself;    /* the last lookup of this node's name gave a usable address */
-    uint64_t moved_ns;    /* when the advertised address last changed */
-    bool listed_as_given; /* a seed is this node's address or advertised name */
-    uint64_t list_due_ns; /* when the seeds are resolved next although a leader is known */
+    unsigned next;     /* index of the next name to resolve in this round */
+    bool found_itself; /* the last lookup of this node's name gave a usable address */
+    uint64_t moved_ns; /* when the advertised address last changed */
+    /* True if an address of --join or of the join token is literally this node's address or
+     * advertised name, so that no lookup is needed to find this node in the list. */
+    bool listed_as_given;
+    /* When to resolve the host names of --join again, even if a leader is known, to check whether
+     * one of them leads to this node. */
+    uint64_t list_due_ns;
 };
 
 static bool lacks_ipv6(void);
@@ -143,7 +153,8 @@ bool dns_has_own_name(const struct dns *dns)
 
 /* --- seeds */
 
-/* All nodes may share one list of seeds, which then includes this node. */
+/* Adds HOST:PORT as a seed: an address at which this node looks for its cluster. This node's own
+ * address is not dialled; it may appear because all nodes can share one list of seeds. */
 void dns_add_seed(struct dns *dns, const char *text)
 {
     struct endpoint endpoint;
@@ -355,7 +366,8 @@ static void complain_unreachable(struct dns *dns, const struct address *first)
     complain(dns, &dns->items[OWN], why);
 }
 
-/* Makes the links advertise `address`. Returns false if they refuse that address. */
+/* Changes the address that this node advertises to peers. Returns false if the transport refuses
+ * that address. */
 static bool move(struct dns *dns, const char *address)
 {
     struct context *context = dns->context;

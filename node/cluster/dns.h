@@ -8,9 +8,13 @@
 
 struct dns_callbacks {
     void *ctx;
-    void (*on_moved)(void *ctx);    /* called after this node's advertised address has changed */
-    bool (*wants_seeds)(void *ctx); /* Returns false while dialling a seed would be of no use. */
-    /* Returns true while a member is missing, so that a seed may lead to its new address. */
+    void (*on_moved)(void *ctx); /* called after this node's advertised address has changed */
+    /* Returns false while dialling the addresses from --join or the join token would be of no
+     * use. */
+    bool (*wants_seeds)(void *ctx);
+    /* Returns true while this node cannot reach some member. The host names of the seeds (the
+     * addresses from --join or the join token) are then resolved again, as one may lead to that
+     * member's new address. */
     bool (*misses_member)(void *ctx);
     /* Reports whether, with --bootstrap-expect, an address of --join leads to this node. May be
      * called repeatedly with the same value. */
@@ -35,12 +39,12 @@ void dns_close(struct dns *dns);
 /* Returns true if this node advertises a host name rather than an IP address. */
 bool dns_has_own_name(const struct dns *dns);
 
-/* Adds HOST:PORT as a seed, unless it is this node. An IP address needs no lookup, and is passed
- * straight to the links to dial. */
+/* Adds HOST:PORT as a seed (an address at which this node looks for its cluster), unless it is this
+ * node's own. A host name is resolved first; an IP address is dialled directly. */
 void dns_add_seed(struct dns *dns, const char *text);
 
-/* Resolves this node's name and the seeds again within 500 ms. Called when a link breaks or the
- * leader is lost, since addresses may have changed. */
+/* Resolves this node's host name, and those from --join and the join token, again within 500 ms.
+ * Called when a connection breaks or the leader is lost, since addresses may have changed. */
 void dns_refresh(struct dns *dns);
 
 #endif

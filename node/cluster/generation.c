@@ -21,19 +21,28 @@
 #include "node/cluster/superseded.h"
 #include "node/os/wall_clock.h"
 
-/* How long a node of an older generation may keep serving after this node met it: until it has read
- * the answer and finished its turn. A link waits just as long to deliver the answer. */
+/* Each recovery starts a new generation of the cluster. This is how long a node of an older
+ * generation may keep serving after it connected to this node: until it has read the handshake's
+ * answer and finished its event loop iteration. The connection waits just as long to deliver that
+ * answer. */
 #define ENDS_NS (1000 * NS_PER_MS)
-#define LOSS_NS (5000 * NS_PER_MS) /* timeout for committing a loss, which is then resubmitted */
+/* The timeout for committing the log entry which says that leases may have been lost in a recovery.
+ * After the timeout the entry is submitted again. */
+#define LOSS_NS (5000 * NS_PER_MS)
 
 struct generation {
     struct context *context;
     struct roster *roster;
     struct seeds *seeds;
-    bool unreported; /* a loss still has to be submitted, or submitted again */
-    bool submitted;  /* `call` is pending */
+    /* True if the log entry which says that leases may have been lost must still be submitted, or
+     * submitted again. */
+    bool unreported;
+    /* True while the log entry about lost leases has been submitted and has no result yet. */
+    bool submitted;
     bool delays_stop;
-    uint64_t ends_ns; /* until then an older node that was met may still serve */
+    /* Until this time, a peer that a recovery left behind, and that this node has met, may still be
+     * serving clients. */
+    uint64_t ends_ns;
     struct dispatch_call call;
     struct proto_request request;
 };
@@ -79,8 +88,9 @@ void generation_on_met(struct generation *generation, const struct cluster_ident
     }
 }
 
-/* Moves this node to the newer generation, and returns true on success. Only a node without a log
- * can move: it holds nothing of the old generation, and asks to be admitted to the new one. */
+/* Moves this node to a newer generation of the cluster (each recovery starts one), and returns true
+ * on success. Only a node without a log can move: it holds nothing of the old generation, and asks
+ * to be admitted to the new one. */
 static bool follow(struct generation *generation, const struct cluster_identity *theirs)
 {
     struct context *context = generation->context;

@@ -12,17 +12,18 @@ struct generation *generation_create(struct context *context, struct roster *ros
                                      struct seeds *seeds);
 void generation_destroy(struct generation *generation);
 
-/* Handles a handshake with a peer whose generation, in `theirs`, differs from this node's
- * (on_generation of struct link_callbacks). May set `superseded` in the context, which stops the
- * node. */
+/* Handles a handshake with a peer from another generation of this cluster; each recovery starts a
+ * new one. May set `superseded` in the context, which stops this node. Implements on_generation of
+ * struct link_callbacks. */
 void generation_on_met(struct generation *generation, const struct cluster_identity *theirs);
 
-/* Called on each tick. After this node has met another generation, submits a log entry saying that
- * leases may have been lost, and retries until the entry is committed. */
+/* Called on each tick. After this node has met a peer from before or after a recovery of the
+ * cluster, submits a log entry saying that leases may have been lost, and retries until the entry
+ * is committed. */
 void generation_tick(struct generation *generation, uint64_t now_ns);
 
-/* Returns true while a superseded node must keep running because its log entry about lost leases is
- * still pending. */
+/* Returns true while a node that must stop, because the cluster was recovered without it, has to
+ * keep running until its log entry saying that leases may have been lost is no longer pending. */
 bool generation_delays_stop(const struct generation *generation);
 
 #endif

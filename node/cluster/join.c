@@ -30,11 +30,14 @@
 #include "node/net/tls/session.h"
 #include "node/os/wall_clock.h"
 
-#define ALONE_NS      (3000 * NS_PER_MS) /* delay before logging that no seed answers */
-#define REFUSED_NS    (2000 * NS_PER_MS) /* a node that is refused twice, this far apart, stops */
-#define UNANSWERED_NS (60 * NS_PER_S)    /* interval between `join_unanswered` log lines */
-#define REFUSAL_NS    (10 * NS_PER_S)    /* how long a refusal is shown in the status */
-#define REPEATED_NS   (60 * NS_PER_S)    /* interval between log lines with the same reason */
+/* How long a joining node waits before it logs that no address from --join or its token answers. */
+#define ALONE_NS (3000 * NS_PER_MS)
+/* A joining node stops if a leader refuses its join token twice, at least this far apart. */
+#define REFUSED_NS    (2000 * NS_PER_MS)
+#define UNANSWERED_NS (60 * NS_PER_S) /* interval between `join_unanswered` log lines */
+/* How long the node's status shows the reason why a connection that it dialled was refused. */
+#define REFUSAL_NS  (10 * NS_PER_S)
+#define REPEATED_NS (60 * NS_PER_S) /* interval between log lines with the same reason */
 
 #define WHY_NO_TLS "a join token needs TLS, which is off on this node"
 #define WHY_NO_TOKEN                                                                               \
@@ -49,8 +52,8 @@ _Static_assert(PEER_FRAME_SECRET_LEN == JOIN_TOKEN_SECRET_LEN, "a token's secret
 _Static_assert(PEER_FRAME_TRUST_LEN_MAX == CREDENTIALS_TEXT_LEN_MAX, "as does trust");
 _Static_assert(INVITE_HASH_LEN == JOIN_TOKEN_HASH_LEN, "and its hash the table of invitations");
 
-/* The last refused link of a node that is in no cluster. It limits repeated log lines, since the
- * node dials more than once a second and may do so forever. */
+/* The last refused connection of a node that is in no cluster. Remembering it limits repeated log
+ * lines, since the node dials more than once a second and may do so forever. */
 struct join_refusal {
     char why[LINK_FRAME_WHY_LEN_MAX + 1];
     uint64_t at_ns;     /* when the link was refused; 0: never */
@@ -66,12 +69,15 @@ struct join {
     struct peer_table *peers;        /* borrowed from the address book */
     struct credentials *credentials; /* borrowed from the keyring */
     uint64_t denied_ns;              /* when a leader first refused the token; 0: none has */
-    uint64_t unanswered_ns;          /* when to log next that no seed answers; 0: not set yet */
-    uint64_t answered_ns;            /* when a member last answered a JOIN; 0: never */
-    bool unanswered;                 /* no seed has answered for a while */
-    struct join_refusal outbound;    /* last refusal of a dialled link; shown in the status */
-    struct join_refusal inbound;     /* last refusal of an accepted link; only logged */
-    uint64_t certificate_ns;         /* when a dialled link last failed over a certificate */
+    /* When to log next that no address from --join or the join token answers; 0 if not set yet. */
+    uint64_t unanswered_ns;
+    uint64_t answered_ns; /* when a member last answered a JOIN; 0: never */
+    /* True if no address from --join or the join token has answered for a while. */
+    bool unanswered;
+    struct join_refusal outbound; /* last refusal of a dialled link; shown in the status */
+    struct join_refusal inbound;  /* last refusal of an accepted link; only logged */
+    /* When a connection that this node dialled last failed because of either end's certificate. */
+    uint64_t certificate_ns;
     char certificate_why[PEER_ADDRESS_LEN_MAX + LINK_FRAME_WHY_LEN_MAX + 2];
 };
 
@@ -172,8 +178,9 @@ enum status join_open(struct join *join, char *out_why, size_t why_len)
     return STATUS_OK;
 }
 
-/* A file that holds no token may be half written, or be corrected in a moment: the node says what
- * is wrong, in the log and in its status, and keeps waiting. */
+/* Tries to read the join token's file, if the node waits for it, and returns true if a token was
+ * accepted. A file without a valid token may be half written or about to be corrected, so the node
+ * reports the problem in its log and status and keeps waiting. */
 bool join_poll_token(struct join *join)
 {
     char why[sizeof join->outbound.why] = "";
@@ -207,7 +214,9 @@ bool join_poll_token(struct join *join)
     return false;
 }
 
-/* A process serves one cluster only: its clients' watches and request numbers belong to it. */
+/* Reads the join token's file again, and returns true if the node switched to a new token. A token
+ * for another cluster than the node was in stops the process, since its clients' watches and
+ * request numbers are valid only in the old cluster. */
 bool join_refresh_token(struct join *join)
 {
     struct context *context = join->context;
@@ -279,7 +288,8 @@ static uint64_t on_time(void *ctx)
     return node_wall_known_s();
 }
 
-/* Builds the JOIN request, and has the links send it to each seed. */
+/* Builds the JOIN request, and has the links send it to each address from --join or the join
+ * token. */
 static enum status ask(struct join *join, char *out_why, size_t why_len)
 {
     if (!node_config_uses_tls(&join->context->config)) {
@@ -323,8 +333,9 @@ static enum status ask(struct join *join, char *out_why, size_t why_len)
     return STATUS_OK;
 }
 
-/* A dial that fails logs nothing by itself, and a token's only address may be this node's own, so
- * the silence has to be reported here. */
+/* Logs, once a minute, that no address from --join or the join token answers this joining node.
+ * Nothing else would report that: a failed dial is not logged, and a token's only address may be
+ * this node's own. */
 void join_tick(struct join *join, uint64_t now_ns)
 {
     struct replica_view view;
@@ -495,8 +506,9 @@ static bool is_news(struct join_refusal *refusal, const char *why, uint64_t now_
     return true;
 }
 
-/* Inbound refusals are tracked separately: any host can connect and be refused, which says nothing
- * about the cluster that this node looks for. */
+/* Records that a connection was refused. Refusals of inbound connections (`dialled` is false) are
+ * tracked separately: any host can connect and be refused, which says nothing about the cluster
+ * that this node looks for. */
 void join_on_link_refused(struct join *join, const char *address, const char *why, bool dialled)
 {
     struct join_refusal *refusal = dialled ? &join->outbound : &join->inbound;

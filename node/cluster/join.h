@@ -35,7 +35,7 @@ bool join_poll_token(struct join *join);
 /* Called on each tick. A node that is joining, or an ephemeral node that reaches no leader, reads
  * its token file again and switches to a new token. If that token is for a different cluster than
  * the node was in, the node stops with NODE_EXIT_FAILED. Returns true if the token changed, so that
- * there are new seeds to resolve. */
+ * there are new host names to resolve. */
 bool join_refresh_token(struct join *join);
 
 /* Returns true if the join token came from a regular file, which can be read again. */
@@ -44,7 +44,8 @@ bool join_can_refresh_token(const struct join *join);
 /* Returns the loop time at which a member last answered this node's JOIN, or 0 if none has. */
 uint64_t join_answered_ns(const struct join *join);
 
-/* Called on each tick. While no seed answers this joining node, logs that once a minute. */
+/* Called on each tick. While no address from --join or the join token answers this joining node,
+ * logs that once a minute. */
 void join_tick(struct join *join, uint64_t now_ns);
 
 /* Asks to become a member: sends an ADMIT frame to the leader, or to all peers if no leader is
@@ -52,19 +53,21 @@ void join_tick(struct join *join, uint64_t now_ns);
 void join_request_admission(struct join *join);
 void join_on_admit_reply(struct join *join, struct slice payload);
 
-/* These three handle a reply to JOIN, a plaintext handshake that reveals the cluster's identity,
- * and a refused link (on_joined, on_cluster_met and on_refused of struct link_callbacks). The node
- * stops if a leader refuses its token repeatedly. */
+/* Handles a member's reply to this node's JOIN request; the node stops if a leader refuses its
+ * token repeatedly. The next two functions handle a plaintext handshake that reveals the cluster's
+ * identity, and a refused connection. The three implement on_joined, on_cluster_met and on_refused
+ * of struct link_callbacks. */
 void join_on_reply(struct join *join, const char *address, struct slice payload);
 void join_on_cluster_met(struct join *join, const struct cluster_identity *identity,
                          uint64_t peer_id, const char *address);
 void join_on_link_refused(struct join *join, const char *address, const char *why, bool dialled);
 
-/* Returns true if this node is in no cluster and no seed has answered it for a while. */
+/* Returns true if this node is in no cluster and no address from --join or its join token has
+ * answered for a while. */
 bool join_is_unanswered(const struct join *join);
 
-/* Returns the reason why a seed refused this node in the last ten seconds, or why its token is
- * unusable. Returns NULL if neither is the case. */
+/* Returns the reason why a peer that this joining node dialled refused it in the last ten seconds,
+ * or why its token is unusable. Returns NULL if neither is the case. */
 const char *join_why_refused(const struct join *join);
 
 /* Returns "ADDRESS: REASON" if this node knows no leader, and a link that it dialled in the last

@@ -8,11 +8,12 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
-/* An ephemeral node joins again after its links were refused for this long with no link to a
- * leader. Shorter refusals may come from a peer that is still starting. */
+/* An ephemeral node joins again under a new id once its connections have been refused for this long
+ * while it had none to a leader. Shorter refusals may come from a peer that is still starting. */
 #define REFUSED_NS (2 * NS_PER_S)
 
-/* The cluster counts as gone after links were refused for this long and no member answered. */
+/* An ephemeral node considers its cluster gone once its connections have been refused for this long
+ * and no member has answered. */
 #define GONE_NS (10 * NS_PER_S)
 
 struct rejoin {
@@ -21,10 +22,16 @@ struct rejoin {
     struct discovery *discovery;
     struct keyring *keyring;
     struct join *join;
-    uint64_t first_refused_ns; /* the first refusal since the leader was last linked; 0: none */
+    /* When a connection was first refused since this node was last connected to the leader; 0 if
+     * none was. */
+    uint64_t first_refused_ns;
     uint64_t last_refused_ns;
-    uint64_t alone_since_ns; /* the first refusal since a member was last heard; 0: none */
-    uint64_t alone_until_ns; /* the latest of those refusals */
+    /* When a connection was first refused since this node last heard from a member; 0 if none
+     * was. */
+    uint64_t alone_since_ns;
+    /* When a connection was last refused. It ends the span of refusals that is compared with
+     * GONE_NS to decide whether the cluster is gone. */
+    uint64_t alone_until_ns;
 };
 
 static bool is_cluster_gone(struct rejoin *rejoin);
@@ -48,8 +55,8 @@ void rejoin_destroy(struct rejoin *rejoin)
     free(rejoin);
 }
 
-/* Refusals at the address of another ephemeral node are ignored, since such nodes come and go and
- * their addresses are reused. */
+/* Records that a connection that this node dialled was refused. Refusals at the address of another
+ * ephemeral node are ignored, since such nodes come and go and their addresses are reused. */
 void rejoin_on_refused(struct rejoin *rejoin, const char *address)
 {
     const struct gossip *gossip = discovery_gossip(rejoin->discovery);

@@ -22,7 +22,7 @@ void rejoin_destroy(struct rejoin *rejoin);
 void rejoin_on_refused(struct rejoin *rejoin, const char *address);
 
 /* Joins again, or exits, if this ephemeral node has lost its membership. Call it at the end of each
- * turn of the event loop, before roster_turn(), which would stop a removed node. */
+ * iteration of the event loop, before roster_turn(), which would stop a removed node. */
 void rejoin_turn(struct rejoin *rejoin);
 
 #endif

@@ -13,11 +13,12 @@
 #include "node/config/config_text.h"
 #include "node/os/endpoint.h"
 
-/* How long a node is without links before it dials the token's addresses. Dialling sooner would
- * only duplicate links. */
+/* How long a node must be without any connection to a peer before it dials the addresses in its
+ * join token. Dialling sooner would only duplicate connections. */
 #define ALONE_NS (3000 * NS_PER_MS)
 
-#define TOKEN_FILE_LEN_MAX 16384u /* a token, in UTF-16 and with white space to spare */
+/* The largest join token file, in bytes: enough for a token in UTF-16 with extra white space. */
+#define TOKEN_FILE_LEN_MAX 16384u
 
 struct seeds {
     struct context *context;
@@ -28,7 +29,8 @@ struct seeds {
     struct join_token token;
     bool has_token;
     bool awaits_token;
-    uint64_t alone_ns; /* when a link was last seen up; 0: not checked yet */
+    /* When this node was last seen to have a connection to a peer; 0 before the first check. */
+    uint64_t alone_ns;
 };
 
 static void add_token_seeds(struct seeds *seeds, bool only_names);
@@ -54,7 +56,8 @@ void seeds_destroy(struct seeds *seeds)
     free(seeds);
 }
 
-/* Having no token is not a failure. The token is read only once, since its file may be a pipe. */
+/* Reads the join token, and returns OK also if none is configured. A token that is loaded already
+ * is not read again, since its file may be a pipe. */
 enum status seeds_read_token(struct seeds *seeds, char *out_why, size_t why_len)
 {
     struct context *context = seeds->context;
@@ -141,8 +144,9 @@ void seeds_set_awaits_token(struct seeds *seeds, bool awaits)
     seeds->awaits_token = awaits;
 }
 
-/* A node without a cluster looks for one at the seeds. A member dials them too, to find its peers
- * again if they all have new addresses. */
+/* Passes this node's identity and address to the transport and to gossip, and dials the seeds (the
+ * addresses from --join or the join token). A node in no cluster looks for one there. A member
+ * dials them too, to find its peers again if they all have new addresses. */
 void seeds_announce_self(struct seeds *seeds)
 {
     struct context *context = seeds->context;
@@ -163,8 +167,9 @@ void seeds_announce_self(struct seeds *seeds)
     add_token_seeds(seeds, self.node_id != 0 && seeds->peers->count > 0);
 }
 
-/* Adds the token's addresses as seeds, or only its host names. An IP address is dialled from now
- * on, but a name is resolved only while the node needs it. */
+/* Adds the join token's addresses to those at which this node looks for its cluster; with
+ * `only_names`, just the host names. An IP address is dialled from now on, but a name is resolved
+ * only while the node needs it. */
 static void add_token_seeds(struct seeds *seeds, bool only_names)
 {
     const char *at = seeds->has_token ? seeds->token.addresses : "";
@@ -206,8 +211,9 @@ void seeds_describe(const struct seeds *seeds, char out_text[JOIN_TOKEN_ADDRESSE
     }
 }
 
-/* Puts the anchor's public key into an ephemeral token. Refuses during a CA rotation, which keeps
- * the anchor only for invitations that exist at its second step. */
+/* Puts the public key of the anchor (a key pair by which ephemeral nodes recognise the cluster
+ * across CA rotations) into a join token for ephemeral nodes. Refuses during a CA rotation, which
+ * keeps the anchor only if such a token exists when the new CA begins to sign. */
 static enum status pin_anchor(const struct credentials *credentials, struct join_token *token,
                               const char **out_detail)
 {

@@ -30,19 +30,22 @@ const struct join_token *seeds_token(const struct seeds *seeds);
 /* Discards the token, so that seeds_read_token() reads the file again. */
 void seeds_drop_token(struct seeds *seeds);
 
-/* Get and set whether the node is waiting for a usable join token to appear in its token file. */
+/* Returns true while the node waits for a usable join token to appear in its token file. The setter
+ * below changes that. */
 bool seeds_awaits_token(const struct seeds *seeds);
 void seeds_set_awaits_token(struct seeds *seeds, bool awaits);
 
-/* Passes this node's identity and address to the links and to gossip, and dials the seeds. Call it
- * whenever the node's identity, certificate or address has changed. */
+/* Passes this node's identity and address to the transport and to gossip, and dials the seeds (the
+ * addresses from --join or the join token). Call it whenever the node's identity, certificate or
+ * address has changed. */
 void seeds_announce_self(struct seeds *seeds);
 
 /* Called on each tick. Dials the token's addresses again if the node has had no link for a
  * while. */
 void seeds_tick(struct seeds *seeds);
 
-/* Writes the addresses of all seeds to `out_text`, separated by commas, as many as fit. */
+/* Writes the addresses at which this node looks for its cluster (from --join and the join token) to
+ * `out_text`, separated by commas, as many as fit. */
 void seeds_describe(const struct seeds *seeds, char out_text[JOIN_TOKEN_ADDRESSES_LEN_MAX + 1]);
 
 /* Appends a new join token to the empty buffer `out_text`, and writes the hash of its secret to

@@ -11,25 +11,31 @@
 #include <stdint.h>
 
 enum superseded {
-    SUPERSEDED_NOT,   /* the directory has no marker file */
-    SUPERSEDED_OLDER, /* a newer generation of the cluster runs without this node */
+    /* The data directory has no file `superseded`: no recovery is known to have left this node
+     * out. */
+    SUPERSEDED_NOT,
+    /* The cluster was recovered without this node, and runs on elsewhere. */
+    SUPERSEDED_OLDER,
     /* The cluster was recovered both here and elsewhere; an operator must choose one. */
     SUPERSEDED_TWICE,
 };
 
-/* Writes the marker file in `dir`. `generation` is that of the peer that superseded this node.
- * Errors are ignored, since the node stops in any case. Blocks. */
+/* Writes the file `superseded` in `dir`, which keeps a node from starting after the cluster was
+ * recovered without it. `generation` is the recovered cluster's generation, a number that each
+ * recovery raises. Errors are ignored, since the node stops in any case. Blocks. */
 void superseded_mark(const char *dir, enum superseded how, uint64_t generation);
 
-/* Reads the marker file in `dir`. Sets *out_generation to the generation recorded there, or to 0 if
- * the file is missing or names none. */
+/* Reads the file `superseded` in `dir`, and returns whether the cluster was recovered without this
+ * node. Sets *out_generation to the recovered cluster's generation (a number that each recovery
+ * raises), or to 0 if the file is missing or names none. */
 enum superseded superseded_read(const char *dir, uint64_t *out_generation);
 
-/* Deletes the marker file, after a recovery or restore has made this node the cluster. Returns
- * false if the file could not be durably removed. */
+/* Deletes the file `superseded`, which keeps the node from starting, after a recovery or restore
+ * has made a new cluster of this node. Returns false if the file could not be durably removed. */
 bool superseded_forget(const char *dir);
 
-/* Returns the message for the operator: why the node is superseded, and what to do. */
+/* Returns the message for the operator: why a recovery of the cluster keeps this node from running,
+ * and what to do. */
 const char *superseded_why(enum superseded how);
 
 #endif

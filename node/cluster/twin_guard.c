@@ -15,12 +15,15 @@
 #include "node/os/address.h"
 
 #define FILE_NAME "twin"
-/* How long a node that stopped as a twin probes at its next start. This is longer than a supervisor
- * takes to restart the original. */
+/* A node that stopped because another process had its id (a copied data directory) looks for that
+ * process for this long at its next start. This is longer than a supervisor takes to restart the
+ * original. */
 #define PROBATION_NS (5 * NS_PER_S)
-/* How long a twin is reported. This is longer than a supervisor's back-off between two starts. */
+/* How long the status warns of a twin (a second process with the same node id) after it was last
+ * seen. This is longer than a supervisor's back-off between two starts. */
 #define REPORTED_NS (600 * NS_PER_S)
-#define REPEATED_NS (60 * NS_PER_S) /* interval between log lines about one twin */
+/* The interval between log lines about the same twin (a second process with one node's id). */
+#define REPEATED_NS (60 * NS_PER_S)
 
 #define ADVICE                                                                                     \
     "one of the two data directories is a copy; to add a node, start it on an empty directory "    \
@@ -30,7 +33,8 @@ struct twin_guard {
     struct context *context;
     struct address_book *book;
     struct keyring *keyring;
-    uint64_t node_id; /* the id of the last twin seen; 0: none */
+    /* The node id that two processes were last seen to share; 0 if that never happened. */
+    uint64_t node_id;
     char address[ADDRESS_TEXT_LEN];
     uint64_t seen_ns;
     uint64_t logged_ns;
@@ -138,8 +142,9 @@ bool twin_guard_describe(const struct twin_guard *twin_guard, char *out_text, si
     return true;
 }
 
-/* Reads the address from the file `twin`, and returns false if there is no such file. An empty file
- * leaves `out_address` unchanged. */
+/* Reads the file `twin`, which a node leaves when it stops because another process has its id, and
+ * which holds the address to probe for that process. Returns false if there is no such file. An
+ * empty file leaves `out_address` unchanged. */
 static bool read_mark(const char *path, char out_address[PEER_ADDRESS_LEN_MAX])
 {
     struct buf text;

@@ -18,19 +18,21 @@ struct twin_guard *twin_guard_create(struct context *context, struct address_boo
 void twin_guard_destroy(struct twin_guard *twin_guard);
 
 /* Probes the address that this data directory last had, to find a running node with the same id.
- * Returns false, and logs why, if this process is the twin and must stop. Call it at startup, after
- * links and credentials are open, and before the dispatcher is created or the peers file is
- * written. Runs the loop for at most 1.5 s, or 6.5 s if the file `twin` exists. */
+ * Returns false, and logs why, if this process is the duplicate and must stop. Call it at startup,
+ * after links and credentials are open, and before the dispatcher is created or the peers file is
+ * written. Runs the loop for at most 1.5 s, or 6.5 s if the previous run stopped as a duplicate and
+ * left the file `twin`. */
 bool twin_guard_check(struct twin_guard *twin_guard);
 
 /* Logs and records that two processes run with `node_id` (on_twin of struct link_callbacks). */
 void twin_guard_on_twin(struct twin_guard *twin_guard, uint64_t node_id, const char *address);
 
-/* Stops this node because it is the later of two twins, and writes the file `twin` (on_yield of
- * struct link_callbacks). */
+/* Stops this node because an older process runs with the same node id, and records that in the file
+ * `twin`. Implements on_yield of struct link_callbacks. */
 void twin_guard_on_yield(struct twin_guard *twin_guard, const char *address, const char *why);
 
-/* Returns true, and writes a warning to `out_text`, if a twin was seen in the last ten minutes. */
+/* Returns true, and writes a warning to `out_text`, if two processes with the same node id were
+ * seen in the last ten minutes. */
 bool twin_guard_describe(const struct twin_guard *twin_guard, char *out_text, size_t len);
 
 #endif

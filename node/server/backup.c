@@ -16,12 +16,14 @@
 
 struct backup {
     struct context *context;
-    struct table_copy *copy; /* owned */
-    uint64_t number;         /* random id of the snapshot; 0: there is none */
+    /* The copy of the lease table that is served as the snapshot. This struct owns it. */
+    struct table_copy *copy;
+    uint64_t number; /* random id of the snapshot; 0: there is none */
     uint64_t index;
     uint64_t clock_ms;
     uint64_t used_ns;
-    bool fetched; /* the last part has been fetched */
+    /* True once the client has fetched the last chunk of the snapshot. */
+    bool fetched;
 };
 
 static enum status begin(struct backup *backup, uint64_t index);

@@ -46,7 +46,8 @@ struct node {
     struct context context;
     struct node_callbacks callbacks;
     struct descriptors descriptors;
-    struct cluster *cluster; /* NULL without a loop */
+    /* The modules for membership, joining and credentials. NULL until the event loop is created. */
+    struct cluster *cluster;
     struct backup *backup;
     struct status_log *status_log;
     struct api *api;
@@ -55,8 +56,11 @@ struct node {
     struct resp *resp; /* NULL: there is no Redis port */
     /* Wakes the loop for the dispatcher's or the replica's next deadline. */
     struct loop_timer *timer;
-    bool leaving;        /* this ephemeral node is leaving the cluster before it drains */
-    unsigned parts_open; /* number of parts that close_all() still waits for */
+    /* True if this ephemeral node, on shutdown, is asking the leader to remove it before it
+     * finishes its pending calls. */
+    bool leaving;
+    /* The number of components whose asynchronous close close_all() still waits for. */
+    unsigned parts_open;
 };
 
 static bool check_machine(struct node *node);
@@ -268,7 +272,7 @@ static enum node_exit open_all(struct node *node)
     return NODE_EXIT_STOPPED;
 }
 
-/* Runs every check that is possible before the first write. Only these checks yield
+/* Runs every check that is possible before the first write. Only a failure of these checks yields
  * NODE_EXIT_CONFIG; a later failure, because a port or path was taken meanwhile, yields
  * NODE_EXIT_REFUSED. */
 static enum node_exit check_start(struct node *node)
@@ -329,8 +333,8 @@ static enum node_exit check_addresses(struct node *node)
     return NODE_EXIT_STOPPED;
 }
 
-/* Checks that the data directory is writable or can be created in an existing parent, and that a
- * recovery has not superseded it. */
+/* Checks that the data directory is writable or can be created in an existing parent, and that the
+ * cluster was not recovered without this node. */
 static enum node_exit check_directory(struct node *node)
 {
     int error = preflight_directory_error(node->context.config.data);
@@ -392,8 +396,8 @@ static enum node_exit open_replica(struct node *node)
     return NODE_EXIT_STOPPED;
 }
 
-/* With port 0, the previous run's port is tried first, so that a restarted node keeps its
- * address. */
+/* Opens the port for peers. If the configured port is 0 (any free port), the previous run's port is
+ * tried first, so that a restarted node keeps its address. */
 static enum node_exit open_links(struct node *node)
 {
     char why[WHY_LEN] = "";
@@ -462,8 +466,8 @@ static enum node_exit open_trust(struct node *node)
     return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse_start(node, event, st, why);
 }
 
-/* Opens the HTTP port, if configured. It takes its descriptors from the local API's share, so it
- * must be opened first. */
+/* Opens the HTTP port, if configured. The file descriptors for its connections are deducted from
+ * those allowed to the local API (the client sockets), so it must be opened before that API. */
 static enum node_exit open_web(struct node *node)
 {
     if (node->context.config.http[0] == '\0') {
@@ -476,7 +480,8 @@ static enum node_exit open_web(struct node *node)
     return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse_start(node, "http_refused", st, why);
 }
 
-/* Opens the Redis port, if configured. Like the HTTP port, it must precede the local API. */
+/* Opens the Redis port, if configured. The file descriptors for its connections are deducted from
+ * those allowed to the local API (the client sockets), so it must be opened before that API. */
 static enum node_exit open_redis(struct node *node)
 {
     if (node->context.config.redis[0] == '\0') {
@@ -585,7 +590,8 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
                                         replica_next_timer_ns(node->context.replica)));
 }
 
-/* Only wakes the loop; on_turn_end() does the work. */
+/* Does nothing: the timer only wakes the event loop, and on_turn_end() does the work at the end of
+ * that iteration. */
 static void on_timer(void *ctx, uint64_t now_ns)
 {
     (void)ctx;
@@ -684,7 +690,7 @@ static void on_drained(void *ctx)
     }
 }
 
-/* Closes everything that was opened, in parallel. The loop stops when the last part has closed. */
+/* Closes every component that was opened, in parallel. The loop stops when the last has closed. */
 static void close_all(struct node *node)
 {
     node->context.phase = NODE_PHASE_CLOSING;
@@ -724,7 +730,8 @@ static void close_all(struct node *node)
     on_part_closed(node);
 }
 
-/* Clears the pointer to the links, which later turns would flush while other parts still close. */
+/* Called when the connections to peers have closed. Clears the pointer to them, since the event
+ * loop would otherwise flush them again while other components are still closing. */
 static void on_links_closed(void *ctx)
 {
     struct node *node = ctx;

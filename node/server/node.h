@@ -52,8 +52,8 @@ void node_stop(struct node *node);
 /* Frees the node. Call it after node_run() has returned. */
 void node_destroy(struct node *node);
 
-/* Give a program that embeds the node access to its context and its local API. Call them on the
- * loop's thread. */
+/* Returns the state that the node's modules share, for a program that embeds the node; the next
+ * function returns its local API. Call both on the event loop's thread. */
 const struct context *node_context(const struct node *node);
 struct api *node_api(const struct node *node);
 

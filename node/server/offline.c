@@ -31,7 +31,8 @@
 #include "node/server/port_probe.h"
 #include "raft/recovery/recovery.h"
 
-#define SNAPSHOT_FILE_LEN_MAX (1024ull * 1024 * 1024) /* no node takes or sends a larger one */
+/* The largest snapshot file that is read, in bytes. No node creates or sends a larger snapshot. */
+#define SNAPSHOT_FILE_LEN_MAX (1024ull * 1024 * 1024)
 #define READ_LEN              (1024u * 1024u)
 #define PATH_LEN              4096u
 #define STANDARD_INPUT        "-" /* in place of a snapshot file */
@@ -61,7 +62,8 @@
     " without this node: empty the directory and let it join. Only if all of that cluster is "     \
     "lost: remove the file `superseded` from the directory, and repeat this"
 
-/* The options of the offline commands. The first three select the mode. */
+/* The command-line options of the commands that work on a stopped node's data directory. The first
+ * three (--inspect, --recover, --restore) select the command. */
 enum word {
     WORD_INSPECT,
     WORD_RECOVER,
@@ -79,8 +81,10 @@ enum word {
 #define WITH(word) (1u << (word))
 static const struct {
     const char *name;
-    bool alone;     /* takes no value */
-    unsigned modes; /* mask of the modes that accept this option */
+    /* True if the option is a flag that takes no value. */
+    bool alone;
+    /* A bit mask of the commands (--inspect, --recover, --restore) that accept this option. */
+    unsigned modes;
 } words[WORD_COUNT] = {
     [WORD_INSPECT] = {"--inspect", false, WITH(WORD_INSPECT)},
     [WORD_RECOVER] = {"--recover", false, WITH(WORD_RECOVER)},
@@ -95,7 +99,8 @@ static const struct {
 
 struct asked {
     enum word mode;
-    const char *values[WORD_COUNT]; /* NULL: not given */
+    /* The value of each command-line option, indexed by enum word; NULL if it was not given. */
+    const char *values[WORD_COUNT];
     uint64_t token_floor;
 };
 
@@ -214,7 +219,8 @@ static enum status read_words(int argc, char **argv, struct asked *asked,
     return validate_arguments(asked, detail);
 }
 
-/* Determines the mode, checks that every given option applies to it, and parses --token-floor. */
+/* Determines the command (--inspect, --recover or --restore), checks that every given option
+ * applies to it, and parses --token-floor. */
 static enum status validate_arguments(struct asked *asked, struct disk_detail *detail)
 {
     while (asked->values[asked->mode] == NULL) {
@@ -616,7 +622,8 @@ static void report_directory(const struct recovery_found *found, struct offline_
     }
 }
 
-/* Adds the cluster's id and generation, under the same names as in a node's status. */
+/* Adds the cluster's id and generation (a number that each recovery raises) to the report, under
+ * the same names as in a node's status. */
 static void report_cluster(const struct cluster_identity *cluster, struct offline_report *report)
 {
     char id[2 * CLUSTER_ID_LEN + 1];
@@ -625,8 +632,8 @@ static void report_cluster(const struct cluster_identity *cluster, struct offlin
     fields_add_u64(&report->fields, "generation", cluster->generation);
 }
 
-/* Lists the other voters. If there are none, as after a recovery, lists all known peers instead,
- * which include the nodes that were left behind. */
+/* Adds the other voters to the report. If there are none, as after a recovery, adds all known peers
+ * instead, which include the nodes that the recovery left out. */
 static void report_others(const char *name, const char *dir, const struct recovery_found *found,
                           struct offline_report *report)
 {

@@ -15,8 +15,8 @@
 /* Returns true if the command line has --inspect, --recover or --restore. */
 bool offline_asked(int argc, char **argv);
 
-/* Runs the offline command, and prints its result or the reason for its failure. The exit codes
- * mean the same as those of a starting node. */
+/* Runs --inspect, --recover or --restore on a stopped node's data directory, and prints its result
+ * or the reason for its failure. The exit codes mean the same as those of a starting node. */
 enum node_exit offline_run(int argc, char **argv);
 
 #endif

@@ -9,8 +9,9 @@
 #include "fsm/base/check.h"
 #include "node/config/config.h"
 
-#define NODE_ROW_LEN   2u
-#define JSON_EXACT_MAX (1ull << 53) /* the integers that a double holds exactly */
+#define NODE_ROW_LEN 2u
+/* A double, and so a JSON number, holds every integer up to this value exactly. */
+#define JSON_EXACT_MAX (1ull << 53)
 
 static void print_value(const struct proto_field *field, bool json);
 static void print_nodes(const struct offline_report *report);

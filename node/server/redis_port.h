@@ -12,8 +12,8 @@ NODISCARD enum status redis_port_open(struct context *context, const struct serv
                                       uint32_t connections_max, char out_why[RESP_WHY_LEN],
                                       struct resp **out_resp);
 
-/* Append the Redis port's fields to the node's status and metrics. `resp` is NULL if the port is
- * off. */
+/* Appends the Redis port's fields to the node's status; the next function does so for its metrics.
+ * `resp` is NULL if the port is off. */
 void redis_port_add_status(const struct resp *resp, struct fields *out);
 void redis_port_add_metrics(const struct resp *resp, struct fields *out);
 

@@ -33,7 +33,9 @@ struct census {
 
 /* Whether writes through this node can be expected to work and, if not, the cause. */
 struct diagnosis {
-    const char *name;   /* for programs, such as doctor; docs/monitoring.md lists them */
+    /* A fixed name of the cause, for programs such as `tenure doctor`. docs/monitoring.md lists the
+     * names. */
+    const char *name;
     const char *reason; /* why writes would fail; NULL if they should work */
 };
 
@@ -353,10 +355,10 @@ static void add_table_metrics(const struct status_sources *sources, struct field
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
 }
 
-/* Counts the voters, the standbys and the voters that are up. The leader knows which voters keep
- * up, and reports that. A follower adds what it sees itself. A spare has no current configuration
- * or table, so it repeats the leader's figures, and uses its own links only while it has no
- * report. */
+/* Counts the voters, the standbys and the voters that are up. The leader knows which voters keep up
+ * with the log, and reports that to the others. A follower combines that report with what it sees
+ * itself. A spare has no current configuration, so it repeats the leader's figures, and counts its
+ * own connections only while it has no report. */
 static void take_census(const struct status_sources *sources, const struct replica_view *view,
                         struct census *out_census)
 {
@@ -499,8 +501,8 @@ static void add_health_metrics(const struct status_sources *sources, struct fiel
     }
 }
 
-/* Returns true if the dispatcher is ready and the node is running. A node that is shutting down is
- * about to refuse calls. */
+/* Returns true if this node can serve client requests: its dispatcher (which routes them) is ready,
+ * and the node is not shutting down, in which case it would soon refuse them. */
 static bool is_ready(const struct status_sources *sources)
 {
     struct dispatch_view known;
@@ -559,8 +561,8 @@ static void add_table_counts(const struct fsm *fsm, struct fields *out)
     fields_add_u64(out, "table_bytes", stats.memory_len);
 }
 
-/* Adds the result of the last comparison of state digests. Index 0 means that there was none
- * yet. */
+/* Adds the result of the last comparison of the replicas' state digests (hashes of the lease table)
+ * to the status. The reported log index is 0 if there has been no comparison yet. */
 static void add_digest_vote(const struct status_sources *sources, struct fields *out)
 {
     const struct digest_vote_finding *finding =

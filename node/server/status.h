@@ -19,15 +19,17 @@ struct status_sources {
     const struct resp *resp; /* NULL: there is no Redis port */
 };
 
-/* Append the fields of the replies to hello, status, metrics and members (see struct service_node).
- * The members reply is a table with *out_row_len fields for each member. */
+/* Appends the fields of the reply to a client's hello. The next functions do so for the status,
+ * metrics and members requests (see struct service_node). The members reply is a table with
+ * *out_row_len fields for each member. */
 void status_report_hello(const struct status_sources *sources, struct fields *out_fields);
 void status_report(const struct status_sources *sources, struct fields *out_fields);
 void status_report_metrics(const struct status_sources *sources, struct fields *out_fields);
 void status_report_members(const struct status_sources *sources, struct fields *out_fields,
                            uint32_t *out_row_len);
 
-/* Append the sections about members and about warnings to a status or metrics reply. */
+/* Appends the fields about the cluster's members to a status reply. The next three functions append
+ * the members' metrics, the warnings, and the warnings' metrics. */
 void status_add_members(const struct status_sources *sources, struct fields *out);
 void status_add_member_metrics(const struct status_sources *sources, struct fields *out);
 void status_add_warnings(const struct status_sources *sources, struct fields *out);
@@ -47,7 +49,7 @@ void status_log_destroy(struct status_log *status_log);
 void status_log_view(struct status_log *status_log);
 
 /* Logs a new result of the comparison of state digests among replicas. Called at the end of each
- * turn of the event loop. */
+ * iteration of the event loop. */
 void status_log_consistency(struct status_log *status_log);
 
 #endif

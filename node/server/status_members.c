@@ -25,7 +25,8 @@ struct member_list {
     struct replica_view view;
     uint64_t leader_id;
     uint64_t now_ns;
-    struct members_row *rows; /* owned */
+    /* One row for each known node. This struct owns the array. */
+    struct members_row *rows;
     unsigned count;
 };
 
@@ -173,14 +174,15 @@ static void collect_members(const struct status_sources *sources, struct member_
     }
 }
 
-/* Returns true if the only evidence that this member is alive may be old packets or an old peers
- * file. */
+/* Returns true if this node has no connection to the member and gossip has not confirmed that it is
+ * alive, so that the only evidence may be old packets or an old peers file. */
 static bool is_only_rumoured(const struct swim_member *known)
 {
     return known != NULL && known->link != SWIM_LINK_UP && !known->confirmed;
 }
 
-/* Adds the names of the members under each cause that has any; client/findings words them. */
+/* For each kind of problem (enum cause) that some member has, adds a status field with the names of
+ * those members. The client turns these fields into sentences (client/findings). */
 static void add_causes(const struct status_sources *sources, const struct member_list *list,
                        struct fields *out)
 {
@@ -217,7 +219,8 @@ static void add_names(const char *field, const char *names, struct fields *out)
     }
 }
 
-/* Quotes one refused connection, if possible to a member that gossip shows to be alive. */
+/* Adds a status field with the reason why the connection to one member is refused, if any is.
+ * Prefers a member that gossip shows to be alive. */
 static void add_refusal(const struct status_sources *sources, const struct member_list *list,
                         struct fields *out)
 {
@@ -274,8 +277,9 @@ static enum cause cause_of(const struct member_list *list, const struct members_
                                                                        : CAUSE_NONE;
 }
 
-/* True if that member's packets do not arrive and it cannot connect here either. It sends both to
- * the address that this node advertises, so that address is at fault, and not a filter for UDP. */
+/* Returns true if the member in `row` reaches this node neither with UDP packets nor by dialling
+ * it. Both go to the address that this node advertises, so that address is at fault, and not a
+ * firewall that blocks UDP. */
 static bool is_self_one_way(const struct members_row *row, const struct dispatch_health *health)
 {
     return row->reach == MEMBERS_REACH_TCP_ONLY &&
@@ -371,7 +375,8 @@ static uint64_t wall_differs_ms(const struct status_sources *sources)
     return most_ms;
 }
 
-/* How far that node's wall clock is from this one's; 0 without a link to it. */
+/* Returns how far the wall clock of node `id` is from this node's, in milliseconds; 0 if the two
+ * are not connected. */
 static uint64_t wall_offset_ms(const struct status_sources *sources, uint64_t id)
 {
     const struct peer *peer = peer_table_find(address_book_peers(sources->cluster->book), id);
@@ -381,7 +386,8 @@ static uint64_t wall_offset_ms(const struct status_sources *sources, uint64_t id
     return (uint64_t)(peer->wall_ahead_ms < 0 ? -peer->wall_ahead_ms : peer->wall_ahead_ms);
 }
 
-/* Returns the highest trust version (credentials.h) of this node and its non-ephemeral peers. */
+/* Returns the highest version of the CA certificates and gossip keys that this node or one of its
+ * non-ephemeral peers has. */
 static uint64_t newest_trust(const struct status_sources *sources)
 {
     uint64_t newest = discovery_trust_version(sources->cluster->discovery);
@@ -394,8 +400,9 @@ static uint64_t newest_trust(const struct status_sources *sources)
     return newest;
 }
 
-/* Returns true if the member has an outdated trust version. A member that has not reported one
- * since this node started counts only during a CA rotation, which waits for it. */
+/* Returns true if the member has an outdated version of the CA certificates and gossip keys. A
+ * member that has reported no version since this node started counts as outdated only during a CA
+ * rotation, which waits for it. */
 static bool has_old_keys(const struct status_sources *sources, const struct member_list *list,
                          const struct members_row *row)
 {

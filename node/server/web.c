@@ -11,7 +11,8 @@
 struct web {
     struct http *http;
     struct service_node node;
-    struct dashboard *dashboard; /* owned */
+    /* Serves the web dashboard. This struct owns it. */
+    struct dashboard *dashboard;
     void (*on_closed)(void *ctx);
     void *closed_ctx;
 };

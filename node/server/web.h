@@ -22,8 +22,8 @@ NODISCARD enum status web_open(struct context *context, const struct service_nod
  * once `web` has been freed. */
 void web_close(struct web *web, void (*cb)(void *ctx), void *ctx);
 
-/* Append the HTTP port's fields to the node's status and metrics. `web` is NULL if the port is
- * off. */
+/* Appends the HTTP port's fields to the node's status; the next function does so for its metrics.
+ * `web` is NULL if the port is off. */
 void web_add_status(const struct web *web, struct fields *out);
 void web_add_metrics(const struct web *web, struct fields *out);
 

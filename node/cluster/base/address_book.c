@@ -10,14 +10,17 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
-/* Boot counter steps per second of wall time; no node can restart that often. */
+/* The boot counter, which numbers this node's starts, is at least the wall clock in seconds times
+ * this factor. No node can restart that often in a second. */
 #define STARTS_PER_S 256u
 
 struct address_book {
     struct context *context;
     struct peer_table peers;
     struct atomic_file *file;
-    bool dirty; /* the table has changed since the last write, or that write failed */
+    /* True if the file `peers` must be written: the peers have changed, or the last write
+     * failed. */
+    bool dirty;
     uint64_t saved_ns;
 };
 
@@ -58,9 +61,9 @@ void address_book_load(struct address_book *book)
     buf_deinit(&text);
 }
 
-/* Peers refuse gossip that seems to come from an earlier start, so the counter must rise. The wall
- * clock ensures that if the file is lost or could not be written, and the file does if the clock is
- * wrong. */
+/* Raises the boot counter, which numbers this node's starts: peers refuse gossip that seems to come
+ * from an earlier start. The new value exceeds the stored one, in case the wall clock is wrong, and
+ * follows the wall clock, in case the stored one was lost or could not be written. */
 void address_book_raise_boot_counter(struct address_book *book)
 {
     struct timespec t;

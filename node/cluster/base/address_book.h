@@ -16,7 +16,8 @@ void address_book_destroy(struct address_book *book);
  * logged and ignored. */
 void address_book_load(struct address_book *book);
 
-/* Raises the boot counter and writes it to disk. Call it before gossip sends anything. */
+/* Raises the boot counter, by which peers tell this start of the node from earlier ones, and writes
+ * it to disk. Call it before gossip sends anything. */
 void address_book_raise_boot_counter(struct address_book *book);
 
 /* Returns the peer table, which is valid as long as the book. A caller that changes data that is
@@ -25,12 +26,13 @@ struct peer_table *address_book_peers(struct address_book *book);
 void address_book_mark_dirty(struct address_book *book);
 bool address_book_is_dirty(const struct address_book *book);
 
-/* Records a peer's address and has the links dial it. `itself` is true if the peer reported the
- * address itself; if false, the address is used only if none is known yet. */
+/* Records a peer's address and has the transport connect to it. `itself` is true if the peer
+ * reported the address itself; if false, the address is used only if none is known yet. */
 void address_book_learn(struct address_book *book, uint64_t peer_id, const char *address,
                         bool itself);
 
-/* Writes the file `peers` in the background. A failure marks the book dirty again. */
+/* Writes the known peers to the file `peers` in the background. After a failure the book counts as
+ * unsaved again. */
 void address_book_save(struct address_book *book);
 uint64_t address_book_saved_ns(const struct address_book *book);
 
@@ -38,8 +40,8 @@ uint64_t address_book_saved_ns(const struct address_book *book);
  * at startup, and before this node is a member. */
 void address_book_save_now(struct address_book *book);
 
-/* Sends a GOSSIP or PEERS frame. If the frame is dropped, marks the peer so that discovery_resend()
- * sends it again. */
+/* Sends a peer a GOSSIP frame (member table) or a PEERS frame (roles and addresses). If the frame
+ * is dropped, flags the peer so that discovery_resend() sends it again. */
 void address_book_send(struct address_book *book, uint64_t peer_id, enum frame_type type, bool bulk,
                        struct slice payload);
 

@@ -32,19 +32,21 @@ struct context {
     struct config config;
     struct loop *loop;
     struct log *log;
-    struct replica *replica; /* NULL until opened, as are `dispatch` and `links` */
+    /* This node's Raft replica. NULL until it is opened during startup. */
+    struct replica *replica;
     struct dispatch *dispatch;
     struct links *links;
-    /* The timer that runs cluster_tick(). During the leadership transfer of a shutdown, it is the
-     * transfer's timeout instead. */
+    /* The timer that runs cluster_tick(), the periodic work. While a stopping node hands over its
+     * leadership, the timer limits the wait for that transfer instead. */
     struct loop_timer *tick;
     uint64_t start_ns;
-    struct replica_view view; /* the replica's view as of the last cluster_on_view() */
+    /* A copy of the replica's term, leader and role, as of the last cluster_on_view(). */
+    struct replica_view view;
     enum node_phase phase;
     enum node_exit exit;
     bool failed; /* true after a fatal error of the replica (fail-stop) */
-    /* True if a recovery of the cluster, or an older process with the same node id, has superseded
-     * this node. The node then closes at the end of this turn of the event loop. */
+    /* True if this node must stop because the cluster was recovered without it, or an older process
+     * runs with the same node id. The node closes at the end of this event loop iteration. */
     bool superseded;
     void (*stop)(void *owner); /* begins a graceful shutdown */
     void *owner;
@@ -67,8 +69,8 @@ void context_stop(struct context *context, enum node_exit code);
 void context_send(struct context *context, uint64_t peer_id, enum frame_type type,
                   struct slice payload);
 
-/* Notifies the dispatcher if the event loop has stalled. Call it before handling input that may
- * have been queued during the stall. */
+/* Notifies the dispatcher (which routes client requests) if the event loop has stalled, as in a
+ * paused process. Call it before handling input that may have been queued during the stall. */
 void context_report_stall(struct context *context);
 
 #endif

@@ -27,9 +27,9 @@
  * After that it keeps running, so that a new node cannot stop an established one. */
 #define NAME_SETTLES_NS (10 * NS_PER_S)
 
-/* How long gossip must report an unlinked node with this node's name as alive before this node
- * believes it. A machine that lost its disk returns as a new node, and finds its own old id in
- * gossip. */
+/* How long gossip must report a node that has this node's name, but no connection to it, as alive
+ * before that counts as a name conflict. A machine that lost its disk returns as a new node, and
+ * may find its own old id still in gossip. */
 #define GHOST_NS (3 * NS_PER_S)
 
 #define TROUBLES_NS (60 * NS_PER_S) /* interval between warnings about network problems */
@@ -37,8 +37,8 @@
 /* The peers file is rewritten at least this often, to update how long peers have been dead. */
 #define REMEMBER_NS (3600 * NS_PER_S)
 
-/* The minimum interval between two resends. Ticks follow each other closely during a key rotation,
- * one for each member that reports the new version. */
+/* The minimum interval between two runs of discovery_resend(). Each tick calls it, and during a key
+ * rotation ticks come in bursts, one for each member that reports the new keys. */
 #define AGAIN_NS_MIN NS_PER_S
 
 _Static_assert(REPLICA_MEMBERS_MAX <= CONFIGURED_MEMBERS_MAX, "every member fits");
@@ -56,14 +56,19 @@ struct discovery {
     bool begun;
     bool listed;
     struct seal_key keys[SEAL_KEYS_MAX];
-    unsigned key_count; /* number of `keys`; 0 until a key is set */
+    /* The number of gossip keys in the array `keys`; 0 until discovery_set_keys() is called. */
+    unsigned key_count;
     uint64_t trust_version;
-    /* The time after which this node keeps its name in a conflict; 0 until it has met a member. */
+    /* Until this time, the node stops if another node has its name; afterwards it keeps running. 0
+     * until the node has met a member. */
     uint64_t name_settled_ns;
-    uint64_t name_conflict_id; /* the peer last logged as having this node's name */
-    uint64_t udp_checked_ns;   /* when the node last checked for members that UDP does not reach */
-    uint64_t foreign_ns;       /* when foreign packets were last logged; 0: never */
-    uint64_t foreign_logged;   /* the count of foreign packets at the last check */
+    /* The peer that was last logged for having the same name as this node. */
+    uint64_t name_conflict_id;
+    uint64_t udp_checked_ns; /* when the node last checked for members that UDP does not reach */
+    /* When gossip packets with an unknown key were last logged; 0 if never. */
+    uint64_t foreign_ns;
+    /* How many gossip packets with an unknown key had arrived at the last check. */
+    uint64_t foreign_logged;
     uint64_t resent_ns;
 };
 
@@ -354,8 +359,8 @@ void discovery_receive(struct discovery *discovery, uint64_t peer_id, struct sli
     validate_name(discovery, peer_id, frame.uptime_ms);
 }
 
-/* Records a peer's trust version. A leader ticks at once on a change, since a rotation may be
- * waiting for it. */
+/* Records the version of the CA certificates and gossip keys that a peer reports. On a change, a
+ * leader runs its periodic work at once, since a key rotation may be waiting for that peer. */
 static void receive_trust(struct discovery *discovery, struct peer *peer, uint64_t version)
 {
     if (peer->trust_version != version && discovery->context->view.leader &&
@@ -372,15 +377,13 @@ static uint64_t wall_ms(void)
     return t.tv_sec < 0 ? 0 : (uint64_t)t.tv_sec * MS_PER_S + (uint64_t)t.tv_nsec / NS_PER_MS;
 }
 
-/* A node sends a peer its member table, wall clock and trust version, and as the leader also the
- * roles, when their link comes up and afterwards only on a change.
- *
- * The transport drops a frame if its queue is full, and the link stays up. These frames are not
- * acknowledged, so nothing else would reveal the loss, and a rotation would keep waiting for a
- * member that already has the keys. So a tick sends everything again to each peer that missed a
- * frame. It also does for a peer whose trust version seems to differ, to get an answer, since that
- * peer's latest frame may have been dropped. If all versions agree and nothing was dropped, nothing
- * is sent. */
+/* Sends this node's member table, wall clock and trust version (the version of its CA certificates
+ * and gossip keys), and on the leader also the roles, again to each peer that may lack them.
+ * Normally they are sent only when a connection comes up or something changes. But the transport
+ * drops a frame if its queue is full, and these frames are not acknowledged, so a key rotation
+ * could keep waiting for a member that already has the keys. The data goes to each peer for which a
+ * frame was dropped, and to each whose trust version seems to differ, since that peer's own latest
+ * frame may have been dropped and it will answer. */
 void discovery_resend(struct discovery *discovery, uint64_t now_ns)
 {
     if (!discovery->begun || now_ns - discovery->resent_ns < AGAIN_NS_MIN) {
@@ -500,8 +503,8 @@ static void log_foreign(struct discovery *discovery, uint64_t now_ns)
     discovery->foreign_logged = stats.foreign;
 }
 
-/* Logs linked members that do not answer over UDP. Only failure detection suffers, so one line a
- * minute is enough. */
+/* Logs members that are connected over TCP but do not answer gossip over UDP. Only failure
+ * detection suffers, so one line a minute is enough. */
 static void log_udp_lost(struct discovery *discovery)
 {
     const struct swim *swim = gossip_swim(discovery->gossip);
@@ -615,7 +618,8 @@ void discovery_members(const struct discovery *discovery,
     };
 }
 
-/* A node that knows no member's role leaves the choice of the format to the leader. */
+/* Tells the dispatcher (which submits commands) the newest log format that all replicas support.
+ * Does nothing while this node knows no member's role; the leader then chooses the format. */
 void discovery_update_format(struct discovery *discovery)
 {
     if (!discovery->begun || discovery->context->dispatch == NULL) {

@@ -16,8 +16,8 @@ struct discovery *discovery_create(struct context *context, struct address_book 
                                    struct roster *roster);
 void discovery_destroy(struct discovery *discovery);
 
-/* Binds the UDP socket for gossip to the same port as the links. On failure returns IN_USE, IO or
- * INVALID, and writes the reason to `out_why`. */
+/* Binds the UDP socket for gossip to the port number that peers use for TCP. On failure returns
+ * IN_USE, IO or INVALID, and writes the reason to `out_why`. */
 NODISCARD enum status discovery_open(struct discovery *discovery, const char *listen,
                                      char *out_why);
 
@@ -28,8 +28,8 @@ void discovery_close(struct discovery *discovery, void (*cb)(void *ctx), void *c
 /* Starts gossip once this node is in a cluster. Later calls update its identity and address. */
 void discovery_begin(struct discovery *discovery);
 
-/* Sets whether the --join list of --bootstrap-expect includes this node, and sends that to the
- * other members. The leader prefers listed nodes as voters (roles.h). */
+/* Records whether this node's own address is in the --join list of a cluster that forms with
+ * --bootstrap-expect, and tells the other members. The leader prefers such nodes as voters. */
 void discovery_set_listed(struct discovery *discovery, bool listed);
 
 /* Returns the gossip instance, or NULL if discovery_begin() has not started it. */
@@ -47,22 +47,24 @@ void discovery_set_keys(struct discovery *discovery, const struct seal_key *keys
  * string if it has no key yet. */
 void discovery_key_mark(const struct discovery *discovery, char out_mark[DISCOVERY_KEY_MARK_LEN]);
 
-/* Get and set the trust version (credentials.h) of the CA certificates and gossip keys that this
- * node has on disk and uses; 0 means none. Setting it notifies all linked peers. */
+/* The getter returns, and the setter below changes, this node's trust version: the version number
+ * of the CA certificates and gossip keys that it has on disk and uses; 0 means none. The setter
+ * notifies all connected peers. */
 uint64_t discovery_trust_version(const struct discovery *discovery);
 void discovery_set_trust_version(struct discovery *discovery, uint64_t version);
 
 /* Notifies gossip that the link to a peer went up or down. */
 void discovery_set_link(struct discovery *discovery, uint64_t peer_id, enum swim_link link);
 
-/* Handles a GOSSIP frame, which carries the peer's member table, wall clock and trust version. */
+/* Handles a GOSSIP frame, which carries the peer's member table, its wall clock and the version of
+ * its CA certificates and gossip keys. */
 void discovery_receive(struct discovery *discovery, uint64_t peer_id, struct slice payload);
 
 /* Exchanges member tables and wall clock readings with all linked peers now. */
 void discovery_exchange_all(struct discovery *discovery);
 
-/* Returns true if this node may ask for admission: it has met a member, and no live node has its
- * name. Stops the node if a live node has its name. */
+/* Returns true if this node may ask the leader to make it a member: it has met a member, and no
+ * other live node has the same name. Stops this node if another live node has that name. */
 bool discovery_may_join(struct discovery *discovery);
 
 /* Fills in this node's view of all members, as input for the functions of members.h. *out_view
@@ -71,8 +73,8 @@ void discovery_members(const struct discovery *discovery,
                        struct configured_member out_configuration[CONFIGURED_MEMBERS_MAX],
                        struct members_view *out_view);
 
-/* Passes the newest log format that all replicas understand to the dispatcher. Call it after roles
- * or members have changed. */
+/* Tells the dispatcher (which submits commands) the newest format of log entries that all replicas
+ * understand. Call it after roles or members have changed. */
 void discovery_update_format(struct discovery *discovery);
 
 /* Copies what gossip knows about each peer into the address book. Call it before saving the
@@ -83,7 +85,8 @@ void discovery_update_peers(struct discovery *discovery);
  * peers that cannot be dialled, and packets with an unknown key. */
 void discovery_tick(struct discovery *discovery, uint64_t now_ns);
 
-/* Called on each tick. Resends GOSSIP and PEERS frames that a full queue dropped. */
+/* Called on each tick. Sends the member table and the roles again to peers that may have missed
+ * them because a full send queue dropped the frame. */
 void discovery_resend(struct discovery *discovery, uint64_t now_ns);
 
 #endif

@@ -140,8 +140,9 @@ static void save_membership(struct roster *roster)
     buf_deinit(&text);
 }
 
-/* A failed write is only logged. Without the file, the node merely fails to notice a removal that
- * happens while it is down. */
+/* Called when the file `member`, which records that this node was admitted, has been written. A
+ * failure is only logged: without the file, the node merely fails to notice if it is removed from
+ * the cluster while it is down. */
 static void on_member_written(void *ctx, int error)
 {
     struct roster *roster = ctx;
@@ -153,7 +154,8 @@ static void on_member_written(void *ctx, int error)
 
 /* --- members */
 
-/* The log of a node that was demoted to spare ends at its demotion, or earlier. */
+/* Copies the members of this node's Raft configuration and returns their number. Returns 0 on a
+ * spare: it receives no log entries, so any configuration that it has is out of date. */
 unsigned roster_configuration(const struct roster *roster,
                               struct replica_member out_members[REPLICA_MEMBERS_MAX])
 {
@@ -237,7 +239,8 @@ enum status roster_make_room(struct roster *roster, uint64_t joiner_id)
     return STATUS_BUSY;
 }
 
-/* Logs the removal only if it was committed; otherwise it may be lost with this leader. */
+/* Called when the removal of a dead member, to make room for a joining node, has ended. Logs the
+ * removal only if it was committed, since it may otherwise never take effect. */
 static void on_removed(void *ctx, enum status status)
 {
     struct removal *removal = ctx;
@@ -261,8 +264,9 @@ void roster_announce(struct roster *roster)
     }
 }
 
-/* Only the leader's view of the roles is authoritative. The leader includes itself, since the
- * receiver uses the frame to list all members. */
+/* Sends one peer the members' roles and addresses, if this node is the leader; only the leader's
+ * view is authoritative. The leader includes itself, since the receiver uses the frame to list all
+ * members. */
 void roster_announce_to(struct roster *roster, uint64_t peer_id)
 {
     struct replica_view view;

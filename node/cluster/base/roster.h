@@ -16,19 +16,21 @@ struct roster;
 struct roster *roster_create(struct context *context, struct address_book *book);
 void roster_destroy(struct roster *roster);
 
-/* Reads the file `member`. Call it once, after the replica is open. */
+/* Reads the file `member`, which records that a leader has admitted this node. Call it once, after
+ * the replica is open. */
 void roster_load(struct roster *roster);
 
 /* Returns the writer of the file `member`, or NULL before roster_load(). The roster's owner closes
  * it. */
 struct atomic_file *roster_file(const struct roster *roster);
 
-/* Get and set whether a leader has admitted this node as a member, possibly in an earlier run. A
- * change to true notifies the dispatcher and writes the file `member`. */
+/* Returns true if a leader has admitted this node as a member, possibly in an earlier run. When the
+ * setter below changes this to true, it notifies the dispatcher and writes the file `member`. */
 bool roster_is_admitted(const struct roster *roster);
 void roster_set_admitted(struct roster *roster, bool admitted);
 
-/* Get and set whether a leader has refused this node because the cluster is full. */
+/* Returns true if a leader has refused this node because the cluster is full. The setter below
+ * records that. */
 bool roster_is_excluded(const struct roster *roster);
 void roster_set_excluded(struct roster *roster, bool excluded);
 
@@ -37,13 +39,15 @@ void roster_set_excluded(struct roster *roster, bool excluded);
 unsigned roster_configuration(const struct roster *roster,
                               struct replica_member out_members[REPLICA_MEMBERS_MAX]);
 
-/* Copies the members from the leader's latest PEERS frame and returns their number. */
+/* Copies the members, as the leader last announced them in a PEERS frame, and returns their
+ * number. */
 unsigned roster_announced(const struct roster *roster,
                           struct replica_member out_members[REPLICA_MEMBERS_MAX]);
 void roster_forget_announced(struct roster *roster);
 
-/* Look up a node in the Raft configuration of this node's own log, ignoring the leader's
- * announcements. A node that is not in it has ROLE_NONE and is not a member. */
+/* Returns the role of node `id` in the Raft configuration of this node's own log, or ROLE_NONE if
+ * it is not in it. Like the membership test below, it ignores the roles that the leader
+ * announces. */
 enum role roster_role_of(const struct roster *roster, uint64_t id);
 bool roster_is_member(const struct roster *roster, uint64_t id);
 
@@ -63,8 +67,8 @@ void roster_log_full(struct roster *roster, uint64_t refused_id);
  * ask again. Returns LIMIT, and logs that, if no member can be removed. */
 enum status roster_make_room(struct roster *roster, uint64_t joiner_id);
 
-/* Send a PEERS frame, with the members' roles and addresses, to all linked peers or to one. They do
- * nothing unless this node is the leader. */
+/* Sends the members' roles and addresses (a PEERS frame) to all connected peers; the variant below
+ * sends them to one. Both do nothing unless this node is the leader. */
 void roster_announce(struct roster *roster);
 void roster_announce_to(struct roster *roster, uint64_t peer_id);
 
@@ -75,8 +79,8 @@ void roster_receive(struct roster *roster, struct slice payload);
 enum status roster_reconfigure(struct roster *roster, const struct reconfig_request *request,
                                uint64_t deadline_ns, context_done_cb cb, void *call);
 
-/* Stops this node if it has left the cluster or was removed. Called at the end of each turn of the
- * event loop. */
+/* Stops this node if it has left the cluster or was removed. Called at the end of each iteration of
+ * the event loop. */
 void roster_turn(struct roster *roster);
 
 #endif

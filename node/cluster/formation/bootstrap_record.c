@@ -8,7 +8,8 @@
 #define VERSION 1u
 #define CRC_LEN 4u
 
-/* The answers that a report can carry. The index in this array is the number on the wire. */
+/* The answers that a node can send to a peer that asks for its bootstrap state. An answer's index
+ * in this array is its number on the wire. */
 static const enum bootstrap_answer answers[] = {BOOTSTRAP_ANSWER_OTHER_LIST,
                                                 BOOTSTRAP_ANSWER_WAITING, BOOTSTRAP_ANSWER_MEMBER,
                                                 BOOTSTRAP_ANSWER_ADMITS};

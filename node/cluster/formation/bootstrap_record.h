@@ -16,19 +16,22 @@
 #include "node/cluster/formation/bootstrap_state.h"
 #include "node/net/gossip/packet.h"
 
-/* The maximum length in bytes of an encoded file, question or report. It equals the limit of a
- * JOIN_REPLY frame. */
+/* The maximum length in bytes of an encoded bootstrap record file, or of a question or reply that
+ * bootstrapping nodes exchange. It equals the limit of a JOIN_REPLY frame. */
 #define BOOTSTRAP_RECORD_LEN_MAX 81920u
 
-/* The value of a question's `list` with which a member asks only which cluster a node is in. Such a
- * question needs no certificate request, and the answer is OTHER_LIST with the cluster's identity.
- * Earlier releases do not answer it. */
+/* A bootstrap question normally carries a hash of the sender's --join list. A member sends this
+ * value instead to ask only which cluster a node is in. Such a question needs no certificate
+ * request, and the answer is OTHER_LIST with the cluster's identity. Earlier releases do not answer
+ * it. */
 #define BOOTSTRAP_RECORD_LIST_NONE 0u
 
 struct bootstrap_member {
     uint64_t id;
-    char name[MEMBER_NAME_LEN_MAX + 1];       /* may be empty, as may `address` */
-    char address[MEMBER_ADDRESS_LEN_MAX + 1]; /* IP:PORT */
+    /* The node's name; may be empty. */
+    char name[MEMBER_NAME_LEN_MAX + 1];
+    /* The node's address as IP:PORT; may be empty. */
+    char address[MEMBER_ADDRESS_LEN_MAX + 1];
 };
 
 struct bootstrap_record {
@@ -47,10 +50,13 @@ struct bootstrap_record_question {
 };
 
 struct bootstrap_record_report {
-    enum bootstrap_answer answer; /* OTHER_LIST, WAITING, MEMBER or ADMITS */
+    /* The answering node's state: OTHER_LIST (its --join list differs), WAITING (it is in no
+     * cluster), MEMBER (it is in one) or ADMITS (it is in one, and lets the asking node join). */
+    enum bootstrap_answer answer;
     struct bootstrap_member self;
-    /* The answering node's bootstrap record. It lists the initial voters only if the asking node is
-     * one of them. A node that is already a member always fills in its cluster's identity. */
+    /* The answering node's bootstrap record (a cluster's identity, initial voters and credentials).
+     * The voters are listed only if the asking node is one of them. A node that is already a member
+     * always fills in its cluster's identity. */
     struct bootstrap_record record;
     /* With the answer ADMITS, a certificate for the asking node. The CA certificates and gossip
      * keys are then in `record.credentials`. */
@@ -71,7 +77,8 @@ bootstrap_record_question_decode(struct slice bytes,
 NODISCARD enum status bootstrap_record_report_decode(struct slice bytes,
                                                      struct bootstrap_record_report *out_report);
 
-/* Returns the record's cluster id and member ids, which is all that bootstrap_next() needs. */
+/* Returns the record's cluster id and the ids of its initial voters, which is all that
+ * bootstrap_next() needs to choose the next step. */
 struct bootstrap_acceptance bootstrap_record_acceptance(const struct bootstrap_record *record);
 
 #endif

@@ -10,19 +10,24 @@
 #include "node/net/link/link_frame.h"
 #include "node/os/resolver.h"
 
-#define ROUND_NS (2 * NS_PER_S) /* timeout of a round; the same as a silent link's */
+/* How long a node waits for the nodes of --join to answer one round of questions. It equals the
+ * timeout after which a silent connection to a peer is closed. */
+#define ROUND_NS (2 * NS_PER_S)
 
 struct listed_node {
     struct bootstrap_round *round;
     struct endpoint endpoint;
-    struct resolver *resolver;                /* NULL if the entry is an IP address */
+    /* Resolves the host name of this --join entry. NULL if the entry is an IP address. */
+    struct resolver *resolver;
     struct address found[RESOLVER_FOUND_MAX]; /* results of the last lookup */
     unsigned found_count;
-    bool looked_up;          /* a lookup has ended, with or without addresses */
-    struct address address;  /* the address that was asked last */
-    struct inquiry *inquiry; /* the pending question; NULL if there is none */
+    bool looked_up;         /* a lookup has ended, with or without addresses */
+    struct address address; /* the address that was asked last */
+    /* The pending request for this node's bootstrap state; NULL if there is none. */
+    struct inquiry *inquiry;
     enum bootstrap_answer failure;
-    struct buf reply; /* empty if there was no reply; `failure` then says why */
+    /* The node's encoded reply in the last round. If it is empty, the field `failure` says why. */
+    struct buf reply;
 };
 
 struct bootstrap_round {
@@ -30,7 +35,9 @@ struct bootstrap_round {
     struct tls_secret secret;
     void (*on_done)(void *ctx);
     void *ctx;
-    struct loop_timer *timer; /* fires at the start of a round, then at its end */
+    /* Fires once to send the questions to the nodes of --join, and again to end the wait for their
+     * answers. */
+    struct loop_timer *timer;
     bool asking;
     bool lacked_lookup;
     struct buf question;
@@ -83,7 +90,8 @@ void bootstrap_round_begin(struct bootstrap_round *round, struct slice question,
     loop_timer_set(round->timer, at_ns);
 }
 
-/* A node does not ask itself: behind NAT it may be unable to reach its own public address. */
+/* Returns true if entry `idx` of --join is this node's advertised address. A node sends no question
+ * to that entry, since behind NAT it may be unable to reach its own public address. */
 bool bootstrap_round_is_self(const struct bootstrap_round *round, unsigned idx)
 {
     const struct config *config = &round->context->config;

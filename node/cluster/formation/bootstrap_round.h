@@ -10,20 +10,22 @@
 
 struct bootstrap_round;
 
-/* Creates the object that runs the rounds, and copies `secret`. It calls `on_done` from a timer at
- * the end of each round. */
+/* Creates the object that runs bootstrap rounds: in a round, this node sends one question to each
+ * address of --join and collects the answers. Copies `secret`, which authenticates the nodes.
+ * `on_done` is called from a timer at the end of each round. */
 struct bootstrap_round *bootstrap_round_create(struct context *context,
                                                const struct tls_secret *secret,
                                                void (*on_done)(void *ctx), void *ctx);
 
-/* Schedules a round for `at_ns`, and copies the question. Must not be called during a round. An
- * entry of --join that equals this node's advertised address is not asked. */
+/* Schedules a round, in which `question` is sent to each address of --join, for the time `at_ns`.
+ * Copies the question. Must not be called during a round. An address that equals this node's
+ * advertised address is not asked. */
 void bootstrap_round_begin(struct bootstrap_round *round, struct slice question, uint64_t at_ns);
 
 bool bootstrap_round_is_self(const struct bootstrap_round *round, unsigned idx);
 
-/* Returns true if the last round began before the first lookup of some host name had finished, so
- * that it could not ask that node. */
+/* Returns true if the last round of questions had to skip a node of --join because the first lookup
+ * of its host name had not finished. */
 bool bootstrap_round_lacked_lookup(const struct bootstrap_round *round);
 
 /* Returns what entry `idx` of --join answered in the last round. If the node sent a valid reply,

@@ -58,8 +58,9 @@ bool bootstrap_acceptance_includes(const struct bootstrap_acceptance *acceptance
     return false;
 }
 
-/* If a member of a cluster has answered, sets *out_step and returns true. An initial voter starts
- * without waiting for a leader, since the election may need its vote. */
+/* If a node of --join has answered that it is in a cluster already, sets *out_step to what this
+ * node must do about it and returns true. If this node is one of that cluster's initial voters, it
+ * starts Raft without waiting for a leader, since the election may need its vote. */
 static bool follow_members(const struct bootstrap_state *state, struct bootstrap_step *out_step)
 {
     const struct bootstrap_report *admitting = NULL;
@@ -86,8 +87,9 @@ static bool follow_members(const struct bootstrap_state *state, struct bootstrap
     return met;
 }
 
-/* Returns the next step when all listed nodes have answered and none is in a cluster. Only the node
- * with the lowest id drafts a record, so that two nodes never draft one for the same set. */
+/* Returns the next step when all nodes of --join have answered and none is in a cluster. Only the
+ * node with the lowest id creates the bootstrap record (the new cluster's id and initial voters),
+ * so that two nodes never create one for the same set of nodes. */
 static struct bootstrap_step next_bootstrap_step(const struct bootstrap_state *state)
 {
     unsigned first = 0;

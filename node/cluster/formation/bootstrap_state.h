@@ -27,7 +27,8 @@
 struct bootstrap_acceptance {
     uint8_t cluster_id[CLUSTER_ID_LEN];
     uint64_t ids[BOOTSTRAP_MEMBERS_MAX]; /* node ids of the initial voters, ascending */
-    unsigned count;                      /* number of `ids`; 0 if no record was accepted */
+    /* The number of initial voters in `ids`; 0 if the node has stored no bootstrap record. */
+    unsigned count;
 };
 
 /* The result of asking one address of the --join list. */
@@ -45,51 +46,65 @@ enum bootstrap_answer {
 
 struct bootstrap_report {
     enum bootstrap_answer answer;
-    /* The answering node's id; valid for WAITING, MEMBER and ADMITS. */
+    /* The answering node's id. Valid only if the answer is WAITING, MEMBER or ADMITS. */
     uint64_t node_id;
-    /* The answering node's cluster; valid for MEMBER and ADMITS. */
+    /* The id of the answering node's cluster. Valid only if the answer is MEMBER or ADMITS. */
     uint8_t cluster_id[CLUSTER_ID_LEN];
-    /* The bootstrap record that the answering node has stored, or with which it started. */
+    /* The cluster id and initial voters that the answering node has stored for a bootstrap, or with
+     * which it has started Raft. */
     struct bootstrap_acceptance acceptance;
 };
 
 struct bootstrap_state {
     uint64_t self_id;
-    /* The bootstrap record on this node's disk. */
+    /* The cluster id and initial voters of the bootstrap record that this node has stored on
+     * disk. */
     struct bootstrap_acceptance acceptance;
-    /* One for each address of --join, in order. */
+    /* The latest answer from each address of --join, in the order of that list. */
     struct bootstrap_report reports[BOOTSTRAP_MEMBERS_MAX];
     unsigned count;
 };
 
 enum bootstrap_action {
     BOOTSTRAP_ACTION_WAIT,
-    BOOTSTRAP_ACTION_DRAFT,  /* create a bootstrap record for the reporting nodes, and store it */
-    BOOTSTRAP_ACTION_ACCEPT, /* store the bootstrap record of report `idx` */
-    BOOTSTRAP_ACTION_START,  /* start Raft with the stored bootstrap record */
-    /* Start Raft with the record of report `idx`, whose node has started already. */
+    /* Create and store a bootstrap record: a new cluster id, with the nodes of --join as the
+     * initial voters. */
+    BOOTSTRAP_ACTION_DRAFT,
+    /* Store the bootstrap record (cluster id and initial voters) that another node has sent. The
+     * step's `idx` is that node's position in --join. */
+    BOOTSTRAP_ACTION_ACCEPT,
+    /* Start Raft with the initial voters of the bootstrap record that this node has stored. */
+    BOOTSTRAP_ACTION_START,
+    /* Another initial voter has started Raft already: start with its bootstrap record (cluster id
+     * and initial voters). The step's `idx` is that node's position in --join. */
     BOOTSTRAP_ACTION_RESUME,
-    BOOTSTRAP_ACTION_JOIN, /* enter the cluster of report `idx` as a new member */
+    /* Join an existing cluster as a new member. The step's `idx` is the position in --join of the
+     * node that offered admission. */
+    BOOTSTRAP_ACTION_JOIN,
 };
 
 /* Why a node cannot take a bootstrap step yet. */
 enum bootstrap_hindrance {
-    /* A listed node did not answer WAITING, and no member of a cluster answered. */
+    /* Some node of --join has not answered that it is ready to bootstrap, and none has answered as
+     * a member of an existing cluster. */
     BOOTSTRAP_HINDRANCE_ABSENT,
-    /* Report `idx` is from a member of a cluster, but no member admits this node. */
+    /* A node of --join (at the step's `idx`) is in a cluster already, but no member has offered to
+     * admit this node. */
     BOOTSTRAP_HINDRANCE_NO_ADMISSION,
     /* Members of two different clusters offer to admit this node. */
     BOOTSTRAP_HINDRANCE_TWO_CLUSTERS,
-    /* Report `idx` comes from the same node as an earlier report. */
+    /* Two addresses of --join lead to the same node. The step's `idx` is the later one. */
     BOOTSTRAP_HINDRANCE_SAME_NODE,
     BOOTSTRAP_HINDRANCE_NOT_LISTED, /* no address of --join leads to this node */
-    /* The node of report `idx` has not stored the bootstrap record yet. */
+    /* A node of --join (at the step's `idx`) has not yet stored the bootstrap record, which names
+     * the new cluster and its initial voters. */
     BOOTSTRAP_HINDRANCE_NOT_ACCEPTED,
 };
 
 struct bootstrap_step {
     enum bootstrap_action action;
-    enum bootstrap_hindrance hindrance; /* the reason, if `action` is WAIT */
+    /* Why the node must wait. Valid only if `action` is BOOTSTRAP_ACTION_WAIT. */
+    enum bootstrap_hindrance hindrance;
     unsigned idx;
 };
 

@@ -24,7 +24,8 @@ struct bootstrap_store {
     struct keyring *keyring;
     struct credentials *credentials; /* borrowed from the keyring */
     struct buf file;
-    struct bootstrap_record record; /* borrows from `file` */
+    /* The decoded bootstrap record. Its slices point into the buffer `file`, the bytes on disk. */
+    struct bootstrap_record record;
 };
 
 static int compare_members(const void *one, const void *other);
@@ -121,8 +122,10 @@ static int compare_members(const void *one, const void *other)
     return one_id < other_id ? -1 : one_id > other_id ? 1 : 0;
 }
 
-/* Saves the node's key first, because the record names this node by the id derived from it. A node
- * whose clock would not let it start does not accept the record. */
+/* Stores a bootstrap record (a new cluster's id and initial voters) on disk. Returns NULL, or the
+ * reason for a failure. The node's key is saved first, because the record names this node by the id
+ * derived from that key. A node whose wall clock would not let it start the cluster refuses the
+ * record. */
 const char *bootstrap_store_accept(struct bootstrap_store *store,
                                    const struct bootstrap_record *record)
 {
@@ -147,7 +150,8 @@ const char *bootstrap_store_accept(struct bootstrap_store *store,
     return NULL;
 }
 
-/* Every initial voter has the CA's key, and signs its own certificate. */
+/* Starts Raft as one of the record's initial voters. The record holds the CA's key, so this node
+ * signs its own certificate. Returns NULL, or the reason for a failure. */
 const char *bootstrap_store_start(struct bootstrap_store *store,
                                   const struct bootstrap_record *record)
 {
@@ -219,8 +223,8 @@ static bool take_trust(struct bootstrap_store *store, struct slice text)
     return good;
 }
 
-/* Adds a member to the address book, including its name. An initial voter may be emptied before it
- * ever gossips, and its successor finds it by that name. */
+/* Adds a member to the address book, including its name. An initial voter may lose its data before
+ * it ever gossips, and the node that replaces it finds the old id by that name. */
 static void learn_member(struct bootstrap_store *store, const struct bootstrap_member *member)
 {
     if (member->address[0] == '\0') {
@@ -242,8 +246,8 @@ static const char *conclude_entry(struct bootstrap_store *store, enum status sta
     return NULL;
 }
 
-/* Deletes the bootstrap record. It holds the CA's key, and a rotation would not replace that
- * copy. */
+/* Deletes the file with the bootstrap record. The file holds a copy of the CA's key, which a CA
+ * rotation would not replace. */
 static void forget_record(struct bootstrap_store *store)
 {
     char path[CONTEXT_PATH_LEN];

@@ -13,13 +13,15 @@ struct bootstrap_store *bootstrap_store_create(struct context *context, struct a
                                                struct keyring *keyring);
 void bootstrap_store_destroy(struct bootstrap_store *store);
 
-/* Reads the stored bootstrap record; a node that is already a member deletes it instead. An empty
- * node without a record generates a new key, since the old key may belong to a voter whose log is
- * lost. Call it after keyring_open(). On failure, writes the reason to `out_why`. */
+/* Reads the stored bootstrap record (a new cluster's id and initial voters); a node that is already
+ * a member deletes it instead. An empty node without a record generates a new key, since the old
+ * key may belong to a voter whose log is lost. Call it after keyring_open(). On failure, writes the
+ * reason to `out_why`. */
 NODISCARD enum status bootstrap_store_open(struct bootstrap_store *store, char *out_why,
                                            size_t why_len);
 
-/* Returns the bootstrap record on this node's disk. Its `count` is 0 if there is none. */
+/* Returns the bootstrap record (a new cluster's id, initial voters and credentials) on this node's
+ * disk. Its `count` of voters is 0 if there is none. */
 const struct bootstrap_record *bootstrap_store_record(const struct bootstrap_store *store);
 
 /* The functions below require a node that is in no cluster. Each returns NULL on success, or else

@@ -13,16 +13,21 @@
 #include "node/config/config_text.h"
 #include "node/net/link/link_frame.h"
 
-/* The minimum length of the bootstrap secret. Any host that is asked can test guesses at the secret
- * offline; 32 hexadecimal digits are 128 bits. */
+/* The minimum length of the bootstrap secret, which the nodes of a new cluster share. Any host that
+ * answers at an address of --join can test guesses at it offline, so it must be long; 32
+ * hexadecimal digits are 128 bits. */
 #define SECRET_LEN_MIN 32u
 #define SECRET_LEN_MAX 1024u
 
-#define SOON_NS (100 * NS_PER_MS) /* normal pause between two rounds */
-/* After this long without progress, the node logs why it waits. */
-#define STUCK_NS  (1 * NS_PER_S)
-#define PAUSE_NS  (500 * NS_PER_MS) /* pause between two rounds after STUCK_NS */
-#define REPEAT_NS (60 * NS_PER_S)   /* interval between log lines with the same reason */
+/* The normal pause between two rounds of asking the nodes of --join for their bootstrap state. */
+#define SOON_NS (100 * NS_PER_MS)
+/* After its bootstrap has made no progress for this long, the node logs why it waits. */
+#define STUCK_NS (1 * NS_PER_S)
+/* The longer pause between two rounds of asking the nodes of --join, used once the bootstrap has
+ * made no progress for STUCK_NS. */
+#define PAUSE_NS (500 * NS_PER_MS)
+/* The interval between log lines that give the same reason why the bootstrap waits. */
+#define REPEAT_NS (60 * NS_PER_S)
 #define WHY_LEN   480u
 
 #define WHY_LISTENING "listening for a cluster that has this node as a member"
@@ -31,19 +36,26 @@ struct formation {
     struct context *context;
     struct keyring *keyring;
     struct bootstrap_store *store;
-    struct bootstrap_round *round; /* NULL unless this node is empty and running */
+    /* Asks the nodes of --join for their state. NULL unless this node is running and in no
+     * cluster. */
+    struct bootstrap_round *round;
     struct member_claims *claims;
     struct formation_callback callback;
     struct tls_secret secret;
-    uint64_t list;       /* hash of --join, in any order */
-    uint64_t node_id;    /* this node's id while it is in no cluster */
-    struct buf question; /* the encoded question that each round sends */
+    /* A hash of the --join list, independent of its order, to check that all nodes have the same
+     * list. */
+    uint64_t list;
+    uint64_t node_id; /* this node's id while it is in no cluster */
+    /* The encoded request for a node's bootstrap state, which is sent to each address of --join. */
+    struct buf question;
     char why[WHY_LEN];
-    uint64_t since_ns;  /* when `why` last changed */
-    uint64_t log_at_ns; /* when `why` is to be logged next */
+    /* When the reason why the bootstrap waits last changed. */
+    uint64_t since_ns;
+    /* When to log next the reason why the bootstrap waits. */
+    uint64_t log_at_ns;
 };
 
-/* The answers of one round, in the order of --join. */
+/* The answers from asking each node of --join once for its bootstrap state, in the list's order. */
 struct round {
     struct bootstrap_state state;
     struct bootstrap_record_report reports[BOOTSTRAP_MEMBERS_MAX];
@@ -175,8 +187,8 @@ void formation_abort(struct formation *formation)
 
 /* --- answering */
 
-/* A node whose replica has failed sends an empty answer, since it does not know whether an identity
- * reached its disk. */
+/* Answers a peer that asks for this node's bootstrap state. After a fatal error of the replica the
+ * answer is empty, since the node does not know whether a cluster's identity reached its disk. */
 void formation_on_inquiry(struct formation *formation, uint64_t joiner, struct slice payload)
 {
     struct context *context = formation->context;
@@ -230,10 +242,11 @@ static void describe_self(const struct formation *formation, uint64_t node_id,
                    links_address(formation->context->links));
 }
 
-/* Fills in the report of a node that is in a cluster. Another initial voter gets the bootstrap
- * record, with the current credentials. Any other node gets a certificate if there is a leader to
- * admit it; that needs no log entry, since the secret is never used up. The report borrows
- * `out_texts`. */
+/* Fills in the answer that this node, a member of a cluster, gives to a node that wants to
+ * bootstrap. If the asking node is an initial voter, it gets the bootstrap record with the current
+ * credentials. Any other node gets a certificate if there is a leader to admit it; unlike a join
+ * token, the bootstrap secret has no count of uses, so that needs no log entry. `report` points
+ * into `out_texts`. */
 static void report_as_member(struct formation *formation, struct slice request, uint64_t asker_id,
                              struct bootstrap_record_report *report, struct buf out_texts[2])
 {
@@ -329,9 +342,10 @@ static void gather(const struct formation *formation, struct round *out_round)
     }
 }
 
-/* Returns the reason why a step towards a new cluster must wait, or NULL. Members that are not on
- * the list are never asked, so the node first listens for their claims (member_claims.h). A node
- * that has accepted a record has listened already. Joining an existing cluster never waits. */
+/* Returns the reason why a step towards a new cluster must wait, or NULL. An existing cluster whose
+ * members are not in --join may still count this node as a member, so the node first waits for such
+ * members to dial it and say so (member_claims.h). A node that has stored a bootstrap record has
+ * waited already. Joining an existing cluster never waits. */
 static const char *why_bootstrap_waits(struct formation *formation, struct bootstrap_step step)
 {
     bool listened = member_claims_listen(formation->claims) ||
@@ -345,8 +359,8 @@ static const char *why_bootstrap_waits(struct formation *formation, struct boots
     return claimed != NULL || listened ? claimed : WHY_LISTENING;
 }
 
-/* Returns true if all listed nodes are waiting to bootstrap and two have the same name. One of the
- * two would stop, and the other would take it for its predecessor. */
+/* Returns true if all nodes of --join are waiting to bootstrap and two have the same name. In a
+ * cluster, one of the two would stop, and the other would mistake it for its own earlier id. */
 static bool has_namesakes(const struct round *round)
 {
     bool found = false;
@@ -448,7 +462,8 @@ static void explain(const struct config *config, const struct bootstrap_state *s
     }
 }
 
-/* Writes the listed nodes that did not answer WAITING, each with its reason, as many as fit. */
+/* Writes the addresses of --join that did not answer as ready to bootstrap to `out_why`, each with
+ * its reason, as many as fit. */
 static void list_absent(const struct config *config, const struct bootstrap_state *state,
                         char out_why[WHY_LEN])
 {

@@ -29,20 +29,22 @@ const struct tls_secret *formation_secret(const struct formation *formation);
  * writes the reason to `out_why`. */
 NODISCARD enum status formation_check(struct formation *formation, char *out_why, size_t why_len);
 
-/* Reads the stored bootstrap record and, if this node is in no cluster, begins to ask the listed
- * nodes. Call it after formation_check() and keyring_open(). On failure, writes the reason to
- * `out_why`. */
+/* Reads the stored bootstrap record and, if this node is in no cluster, begins to ask the nodes of
+ * --join for their state. Call it after formation_check() and keyring_open(). On failure, writes
+ * the reason to `out_why`. */
 NODISCARD enum status formation_open(struct formation *formation, char *out_why, size_t why_len);
 
-/* Answers a bootstrap question from a peer that has no certificate but has the bootstrap secret.
- * `joiner` is the number of its link, as in on_join of struct link_callbacks. */
+/* Answers a peer that asks for this node's bootstrap state. The peer has no certificate, but knows
+ * the shared bootstrap secret. `joiner` identifies its connection, as in on_join of struct
+ * link_callbacks. */
 void formation_on_inquiry(struct formation *formation, uint64_t joiner, struct slice payload);
 
 /* Returns a description of what this node's bootstrap is waiting for. Returns NULL once the node is
  * in a cluster, or if `formation` is NULL. */
 const char *formation_why_waiting(const struct formation *formation);
 
-/* Stops asking the listed nodes. Call it before formation_destroy(), while the loop still runs. */
+/* Stops asking the nodes of --join for their bootstrap state. Call it before formation_destroy(),
+ * while the loop still runs. */
 void formation_abort(struct formation *formation);
 
 #endif

@@ -10,15 +10,18 @@
 
 #define TEXT_LEN 256u
 
-/* The most listening time that one call can add. A longer gap between calls may be a pause of the
- * process, during which it received nothing. */
+/* Before it bootstraps, a node waits a fixed time for an existing cluster to contact it. One call
+ * of member_claims_listen() counts at most this much towards that time, since a longer gap between
+ * calls may be a pause of the process, during which it received nothing. */
 #define LISTEN_STEP_NS_MAX (1 * NS_PER_S)
 
 struct member_claims {
     struct context *context;
     struct roster *roster;
     uint64_t listen_left_ns;
-    uint64_t listened_ns; /* when member_claims_listen() last counted time; 0: not begun */
+    /* When member_claims_listen() last added to the time waited for a cluster to contact this node;
+     * 0 if the wait has not begun. */
+    uint64_t listened_ns;
     char why_claimed[TEXT_LEN];
     uint64_t claimed_until_ns;
     char conflict[TEXT_LEN];
@@ -42,8 +45,10 @@ void member_claims_destroy(struct member_claims *claims)
     free(claims);
 }
 
-/* A seed may be a name that now leads to the new address of a member. It is claimed only while a
- * voter or standby is missing, since a stale seed would otherwise block its host for ever. */
+/* Returns true if this node, when it dials `peer_id`, should tell it that it belongs to this
+ * cluster, which keeps an emptied node from bootstrapping. 0 stands for a seed (an address from
+ * --join or a token), which may lead to a member's new address. A seed is told only while a voter
+ * or standby is unreachable, since a stale seed could otherwise never bootstrap. */
 bool member_claims_covers(const struct member_claims *claims, uint64_t peer_id)
 {
     const struct context *context = claims->context;
@@ -142,7 +147,9 @@ const char *member_claims_why_claimed(const struct member_claims *claims)
     return valid ? claims->why_claimed : NULL;
 }
 
-/* Time counts only once this node has an address, since the links accept no connection before. */
+/* Returns true once this node has waited long enough for an existing cluster to contact it, and
+ * none counts it as a member. The wait runs only while this node has an address, since it accepts
+ * no connection before. */
 bool member_claims_listen(struct member_claims *claims)
 {
     uint64_t now_ns = loop_now_ns(claims->context->loop);

@@ -9,30 +9,40 @@
 #include "node/cluster/formation/bootstrap_round.h"
 
 #define TEXT_LEN 480u
-#define PAUSE_NS (500 * NS_PER_MS) /* pause between two rounds */
-#define SOON_NS  (50 * NS_PER_MS)  /* the same pause, while a first name lookup is pending */
+/* The pause between two rounds of asking the nodes of --join which cluster they are in. */
+#define PAUSE_NS (500 * NS_PER_MS)
+/* The shorter pause between two rounds of asking the nodes of --join, used while the first lookup
+ * of a host name is pending. */
+#define SOON_NS (50 * NS_PER_MS)
 
-/* How long the check waits for name lookups. A hanging name server delays the first grant after a
- * start by this much. */
+/* How long the check for a second cluster waits for the host names of --join to resolve. A hanging
+ * name server delays the first grant after a start by this much. */
 #define LOOKUP_NS_MAX (2 * NS_PER_S)
 
-/* The most that one round deducts from the time for which a silent rival still counts, since the
- * process may have been paused. */
+/* A second cluster that stops answering is remembered for RIVAL_CHECK_MEMORY_NS. Each round of
+ * questions deducts at most this much from that time, since this process may have been paused. */
 #define SILENCE_STEP_NS_MAX (1 * NS_PER_S)
 
 struct rival_check {
     struct context *context;
     struct roster *roster;
     const struct tls_secret *secret;
-    struct bootstrap_round *round; /* NULL unless the cluster has a single voter */
+    /* Asks the nodes of --join which cluster they are in. NULL unless this cluster has a single
+     * voter. */
+    struct bootstrap_round *round;
     struct buf question;
-    bool has_asked;    /* a round with every name looked up has ended, or none was needed */
-    uint64_t round_ns; /* when the last round ended, or the first began */
+    /* True once the first check for a second cluster has ended, or none was needed. Until then the
+     * node grants no lease. */
+    bool has_asked;
+    /* When the last round of asking the nodes of --join ended, or the first began. */
+    uint64_t round_ns;
     uint64_t begun_ns;
-    /* For each address of --join, how much longer it counts as a rival; 0 if it has none. */
+    /* For each address of --join, how much longer a second cluster is assumed to run there; 0 if
+     * none is. */
     uint64_t rival_left_ns[BOOTSTRAP_MEMBERS_MAX];
     enum status fence;
-    char conflict[TEXT_LEN]; /* describes the rival; empty if there is none */
+    /* A warning about a second cluster at an address of --join; empty if there is none. */
+    char conflict[TEXT_LEN];
 };
 
 static unsigned count_members_of_single_voter(const struct rival_check *check);

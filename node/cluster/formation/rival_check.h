@@ -16,30 +16,32 @@
 #include "node/cluster/base/roster.h"
 #include "node/net/tls/session.h"
 
-/* How long a rival cluster still counts after it stops answering, so that this node does not grant
- * leases while the rival restarts. */
+/* How long a second cluster at an address of --join is remembered after it stops answering, so that
+ * this node does not resume granting leases while that cluster merely restarts. */
 #define RIVAL_CHECK_MEMORY_NS (5 * NS_PER_S)
 
 struct rival_check;
 
-/* Creates the check. `secret`, the bootstrap secret, is borrowed and must outlive it. */
+/* Creates the check for a second cluster at the addresses of --join. `secret`, the bootstrap
+ * secret, is borrowed and must outlive the check. */
 struct rival_check *rival_check_create(struct context *context, struct roster *roster,
                                        const struct tls_secret *secret);
 void rival_check_destroy(struct rival_check *check);
 
-/* Starts or stops asking the listed nodes for a rival cluster, and fences or unfences the
- * dispatcher. Call it whenever the members may have changed, and once before the dispatcher takes
- * its first call. */
+/* Starts or stops asking the nodes of --join whether they are in a second cluster, and accordingly
+ * forbids or allows this node to grant leases. Call it whenever the members may have changed, and
+ * once before the first client request is handled. */
 void rival_check_update(struct rival_check *check);
 
-/* Returns a warning while a rival cluster answers at an address of --join, and NULL otherwise. */
+/* Returns a warning while a second cluster answers at an address of --join, and NULL otherwise. */
 const char *rival_check_conflict(const struct rival_check *check);
 
-/* Returns the reason why this node refuses to grant leases, or NULL if it is not fenced. */
+/* Returns the reason why this node refuses to grant leases: a second cluster answers at an address
+ * of --join, or the first check for one has not ended. Otherwise returns NULL. */
 const char *rival_check_why_fenced(const struct rival_check *check);
 
-/* Stops asking the listed nodes. Call it before rival_check_destroy(), while the loop still
- * runs. */
+/* Stops asking the nodes of --join which cluster they are in. Call it before rival_check_destroy(),
+ * while the loop still runs. */
 void rival_check_abort(struct rival_check *check);
 
 #endif

@@ -6,7 +6,9 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
-#define RECONFIG_NS (10 * NS_PER_S) /* timeout of a removal request, which is then repeated */
+/* The timeout of a request to remove the id that this node had before it lost its data. After the
+ * timeout the request is repeated. */
+#define RECONFIG_NS (10 * NS_PER_S)
 
 struct succession {
     struct context *context;
@@ -47,8 +49,9 @@ bool succession_tick(struct succession *succession, uint64_t now_ns)
     return request.id != 0;
 }
 
-/* The leader promotes before it demotes (roles.h), so an even number of voters means that a
- * replacement is half done. That also covers a predecessor with another name. */
+/* Checks whether this node has finished replacing a voter. The leader promotes the new voter before
+ * it demotes the old one (roles.h), so an even number of voters means that a replacement is half
+ * done. That test works even if the old voter had another name. */
 void succession_turn(struct succession *succession)
 {
     const struct context *context = succession->context;
@@ -80,8 +83,8 @@ bool succession_is_complete(const struct succession *succession)
     return succession->complete;
 }
 
-/* Returns the id of a predecessor of this node whose role is at least `role_min`. Returns 0 if
- * there is none, or if this node is not a member yet. */
+/* Returns the id of a predecessor (a member that this node was before it lost its data) whose role
+ * is at least `role_min`. Returns 0 if there is none, or if this node is not a member yet. */
 static uint64_t find_predecessor(const struct succession *succession, enum role role_min)
 {
     if (discovery_gossip(succession->discovery) == NULL) {

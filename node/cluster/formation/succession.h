@@ -20,7 +20,8 @@ void succession_destroy(struct succession *succession);
  * it was emptied). Returns true while there is one, so that the next tick should come soon. */
 bool succession_tick(struct succession *succession, uint64_t now_ns);
 
-/* Updates the result of succession_is_complete(). Called at the end of each turn of the loop. */
+/* Checks whether this node has finished replacing a voter, for succession_is_complete(). Called at
+ * the end of each iteration of the event loop. */
 void succession_turn(struct succession *succession);
 
 /* Returns true once this node's promotion to voter is committed and the voter that it replaces no

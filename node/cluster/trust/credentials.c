@@ -14,7 +14,9 @@
 #define VERSION      1u
 #define LINE_LEN_MAX 64u
 #define DIGITS_MAX   18u
-#define TERM_BITS    20u /* low bits of a trust version, which count changes within a term */
+/* The version of the CA certificates and gossip keys holds the leader's Raft term in its high bits.
+ * This many low bits count the changes within that term. */
+#define TERM_BITS 20u
 
 /* Room for two CAs during a rotation: one that an operator supplied, and its successor. */
 #define CA_CERTS_LEN_MAX (2u * CERTIFICATE_TEXT_LEN_MAX)
@@ -89,7 +91,8 @@ static void begin_trust(struct credentials *credentials, const struct certificat
     credentials->trust_version = 1;
 }
 
-/* No handshake is tried, so that a plaintext node works whatever the machine's TLS policy is. */
+/* Creates the credentials of a new cluster, with a newly generated CA. No test TLS handshake is
+ * run, so that a node without TLS works whatever the machine's TLS policy is. */
 void credentials_bootstrap(struct credentials *credentials, const struct certificate_subject *self,
                            uint64_t now_s)
 {
@@ -355,7 +358,8 @@ static bool is_written_so(const struct credentials *credentials, struct slice te
     return same;
 }
 
-/* Fields are read in the order in which they are written; a missing field stays empty. */
+/* Parses serialized credentials. Fields must come in the order in which credentials_write() writes
+ * them; a missing field stays empty. */
 enum status credentials_read(struct slice text, struct credentials *out_credentials)
 {
     uint64_t version = 0;
@@ -450,7 +454,8 @@ bool credentials_would_lose_key(const struct credentials *credentials,
            theirs->ca_key.len == 0 && !can_sign(theirs, buf_slice(&credentials->ca_key));
 }
 
-/* Raises the trust version by one, and at least to the first version of `term`. */
+/* Raises the version of the CA certificates and gossip keys by one, and at least to the first
+ * version of the Raft term `term`, which a version holds in its high bits. */
 static void raise_version(struct credentials *credentials, uint64_t term)
 {
     credentials->trust_version = max_u64(credentials->trust_version + 1, term << TERM_BITS);
@@ -597,9 +602,9 @@ static bool read_own(struct credentials *credentials, struct certificate_about *
     return true;
 }
 
-/* A certificate cannot begin earlier or end later than its CA. If it is at that limit already, a
- * new one would be due again at once, so it is not renewed. A certificate that is not valid yet was
- * issued under a wrong clock. */
+/* Returns true if this node's certificate should be replaced: it is due for renewal, or is not
+ * valid yet because it was issued under a wrong clock. A certificate cannot begin earlier or end
+ * later than its CA, so one that is at that limit already is kept; a new one would be no better. */
 bool credentials_is_due(struct credentials *credentials, uint64_t now_s)
 {
     struct certificate_about own;

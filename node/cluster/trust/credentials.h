@@ -49,24 +49,28 @@ enum credentials_rotation {
 struct credentials {
     struct buf key;
     struct buf certificate;
-    /* The trusted CA certificates. The first is the CA that signs. At the rotation stage KNOWN, the
-     * new CA's certificate is the last. */
+    /* The trusted CA certificates. The first is the CA that signs. While a rotation has added a new
+     * CA that does not sign yet, that CA's certificate is the last. */
     struct buf ca_certs;
-    /* The private key of the CA that signs. At the rotation stage KNOWN, the new CA's key follows
-     * it. */
+    /* The private key of the CA that signs. While a rotation has added a new CA that does not sign
+     * yet, that CA's key follows. */
     struct buf ca_key;
-    /* The secret key (ANCHOR_LEN bytes) of the anchor that ephemeral join tokens pin. If empty, it
-     * is derived from the CA's key. */
+    /* The secret key (ANCHOR_LEN bytes) of the anchor: a key pair by which ephemeral nodes
+     * recognise the cluster even after a CA rotation. If this is empty, the key is derived from the
+     * CA's key. */
     struct buf anchor;
     enum credentials_rotation ca_rotation;
     /* The version of the CA certificates and gossip keys; 0 if the node has none yet. */
     uint64_t trust_version;
-    struct seal_key gossip_keys[SEAL_KEYS_MAX]; /* the first is used to send; all are accepted */
+    /* The keys that protect gossip packets. The first is used to send; all are accepted. */
+    struct seal_key gossip_keys[SEAL_KEYS_MAX];
     unsigned gossip_key_count;
     enum credentials_rotation rotation;
-    /* Cached fields of `certificate`, valid while it hashes to `own_hash`. */
+    /* A cache of the parsed fields of this node's certificate. It is valid while the certificate's
+     * hash equals the field `own_hash`. */
     struct certificate_about own;
-    /* Hash of the certificate parsed into `own`; 0 if none was parsed. */
+    /* The hash of the certificate whose parsed fields are cached in the field `own`; 0 if none
+     * is. */
     uint64_t own_hash;
 };
 
@@ -128,13 +132,14 @@ bool credentials_take(struct credentials *credentials, const struct credentials 
 bool credentials_would_lose_key(const struct credentials *credentials,
                                 const struct credentials *theirs);
 
-/* On the leader of `term`, raises the trust version into that term without changing any key. This
- * overrides a change by an earlier leader that may have reached only some nodes. Returns false if
- * the version belongs to this term already. */
+/* On the leader of the Raft term `term`, raises the version of the CA certificates and gossip keys
+ * above any from earlier terms, without changing a key. This overrides a change by an earlier
+ * leader that may have reached only some nodes. Returns false if the version is from this term
+ * already. */
 bool credentials_claim(struct credentials *credentials, uint64_t term);
 
-/* Advances the rotation of the gossip key by one step. Only the leader calls it, and only when the
- * members have the trust version of the previous step. */
+/* Advances the rotation of the gossip key by one step: accept a new key, send with it, or drop the
+ * old one. Only the leader calls it, and only when the members have stored the previous step. */
 void credentials_rotate(struct credentials *credentials, uint64_t term);
 
 /* Advances the rotation of the CA by one step; the first step generates a new CA for `cluster_id`.
@@ -143,13 +148,14 @@ void credentials_rotate(struct credentials *credentials, uint64_t term);
 void credentials_rotate_ca(struct credentials *credentials,
                            const uint8_t cluster_id[CLUSTER_ID_LEN], uint64_t now_s, uint64_t term);
 
-/* Writes the secret key of the anchor (anchor.h) to `out_secret`. Returns false if this node does
- * not have the CA's key. */
+/* Writes the secret key of the anchor (a key pair by which ephemeral nodes recognise the cluster
+ * across CA rotations) to `out_secret`. Returns false if this node does not have the CA's key. */
 NODISCARD bool credentials_anchor(const struct credentials *credentials,
                                   uint8_t out_secret[ANCHOR_LEN]);
 
-/* Sets whether the anchor (anchor.h) survives the current CA rotation; if not, it is derived from
- * the new CA's key. Call it just before the step at which the new CA begins to sign. */
+/* Sets whether the anchor (a key pair by which ephemeral nodes recognise the cluster) survives the
+ * current CA rotation; if not, a new one is derived from the new CA's key. Call it just before the
+ * step at which the new CA begins to sign. */
 void credentials_keep_anchor(struct credentials *credentials, bool keeps);
 
 /* Returns true if a CA rotation has switched to the new CA, but this node's certificate is still

@@ -16,8 +16,9 @@
 
 #define FILE_NAME "credentials"
 
-/* How long a starting node without peers suspects its own clock if its certificate seems invalid.
- * Within a second, peers are either reached or refuse an expired certificate. */
+/* For this long after its start, a node without peers whose certificate seems invalid distrusts its
+ * own wall clock rather than the certificate. That is enough: within a second, peers either connect
+ * or refuse an expired certificate. */
 #define ALONE_NS (3 * NS_PER_S)
 
 struct keyring {
@@ -29,8 +30,11 @@ struct keyring {
     struct atomic_file *file;
     bool write_failed;
     bool missed_rotation;
-    bool on_disk;                      /* true if the file matches `credentials` */
-    uint64_t wall_at_0_s;              /* the wall clock minus the loop's clock, at the last tick */
+    /* True if the credentials in memory have been written to the file `credentials`. */
+    bool on_disk;
+    /* The wall clock minus the event loop's monotonic clock, in seconds, at the last tick. A change
+     * reveals a jump of the wall clock. */
+    uint64_t wall_at_0_s;
     bool wall_jumped;                  /* the wall clock jumped between the last two ticks */
     struct certificate_why ca_refused; /* why the CA of the last `cluster init` was refused */
 };
@@ -314,7 +318,8 @@ void keyring_tick(struct keyring *keyring, const struct replica_view *view)
     }
 }
 
-/* Announces the trust version to peers once it is on disk and in use, since they rely on it. */
+/* Tells peers the version of this node's CA certificates and gossip keys, but only once these are
+ * on disk and in use, since a rotation takes its next step on the strength of that report. */
 static void settle(struct keyring *keyring)
 {
     const struct credentials *credentials = &keyring->credentials;
@@ -416,8 +421,9 @@ static bool is_known_member(void *ctx, uint64_t node_id)
     return view.configuration_count == 0 && peer_table_find(keyring->peers, node_id) != NULL;
 }
 
-/* Returns the majority's wall clock in seconds since 1970, or 0 if it is unknown. Only linked peers
- * count, because a peer that is gone cannot report that its clock was corrected. */
+/* Returns the wall clock on which a majority of this node and its connected peers agree, in seconds
+ * since 1970, or 0 if it is unknown. Other peers do not count, because a peer that is gone cannot
+ * report that its clock was corrected. */
 static uint64_t time_s(const struct keyring *keyring)
 {
     uint64_t clocks_s[MAJORITY_CLOCK_CLOCKS_MAX] = {node_wall_s()};

@@ -45,7 +45,7 @@ NODISCARD enum status keyring_bootstrap(struct keyring *keyring, struct slice ca
                                         struct slice ca_key, uint8_t random[40],
                                         const char **out_detail);
 
-/* Makes links and gossip use the current credentials. */
+/* Makes the TLS connections to peers, and gossip, use the current certificates and keys. */
 void keyring_use(struct keyring *keyring);
 
 /* Writes the file `credentials` synchronously, and returns false on failure. Call it only while the
@@ -56,7 +56,8 @@ bool keyring_save_now(struct keyring *keyring);
 void keyring_retry_save(struct keyring *keyring);
 
 /* Called on each tick while the replica runs. Detects jumps of the wall clock, renews the
- * certificate if this node has the CA's key, and passes the trust version on disk to discovery. */
+ * certificate if this node has the CA's key, and tells peers which version of the CA certificates
+ * and gossip keys this node has on disk. */
 void keyring_tick(struct keyring *keyring, const struct replica_view *view);
 
 /* Sends a peer a TRUST frame with the CA certificates and gossip keys, and with the CA's key if
@@ -64,8 +65,8 @@ void keyring_tick(struct keyring *keyring, const struct replica_view *view);
 void keyring_send(struct keyring *keyring, uint64_t peer_id, bool keeps_key,
                   struct slice certificate);
 
-/* Adopts, saves and uses whatever is new in a TRUST frame. The caller must have checked the sender.
- * Returns true if anything changed. */
+/* Adopts, saves and uses any newer keys and certificates that a peer sent in a TRUST frame. The
+ * caller must have checked that the peer may send them. Returns true if anything changed. */
 bool keyring_receive(struct keyring *keyring, const struct replica_view *view,
                      const struct frame_trust *frame);
 

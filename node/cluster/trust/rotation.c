@@ -28,7 +28,8 @@
  * normally asks to become a member within a second or two. */
 #define JOINER_NS (10 * NS_PER_S)
 
-/* How long a step waits for ephemeral members; the same as the timeout of a silent link. */
+/* How long a step of a key rotation waits for ephemeral members to store the new keys. It equals
+ * the timeout after which a silent connection to a peer is closed. */
 #define EPHEMERAL_NS (2 * NS_PER_S)
 
 struct caller {
@@ -39,8 +40,10 @@ struct caller {
 
 enum request_state {
     REQUEST_STATE_NONE,
-    REQUEST_STATE_ASKED, /* requested, but the first step has not been seen yet */
-    REQUEST_STATE_BEGUN, /* the first step has been seen, but not the last */
+    /* A key rotation was requested on this node, which has not seen its first step yet. */
+    REQUEST_STATE_ASKED,
+    /* This node has seen the first step of the requested key rotation, but not the last. */
+    REQUEST_STATE_BEGUN,
 };
 
 struct pending {
@@ -57,9 +60,13 @@ struct rotation {
     struct peer_table *peers;        /* borrowed from the address book */
     struct credentials *credentials; /* borrowed from the keyring */
     struct pending pending[ROTATION_KIND_COUNT];
-    uint64_t spread_ns;      /* when this node last sent changed credentials to all members */
-    uint64_t version_before; /* the trust version before that change */
-    uint64_t joiner_ns; /* when a joining node may last have got a certificate, here or elsewhere */
+    uint64_t spread_ns; /* when this node last sent changed credentials to all members */
+    /* The version of the CA certificates and gossip keys before this node last changed them and
+     * sent them to all members. */
+    uint64_t version_before;
+    /* The latest time at which a joining node may have received a certificate from any member. A CA
+     * rotation waits for such a node to become a member. */
+    uint64_t joiner_ns;
 };
 
 static void answer_callers(struct rotation *rotation, enum rotation_kind kind, enum status status);

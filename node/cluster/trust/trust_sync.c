@@ -97,8 +97,8 @@ void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct s
     }
 }
 
-/* A follower accepts credentials only from the leader, and the leader only from voters and
- * standbys. */
+/* Handles a TRUST frame, in which a peer sends its CA certificates and keys. A follower accepts
+ * them only from the leader, and the leader only from voters and standbys. */
 void trust_sync_on_trust(struct trust_sync *trust_sync, uint64_t peer_id, struct slice payload)
 {
     struct context *context = trust_sync->context;
@@ -119,8 +119,9 @@ void trust_sync_on_trust(struct trust_sync *trust_sync, uint64_t peer_id, struct
     }
 }
 
-/* Sends a TRUST_ASK frame with this node's trust version, its pending rotation requests and, if
- * renewal is due, a certificate request. */
+/* Asks a peer for newer credentials. The TRUST_ASK frame carries the version of this node's CA
+ * certificates and gossip keys, its pending rotation requests and, if renewal is due, a certificate
+ * request. */
 static void ask(struct trust_sync *trust_sync, uint64_t peer_id)
 {
     struct buf request;

@@ -16,8 +16,9 @@ void trust_sync_destroy(struct trust_sync *trust_sync);
  * and a leader continues a rotation. */
 void trust_sync_tick(struct trust_sync *trust_sync);
 
-/* Handle a TRUST_ASK frame (a request for newer credentials) and a TRUST frame (the credentials). A
- * frame is ignored if it is malformed or its sender has no right to send it. */
+/* Handles a TRUST_ASK frame, in which a peer asks for newer credentials; the next function handles
+ * the TRUST frame that carries them. Both ignore a frame that is malformed or whose sender has no
+ * right to send it. */
 void trust_sync_on_ask(struct trust_sync *trust_sync, uint64_t peer_id, struct slice payload);
 void trust_sync_on_trust(struct trust_sync *trust_sync, uint64_t peer_id, struct slice payload);
 
