@@ -36,32 +36,63 @@ struct api {
     struct port *port;
     struct log *log;
     uint32_t overflow_uid;
-    struct list direct;   /* in-process connections, which have no socket */
-    struct list dirty;    /* connections with output to flush at the end of the turn */
-    struct list held;     /* connections whose reading is paused; see has_room() */
-    struct buf busy;      /* the encoded error for a connection over the limit */
+    struct list direct; /* in-process connections, which have no socket */
+
+    /* Connections with output to write at the end of this event loop turn. */
+    struct list dirty;
+
+    /* Connections that are not being read, because they have reached a limit on calls in progress,
+     * queued output or memory. */
+    struct list held;
+
+    /* The encoded error reply for a new connection when too many are open. */
+    struct buf busy;
+
     struct buf malformed; /* the encoded error sent before closing on malformed input */
     struct api_stats stats;
-    size_t retained_len; /* total bytes retained for calls; see api_call_keep() */
+
+    /* Bytes of memory that all calls in progress hold, as reported to api_call_keep(). */
+    size_t retained_len;
+
     bool closing;
     void (*on_closed)(void *ctx);
     void *closed_ctx;
 };
 
 struct api_conn {
-    struct port_client client; /* client.conn is NULL for a direct connection */
+    /* The socket side of the connection. An in-process connection has no socket, and its
+     * client.conn is NULL. */
+    struct port_client client;
+
     struct api *api;
-    struct api_direct direct; /* the callbacks, if this is a direct connection */
-    bool refused;             /* a direct connection that is closed at the end of this turn */
+
+    /* The client's callbacks if this is an in-process connection; unused for a socket. */
+    struct api_direct direct;
+
+    /* True if this in-process connection is to be closed at the end of this event loop turn. */
+    bool refused;
+
     struct api_peer peer;
     struct proto_scanner scanner; /* progress in scanning the current, incomplete message */
-    struct list link;             /* in api->direct */
-    struct list dirty;            /* in api->dirty */
-    struct list held;             /* in api->held */
-    struct list calls;            /* calls that have not been answered */
+
+    /* Links an in-process connection into the list of all such connections, api->direct. */
+    struct list link;
+
+    /* Links the connection into api->dirty while it has output to write in this loop turn. */
+    struct list dirty;
+
+    /* Links the connection into api->held while reading from it is paused. */
+    struct list held;
+
+    struct list calls;   /* calls that have not been answered */
     struct list replied; /* answered calls whose replies are not fully written, in stream order */
-    uint32_t in_flight;  /* number of calls in `calls` and `replied` together */
-    size_t waiting_len;  /* size of a message that waits for the memory budget, or 0 */
+
+    /* The number of calls that are unanswered, or whose replies are not fully written. */
+    uint32_t in_flight;
+
+    /* The size in bytes of a received request that must wait until other calls free enough memory;
+     * 0 if no request waits. */
+    size_t waiting_len;
 };
 
 _Static_assert(offsetof(struct api_conn, client) == 0, "the port allocates the connection");
@@ -329,9 +360,9 @@ static size_t on_bytes(struct port_client *client, struct slice bytes)
     return used;
 }
 
-/* Reports every reply that ends at or before `position` as written. This also runs inside
- * conn_flush(), after other end-of-turn work has run, so it requests another loop turn for any work
- * that the owner's callback creates. */
+/* Calls the API's on_written callback for each reply that ends at or before `position`, the offset
+ * in the connection's output that the kernel has accepted. That callback may create work after the
+ * event loop's end-of-turn hooks have run, so this function requests another loop turn. */
 static void on_written(struct port_client *client, uint64_t position)
 {
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
@@ -409,7 +440,8 @@ static void flush_direct(struct api_conn *conn)
     }
 }
 
-/* Calls on_written for each reply that a direct connection has passed to its client. */
+/* Completes the answered calls of an in-process connection: calls the API's on_written callback for
+ * each, and says whether the client accepted the reply. */
 static void report_handed_over(struct api_conn *conn)
 {
     struct api *api = conn->api;
@@ -437,8 +469,9 @@ static bool has_room(const struct api_conn *conn)
            (conn->waiting_len == 0 || may_keep(conn->api, conn->waiting_len));
 }
 
-/* Returns true if a message of `len` bytes fits into the memory budget for calls. The length is
- * only an estimate: what the owner retains is known only after it has the message. */
+/* Returns true if a request of `len` bytes fits into the memory budget that all requests in
+ * progress share (API_RETAINED_LEN_MAX, doubled for a small request). `len` only estimates the
+ * memory that handling the request will take. */
 static bool may_keep(const struct api *api, size_t len)
 {
     size_t len_max = len <= API_SMALL_LEN ? 2 * API_RETAINED_LEN_MAX : API_RETAINED_LEN_MAX;
@@ -469,7 +502,8 @@ static void refuse_bytes(struct api_conn *conn)
     api_conn_refuse(conn);
 }
 
-/* Resumes reading on the paused connections that have room again. */
+/* Resumes reading on each paused connection that is back within its limits on calls in progress,
+ * queued output and memory. */
 static void retry_held(struct api *api)
 {
     struct list held;
@@ -531,7 +565,8 @@ static void end_unread(struct api_conn *conn)
     }
 }
 
-/* Encodes the two error replies that answer no request, and so have the id 0. */
+/* Encodes in advance the error replies for too many connections and for malformed input. They
+ * answer no request, so their request id is 0. */
 static void prepare_errors(struct api *api)
 {
     buf_init(&api->busy, MESSAGE_LEN_MAX);

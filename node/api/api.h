@@ -39,27 +39,36 @@ struct api_peer {
     uint32_t gid;
     int32_t pid;
 
-    /* Offsets between Linux time namespaces (client/rpc/time_namespace.h), used to convert a
-     * client's deadlines. A client whose process this node cannot see is assumed to be in the
-     * initial namespace. */
-    int64_t clock_lead_ns; /* how far the client's CLOCK_BOOTTIME is ahead of this node's */
-    int64_t own_offset_ns; /* how far this node's clock is ahead of the initial namespace's */
+    /* How far the client's CLOCK_BOOTTIME is ahead of this node's, used to convert the client's
+     * deadlines. The clocks differ if the processes are in different Linux time namespaces
+     * (client/rpc/time_namespace.h). A client whose process this node cannot see is assumed to be
+     * in the host's initial time namespace. */
+    int64_t clock_lead_ns;
+
+    /* How far this node's CLOCK_BOOTTIME is ahead of the host's. It is 0 unless the node runs in a
+     * Linux time namespace, as in some containers. */
+    int64_t own_offset_ns;
 };
 
-/* A request whose reply has not been written yet. The API's owner allocates it, usually as a member
- * of its own struct for the call. */
+/* A request whose reply has not been written yet. The module that handles requests allocates it,
+ * usually as a member of its own struct for the call. */
 struct api_call {
-    struct api_conn *conn; /* NULL once the connection is gone */
+    struct api_conn *conn; /* the request's connection; NULL once that has closed */
     struct list link;      /* in the connection's list of unanswered or of answered calls */
-    uint64_t end;          /* private: the position in the output stream where the reply ends */
-    size_t retained_len;   /* private: the byte count last given to api_call_keep() */
+
+    /* Private to api.c: the offset in the connection's output stream at which the reply ends. */
+    uint64_t end;
+
+    /* Private to api.c: the bytes of memory that this call holds, as reported to
+     * api_call_keep(). */
+    size_t retained_len;
 };
 
 struct api_callbacks {
     void *ctx;
 
     /* Called for each complete message. `message` is valid only during the callback. To reply, now
-     * or later, the owner first registers a call with api_call_begin(). */
+     * or later, the callee first registers a call with api_call_begin(). */
     void (*on_message)(void *ctx, struct api_conn *conn, const struct api_peer *peer,
                        struct slice message);
 
@@ -95,16 +104,16 @@ NODISCARD enum status api_open(struct loop *loop, const struct api_config *confi
 
 void api_call_begin(struct api_conn *conn, struct api_call *call);
 
-/* Records that the API's owner retains `len` bytes in total for this call, which count against
- * API_RETAINED_LEN_MAX. The figure holds until on_call_lost, on_written, or the next call of this
- * function. */
+/* Records that the caller holds `len` bytes of memory in total for this call. They count against
+ * the budget for all calls, API_RETAINED_LEN_MAX, until the call is lost or its reply is written.
+ * Calling this function again replaces the figure. */
 void api_call_keep(struct api *api, struct api_call *call, size_t len);
 
-/* Queues a copy of the reply. api_flush() writes all replies of a loop turn together, at the end of
- * the turn; on_written is called afterwards. */
+/* Queues a copy of the reply. api_flush() writes all queued replies together, at the end of the
+ * event loop's turn; the on_written callback is called afterwards. */
 void api_call_reply(struct api *api, struct api_call *call, struct slice reply);
 
-/* Closes the connection. on_call_lost is called later for each of its unanswered calls. */
+/* Closes the connection. The on_call_lost callback is called later for each unanswered call. */
 void api_conn_refuse(struct api_conn *conn);
 
 /* The callbacks of a direct connection, which an in-process client uses instead of a socket. */
@@ -113,7 +122,7 @@ struct api_direct {
 
     /* Delivers a reply, which is valid only during the callback. Returns false if the client no
      * longer waits for it or has too much unread; the API then closes the connection at the end of
-     * the turn. */
+     * the event loop's turn. */
     bool (*on_reply)(void *ctx, struct slice reply);
 
     /* Called after the API has closed and freed the connection: because of api_conn_refuse(),
@@ -125,8 +134,9 @@ struct api_direct {
  * api_direct_message() and api_direct_close() must not be called from a callback of the API. */
 struct api_conn *api_direct_open(struct api *api, const struct api_direct *direct);
 
-/* Submits one complete message on a direct connection. Returns false if the API is closing or has
- * no memory budget for the message; the caller submits it again in a later loop turn. */
+/* Submits one complete message on an in-process connection. Returns false if the API is closing, or
+ * if the calls in progress hold too much memory to admit the message; the caller then submits it
+ * again in a later turn of the event loop. */
 NODISCARD bool api_direct_message(struct api_conn *conn, struct slice message);
 
 void api_direct_close(struct api_conn *conn);
@@ -142,7 +152,7 @@ struct api_stats {
     uint64_t refused; /* connections closed for malformed or incomplete input */
     uint64_t unread;  /* connections closed because the client did not read its replies */
     uint64_t input_len;
-    uint64_t retained_len; /* bytes now retained for calls; see api_call_keep() */
+    uint64_t retained_len; /* bytes of memory that the calls in progress hold now */
 };
 void api_stats(const struct api *api, struct api_stats *out_stats);
 

@@ -18,7 +18,11 @@
 #define OVERFLOW_UID_DEFAULT 65534u
 
 #ifndef SO_PEERPIDFD
-#define SO_PEERPIDFD 77 /* Linux 6.5 */
+
+/* The socket option that returns a pidfd of the connected process. It exists since Linux 6.5, and
+ * older system headers lack it. */
+#define SO_PEERPIDFD 77
+
 #endif
 
 static uint64_t sum_column(const char *path, unsigned column, uint64_t if_missing);

@@ -8,7 +8,8 @@
 
 #include "node/api/api.h"
 
-#define API_PEER_UID_UNKNOWN UINT32_MAX /* a uid that belongs to no user */
+/* The uid given to a client whose user cannot be determined. No real user has it. */
+#define API_PEER_UID_UNKNOWN UINT32_MAX
 
 /* Returns the overflow uid, which the kernel reports for users that are not mapped into this
  * process's user namespace, or API_PEER_UID_UNKNOWN if all users are mapped. Reads /proc; without

@@ -13,7 +13,9 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define DIRECTORY_MODE 0755u /* for a new directory; the socket's own mode controls access */
+/* The permissions of a directory that is created for the socket. They can be this open because the
+ * socket file's own mode controls access. */
+#define DIRECTORY_MODE 0755u
 
 struct place {
     int directory; /* O_PATH descriptor of the socket's directory; -1 if not open */
@@ -113,8 +115,8 @@ bool api_socket_restore(struct api_socket *socket, struct log *log)
     return restored;
 }
 
-/* Returns true if the path no longer leads to this socket, and the file there has not changed since
- * the previous call. Waiting for a second check lets an `rm -r` finish, and lets another node that
+/* Returns true if the socket's file was removed or replaced, and the previous call found the path
+ * in the same state. Waiting for a second check lets an `rm -r` finish, and lets another node that
  * has bound the path start listening. */
 static bool is_lost(struct api_socket *socket)
 {
@@ -457,8 +459,8 @@ static enum status refuse_socket_path(char *out_why, enum status status, const c
     return status;
 }
 
-/* Writes a message with errno about the socket's missing directory to `out_why`, and returns
- * STATUS_IO. */
+/* Reports that the socket's missing directory cannot be created: writes a message with errno to
+ * `out_why`, and returns STATUS_IO. */
 static enum status refuse_directory(const struct place *place, char *out_why)
 {
     (void)snprintf(out_why, API_SOCKET_WHY_LEN,

@@ -9,13 +9,15 @@
 #include "fsm/base/units.h"
 #include "node/api/api.h"
 
-#define API_SOCKET_PATH_LEN_MAX 107u /* the size of sun_path without its NUL */
-#define API_SOCKET_WHY_LEN      256u
-#define API_SOCKET_LOOK_NS      (1000 * NS_PER_MS)
+/* The longest path of a unix socket: the size of sockaddr_un.sun_path without its NUL. */
+#define API_SOCKET_PATH_LEN_MAX 107u
+
+#define API_SOCKET_WHY_LEN 256u
+#define API_SOCKET_LOOK_NS (1000 * NS_PER_MS)
 
 struct api_file_id {
     uint64_t device;
-    uint64_t inode; /* 0: there is no file */
+    uint64_t inode; /* the file's inode number; 0 if there is no file */
 };
 
 struct api_socket {
@@ -24,14 +26,22 @@ struct api_socket {
     uint32_t mode;
     int64_t gid;
     bool insecure_directory;
-    bool exposed;            /* the directory lets every user replace the socket file */
-    uint32_t directory_mode; /* with directory_gid: used to create the directory if it is missing */
+    bool exposed; /* the directory lets every user replace the socket file */
+
+    /* The permissions with which the socket's directory is created if it is missing. */
+    uint32_t directory_mode;
+
     int64_t directory_gid;
     struct api_file_id file; /* the socket file that this process created */
-    struct api_file_id seen; /* the file found at `path` by the last check */
-    struct api_file_id cwd;  /* the working directory against which `path` was first resolved */
 
-    /* Why the last api_socket_restore() failed; empty if the socket is reachable. */
+    /* The file that the last periodic check found at the socket's path. It differs from the file
+     * that this process created if that was removed or replaced. */
+    struct api_file_id seen;
+
+    struct api_file_id cwd; /* the working directory against which `path` was first resolved */
+
+    /* Why the socket file, after it was lost, could not be created again; empty if clients can
+     * reach the socket. */
     char why_unreachable[API_SOCKET_WHY_LEN];
 };
 

@@ -20,14 +20,19 @@ struct fields {
     struct proto_field *items; /* the fields, in an array that the list owns */
     uint32_t count;
     uint32_t cap;
-    struct field_histogram *histograms; /* owned; served over HTTP only, never by the local API */
+
+    /* An owned array of histogram metrics. They are served over HTTP only, never on the unix
+     * socket. */
+    struct field_histogram *histograms;
+
     uint32_t histogram_count;
 };
 
 void fields_init(struct fields *fields);
 void fields_deinit(struct fields *fields);
 
-/* Each of these appends one field. `name` must be a static string; `text` is copied. */
+/* Appends a named number to the list. In all fields_add_*() functions, `name` must be a static
+ * string; a string value is copied. */
 void fields_add_u64(struct fields *fields, const char *name, uint64_t number);
 void fields_add_bool(struct fields *fields, const char *name, bool value);
 void fields_add_text(struct fields *fields, const char *name, const char *text);

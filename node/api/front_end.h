@@ -7,8 +7,11 @@
 
 /* Details of why front_end_submit() refused a request, in addition to the status. */
 struct front_end_refusal {
-    const char *detail;         /* a static explanation, or NULL */
-    struct violation violation; /* `violation.field` is NULL unless validation failed */
+    const char *detail; /* a static string that explains the refusal, or NULL */
+
+    /* The invalid field of the request and the rule that it breaks. `violation.field` is NULL
+     * unless validation failed. */
+    struct violation violation;
 };
 
 struct front_end {
@@ -18,16 +21,18 @@ struct front_end {
      * supplies, such as the current time. Any status other than OK refuses the request. */
     enum status (*complete)(struct dispatch_call *call, struct front_end_refusal *out_refusal);
 
-    /* Optional. Called with each valid request; returns true if the front end answers the request
-     * itself instead of the dispatcher. It must return true for every method whose handler is
-     * neither PROTO_HANDLER_WRITE nor PROTO_HANDLER_READ. */
+    /* Optional. Called with each valid request. Returns true if the front end (the module that
+     * received the request) answers it itself, and false to pass it to the dispatcher. The
+     * dispatcher handles only methods marked PROTO_HANDLER_WRITE or PROTO_HANDLER_READ, so the
+     * result must be true for all others. */
     bool (*intercept)(struct dispatch_call *call);
 };
 
-/* Authorizes, completes and validates the call's request, and submits it to the dispatcher. Returns
- * OK if the dispatcher or the front end's `intercept` has taken the call. Otherwise nothing was
- * executed, and the status is DENIED, INVALID, DEADLINE, or an error of `complete` or
- * dispatch_submit(). The caller must zero *out_refusal first. */
+/* Authorizes the call's request, lets front_end->complete fill in what the node supplies, validates
+ * the request, and submits it to the dispatcher for execution. Returns OK if the dispatcher or
+ * front_end->intercept has taken the call. Otherwise nothing was executed, and the status is
+ * DENIED, INVALID, DEADLINE, or an error of front_end->complete or dispatch_submit(). The caller
+ * must zero *out_refusal first. */
 NODISCARD enum status front_end_submit(const struct front_end *front_end, enum caller_kind caller,
                                        struct dispatch_call *call, uint64_t now_ns,
                                        struct front_end_refusal *out_refusal);

@@ -34,21 +34,26 @@
 #include "fsm/base/list.h"
 #include "fsm/base/units.h"
 
-/* In-process connections are numbered from here, above every file descriptor. */
+/* The number of the first in-process connection. It is above every file descriptor, so a
+ * connection's number shows whether it is a socket. */
 #define CONN_BASE (1 << 30)
 
-#define KEEP_LEN_MAX 65536u /* an empty buffer with a larger capacity is freed */
+/* A buffer that becomes empty keeps its memory for reuse only up to this capacity, in bytes. */
+#define KEEP_LEN_MAX 65536u
 
-/* A reply within this time counts as prompt, and a client spins at most this long. A sleep and its
- * wake-up take 10 to 15 us across two cores in a virtual machine. */
+/* If a client's last reply came within this time, the client busy-waits for the next reply, at most
+ * this long, before it sleeps. A sleep and its wake-up take 10 to 15 us across two cores in a
+ * virtual machine. */
 #define PROMPT_NS 15000u
 
-/* How long the loop stays awake for an eager client's next request; less than the loop's share of a
- * sleep and wake-up. */
+/* How long the event loop keeps polling after a reply, instead of sleeping, if the client sent its
+ * last request within this time of the reply before. It is less than a sleep and wake-up would cost
+ * the loop. */
 #define EAGER_NS 5000u
 
-/* A connection is closed if more than this many bytes are unread when another message arrives. The
- * last message comes on top and may have any size; see watchers.h. */
+/* A connection is closed if its client has more than this many bytes unread when the node has
+ * another message for it. The new message is not counted, since a batch of watched changes may have
+ * any size (watchers.h). */
 #define UNREAD_LEN_MAX (1024u * 1024u)
 
 struct inproc {
@@ -58,23 +63,52 @@ struct inproc {
     uint64_t process;
     atomic_int users; /* reference count: the node and each client */
     uv_async_t bell;
-    struct buf taken;        /* loop thread only: the requests being passed to the API */
-    uint64_t awake_until_ns; /* loop thread only: keep turning until then, for an eager client */
+
+    /* The bytes of the requests that the event loop is passing to the API. Only the loop's thread
+     * uses it. */
+    struct buf taken;
+
+    /* Until this time the event loop polls instead of sleeping, because it expects a client's next
+     * request at once. Only the loop's thread uses it. */
+    uint64_t awake_until_ns;
+
     pthread_mutex_t mutex;
-    struct list rung;    /* connections with new requests, or closed, for the loop to serve */
-    struct list waiting; /* connections whose requests exceeded the memory budget */
-    bool awake;          /* the loop will check `rung` before it sleeps, so needs no wake-up */
-    enum status end;     /* the status given to inproc_end(); OK until then */
+
+    /* Connections that the event loop must attend to: their clients have sent requests or have
+     * closed them. */
+    struct list rung;
+
+    /* Connections whose next request must wait until other calls free enough memory. */
+    struct list waiting;
+
+    /* True if the event loop will look for new requests before it sleeps, so that clients need not
+     * wake it. */
+    bool awake;
+
+    /* OK while the node serves in-process clients. After inproc_end(), the error with which their
+     * attempts to connect fail. */
+    enum status end;
+
     struct direct_conn *conns[INPROC_CONNS_MAX];
 };
 
 struct direct_conn {
     struct inproc *direct;
-    struct api_conn *api; /* loop thread only; NULL before it is opened and after it closes */
-    struct list link;     /* in the list `rung` or `waiting` of `direct` */
-    sem_t delivered;      /* wakes the client; cheaper than a condition variable */
 
-    /* An eventfd that wakes a client which also polls a cancel descriptor; -1 until needed. */
+    /* The API's side of this connection; NULL before it is opened and after it closes. Only the
+     * event loop's thread uses it. */
+    struct api_conn *api;
+
+    /* Links the connection into a queue of `struct inproc` while it waits for the event loop
+     * (`rung`) or for memory (`waiting`). */
+    struct list link;
+
+    /* Posted to wake the client when a reply arrives or the connection ends. A semaphore is cheaper
+     * than a condition variable. */
+    sem_t delivered;
+
+    /* An eventfd that is signalled with each reply, for a client that must poll for a reply and for
+     * cancellation together; -1 until a client needs it. */
     int reply_fd;
 
     struct buf out;       /* the client's requests that the loop has not taken yet */
@@ -82,12 +116,20 @@ struct direct_conn {
     uint64_t asked_ns;    /* when the client last sent a request */
     uint64_t answered_ns; /* when the loop last delivered a reply */
     int loop_core;        /* the CPU on which the loop delivered the last reply */
-    bool prompt;          /* the last reply came within PROMPT_NS of its request */
 
-    /* The client's last request followed the previous reply within EAGER_NS, from another core. */
+    /* True if the last reply came within PROMPT_NS of its request, so that busy-waiting for the
+     * next one is likely to pay. */
+    bool prompt;
+
+    /* True if the client sent its last request within EAGER_NS of the previous reply, from another
+     * CPU than the event loop's. After a quick reply the loop then polls for the next request
+     * instead of sleeping. */
     bool eager;
 
-    bool bound; /* the API has a connection for this client */
+    /* True while the API's side of this connection is open, so that this struct must not be
+     * freed. */
+    bool bound;
+
     bool ended; /* the node has closed the connection */
     bool deaf;  /* the client's receive timed out, so a late reply is not delivered */
     bool left;  /* the client has closed the connection */
@@ -306,9 +348,9 @@ static void direct_count(void *ctx, int change)
     }
 }
 
-/* Waits for a reply, the end of the connection, `until_ns`, or a readable `cancel_fd`, and returns
- * true in the last case. If no eventfd can be created, it ignores `cancel_fd`. The caller holds the
- * mutex. */
+/* Waits until a reply arrives, the connection ends, the time `until_ns` passes, or `cancel_fd`
+ * becomes readable. Returns true if `cancel_fd` ended the wait. Ignores `cancel_fd` if the eventfd
+ * needed to poll for replies cannot be created. The caller holds the mutex. */
 static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t until_ns)
 {
     struct inproc *direct = conn->direct;
@@ -376,8 +418,8 @@ static bool spin(struct direct_conn *conn, uint64_t until_ns)
     return false;
 }
 
-/* Queues the connection for the loop, and wakes the loop unless it is awake. The caller holds the
- * mutex. */
+/* Tells the node's event loop that the client has sent a request or closed the connection: queues
+ * the connection, and wakes the loop unless it is awake. The caller holds the mutex. */
 static void ring(struct direct_conn *conn)
 {
     struct inproc *direct = conn->direct;
@@ -409,8 +451,9 @@ static void on_bell(uv_async_t *bell)
     (void)look_at(direct, &direct->rung);
 }
 
-/* Serves the connections at the end of a loop turn. Those that were waiting for the API's memory
- * budget come first, since other calls may have freed some. */
+/* Passes the pending requests of in-process clients to the API, at the end of each turn of the
+ * event loop. Requests that were waiting for memory come first, since other calls may have freed
+ * some. */
 static void on_turn_end(void *ctx, uint64_t now_ns)
 {
     (void)now_ns;
@@ -423,8 +466,9 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     }
 }
 
-/* Serves every connection in `conns`. Returns true if there was one, or if an eager client's next
- * request is expected. The loop must then check again before it sleeps, so clients need not wake
+/* Passes the pending requests of each connection in `conns` to the API, and empties the list.
+ * Returns true if the list was not empty, or if a fast client's next request is expected at once.
+ * The event loop must then look for requests again before it sleeps, because clients will not wake
  * it. */
 static bool look_at(struct inproc *direct, struct list *conns)
 {
@@ -444,9 +488,9 @@ static bool look_at(struct inproc *direct, struct list *conns)
     return any;
 }
 
-/* Passes the messages in `taken` to the API; a client's lease keeper sends many at once. Returns
- * false if the API's memory budget has no room for the next message, which then stays in `taken`
- * with the rest. */
+/* Passes the messages in `taken` to the API one by one; there may be many, as when a keeper renews
+ * leases. Returns true if all were accepted. Returns false if the API has no memory for the next
+ * message, which then stays in `taken` with the rest. */
 static bool hand_over(struct direct_conn *conn, struct buf *taken)
 {
     size_t used = 0;

@@ -35,17 +35,32 @@ struct port {
     struct list waits[PORT_WAIT_NONE];
     struct list handshakes; /* clients whose TLS handshake is deferred, oldest first */
     struct loop_timer *timer;
-    uint64_t timer_ns;      /* when `timer` fires */
-    uint64_t look_ns;       /* when the unix socket's file is checked next */
-    uint64_t renew_ns;      /* earliest time of the next check for a new certificate */
-    uint64_t handshakes_ns; /* time spent on TLS handshakes in this loop turn */
-    struct buf plaintext;   /* scratch buffer for decrypted input */
-    struct buf ciphertext;  /* scratch buffer for encrypted output */
+    uint64_t timer_ns; /* the time for which the port's timer is set */
+
+    /* When to check next that the unix socket's file has not been removed or replaced. */
+    uint64_t look_ns;
+
+    uint64_t renew_ns; /* earliest time of the next check for a new certificate */
+
+    /* Time spent on TLS handshakes in this turn of the event loop. Beyond HANDSHAKES_NS, further
+     * handshakes are deferred. */
+    uint64_t handshakes_ns;
+
+    struct buf plaintext;  /* scratch buffer for decrypted input */
+    struct buf ciphertext; /* scratch buffer for encrypted output */
     uint32_t unauthenticated_count;
-    uint32_t handle_count;        /* listeners and connections that libuv has not closed yet */
-    bool refusing;                /* a connection over the limit is being closed */
-    bool accept_waits;            /* another connection waits until the refused one has closed */
-    void (*on_closed)(void *ctx); /* NULL until port_close() */
+    uint32_t handle_count; /* listeners and connections that libuv has not closed yet */
+
+    /* True while a connection that was refused because the port is full is being closed. */
+    bool refusing;
+
+    /* True if a new connection is left unaccepted until the previous one, which was refused because
+     * the port is full, has closed. */
+    bool accept_waits;
+
+    /* The callback given to port_close(), called when the port has closed; NULL before that. */
+    void (*on_closed)(void *ctx);
+
     void *closed_ctx;
 };
 
@@ -223,9 +238,9 @@ static void start_listening(struct port *port)
     port->config.callbacks->on_listening(port->config.ctx);
 }
 
-/* Accepts a new connection. One over the limit is accepted only to send it an error, and only one
- * such at a time: libuv stops polling the listening socket while a connection is left
- * unaccepted. */
+/* Accepts a new connection. If the port is full, the connection is accepted only to send it an
+ * error and close it. Only one connection is refused at a time; the next is left unaccepted
+ * meanwhile, which makes libuv stop polling the listening socket. */
 static void on_connection(uv_stream_t *server, int st)
 {
     struct port *port = server->data;
@@ -524,9 +539,9 @@ static void on_server_closed(uv_handle_t *handle)
     release_handle(port);
 }
 
-/* Counts one libuv handle as closed, and after the last one frees the port and calls the callback
- * of port_close(). An open port has its listener, so the count reaches 0 only after
- * port_close(). */
+/* Counts one of the port's libuv handles as closed. After the last one, frees the port and calls
+ * the callback given to port_close(). That cannot happen before port_close(), because the listening
+ * socket is one of the handles. */
 static void release_handle(struct port *port)
 {
     if (--port->handle_count > 0) {

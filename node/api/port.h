@@ -16,7 +16,7 @@ struct port;
 struct server_tls;
 struct server_tls_session;
 
-/* What the port waits for from a client, for a limited time. */
+/* The kinds of timeout on a client's connection, by what the client must do before it expires. */
 enum port_wait {
     PORT_WAIT_LOGIN,   /* waiting for the TLS handshake and the password */
     PORT_WAIT_MESSAGE, /* waiting for the rest of an incomplete message */
@@ -24,28 +24,33 @@ enum port_wait {
     PORT_WAIT_NONE,    /* passed to on_drop if the cause was not a timeout */
 };
 
-/* One client connection. It must be the first member of the struct that the port's owner uses for a
- * connection. The owner may read every field, and may call any function on `conn` except
- * conn_close(). With TLS the owner must write through port_write() only. */
+/* One client connection. The protocol module that opened the port must make this the first member
+ * of its own struct for a connection. That module may read every field, and may call any function
+ * on `conn` except conn_close(). With TLS it must write through port_write() only. */
 struct port_client {
     struct port *port;
     struct conn *conn;
     struct server_tls_session *tls; /* the TLS session; NULL on a plaintext port */
     struct list link;               /* in the list that port_clients() returns */
 
-    /* Linked while the TLS handshake is deferred to a later loop turn. */
+    /* Links the client into the port's queue of TLS handshakes, while its handshake is deferred to
+     * a later turn of the event loop. */
     struct list handshake_link;
 
     struct list wait_links[PORT_WAIT_NONE];
     uint64_t wait_since_ns[PORT_WAIT_NONE];
     uint64_t received_len; /* bytes received so far, counted before decryption */
-    bool input_ended;      /* further input is discarded; the port's owner may also set this */
-    bool broken;           /* the connection has failed, so nothing more can be written */
+
+    /* True if further input from the client is discarded. The protocol module may also set this. */
+    bool input_ended;
+
+    bool broken; /* the connection has failed, so nothing more can be written */
 };
 
 struct port_callbacks {
-    /* Called for a new connection. The owner's struct is zeroed except for its first member,
-     * `client`. Returns false to have the port close the connection. */
+    /* Called for a new connection. `client` is the first member of the protocol module's struct for
+     * the connection, whose other members are zeroed. Returns false to have the port close the
+     * connection. */
     bool (*on_open)(void *ctx, struct port_client *client);
 
     /* Called with received bytes, decrypted if the port uses TLS. Returns the number of bytes
@@ -57,9 +62,9 @@ struct port_callbacks {
      * stream as conn_position() returns it. */
     void (*on_written)(struct port_client *client, uint64_t position);
 
-    /* Called when the client has finished sending or the connection is `broken`. The owner then
-     * closes the connection when it is done with it. If this callback is NULL, the port closes the
-     * connection at once. */
+    /* Called when the client has finished sending or the connection has failed. The protocol module
+     * must then close the connection when it is done with it. If this callback is NULL, the port
+     * closes the connection at once. */
     void (*on_input_end)(struct port_client *client);
 
     /* Called just before the port closes a connection because the client misbehaved. `cause` is the
@@ -70,8 +75,8 @@ struct port_callbacks {
      * closes it. */
     void (*on_closing)(struct port_client *client);
 
-    /* Called when the connection has closed, always from the loop and never from inside a port
-     * function that the owner called. The port frees `client` afterwards. */
+    /* Called when the connection has closed, always from the event loop and never from inside a
+     * call to a port_*() function. The port frees `client` afterwards. */
     void (*on_closed)(struct port_client *client);
 
     /* Optional. A connection was refused because the port is full. */
@@ -88,19 +93,32 @@ struct port_config {
     struct log *log; /* may be NULL if `tls` is NULL */
     const struct port_callbacks *callbacks;
     void *ctx;
-    size_t client_size; /* bytes to allocate per connection: the size of the owner's struct */
+
+    /* The bytes to allocate for each connection: the size of the protocol module's struct, which
+     * begins with a `struct port_client`. */
+    size_t client_size;
 
     struct api_socket *socket; /* a bound unix socket, or NULL to use `tcp_fd` */
-    int tcp_fd;                /* from listener_open(); the port closes this or the unix socket */
+
+    /* A listening TCP socket from listener_open(), used if there is no unix socket. The port takes
+     * over whichever socket it uses, and closes it. */
+    int tcp_fd;
 
     struct server_tls *tls; /* the server's certificate and key; NULL for a plaintext port */
     const char *certificate_renewed_event;
     const char *certificate_retained_event;
-    uint8_t plaintext_lead;       /* on a TLS port, a first byte that reveals a plaintext client */
+
+    /* The first byte that a client of this protocol sends without TLS, such as `*` for Redis. A TLS
+     * port that receives it first sends an error in plaintext and closes the connection. */
+    uint8_t plaintext_lead;
+
     struct slice plaintext_reply; /* sent to a plaintext client on a TLS port before closing */
 
     uint32_t connections_max;
-    struct slice full_reply; /* sent to a connection over the limit, unless the port uses TLS */
+
+    /* The error sent to a new connection when too many are open. A TLS port does not send it. */
+    struct slice full_reply;
+
     bool needs_password;
     uint32_t unauthenticated_max;
     size_t input_len_max; /* limit on the input buffers of all connections; see conn_pool_init() */
@@ -115,8 +133,8 @@ struct port_stats {
 
 struct port *port_open(const struct port_config *config);
 
-/* Resumes deferred TLS handshakes and runs conn_pool_turn(). Call it at the end of every loop turn,
- * after writing replies. */
+/* Resumes deferred TLS handshakes, and resumes reading on connections that waited for buffer space.
+ * Call it at the end of every turn of the event loop, after writing replies. */
 void port_turn(struct port *port);
 
 const struct port_stats *port_stats(const struct port *port);
@@ -134,8 +152,8 @@ void port_close(struct port *port, void (*cb)(void *ctx), void *ctx);
  * TLS, `last` appends a close_notify. */
 void port_write(struct port_client *client, struct slice bytes, bool last);
 
-/* Writes the output that was queued with conn_send(). If some remains, the client's timeout for
- * reading runs. */
+/* Writes the output that was queued with conn_send(). If the socket does not accept all of it,
+ * starts the timeout within which the client must read some. */
 void port_flush(struct port_client *client);
 
 /* Updates the client's timeout for incomplete messages. Pass `incomplete` if only the start of a
@@ -147,8 +165,9 @@ void port_note_input(struct port_client *client, bool progress, bool incomplete)
  * handshake is complete. */
 void port_note_login(struct port_client *client);
 
-/* Both functions close the connection, and do nothing if it is already closing. port_client_drop()
- * is for a client that misbehaved, and first calls on_drop with `why`. */
+/* Closes the connection of a client that misbehaved, after calling the on_drop callback with `why`.
+ * port_client_close() closes a connection without that callback. Both do nothing if the connection
+ * is already closing. */
 void port_client_drop(struct port_client *client, const char *why);
 void port_client_close(struct port_client *client);
 

@@ -14,8 +14,8 @@
 
 #define REPLY_LEN_MAX (MESSAGE_LEN_MAX + 64u * 1024u)
 
-/* How often to check whether a snapshot is encoded; a million leases take a hundred times as
- * long. */
+/* How often to check whether the snapshot that a client asked for has been encoded. Encoding a
+ * million leases takes about a hundred of these intervals. */
 #define PART_POLL_NS (5 * NS_PER_MS)
 
 #define DETAIL_ENCODING "the table is too large to be encoded within the deadline; allow more time"
@@ -95,9 +95,10 @@ void service_stats(const struct service *service, struct service_stats *out_stat
         &service->owners, loop_now_ns(service->config.loop), &out_stats->owner_shared);
 }
 
-/* Decodes the request, and converts its deadline to this node's clock. If the client sent a
- * deadline on the host's clock (host_deadline_ns), that takes precedence over the offset of its
- * time namespace that /proc shows. */
+/* Decodes the request, and converts its deadline to this node's clock, which differs from the
+ * client's if they are in different Linux time namespaces. If the client also sent the deadline on
+ * the host's clock (host_deadline_ns), that is used; otherwise the client's clock offset from /proc
+ * is. */
 static enum status decode_request(struct service_call *call, const struct api_peer *peer,
                                   struct slice message, struct violation *out_violation)
 {
@@ -191,8 +192,9 @@ static void on_written(void *ctx, struct api_call *api_call, bool wholly)
     call_put(call);
 }
 
-/* Notifies the dispatcher that this connection's watcher is still reading, so that a long message
- * does not make it count as slow. */
+/* Called when a client has read some of its pending output. If the client is watching leases, tells
+ * the dispatcher that it is still reading, so that a long message of changes does not make it count
+ * as a slow watcher. */
 static void on_taken(void *ctx, struct api_conn *conn)
 {
     struct service *service = ctx;
@@ -274,9 +276,9 @@ static bool intercept_request(struct dispatch_call *dispatch_call)
     return false;
 }
 
-/* Fills in the parts of an invite or revoke operation that the client does not send: the current
- * time, the defaults, and the secret's hash or the invitation's id. Other requests are
- * unchanged. */
+/* Completes a request that creates or revokes an invitation (a permission for nodes to join the
+ * cluster) with what the client does not send: the current time, the defaults, and the hash of the
+ * new secret or the id of the invitation to revoke. Other requests are unchanged. */
 static enum status complete_request(struct dispatch_call *dispatch_call,
                                     struct front_end_refusal *out_refusal)
 {
@@ -365,8 +367,8 @@ static void answer_invited(struct service_call *call, struct proto_reply *reply)
     fields_deinit(&fields);
 }
 
-/* Answers with INCOMPATIBLE, naming the format version that the operation needs and the version
- * that all members support. */
+/* Refuses an operation that is too new for some members. Answers with INCOMPATIBLE, naming the
+ * format version that the operation needs and the version that all members support. */
 static void answer_too_new(struct service_call *call)
 {
     struct dispatch_view view;

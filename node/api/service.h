@@ -14,16 +14,18 @@
 
 struct service;
 
-/* Reports the result of an asynchronous operation of `struct service_node`. `text` is a message
- * about the result or, with STATUS_INVALID, the rule that the member named in the request breaks.
- * It may be NULL, and is valid only during the callback. */
+/* The callback by which the node reports the result of an asynchronous administrative operation,
+ * such as removing a member. `text` is a message about the result. With STATUS_INVALID it says why
+ * the operation cannot be applied to the member that the request names. `text` may be NULL, and is
+ * valid only during the callback. */
 typedef void (*service_later_cb)(void *call, enum status status, const char *text);
 
 /* One chunk of a snapshot that a client downloads. `bytes` is valid until the next loop turn. */
 struct service_part {
     uint64_t snapshot; /* the number that identifies the snapshot in later requests */
 
-    /* The snapshot is still being encoded. Only `snapshot` is set; ask again with that number. */
+    /* True if the snapshot is still being encoded, so that there is no chunk yet. Only the field
+     * `snapshot`, its number, is set; the caller asks again with that number. */
     bool pending;
 
     uint64_t snapshot_len;
@@ -32,8 +34,8 @@ struct service_part {
     struct slice bytes;
 };
 
-/* The functions that the node provides to the service, for requests that the dispatcher does not
- * handle. */
+/* The node's callbacks for API requests that are not lease operations, such as status, membership
+ * changes and key rotation. */
 struct service_node {
     void *ctx;
     void (*status)(void *ctx, struct fields *out_fields);
@@ -64,12 +66,12 @@ struct service_node {
      * member has the new key. Otherwise *out_detail is a static string with the reason. */
     enum status (*rotate_keys)(void *ctx, const char **out_detail, service_later_cb cb, void *call);
 
-    /* Starts to rotate the cluster's CA. `cb` and *out_detail work as in rotate_keys; the rotation
-     * also waits for members that are offline. Returns HINDERED if the previous rotation has not
-     * finished. */
+    /* Starts to rotate the cluster's CA. If it returns OK, `cb` is called once, later, with the
+     * result; the rotation also waits for members that are offline. Otherwise *out_detail is a
+     * static string with the reason. Returns HINDERED if the previous rotation has not finished. */
     enum status (*rotate_ca)(void *ctx, const char **out_detail, service_later_cb cb, void *call);
 
-    /* Returns the Unix time in seconds, which is used for the expiry of invitations. */
+    /* Returns the Unix time in seconds, by which invitations to join the cluster expire. */
     uint64_t (*wall_s)(void *ctx);
 
     /* Asks the leader for a reconfiguration: to transfer leadership, or to remove or replace a
@@ -78,10 +80,10 @@ struct service_node {
     enum status (*reconfigure)(void *ctx, const struct reconfig_request *request,
                                uint64_t deadline_ns, service_later_cb cb, void *call);
 
-    /* Fetches the snapshot chunk at the request's offset. If the request has no snapshot number,
-     * starts a new snapshot of a lease table that has applied log entry `index`, and fetches its
-     * first chunk. Returns INVALID if the node no longer keeps that snapshot or has no lease table,
-     * and BUSY if another snapshot is being downloaded. */
+    /* Serves a client's download of a snapshot: sets *out_part to the chunk at the request's
+     * offset. If the request names no snapshot yet, starts a new one that includes at least log
+     * entry `index`, and fetches its first chunk. Returns INVALID if the node no longer keeps the
+     * named snapshot or has no lease table, and BUSY if another snapshot is being downloaded. */
     enum status (*snapshot)(void *ctx, const struct proto_request *request, uint64_t index,
                             struct service_part *out_part);
 };
@@ -100,17 +102,25 @@ struct service *service_create(const struct service_config *config);
 struct api_callbacks service_api_callbacks(struct service *service);
 void service_set_api(struct service *service, struct api *api);
 
-/* Frees the service. The API must be closed and the dispatcher drained first. */
+/* Frees the service. The API must be closed, and the dispatcher must have finished all of the
+ * service's calls. */
 void service_destroy(struct service *service);
 
 struct service_stats {
     uint64_t calls;
     uint64_t invalid;
     uint64_t denied;
-    struct histogram durations; /* latency of dispatched calls, except those with a wait_ms */
-    uint64_t in_flight;         /* calls in progress now */
-    uint64_t owners_shared;     /* owner names now used by several processes; see shared_owners.h */
-    const char *owner_shared;   /* one such owner name, or ""; valid until the next message */
+
+    /* The latency of the calls that the dispatcher executed, except those that asked to wait for a
+     * held key (wait_ms). */
+    struct histogram durations;
+
+    uint64_t in_flight;     /* calls in progress now */
+    uint64_t owners_shared; /* owner names now used by several processes; see shared_owners.h */
+
+    /* An owner name that several processes are using at once, or "" if there is none. It is valid
+     * until the service handles its next request. */
+    const char *owner_shared;
 };
 void service_stats(const struct service *service, struct service_stats *out_stats);
 

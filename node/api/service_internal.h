@@ -28,14 +28,18 @@ enum call_state {
  * until the node calls on_task_done(), and so may outlive the call that started it. */
 struct task {
     struct service *service;
-    struct service_call *call; /* NULL once the call is answered or its connection has closed */
-    struct loop_timer *timer;  /* fires at the call's deadline */
+
+    /* The API call that waits for this task; NULL once it is answered or its connection has
+     * closed. */
+    struct service_call *call;
+
+    struct loop_timer *timer; /* fires at the call's deadline */
 };
 
 struct subscription {
     struct dispatch_watch watch;
     struct service_call *call;
-    struct list link; /* in service->watchings */
+    struct list link; /* in the service's list of all subscriptions */
 };
 
 struct service_call {
@@ -47,29 +51,47 @@ struct service_call {
     enum call_state state;
     int32_t pid; /* process id of the client */
     uint64_t submitted_ns;
-    bool saves; /* a snapshot request, which is first dispatched as a read to obtain a log index */
 
-    /* Submitted to the dispatcher, which must be notified whether the reply was written. */
+    /* True if the client asked for a new snapshot. A read is executed first, to learn the log index
+     * that the snapshot must include. */
+    bool saves;
+
+    /* True if the call was submitted to the dispatcher, which must then be told whether the reply
+     * was written to the client. */
     bool dispatched;
 
-    struct task *task;                 /* borrowed; the task that the call waits for, or NULL */
-    struct loop_timer *part_timer;     /* owned; polls for a snapshot's first chunk, else NULL */
-    struct subscription *subscription; /* owned; NULL unless the call is a watch */
+    /* Borrowed. The asynchronous administrative operation that the call waits for, or NULL. */
+    struct task *task;
 
-    /* Borrowed; set if this struct is not a request but carries a message of changes to that
-     * watch. */
+    /* Owned. While the call waits for a snapshot to be encoded, the timer that checks whether it is
+     * ready; otherwise NULL. */
+    struct loop_timer *part_timer;
+
+    /* Owned. The subscription to lease changes that a `watch` request created; otherwise NULL. */
+    struct subscription *subscription;
+
+    /* Borrowed; NULL for a client's request. The service also uses this struct to push a batch of
+     * lease changes to a watching client, and this is then that client's subscription. */
     struct subscription *subscriber;
 
     size_t sent_len;
 
-    /* The hash of the secret for cluster_invite, or the invitation's id for cluster_revoke. */
+    /* For a cluster_invite request, the hash of the new join token's secret. For cluster_revoke,
+     * the id of the invitation (the permission to join) to revoke. */
     uint8_t invite[INVITE_HASH_LEN];
 
-    /* For cluster_invite: the token to reply with once the invitation is committed. */
+    /* For a cluster_invite request: the join token to send to the client once the cluster has
+     * committed the invitation. */
     struct buf join_token;
 
-    uint8_t *message_long; /* owned copy of the message; NULL if it fits in `message` */
-    struct key_item *keys; /* owned copy of the keys; NULL if `key` suffices */
+    /* A heap copy of the request's bytes, which the call owns; NULL if they fit in the inline array
+     * `message`. */
+    uint8_t *message_long;
+
+    /* A heap copy of the request's array of keys, which the call owns; NULL if the request has at
+     * most one key, which is stored inline. */
+    struct key_item *keys;
+
     struct key_item key;
     uint8_t message[MESSAGE_INLINE_LEN];
 };
@@ -81,7 +103,10 @@ struct service {
     struct buf reply;
     struct list pool;
     uint32_t pool_count;
-    uint32_t tasks; /* number of tasks that the node has not completed yet */
+
+    /* The number of asynchronous administrative operations that the node has not completed yet. */
+    uint32_t tasks;
+
     struct list subscriptions;
     struct shared_owners owners;
     struct service_stats stats;
@@ -116,12 +141,12 @@ void call_answer_fields(struct service_call *call, struct fields *fields);
 
 void call_watch(struct service_call *call);
 
-/* Returns the watch on this connection, or NULL. A connection may have only one, because the limit
- * on its unread output is sized for one stream. */
+/* Returns this connection's subscription to lease changes, or NULL. A connection may have only one,
+ * because the limit on its unread output is sized for one stream of changes. */
 struct subscription *subscription_of(struct service *service, const struct api_conn *conn);
 
-/* Unregisters and frees the call's watch. The call must be over, and no message of changes for it
- * may still be queued. */
+/* Ends and frees the subscription to lease changes that this `watch` call created. The call must be
+ * over, and no message of changes for it may still be queued. */
 void subscription_end(struct service_call *call);
 
 /* --- service_task.c */

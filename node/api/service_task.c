@@ -49,8 +49,8 @@ void call_ask_task(struct service_call *call)
     service->tasks++;
 }
 
-/* Asks the node to start the call's operation. If the node refuses, answers the call with the error
- * and returns that status. */
+/* Asks the node to start the administrative operation that the call requests, and returns OK if it
+ * has started. If the node refuses, answers the call with the error and returns that status. */
 static enum status task_begin(struct task *task, struct service_call *call, uint64_t deadline_ns)
 {
     const struct service_node *node = &call->service->config.node;
@@ -118,8 +118,8 @@ static void task_answer(struct task *task, enum status status, const char *text)
     }
 }
 
-/* Answers a successful `cluster init` with the fields of `hello`, which identify the cluster, and
- * with `text`, which says if the cluster existed already. */
+/* Answers a successful `cluster init`. The reply has the fields that identify the cluster, as in
+ * the reply to a `hello` request, and `text`, which says if the cluster existed already. */
 static void answer_bootstrapped(struct service_call *call, const char *text)
 {
     const struct service_node *node = &call->service->config.node;

@@ -13,8 +13,13 @@ struct writer {
     struct tree_node node;
     struct list link;
     uint64_t shared_until_ns;
-    int32_t pids[SHARED_OWNERS_PIDS_MAX]; /* processes that wrote, most recent first; 0: unused */
-    char id[ID_LEN_MAX];                  /* the owner as a C string, then the namespace */
+
+    /* The processes that made writes under this owner name, most recent first; 0 in unused
+     * slots. */
+    int32_t pids[SHARED_OWNERS_PIDS_MAX];
+
+    /* The lookup key: the owner name, a NUL, and the namespace. */
+    char id[ID_LEN_MAX];
 };
 
 static struct writer *find_or_create(struct shared_owners *owners, struct slice id);

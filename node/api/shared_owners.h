@@ -15,12 +15,14 @@
 #include "fsm/base/tree.h"
 #include "fsm/base/units.h"
 
-/* Owners tracked; beyond this, the one that has not written for longest is forgotten. */
+/* The most owner names that are monitored for use by several processes. Beyond this, the name that
+ * has not been used in a write for longest is forgotten. */
 #define SHARED_OWNERS_MAX 1024u
 
 #define SHARED_OWNERS_PIDS_MAX 32u /* most recent process ids remembered for each owner */
 
-/* How long an owner is reported as shared after the last sign of sharing. */
+/* How long an owner name is still reported as used by several processes, after their writes last
+ * alternated. */
 #define SHARED_OWNERS_WINDOW_NS (600u * NS_PER_S)
 
 struct shared_owners {

@@ -12,13 +12,15 @@ static const struct {
     const char *rule;
     uint64_t min;
 } settings_floors[] = {
-    /* Every node numbers its requests under an origin, and must start again if the cluster forgets
-     * that origin. */
+    /* The limit on origins, the nodes' sessions by which the cluster deduplicates requests. Every
+     * node needs one, and must start a new one if the cluster forgets it. */
     {"origins_max", "must be 1024..1000000", 1024},
-    /* A numbered request may be sent again until its deadline. */
+    /* The cluster must remember a node's session for deduplication as long as a request may be
+     * resent, which is until the request's deadline. */
     {"origin_retention_ms", "must be a whole number of milliseconds in 60000..86400000 (1m..24h)",
      DEADLINE_MS_MAX},
-    /* Entries that are due for removal must be removed faster than they accumulate. */
+    /* The number of expired leases removed per log entry must be high enough to remove them faster
+     * than they accumulate. */
     {"removal_slice", "must be 100..1000", 100},
 };
 
@@ -68,9 +70,10 @@ static enum status validate_settings(const struct op *op, struct violation *out_
     return STATUS_OK;
 }
 
-/* Checks wait_ms, which must be 0 for several keys and must not exceed the timeout. The node does
- * not know how long the client's timeout originally was, so with an explicit deadline it accepts up
- * to DEADLINE_MS_MAX; the wait still ends at the deadline. */
+/* Checks wait_ms, the time that a request may wait for a held key. It must be 0 in a request for
+ * several keys, and must not exceed the request's timeout. If the request has an absolute deadline
+ * instead, the node does not know the original timeout and accepts up to DEADLINE_MS_MAX; the wait
+ * still ends at the deadline. */
 static enum status validate_wait(const struct proto_request *request,
                                  struct violation *out_violation)
 {
@@ -115,7 +118,8 @@ static enum status validate_read(const struct proto_request *request,
     return st;
 }
 
-/* Validates the parameters of `cluster init`: the number of voters and the token floor. */
+/* Validates the parameters of `cluster init`: the number of voters and the token floor (the lower
+ * bound for the new cluster's fencing tokens). */
 static enum status validate_init(const struct proto_request *request,
                                  struct violation *out_violation)
 {

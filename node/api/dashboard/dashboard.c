@@ -13,9 +13,11 @@
 struct dashboard {
     struct dispatch *dispatch;
     struct service_node node;
-    struct lease_searches *searches; /* owned; serves /api/leases */
-    struct event_feed *feed;         /* owned; serves /api/events */
-    struct http_reply files[];       /* a prepared reply for each file of page_files() */
+    struct lease_searches *searches; /* owned; runs the lease searches of /api/leases */
+    struct event_feed *feed;         /* owned; streams lease changes at /api/events */
+
+    /* A prepared HTTP reply for each static file of the web page, in the order of page_files(). */
+    struct http_reply files[];
 };
 
 static void on_file(void *ctx, struct http_request *request);

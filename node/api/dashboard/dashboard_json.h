@@ -11,9 +11,9 @@
 #include "client/protocol/protocol.h"
 #include "node/api/http/http.h"
 
-/* Returns true if the dashboard must hide the holders of leases in `ns`, which is so for the
- * namespaces of the Redis port. There, owner, metadata and identity reveal a lock's value, and any
- * client that knows the value can release the lock. */
+/* Returns true if the dashboard must hide who holds the leases in `ns`, as it must for the
+ * namespaces that store Redis locks. The owner, metadata and identity of such a lease reveal the
+ * lock's value, and any Redis client that knows the value can release the lock. */
 bool dashboard_hides_holders(struct slice ns);
 
 /* Returns a JSON string. Bytes that are not valid UTF-8 become U+FFFD. */
@@ -21,15 +21,19 @@ json_t *dashboard_json_text(struct slice text);
 json_t *dashboard_json_u64(uint64_t number);
 json_t *dashboard_json_field(const struct proto_field *field);
 
-/* These return a lease or a change as a JSON object. If dashboard_hides_holders() is true for its
- * namespace, the object has "hidden": true instead of the holder. */
+/* Returns a lease as a JSON object. If dashboard_hides_holders() is true for its namespace, the
+ * object has "hidden": true instead of the holder. dashboard_json_change() hides it too. */
 json_t *dashboard_json_lease(const struct lease_view *lease, uint64_t clock_ms);
 json_t *dashboard_json_change(const struct change *change);
 
-/* These four functions take over the caller's reference to `value`. */
+/* Sets the member `name` of `object` to `value`. Like the three functions below, it takes over the
+ * caller's reference to `value`. */
 void dashboard_json_set(json_t *object, const char *name, json_t *value);
 void dashboard_json_append(json_t *array, json_t *value);
-void dashboard_json_write(json_t *value, struct buf *out); /* appends one line of JSON */
+
+/* Appends `value` to `out` as one line of JSON. */
+void dashboard_json_write(json_t *value, struct buf *out);
+
 void dashboard_json_reply(struct http_request *request, json_t *value);
 
 #endif

@@ -8,20 +8,32 @@
 #include "node/api/authorize.h"
 #include "node/api/dashboard/dashboard_json.h"
 
-#define RETRY_MS   250u
-#define KINDS_MAX  16u /* greater than every value of enum change_kind */
+#define RETRY_MS 250u
+
+/* The size of an array indexed by enum change_kind; greater than every value of that enum. */
+#define KINDS_MAX 16u
+
 #define WHY_BEHIND "this node has skipped changes"
 
 struct event_feed {
     struct loop *loop;
     struct dispatch *dispatch;
-    struct loop_timer *timer; /* owned; exists while a stream is open */
+
+    /* Owned. Sends the collected lease changes, and retries a failed watch. NULL while no browser
+     * is connected. */
+    struct loop_timer *timer;
+
     struct list streams;
 
     struct dispatch_watch watch;
-    const char *why_no_watch; /* a static reason why the feed has no watch; NULL while it has one */
 
-    json_t *shown; /* owned; the changes to list in the next message, or NULL if none */
+    /* NULL while the feed is subscribed to lease changes; otherwise a static string, possibly
+     * empty, that says why it is not. */
+    const char *why_no_watch;
+
+    /* Owned. A JSON array of the lease changes for the next event to browsers, or NULL if none. */
+    json_t *shown;
+
     uint64_t counts[KINDS_MAX];
     uint64_t sent_ns;
 };
@@ -118,8 +130,9 @@ static void start_watch(struct event_feed *feed, uint64_t now_ns)
     }
 }
 
-/* Collects changes for the next message. Always reports 0 queued bytes to the dispatcher, since the
- * feed's memory is bounded anyway. */
+/* Receives a batch of lease changes from the feed's watch, and collects them for the next event
+ * sent to browsers. The result tells the dispatcher how many bytes are queued for a slow watcher;
+ * it is always 0, since the feed keeps only a bounded number of changes. */
 static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *part)
 {
     struct event_feed *feed = CONTAINER_OF(watch, struct event_feed, watch);
@@ -177,7 +190,8 @@ static void send_state(struct event_feed *feed)
     send_event(feed, "event: state\ndata: ", data);
 }
 
-/* Sends one event to every stream. Takes over the reference to `data`. */
+/* Sends one server-sent event to every connected browser: the string `head`, followed by `data` as
+ * JSON. Takes over the reference to `data`. */
 static void send_event(struct event_feed *feed, const char *head, json_t *data)
 {
     struct buf event;

@@ -21,11 +21,13 @@ struct event_feed;
 
 struct event_feed *event_feed_create(struct loop *loop, struct dispatch *dispatch);
 
-/* Frees the feed. No stream may be open (CHECK), which holds after http_close(). */
+/* Frees the feed. Aborts if a browser's event stream is still open, so call it after
+ * http_close(). */
 void event_feed_destroy(struct event_feed *feed);
 
-/* Turns the request into a stream of this feed's events, or answers it at once if
- * http_stream_open() refuses. Call it inside a route's on_request. */
+/* Answers an HTTP request with a stream of this feed's server-sent events. A HEAD request, or one
+ * that exceeds the limit on streams, is answered at once without a stream. Call it inside an HTTP
+ * route's on_request callback. */
 void event_feed_add(struct event_feed *feed, struct http_request *request);
 
 #endif

@@ -12,8 +12,13 @@
 #include "node/api/dashboard/dashboard_json.h"
 #include "node/api/front_end.h"
 
-#define STEP_LEASES   500u /* leases read per step; well below a millisecond with typical names */
-#define STEPS_MAX     64u  /* limit on dispatcher calls for one HTTP request */
+/* The most leases that a search fetches in one request. With typical names, they take well below a
+ * millisecond to process. */
+#define STEP_LEASES 500u
+
+/* The most requests for leases or namespaces that a search makes to answer one HTTP request. */
+#define STEPS_MAX 64u
+
 #define STEP_MS_MAX   2000u
 #define QUERY_LEN_MAX KEY_LEN_MAX
 
@@ -35,16 +40,18 @@ struct search {
 
     uint8_t query[QUERY_LEN_MAX]; /* the search words, in lower case */
     size_t query_len;
-    enum lease_state state; /* the lease state to match; 0 matches both */
+    enum lease_state state; /* only leases in this state match; 0: any state */
     uint32_t limit;
 
-    /* The search's position: all leases up to key `after` of namespace `ns` are examined. */
+    /* The namespace that is being searched. The search continues in it behind the key in
+     * `after`. */
     struct name ns;
     uint8_t after[KEY_LEN_MAX];
     size_t after_len;
     bool ns_has_more;
 
-    /* The current page of namespaces; those from `name_idx` on are still to be searched. */
+    /* The latest batch of namespace names fetched from the cluster. Those from index `name_idx` on
+     * are still to be searched. */
     struct name names[PROTO_NAMESPACES_MAX];
     uint32_t name_count;
     uint32_t name_idx;
@@ -107,8 +114,8 @@ void lease_searches_start(struct lease_searches *searches, struct http_request *
     http_defer(request, &(struct http_callbacks){.ctx = search, .on_gone = search_destroy});
 }
 
-/* Parses the query parameters `q`, `state` and `limit`. Returns NULL, or a message if one is
- * invalid. read_cursor() does the same for `ns` and `after`. */
+/* Parses the URL's query parameters `q` (the search words), `state` and `limit` into `search`.
+ * Returns NULL on success, or an error message if one is invalid. */
 static const char *read_query(struct search *search, const struct http_request *request)
 {
     struct slice value;
@@ -219,8 +226,8 @@ static void on_reply(struct dispatch_call *call, const struct proto_reply *reply
     }
 }
 
-/* Stores a page of namespaces. The reply may come from another node, so the number and length of
- * the names are checked. */
+/* Copies the namespace names of a `namespaces` reply into `search`. The reply may come from another
+ * node, so the number and length of the names are checked. */
 static void take_names(struct search *search, const struct proto_reply *reply)
 {
     search->name_idx = 0;

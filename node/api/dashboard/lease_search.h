@@ -20,13 +20,15 @@
 #include "node/dispatch/dispatch.h"
 
 #define LEASE_SEARCH_LIMIT_MAX 100u
-#define LEASE_SEARCHES_MAX     8u /* concurrent searches; further requests get 503 */
+
+/* The most lease searches that run at once. Further HTTP requests get the status 503. */
+#define LEASE_SEARCHES_MAX 8u
 
 struct lease_searches;
 
 struct lease_searches *lease_searches_create(struct loop *loop, struct dispatch *dispatch);
 
-/* Frees `searches`. No search may be running (CHECK), which holds after http_close(). */
+/* Frees `searches`. Aborts if a search is still running, so call it after http_close(). */
 void lease_searches_destroy(struct lease_searches *searches);
 
 /* Starts the search that the request's query describes, and answers the request now or later. Call

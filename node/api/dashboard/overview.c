@@ -7,8 +7,9 @@
 #include "fsm/base/alloc.h"
 #include "node/api/dashboard/dashboard_json.h"
 
-/* The status field that the dashboard omits. It names an owner without its namespace, so it could
- * reveal the value of a Redis lock. */
+/* The field of the node's status that the dashboard omits. It holds the name of a lease owner,
+ * which for a Redis lock may be the lock's secret value; the field has no namespace by which to
+ * tell. */
 #define FIELD_WITHHELD "owner_shared"
 
 static json_t *object_of_fields(const struct proto_field *items, uint32_t count);
@@ -102,8 +103,9 @@ static json_t *list_findings(const struct fields *status)
     return findings;
 }
 
-/* Appends a finding to the JSON array `ctx`. If the finding refers to a status field, only the
- * field's name is sent; the page looks its value up in the status. */
+/* Appends a finding (a problem that `tenure doctor` would report) to the JSON array `ctx`. If the
+ * finding refers to a field of the node's status, only the field's name is sent; the web page looks
+ * its value up in the status. */
 static void on_finding(void *ctx, const struct finding *finding)
 {
     json_t *object = json_object();

@@ -117,8 +117,9 @@ void http_stats(const struct http *http, struct http_stats *out_stats)
     *out_stats = http->stats;
 }
 
-/* The timer is set to the current time rather than to 0, because a timer that is always the
- * earliest would starve all others. */
+/* Makes the event loop run libmicrohttpd soon, by setting the server's timer. The timer is set to
+ * the current time rather than to 0, because a timer that is always the earliest would starve all
+ * others. */
 void http_wake(struct http *http)
 {
     http->has_work = true;
@@ -202,8 +203,9 @@ static void run_daemon(struct http *http)
     (void)MHD_run(http->daemon);
 }
 
-/* Passes queued requests to their routes for up to ROUTES_NS_PER_TURN. The remaining requests wait
- * for the next loop turn, so that lease calls are not delayed. */
+/* Passes queued HTTP requests to their handlers, for at most about ROUTES_NS_PER_TURN. The
+ * remaining requests wait for the next turn of the event loop, so that lease calls are not
+ * delayed. */
 static void run_routes(struct http *http)
 {
     uint64_t until_ns = loop_clock_ns() + ROUTES_NS_PER_TURN;

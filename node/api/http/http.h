@@ -68,8 +68,8 @@ struct http_callbacks {
      * took too long, a stream was read too slowly, or the server closes. */
     void (*on_gone)(void *ctx);
 
-    /* Called when another `len` bytes of a stream have left its backlog for the client. May be
-     * NULL. */
+    /* Called when another `len` bytes of an event stream's queued output have been sent to the
+     * client. May be NULL. */
     void (*on_sent)(void *ctx, size_t len);
 };
 
@@ -77,8 +77,10 @@ struct http_stats {
     uint64_t connections; /* connections open now */
     uint64_t streams;     /* streams open now */
     uint64_t requests;
-    uint64_t denied;  /* requests refused for their Host header or password (guard.h) */
-    uint64_t dropped; /* connections closed at their deadline, or to make room */
+    uint64_t denied; /* requests refused for their Host header or password */
+
+    /* Connections that the server closed because they timed out, or to make room for others. */
+    uint64_t dropped;
 };
 
 /* Reads the password file and starts listening. On failure writes a message to `out_why`;
@@ -111,14 +113,16 @@ bool http_query(const struct http_request *request, const char *name, struct sli
 /* Returns the value of a request header, or NULL. It is valid as long as the request. */
 const char *http_header(const struct http_request *request, const char *name);
 
-/* Answers and ends the request. Every reply forbids caching, framing, type sniffing and content
- * from other hosts; the last also forbids inline scripts and styles. */
+/* Sends `reply` and ends the request. The headers of every reply tell the browser not to cache it,
+ * frame it or guess its type, and not to use content from other hosts, inline scripts or inline
+ * styles. */
 void http_reply(struct http_request *request, const struct http_reply *reply);
 
 /* Like http_reply(), with one line of plain text as the body. The newline is added. */
 void http_reply_text(struct http_request *request, unsigned code, const char *line);
 
-/* Call it inside on_request to keep the request and answer it later with http_reply(). */
+/* Keeps the request open, so that the route can answer it later with http_reply(). Call it inside
+ * the route's on_request callback. */
 void http_defer(struct http_request *request, const struct http_callbacks *callbacks);
 
 /* Answers with 200 and starts a stream of server-sent events. Call it inside on_request or after

@@ -37,21 +37,38 @@ struct http_request {
     struct MHD_Connection *connection;
     int fd;
     enum request_state state;
-    struct list link;       /* in the server's list `timed`, `streams` or `dropped` */
-    struct list queue_link; /* in the server's `queue` while the state is QUEUED */
-    uint64_t deadline_ns;   /* when the current state times out; for a stream, when to ping */
+
+    /* Links the connection into one of the server's lists, by its state: `streams` if it is
+     * streaming, `dropped` if it was shut down, and otherwise `timed`. */
+    struct list link;
+
+    /* Links the request into the server's queue while it waits to be passed to its handler. */
+    struct list queue_link;
+
+    /* When the request's current state times out. For an event stream, when its next keep-alive
+     * ping is due. */
+    uint64_t deadline_ns;
+
     bool is_suspended;
     bool is_head;
     bool was_served;
-    struct slice target_host;        /* host and port of an absolute request URL; otherwise empty */
-    const struct http_route *route;  /* NULL if no route matches the request's path */
-    struct http_callbacks callbacks; /* zeroed unless a route keeps the request */
-    struct MHD_Response *response;   /* owned; the prepared reply, until libmicrohttpd fetches it */
+    struct slice target_host;       /* host and port of an absolute request URL; otherwise empty */
+    const struct http_route *route; /* NULL if no route matches the request's path */
+
+    /* The callbacks of the handler that deferred its reply or opened a stream; otherwise zeroed. */
+    struct http_callbacks callbacks;
+
+    struct MHD_Response *response; /* owned; the prepared reply, until libmicrohttpd fetches it */
     unsigned code;
     size_t body_len;    /* size of the reply's body, included in http->bodies_len */
     struct buf backlog; /* a stream's events that have not been sent yet */
-    bool has_sent;      /* the stream has sent bytes since its last ping */
-    size_t ping_len;    /* bytes of a ping at the front of `backlog`; not reported to on_sent */
+
+    /* True if the event stream has sent bytes since its last keep-alive check. */
+    bool has_sent;
+
+    /* The length of a keep-alive ping at the front of the stream's unsent output. These bytes are
+     * not reported to the handler's on_sent callback, since the handler did not write them. */
+    size_t ping_len;
 };
 
 struct http {
@@ -66,12 +83,21 @@ struct http {
     uint64_t request_ns;
     struct http_route routes[HTTP_ROUTES_MAX];
     unsigned route_count;
-    struct list timed;   /* connections that are neither streaming nor dropped, by deadline */
-    struct list streams; /* streaming connections, by the time of their next ping */
+
+    /* The connections that have a timeout running, in order of deadline: all but event streams and
+     * those already shut down. */
+    struct list timed;
+
+    /* The connections with an event stream, in the order of their next keep-alive ping. */
+    struct list streams;
+
     struct list dropped;
     struct list queue;
     size_t bodies_len; /* total bytes in the bodies of replies not yet sent */
-    bool has_work;     /* MHD_run() must be called even though no descriptor is ready */
+
+    /* True if libmicrohttpd must be run (MHD_run()) even though no socket is ready. */
+    bool has_work;
+
     bool is_closing;
     struct http_stats stats;
     void (*on_closed)(void *ctx);
@@ -80,12 +106,13 @@ struct http {
 
 /* --- http.c */
 
-/* Schedules a call of MHD_run() in this loop turn or the next. */
+/* Makes the event loop run libmicrohttpd (MHD_run()) in this turn or the next. */
 void http_wake(struct http *http);
 
 /* --- request.c */
 
-/* Callbacks of libmicrohttpd; `ctx` is the server. */
+/* Called by libmicrohttpd when a connection opens or closes. Here and in the two callbacks below,
+ * `ctx` is the `struct http`. */
 void request_on_connection(void *ctx, struct MHD_Connection *connection, void **socket_ctx,
                            enum MHD_ConnectionNotificationCode code);
 enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, const char *path,
@@ -94,8 +121,8 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
 void request_on_completed(void *ctx, struct MHD_Connection *connection, void **request_ctx,
                           enum MHD_RequestTerminationCode code);
 
-/* Passes a queued request to its route, or answers with an error if there is no such route or the
- * guard denies access. */
+/* Passes a queued request to the handler for its path. Answers with an error instead if there is no
+ * such handler, or if the request's Host header or password is refused. */
 void request_route(struct http_request *request);
 
 /* Handles a request whose deadline has passed: answers 503 if a route was still working on it, and
@@ -113,16 +140,19 @@ void request_resume(struct http_request *request);
 void request_respond(struct http_request *request, struct MHD_Response *response, unsigned code,
                      const char *type);
 
-/* Shuts the connection down. If a route holds the request, its on_gone is called later. */
+/* Shuts the request's connection down. If a route's handler is still working on the request, its
+ * on_gone callback is called later. */
 void request_drop(struct http_request *request);
 
-/* Calls on_gone if a route keeps the request. */
+/* Takes the request away from a handler that deferred its reply or opened a stream, and tells the
+ * handler by calling its on_gone callback. Does nothing if no handler holds the request. */
 void request_take_back(struct http_request *request);
 
 /* --- stream.c */
 
-/* Called when a stream's ping is due. Drops the connection if the client has hung up or stopped
- * reading, and otherwise queues a comment if the backlog is empty. */
+/* Does the periodic keep-alive check of an event stream. Drops the connection if the client has
+ * hung up or stopped reading. Otherwise, if no output is queued, queues a ping: an empty
+ * server-sent event comment. */
 void stream_ping(struct http_request *request);
 
 #endif

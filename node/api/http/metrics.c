@@ -14,12 +14,13 @@
 #define NAME_LEN      128u
 #define LINE_LEN      512u
 
-/* The Prometheus name, labels and unit under which one field is exported. */
+/* The Prometheus name, labels and unit under which one of the node's metrics is exported. */
 struct series {
     char name[NAME_LEN];
     const char *labels;
 
-    /* Nanoseconds per unit of the field; 0 if no conversion to seconds is needed. */
+    /* The nanoseconds in one unit of the metric's value, such as 1000000 for milliseconds, used to
+     * convert the value to seconds; 0 if it needs no conversion. */
     uint64_t unit_ns;
 };
 

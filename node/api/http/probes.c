@@ -71,7 +71,8 @@ static const char *yes_or_no(const struct fields *status, const char *name)
     return fields_find(status, name)->number != 0 ? "yes" : "no";
 }
 
-/* Returns a status field's value as a C string; fields_add_text() stores the NUL. */
+/* Returns the value of the string field `name` in the node's status, as a C string. That is safe
+ * because such values are stored with a terminating NUL. */
 static const char *field_text(const struct fields *status, const char *name)
 {
     return (const char *)fields_find(status, name)->text.base;

@@ -228,8 +228,8 @@ void request_respond(struct http_request *request, struct MHD_Response *response
     request_resume(request);
 }
 
-/* libmicrohttpd has no function to close a connection. So the socket is shut down here, and
- * libmicrohttpd closes the connection when it notices. */
+/* Ends the request's connection. libmicrohttpd has no function for that, so the socket is shut down
+ * here, and libmicrohttpd closes the connection when it notices. */
 void request_drop(struct http_request *request)
 {
     (void)shutdown(request->fd, SHUT_RDWR);
@@ -296,8 +296,9 @@ static bool is_head_too_large(const struct http_request *request)
     return info->header_size > HTTP_HEAD_LEN_MAX || field_count > (int)HTTP_FIELDS_MAX;
 }
 
-/* Sends 431 directly to the socket. libmicrohttpd would build the reply in the memory that the
- * request has left over, and silently closes the connection if that is too little. */
+/* Refuses a request whose headers are too large, by writing a 431 reply directly to the socket.
+ * libmicrohttpd would build the reply in the memory that the request has left over, and silently
+ * closes the connection if that is too little. */
 static void refuse_large_head(struct http_request *request)
 {
     static const char reply[] = "HTTP/1.1 431 Request Header Fields Too Large\r\n"
@@ -405,7 +406,8 @@ static void end_request(struct http_request *request)
     forget_reply(request);
 }
 
-/* Returns true if the guard allows the request. Otherwise answers it with 401 or 403. */
+/* Returns true if the request may access its route, judged by its Host header and password.
+ * Otherwise answers the request with 401 or 403, and returns false. */
 static bool passes_guard(struct http_request *request)
 {
     struct slice host =

@@ -10,7 +10,8 @@
 #define TYPE_EVENTS "text/event-stream"
 #define PING        ":\n\n"
 
-/* Libmicrohttpd's buffer size; used only for HTTP/1.0, which has no chunks. */
+/* The size of the buffer through which libmicrohttpd reads an event stream. It is used only for
+ * HTTP/1.0 clients, which have no chunked encoding. */
 #define BLOCK_LEN 4096u
 
 static bool has_room_for_stream(struct http *http);

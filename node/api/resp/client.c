@@ -15,11 +15,18 @@ struct client {
     struct resp_clients *clients;
     struct list dirty_link;
     struct dispatch_call call;
-    uint64_t submitted_ns; /* when `call` was submitted */
-    enum resp_next next;   /* what the session needs next; with ASK, the dispatcher holds `call` */
-    size_t input_cap;      /* this session's share of clients->input_cap, in bytes */
+    uint64_t submitted_ns; /* when the current request went to the dispatcher */
 
-    /* Session.command_count at the last bound_input(), to detect progress. */
+    /* What the session waits for. While it is RESP_NEXT_ASK, the dispatcher is executing the
+     * client's request. */
+    enum resp_next next;
+
+    /* The capacity in bytes of this client's input buffer, as last added to the total for all
+     * clients. */
+    size_t input_cap;
+
+    /* The session's count of commands when the client's timeouts were last updated. If the count
+     * has grown since, the client has made progress. */
     uint64_t command_count;
 
     struct resp_session session;
@@ -137,7 +144,8 @@ static size_t on_bytes(struct port_client *base, struct slice bytes)
     return bytes.len;
 }
 
-/* Runs commands until the session waits for something. */
+/* Runs the client's buffered Redis commands until it must wait: for more input, for the
+ * dispatcher's reply, or for its output to be written. */
 static void advance(struct client *client)
 {
     uint64_t now_ns = loop_now_ns(client->clients->config->loop);

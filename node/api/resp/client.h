@@ -7,16 +7,20 @@
 #include "node/api/resp/resp.h"
 
 struct resp_clients {
-    /* The caller sets these five fields before resp_clients_open(). Pointers are borrowed. */
+    /* The settings of the Redis port. The caller sets this field and the next four before
+     * resp_clients_open(); the pointers are borrowed. */
     const struct resp_config *config;
     struct resp_shared *shared;
-    struct server_tls *tls; /* NULL: plaintext */
+    struct server_tls *tls; /* the certificate and key; NULL if TLS is off */
     const char *address;    /* the listening address, for log messages */
     bool exposed;           /* the port accepts plaintext on a non-loopback address */
 
     struct port *port;
-    struct list dirty; /* clients with something to do at the end of the turn */
-    size_t input_cap;  /* total capacity of all sessions' input buffers, in bytes */
+
+    /* Clients to write replies to, resume or close at the end of this turn of the event loop. */
+    struct list dirty;
+
+    size_t input_cap; /* total capacity of all sessions' input buffers, in bytes */
 };
 
 /* Starts to accept connections on the unix socket `socket` or, if that is NULL, on `tcp_fd`. */

@@ -33,12 +33,17 @@ struct command_run {
 struct command_spec {
     const char *name;
 
-    /* The handler; its result is that of resp_command_run(). */
+    /* The command's handler. Returns true if it has prepared an action that the caller must execute
+     * on the lease table, and false if it has already written the reply. */
     bool (*run)(const struct command_run *run);
 
     uint32_t count_min;
     uint32_t count_max;
-    const char *usage; /* syntax shown in errors; NULL for a command about the connection */
+
+    /* The command's syntax, shown in the error for wrong arguments. NULL for commands that do not
+     * concern locks, such as PING. */
+    const char *usage;
+
     enum resp_verb verb;
     bool before_auth;
 };
@@ -151,7 +156,8 @@ static bool run_set(const struct command_run *run)
     return read_ttl(run, *ttl, unit_ms) && run_keyed(run);
 }
 
-/* Handles a command whose arguments are a key and an optional value. Always returns true. */
+/* Handles a command whose arguments are a key and an optional value, by copying them into
+ * run->action. Always returns true, which tells the caller to execute that action. */
 static bool run_keyed(const struct command_run *run)
 {
     run->action->key = run->args[0];
@@ -366,9 +372,9 @@ static const struct command_spec *find_spec(struct slice name)
     return NULL;
 }
 
-/* Parses the arguments of EVAL or EVALSHA into run->action: the script, the number of keys, the
- * key, the value, and then those that row->args lists. Returns false after writing an error
- * reply. */
+/* Parses the arguments of EVAL or EVALSHA into run->action: the script, the number of keys, the key
+ * and the lock's value, followed by the further arguments that this script takes according to
+ * row->args. Returns false after writing an error reply. */
 static bool parse_script(const struct command_run *run, const struct resp_row *row)
 {
     size_t more_count = strlen(row->args);
@@ -410,8 +416,9 @@ static bool read_script_arg(const struct command_run *run, char letter, struct s
            refuse_with(run, "INVALID the script's third argument must be 0 or 1");
 }
 
-/* Computes the SHA-1 of a script's text into `out_digest` and looks it up. Returns NULL after
- * writing an error reply if the script is unknown. */
+/* Computes the SHA-1 of a Lua script's text into `out_digest`, and returns the built-in behaviour
+ * that stands in for the script. Returns NULL after writing an error reply if the script is
+ * unknown. */
 static const struct resp_row *find_script(const struct command_run *run, struct slice text,
                                           char out_digest[RESP_DIGEST_LEN])
 {

@@ -34,7 +34,11 @@ struct resp_caller {
     uint64_t id;
     uint32_t database;
     bool authenticated;
-    bool in_multi; /* MULTI was refused; later commands are refused until EXEC or DISCARD */
+
+    /* True after the client has sent MULTI. Transactions are not supported, so every command is
+     * refused until EXEC or DISCARD. */
+    bool in_multi;
+
     bool quit;
 };
 

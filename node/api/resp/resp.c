@@ -22,13 +22,17 @@ _Static_assert(SERVER_TLS_WHY_LEN <= PASSWORD_WHY_LEN, "likewise");
 struct resp {
     struct resp_config config;
     struct password password;
-    struct server_tls *tls; /* NULL: plaintext */
+    struct server_tls *tls; /* the certificate and key; NULL if TLS is off */
     bool is_unix;
     struct address address;   /* the listening address, if the port uses TCP */
-    struct api_socket socket; /* the listening socket, if `is_unix` */
+    struct api_socket socket; /* the listening socket, if it is a unix socket */
     char address_text[ADDRESS_TEXT_LEN];
     bool serving;
-    uint64_t serving_ns; /* time of the loop turn in which `serving` was computed */
+
+    /* When the node last checked whether it can serve locks. The result is reused within the same
+     * turn of the event loop. */
+    uint64_t serving_ns;
+
     struct resp_clients clients;
     void (*on_closed)(void *ctx);
     void *closed_ctx;

@@ -37,7 +37,8 @@ struct resp;
 
 /* The settings of the Redis port. Everything that they point to must outlive the port. */
 struct resp_config {
-    /* The node's options; the port reads redis* and the socket's options. */
+    /* The node's configuration. The port reads the Redis options, and the unix socket options such
+     * as mode and group. */
     const struct config *options;
 
     struct loop *loop;
@@ -46,10 +47,12 @@ struct resp_config {
     const char *version;
     uint32_t connections_max;
 
-    /* Returns a key's owner in this node's table; see `struct resp_table`. */
+    /* Returns the key's owner in this node's copy of the lease table, which may be stale. Returns a
+     * NULL slice if the key is free or the node has no copy. */
     struct slice (*peek)(void *ctx, struct slice ns, struct slice key);
 
-    /* Returns true if the cluster's format version supports Redis locks. */
+    /* Returns true if the cluster's format version (the version of the log format that all members
+     * support) is new enough for Redis locks. */
     bool (*has_format)(void *ctx);
 
     void *ctx;

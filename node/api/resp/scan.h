@@ -11,8 +11,8 @@
 
 #define RESP_SCANS_MAX 256u
 
-/* Maps SCAN cursors to the keys after which they continue. A zeroed struct is empty. Each scan has
- * two slots, so that a client can request its latest page again. */
+/* Maps SCAN cursors to the keys after which they continue. A zeroed struct is empty. The last two
+ * cursors of each scan are kept, so that a client can request its latest page again. */
 struct resp_cursors {
     uint32_t scan_count;
     struct resp_cursor {

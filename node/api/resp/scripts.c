@@ -41,32 +41,32 @@ static const struct {
     const char *digest;
     enum row_id row;
 } known[] = {
-    /* redis-py: release, extend, reacquire */
+    /* SHA-1s of the Lua lock scripts of redis-py: release, extend, reacquire. */
     {"c3f8721cbb97f72bc19e972846bd7aaf91901658", ROW_RELEASE},
     {"a4e8783852e6b949f9ef3a97212805108459a890", ROW_EXTEND},
     {"1cac51482acf5858da00f6d685d68f886cd6b6b2", ROW_EXPIRE},
-    /* DeerFlow: take, claim, renew, release */
+    /* SHA-1s of the Lua scripts of the application DeerFlow: take, claim, renew, release. */
     {"48111cded9ef1f6ecd1e35ab865a7984a4075199", ROW_DEERFLOW_TAKE},
     {"aa85cd897a8c7c71826d2b22614c3ebc17cf8d38", ROW_DEERFLOW_CLAIM},
     {"4d4e5f261bfcf2109d8d1270252ba6dd00910a1a", ROW_EXPIRE_SIGNED},
     {"55bcc76108f995f56739d6472af8ad5d13ec928c", ROW_RELEASE},
-    /* redsync 4.18: delete, touch, touch with SET NX */
+    /* SHA-1s of the Lua lock scripts of redsync 4.18: delete, touch, touch with SET NX. */
     {"e950836ed1e694540c503ef9972b8de518044d3b", ROW_RELEASE_SIGNED},
     {"d75bb8b5bd13532ddedd17762e772346e39b321e", ROW_EXPIRE},
     {"b6b55c439e02c6f52ffb8be7ec8c0d0ac816ea79", ROW_OBTAIN},
-    /* redsync 4.11: delete */
+    /* SHA-1 of the Lua script with which redsync 4.11 deletes a lock. */
     {"00583931c4e4d483f6233879c133c71ed5393f9d", ROW_RELEASE},
-    /* redislock 0.9.4: obtain, refresh, release, pttl */
+    /* SHA-1s of the Lua lock scripts of redislock 0.9.4: obtain, refresh, release, pttl. */
     {"80a1b5f2cfccec3b7119ba7721d2127682b691a7", ROW_OBTAIN_OK},
     {"a7aba3bc5d6e99b3003da8b9d80a63b9f4092ecf", ROW_EXPIRE},
     {"cf0e94b2e9ffc7e04395cf88f7583fc309985910", ROW_RELEASE},
     {"6484da7d58920897fdc22b7f9afd1a3d47524ea8", ROW_PTTL_SIGNED},
-    /* redislock 0.10: obtain, refresh, release, pttl */
+    /* SHA-1s of the Lua lock scripts of redislock 0.10: obtain, refresh, release, pttl. */
     {"eb0c00d98f6f33b4262419a509002884540f30be", ROW_OBTAIN_OK},
     {"5a22d7e8431313862816d4416b5e46dd70fc340d", ROW_EXPIRE_OK},
     {"9470c810040e272ee6c579d8d4331aaf6332a7b1", ROW_RELEASE_OK},
     {"66e1084c2d842a7e8c271925aae90219fac4e129", ROW_PTTL},
-    /* Laravel: releaseLock */
+    /* SHA-1 of Laravel's Lua script releaseLock. */
     {"647c65a442733a1aa440f99908d249d13b4d6c4a", ROW_RELEASE},
 };
 
@@ -107,8 +107,10 @@ const struct resp_row *resp_scripts_find(const struct resp_scripts *scripts, str
     return NULL;
 }
 
-/* Parses one `SHA1=ROW` and adds it to `scripts`, or returns false with a message. A known digest
- * is accepted if it names the same row, since a later release may have built that script in. */
+/* Parses one `SHA1=ROW`, which maps a Lua script's digest to the name of a built-in behaviour, and
+ * adds it to `scripts`. Returns false with a message if it is invalid. A digest that is already
+ * known is accepted if it maps to the same behaviour, since an upgrade may have built that script
+ * in. */
 static bool add_script(struct resp_scripts *scripts, struct slice item, char *out_why)
 {
     char digest[RESP_DIGEST_LEN + 1];

@@ -10,15 +10,17 @@
 #define RESP_SCRIPTS_MAX     64u /* limit on scripts added with --redis-scripts */
 #define RESP_SCRIPTS_WHY_LEN 320u
 
-/* A built-in behaviour to which a script's digest can be mapped. Every script takes one key, and
- * the lock's value as its first argument. */
+/* A built-in lock operation that the node executes in place of a Redis client's Lua script, which
+ * it recognizes by its SHA-1. Every such script takes one key, and the lock's value as its first
+ * argument. */
 struct resp_row {
     const char *name;
     enum resp_verb verb;
     enum resp_style style;
-    /* One letter for each argument after the lock's value. `t`: the TTL in ms. `n`: the length of
-     * the client's token at the start of the value. `r`: 1 to replace the TTL, 0 to add to it. `d`:
-     * 1 to claim the lease for destruction, 0 for a normal claim. */
+    /* The arguments that the Lua script takes after the lock's value, one letter for each. `t`: the
+     * TTL in ms. `n`: the length of the prefix of the value that identifies the client. `r`: 1 to
+     * replace the TTL, 0 to add to it. `d`: 1 to claim the key with a teardown marker, 0 for a
+     * normal claim. */
     const char *args;
 };
 
@@ -31,8 +33,9 @@ struct resp_scripts {
     } items[RESP_SCRIPTS_MAX];
 };
 
-/* Parses the value of --redis-scripts, `SHA1=ROW,...`, which may be empty. Returns false, with a
- * message in `out_why`, if it is invalid. */
+/* Parses the value of --redis-scripts, which may be empty: a list `SHA1=ROW,...` that maps the
+ * digests of Lua scripts to the names of built-in behaviours. Returns false, with a message in
+ * `out_why`, if it is invalid. */
 NODISCARD bool resp_scripts_read(struct slice text, struct resp_scripts *out_scripts,
                                  char out_why[RESP_SCRIPTS_WHY_LEN]);
 

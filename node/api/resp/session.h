@@ -8,7 +8,8 @@
 
 #include "node/api/resp/commands.h"
 
-/* The deadline of a command; clients give up after 3 to 5 s. */
+/* The time that a Redis command may take. It is shorter than the 3 to 5 s after which Redis clients
+ * give up. */
 #define RESP_COMMAND_NS (2500 * NS_PER_MS)
 
 /* No command starts while this many bytes of replies are waiting to be written. */
@@ -19,8 +20,12 @@
 #define RESP_UNAUTHENTICATED_COMMANDS_MAX 16u
 
 enum resp_next {
-    RESP_NEXT_READ,  /* the session needs more input: call resp_session_feed() */
-    RESP_NEXT_ASK,   /* submit task.request with deadline_ns, then call resp_session_answer */
+    RESP_NEXT_READ, /* the session needs more input: call resp_session_feed() */
+
+    /* The caller must submit the session's task.request to the dispatcher, with the session's
+     * deadline_ns, and pass the reply to resp_session_answer(). */
+    RESP_NEXT_ASK,
+
     RESP_NEXT_WRITE, /* the output buffer is full: write it before running again */
     RESP_NEXT_END,   /* write the remaining output, then close the connection */
 };
@@ -37,7 +42,11 @@ struct resp_session {
      * share its deadline, so that each fails within RESP_COMMAND_NS of its arrival. After an answer
      * the next command gets the full time, or a long pipeline would fail on a healthy cluster. */
     bool stalled;
-    const char *fault; /* static; the error for which the connection must close, or NULL */
+
+    /* A static string with the error that requires closing the connection; NULL if there is
+     * none. */
+    const char *fault;
+
     struct resp_task task;
 };
 

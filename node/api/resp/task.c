@@ -8,10 +8,14 @@
 #include "node/net/tls/digest.h"
 
 #define HASHED_MARK '#'
-#define STATE_LEN   4u /* length of the prefixes `own:` and `del:` */
 
-/* The identity of every lease made by DeerFlow's scripts. It keeps those scripts and SET NX from
- * acquiring each other's keys. */
+/* The length of `own:` (owned) and `del:` (being torn down), one of which DeerFlow's Lua scripts
+ * put before a lock's value. */
+#define STATE_LEN 4u
+
+/* The identity given to every lease that the Lua scripts of the application DeerFlow create. An
+ * identity is a tag on a lease that a claim must match. SET NX uses random ones, so those scripts
+ * and SET NX cannot acquire each other's keys. */
 #define DEERFLOW_IDENTITY "deerflow"
 
 /* The limit on pattern-matching steps for one page of SCAN, which amounts to a few milliseconds. */
@@ -146,10 +150,10 @@ static bool begin_scan(struct resp_task *task, const struct resp_table *table,
     return true;
 }
 
-/* Returns true if another client probably holds the key, so that reading first is cheaper than
- * writing. A wrong guess only costs time. This connection's last command takes precedence over the
- * local table, since a follower's table may still show a lock that was just released, and a spare
- * has no table. */
+/* Returns true if another client probably holds the key, so that it is cheaper to read the key
+ * before trying to acquire it. A wrong guess only costs time. If this connection's last command
+ * released the key or was refused it, that decides. Otherwise this node's lease table does,
+ * although a follower's may still show a lock that was just released, and a spare has none. */
 static bool seems_held(const struct resp_task *task, const struct resp_table *table)
 {
     uint64_t hash = key_hash(task);
@@ -340,8 +344,9 @@ static void put_held(struct resp_task *task, struct slice holder, struct resp_wr
     }
 }
 
-/* Writes the result of a write in the client's style. `number` is 1 for success, 0 if another
- * client holds the key, and -1 if the key is absent. */
+/* Writes the Redis reply to a write command, in the form (integer, or OK and nil) that `style`
+ * selects. `number` is 1 for success, 0 if another client holds the key, and -1 if the key is
+ * absent. */
 static void put_styled(enum resp_style style, int64_t number, struct resp_writer *writer)
 {
     if (style != RESP_STYLE_STATUS) {

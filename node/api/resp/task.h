@@ -32,7 +32,11 @@ enum resp_verb {
     RESP_VERB_EXPIRE, /* set the TTL if the lock has this value */
     RESP_VERB_EXTEND, /* add to the TTL if the lock has this value */
     RESP_VERB_RELEASE,
-    RESP_VERB_DEERFLOW_TAKE, /* the three DeerFlow verbs store `own:` or `del:` before the value */
+
+    /* Take the key over for the application DeerFlow. Its three verbs store the lock's value with a
+     * prefix: `own:` for an owned key, `del:` for a teardown marker. */
+    RESP_VERB_DEERFLOW_TAKE,
+
     RESP_VERB_DEERFLOW_CLAIM,
     RESP_VERB_DEERFLOW_DESTROY,
 };
@@ -40,9 +44,15 @@ enum resp_verb {
 /* Which replies a client expects from a write. Each style lists three: for success, for a key that
  * another client holds, and for a key that does not exist. */
 enum resp_style {
-    RESP_STYLE_NUMBER, /* success: 1; held by another: 0; absent: 0 */
-    RESP_STYLE_SIGNED, /* success: 1; held: 0; absent: -1. Reads return -3 for nil */
-    RESP_STYLE_STATUS, /* success: OK; held by another or absent: nil */
+    /* Reply 1 on success, and 0 if another client holds the key or the key does not exist. */
+    RESP_STYLE_NUMBER,
+
+    /* Reply 1 on success, 0 if another client holds the key, and -1 if the key does not exist. A
+     * read replies -3 where other styles reply nil. */
+    RESP_STYLE_SIGNED,
+
+    /* Reply OK on success, and nil if another client holds the key or the key does not exist. */
+    RESP_STYLE_STATUS,
 };
 
 /* A parsed command that needs the lease table. The slices point into the command's bytes. */
@@ -54,8 +64,9 @@ struct resp_action {
     struct slice value; /* the lock's value, or the pattern of a SCAN */
     uint64_t ttl_ms;
 
-    /* For OBTAIN: the length of the client's token at the start of `value`, or 0. The redislock
-     * client regards any lock whose value starts with that token as its own. */
+    /* For RESP_VERB_OBTAIN: the length of the prefix of the lock's value that identifies the
+     * client, or 0. The redislock library calls that prefix its token, and regards any lock whose
+     * value starts with it as its own. */
     uint64_t token_len;
 
     uint64_t cursor; /* for SCAN: the cursor that the client sent */
@@ -68,14 +79,19 @@ struct resp_table {
      * NULL slice if the key is free or the node has no copy. */
     struct slice (*peek)(void *ctx, struct slice ns, struct slice key);
     void *ctx;
-    struct rng rng; /* generates grant identities and SCAN cursors; seeded differently per node */
+
+    /* Generates SCAN cursors, and the random tags that distinguish one SET NX from another with the
+     * same value. Seeded differently on each node. */
+    struct rng rng;
+
     struct resp_cursors cursors;
 };
 
 /* The command that a connection is executing. Each connection has one such struct, zeroed at first
  * and reused for every command. */
 struct resp_task {
-    /* The next request to submit; its slices point into this struct. */
+    /* The next request to submit to the dispatcher for this command. Its slices point into this
+     * struct. */
     struct proto_request request;
 
     struct resp_action action; /* the command; its slices point into this struct */

@@ -16,7 +16,8 @@
 #define RESP_ARGS_READ_MAX 1024u
 
 struct resp_command {
-    struct slice args[RESP_ARGS_MAX]; /* point into the parsed input */
+    /* The command's name and arguments. The slices point into the parsed input. */
+    struct slice args[RESP_ARGS_MAX];
 
     /* Number of arguments, which may exceed RESP_ARGS_MAX; 0 for an empty command, which gets no
      * reply. */
@@ -36,7 +37,8 @@ enum resp_verdict {
     RESP_VERDICT_HTTP,
 };
 
-/* Parses the first command in `bytes`. *out_command is complete if the verdict is WHOLE. */
+/* Parses the first Redis command in `bytes`. If the result is RESP_VERDICT_WHOLE, all of the
+ * command has arrived and *out_command describes it. */
 enum resp_verdict resp_parse(struct slice bytes, struct resp_command *out_command);
 
 /* Returns true if `arg` equals `word`, ignoring case. `word` must be in lower case. */
@@ -56,9 +58,11 @@ void resp_put_status(struct resp_writer *writer, const char *text);
 void resp_put_integer(struct resp_writer *writer, int64_t number);
 void resp_put_nil(struct resp_writer *writer);
 void resp_put_bulk(struct resp_writer *writer, struct slice bytes);
-void resp_put_decimal(struct resp_writer *writer, uint64_t number); /* encoded as a bulk string */
 
-/* A verbatim string in RESP3, a bulk string in RESP2. */
+/* Appends `number` in decimal digits, as a bulk string rather than as a RESP integer. */
+void resp_put_decimal(struct resp_writer *writer, uint64_t number);
+
+/* Appends a reply of human-readable text: a verbatim string in RESP3, a bulk string in RESP2. */
 void resp_put_text(struct resp_writer *writer, const char *text);
 
 void resp_put_array(struct resp_writer *writer, uint32_t count);
