@@ -75,9 +75,9 @@ int main(int argc, char **argv)
     return (int)code;
 }
 
-/* Notifies the service manager that the node has started, without waiting for a leader. A cluster
- * or a quorum may need an operator, or hosts that boot later, and the service manager would hold up
- * the boot and then kill the node. */
+/* Notifies the service manager that the node has started, without waiting for a leader. Electing
+ * one may need an operator, or hosts that boot later. If the node waited, the service manager would
+ * hold up the boot and then kill the node. */
 static void notify_started(const struct node *node)
 {
     int error = process_notify_started();

@@ -36,7 +36,10 @@ _Static_assert((int)TENURE_LOG_LEVEL_DEBUG == (int)LOG_LEVEL_DEBUG &&
 enum phase {
     PHASE_STARTING,
     PHASE_RUNNING,
-    PHASE_ENDING, /* the loop is ending, so `bell` must not be signalled any more */
+
+    /* The node's event loop is ending, so other threads must not try to wake it any more. */
+    PHASE_ENDING,
+
     PHASE_ENDED,
     PHASE_FAILED,
 };
@@ -53,7 +56,7 @@ struct tenure_node {
     bool ready;
     atomic_bool stops; /* tenure_node_stop() has been called */
 
-    /* The fields below are written only by the node's thread. */
+    /* The running node. Only the node's thread writes this field and the ones below it. */
     struct node *core;
     struct inproc *direct;
     uv_async_t bell;

@@ -38,7 +38,7 @@ extern "C" {
 
 struct tenure_node;
 
-struct tenure_client; /* these three structs are declared in tenure.h */
+struct tenure_client; /* declared in tenure.h, like the next two structs */
 struct tenure_failure;
 struct tenure_options;
 

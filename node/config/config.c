@@ -387,7 +387,8 @@ void node_config_print(const struct config *config, struct buf *out)
     }
 }
 
-/* Returns the option with this name, or NULL. In `name`, `separator` stands for each underscore. */
+/* Returns the option with this name, or NULL. `separator` is the character between the words of
+ * `name`: '_' in the configuration file, '-' on the command line. */
 static const struct spec *find_spec(const char *name, char separator)
 {
     for (size_t i = 0; i < SPEC_COUNT; i++) {
@@ -550,10 +551,10 @@ static bool open_to_all(const struct config *config)
     return config->tls || config->insecure_network;
 }
 
-/* Chooses `listen` from `advertise` if it is unset. The node listens on the advertised port on all
- * addresses, since the advertised address may be translated by a router, and a host name may
+/* Chooses the address to listen on if config->listen is unset. The node listens on the advertised
+ * port on all interfaces, since a router may translate the advertised address, and a host name may
  * resolve differently later. It listens only on loopback if it advertises loopback or nothing, or
- * may not use other addresses. */
+ * if it has neither TLS nor insecure_network. */
 static void choose_listen(struct config *config)
 {
     struct endpoint to = {0};

@@ -21,19 +21,25 @@
 #define CONFIG_PATH_LEN_MAX 1023u
 /* The longest path of a data directory. libraft allows paths of 1,024 bytes and reserves 131 of
  * them for a file name, and its directory is DATA/raft. */
-#define CONFIG_DATA_LEN_MAX     888u
-#define CONFIG_SOCKET_LEN_MAX   107u /* the size of sun_path without its NUL */
-#define CONFIG_ADDRESS_LEN_MAX  63u
-#define CONFIG_ENDPOINT_LEN_MAX 259u /* equals ENDPOINT_TEXT_LEN_MAX of node/os/endpoint.h */
-#define CONFIG_NAME_LEN_MAX     64u
-#define CONFIG_ZONE_LEN_MAX     32u /* the longest zone name that gossip can carry */
-#define CONFIG_HOSTS_LEN_MAX    1023u
-#define CONFIG_SCRIPTS_LEN_MAX  4095u
-#define CONFIG_JOIN_MAX         16u
-#define CONFIG_TOKEN_LEN_MAX    1024u
-#define CONFIG_TOKEN_START      "tenure-join-"
-#define CONFIG_TEXT_LEN_MAX     (1024u * 1024u) /* limit on a configuration file's size */
-#define CONFIG_ERROR_LEN        512u
+#define CONFIG_DATA_LEN_MAX 888u
+
+/* The longest path of a unix socket: the size of sockaddr_un.sun_path without its NUL. */
+#define CONFIG_SOCKET_LEN_MAX 107u
+
+#define CONFIG_ADDRESS_LEN_MAX 63u
+
+/* The longest HOST:PORT string. It equals ENDPOINT_TEXT_LEN_MAX of node/os/endpoint.h. */
+#define CONFIG_ENDPOINT_LEN_MAX 259u
+
+#define CONFIG_NAME_LEN_MAX    64u
+#define CONFIG_ZONE_LEN_MAX    32u /* the longest zone name that gossip can carry */
+#define CONFIG_HOSTS_LEN_MAX   1023u
+#define CONFIG_SCRIPTS_LEN_MAX 4095u
+#define CONFIG_JOIN_MAX        16u
+#define CONFIG_TOKEN_LEN_MAX   1024u
+#define CONFIG_TOKEN_START     "tenure-join-"
+#define CONFIG_TEXT_LEN_MAX    (1024u * 1024u) /* limit on a configuration file's size */
+#define CONFIG_ERROR_LEN       512u
 
 struct config {
     char data[CONFIG_PATH_LEN_MAX + 1];     /* data directory */
@@ -48,10 +54,12 @@ struct config {
     /* IP:PORT on which to listen for other nodes; if empty, node_config_validate() chooses it. */
     char listen[CONFIG_ADDRESS_LEN_MAX + 1];
 
-    /* `listen` was set to [::]:PORT automatically, because `advertise` is a host name. */
+    /* True if the node chose to listen on both IPv4 and IPv6, at [::]:PORT, because no listening
+     * address was given and it advertises a host name. */
     bool listen_both_families;
 
-    /* Where other nodes reach this one; empty: at `listen`. */
+    /* The HOST:PORT at which other nodes reach this one; if empty, they use its listening
+     * address. */
     char advertise[CONFIG_ENDPOINT_LEN_MAX + 1];
 
     char join[CONFIG_JOIN_MAX][CONFIG_ENDPOINT_LEN_MAX + 1];
@@ -62,8 +70,8 @@ struct config {
 
     char join_file[CONFIG_PATH_LEN_MAX + 1]; /* path of a file with a join token, or empty */
 
-    /* The number of voters that bootstrap a cluster together, equal to join_count; 0: no automatic
-     * bootstrap. */
+    /* The number of voters that form a new cluster automatically once all of them are running. The
+     * option `join` must list exactly that many addresses. 0: no automatic bootstrap. */
     uint64_t bootstrap_expect;
 
     char bootstrap_secret_file[CONFIG_PATH_LEN_MAX + 1];
@@ -73,13 +81,19 @@ struct config {
      * with no other. */
     char zone[CONFIG_ZONE_LEN_MAX + 1];
 
-    bool no_vote;    /* never make this node a voter or a standby */
-    bool ephemeral;  /* never a voter or a standby, and stores nothing on disk */
-    uint64_t voters; /* voters of a cluster bootstrapped on this node: 1, 3 or 5 */
-    bool tls;        /* the option as given; node_config_uses_tls() says whether TLS is used */
+    bool no_vote;   /* never make this node a voter or a standby */
+    bool ephemeral; /* never a voter or a standby, and stores nothing on disk */
+
+    /* The number of voters that a cluster aims for if it is created on this node: 1, 3 or 5. */
+    uint64_t voters;
+
+    /* True if TLS between nodes was requested. `insecure_network` overrides it, so call
+     * node_config_uses_tls() to learn whether TLS is used. */
+    bool tls;
+
     bool insecure_network;
-    uint32_t log_level;  /* enum log_level */
-    uint32_t log_format; /* enum log_format */
+    uint32_t log_level;  /* the least severe enum log_level that is logged */
+    uint32_t log_format; /* the format of log lines, an enum log_format */
     uint64_t tick_ms;
     uint64_t election_ms;
     uint64_t snapshot_entries;
@@ -89,8 +103,11 @@ struct config {
     /* Limit on client connections; 0: derived from the limit on open files (descriptors.h). */
     uint64_t connections_max;
 
-    char http[CONFIG_ADDRESS_LEN_MAX + 1];            /* IP:PORT of the HTTP server; empty: off */
-    char http_password_file[CONFIG_PATH_LEN_MAX + 1]; /* empty: the dashboard has no password */
+    char http[CONFIG_ADDRESS_LEN_MAX + 1]; /* IP:PORT of the HTTP server; empty: off */
+
+    /* The path of the file with the dashboard's password; empty if it has no password. */
+    char http_password_file[CONFIG_PATH_LEN_MAX + 1];
+
     char http_hosts[CONFIG_HOSTS_LEN_MAX + 1]; /* host names for the dashboard, comma-separated */
     char redis[CONFIG_SOCKET_LEN_MAX + 1]; /* the Redis port's IP:PORT or socket path; empty: off */
     char redis_password_file[CONFIG_PATH_LEN_MAX + 1];
@@ -98,7 +115,8 @@ struct config {
     char redis_tls_key[CONFIG_PATH_LEN_MAX + 1];
     bool redis_plaintext;
 
-    /* Extra Redis scripts as SHA1=ROW,...; see resp/scripts.h. */
+    /* Additional Lua scripts for the Redis port to recognize, as SHA1=ROW,...: each script's digest
+     * and the name of the built-in behaviour that replaces it (resp/scripts.h). */
     char redis_scripts[CONFIG_SCRIPTS_LEN_MAX + 1];
 };
 

@@ -7,7 +7,8 @@
 
 #include "node/config/config.h"
 
-/* Returns STATUS_INVALID if two of listen, http and redis could not be bound together. */
+/* Returns STATUS_INVALID if two of the node's listening addresses (the options `listen`, `http` and
+ * `redis`) conflict, so that they could not both be bound. */
 NODISCARD enum status config_ports_validate(const struct config *config,
                                             struct config_error *out_error);
 

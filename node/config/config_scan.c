@@ -19,7 +19,7 @@ struct scanner {
     unsigned line;
     unsigned depth;
     const char *why;
-    uint8_t before;    /* the last byte that is neither space nor comment */
+    uint8_t before;    /* the last byte scanned, ignoring white space and comments */
     struct slice name; /* the most recently scanned name */
     struct slice number;
 };
@@ -117,8 +117,9 @@ static void scan_code(struct scanner *scanner)
     }
 }
 
-/* Returns true if a string may follow the byte `before`: after `=` or `:`, inside a list, or after
- * another string that it continues. */
+/* Returns true if the file's syntax allows a quoted string after the byte `before`: after `=` or
+ * `:`, inside a list, or after another string that it continues. `depth` is the number of open
+ * brackets. */
 static bool may_precede_text(uint8_t before, unsigned depth)
 {
     return before == '=' || before == ':' || before == '[' || before == '(' || before == '"' ||

@@ -14,8 +14,8 @@ struct config_scan {
     unsigned line;   /* the line of the error, from 1; 0 if it concerns the whole file */
     bool ends_in_comment;
 
-    /* If a number was rejected: the last name before it, and its digits. Both point into the
-     * scanned text. */
+    /* If the file was rejected for a number with too many digits: the option name that precedes the
+     * number. This and `number`, the digits, point into the scanned text. */
     struct slice name;
     struct slice number;
 };

@@ -9,9 +9,12 @@
 #define BYTE_ORDER_MARK 0xfeffu
 #define BOM_UTF8        "\xef\xbb\xbf"
 #define TOKEN_START_LEN (sizeof CONFIG_TOKEN_START - 1)
-#define PUBLIC_LEN      64u /* characters between a token's prefix and its secret */
 
-/* Any suffix of a token that includes part of its secret is longer than this. */
+/* The number of characters in a join token between its prefix and its secret part. */
+#define PUBLIC_LEN 64u
+
+/* The shortest word that is hidden in messages as a possible piece of a join token. Any suffix of a
+ * token that includes part of its secret is longer than this. */
 #define PIECE_LEN_MIN 20u
 
 #define HIDDEN "[hidden]"
@@ -123,8 +126,10 @@ bool config_text_has_token(struct slice text)
     return false;
 }
 
-/* A token whose prefix is damaged, or that a line break split, is still base64 of random bytes.
- * Parts of a path look like that only by chance, and the reader needs them. */
+/* Hides join tokens in `message` by hiding every word that looks like base64 of random bytes. That
+ * also catches a token with a damaged prefix, or one split by a line break. A word next to a slash
+ * is kept unless it has a token's prefix, since it is probably part of a path that the user needs
+ * to see. */
 void config_text_redact(char *message)
 {
     for (char *at = message; *at != '\0';) {

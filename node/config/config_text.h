@@ -6,20 +6,23 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/slice.h"
 
-/* Appends the contents of a text file as UTF-8 with LF line ends, at most twice as many bytes. The
- * file is UTF-8 or UTF-16, with or without a byte order mark, and its lines end in LF, CR LF or CR.
- * A broken UTF-16 sequence becomes a NUL, which no reader accepts. */
+/* Converts the contents of a text file to UTF-8 with LF line ends, and appends the result, at most
+ * 2 * file.len bytes, to `out`. The file is UTF-8 or UTF-16, with or without a byte order mark, and
+ * its lines end in LF, CR LF or CR. A broken UTF-16 sequence becomes a NUL, so that the caller
+ * rejects the result. */
 void config_text_decode(struct slice file, struct buf *out);
 
-/* Returns `text` without the white space around it, including no-break and zero-width spaces. A key
- * is derived from the result (formation.c), so the set of spaces must never change. */
+/* Returns `text` without the white space around it, including no-break and zero-width spaces. The
+ * bootstrap secret is trimmed this way before a key is derived from it (formation.c). So the set of
+ * spaces must never change, or nodes of different versions could derive different keys. */
 struct slice config_text_trim(struct slice text);
 
 /* Trims `text` and removes one pair of quotes around it, such as `docker run --env-file` leaves on
  * a value. The quotes may be single, double, backticks or typographic. */
 struct slice config_text_unquote(struct slice text);
 
-/* A join token, bootstrap secret or password. Both slices borrow from `text`. */
+/* A secret read from a file: a join token, bootstrap secret or password. The struct's slices point
+ * into its buffer `text`, which holds the decoded file. */
 struct config_secret {
     struct slice value;  /* the secret without surrounding quotes and white space */
     struct slice quoted; /* the trimmed secret with its quotes, if it has any */

@@ -14,8 +14,8 @@
 
 #define DIGITS_MAX 18u /* limit on decimal digits; any such number fits in 63 bits */
 
-/* Characters of a join token that are printed; they end inside the cluster's id, before the
- * secret. */
+/* How many leading characters of a join token are shown when the configuration is printed. They
+ * reveal only part of the cluster's id, and nothing of the secret. */
 #define TOKEN_SHOWN 22
 
 struct unit {

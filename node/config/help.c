@@ -12,7 +12,7 @@
 #define VALUE_LEN 256u
 
 struct item {
-    const char *term; /* the term that an item describes; NULL ends the list */
+    const char *term; /* the label of this entry in a help list; NULL ends the list */
     const char *text;
 };
 
@@ -256,8 +256,8 @@ static void write_wrapped(const struct style *style, const char *prefix, const c
     }
 }
 
-/* Writes `text`, escaped if the style is roff, which would otherwise typeset a hyphen and a
- * backtick as characters that a shell does not accept. */
+/* Appends `text` to `out`. For a manual page it escapes hyphens and backticks, which roff would
+ * otherwise typeset as characters that a shell does not accept. */
 static void write_escaped(const struct style *style, struct slice text, struct buf *out)
 {
     for (size_t i = 0; i < text.len; i++) {

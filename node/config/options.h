@@ -10,10 +10,10 @@
 enum options_mode {
     OPTIONS_MODE_RUN,
     OPTIONS_MODE_CHECK,   /* --check-config: validate and print the configuration, then exit */
-    OPTIONS_MODE_HELP,    /* -h, --help */
-    OPTIONS_MODE_MANUAL,  /* --help=man */
-    OPTIONS_MODE_SAMPLE,  /* --help=config */
-    OPTIONS_MODE_VERSION, /* --version */
+    OPTIONS_MODE_HELP,    /* -h, --help: print the usage */
+    OPTIONS_MODE_MANUAL,  /* --help=man: print the manual page */
+    OPTIONS_MODE_SAMPLE,  /* --help=config: print a sample configuration file */
+    OPTIONS_MODE_VERSION, /* --version: print the version */
 };
 
 /* Parses the command line, and the configuration file if it names one, and validates the result.

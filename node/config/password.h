@@ -15,7 +15,7 @@ struct password {
     size_t quoted_len;
     uint8_t bytes[PASSWORD_LEN_MAX]; /* the password without quotes, padded with zeros */
 
-    /* The password with its quotes from the file, if any, padded with zeros. */
+    /* The password as written in the file, including any quotes around it, padded with zeros. */
     uint8_t quoted[PASSWORD_LEN_MAX];
 };
 
