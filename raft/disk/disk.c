@@ -31,21 +31,23 @@
 /* With less free space than this the disk counts as nearly full. It is room for two prepared
  * segments and a margin. */
 #define SPACE_LOW_LEN (3ull * SEGMENT_LEN)
-/* The reserve is created only if this many bytes stay free afterwards. */
+/* The reserve file (space set aside for when the disk fills up) is created only if this many bytes
+ * stay free afterwards. */
 #define RESERVE_ROOM_LEN (64ull * MIB)
-/* Prepared segments are running low below this capacity. Entries are refused below 4 MiB. */
+/* Libraft allocates log segment files ahead of use. With less room than this in them, in KiB, the
+ * log is running low on space. Entries are refused below 4 MiB. */
 #define CAPACITY_LOW_KIB (8u * 1024u)
 /* The interval between two checks of the free space. */
 #define SPACE_PERIOD_NS 1000000000ull
-/* The watermark is written once it has lagged this long, which is half the lag that
- * disk_note_durable() allows. */
+/* The watermark file (the index up to which the log is on disk and committed) is rewritten once it
+ * has been out of date for this long. That is half the lag that disk_note_durable() allows. */
 #define WATERMARK_PERIOD_NS 500000000ull
 #define WATERMARK_ENTRIES   256u
 
 #define FAILED_RETRY_MS 86400000u
 
-/* While libraft closes: how often to check for progress, how long a log write may stall (the same
- * limit as the watchdog's), and how long any other work may stall. */
+/* While libraft closes, its progress is checked every CLOSE_LOOK_MS. The disk counts as hung after
+ * CLOSE_WRITE_MS_MAX without progress during a log write, or CLOSE_SILENT_MS_MAX otherwise. */
 #define CLOSE_LOOK_MS       500u
 #define CLOSE_WRITE_MS_MAX  2000u
 #define CLOSE_SILENT_MS_MAX 4000u
@@ -93,9 +95,9 @@ static void meet_snapshot_failure(struct disk *disk, const char *what)
     disk_fail(disk, what, why.text);
 }
 
-/* Acts on a trace message from a known place in libraft. `text` names the file and the error, and
- * is used only in messages: if two nodes of one process fail at once, it may be the other
- * node's. */
+/* Handles a libraft trace message that reveals disk work or a disk failure; `place` says which.
+ * `text` names the file and the error, and is used only in messages: if two nodes of one process
+ * fail at once, it may be the other node's. */
 static void take_trace(struct disk *disk, const struct trace_place *place, const char *text)
 {
     switch (place->kind) {
@@ -330,9 +332,10 @@ static void job_start(struct disk *disk, enum job_kind job)
     CHECK(uv_queue_work(disk->loop, &disk->work, on_work, on_work_done) == 0);
 }
 
-/* Returns the next job to run, or JOB_NONE. The reserve and the removal of old files come first
- * because they are rare, whereas a busy log always has a watermark to write, and a log that waits
- * for a segment always needs the probe write. */
+/* Returns the next background job for the thread pool, or JOB_NONE. Jobs that manage the reserve
+ * file or remove old files come first, because they are rare. A write of the watermark file could
+ * starve them: it is always due while the log is busy, and while entries wait for a new segment,
+ * when it tests whether the disk hangs. */
 static enum job_kind job_choose(struct disk *disk, uint64_t now_ns, bool append_waits)
 {
     bool low = disk->io.capacity < CAPACITY_LOW_KIB;
@@ -365,9 +368,10 @@ static enum job_kind job_choose(struct disk *disk, uint64_t now_ns, bool append_
     return JOB_NONE;
 }
 
-/* Passes the work in progress to disk_pace, and logs when the disk becomes slow or recovers. Call
- * it before new work is started, so that each piece of work is timed from its own start. Work that
- * waits for space, or fails and is retried, has its own warning and is left out. */
+/* Tells the slow-disk detector (disk_pace.h) which kinds of disk work are in progress, and logs
+ * when the disk becomes slow or recovers. Call it before new work is started, so that each piece of
+ * work is timed from its own start. Work that waits for space, or fails and is retried, has its own
+ * warning and is left out. */
 static void time_work(struct disk *disk, uint64_t now_ns, bool append_waits)
 {
     const bool busy[DISK_WORK_COUNT] = {
@@ -490,7 +494,8 @@ static int transport_listen(struct raft_uv_transport *transport, raft_uv_accept_
     return 0;
 }
 
-/* Never called: raft_uv connects only in order to send, and the guard does all sending. */
+/* The connect function of the dummy transport that libraft's disk backend requires. It is never
+ * called: the backend connects only in order to send, and all messages bypass it. */
 static int transport_connect(struct raft_uv_transport *transport, struct raft_uv_connect *req,
                              raft_id id, const char *address, raft_uv_connect_cb cb)
 {
@@ -516,8 +521,8 @@ void disk_options_init(struct disk_options *options)
     };
 }
 
-/* Deletes the reserve file if the disk is nearly full, because libraft needs some space even to
- * start. */
+/* Deletes the reserve file (space set aside for this case) if the disk is nearly full, because
+ * libraft needs some space even to start. */
 static void make_room_to_start(struct disk *disk)
 {
     disk->reserve_present = faccessat(disk->dir_fd, "reserve", F_OK, 0) == 0;
@@ -638,8 +643,9 @@ static void on_timer_closed(uv_handle_t *handle)
     uv_close((uv_handle_t *)&disk->failure_async, on_async_closed);
 }
 
-/* Takes the next step of disk_close() once none of this disk's work is in the pool: writes a last
- * watermark, then closes the handles. */
+/* Takes the next step of disk_close() once none of this disk's work is in the thread pool: updates
+ * the watermark file (how far the log is on disk and committed) a last time, then closes the
+ * handles. */
 static void disk_continue_close(struct disk *disk)
 {
     if (!disk->closing || disk->job != JOB_NONE || disk->snapshot_read != NULL ||

@@ -61,13 +61,15 @@ struct disk_identity {
 };
 
 struct disk_options {
-    /* Called on the loop when the disk has failed. The owner must call guard_fail() and stop the
-     * node. `detail` is valid during the call. */
+    /* Called on the loop when the disk has failed. The callback must stop the node, and call
+     * guard_fail() so that libraft does no more work. `detail` is valid during the call. */
     void (*on_failure)(void *ctx, enum status status, const char *detail);
     /* Logs one line for the operator. May be NULL. */
     void (*on_report)(void *ctx, const char *line);
     void *ctx;
-    uint64_t reserve_len; /* The size of the reserve file in bytes; 0 for no reserve. */
+    /* The size in bytes of the reserve file, which is deleted to free space when the disk fills up;
+     * 0 for no such file. */
+    uint64_t reserve_len;
     /* How long libraft waits before it retries an operation that found the disk full. */
     unsigned retry_ms;
 };
@@ -75,14 +77,17 @@ struct disk_options {
 #define DISK_RESERVE_LEN (64ull * 1024ull * 1024ull)
 #define DISK_RETRY_MS    1000u
 
-/* Work that may fail without stopping the node, and is retried. */
+/* The kinds of background work on the data directory that may fail without stopping the node. They
+ * are retried. */
 enum disk_task {
     DISK_TASK_SNAPSHOT, /* storing a snapshot */
     DISK_TASK_SEGMENT,  /* creating the next log segment */
     DISK_TASK_PRUNE,    /* removing files that a snapshot has made obsolete */
-    DISK_TASK_RESERVE,  /* creating or removing the reserve file */
-    DISK_TASK_SPACE,    /* measuring the free disk space */
-    DISK_TASK_SCAN,     /* listing the files, to detect lost ones (disk_watch.h) */
+    /* Creating or removing the reserve file, which sets space aside for a full disk. */
+    DISK_TASK_RESERVE,
+    DISK_TASK_SPACE, /* measuring the free disk space */
+    /* Listing the data directory, to detect files that were lost (disk_watch.h). */
+    DISK_TASK_SCAN,
     DISK_TASK_COUNT,
 };
 
@@ -114,47 +119,51 @@ NODISCARD enum status disk_identity_load(struct disk *disk, struct disk_identity
 NODISCARD enum status disk_identity_store(struct disk *disk, const struct disk_identity *identity,
                                           struct disk_detail *out_detail);
 
-/* Checks and repairs the log with fsck(), using the stored watermark instead of options->watermark.
- * Call it before disk_start(). It marks the log as incomplete before it truncates anything. If the
- * identity is known, files that another node wrote are STATUS_CORRUPT. */
+/* Checks and repairs the log with fsck(), which requires the log to reach the index stored in the
+ * watermark file; options->watermark is ignored. Call it before disk_start(). It marks the log as
+ * incomplete before it truncates anything. If the identity is known, files that another node wrote
+ * are STATUS_CORRUPT. */
 NODISCARD enum status disk_verify(struct disk *disk, const struct fsck_options *options,
                                   struct disk_state *out_state, struct disk_detail *out_detail);
 
-/* Creates the files that mark raft/ as written by this node. Call it after disk_verify(), once the
- * node has an identity. May return STATUS_IO. */
+/* Creates the files that record that this node wrote the log directory raft/, so that a start can
+ * refuse another node's log. Call it after disk_verify(), once the node has an identity. May return
+ * STATUS_IO. */
 NODISCARD enum status disk_owner_record(struct disk *disk, struct disk_detail *out_detail);
 
 /* Returns the stored watermark: the index up to which the log is known to be on disk and
  * committed. */
 uint64_t disk_watermark(const struct disk *disk);
 
-/* Facts about its log that a node must remember across restarts (log_audit.h). Each is stored as an
- * empty file of that name. */
+/* Facts about its log that a node must remember across restarts (log_audit.h). Each such mark is
+ * stored as an empty file in the data directory. */
 enum disk_mark {
     DISK_MARK_INCOMPLETE,   /* The log may lack entries that this node acknowledged. */
     DISK_MARK_CONTRADICTED, /* A leader lacked entries that are committed in this node's log. */
 };
 
-/* disk_marked() returns true if the mark's file exists, or if that can't be determined.
- * disk_mark_store() durably sets or clears the mark, and may return STATUS_IO. */
+/* A mark is a fact about the log, stored as an empty file. disk_marked() returns true if the mark's
+ * file exists, or if that can't be determined. disk_mark_store() durably sets or clears the mark,
+ * and may return STATUS_IO. */
 bool disk_marked(const struct disk *disk, enum disk_mark mark);
 NODISCARD enum status disk_mark_store(struct disk *disk, enum disk_mark mark, bool set,
                                       struct disk_detail *out_detail);
 
 /* Starts libraft's disk backend on `loop`, and stores the raft_io for guard_create() in *out_io.
- * The loop is borrowed until disk_close() calls back. The reserve file is then created in the
- * background. May return STATUS_IO. */
+ * The loop is borrowed until disk_close() calls back. The reserve file (space set aside for a full
+ * disk) is then created in the background. May return STATUS_IO. */
 NODISCARD enum status disk_start(struct disk *disk, struct uv_loop_s *loop,
                                  const struct disk_options *options, struct raft_io **out_io,
                                  struct disk_detail *out_detail);
 
 /* Records that the log is on disk and committed up to `index` (guard_durable_index()). The call is
- * cheap and allowed at any time. The watermark file lags by at most one second or 256 entries. */
+ * cheap and allowed at any time. The watermark file, which stores that index, lags by at most one
+ * second or 256 entries. */
 void disk_note_durable(struct disk *disk, raft_index index);
 
 /* Records that the last committed configuration is at `index`, so that the next tick advances the
- * watermark that far. A node that truncated a configuration from its log would wait for the wrong
- * voters, or for none. */
+ * stored watermark that far. A repair at startup never cuts the log below the watermark. If it cut
+ * off a configuration, the node would wait for the wrong voters, or for none. */
 void disk_note_configuration(struct disk *disk, raft_index index);
 
 /* Starts the background work that is due; call it at every tick. `append_waits` is true if libraft
@@ -163,15 +172,17 @@ void disk_note_configuration(struct disk *disk, raft_index index);
 void disk_tick(struct disk *disk, uint64_t now_ns, bool append_waits);
 
 /* Returns a number that identifies the oldest unfinished log or watermark write, or 0 if there is
- * none. It is the input of guard_watch(). */
+ * none. The disk watchdog, guard_watch(), stops the node if this number stays the same for too
+ * long. */
 uint64_t disk_oldest_write(const struct disk *disk);
 
 /* Reports the duration of libraft's last log write and of its longest one, in microseconds. */
 void disk_write_times(const struct disk *disk, uint64_t *out_last_us, uint64_t *out_max_us);
 const struct histogram *disk_write_histogram(const struct disk *disk);
 
-/* Returns true if the disk is full or nearly so: the reserve file was released and is not restored
- * yet, or libraft has less than 8 MiB of prepared segments and no room for more. */
+/* Returns true if the disk is full or nearly so: the reserve file (space set aside for this case)
+ * was deleted and is not restored yet, or libraft has less than 8 MiB of prepared segments and no
+ * room for more. */
 bool disk_low(const struct disk *disk);
 
 /* disk_slow() returns true while writes to the log are slow. disk_slow_work() returns a sentence
@@ -180,8 +191,8 @@ bool disk_low(const struct disk *disk);
 bool disk_slow(const struct disk *disk);
 const char *disk_slow_work(const struct disk *disk);
 
-/* Returns true if the reserve file exists, which means that the disk had room to spare at the last
- * check. */
+/* Returns true if the reserve file (space set aside for a full disk) exists, which means that the
+ * disk had room to spare at the last check. */
 bool disk_has_reserve(const struct disk *disk);
 
 /* Returns a sentence that says why `task` is failing, or NULL if it is not. The string is valid
@@ -198,10 +209,10 @@ const char *disk_snapshot_lost(struct disk *disk, raft_index index);
  * disk_start(). */
 void disk_closing(struct disk *disk);
 
-/* disk_close() writes the watermark, unlocks the directory, frees `disk` and then calls `cb`, which
- * may be NULL. `cb` runs on the loop, or at once if the disk was never started. Call it after
- * raft_close() has called back, after raft_init() has failed, or before disk_start(). A disk whose
- * guard failed must not be closed; it keeps its lock until the process ends. */
+/* disk_close() updates the watermark file, unlocks the directory, frees `disk` and then calls `cb`,
+ * which may be NULL. `cb` runs on the loop, or at once if the disk was never started. Call it after
+ * raft_close() has called back, after raft_init() has failed, or before disk_start(). After a fatal
+ * error (guard_fail()) the disk must not be closed; it keeps its lock until the process ends. */
 typedef void (*disk_close_cb)(void *ctx);
 void disk_close(struct disk *disk, disk_close_cb cb, void *ctx);
 

@@ -30,12 +30,15 @@
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
 
-#define WATERMARK_MAGIC    0x4B4D5754u /* "TWMK" */
+/* The magic number that begins each record of the watermark file: "TWMK" in ASCII. */
+#define WATERMARK_MAGIC    0x4B4D5754u
 #define WATERMARK_VERSION  2u
 #define WATERMARK_SLOT_LEN 40u
-/* The offset of disk_owner_tag() in a slot. Earlier releases write 0 there and ignore it. */
+/* The byte offset, within a record (slot) of the watermark file, of the tag that identifies the
+ * node which wrote it (disk_owner_tag()). Earlier releases write 0 there and ignore it. */
 #define WATERMARK_TAG_AT 36u
-/* The distance between the two slots, so that each has its own disk block. */
+/* The watermark file holds two records (slots) that are written in turn. This is their distance in
+ * bytes, so that each has its own disk block. */
 #define WATERMARK_SLOT_STEP   4096u
 #define IDENTITY_TEXT_LEN_MAX 512u
 
@@ -304,8 +307,8 @@ enum status disk_identity_store(struct disk *disk, const struct disk_identity *i
 
 /* --- watermark -------------------------------------------------------------------------------- */
 
-/* Encodes one watermark slot: magic, version, sequence number, the two indexes, and a checksum of
- * these. */
+/* Encodes one record (slot) of the watermark file: magic, version, sequence number, the two log
+ * indexes of `watermark`, and a checksum of these. */
 static void watermark_encode(uint64_t sequence, const struct watermark *watermark,
                              uint8_t out_slot[WATERMARK_SLOT_LEN])
 {
@@ -374,8 +377,8 @@ uint64_t disk_watermark(const struct disk *disk)
     return disk->watermark.index;
 }
 
-/* Returns true if the slot's magic and checksum are correct. A slot that was never written is not
- * valid, but not damaged either. */
+/* Returns true if this record (slot) of the watermark file has the right magic and checksum. A slot
+ * that was never written is not valid, but not damaged either. */
 static bool watermark_valid(const uint8_t *slot)
 {
     return bytes_load_u32(slot) == WATERMARK_MAGIC &&
@@ -416,8 +419,8 @@ static enum status watermark_load(struct disk *disk, struct disk_detail *detail)
     return STATUS_OK;
 }
 
-/* Opens and loads the watermark file. A new one is allocated at its full length, so that writing it
- * never needs space. */
+/* Opens and loads the watermark file, which says how far the log is on disk and committed. A new
+ * one is allocated at its full length, so that writing it never needs space. */
 static enum status watermark_open(struct disk *disk, struct disk_detail *detail)
 {
     disk->watermark_fd = openat(disk->dir_fd, "watermark", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
@@ -459,7 +462,8 @@ bool disk_marked(const struct disk *disk, enum disk_mark mark)
     return fstatat(disk->dir_fd, mark_name(mark), &info, 0) == 0 || errno != ENOENT;
 }
 
-/* The file is empty, so that a full disk is no obstacle and no write can tear it. */
+/* Durably sets or clears `mark`, a fact about the log, by creating or removing its file. The file
+ * is empty, so that a full disk is no obstacle and no write can tear it. */
 enum status disk_mark_store(struct disk *disk, enum disk_mark mark, bool set,
                             struct disk_detail *out_detail)
 {
@@ -500,8 +504,9 @@ static int make_dir(const char *dir)
     return code;
 }
 
-/* On btrfs even overwriting a file needs free space, unless the file is NOCOW (`chattr +C`). New
- * files inherit that flag from their directory. Other file systems refuse it, and need none. */
+/* Tries to turn off copy-on-write for the directory `name`. On btrfs even overwriting a file needs
+ * free space, unless the file is NOCOW (`chattr +C`). New files inherit that flag from their
+ * directory. Other file systems refuse it, and need none. */
 static void disable_copy_on_write(int parent_fd, const char *name)
 {
     int fd = openat(parent_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -521,8 +526,8 @@ int disk_lock_fd(const struct disk *disk)
     return disk->lock_fd;
 }
 
-/* Unlocks explicitly, because a forked child may have a copy of the descriptor, which would keep
- * the lock. */
+/* Closes the files and frees `disk`. It unlocks the data directory explicitly, because a forked
+ * child may have a copy of the descriptor, which would keep the lock. */
 void disk_free(struct disk *disk)
 {
     if (disk->lock_fd >= 0) {

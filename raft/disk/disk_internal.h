@@ -17,9 +17,12 @@
 
 enum job_kind {
     JOB_NONE,
-    JOB_WATERMARK,    /* Writes the watermark. This also serves to probe a disk that may hang. */
-    JOB_SPACE,        /* measures the free disk space */
-    JOB_RESERVE_MAKE, /* allocates the reserve file */
+    /* Writes the watermark file, which says how far the log is on disk and committed. The write
+     * also serves to test whether the disk hangs. */
+    JOB_WATERMARK,
+    JOB_SPACE, /* measures the free disk space */
+    /* Allocates the reserve file, which sets space aside for a full disk. */
+    JOB_RESERVE_MAKE,
     JOB_RESERVE_FREE, /* deletes the reserve file, to free space */
     JOB_REMOVE_OLD,   /* removes files that a snapshot has made obsolete */
 };
@@ -45,20 +48,24 @@ struct disk {
     int watermark_fd;
     /* The identity that was loaded or stored. Its node id is 0 until then. */
     struct disk_identity owner;
-    /* The owner tag (disk_owner_tag()) of each watermark slot at startup; 0 if the slot is invalid
-     * or has no tag. */
+    /* For each of the two records (slots) of the watermark file, as read at startup: the tag of the
+     * node that wrote it (disk_owner_tag()); 0 if the record is invalid or has no tag. */
     uint32_t watermark_tags[2];
 
-    struct watermark watermark; /* The watermark that is on disk. */
-    /* The sequence number of the watermark slot that was written last. */
+    /* The current content of the watermark file: how far the log is on disk and committed. */
+    struct watermark watermark;
+    /* The sequence number of the newest record in the watermark file. Each write increments it. */
     uint64_t watermark_sequence;
-    uint64_t noted; /* The index that the next watermark write will store. */
+    /* The highest log index reported as on disk and committed. The next write of the watermark file
+     * stores it. */
+    uint64_t noted;
     /* True if libraft may have closed a segment since the last watermark write. */
     atomic_bool segment_closed;
-    /* Since when the stored watermark has been out of date; 0 if it is current. */
+    /* The time since which the watermark file (how far the log is on disk and committed) has been
+     * out of date; 0 if it is current. */
     uint64_t behind_since_ns;
-    /* The index of the last committed configuration. The watermark is advanced to it without
-     * delay. */
+    /* The index of the last committed configuration. The watermark file (how far the log is on disk
+     * and committed) is advanced to it without the usual delay. */
     uint64_t configuration_index;
 
     bool started;
@@ -74,12 +81,13 @@ struct disk {
     void (*on_pool_done)(struct disk *disk);
     uv_mutex_t failure_mutex;
     uv_async_t failure_async;
-    /* True once a failure was detected. failure_mutex protects it and failure_text. */
+    /* True once a fatal disk failure was detected. Lock failure_mutex to access it. */
     bool failure_met;
     char failure_text[DISK_DETAIL_LEN];
     bool failure_reported;
     uv_thread_t loop_thread;
-    /* True from the first tick on. A pool thread that detects a failure is then blocked. */
+    /* True once disk_tick() has been called. From then on, a pool thread that detects a fatal disk
+     * failure is blocked forever, so that it does no more work. */
     atomic_bool runs;
 
     uv_timer_t close_timer; /* Checks for a hung disk while libraft closes. */
@@ -88,8 +96,8 @@ struct disk {
     unsigned long signs_seen;
     unsigned silent_ms;
 
-    /* libraft's own snapshot_put function, which disk_prune.c wraps. The put fields below describe
-     * the snapshot being stored. */
+    /* libraft's own snapshot_put function, saved here because disk_prune.c replaces it with a
+     * wrapper. */
     int (*raft_snapshot_put)(struct raft_io *io, unsigned trailing,
                              struct raft_io_snapshot_put *req, const struct raft_snapshot *snapshot,
                              raft_io_snapshot_put_cb cb);
@@ -106,14 +114,14 @@ struct disk {
     /* Describes the first old file that the last job could not remove, and why. */
     struct disk_detail retained;
     unsigned retained_count;
-    /* The replacement for a damaged snapshot: while it is being stored (put_sole), once it is
-     * stored (sole), and as passed to the removal job (job_sole). */
+    /* Identifies the snapshot being stored, if it replaces a damaged one. The value moves to `sole`
+     * once it is stored, and to `job_sole` for the job that removes the earlier snapshots. */
     struct sole_snapshot put_sole;
     struct sole_snapshot sole;
     struct sole_snapshot job_sole;
 
-    /* The index of the stored snapshot; and, in snapshot_loss, why it was found unusable, or NULL.
-     * See disk_snapshot_lost(). */
+    /* The log index of the snapshot that should be on disk, as last passed to disk_snapshot_lost();
+     * 0 if there is none. */
     uint64_t snapshot_index;
     const char *snapshot_loss;
     /* The snapshot read that is running in the thread pool, or NULL. */
@@ -136,17 +144,21 @@ struct disk {
     disk_close_cb close_cb;
     void *close_ctx;
 
-    /* The last number given to a write. The numbers identify writes for disk_oldest_write(). */
+    /* A counter that gives each write of the log or the watermark file a unique number, so that the
+     * watchdog can tell when one write hangs (disk_oldest_write()). */
     uint64_t ticket;
-    uint64_t log_ticket; /* The number of libraft's unfinished log write; 0 if there is none. */
+    /* The serial number of libraft's unfinished log write, by which the watchdog detects a hung
+     * disk; 0 if there is no such write. */
+    uint64_t log_ticket;
     unsigned log_in_flight;
-    /* When the current log write began. This and the next three fields feed the metrics and
-     * disk_pace. */
+    /* When the current log write began. It is used to time the write, for the metrics and to detect
+     * a slow disk. */
     uint64_t log_submitted_ns;
     uint64_t log_last_ns;
     uint64_t log_max_ns;
     struct histogram log_writes;
-    /* The number of the unfinished watermark write; 0 if there is none. */
+    /* The serial number of the unfinished write of the watermark file, by which the watchdog
+     * detects a hung disk; 0 if there is no such write. */
     uint64_t probe_ticket;
     bool reserve_present;
     /* True if the reserve file was deleted for lack of space and is not restored yet. */
@@ -182,22 +194,23 @@ void disk_cut_end(struct disk *disk);
  * instead of libraft. */
 void disk_old_init(struct disk *disk);
 
-/* disk_old_remove() runs in the pool, and removes old snapshots and the segments that end before
- * job_keep_from. It returns 0, or -1 with errno if the directory can't be read or synced.
- * disk_old_report() then runs on the loop, and logs any change in which files could not be
- * removed. */
+/* disk_old_remove() runs in the pool, and removes old snapshots and the log segments that end
+ * before the index disk->job_keep_from. It returns 0, or -1 with errno if the directory can't be
+ * read or synced. disk_old_report() then runs on the loop, and logs any change in which files could
+ * not be removed. */
 int disk_old_remove(struct disk *disk);
 void disk_old_report(struct disk *disk);
 
 /* --- disk_files.c */
 
-/* Reports a fatal disk failure to the owner; only the first is reported. Any thread may call it.
- * While the node runs, it never returns to a pool thread, so that no work follows the failed
- * step. */
+/* Reports a fatal disk failure through the on_failure callback; only the first is reported. Any
+ * thread may call it. While the node runs, it never returns to a pool thread, so that no work
+ * follows the failed step. */
 void disk_fail(struct disk *disk, const char *what, const char *why);
 
-/* Durably writes job_watermark to the next slot of the watermark file. The caller sets its `index`;
- * this function computes `closed`. Runs in the pool. Returns 0, or -1 with errno. */
+/* Durably writes disk->job_watermark (how far the log is on disk and committed) over the older of
+ * the watermark file's two records. The caller sets its `index`; this function computes `closed`,
+ * the part that is in closed segments. Runs in the thread pool. Returns 0, or -1 with errno. */
 int disk_watermark_write(struct disk *disk);
 
 /* Stores the path of the raft/ subdirectory, which holds libraft's files, in `out_path`. */
@@ -212,11 +225,12 @@ void disk_free(struct disk *disk);
 
 /* --- disk_owner.c */
 
-/* Returns the tag, derived from the node id, that this node writes into each watermark slot; 0
- * while it has no identity. */
+/* Returns the tag, derived from the node id, that this node writes into each record of the
+ * watermark file to show who wrote it; 0 while it has no identity. */
 uint32_t disk_owner_tag(const struct disk *disk);
 
-/* Returns STATUS_CORRUPT if another node wrote raft/ or the watermark. It changes no file. */
+/* Returns STATUS_CORRUPT if another node wrote the log directory raft/ or the watermark file. It
+ * changes no file. */
 NODISCARD enum status disk_owner_check(const struct disk *disk, struct disk_detail *out_detail);
 
 #endif

@@ -116,7 +116,8 @@ static void name_outside(const struct disk_identity *owner, char out_name[NAME_L
                    owner->cluster.generation);
 }
 
-/* Also syncs a file that exists: the process that made it may have died before its sync. */
+/* Creates the empty file `name` and syncs its directory. It syncs even if the file already exists,
+ * because the process that made it may have died before its own sync. */
 static enum status create_synced(int dir_fd, const char *name, struct disk_detail *detail)
 {
     int fd = openat(dir_fd, name, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);

@@ -8,14 +8,14 @@
 
 #include "fsm/base/alloc.h"
 
-/* A slow write adds this much to the score and a quick one subtracts 1, so a disk on which every
- * other write is slow counts as slow. */
+/* The disk counts as slow once a score reaches SCORE_MAX. A slow log write adds this much to the
+ * score and a quick one subtracts 1, so the score rises even if only every other write is slow. */
 #define SCORE_PER_SLOW_WRITE 2u
 #define SCORE_MAX            6u
 #define PROBLEM_LEN          96u
 
-/* The most time that one tick counts. A longer gap means that the process was paused, and its work
- * with it. */
+/* The most time that one tick adds to the measured duration of disk work. A longer gap between
+ * ticks means that the whole process was paused, which is not the disk's fault. */
 #define STEP_NS_MAX (500 * NS_PER_MS)
 
 struct disk_pace {

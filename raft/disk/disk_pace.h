@@ -24,7 +24,7 @@ enum disk_work {
     DISK_WORK_SNAPSHOT_STORE,
     DISK_WORK_SNAPSHOT_READ,
     DISK_WORK_TRUNCATE,
-    /* Managing the reserve, measuring the free space, or removing old files. */
+    /* Creating or deleting the reserve file, measuring the free space, or removing old files. */
     DISK_WORK_UPKEEP,
     DISK_WORK_SCAN,
     DISK_WORK_COUNT,
@@ -38,11 +38,12 @@ void disk_pace_destroy(struct disk_pace *pace);
 /* Records that a write to the log has completed after `took_ns`. */
 void disk_pace_note_write(struct disk_pace *pace, uint64_t took_ns);
 
-/* Updates the timers at each tick; `busy` says which kinds of work are in progress. Returns true if
- * a problem has begun or ended. */
+/* Measures how long each kind of disk work has been running; call it at each tick. `busy` says
+ * which kinds are in progress. Returns true if a problem (slow writes or hanging work) has begun or
+ * ended. */
 bool disk_pace_tick(struct disk_pace *pace, uint64_t now_ns, const bool busy[DISK_WORK_COUNT]);
 
-/* True while entries reach the log too late for this node to lead. */
+/* Returns true while this node's log writes are so slow that it should not be the leader. */
 bool disk_pace_is_slow(const struct disk_pace *pace);
 
 /* Returns a sentence that describes slow writes or hanging work, or NULL if there is neither. The

@@ -9,8 +9,8 @@
 
 struct disk_retries;
 
-/* Creates the record of failing tasks. It borrows `options`, to log through on_report. Aborts if
- * memory runs out. */
+/* Creates the object that tracks which background disk tasks are failing and being retried. It
+ * borrows `options`, to log through on_report. Aborts if memory runs out. */
 struct disk_retries *disk_retries_create(const struct disk_options *options);
 void disk_retries_destroy(struct disk_retries *retries);
 

@@ -82,9 +82,9 @@ void disk_snapshot_remove_temp(const struct disk *disk)
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-/* Writes a snapshot's data (one part) or its .meta file (two parts) to a temporary file. It closes
- * the file itself, because NFS reports errors on close; libraft only passes the descriptor on or
- * closes it. */
+/* Writes a snapshot's data (one buffer in `parts`) or its .meta file (two buffers) to a temporary
+ * file. It closes the file itself, because NFS reports errors on close; libraft only passes the
+ * descriptor on or closes it. */
 __attribute__((used)) int on_create_temp(const char *dir, struct raft_buffer *parts, unsigned count,
                                          int *out_fd, char *errmsg)
 {
@@ -167,8 +167,8 @@ static int store_failed(const char *what, const char *name, int error, char *err
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
-/* Replaces libraft's snapshot_get: reads the newest snapshot in the pool. The guard asks for one at
- * a time. */
+/* Replaces libraft's snapshot_get: reads the newest snapshot in the thread pool. Only one read is
+ * requested at a time. */
 static int get_snapshot(struct raft_io *io, struct raft_io_snapshot_get *request,
                         raft_io_snapshot_get_cb cb)
 {

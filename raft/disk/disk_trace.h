@@ -10,7 +10,8 @@
 
 enum trace_kind {
     TRACE_KIND_FAILURE, /* A disk operation failed, and libraft would continue regardless. */
-    /* A log write failed, and libraft would retry it in a way that crashes (L6). */
+    /* A log write failed, and libraft would retry it in a way that crashes (L6 in
+     * docs/libraft.md). */
     TRACE_KIND_WRITE_FAILURE,
     /* A snapshot file could not be created. Libraft retries forever. */
     TRACE_KIND_SNAPSHOT_RETRY,
@@ -18,7 +19,7 @@ enum trace_kind {
     /* Storing a snapshot failed. The trace has only an error number, so the reason comes from
      * last_error.h. */
     TRACE_KIND_SNAPSHOT_FAILURE,
-    /* A segment could not be created, and libraft will retry. This and SEGMENT_MADE arrive on the
+    /* A segment could not be created, and libraft will retry. This trace message arrives on the
      * loop thread. */
     TRACE_KIND_SEGMENT_RETRY,
     TRACE_KIND_SEGMENT_MADE,
@@ -28,7 +29,7 @@ enum trace_kind {
     TRACE_KIND_SEGMENT_CLOSED,
     /* This pool thread is about to list or truncate segments, as part of a log truncation. */
     TRACE_KIND_SEGMENT_CUT,
-    /* A log truncation has begun. This and CUT_ENDED arrive on the loop thread. */
+    /* A log truncation has begun. This trace message arrives on the loop thread. */
     TRACE_KIND_CUT_BEGUN,
     TRACE_KIND_CUT_ENDED,
 };
@@ -40,8 +41,8 @@ struct trace_place {
     const char *what; /* What has happened, as a phrase for log messages. */
 };
 
-/* Returns the known place in libraft that emitted this trace message, or NULL if the message does
- * not matter to the disk. Any thread may call it. */
+/* Looks up a libraft trace message in the table of messages that reveal disk work or disk failures.
+ * Returns the table's entry, or NULL for any other message. Any thread may call it. */
 const struct trace_place *trace_place_find(const struct raft_tracer_info *info);
 
 #endif

@@ -17,8 +17,9 @@
 #include "fsm/base/list.h"
 #include "raft/disk/disk_internal.h"
 
-/* The wrappers that the linker substitutes, and the original functions. libraft's structs are
- * private, hence the void pointers. */
+/* The linker redirects libraft's calls that truncate and list segments to the on_ wrappers, which
+ * report failures. The real_ functions are the originals. libraft's structs are private, hence the
+ * void pointers. */
 int on_cut(void *uv, void *segment, raft_index index) __asm__("__wrap_uvSegmentTruncate");
 int real_cut(void *uv, void *segment, raft_index index) __asm__("__real_uvSegmentTruncate");
 int on_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
@@ -26,8 +27,8 @@ int on_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
 int real_scan(uv_loop_t *loop, uv_fs_t *request, const char *path, int flags,
               uv_fs_cb cb) __asm__("__real_uv_fs_scandir");
 
-/* The disk whose log this thread is truncating. The tracer sets it just before a wrapped call,
- * which clears it. */
+/* The disk whose log this thread is truncating. disk_cut_begin() sets it just before libraft lists
+ * or truncates segments; the wrapper of that call reports any error to this disk and clears it. */
 static _Thread_local struct disk *cut_disk;
 
 static void end_call(int code, const char *why)
@@ -60,8 +61,9 @@ void disk_cut_begin(struct disk *disk)
     cut_disk = disk;
 }
 
-/* Libraft traces this before it starts the next truncation or write, so closing here keeps those
- * from starting. Libraft never completes its close inside the call. */
+/* Notes that a log truncation has ended, and starts a close that was waiting for it. Libraft
+ * reports the end before it starts the next truncation or write, so closing here keeps those from
+ * starting. Libraft never completes its close inside this call. */
 void disk_cut_end(struct disk *disk)
 {
     disk->cutting = false;

@@ -37,17 +37,20 @@ struct file_lens {
     size_t count;
 };
 
-/* The state of the scans. While one runs, only its pool thread may touch this. */
+/* The state of the periodic scans that detect lost files in the data directory. While a scan runs,
+ * only its pool thread may touch this struct. */
 struct scan {
     struct watermark stored; /* How far the log was known to be stored when the scan began. */
     /* The index of the snapshot that was known to be stored when the scan began. */
     uint64_t snapshot_index;
     bool lasting_seen[LASTING_COUNT];
-    /* The number of an open segment that is known to have entries; 0 if none is known. */
+    /* The N in the name open-N of a log segment that is still being written and is known to have
+     * entries; 0 if none is known. */
     uint64_t written_counter;
-    unsigned log_misses; /* scans in a row that did not find the whole log */
+    /* How many scans in a row found a part of the stored log missing from the directory. */
+    unsigned log_misses;
     unsigned snapshot_misses;
-    /* Scans in a row that could not list raft/. list_failure has the last reason. */
+    /* How many scans in a row could not list the log directory raft/. */
     unsigned list_failures;
     struct disk_detail list_failure;
     struct file_lens lens;      /* The file lengths that the previous scan recorded. */

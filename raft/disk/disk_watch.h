@@ -20,18 +20,20 @@
 struct disk;
 struct disk_watch;
 
-/* The interval between two scans while the log grows (BUSY) and while it does not (IDLE). */
+/* The interval between two scans for lost files in the data directory: DISK_WATCH_BUSY_NS while the
+ * log grows, and DISK_WATCH_IDLE_NS while it does not. */
 #define DISK_WATCH_BUSY_NS 250000000ull
 #define DISK_WATCH_IDLE_NS 2000000000ull
 
-/* Creates the watch for `disk`, which it borrows and whose loop must be set. Returns NULL with
- * errno if raft/ can't be opened. */
+/* Creates the watch, which periodically scans the data directory for lost files. It borrows `disk`,
+ * whose loop must be set. Returns NULL with errno if raft/ can't be opened. */
 struct disk_watch *disk_watch_create(struct disk *disk);
 
 /* Frees the watch. No scan may be running. */
 void disk_watch_destroy(struct disk_watch *watch);
 
-/* Starts a scan if one is due. At its end the watch calls the disk's on_pool_done. */
+/* Starts a scan for lost files in the thread pool, if one is due. When the scan ends, the watch
+ * calls the disk's on_pool_done callback. */
 void disk_watch_tick(struct disk_watch *watch, uint64_t now_ns);
 bool disk_watch_scanning(const struct disk_watch *watch);
 

@@ -284,8 +284,8 @@ static void check_report(const struct check *check, const char *done, const stru
     }
 }
 
-/* Removes a file as planned. A failure is an error unless the step is harmless, because libraft
- * would take the file for a part of the log. */
+/* Removes a file as planned. A failure is an error unless step->harmless says that libraft ignores
+ * the file; otherwise libraft would take the file for a part of the log. */
 static enum status carry_out_unlink(struct check *check, const struct step *step,
                                     const char **out_done)
 {

@@ -52,7 +52,9 @@ struct fsck_options {
     void *ctx;
     /* The log must reach this index, up to which it was on disk and committed; 0 if unknown. */
     uint64_t watermark;
-    uint64_t closed; /* The snapshot and the closed segments must reach this index. */
+    /* The snapshot and the closed (completely written) segment files must cover the log up to this
+     * index; otherwise files were lost. */
+    uint64_t closed;
     /* The longest damaged tail, in bytes, that may be cut off; 0 for DISK_WRITE_LEN_MAX. */
     size_t write_len_max;
     /* The size at which open segments are allocated, so a shorter one was truncated; 0 if

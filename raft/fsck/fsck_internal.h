@@ -18,7 +18,7 @@ struct segment {
     /* True if the segment is not part of the log: it will be removed, or libraft skips it. */
     bool dropped;
     uint64_t counter; /* For an open segment, the N in its name open-N. */
-    /* For a closed segment, its first index according to its name; `last` is its last. */
+    /* For a closed segment, the index of its first entry, according to its file name. */
     uint64_t first;
     uint64_t last;
 };

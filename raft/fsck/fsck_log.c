@@ -20,8 +20,8 @@
 struct segment_scan {
     uint64_t count;   /* The number of entries in the intact batches. */
     size_t valid_len; /* The offset at which the last intact batch ends. */
-    /* The damaged bytes after valid_len: up to the last non-zero byte of an open segment, or to the
-     * end of a closed one. */
+    /* How many damaged bytes follow the last intact batch of entries: up to the last non-zero byte
+     * of an open segment, or to the end of a closed one. */
     size_t damage_len;
     bool damaged;
     bool truncated; /* True for an open segment that is shorter than its allocated size. */
@@ -30,8 +30,8 @@ struct segment_scan {
 
 /* --- one segment ------------------------------------------------------------------------------ */
 
-/* Returns the length of the intact batch at `offset`, or 0 with a reason in *out_why if there is
- * none. */
+/* Returns the length in bytes of the intact batch (a checksummed group of entries) at `offset`, or
+ * 0 with a reason in *out_why if there is none. */
 static size_t batch_len(const struct content *content, size_t offset, const char **out_why)
 {
     const uint8_t *batch = content->base + offset;
@@ -239,8 +239,9 @@ static enum status choose_closed(struct check *check, uint64_t *out_end)
     return STATUS_OK;
 }
 
-/* Returns STATUS_CORRUPT if closed segments that the watermark records are missing before an open
- * one. Libraft would number the open segment's entries from whatever remains. */
+/* Returns STATUS_CORRUPT if closed segments are missing before an open one: they end at the index
+ * `closed_end`, but the watermark file records that they reached further. Libraft would give the
+ * open segment's entries wrong indexes, counting on from whatever remains. */
 static enum status expect_closed(struct check *check, uint64_t closed_end)
 {
     uint64_t end = max_u64(closed_end, check->state.snapshot_index);
@@ -277,8 +278,8 @@ enum status check_data_follows(struct check *check, size_t from, bool *out_follo
     return STATUS_OK;
 }
 
-/* Handles damage in the segment at position `idx`, after the entry `end`. If the damage is a tail,
- * plans to cut it off; otherwise returns STATUS_CORRUPT. */
+/* Handles damage in the segment at position `idx`, after the entry `end`. If the damage can be a
+ * torn write at the end of the log, plans to cut it off; otherwise returns STATUS_CORRUPT. */
 static enum status classify_damage(struct check *check, size_t idx, const struct segment_scan *scan,
                                    uint64_t end)
 {
@@ -377,8 +378,9 @@ static enum status read_segment(struct check *check, size_t idx, uint64_t *next)
     return STATUS_OK;
 }
 
-/* Reports, with STATUS_CORRUPT, a log whose batches are intact but that ends before the watermark.
- * It was truncated between two batches, or a segment is missing. */
+/* Reports, with STATUS_CORRUPT, a log whose batches are intact but that ends before the watermark
+ * (the index up to which it was known to be on disk). It was truncated between two batches, or a
+ * segment is missing. */
 static enum status refuse_short_log(struct check *check)
 {
     char where[NAME_LEN_MAX + 32] = "";

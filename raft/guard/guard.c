@@ -28,8 +28,8 @@
 #include "fsm/base/units.h"
 #include "raft/guard/status_map.h"
 
-/* The most time that one call of guard_watch() counts against the disk. A longer gap between calls
- * means that this process stalled. */
+/* The most time that one call of the disk watchdog, guard_watch(), adds to the age of an unfinished
+ * write. A longer gap between calls means that this process stalled, not the disk. */
 #define WATCH_STEP_NS_MAX 200000000u
 
 void *guard_alloc(size_t len)
@@ -54,7 +54,8 @@ void guard_fail(struct guard *guard, enum status status, const char *detail)
                             detail != NULL ? detail : status_text(status));
 }
 
-/* The message names `what` failed, and includes libraft's and the backend's error strings. */
+/* Stops the node because the disk operation `what` failed with libraft's error `code`. The fatal
+ * message includes libraft's and the backend's error strings. */
 void guard_fail_io(struct guard *guard, int code, const char *what)
 {
     char detail[RAFT_ERRMSG_BUF_SIZE + 128];
@@ -166,8 +167,8 @@ static int guard_io_random(struct raft_io *io, int min, int max)
     return guard->backend->random(guard->backend, min, max);
 }
 
-/* Completes the parked appends and snapshot writes with RAFT_CANCELED. The guard withheld them from
- * libraft after it failed. */
+/* Completes, with RAFT_CANCELED, the appends and snapshot writes whose completion the guard has
+ * withheld from libraft since a fatal error. */
 static void guard_cancel_parked(struct guard *guard)
 {
     struct list *link;

@@ -100,8 +100,8 @@ enum guard_workaround {
 #define GUARD_SNAPSHOT_PAUSE_MS 1000u
 /* After the leader is lost, voters campaign in the order of their ids, this far apart. */
 #define GUARD_CAMPAIGN_STEP_NS 20000000ull
-/* How many election timeouts a reluctant node lets pass, so that another node can win, before it
- * campaigns itself. */
+/* How many election timeouts a node that should not lead (guard_set_reluctant()) lets pass, so that
+ * another node can win, before it campaigns itself. */
 #define GUARD_RELUCTANT_ROUNDS 4u
 /* A follower that has not answered for this many ticks is sent its unacknowledged entries again. */
 #define GUARD_SILENT_TICKS 10u
@@ -126,7 +126,8 @@ struct guard_options {
     void *ctx;
     /* The index up to which this node's log was known to be committed before the restart. */
     raft_index committed_index;
-    /* If true, the owner calls guard_tick(); otherwise the backend's timer does. */
+    /* If true, the guard's user drives libraft's periodic tick by calling guard_tick(); otherwise
+     * the backend's timer drives it. */
     bool owner_ticks;
     uint64_t disk_stall_ns_max;
     unsigned snapshot_pause_ms;
@@ -143,15 +144,15 @@ struct guard_stats {
     uint64_t messages_split;
     /* Received snapshots that were dropped while one was being taken or installed (L3, L4). */
     uint64_t snapshots_refused;
-    /* Snapshots that were not sent because the peer was just being sent one, or had just been
-     * (L4). */
+    /* Snapshots that were not sent because a transfer to that peer was in progress or had just
+     * ended (L4). */
     uint64_t snapshots_spared;
     uint64_t terms_corrected; /* Outgoing snapshots whose last term was corrected (L5). */
     /* Snapshots that were not stored because they held an outdated configuration; libraft takes
      * them again. */
     uint64_t snapshots_delayed;
-    /* Times that libraft wanted to send a snapshot and was given an empty one, as after a failed
-     * read. */
+    /* How often libraft asked to read the snapshot for a peer and the guard answered with an empty
+     * one, which is never sent. That happens after a failed read, for example. */
     uint64_t snapshots_unread;
     /* Late AppendEntries rejections that were dropped or corrected (L10). */
     uint64_t rejections_late;
@@ -163,7 +164,8 @@ struct guard_stats {
     uint64_t votes_ignored;
     /* Pre-vote refusals into which the guard put this node's higher term. */
     uint64_t terms_sent;
-    /* Turns in which the leader sent followers an empty AppendEntries to announce a commit. */
+    /* Event loop iterations in which the leader sent followers an empty AppendEntries to announce a
+     * commit. */
     uint64_t commits_notified;
 };
 
@@ -172,8 +174,9 @@ struct guard;
 /* Sets `options` to the defaults. The caller must still set the callbacks. */
 void guard_options_init(struct guard_options *options);
 
-/* Creates a guard in front of `backend`. The guard borrows the backend, calls its functions and
- * sets its `data`. Aborts if memory runs out. */
+/* Creates a guard: a raft_io layer between libraft and its disk `backend` that works around
+ * libraft's defects. The guard borrows the backend, calls its functions and sets its `data`. Aborts
+ * if memory runs out. */
 struct guard *guard_create(struct raft_io *backend, const struct guard_options *options);
 
 /* Frees the guard, after raft_close() has called back or raft_init() has failed. A guard that
@@ -186,7 +189,7 @@ struct raft_io *guard_io(struct guard *guard);
 bool guard_failed(const struct guard *guard);
 const struct guard_stats *guard_stats(const struct guard *guard);
 
-/* Stops the node for an error that the owner detected, such as a failed restore or apply, an
+/* Stops the node for an error that the caller detected, such as a failed restore or apply, an
  * unexpected error from raft_apply(), or a disk failure. Calls on_fatal unless the guard has
  * already failed. `detail` may be NULL. */
 void guard_fail(struct guard *guard, enum status status, const char *detail);
@@ -212,19 +215,19 @@ void guard_snapshot_done(struct guard *guard, raft_id peer);
 void guard_keep_snapshot_data(struct guard *guard);
 
 /* Completes libraft's send requests, and starts any snapshot read or write that is waiting. Call it
- * at the end of each loop turn, after the turn's proposals. */
+ * at the end of each event loop iteration, after that iteration's proposals. */
 void guard_end_turn(struct guard *guard);
 
 /* If this leader's commit index has advanced, sends an empty AppendEntries to each follower that
  * does not know yet, instead of waiting for the next tick. Returns true if it sent any. Call it at
- * the end of a turn, before guard_end_turn(). */
+ * the end of an event loop iteration, before guard_end_turn(). */
 bool guard_notify_commit(struct guard *guard);
 
 /* Call this when the node has become leader, before it proposes anything. If it is the only voter,
- * the guard moves it to a new term. */
+ * the guard moves it to a new term, since libraft would let it lead again in its old one. */
 void guard_lead(struct guard *guard);
 
-/* Run libraft's tick now, as its timer would. */
+/* Runs libraft's periodic tick (heartbeats and election timeouts) now, as its timer would. */
 void guard_tick(struct guard *guard);
 
 /* The disk watchdog; call it at every tick. `oldest_write` identifies the oldest unfinished disk
@@ -246,8 +249,9 @@ raft_index guard_durable_index(struct guard *guard);
  * restart. */
 raft_index guard_committed_index(const struct guard *guard);
 
-/* These return the term and the fingerprint (log_history.h) of the entry at `index`, or 0 if it is
- * not known. */
+/* guard_entry_term() returns the term of the log entry at `index`, and the next function its
+ * fingerprint (a hash that tells entries apart, log_history.h). Both return 0 if it is not
+ * known. */
 raft_term guard_entry_term(const struct guard *guard, raft_index index);
 uint32_t guard_fingerprint(const struct guard *guard, raft_index index);
 
@@ -258,12 +262,12 @@ NODISCARD int guard_assign(struct guard *guard, struct raft_change *request, raf
 
 /* Notifies the guard that the link to `peer` broke or went silent. If `peer` is this node's leader,
  * the node forgets it at once, so that it grants other nodes' pre-votes. Returns true if, in
- * addition, this node is a voter; the owner then calls guard_campaign() after *out_delay_ns.
+ * addition, this node is a voter; the caller then calls guard_campaign() after *out_delay_ns.
  * Returns false in all other cases, including a second broken link before a new leader is known. */
 bool guard_leader_link_lost(struct guard *guard, raft_id peer, uint64_t *out_delay_ns);
 
-/* Notifies the guard that the link to `peer` broke, so entries already sent may be lost and must
- * not be omitted as repeats. */
+/* Notifies the guard that the link to `peer` broke, so entries already sent may be lost. The guard,
+ * which normally keeps libraft from sending an entry twice, lets them be sent again. */
 void guard_link_lost(struct guard *guard, raft_id peer);
 
 /* Starts an election now, beginning with a pre-vote, if this node is a voting follower without a

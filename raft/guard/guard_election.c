@@ -17,11 +17,11 @@ int guard_assign(struct guard *guard, struct raft_change *request, raft_id id, i
     return code;
 }
 
-/* A sole voter leads without an election, and thus in its old term. Standbys may hold an entry of
- * that term that was sent before it reached the leader's own disk. If the leader wrote another
- * entry with the same index and term, they would keep theirs and diverge permanently. The leader
- * also votes for itself in the new term, because a node that it was just promoting could ask for
- * that vote. */
+/* Moves a new leader that is the only voter to a new term. Libraft lets it lead without an
+ * election, and thus in its old term. Standbys may hold an entry of that term that was sent before
+ * it reached the leader's own disk. If the leader wrote another entry with the same index and term,
+ * they would keep theirs and diverge permanently. The leader also votes for itself in the new term,
+ * because a node that it was just promoting could ask for that vote. */
 void guard_lead(struct guard *guard)
 {
     struct raft *raft = guard_raft(guard);
@@ -123,8 +123,9 @@ void guard_set_reluctant(struct guard *guard, bool reluctant)
     guard->rounds_missed = 0;
 }
 
-/* Restarts the election timer instead of letting it expire. An expired timer would also make a
- * follower forget its leader, so this does the same: other nodes may need this node's vote. */
+/* On a node that should not lead, restarts the election timer instead of letting it expire. A
+ * follower also forgets its leader, as it would on expiry, because other nodes may need its
+ * vote. */
 void guard_put_off_election(struct guard *guard)
 {
     struct raft *raft = guard_raft(guard);

@@ -12,7 +12,7 @@
 /* Wraps one of libraft's append requests while the backend writes the entries. */
 struct guard_append {
     struct list link;
-    /* The request that the guard passes to the backend; `outer` is libraft's. */
+    /* The append request that the guard passes to the disk backend in place of libraft's own. */
     struct raft_io_append inner;
     struct raft_io_append *outer;
     struct guard *guard;
@@ -36,7 +36,8 @@ struct guard_put {
     raft_index install_index;
     const struct raft_snapshot *snapshot; /* The snapshot to store, borrowed from libraft. */
     unsigned trailing;
-    bool held; /* True while the write waits for the owner to finish encoding the snapshot. */
+    /* True while the write waits for the replica to finish encoding the snapshot. */
+    bool held;
     bool parked;
 };
 
@@ -60,13 +61,15 @@ struct guard_peer {
     /* The last AppendEntries sent to this peer, turned into an empty follow-up: it has no entries,
      * and prev_log_index and prev_log_term name the last entry sent. */
     struct raft_append_entries sent;
-    /* From this tick on, entries that the peer was already sent may be sent again. */
+    /* The guard keeps libraft from sending this peer the same entries twice until its tick counter
+     * reaches this value. */
     uint64_t repeat_tick;
     /* The last index that the peer had been sent when entries were last resent to it. */
     raft_index repeated_index;
     bool link_new; /* True if the peer has acknowledged nothing since its link last broke. */
-    /* From this tick on, a rejection below the peer's match index counts as lost entries rather
-     * than as a late message; 0 if there was no such rejection. */
+    /* Set when the peer rejects entries that it had acknowledged. If it still does so once the
+     * guard's tick counter reaches this value, it has lost entries; before that, the rejection may
+     * just be a late message. 0 if there was no such rejection. */
     uint64_t suspected_tick;
 };
 
@@ -81,7 +84,8 @@ struct guard {
     raft_io_recv_cb recv;
     raft_io_close_cb close_cb;
 
-    /* Send requests that were handled. Their callbacks run at the end of the turn. */
+    /* libraft's send requests whose message was passed on or dropped. Their completion callbacks
+     * run at the end of the event loop iteration. */
     struct raft_io_send **sends;
     size_t send_count;
     size_t send_cap;
@@ -92,7 +96,8 @@ struct guard {
     raft_index next_index;      /* The index that the next appended entry will get. */
     raft_index persisted_index; /* The log is on disk, without a gap, up to this index. */
     raft_index durable_index;
-    /* The fingerprints of recent log entries, owned by the guard. */
+    /* Fingerprints (hashes) of recent log entries, for comparing this log with a peer's. Owned by
+     * the guard. */
     struct log_history *history;
 
     struct list puts;
@@ -103,7 +108,9 @@ struct guard {
     struct list gets;
     size_t get_count;
     struct guard_get *get_running;
-    bool get_parked; /* True if the read in get_running completed after the guard failed. */
+    /* True if the running snapshot read completed after a fatal error, so that the guard withholds
+     * its completion from libraft. */
+    bool get_parked;
     raft_time get_not_before;
 
     uint64_t ticks; /* How many of libraft's ticks have run since the start. */
@@ -115,12 +122,12 @@ struct guard {
     bool commit_notice;
     raft_time answered_ms; /* When this node last sent an AppendEntries result. */
 
-    /* True while libraft handles a follower's rejection. Entries that it sends then are needed, and
-     * are not omitted as repeats. */
+    /* True while libraft handles a follower's rejection. The follower needs the entries that
+     * libraft sends in response, so the guard passes them on even if they were sent before. */
     bool rejected;
 
-    /* True while libraft turns a loaded snapshot into a message. The next fields describe that
-     * snapshot. */
+    /* True while libraft builds an InstallSnapshot message from a snapshot that was just read from
+     * the disk. */
     bool loaded;
     bool loaded_nothing;
     raft_index loaded_wanted_index;
@@ -128,7 +135,8 @@ struct guard {
     raft_term loaded_term;
 
     bool reluctant;
-    /* How many election timeouts in a row this reluctant node has let pass without a leader. */
+    /* How many election timeouts in a row this node has let pass without a leader and without
+     * campaigning, because it should not lead (guard_set_reluctant()). */
     unsigned rounds_missed;
 
     raft_index commit_notified;
@@ -190,7 +198,8 @@ int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_
 int guard_io_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *req,
                           raft_io_snapshot_get_cb cb);
 
-/* Starts the write of a snapshot that was held back for encoding, if it is now complete. */
+/* Starts to write a snapshot that had to wait until the table was fully encoded, if the encoding is
+ * now complete. */
 void guard_serve_puts(struct guard *guard);
 
 /* Completes a snapshot read with an empty snapshot, in place of an error. The guard drops the
@@ -213,8 +222,8 @@ struct guard_peer *guard_peer(struct guard *guard, raft_id id);
 
 /* --- guard_election.c */
 
-/* Called before each tick. Postpones a reluctant node's election by restarting its timer, at most
- * GUARD_RELUCTANT_ROUNDS times in a row. */
+/* Called before each tick. If this node should not lead (guard_set_reluctant()), postpones its
+ * election by restarting its timer, at most GUARD_RELUCTANT_ROUNDS times in a row. */
 void guard_put_off_election(struct guard *guard);
 
 /* --- guard_progress.c */

@@ -90,8 +90,8 @@ int guard_io_append(struct raft_io *io, struct raft_io_append *req,
     return 0;
 }
 
-/* Appends in progress are shortened too, so that their completion does not count removed entries as
- * stored. */
+/* Updates the guard's bookkeeping for a log that loses its entries from `index` on. Appends in
+ * progress are shortened too, so that their completion does not count removed entries as stored. */
 void guard_forget_entries(struct guard *guard, raft_index index)
 {
     struct list *link;
@@ -191,8 +191,9 @@ size_t guard_pending_len(const struct guard *guard)
     return guard->pending_len;
 }
 
-/* Must not be called inside a step of libraft, where the commit index may already count entries
- * that are about to replace stored ones. */
+/* Returns the highest index that is both committed and on this node's disk. Must not be called from
+ * inside libraft, where the commit index may already count entries that are about to replace stored
+ * ones. */
 raft_index guard_durable_index(struct guard *guard)
 {
     const struct raft *raft = guard_raft(guard);

@@ -11,8 +11,9 @@
 
 #define PROGRESS_PROBE 0u
 
-/* Rejections that are merely late (L10) arrive close together. One that still arrives this many
- * ticks after the first means that the follower has lost entries. */
+/* A follower may reject entries that it had acknowledged. Such rejections that are merely delayed
+ * messages (L10) arrive close together. One that still arrives this many ticks after the first
+ * means that the follower has lost entries. */
 #define LATE_TICKS_MAX 2u
 
 /* A copy of libraft's private struct (progress.h) in which a leader tracks replication to one

@@ -23,8 +23,9 @@ void guard_message_clear(struct raft_message *message)
     }
 }
 
-/* Each record of libraft's trail stands for a run of entries of one term, and holds the index of
- * the run's last entry. */
+/* Returns the term of the entry at `index`, or 0 if it is not in the log. Each record of `trail`,
+ * libraft's summary of the log, stands for a run of entries of one term, and holds the index of the
+ * run's last entry. */
 raft_term guard_term_at(const struct raft_trail *trail, raft_index index)
 {
     if (index > trail->offset) {
@@ -286,7 +287,7 @@ static bool guard_receive_result(struct guard *guard, struct raft_message *messa
     return true;
 }
 
-/* The result points into libraft's configuration. */
+/* Returns this node's record in libraft's current configuration, or NULL if it is not a member. */
 struct raft_server *guard_self(const struct raft *raft)
 {
     for (unsigned idx = 0; idx < raft->configuration.n; idx++) {

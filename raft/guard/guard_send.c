@@ -7,8 +7,9 @@
 
 #include "fsm/base/alloc.h"
 
-/* A follower does not answer a commit notice within this time of its last answer. It is far less
- * than a tick, after which the leader would consider the follower silent. */
+/* A follower does not answer a commit notice (an empty AppendEntries that only advances the commit
+ * index) within this time of its last answer. It is far less than a tick, after which the leader
+ * would consider the follower silent. */
 #define ANSWER_FRESH_MS 5u
 
 void guard_link_lost(struct guard *guard, raft_id peer_id)
@@ -133,9 +134,10 @@ static void guard_note_sent(struct guard *guard, const struct raft_message *mess
     sent->n_entries = 0;
 }
 
-/* The guard builds the messages itself. A tick with a heartbeat timeout of 0 would make libraft
- * send them, but with each commit it would also resend everything that a lagging or unreachable
- * follower lacks. */
+/* Sends an empty AppendEntries to each follower that does not know the new commit index yet, and
+ * returns true if it sent any. The guard builds the messages itself. A tick with a heartbeat
+ * timeout of 0 would make libraft send them, but with each commit it would also resend everything
+ * that a lagging or unreachable follower lacks. */
 bool guard_notify_commit(struct guard *guard)
 {
     struct raft *raft = guard_raft(guard);
@@ -170,9 +172,10 @@ bool guard_notify_commit(struct guard *guard)
     return notified;
 }
 
-/* Returns true if this answer to a commit notice can be omitted, because the leader got another
- * answer just now. It would only show that this node is alive, and wake the leader after each
- * entry. Stored entries are acknowledged when their write completes. */
+/* Returns true if this follower's answer to a commit notice (an empty AppendEntries that only
+ * advances the commit index) can be omitted, because the leader got another answer just now. It
+ * would only show that this node is alive, and wake the leader after each entry. Stored entries are
+ * acknowledged when their write completes. */
 static bool guard_answer_is_needless(struct guard *guard, const struct raft_message *message)
 {
     raft_time now = guard->backend->time(guard->backend);
@@ -249,8 +252,8 @@ void guard_flush_sends(struct guard *guard, int status)
     guard->send_count = 0;
 }
 
-/* The message is part of libraft's send request, which frees the data when it completes. Clearing
- * the pointer prevents that. */
+/* Gives the caller ownership of the data of the InstallSnapshot being sent. Libraft would free that
+ * data when its send request completes, so this clears libraft's pointer to it. */
 void guard_keep_snapshot_data(struct guard *guard)
 {
     CHECK(guard->sent_data != NULL);

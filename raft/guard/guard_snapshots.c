@@ -92,7 +92,8 @@ int guard_io_snapshot_put(struct raft_io *io, unsigned trailing, struct raft_io_
     return 0;
 }
 
-/* Libraft stores one snapshot at a time, so only the first request can be waiting. */
+/* Starts to write a snapshot that had to wait until the table was fully encoded, if it now is.
+ * Libraft stores one snapshot at a time, so only the first request can be waiting. */
 void guard_serve_puts(struct guard *guard)
 {
     struct list *link = list_first(&guard->puts);
@@ -120,8 +121,8 @@ static void guard_get_answer(struct guard *guard, struct guard_get *get,
     guard->loaded = false;
 }
 
-/* An error would make libraft free memory that it never initialised (L5), so it gets an empty
- * snapshot instead. */
+/* Completes a snapshot read with an empty snapshot, which is never sent, in place of an error. An
+ * error would make libraft free memory that it never initialised (L5). */
 void guard_get_answer_empty(struct guard *guard, struct guard_get *get)
 {
     struct raft_snapshot *snapshot = raft_calloc(1, sizeof(*snapshot));
@@ -169,8 +170,9 @@ static void on_get_done(struct raft_io_snapshot_get *inner, struct raft_snapshot
     guard_get_answer(guard, get, snapshot, false);
 }
 
-/* Queues a request to read the snapshot. The read starts only at the end of the turn, because
- * libraft asks again and again (L4) and each request would read the whole snapshot. */
+/* Queues a request to read the snapshot. The read starts only at the end of the event loop
+ * iteration, because libraft asks again and again (L4) and each request would read the whole
+ * snapshot. */
 int guard_io_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *req,
                           raft_io_snapshot_get_cb cb)
 {

@@ -13,13 +13,15 @@
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
 
-/* A fingerprint covers this byte range of an entry: from after the magic and the checksum to the
- * end of the header (command_codec.c). */
+/* A fingerprint (a hash that tells log entries apart) covers the bytes [COVERED_FROM, COVERED_TO)
+ * of an entry: from after the magic and the checksum to the end of the header (command_codec.c). */
 #define COVERED_FROM 8u
 #define COVERED_TO   24u
 
 struct log_history {
-    raft_index first; /* Fingerprints are known for the indexes in [first, next). */
+    /* The lowest log index whose fingerprint (hash of the entry) is kept. The kept indexes are
+     * [first, next). */
+    raft_index first;
     raft_index next;
     uint32_t fingerprints[LOG_HISTORY_ENTRIES];
 };

@@ -12,23 +12,25 @@
 #include <raft.h>
 #include <stdint.h>
 
-/* How many fingerprints are kept: four times the entries that the log holds by default. They take
- * 256 KiB. */
+/* How many fingerprints (hashes that tell log entries apart) are kept: four times the entries that
+ * the log holds by default. They take 256 KiB. */
 #define LOG_HISTORY_ENTRIES 65536u
 
 struct log_history;
 
-/* Creates an empty history. Aborts if memory runs out. */
+/* Creates an empty history, which will hold a fingerprint (hash) of each recent log entry. Aborts
+ * if memory runs out. */
 struct log_history *log_history_create(void);
 void log_history_destroy(struct log_history *history);
 
-/* Records that the log now ends with these entries, the first of which has `index`. Fingerprints
- * from `index` on are replaced. If the entries leave a gap, all earlier fingerprints are forgotten
- * too. */
+/* Records that the log now ends with these entries, the first of which has `index`. The stored
+ * fingerprints (hashes of entries) from `index` on are replaced. If the entries leave a gap, all
+ * earlier fingerprints are forgotten too. */
 void log_history_append(struct log_history *history, raft_index index,
                         const struct raft_entry *entries, size_t count);
 
-/* Returns the fingerprint of the entry at `index`, or 0 if it is not known. */
+/* Returns the fingerprint of the log entry at `index` (a hash that tells it from another entry of
+ * the same index and term), or 0 if it is not known. */
 uint32_t log_history_fingerprint(const struct log_history *history, raft_index index);
 
 #endif

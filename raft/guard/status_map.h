@@ -7,8 +7,9 @@
 #include "fsm/base/status.h"
 
 /* Returns the status for a libraft result code: STATUS_OK for 0, and STATUS_INTERNAL for codes that
- * Tenure does not expect. The status's class is correct for raft_apply(), raft_barrier() and their
- * callbacks: LEADERSHIPLOST and CANCELED map to MAYBE, and NOTLEADER and NOSPACE to NOT_DONE. */
+ * Tenure does not expect. For raft_apply(), raft_barrier() and their callbacks, the status also
+ * tells whether the entry may have been executed: it may after LEADERSHIPLOST and CANCELED, and was
+ * not after NOTLEADER and NOSPACE. */
 enum status status_from_raft(int code);
 
 /* Returns true if `code` from raft_apply() is an ordinary refusal. Any other error means that

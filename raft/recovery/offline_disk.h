@@ -22,7 +22,8 @@ struct offline_disk {
     bool waits; /* True while offline_disk_put() waits for the snapshot to be stored. */
     bool closed;
 
-    /* The snapshot that is being stored. Libraft may use these fields until it is closed. */
+    /* libraft's request to store a snapshot. It and the snapshot are kept here because libraft may
+     * use them until it is closed. */
     struct raft_io_snapshot_put put;
     struct raft_snapshot snapshot;
     struct raft_buffer buffer;
@@ -30,12 +31,12 @@ struct offline_disk {
     int code;
 };
 
-/* Opens and locks the data directory as disk_open() does, and creates it if needed. The shelf keeps
- * `detail`, and later calls write their error messages there too. */
+/* Opens and locks the data directory as disk_open() does, and creates it if needed. `offline_disk`
+ * keeps `detail`, and later calls write their error messages there too. */
 NODISCARD enum status offline_disk_open(struct offline_disk *offline_disk, const char *dir,
                                         struct disk_detail *detail);
 
-/* Starts libraft's disk backend, after which the storage functions of shelf->io may be used.
+/* Starts libraft's disk backend, after which the storage functions of offline_disk->io may be used.
  * Whatever the result, the caller must call offline_disk_close(). */
 NODISCARD enum status offline_disk_start(struct offline_disk *offline_disk, uint64_t node_id);
 

@@ -239,8 +239,8 @@ static enum status verify_snapshot(void *ctx, struct slice bytes, struct disk_de
     return status;
 }
 
-/* Verifies the directory, starts the shelf, and builds the table from the snapshot and all log
- * entries. */
+/* Verifies the directory, starts libraft's disk backend on it, and builds the table from the
+ * snapshot and all log entries. */
 static enum status load(struct offline_disk *offline_disk, uint64_t node_id,
                         struct recovery_found *found, struct fsm **out_fsm)
 {
@@ -350,7 +350,8 @@ static enum status move(const char *from_dir, const char *from_name, const char 
     return status == STATUS_OK ? sync_dir(from_dir, detail) : status;
 }
 
-/* Step 3 of a recovery: exchanges the `raft` subdirectories of `beside` and `dir`. */
+/* Puts the recovered log in place (step 3 of a recovery) by exchanging the `raft` subdirectories of
+ * the data directory `dir` and of `beside`, where the new log was written. */
 static enum status exchange_logs(const char *beside, const char *dir, struct disk_detail *detail)
 {
     char from[PATH_LEN + 16];
@@ -400,8 +401,8 @@ static enum status open_existing(struct offline_disk *offline_disk, const char *
     return offline_disk_open(offline_disk, dir, detail);
 }
 
-/* Returns the highest N for which before-generation-N holds an identity file, or 0 if there is
- * none. */
+/* Returns the generation of the last recovery that was begun in `dir`: the highest N for which the
+ * backup subdirectory before-generation-N holds an identity file, or 0 if there is none. */
 static uint64_t last_begun(const char *dir)
 {
     uint64_t last = 0;
@@ -452,7 +453,7 @@ enum status recovery_look(const char *dir, struct recovery_found *out_found,
     return status;
 }
 
-/* Loads the old identity that step 2 of a recovery moved to the directory `beside`. */
+/* Loads the node's old identity file, which a recovery moved to the backup directory `beside`. */
 static enum status load_old_identity(const char *beside, struct disk_identity *out_identity,
                                      struct disk_detail *detail)
 {
@@ -516,8 +517,10 @@ static enum status write_beside(const char *beside, const struct fsm *fsm, uint6
     return status;
 }
 
-/* Performs steps 2 to 4 of a recovery. If the exchange of the logs is refused, the old identity is
- * moved back, so nothing has changed. */
+/* Switches `dir` to the recovered state: moves the old identity file to the backup directory
+ * `beside`, exchanges the old log for the new one that was written there, and stores the new
+ * `identity`. If the exchange of the logs is refused, the old identity is moved back, so nothing
+ * has changed. */
 static enum status take_over(struct offline_disk *offline_disk, const char *dir, const char *beside,
                              const struct disk_identity *identity)
 {
@@ -637,7 +640,7 @@ static enum status clean(struct offline_disk *offline_disk, const char *dir)
 }
 
 /* Opens `dir` for a restore. It refuses a directory that has an identity, removes leftovers, and
- * reopens the directory so that the shelf keeps no state from them. */
+ * reopens the directory so that `offline_disk` keeps no state from the leftovers. */
 static enum status open_empty(struct offline_disk *offline_disk, const char *dir,
                               struct disk_detail *detail)
 {

@@ -57,7 +57,9 @@ enum message_kind {
 struct message_confirm {
     uint64_t term;
     uint64_t nonce;
-    bool ok; /* In a result, true if the voter's current term is `term`. Unused in a request. */
+    /* In a voter's answer, true if the voter is still in the term that the leader asked about.
+     * Unused in a request. */
+    bool ok;
 };
 
 struct message_chunk {
@@ -74,8 +76,9 @@ struct message_ack {
     bool refused; /* True if the receiver cannot take the snapshot, so the sender must stop. */
 };
 
-/* Asks a peer for a log report (log_audit.h). The sender is in `term`, and knows the log to be
- * committed up to `index`. */
+/* Asks a peer to report where its log ends and which entries it has, so that the two logs can be
+ * compared (log_audit.h). The sender is in `term`, and knows the log to be committed up to
+ * `index`. */
 struct message_log_query {
     uint64_t term;
     uint64_t index;
@@ -84,13 +87,15 @@ struct message_log_query {
 #define MESSAGE_FINGERPRINTS 8u
 
 struct message_log_report {
-    /* The term of the last entry in the sender's log; last_index is that entry's index. */
+    /* The term of the last entry in the sender's log. */
     uint64_t last_term;
     uint64_t last_index;
-    /* The two logs must be equal up to this index. It is at most the index in the query. */
+    /* The log index up to which the sender's and the receiver's logs must be equal. It is at most
+     * the committed index that the receiver named in its query. */
     uint64_t index;
-    /* The fingerprints of the sender's entries at `index`, `index` - 1 and so on; 0 where not
-     * known. */
+    /* Fingerprints (hashes) of the sender's log entries, for the receiver to compare with its own.
+     * The first is that of the entry at the report's `index`, the next of the one before, and so
+     * on; 0 where not known. */
     uint32_t fingerprints[MESSAGE_FINGERPRINTS];
     bool voter; /* True if the sender is a voter in its own configuration. */
     /* True in a report that a leader sends unasked, to say that the receiver has lost acknowledged
@@ -102,7 +107,8 @@ struct message {
     enum message_kind kind;
     uint64_t transfer; /* For SNAPSHOT_BEGIN, the number that identifies the transfer. */
     union {
-        /* libraft's own messages, kinds 1 to 6. For SNAPSHOT_BEGIN, install_snapshot.data has the
+        /* The content, if the message is one of libraft's own (kinds 1 to 6). For SNAPSHOT_BEGIN,
+         * which announces a snapshot whose data follows in chunks, install_snapshot.data has the
          * announced length and a NULL base. server_id and server_address are not encoded. */
         struct raft_message raft;
         struct message_confirm confirm;

@@ -9,7 +9,8 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
-/* The longest encoded BEGIN message, which includes a configuration. */
+/* The most bytes in an encoded BEGIN message, which opens a snapshot transfer and includes a
+ * configuration. */
 #define BEGIN_LEN_MAX (128u * 1024u)
 
 static bool gone_back(const struct snapshot_sender *sender);

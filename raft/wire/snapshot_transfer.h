@@ -23,12 +23,13 @@
 
 #include "raft/wire/message_codec.h"
 
-/* Bytes that may be sent and not acknowledged: enough for 100 MB/s at 2 ms. */
+/* The most bytes of a snapshot that may be sent but not yet acknowledged. It is enough for 100 MB/s
+ * at a round trip of 2 ms. */
 #define SNAPSHOT_WINDOW_LEN (4u * MESSAGE_CHUNK_LEN_MAX)
 
-/* Without a new acknowledgement, the sender rewinds after a wait that doubles from RETRY_NS_MIN to
- * RETRY_NS_MAX, and gives up after GIVE_UP_NS. That allows nine tries, enough for a link that loses
- * every fifth frame. */
+/* Without a new acknowledgement, the snapshot's sender resends from the last acknowledged byte,
+ * after a wait that doubles from RETRY_NS_MIN to RETRY_NS_MAX, and gives up after GIVE_UP_NS. That
+ * allows nine tries, enough for a link that loses every fifth frame. */
 #define SNAPSHOT_RETRY_NS_MIN 300000000ull
 #define SNAPSHOT_RETRY_NS_MAX 1200000000ull
 #define SNAPSHOT_GIVE_UP_NS   10000000000ull
@@ -38,16 +39,20 @@
 struct snapshot_sender {
     bool active;
     uint64_t transfer;
-    struct buf begin; /* the encoded BEGIN message */
-    uint8_t *data;    /* The snapshot's bytes, owned by the sender. */
+    /* The encoded BEGIN message, which opens the transfer: the InstallSnapshot without its data. */
+    struct buf begin;
+    uint8_t *data; /* The snapshot's bytes, owned by the sender. */
     size_t len;
-    bool begun; /* True once the BEGIN message has been passed to the link. */
+    /* True once the BEGIN message, which opens the transfer, has been passed to the link. */
+    bool begun;
     size_t sent;
     size_t acked;
     uint64_t progress_ns; /* When the receiver last acknowledged new bytes. */
-    /* When the receiver last acknowledged new bytes or the sender last rewound. */
+    /* When the receiver last acknowledged new bytes or the sender last went back to resend the
+     * unacknowledged ones. */
     uint64_t moved_ns;
-    /* How long after moved_ns the sender rewinds to the acknowledged offset. */
+    /* How long the sender waits for a new acknowledgement before it resends from the last
+     * acknowledged byte. */
     uint64_t retry_ns;
 };
 
@@ -92,15 +97,17 @@ struct snapshot_receiver {
     /* The number of the last completed transfer. Its late chunks are acknowledged as complete. */
     uint64_t last_done;
     size_t last_done_len;
-    struct message message; /* The BEGIN message. Its data buffer is filled as chunks arrive. */
+    /* The InstallSnapshot that the sender announced in its BEGIN message. Its data buffer is filled
+     * as chunks arrive. */
+    struct message message;
     size_t received;
 };
 
 void snapshot_receiver_init(struct snapshot_receiver *receiver);
 void snapshot_receiver_stop(struct snapshot_receiver *receiver);
 
-/* Handles a BEGIN message and takes ownership of its content. A new transfer number replaces a
- * transfer in progress. The caller sends *out_ack. */
+/* Handles a BEGIN message, which opens a snapshot transfer, and takes ownership of its content. A
+ * new transfer number replaces a transfer in progress. The caller sends *out_ack. */
 void snapshot_receiver_begin(struct snapshot_receiver *receiver, struct message *message,
                              struct message_ack *out_ack);
 

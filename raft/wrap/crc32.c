@@ -10,7 +10,8 @@
 
 #define BLOCK_LEN 16u
 
-/* Powers of x modulo the polynomial: they move each half of a block to the next block. */
+/* x^192 and x^128 modulo the CRC polynomial. The carry-less CRC multiplies the two halves of a
+ * 16-byte block by these constants to fold them into the next block. */
 #define X_POWER_192 0xC5B9CD4C
 #define X_POWER_128 0xE8A45605
 

@@ -24,7 +24,8 @@
 
 #include "raft/wrap/last_error.h"
 
-/* The wrappers that the linker substitutes, and libraft's original functions. */
+/* The linker redirects some of libraft's file operations to the on_ wrappers (`--wrap`). The real_
+ * functions are libraft's originals. */
 int on_unlink(const char *path) __asm__("__wrap_UvOsUnlink");
 int on_is_empty(const char *dir, const char *name, bool *out_empty,
                 char *errmsg) __asm__("__wrap_UvFsFileIsEmpty");

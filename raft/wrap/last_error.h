@@ -10,15 +10,17 @@
 #include <stddef.h>
 
 enum last_error_kind {
-    LAST_ERROR_KIND_SNAPSHOT, /* storing a snapshot */
-    LAST_ERROR_KIND_SEGMENT,  /* creating the next log segment */
+    /* The error occurred while libraft stored a snapshot. */
+    LAST_ERROR_KIND_SNAPSHOT,
+    /* The error occurred while libraft created the next log segment. */
+    LAST_ERROR_KIND_SEGMENT,
     LAST_ERROR_KIND_COUNT,
 };
 
 void last_error_set(enum last_error_kind kind, const char *why);
 
-/* Copies the last reason recorded for `kind` to `out_why`, a buffer of `len` bytes. The string is
- * empty if none was recorded. */
+/* Copies the reason why libraft's file operation of this `kind` last failed to `out_why`, a buffer
+ * of `len` bytes. The string is empty if none was recorded. */
 void last_error_get(enum last_error_kind kind, char *out_why, size_t len);
 
 #endif

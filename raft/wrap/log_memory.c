@@ -17,16 +17,20 @@ struct chunk {
     uint32_t entry_count;
     /* The bytes handed out from this chunk; 0 once its pages were returned to the kernel. */
     size_t used_len;
-    uint64_t freed_ns; /* when an entry was last freed */
+    /* When a log entry in this chunk of memory was last freed. */
+    uint64_t freed_ns;
 };
 
 static struct {
-    uint8_t *base; /* The start of the mapping; NULL until log_memory_enable(). */
+    /* The start of the memory mapping from which log entries are allocated; NULL until
+     * log_memory_enable(). */
+    uint8_t *base;
     struct raft_heap heap;
     void (*free_other)(void *data, void *memory);
     struct chunk chunks[LOG_MEMORY_CHUNK_COUNT];
     size_t filling_idx;
-    uint64_t now_ns; /* When log_memory_turn() last examined the chunks. */
+    /* When log_memory_turn() last looked for unused memory to return to the kernel. */
+    uint64_t now_ns;
 } log_memory;
 
 /* The wrapper that the linker substitutes for entryCopy(), and libraft's original. */
@@ -87,8 +91,9 @@ __attribute__((used)) int on_entry_copy(const struct raft_entry *entry, struct r
     return 0;
 }
 
-/* Allocates `len` bytes from the current chunk. Returns NULL if the allocator is disabled or full,
- * or the length does not suit it; the caller then uses libraft's heap. */
+/* Allocates `len` bytes for a log entry from the chunk of memory that is being filled. Returns NULL
+ * if the allocator is disabled or full, or the length does not suit it; the caller then uses
+ * libraft's heap. */
 static uint8_t *allocate(size_t len)
 {
     if (log_memory.base == NULL || len == 0 || len > LOG_MEMORY_CHUNK_LEN) {
@@ -106,8 +111,8 @@ static uint8_t *allocate(size_t len)
     return log_memory.base + at;
 }
 
-/* Switches to an empty chunk, preferably one whose pages are still resident. Returns false if no
- * chunk is empty. */
+/* Selects an empty chunk of memory for the next log entries, preferably one whose pages are still
+ * resident. Returns false if no chunk is empty. */
 static bool begin_chunk(void)
 {
     struct chunk *best = NULL;

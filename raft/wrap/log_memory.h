@@ -16,15 +16,18 @@
 #define LOG_MEMORY_CHUNK_LEN   ((size_t)1024 * 1024)
 #define LOG_MEMORY_CHUNK_COUNT 128u
 
-/* At most one empty chunk is returned to the kernel in this period. */
+/* At most one empty chunk of the memory for log entries is returned to the kernel in this
+ * period. */
 #define LOG_MEMORY_PERIOD_NS 20000000u
 
-/* Makes libraft allocate its log entries from the chunks for the rest of the process. Call it
- * before libraft has started a thread. Further calls do nothing. */
+/* Makes libraft allocate its log entries from dedicated chunks of memory, apart from malloc's heap,
+ * for the rest of the process. Call it before libraft has started a thread. Further calls do
+ * nothing. */
 void log_memory_enable(void);
 
-/* Returns a chunk to the kernel that has been empty for `retained_ns`, if one is due. It needs no
- * timer: an idle node has several turns a second. */
+/* Gives the kernel back one chunk of the memory for log entries, if one has been empty for
+ * `retained_ns`. Call it in each event loop iteration. It needs no timer, since even an idle node
+ * has several iterations a second. */
 void log_memory_turn(uint64_t now_ns, uint64_t retained_ns);
 
 #endif

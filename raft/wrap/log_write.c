@@ -36,8 +36,9 @@
 
 #define ZEROS_LEN   (128u * 1024u)
 #define ZEROS_ALIGN 4096u /* The buffer alignment that direct I/O needs. */
-/* Only writes up to this length are padded with zeros. Longer ones would use the zeros up too
- * soon. */
+/* A log write of at most this many bytes that enters unwritten disk blocks is padded with zeros, so
+ * that the next writes only overwrite, which is cheaper. Longer writes are not padded, because too
+ * few of them would fit into the padded area. */
 #define SHORT_LEN_MAX (ZEROS_LEN / 8)
 #define PIECE_LEN     ((size_t)2 * 1024 * 1024)
 
@@ -70,8 +71,8 @@ static bool is_unsupported(int error);
 static int wait_for_ring(struct write_context *context, struct io_uring_cqe **out_done);
 static int fetch(struct write_context *context, struct io_event *out_event);
 
-/* The result of this thread's write_now(), until on_getevents() fetches it. `obj` is 0 if there is
- * none. */
+/* The result of this thread's last synchronous log write (write_now()), kept until libraft fetches
+ * it through on_getevents(). `obj` is 0 if there is none. */
 static _Thread_local struct io_event written;
 
 __attribute__((used)) int on_setup(unsigned capacity, aio_context_t *out_id)
@@ -87,8 +88,9 @@ __attribute__((used)) int on_setup(unsigned capacity, aio_context_t *out_id)
     return 0;
 }
 
-/* Frees a context. It first waits for a pending write, because the caller may reuse the write's
- * buffer afterwards. */
+/* Replaces libraft's call that destroys an AIO context: frees the write_context that imitates one.
+ * It first waits for a pending write, because the caller may reuse the write's buffer
+ * afterwards. */
 __attribute__((used)) int on_destroy(aio_context_t id)
 {
     struct write_context *context = (struct write_context *)(uintptr_t)id;
@@ -160,8 +162,8 @@ static int start_write(struct write_context *context, struct iocb *request)
     return context->under_way ? 0 : -EAGAIN;
 }
 
-/* Performs a write synchronously, and leaves its result in `written`. It also serves libraft's
- * probe of the file system, the only request without an iovec. */
+/* Performs a write synchronously, and leaves its result in the thread-local variable `written`. It
+ * also serves libraft's probe of the file system, the only request without an iovec. */
 static void write_now(struct write_context *context, const struct iocb *request)
 {
     static _Alignas(ZEROS_ALIGN) uint8_t zeros[ZEROS_LEN]; /* never touched, so never resident */
@@ -196,8 +198,9 @@ static uint64_t end_of(const struct iocb *request)
     return end;
 }
 
-/* Returns how many zeros to append to this write. They never reach beyond the end of the file,
- * since only that much space is allocated. */
+/* Returns how many zero bytes to append to this log write, so that the next writes find their disk
+ * blocks already written, which is cheaper. The zeros never reach beyond the end of the file, since
+ * only that much space is allocated. */
 static size_t zeros_after(const struct write_context *context, const struct iocb *request)
 {
     uint64_t end = end_of(request);
