@@ -52,7 +52,7 @@ enum status address_parse(struct slice text, struct address *out_address)
     return STATUS_OK;
 }
 
-/* Digits only, no sign, no leading zero but "0" itself. */
+/* Accepts only digits: no sign, and no leading zero except in "0" itself. */
 bool address_parse_port(struct slice text, uint16_t *out_port)
 {
     uint64_t port = 0;

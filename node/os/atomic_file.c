@@ -22,8 +22,10 @@ struct atomic_file {
     struct buf running;
     struct buf waiting;
     bool busy;
-    bool again; /* `waiting` holds something to be written */
-    int error;  /* errno of the running write; set in the pool, read when it is done */
+    /* True if newer contents, in the buffer `waiting`, have yet to be written. */
+    bool again;
+    /* The errno of the running write. A pool thread sets it; the loop reads it afterwards. */
+    int error;
     int last_error;
     void (*on_written)(void *ctx, int error);
     void (*on_closed)(void *ctx);

@@ -13,7 +13,8 @@
 
 #include "fsm/base/check.h"
 
-#define FD_COUNT  65536u /* four times the API's limit of connections */
+/* Only descriptors below this number are tracked: four times the API's limit of connections. */
+#define FD_COUNT  65536u
 #define WORD_BITS 64u
 
 static _Atomic uint64_t noted[FD_COUNT / WORD_BITS];

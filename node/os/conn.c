@@ -15,12 +15,15 @@
 #define CONN_KEEP_CAP 8192u /* an empty input buffer keeps at most this many bytes allocated */
 #define LOOK_COUNT    64u   /* connections polled for hang-up in one batch */
 #define LOOK_NS       (40 * NS_PER_MS)
-/* An overdrawn connection that receives nothing for this long yields to the next one. */
+/* When the input budget is used up, one connection may exceed it to finish its message. If that one
+ * receives nothing for this long, the next waiting connection may take over. */
 #define STALLED_NS (50 * NS_PER_MS)
-/* data bytes of an output block; about 8 KiB with its header */
-#define BLOCK_LEN    8160u
-#define WRITE_BLOCKS 64u /* blocks per system call: more than a socket accepts */
-/* free blocks kept, so that a turn's replies need no allocation */
+/* Data bytes in one block of queued output; about 8 KiB with the block's header. */
+#define BLOCK_LEN 8160u
+/* Most output blocks written by one system call: more than a socket accepts at once. */
+#define WRITE_BLOCKS 64u
+/* Most unused output blocks that a pool keeps, so that the replies of one event loop iteration need
+ * no allocation. */
 #define SPARE_BLOCKS 64u
 
 /* A block of queued output. All blocks have the same size, so a freed one can always be reused.
@@ -43,20 +46,23 @@ struct conn {
         uv_pipe_t pipe;
     } uv;
     uv_write_t write;
-    struct list quiet;   /* in conn_pool.quiet while the connection is not being read */
-    struct buf input;    /* received bytes that the owner has not consumed */
-    uint64_t input_ns;   /* when the first message in `input` began to arrive */
+    /* Link in the pool's list of connections that are not being read, which it polls for
+     * hang-up. */
+    struct list quiet;
+    struct buf input;    /* received bytes that on_bytes has not consumed */
+    uint64_t input_ns;   /* when the oldest buffered input message began to arrive */
     struct block *first; /* first block of the output queue; NULL if it is empty */
     struct block *last;
-    size_t flying_len; /* bytes of `first` that libuv is writing */
+    size_t flying_len; /* bytes of the first output block that libuv is writing */
     uint64_t sent;     /* total bytes queued by conn_send */
     uint64_t written;  /* total bytes that the kernel has accepted */
-    bool reading;      /* true if the owner wants to read */
-    bool starved;      /* true if reading is suspended because the pool is full */
+    bool reading;      /* true after conn_read, until conn_pause or the end of input */
+    /* True if reading is suspended because the pool's budget for buffered input is used up. */
+    bool starved;
     bool writing;
     bool closing;
     bool ended;
-    bool eof; /* on_eof was called */
+    bool eof; /* true once on_eof has reported that the peer finished sending */
 };
 
 static void on_alloc(uv_handle_t *handle, size_t suggested_len, uv_buf_t *out_buf);
@@ -292,8 +298,8 @@ static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
     }
 }
 
-/* Passes received bytes to the owner, and buffers what it does not consume. If nothing is buffered
- * yet, they are passed straight from the scratch buffer. */
+/* Passes received bytes to on_bytes, and buffers what that does not consume. If nothing is buffered
+ * yet, they are passed straight from the pool's shared read buffer. */
 static void offer(struct conn *conn, struct slice bytes)
 {
     if (conn == conn->pool->overdrawn) {
@@ -320,7 +326,8 @@ static void starve(struct conn *conn)
     stop_reading(conn);
 }
 
-/* The pool is full: let the oldest connection that waits for room finish its message. */
+/* Called when the pool's input budget is used up. Lets the connection that has waited longest
+ * exceed the budget to finish its message. */
 static void grant_overdraft(struct conn_pool *pool, uint64_t now_ns)
 {
     bool exhausted = pool->input_len >= pool->input_len_max + pool->input_len_max / 4;
@@ -368,8 +375,8 @@ static void stop_reading(struct conn *conn)
     }
 }
 
-/* Polls the first LOOK_COUNT connections of the `quiet` list for hang-up, and moves them to its
- * end. */
+/* Polls the first LOOK_COUNT connections that are not being read for hang-up, and moves them to the
+ * end of that list. */
 static void look_for_hangup(struct conn_pool *pool)
 {
     struct pollfd polled[LOOK_COUNT];

@@ -40,20 +40,24 @@ struct conn_pool {
     size_t input_len_max;
     size_t input_len;  /* bytes of unconsumed input that all connections buffer */
     size_t output_len; /* bytes allocated for output by connections that are not closing */
-    /* The one connection that may keep reading although the pool is full, or NULL. */
+    /* The one connection that may keep reading to finish its message although the pool's input
+     * budget is used up, or NULL. */
     struct conn *overdrawn;
-    uint64_t overdrawn_ns; /* when `overdrawn` was chosen or last received bytes */
-    struct block *spare;   /* owned list of unused output blocks */
+    /* When the one connection that may exceed the input budget was chosen or last received
+     * bytes. */
+    uint64_t overdrawn_ns;
+    struct block *spare; /* owned list of unused output blocks */
     unsigned spare_count;
-    struct list quiet;  /* connections that are paused or wait for buffer room */
-    uint64_t looked_ns; /* when the `quiet` connections were last polled for hang-up */
+    struct list quiet; /* connections that are paused or wait for buffer room */
+    /* When the connections that are not being read were last polled for hang-up. */
+    uint64_t looked_ns;
 };
 
 void conn_pool_init(struct conn_pool *pool, struct loop *loop, size_t input_len_max);
 void conn_pool_deinit(struct conn_pool *pool);
 
 /* Resumes reading on connections that waited for buffer room, and checks the connections that are
- * not being read for a hang-up. Call it at the end of each loop turn. */
+ * not being read for a hang-up. Call it at the end of each iteration of the event loop. */
 void conn_pool_turn(struct conn_pool *pool);
 
 enum conn_kind {
@@ -71,12 +75,13 @@ struct conn_callbacks {
     void (*on_written)(void *ctx, uint64_t position);
 
     /* Called once when the peer is gone: with STATUS_OK if it closed the connection, or STATUS_IO
-     * after an error. May be called from within conn_flush. The owner must call conn_close, now or
-     * later. */
+     * after an error. May be called from within conn_flush. The connection's user must call
+     * conn_close, now or later. */
     void (*on_end)(void *ctx, enum status status);
 
     /* Optional. The peer has finished sending, and all its bytes were given to on_bytes. It may
-     * still read, so the connection stays writable. Without this callback that is on_end. */
+     * still read, so the connection stays writable. If this callback is NULL, on_end is called
+     * instead. */
     void (*on_eof)(void *ctx);
 
     void (*on_closed)(void *ctx);
@@ -93,7 +98,8 @@ struct uv_stream_s *conn_stream(struct conn *conn);
 void conn_read(struct conn *conn);
 void conn_pause(struct conn *conn);
 
-/* Passes the buffered input to on_bytes again. For an owner that could not consume it earlier. */
+/* Passes the buffered input to on_bytes again. Use it when on_bytes could not consume that input
+ * earlier. */
 void conn_retry(struct conn *conn);
 
 /* Appends a copy of `bytes` to the output queue; conn_flush writes it. There is no limit here, so

@@ -17,7 +17,8 @@
 #define DESCRIPTORS_RESERVED 40u
 
 #define DESCRIPTORS_LINKS_MIN 12u
-/* Enough for a link and a probe to each of 64 members, plus unauthenticated peers and seeds. */
+/* The most descriptors set aside for connections to peers. Enough for a link and a probe to each of
+ * 64 members, plus unauthenticated peers and seeds. */
 #define DESCRIPTORS_LINKS_MAX   256u
 #define DESCRIPTORS_CALLERS_MIN 4u
 
@@ -30,8 +31,9 @@ struct descriptors {
     uint32_t callers; /* most client connections to the local API */
 };
 
-/* Divides the `limit - open` free descriptors into shares. Returns false, with an error message in
- * `out_why`, if fewer than DESCRIPTORS_MIN are free. */
+/* Divides the `limit - open` free descriptors among the node's files, its links to peers and its
+ * API clients. Returns false, with an error message in `out_why`, if fewer than DESCRIPTORS_MIN are
+ * free. */
 NODISCARD bool descriptors_share(uint64_t limit, uint64_t open, struct descriptors *out_shares,
                                  char out_why[DESCRIPTORS_WHY_LEN]);
 
@@ -40,9 +42,9 @@ NODISCARD bool descriptors_share(uint64_t limit, uint64_t open, struct descripto
 NODISCARD bool descriptors_share_process(struct descriptors *out_shares,
                                          char out_why[DESCRIPTORS_WHY_LEN]);
 
-/* Takes descriptors for another listening port out of `shares->callers`, and returns how many
- * connections that port may have: at most `wanted`, and at most a quarter of that share. Returns at
- * least 2, which the reserved descriptors can cover. */
+/* Takes descriptors for another listening port out of the share of the API's clients, and returns
+ * how many connections that port may have: at most `wanted`, and at most a quarter of that share.
+ * Returns at least 2, which the reserved descriptors can cover. */
 uint32_t descriptors_take(struct descriptors *shares, uint32_t wanted);
 
 /* Raises the soft limit of open files towards the hard limit. Only for a standalone node: a process

@@ -21,8 +21,8 @@ static void note_status(int status, void *arg)
     exit_status = status;
 }
 
-/* Runs once. Also disables OpenSSL's atexit cleanup, which would run before any library's
- * destructor. */
+/* Sets up the exit hook, once per process. Also disables OpenSSL's atexit cleanup, which would run
+ * before any library's destructor. */
 static void prepare(void)
 {
     host = getpid();

@@ -7,7 +7,8 @@
 #ifndef NODE_OS_EXIT_HOOK_H_
 #define NODE_OS_EXIT_HOOK_H_
 
-/* Call exit_hook_begin when a node starts, and exit_hook_end when it has stopped. Do not call
+/* Count the running nodes, so that exit() can end the process without waiting for their threads.
+ * Call exit_hook_begin when a node starts, and exit_hook_end when it has stopped. Do not call
  * exit_hook_end for a node that has failed. */
 void exit_hook_begin(void);
 void exit_hook_end(void);

@@ -24,10 +24,10 @@
 #define LOG_JSON_END ",\"truncated\":true}\n"
 
 struct slot {
-    const char *event;   /* static name of the event that used this slot last */
-    uint64_t period_ns;  /* when the present period began */
-    uint64_t lines;      /* lines written in that period */
-    uint64_t suppressed; /* lines suppressed since the last one written */
+    const char *event;   /* static name of the last event counted in this rate-limit slot */
+    uint64_t period_ns;  /* when the current period of the rate limit began */
+    uint64_t lines;      /* lines written in the current period of the rate limit */
+    uint64_t suppressed; /* lines dropped by the rate limit since the last one written */
 };
 
 struct log {

@@ -25,13 +25,14 @@
 #include "fsm/base/list.h"
 #include "fsm/base/units.h"
 
-/* The longest sleep of the loop. A node of an active cluster is woken more often than this
- * anyway. */
+/* The longest that the event loop sleeps, unless loop_rest(true) allows LOOP_REST_NS. A node of an
+ * active cluster is woken more often than this anyway. */
 #define LOOP_TICK_NS (75 * NS_PER_MS)
-/* The longest sleep after loop_rest(true). A node of an idle cluster is woken more often than this
- * anyway. */
+/* The longest that the event loop sleeps while the node is idle, as declared by loop_rest(true). A
+ * node of an idle cluster is woken more often than this anyway. */
 #define LOOP_REST_NS (300 * NS_PER_MS)
-/* A sleep that overruns its timeout by more than this counts as a stall. */
+/* If the event loop wakes later than its timeout by more than this, the sleep counts as a stall:
+ * time in which the node could not react. */
 #define LOOP_LATE_NS       (10 * NS_PER_MS)
 #define LOOP_TURN_ENDS_MAX 16u
 #define LOOP_OWN_HANDLES   5u
@@ -45,13 +46,15 @@ struct turn_end {
  * can update it through a const loop. */
 struct loop_clock {
     bool valid;
-    bool blocked; /* true from the prepare phase until the clock is next read */
+    /* True from just before the loop sleeps in poll until the clock is next read. */
+    bool blocked;
     uint64_t now_ns;
     uint64_t wake_ns;
     uint64_t block_ns;   /* when the loop last went to sleep in poll */
-    uint64_t timeout_ns; /* the timeout of that sleep */
-    uint64_t busy_ns;    /* duration of the turn before that sleep */
-    uint64_t stall_ns;   /* the longest stall since the last loop_stall_ns */
+    uint64_t timeout_ns; /* the timeout of the loop's last sleep in poll */
+    uint64_t busy_ns;    /* how long the loop worked before its last sleep in poll */
+    /* The longest time for which the loop could not react, since the last call of loop_stall_ns. */
+    uint64_t stall_ns;
 };
 
 struct loop {
@@ -65,8 +68,8 @@ struct loop {
     bool rests;
     struct loop_clock *clock;
     struct heap timers;
-    uint64_t round;    /* counts the calls of run_due_timers */
-    uint64_t round_ns; /* when the current round of timers began */
+    uint64_t round;    /* number of the current pass over the due timers */
+    uint64_t round_ns; /* when the current pass over the due timers began */
     uint64_t timer_sequence;
     struct turn_end turn_ends[LOOP_TURN_ENDS_MAX];
     unsigned turn_end_count;
@@ -79,7 +82,8 @@ struct loop_timer {
     struct loop *loop;
     uint64_t at_ns;
     uint64_t sequence; /* breaks ties: equal times fire in the order in which they were set */
-    uint64_t round;    /* the round in which it last fired; it fires at most once a round */
+    /* The pass over the due timers in which this timer last fired. It fires at most once a pass. */
+    uint64_t round;
     void (*cb)(void *ctx, uint64_t now_ns);
     void *ctx;
 };
@@ -287,7 +291,8 @@ static void on_check(uv_check_t *handle)
     loop->clock->valid = false;
 }
 
-/* The alarm only wakes the loop. Due timers run in the check phase, after input. */
+/* The callback of the libuv timer that wakes the loop. It runs no timers: the due ones run later,
+ * in libuv's check phase, after input. */
 static void on_alarm(uv_timer_t *handle)
 {
     (void)handle;

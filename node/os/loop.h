@@ -26,12 +26,12 @@ void loop_destroy(struct loop *loop);
 struct uv_loop_s *loop_uv(struct loop *loop);
 
 /* Returns the cached time, as read at this wake-up or by the last loop_refresh_ns. The timers and
- * turn-end callbacks of one turn see the same value. */
+ * end-of-iteration callbacks of one loop iteration see the same value. */
 uint64_t loop_now_ns(const struct loop *loop);
 
 /* Reads the clock again, updates the cached time and returns it. The time since the wake-up counts
- * as a stall (loop_stall_ns). Call this before handling input whose age matters, because the
- * process may have been suspended in the middle of a turn. */
+ * as time in which the loop could not react (loop_stall_ns). Call this before handling input whose
+ * age matters, because the process may have been suspended in the middle of a loop iteration. */
 uint64_t loop_refresh_ns(struct loop *loop);
 
 /* Reads CLOCK_BOOTTIME in nanoseconds, bypassing the loop's cached time. */
@@ -41,25 +41,27 @@ uint64_t loop_clock_ns(void);
 void loop_run(struct loop *loop);
 void loop_stop(struct loop *loop);
 
-/* Registers a callback that runs at the end of every loop turn, after input, timers and the handles
- * of libuv and libraft. Callbacks run in the order of registration, and may be called when there is
- * no work. */
+/* Registers a callback that runs at the end of every loop iteration (turn), after input, timers and
+ * the handles of libuv and libraft. Callbacks run in the order of registration, and may be called
+ * when there is no work. */
 void loop_add_turn_end(struct loop *loop, void (*cb)(void *ctx, uint64_t now_ns), void *ctx);
 
 /* Sets the longest time that the loop sleeps without an event: 300 ms if `rests` is true, and
  * otherwise 75 ms. Pass true only while nothing is waiting for this node. */
 void loop_rest(struct loop *loop, bool rests);
 
-/* Makes the loop run another turn without sleeping. For a turn-end callback that has work left. */
+/* Makes the loop run another iteration without sleeping. For a callback of loop_add_turn_end that
+ * has work left. */
 void loop_turn_again(struct loop *loop);
 
 /* Returns the longest stall since the last call, and resets it. A stall is the time for which the
- * loop could not react: a long turn, plus the following sleep if that overran its timeout. */
+ * loop could not react: a long loop iteration, plus the following sleep if that overran its
+ * timeout. */
 uint64_t loop_stall_ns(struct loop *loop);
 
 /* Creates a one-shot timer, which may be set again at any time and never fires early. Timers run
- * after the turn's input, so that after a stall the node reads waiting messages before it decides
- * that a peer has timed out. */
+ * after the input of each loop iteration, so that after a pause the node reads waiting messages
+ * before it decides that a peer has timed out. */
 struct loop_timer *loop_timer_create(struct loop *loop, void (*cb)(void *ctx, uint64_t now_ns),
                                      void *ctx);
 /* Sets the timer to fire at the loop time `at_ns`. UINT64_MAX cancels it. */

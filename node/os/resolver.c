@@ -17,8 +17,8 @@ struct look_up {
     struct endpoint endpoint;
     pthread_t thread;
     bool has_thread;
-    pthread_mutex_t mutex;     /* protects the fields below */
-    struct resolver *resolver; /* NULL once the resolver has been closed */
+    pthread_mutex_t mutex;     /* protects `resolver`, `done`, `code` and `addresses` */
+    struct resolver *resolver; /* where to report the result; NULL once that is closed */
     bool done;
     int code;                   /* return value of getaddrinfo() */
     struct addrinfo *addresses; /* result of getaddrinfo(); NULL on failure */
@@ -49,7 +49,7 @@ struct resolver *resolver_create(struct loop *loop, resolver_cb on_found, void *
     return resolver;
 }
 
-/* The new thread inherits the signal mask of the loop thread. */
+/* Runs the lookup on a new thread, which inherits the signal mask of the loop thread. */
 void resolver_look_up(struct resolver *resolver, const struct endpoint *endpoint)
 {
     CHECK(resolver->look_up == NULL && endpoint->name[0] != '\0');

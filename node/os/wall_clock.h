@@ -9,8 +9,9 @@
 #define TOKEN_FLOOR_REFUSED                                                                        \
     "the wall clock is earlier than this build's date; set it, or give --token-floor"
 
-/* Returns the token floor for a new, restored or recovered cluster: Unix milliseconds times 1,024.
- * Returns 0 if the wall clock is earlier than this program's build date, and so must be wrong. */
+/* Returns the value above which fencing tokens start in a new, restored or recovered cluster: Unix
+ * milliseconds times 1,024. Returns 0 if the wall clock is earlier than this program's build date,
+ * and so must be wrong. */
 uint64_t token_floor_now(void);
 
 /* Returns the Unix time in seconds. */
