@@ -8,7 +8,8 @@
 
 #include "fsm/types.h"
 
-struct changes; /* opaque; owned by the fsm */
+/* The list of lease changes that one log entry caused. The state machine owns it. */
+struct changes;
 
 struct changes *changes_create(void);
 void changes_destroy(struct changes *changes);

@@ -24,14 +24,15 @@
 #define FORMAT_VERSION 3u
 #endif
 
-/* An operation, with the origin and sequence number by which a retry is recognized. For
- * open_origin, settle, bootstrap, restore and recover, `origin`, `sequence` and `confirmed` are
- * 0. */
+/* An operation, with the origin (the sending node's session) and the sequence number by which a
+ * retry is recognized. For open_origin, settle, bootstrap, restore and recover, `origin`,
+ * `sequence` and `confirmed` are 0. */
 struct command {
     uint64_t origin;
-    uint64_t sequence; /* the origin numbers its commands from 1 */
-    /* The origin has received the results of all its commands up to this sequence number, so the
-     * state machine may drop them. Less than `sequence`. */
+    /* The command's number within its origin (the sending node's session), counted from 1. */
+    uint64_t sequence;
+    /* The sending node has received the results of all its commands up to this sequence number, so
+     * the state machine may drop them. Less than `sequence`. */
     uint64_t confirmed;
     struct op op;
 };
@@ -39,7 +40,8 @@ struct command {
 /* A decoded Raft log entry for the state machine. An entry without commands only advances the
  * cluster clock. */
 struct entry {
-    uint64_t stamp_ms; /* the leader's cluster clock when the entry was closed */
+    /* The leader's cluster clock when it finished batching commands into this entry. */
+    uint64_t stamp_ms;
     const struct command *commands;
     uint32_t command_count;
 };
@@ -69,24 +71,25 @@ static inline uint32_t op_flags(const struct op *op)
            (op->ephemeral ? OP_FLAG_EPHEMERAL : 0u);
 }
 
-/* Returns the oldest format version in which this operation can be written, or 0 for a read without
- * flags. */
+/* Returns the oldest format version in which this operation can be written, or 0 for a read that
+ * sets no enum op_flag. */
 static inline uint32_t op_format(const struct op *op)
 {
     CHECK((op_flags(op) & ~OP_FLAGS_FORMAT_3) == 0);
     return (uint32_t)max_u64(op_flags(op) != 0 ? 3 : 0, op_kind_format(op->kind));
 }
 
-/* True if a settle may take back what this operation grants. It may not if the caller can learn of
- * the grant in another way: a Redis client may ask GET at another node. */
+/* Returns true if this operation's grant may be revoked when its reply does not reach the caller (a
+ * settle). It may not if the caller can learn of the grant in another way: a Redis client may ask
+ * GET at another node. */
 static inline bool op_grant_is_revocable(const struct op *op)
 {
     return !op->redis;
 }
 
-/* Returns true if this operation's identity must be treated as different from that of a lease that
- * has no identity. Redis SET NX supplies a new identity, and must not be granted a lease that
- * already exists. */
+/* Returns true if an operation that carries an identity (opaque bytes that must match the lease's)
+ * gets MISMATCH even from a lease that has none. Redis SET NX supplies a new identity, and must not
+ * be granted a lease that already exists. */
 static inline bool op_matches_identity_strictly(const struct op *op)
 {
     return op->redis;
@@ -111,7 +114,8 @@ NODISCARD enum status settings_validate(const struct settings *settings,
 /* Returns the default settings of a new cluster. */
 struct settings settings_default(void);
 
-/* Returns true if commands of this kind carry an origin and a sequence number. */
+/* Returns true if commands of this kind carry an origin (the sending node's session) and a sequence
+ * number, so that a retry is executed only once. */
 static inline bool op_kind_numbered(enum op_kind kind)
 {
     return op_spec(kind)->numbered;

@@ -30,7 +30,7 @@ enum digest_seed {
 
 /* The multiplier of digest_numbers(), which hashes an array of numbers word by word, as hash64 does
  * with bytes. The result does not depend on the machine's byte order. */
-#define DIGEST_PRIME 0x9E3779B97F4A7C15ull /* odd, 2^64 over the golden ratio */
+#define DIGEST_PRIME 0x9E3779B97F4A7C15ull /* an odd multiplier: 2^64 / the golden ratio */
 
 static inline uint64_t digest_numbers(uint64_t seed, const uint64_t *numbers, size_t count)
 {

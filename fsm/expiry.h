@@ -23,11 +23,11 @@ typedef bool (*expiry_before_cb)(const struct expiry_node *a, const struct expir
 struct expiry_entry {
     uint64_t at_ms;
     uint64_t rank;
-    struct expiry_node *node; /* borrowed */
+    struct expiry_node *node; /* the queued element, which the queue does not own */
 };
 
 struct expiry {
-    struct expiry_entry *entries; /* owned */
+    struct expiry_entry *entries; /* the heap's array, which the queue owns */
     size_t count;
     size_t cap;
     expiry_before_cb before;

@@ -44,11 +44,13 @@ void fsm_apply(struct fsm *fsm, uint64_t index, const struct entry *entry, fsm_r
 /* Returns the lease changes that the last fsm_apply caused. */
 const struct changes *fsm_changes(const struct fsm *fsm);
 
-uint64_t fsm_index(const struct fsm *fsm);    /* log index of the last applied entry; 0: none */
-uint64_t fsm_clock_ms(const struct fsm *fsm); /* cluster clock */
-uint64_t fsm_token(const struct fsm *fsm);    /* the most recently issued token */
+uint64_t fsm_index(const struct fsm *fsm); /* log index of the last applied entry; 0: none */
+/* Returns the cluster clock as of the last applied entry. */
+uint64_t fsm_clock_ms(const struct fsm *fsm);
+/* Returns the last number drawn from the counter of fencing tokens. */
+uint64_t fsm_token(const struct fsm *fsm);
 /* Returns the cluster time of the bootstrap or of the latest restore, recovery or reported loss of
- * state. No key counts as unowned for longer than since then. */
+ * state. Grace periods of unowned keys start no earlier than this time. */
 uint64_t fsm_lost_ms(const struct fsm *fsm);
 const struct settings *fsm_settings(const struct fsm *fsm);
 
@@ -64,17 +66,18 @@ const struct invites *fsm_invites(const struct fsm *fsm);
  * version can no longer run in this cluster. */
 uint32_t fsm_format(const struct fsm *fsm);
 
-/* Returns true while anything depends on the cluster clock: a lease or a tombstone exists, a grace
- * period reported in a GRACE outcome is still running, or a due record awaits removal. The leader
- * then commits entries to advance the clock. */
+/* Returns true while anything depends on the cluster clock: a lease or a tombstone (the record of
+ * an ended lease) exists, a grace period reported in a GRACE outcome is still running, or a due
+ * record awaits removal. The leader then commits entries to advance the clock. */
 bool fsm_timed(const struct fsm *fsm);
 
-/* Returns the earliest cluster time at which applying an entry would remove a lease, tombstone or
- * origin, or UINT64_MAX if there is none. A value <= the clock means that a record awaits removal
- * now. */
+/* Returns the earliest cluster time at which applying an entry would remove a record (such as an
+ * expired lease, an old record of an ended one, or a node's idle session), or UINT64_MAX if there
+ * is none. A value <= the clock means that a record awaits removal now. */
 uint64_t fsm_next_due_ms(const struct fsm *fsm);
 
-/* Digest over the whole state, kept up to date incrementally: O(1). */
+/* Returns a hash of the whole replicated state. It is kept up to date incrementally, so this is
+ * O(1). */
 uint64_t fsm_digest(const struct fsm *fsm);
 
 /* --- Reads. `now_ms` is the cluster time of the read: the leader's clock, which is at least the
@@ -85,9 +88,9 @@ uint64_t fsm_digest(const struct fsm *fsm);
 bool fsm_query_owner(const struct fsm *fsm, struct slice ns, struct slice key, uint64_t now_ms,
                      struct lease_view *out_view);
 
-/* Returns true if a read covers a lease that has expired at `now_ms` but is still stored. Such a
- * read has to wait. With `exact`, the read is of the one key `key_or_prefix`; otherwise it is of
- * all keys with that prefix. */
+/* Returns true if a read covers a lease that has expired at `now_ms` but that no log entry has
+ * removed yet. Such a read has to wait. With `exact`, the read is of the one key `key_or_prefix`;
+ * otherwise it is of all keys with that prefix. */
 bool fsm_query_shows_due(const struct fsm *fsm, struct slice ns, struct slice key_or_prefix,
                          bool exact, uint64_t now_ms);
 
@@ -98,7 +101,7 @@ struct tombstone_view {
     enum lease_state state;
     uint64_t token;
     enum end_reason reason;
-    uint64_t ended_ms; /* cluster time of the end; for an expired lease, its expiry */
+    uint64_t ended_ms; /* cluster time at which the lease was ended or expired */
 };
 bool fsm_query_tombstone(const struct fsm *fsm, struct slice ns, struct slice key,
                          struct tombstone_view *out_view);
@@ -111,7 +114,7 @@ struct fsm_filter {
     struct slice ns;
     struct slice prefix;    /* only keys with this prefix; absent: all keys */
     struct slice owner;     /* only leases of this owner; absent: all owners */
-    enum lease_state state; /* only leases in this state; 0: both states */
+    enum lease_state state; /* only leases in this state; 0: any state */
     struct slice after;     /* only keys greater than this; absent: from the first */
 };
 
@@ -133,9 +136,10 @@ struct fsm_stats {
     uint64_t tombstones;
     uint64_t owners;
     uint64_t origins;
-    uint64_t outcomes; /* stored results that their origins have not confirmed yet */
+    /* Results of commands that are kept for retries, until the sending node confirms them. */
+    uint64_t outcomes;
     uint64_t namespaces;
-    uint64_t memory_len; /* bytes, estimated */
+    uint64_t memory_len; /* estimated bytes of memory that the state takes */
 };
 void fsm_stats(const struct fsm *fsm, struct fsm_stats *out_stats);
 

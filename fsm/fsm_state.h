@@ -11,8 +11,9 @@
 #include "fsm/owner_index.h"
 
 struct fsm {
-    /* The replicated state starts here. Each field is covered by the snapshot and the digest, or is
-     * derived from fields that are. */
+    /* The replicated state starts here: the snapshot and the digest cover each field from here to
+     * `invites`, or the fields from which it is derived. `bootstrapped` is true once the cluster's
+     * bootstrap command has been applied. */
     bool bootstrapped;
     /* The highest format version that any executed command needed. Snapshots and digests use this
      * version, so an older release that knows it computes the same digest and can load the
@@ -22,17 +23,22 @@ struct fsm {
     struct settings settings;
     uint64_t index;
     uint64_t clock_ms;
-    uint64_t token;        /* the most recently issued token */
-    uint64_t lost_ms;      /* cluster time of the last loss of state, or of the bootstrap */
-    uint64_t grace_end_ms; /* cluster time at which all grace periods reported so far are over */
-    /* Retention cutoffs, in cluster time. Tombstones, purges and idle owners older than the first,
-     * and origins last active before the second, count as forgotten even if they are still stored.
+    uint64_t token; /* the last number drawn from the counter of fencing tokens */
+    /* Cluster time of the bootstrap, or of the last restore, recovery or reported loss of state. No
+     * grace period starts earlier. */
+    uint64_t lost_ms;
+    /* Cluster time at which every grace period that a refused `claim --adopt` was told to wait for
+     * is over. */
+    uint64_t grace_end_ms;
+    /* Retention cutoffs, in cluster time. Records of ended leases (tombstones), of purges and of
+     * owners without leases that are older than `forgotten_before_ms` count as forgotten, even if
+     * they are still stored. So do nodes' sessions (origins) last active before `silent_before_ms`.
      * Both cutoffs only grow (fsm_forget.c). */
     uint64_t forgotten_before_ms;
     uint64_t silent_before_ms;
-    /* The value of the token counter when the Redis port first wrote and so reserved its
-     * namespaces, or 0 if it never has. Leases in those namespaces with a larger token belong to
-     * the port. */
+    /* The value of the token counter at the first write through the Redis-compatible port, or 0 if
+     * there was none. That write reserves the namespaces redis:0..redis:15, and leases in them with
+     * a larger token belong to the port. */
     uint64_t redis_token;
     struct lease_table table;
     struct owner_index owners;
@@ -46,14 +52,20 @@ struct fsm {
      * one. */
     uint32_t place;
     struct buf result;
-    struct buf grants; /* keys newly granted by the running command, which a settle may revoke */
+    /* The keys newly granted by the running command. They are stored with its result, so that they
+     * can be revoked if the reply does not reach the caller. */
+    struct buf grants;
     uint32_t grant_count;
-    struct outcome *outcomes; /* owned */
+    /* Owned array, reused for each command: the outcome for each of its keys. */
+    struct outcome *outcomes;
     size_t outcome_cap;
-    struct departure *departures; /* owned */
+    /* Owned array, reused for each renew_all: the leases that its owner is reported to have
+     * lost. */
+    struct departure *departures;
     size_t departure_cap;
-    /* Cache of the latest end time and largest token among the records that are forgotten but still
-     * stored. It is valid while `waiting_before_ms` equals `forgotten_before_ms`. */
+    /* Cache of the latest end time and largest token among the ended leases and purges that are
+     * past their retention but not removed yet. It is valid while the cutoff for which it was
+     * computed, `waiting_before_ms`, equals the current one, `forgotten_before_ms`. */
     struct forgotten waiting;
     uint64_t waiting_before_ms;
 };
@@ -77,29 +89,33 @@ void fsm_set_identity(struct fsm *fsm, const struct cluster_identity *identity);
 
 /* --- fsm_forget.c: drops tombstones, purges, owners and origins that are too old or too many. */
 
-/* Advances the retention cutoffs. Call it after the clock or a retention setting has changed. */
+/* Advances the cluster times before which old records count as forgotten. Call it after the clock
+ * or a retention setting has changed. */
 void fsm_forget_advance(struct fsm *fsm);
 
-/* Removes a bounded batch of dead leases and of forgotten records. The caller must afterwards free
- * the owners and namespaces that became empty. */
+/* Removes a bounded batch of expired or otherwise ended leases, and of records that are too old or
+ * too many. The caller must afterwards free the owners and namespaces that became empty. */
 void fsm_sweep(struct fsm *fsm);
 
-/* Returns true if a lease that ended at `ended_ms` is past the retention of tombstones. */
+/* Returns true if a lease that ended at `ended_ms` ended too long ago for its tombstone (the record
+ * of its end) to be kept. */
 static inline bool fsm_forgotten_end(const struct fsm *fsm, uint64_t ended_ms)
 {
     return ended_ms < fsm->forgotten_before_ms;
 }
 
-/* Returns the latest end time and the largest token of all forgotten tombstones and purges,
- * including those still stored. Scans the stored ones, unless fsm_forgotten_refresh has cached them
- * since the clock last moved. */
+/* Returns the latest end time and the largest token of all forgotten tombstones (records of ended
+ * leases) and purges, including those that await removal. Scans the latter, unless
+ * fsm_forgotten_refresh has cached them since the clock last moved. */
 struct forgotten fsm_forgotten(const struct fsm *fsm);
 void fsm_forgotten_refresh(struct fsm *fsm);
-/* Returns true if any forgotten tombstone had a token larger than `token`. */
+/* Returns true if any ended lease whose record (tombstone) has been forgotten had a token larger
+ * than `token`. */
 bool fsm_forgotten_after(struct fsm *fsm, uint64_t token);
 
-/* Returns the origin with this number, or NULL. An origin that is past its retention is removed and
- * NULL is returned, so that the result does not depend on how far the sweep has come. */
+/* Returns the origin (a node's session) with this number, or NULL. An origin that was idle beyond
+ * its retention is removed and NULL is returned, so that the result does not depend on how far the
+ * batched removal has come. */
 struct origin *fsm_find_live_origin(struct fsm *fsm, uint64_t number);
 
 /* --- fsm_lease.c: begins and ends leases, and updates owners, tombstones and marks to match. */
@@ -113,34 +129,36 @@ static inline bool fsm_lease_dead(const struct lease *lease, uint64_t now_ms)
     return lease_expiry_ms(lease) < now_ms || lease_marked(lease);
 }
 
-/* Returns true if the lease was granted through the Redis port, and so leaves no tombstone and no
- * departure. Each random lock value is an owner, and the operations that need those records are not
- * allowed in the port's namespaces. The lease's end is not counted as forgotten either, since that
- * would restart grace periods in other namespaces. */
+/* Returns true if the lease was granted through the Redis port, so that no record of its end
+ * (tombstone or departure) is kept. Each random lock value is an owner, and the operations that
+ * need those records are not allowed in the port's namespaces. The lease's end is not counted as
+ * forgotten either, since that would restart grace periods in other namespaces. */
 static inline bool fsm_lease_traceless(const struct fsm *fsm, const struct lease *lease)
 {
     return fsm->redis_token != 0 && lease->token > fsm->redis_token &&
            redis_namespace(namespace_name(lease_namespace(lease)));
 }
 
-/* Returns the reason and time of a dead lease's end, as its tombstone will record them. */
+/* Returns why and when a lease ended that has expired, or was ended by a release_all or purge, but
+ * is still stored. */
 struct tombstone_end fsm_dead_end(const struct lease *lease);
 
-/* Ends a lease and frees it. Records the change for watchers, the owner's departure and the
- * tombstone, and updates the mark that covers the lease, if any. */
+/* Ends a lease and frees it. Records the end for watchers, for the owner's next renew_all (a
+ * departure) and for the key (a tombstone). Also updates the pending release_all or purge that
+ * covers the lease, if any. */
 void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason, uint64_t ended_ms);
 void fsm_lease_end_dead(struct fsm *fsm, struct lease *lease);
 
-/* Returns the live lease of the key, or NULL. Also ends a dead lease of the key and removes a
- * tombstone that is past its retention, so that the command's result does not depend on how far the
- * sweep has come. */
+/* Returns the live lease of the key, or NULL. Also removes the key's lease if that has ended, and
+ * the record of an end (tombstone) that is past its retention, so that the command's result does
+ * not depend on how far the batched removal has come. */
 struct lease *fsm_find_live_lease(struct fsm *fsm, struct lease_namespace *ns, struct slice key);
 /* Like fsm_find_live_lease, for a caller that has already looked up the key: `found` is the result
  * of lease_find. */
 struct lease *fsm_keep_if_live(struct fsm *fsm, struct lease_namespace *ns, struct slice key,
                                struct lease *found);
 
-/* Removes every lease that is dead now. */
+/* Removes every lease that has expired or was ended by a release_all or purge. */
 void fsm_end_all_dead(struct fsm *fsm);
 
 /* fsm_lease_begin creates a lease for a key that has none. fsm_lease_regrant grants a live lease

@@ -26,7 +26,7 @@ struct invite {
 };
 
 struct invites {
-    struct invite *items; /* owned */
+    struct invite *items; /* owned array of the invitations, sorted by hash */
     unsigned count;
     uint64_t digest; /* sum of the digests of all invitations */
 };
@@ -64,7 +64,7 @@ NODISCARD enum status invites_admit(struct invites *invites, const uint8_t hash[
                                     uint64_t node_id);
 
 /* Returns true if the invitation has a use left or has already admitted this node. An invitation
- * for ephemeral nodes admits exactly the ephemeral ids. Does not check expiry. */
+ * for ephemeral nodes admits every ephemeral node and no other. Does not check expiry. */
 bool invite_admits(const struct invite *invite, uint64_t node_id);
 
 /* Removes the invitation whose hash starts with `id`. Returns true if there was one. */

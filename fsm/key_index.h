@@ -27,11 +27,12 @@ struct key_index_node {
 typedef struct slice (*key_index_key_cb)(const struct key_index_node *node);
 
 struct key_index_bucket {
-    struct key_index_node *first; /* borrowed */
+    struct key_index_node *first; /* first element of the bucket's chain, or NULL; not owned */
 };
 
 struct key_index {
-    struct key_index_bucket **segments; /* owned array of owned blocks of buckets */
+    /* The buckets, allocated in blocks (segments). The index owns the blocks and this array. */
+    struct key_index_bucket **segments;
     size_t segment_cap;
     size_t bucket_count;
     size_t count;

@@ -14,8 +14,10 @@
 typedef struct slice (*key_order_key_cb)(const void *element);
 
 struct key_order {
-    struct tree bounds; /* runs by the smallest key that they may hold */
-    struct list runs;   /* all runs in key order; owned */
+    /* The runs (blocks of consecutive elements), indexed by the smallest key that each may hold. */
+    struct tree bounds;
+    /* The runs (blocks of consecutive elements) in key order. The set owns them. */
+    struct list runs;
     size_t count;
     size_t memory_len; /* bytes that are allocated */
     key_order_key_cb key_of;
@@ -50,8 +52,8 @@ static inline struct key_order_walk key_order_all(const struct key_order *order)
 /* Returns the next element and advances the iterator, or returns NULL at the end. */
 void *key_order_next(struct key_order_walk *walk);
 
-/* Returns true if the keys are sorted and the runs' bounds and counts are right. For tests and
- * invariants. */
+/* Returns true if the keys are sorted and each run (block of consecutive elements) has the right
+ * lower bound and count. For tests and invariants. */
 bool key_order_consistent(const struct key_order *order);
 
 #endif

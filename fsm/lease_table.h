@@ -18,29 +18,35 @@
 #include "fsm/key_order.h"
 #include "fsm/types.h"
 
-struct owner; /* owner_index.h */
+struct owner; /* defined in owner_index.h */
 
 struct lease_namespace {
     struct tree_node node; /* in lease_table.namespaces, by name */
     struct key_order leases;
     struct key_index keys; /* hash index of the leases, for lookup by key */
     struct tree tombstones;
-    struct tree owners;            /* struct owner, by name */
-    struct expiry due;             /* expiry queue: leases by (expiry, key) */
-    struct expiry_node due_node;   /* in lease_table.due while it has leases */
-    struct expiry_node floor_node; /* in lease_table.floors while purged_ms > 0 */
-    struct list by_token;          /* leases in ascending order of tokens */
-    struct list marks;             /* pending purge and release_all marks, oldest first */
-    struct list loose;             /* in lease_table.loose while it may be empty */
-    struct list observers;         /* list of struct namespace_observer */
-    uint64_t own_count;            /* leases in state `own` */
-    uint64_t del_count;            /* leases in state `del` */
+    struct tree owners; /* the namespace's owners (struct owner), sorted by name */
+    struct expiry due;  /* expiry queue: leases by (expiry, key) */
+    /* Entry in the table's queue of namespaces by earliest expiry, while this one has leases. */
+    struct expiry_node due_node;
+    /* Entry in the table's queue of purged namespaces, while this one's last purge is
+     * remembered. */
+    struct expiry_node floor_node;
+    struct list by_token; /* leases in ascending order of tokens */
+    /* One struct mark for each purge or release_all whose leases await removal, oldest first. */
+    struct list marks;
+    /* Link in the table's list of namespaces that may have become empty and can then be freed. */
+    struct list loose;
+    /* The struct namespace_observer to notify when a record of this namespace changes. */
+    struct list observers;
+    uint64_t own_count; /* number of ordinary leases (state `own`) */
+    uint64_t del_count; /* number of teardown markers (leases in state `del`) */
     /* Leases with a token up to this one were ended by a purge and await removal; 0 if there are
      * none. */
     uint64_t purge_upto;
     /* Number of leases that a purge or release_all has ended and that await removal. */
     uint64_t marked;
-    /* Cluster time of the last purge; 0 if there was none, or if it is past the retention. */
+    /* Cluster time of the last purge; 0 if there was none, or if it is too old to be remembered. */
     uint64_t purged_ms;
     uint64_t digest;
     size_t name_len;
@@ -49,23 +55,24 @@ struct lease_namespace {
 
 /* The kinds of record in a namespace, in the order of their sections in a snapshot. */
 enum record_kind {
-    RECORD_KIND_OWNER,     /* struct owner */
-    RECORD_KIND_DEPARTURE, /* struct departed: a lease that left its owner's set */
+    RECORD_KIND_OWNER,     /* an owner of leases (struct owner) */
+    RECORD_KIND_DEPARTURE, /* the record that an owner lost a lease (struct departed) */
     RECORD_KIND_LEASE,
     RECORD_KIND_TOMBSTONE,
-    RECORD_KIND_MARK, /* struct mark */
+    RECORD_KIND_MARK, /* a purge or release_all whose leases await removal (struct mark) */
 };
 
 /* An observer is notified before a record of its namespace is changed or removed, and of a new
- * record as soon as that has its key. Snapshots use this to copy records on write. Marks are not
- * reported, nor are new departures, which can be recognized by their version. */
+ * record as soon as that has its key. Snapshots use this to copy records on write. Pending purges
+ * and release_alls (marks) are not reported, nor are new records of lost leases (departures), which
+ * can be recognized by their version. */
 struct namespace_observer;
 typedef void (*namespace_observer_cb)(struct namespace_observer *observer, enum record_kind kind,
                                       const void *record, bool is_new);
 
 struct namespace_observer {
     struct list link;           /* in lease_namespace.observers; unlink it to stop observing */
-    struct lease_namespace *ns; /* borrowed; set to NULL when the namespace is freed */
+    struct lease_namespace *ns; /* the observed namespace; set to NULL when that is freed */
     namespace_observer_cb cb;
 };
 
@@ -74,26 +81,29 @@ struct namespace_observer {
  * lease_namespace and lease_expiry_ms in owner_index.h). The fields that a renewal reads and writes
  * are adjacent, just before the key. */
 struct lease {
-    struct list token_link; /* in lease_namespace.by_token */
-    struct list owner_link; /* in owner.own or owner.del */
+    struct list token_link; /* link in the namespace's list of leases in token order */
+    struct list owner_link; /* link in the owner's list of leases in the same state */
     uint64_t since_ms;
     struct owner *owner; /* borrowed; an owner is not freed while it has a lease */
     uint64_t token;
     union {
-        /* Unless `attached`: the hash of the fields that a renewal does not change. */
+        /* If the lease has no metadata or identity (`attached` is false): the cached hash of the
+         * fields that a renewal does not change. */
         uint64_t digest_fixed;
-        /* If `attached`: an owned block with the metadata, the identity and `digest_fixed`. */
+        /* If the lease has metadata or an identity (`attached` is true): an owned block that holds
+         * them, and the cached hash `digest_fixed`. */
         struct attachment *attachment;
     };
-    /* Log index of the last write to this lease. A settle revokes a grant only if no later command
-     * has written the lease. */
+    /* Log index of the last write to this lease. A grant whose reply did not reach the caller is
+     * revoked only if no later command has written the lease. */
     uint64_t written_index;
-    uint32_t written_place; /* position of that write's command within its log entry */
+    /* Position, within its log entry, of the command that last wrote this lease. */
+    uint32_t written_place;
     uint32_t ttl_ms;
-    struct key_index_node key_node; /* in lease_namespace.keys */
-    struct expiry_node due_node;    /* in lease_namespace.due */
+    struct key_index_node key_node; /* entry in the namespace's hash index of leases */
+    struct expiry_node due_node;    /* entry in the namespace's expiry queue */
     uint16_t key_len;
-    uint8_t state; /* enum lease_state */
+    uint8_t state; /* an enum lease_state, stored in one byte */
     bool attached;
     uint8_t key[];
 };
@@ -102,9 +112,10 @@ _Static_assert(sizeof(struct lease) <= 96, "the memory of a million leases is a 
 _Static_assert(TTL_MS_MAX <= UINT32_MAX && KEY_LEN_MAX <= UINT16_MAX, "they fit a lease");
 
 struct tombstone {
-    struct tree_node node;       /* in lease_namespace.tombstones */
-    struct expiry_node age_node; /* in lease_table.ages, by (ended_ms, namespace, key) */
-    struct lease_namespace *ns;  /* borrowed */
+    struct tree_node node; /* entry in the namespace's tree of tombstones, by key */
+    /* Entry in the table's queue of tombstones (records of ended leases), oldest first. */
+    struct expiry_node age_node;
+    struct lease_namespace *ns; /* the namespace of the ended lease; not owned */
     uint64_t token;
     uint64_t ended_ms;
     enum lease_state state;
@@ -115,10 +126,12 @@ struct tombstone {
     uint8_t bytes[]; /* the key, followed by the owner's name */
 };
 
-/* High-water marks that summarize the tombstones and purges that are no longer remembered. */
+/* The latest end time and largest token of the ended leases and purges whose records have been
+ * dropped. */
 struct forgotten {
-    uint64_t until_ms; /* the latest cluster time at which any of them ended */
-    uint64_t token;    /* the largest token of any forgotten tombstone */
+    /* The latest cluster time of any lease's end or purge whose record has been dropped. */
+    uint64_t until_ms;
+    uint64_t token; /* the largest token of any ended lease whose record has been dropped */
 };
 
 static inline void forgotten_add(struct forgotten *forgotten, uint64_t ended_ms, uint64_t token)
@@ -128,22 +141,26 @@ static inline void forgotten_add(struct forgotten *forgotten, uint64_t ended_ms,
 }
 
 struct lease_table {
-    struct tree namespaces; /* struct lease_namespace, by name */
+    struct tree namespaces; /* all namespaces (struct lease_namespace), sorted by name */
     struct expiry due;      /* namespaces with leases, by (earliest expiry, name) */
-    struct expiry ages;     /* tombstones by (ended_ms, namespace, key) */
-    struct expiry floors;   /* purged namespaces, by (purged_ms, name) */
-    struct list loose;      /* namespaces that may be empty, for lease_table_tidy */
+    /* All tombstones (records of ended leases), sorted by end time, namespace and key. */
+    struct expiry ages;
+    /* The namespaces whose last purge is remembered, sorted by its time, then by name. */
+    struct expiry floors;
+    struct list loose; /* namespaces that may be empty, for lease_table_tidy */
     uint64_t own_count;
     uint64_t del_count;
     uint64_t tombstone_count;
-    /* This field and the next two are the sums of the digests of all records of their kind. */
+    /* The sums of the hashes of all namespaces, of all leases and of all tombstones. They are part
+     * of the digest of the replicated state. */
     uint64_t namespace_digest;
     uint64_t lease_digest;
     uint64_t tombstone_digest;
-    /* High-water marks of the tombstones and purges that were forgotten and have been removed. */
+    /* The latest end time and largest token of the ended leases and purges whose records were
+     * forgotten and have been removed. */
     struct forgotten forgotten;
     uint64_t memory_len;      /* estimated bytes of all records */
-    uint64_t index_len;       /* bytes of every namespace's key_index and key_order */
+    uint64_t index_len;       /* bytes of memory in the key indexes of all namespaces */
     struct hash_key hash_key; /* secret for the hash index of each new namespace */
 };
 
@@ -203,7 +220,7 @@ struct lease *lease_find(const struct lease_namespace *ns, struct slice key);
 
 /* lease_prefetch prefetches the leases of up to this many keys, so that the cache misses of the
  * following lookups overlap. It also outputs the hashes of the keys for lease_find_hashed. */
-#define LEASE_PREFETCH_MAX 16u /* about as many cache misses as a core can have in flight */
+#define LEASE_PREFETCH_MAX 16u /* about as many as a core can prefetch at once */
 void lease_prefetch(const struct lease_namespace *ns, const struct key_item *items, uint32_t count,
                     uint64_t *out_hashes);
 struct lease *lease_find_hashed(const struct lease_namespace *ns, struct slice key, uint64_t hash);
@@ -235,11 +252,15 @@ static inline struct slice lease_key(const struct lease *lease)
 {
     return slice_from(lease->key, lease->key_len);
 }
-struct slice lease_meta(const struct lease *lease);     /* an absent slice if there is none */
-struct slice lease_identity(const struct lease *lease); /* an absent slice if there is none */
+/* Returns the lease's metadata, or a slice with a NULL base if it has none. */
+struct slice lease_meta(const struct lease *lease);
+/* Returns the lease's identity (opaque bytes that a take or claim must not contradict), or a slice
+ * with a NULL base if it has none. */
+struct slice lease_identity(const struct lease *lease);
 /* Returns the hash that this lease contributes to lease_table.lease_digest. */
 uint64_t lease_digest(const struct lease *lease);
-/* Returns true if the lease's cached `digest_fixed` matches a hash recomputed from its fields. */
+/* Returns true if the lease's cached hash of the fields that a renewal does not change matches a
+ * recomputed one. */
 bool lease_digest_consistent(const struct lease *lease);
 
 static inline uint64_t lease_table_count(const struct lease_table *table)
@@ -264,13 +285,15 @@ struct tombstone_end {
 };
 
 struct tombstone *tombstone_find(const struct lease_namespace *ns, struct slice key);
-/* Creates a tombstone for a key, which must not have one yet. */
+/* Creates a tombstone (the record of how its last lease ended) for a key, which must not have one
+ * yet. */
 void tombstone_add(struct lease_table *table, struct lease_namespace *ns, struct slice key,
                    const struct tombstone_end *end);
-/* Removes and frees a tombstone without counting it as forgotten, as when its key is granted
- * again. */
+/* Removes and frees the record of an ended lease, as when its key is granted again. Unlike
+ * tombstone_forget, does not note in `table->forgotten` that history was dropped. */
 void tombstone_remove(struct lease_table *table, struct tombstone *tombstone);
-/* Removes and frees a tombstone, and raises `table->forgotten` to cover its end time and token. */
+/* Removes and frees the record of an ended lease, and raises `table->forgotten`, the latest end
+ * time and largest token of all dropped records, to cover it. */
 void tombstone_forget(struct lease_table *table, struct tombstone *tombstone);
 struct tombstone *lease_table_oldest_tombstone(const struct lease_table *table);
 struct tombstone *tombstone_of_age_node(struct expiry_node *node);

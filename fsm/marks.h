@@ -15,28 +15,36 @@
 #include "fsm/owner_index.h"
 
 struct mark {
-    struct list link;           /* in marks.all */
-    struct list namespace_link; /* in lease_namespace.marks */
-    struct list owner_link;     /* in owner.marks */
-    struct lease_namespace *ns; /* borrowed */
-    struct owner *owner;        /* borrowed; NULL if the mark is a purge of the namespace */
-    uint64_t upto;              /* the mark's own token; it covers leases with smaller ones */
+    /* Link in the list of all marks (pending purges and release_alls). */
+    struct list link;
+    /* Link in the namespace's list of pending purges and release_alls. */
+    struct list namespace_link;
+    struct list owner_link;     /* link in the owner's list of pending release_alls */
+    struct lease_namespace *ns; /* the namespace whose leases were ended; not owned */
+    /* The owner whose leases a release_all ended, or NULL for a purge of the namespace.
+     * Borrowed. */
+    struct owner *owner;
+    /* The token drawn by the purge or release_all, which ends only leases with smaller tokens. */
+    uint64_t upto;
     uint64_t set_ms;
-    uint64_t remaining; /* number of this mark's leases that await removal */
+    /* Number of leases that this purge or release_all ended and that still await removal. */
+    uint64_t remaining;
 };
 
 struct marks {
-    struct list all; /* all marks, oldest first */
+    /* Every purge and release_all whose leases await removal (struct mark), oldest first. */
+    struct list all;
     uint64_t count;
-    uint64_t digest; /* sum of the digests of all marks */
+    uint64_t digest; /* sum of the hashes of all marks, for the digest of the replicated state */
 };
 
 void marks_init(struct marks *marks);
 void marks_deinit(struct marks *marks);
 
-/* The arguments of marks_set. The new mark covers the `own` leases of `owner`, or the whole
- * namespace if `owner` is NULL. `upto` is a newly issued token. `remaining` is the number of leases
- * that the mark covers and no earlier mark does, at least 1. */
+/* The arguments of marks_set, which ends many leases at once and leaves their removal for later.
+ * The new mark covers the leases of `owner` other than teardown markers, or the whole namespace if
+ * `owner` is NULL. `upto` is a newly issued token. `remaining` is the number of leases that the
+ * mark covers and no earlier mark does, at least 1. */
 struct mark_scope {
     struct lease_namespace *ns;
     struct owner *owner;
@@ -53,17 +61,19 @@ static inline bool lease_marked(const struct lease *lease)
            (lease->state == LEASE_STATE_OWN && lease->token <= lease->owner->mark_upto);
 }
 
-/* Returns the earliest mark that covers the lease, or NULL if none does. */
+/* Returns the mark of the earliest purge or release_all that ended the lease, or NULL if none
+ * did. */
 struct mark *mark_of(const struct lease *lease);
 
-/* Counts one of the mark's leases as removed, and frees the mark if that was its last. */
+/* Notes that one of the leases that a purge or release_all ended has been removed. Frees that
+ * operation's mark if the lease was its last. */
 void mark_lease_gone(struct marks *marks, struct mark *mark);
 
-/* The oldest mark, or NULL. */
+/* Returns the oldest purge or release_all whose leases await removal, or NULL. */
 const struct mark *marks_first(const struct marks *marks);
 
-/* Return the next lease to remove: the first one covered by the oldest mark of all, or by the
- * oldest mark of the namespace. NULL if there is no mark. */
+/* Return the next lease to remove among those that a purge or release_all has ended: the first
+ * lease of the oldest such operation, overall or in the namespace. NULL if there is none. */
 struct lease *marks_first_lease(const struct marks *marks);
 struct lease *namespace_first_marked(const struct lease_namespace *ns);
 

@@ -15,24 +15,29 @@
 #include "fsm/lease_table.h"
 
 struct owner {
-    struct tree_node node;        /* in lease_namespace.owners */
-    struct expiry_node idle_node; /* in owner_index.idle while it has no lease */
-    struct lease_namespace *ns;   /* borrowed */
-    struct list own;              /* leases in state `own`, ascending tokens */
-    struct list del;              /* leases in state `del`, ascending tokens */
-    struct list departures;       /* struct departed, ascending versions */
-    struct list marks;            /* pending release_all marks, oldest first */
-    struct list loose;            /* in owner_index.loose while it may be ready to free */
+    struct tree_node node;        /* entry in the namespace's tree of owners, by name */
+    struct expiry_node idle_node; /* entry in the queue of owners without leases */
+    struct lease_namespace *ns;   /* the owner's namespace; not owned */
+    struct list own;              /* ordinary leases (state `own`), in token order */
+    struct list del;              /* teardown markers (state `del`), in token order */
+    /* Records of the leases that this owner has lost (struct departed), oldest first. */
+    struct list departures;
+    /* One struct mark for each release_all of this owner whose leases await removal, oldest
+     * first. */
+    struct list marks;
+    /* Link in the list of owners that may have become empty and can then be freed. */
+    struct list loose;
     uint64_t own_count;
     uint64_t del_count;
     uint64_t departure_count;
     uint64_t set_version;
-    uint64_t forgotten_version; /* departures up to this version have been dropped */
-    /* Cluster time since which the owner has had no lease. Valid while it is in
-     * owner_index.idle. */
+    /* The records of lost leases (departures) up to this version of the owner's set of leases have
+     * been dropped. A client that knows only an older version must list its leases again. */
+    uint64_t forgotten_version;
+    /* Cluster time since which the owner has had no lease. Valid only while it has none. */
     uint64_t idle_ms;
-    /* The `own` leases with a token up to this one were ended by release_all and await removal; 0
-     * if there are none. */
+    /* The owner's leases, except teardown markers, with a token up to this one were ended by
+     * release_all and await removal; 0 if there are none. */
     uint64_t mark_upto;
     uint64_t digest_name;
     uint64_t digest;
@@ -43,7 +48,7 @@ struct owner {
 struct departed {
     struct list owner_link;
     struct list age_link;
-    struct owner *owner; /* borrowed */
+    struct owner *owner; /* the owner that lost the lease; not owned */
     uint64_t version;
     uint64_t token;
     enum end_reason reason;
@@ -52,20 +57,25 @@ struct departed {
 };
 
 struct owner_index {
-    struct expiry idle;     /* owners without leases, by (idle_ms, namespace, name) */
-    struct list departures; /* departures of all owners, ascending versions */
+    struct expiry idle; /* owners without leases, by (idle_ms, namespace, name) */
+    /* The records of lost leases (struct departed) of all owners, oldest first. */
+    struct list departures;
     struct list loose;
     uint64_t owner_count;
     uint64_t departure_count;
-    uint64_t forgotten_version; /* the largest set version of any owner that was removed */
-    /* This field and the next are the sums of the digests of all owners and of all departures. */
+    /* The largest version that the set of leases of any removed owner had reached. A new owner's
+     * set starts at this version. */
+    uint64_t forgotten_version;
+    /* The sums of the hashes of all owners and of all records of lost leases (departures). They are
+     * part of the digest of the replicated state. */
     uint64_t owner_digest;
     uint64_t departure_digest;
     uint64_t memory_len;
 };
 
 void owner_index_init(struct owner_index *index);
-/* Frees the departures but not the owners. Call owner_free_all on each namespace for those. */
+/* Frees the records of lost leases (departures) but not the owners. Call owner_free_all on each
+ * namespace for those. */
 void owner_index_deinit(struct owner_index *index);
 void owner_free_all(struct lease_namespace *ns);
 
@@ -95,8 +105,8 @@ static inline uint64_t lease_expiry_ms(const struct lease *lease)
 void owner_link(struct owner_index *index, struct lease *lease);
 void owner_unlink(struct owner_index *index, struct lease *lease, uint64_t now_ms);
 
-/* Describes a lease that leaves its owner's set of `own` leases. `version` is the set's new
- * version. */
+/* Describes a lease that its owner loses or turns into a teardown marker. `version` is the new
+ * version of the owner's set of leases, by which renew_all finds what a client has missed. */
 struct departing {
     struct slice key;
     uint64_t token;
@@ -106,16 +116,17 @@ struct departing {
 void owner_depart(struct owner_index *index, struct owner *owner,
                   const struct departing *departing);
 
-/* Drop the oldest departure of one owner, or the oldest of all owners. There must be one. */
+/* Drop the oldest departure (the record of a lost lease) of one owner, or the oldest of all owners.
+ * There must be one. */
 void owner_forget_departure(struct owner_index *index, struct owner *owner);
 void owner_index_forget_departure(struct owner_index *index);
 
-/* Removes and frees an owner that has no leases, with all its departures. */
+/* Removes and frees an owner that has no leases, with its records of lost leases (departures). */
 void owner_forget(struct owner_index *index, struct lease_table *table, struct owner *owner);
 struct owner *owner_index_first_idle(const struct owner_index *index);
 
-/* Frees the owners that have neither leases nor departures left. No slice may still point to their
- * names. */
+/* Frees the owners that have neither leases nor records of lost leases (departures) left. No slice
+ * may still point to their names. */
 void owner_index_tidy(struct owner_index *index, struct lease_table *table);
 
 static inline struct slice departed_key(const struct departed *departed)

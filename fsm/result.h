@@ -22,7 +22,7 @@ NODISCARD enum status result_decode(struct result_decoder *decoder, struct slice
                                     struct result *out_result);
 
 /* Returns an upper bound, in bytes, of the encoded result of this operation. A node uses it to keep
- * its unconfirmed results within UNCONFIRMED_LEN_MAX. */
+ * the results that the state machine stores for its retries within UNCONFIRMED_LEN_MAX. */
 size_t result_len_max(const struct op *op);
 
 #endif

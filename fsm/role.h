@@ -2,7 +2,8 @@
 #ifndef FSM_ROLE_H_
 #define FSM_ROLE_H_
 
-/* The PEERS frame carries these numbers, so they never change. */
+/* A node's role in the cluster. Nodes send these numbers to each other in the PEERS frame, so they
+ * never change. */
 enum role {
     ROLE_NONE = 0,    /* not a member */
     ROLE_SPARE = 1,   /* stores no log, and forwards requests to the leader */

@@ -34,10 +34,10 @@ void snapshot_encode(const struct fsm *fsm, struct buf *out);
 
 /* Encodes a snapshot in steps, between which the fsm may apply more entries. The bytes are those
  * that snapshot_encode would have produced at the time of snapshot_writer_create. That call takes
- * time in proportion to the namespaces, marks and unconfirmed results; the steps write owners,
- * departures, leases and tombstones. The writer copies any such record that changes before it is
- * written. Destroy the writer before the fsm. It borrows `out`, which needs the same room as for
- * snapshot_encode. */
+ * time in proportion to the namespaces, pending purges and release_alls, and results kept for
+ * retries; the steps write owners, leases and the records of ended leases. The writer copies any
+ * such record that changes before it is written. Destroy the writer before the fsm. It borrows
+ * `out`, which needs the same room as for snapshot_encode. */
 struct snapshot_writer;
 struct snapshot_writer *snapshot_writer_create(const struct fsm *fsm, struct buf *out);
 void snapshot_writer_destroy(struct snapshot_writer *writer);

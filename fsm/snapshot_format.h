@@ -5,7 +5,8 @@
 #include "fsm/base/hash.h"
 #include "fsm/fsm_state.h"
 
-/* "TNRS", read as a little-endian number. LZ4 frames begin with 0x184D2204. */
+/* The first four bytes of a snapshot: "TNRS", read as a little-endian number. It differs from the
+ * 0x184D2204 with which LZ4 frames begin. */
 #define SNAPSHOT_MAGIC 0x53524E54u
 
 #define SNAPSHOT_HEADER_LEN 24u

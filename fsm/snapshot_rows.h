@@ -19,14 +19,16 @@ struct row {
     bool absent; /* true if the record was created after the snapshot began: skip it */
     size_t namespace_number;
     struct slice owner;  /* name of the owner that the record refers to; absent if none */
-    uint64_t owner_hash; /* hash of that owner's namespace and name */
-    struct slice fields; /* the encoded fields that follow the namespace and owner numbers */
+    uint64_t owner_hash; /* hash of the namespace and name of the record's owner */
+    /* The record's encoded fields, without the leading numbers of its namespace and owner. */
+    struct slice fields;
 };
 
 struct snapshot_rows;
 
-/* Starts an iteration over the state as it is now. Call it between two entries. Takes time in
- * proportion to the namespaces and marks. Destroy the iterator before the fsm. */
+/* Starts an iteration over the state as it is now. Call it between two log entries. Takes time in
+ * proportion to the namespaces and the pending purges and release_alls. Destroy the iterator before
+ * the fsm. */
 struct snapshot_rows *snapshot_rows_create(const struct fsm *fsm);
 void snapshot_rows_destroy(struct snapshot_rows *rows);
 

@@ -14,7 +14,7 @@
 #include "fsm/base/status.h"
 #include "fsm/base/units.h"
 
-#define NAMESPACE_LEN_MAX   64u /* bytes of [a-z0-9._:-] */
+#define NAMESPACE_LEN_MAX   64u /* longest namespace name, in bytes of [a-z0-9._:-] */
 #define NAMESPACE_DEFAULT   "default"
 #define KEY_LEN_MAX         512u /* bytes of UTF-8 without control characters, at least 1 */
 #define OWNER_LEN_MAX       255u /* bytes of UTF-8 without control characters, at least 1 */
@@ -63,28 +63,34 @@
 #define DETAIL_REDIS_RESERVED                                                                      \
     "redis:0..redis:15 belong to the Redis port; others may only read, watch, release and purge"
 
-/* Defaults of limits that belong to the replicated state. */
-#define LEASES_MAX_DEFAULT             1000000ull
-#define TOMBSTONES_MAX_DEFAULT         1000000ull
-#define TOMBSTONE_RETENTION_MS_DEFAULT 600000ull /* 10 minutes */
-#define DEPARTURES_MAX_DEFAULT         1024ull   /* departures remembered for each owner */
-#define ORIGINS_MAX_DEFAULT            4096ull
-#define ORIGIN_RETENTION_MS_DEFAULT    3600000ull /* 1 h */
-/* Batch size of the sweep that removes due records after each log entry. */
+/* Defaults of the replicated settings. The first is the most leases that a cluster holds. */
+#define LEASES_MAX_DEFAULT     1000000ull
+#define TOMBSTONES_MAX_DEFAULT 1000000ull
+/* How long the record of an ended lease (tombstone) is kept: 10 minutes. */
+#define TOMBSTONE_RETENTION_MS_DEFAULT 600000ull
+/* How many lost leases are remembered for each owner, for renew_all to report. */
+#define DEPARTURES_MAX_DEFAULT 1024ull
+#define ORIGINS_MAX_DEFAULT    4096ull
+/* How long the idle session (origin) of a node is kept: 1 h. */
+#define ORIGIN_RETENTION_MS_DEFAULT 3600000ull
+/* Batch size in which expired leases and old records are removed after each log entry. */
 #define REMOVAL_SLICE_DEFAULT    1000ull
 #define VOTERS_WANTED_DEFAULT    3ull
 #define STANDBYS_WANTED_DEFAULT  2ull
 #define REPLACE_AFTER_MS_DEFAULT 60000ull
 
-/* Bounds of the values that the replicated state accepts. The retention of tombstones also bounds
- * the grace period of an adoption, and departures_max bounds the largest result (result.c). */
+/* Bounds of the values that the replicated state accepts. The time for which ended leases are
+ * remembered (tombstone retention) also bounds the grace period of an adoption, and the setting
+ * departures_max bounds the largest result (result.c). */
 #define TOMBSTONE_RETENTION_MS_MAX 86400000ull /* 24 h */
 #define DEPARTURES_MAX_MAX         1024ull
 #define CLOCK_MS_MAX               (1ull << 53) /* 285,000 years: clock + TTL never overflows */
-#define TOKEN_FLOOR_MAX            (1ull << 62) /* leaves at least 2^62 tokens to issue */
-#define STANDBYS_WANTED_MAX        8ull
-#define REPLACE_AFTER_MS_MIN       1000ull
-#define REPLACE_AFTER_MS_MAX       86400000ull /* 24 h */
+/* Largest value to which a command may raise the token counter; leaves at least 2^62 tokens. */
+#define TOKEN_FLOOR_MAX      (1ull << 62)
+#define STANDBYS_WANTED_MAX  8ull
+#define REPLACE_AFTER_MS_MIN 1000ull
+/* Longest wait that can be set before an unreachable voter is replaced: 24 h. */
+#define REPLACE_AFTER_MS_MAX 86400000ull
 
 /* The id of an ephemeral node begins with eight hexadecimal e's. So its certificate, the Raft
  * configuration and every link say what it is, and no list of such nodes has to be kept. */
@@ -108,11 +114,13 @@ static inline uint64_t node_id_ephemeral(uint64_t key_id)
 #define INVITE_HASH_LEN 32u
 /* Bytes of an invitation's id, the prefix of its hash by which users refer to it. */
 #define INVITE_ID_LEN    8u
-#define INVITE_TTL_S_MAX 2592000ull /* 30 days */
+#define INVITE_TTL_S_MAX 2592000ull /* longest validity of an invitation: 30 days */
 
-/* Limits on the unconfirmed results that the state machine stores for one origin. */
-#define UNCONFIRMED_MAX     1024u
-#define UNCONFIRMED_LEN_MAX (4u * 1024u * 1024u) /* total bytes of those results */
+/* The most results that the state machine keeps for retries in one origin (a node's session), until
+ * the node confirms that it has received them. */
+#define UNCONFIRMED_MAX 1024u
+/* The most bytes of results that the state machine keeps for retries in one node's session. */
+#define UNCONFIRMED_LEN_MAX (4u * 1024u * 1024u)
 
 _Static_assert(KEY_LEN_MAX + OWNER_LEN_MAX + META_LEN_MAX + IDENTITY_LEN_MAX + NAMESPACE_LEN_MAX <
                    ENTRY_LEN_TARGET / 4,
@@ -130,11 +138,13 @@ enum lease_state {
 enum end_reason {
     END_REASON_RELEASED = 1,
     END_REASON_EXPIRED = 2,
-    END_REASON_TAKEN = 3,    /* another owner took the lease; used only in departures */
+    /* Another owner took the lease. Only renew_all reports this reason. */
+    END_REASON_TAKEN = 3,
     END_REASON_SETTLED = 4,  /* revoked, because the caller never learned of the grant */
     END_REASON_PURGED = 5,   /* the namespace was purged */
     END_REASON_RESTORED = 6, /* the cluster was restored from a snapshot */
-    END_REASON_TEARDOWN = 7, /* its owner began a teardown; used only in departures */
+    /* The owner turned the lease into a teardown marker. Only renew_all reports this reason. */
+    END_REASON_TEARDOWN = 7,
     /* The value 8 is reserved and must stay unused. */
 };
 
@@ -149,22 +159,23 @@ enum op_kind {
     OP_KIND_RENEW_ALL = 6,
     OP_KIND_RELEASE_ALL = 7,
     OP_KIND_PURGE = 8,
-    /* Internal operations, which carry no origin or sequence number. */
+    /* Internal operations, which have no sequence number. The first opens an origin: a node's
+     * session, in which it numbers its commands so that each is executed only once. */
     OP_KIND_OPEN_ORIGIN = 9,
     OP_KIND_SETTLE = 10,
     OP_KIND_BOOTSTRAP = 11,
     OP_KIND_RESTORE = 13,
     OP_KIND_RECOVER = 14,
-    /* Operations that administrators and joining nodes request through any node. They carry an
-     * origin and a sequence number, like the operations on leases. */
+    /* Operations that administrators and joining nodes request through any node. They carry the
+     * node's session (origin) and a sequence number, like the operations on leases. */
     OP_KIND_CONFIGURE = 12,
     OP_KIND_INVITE = 15,
     OP_KIND_ADMIT = 16,
     OP_KIND_REVOKE = 17,
     /* Facts that one node discovers and every replica must apply. They carry an origin and a
      * sequence number too. */
-    /* Reports that nodes which a recovery left behind kept serving until now; their grants are
-     * lost. */
+    /* Reports that nodes which were left out when the cluster was recovered from a lost quorum kept
+     * serving until now. The leases that they granted are lost. */
     OP_KIND_LOSS = 18,
 };
 #define OP_KIND_LAST OP_KIND_LOSS
@@ -176,15 +187,17 @@ struct key_item {
      * destroy, renew, heartbeat and release. */
     bool has_if_token;
     uint64_t if_token;
-    struct slice meta;     /* new metadata; if absent, the lease keeps its own */
-    struct slice identity; /* new identity; if absent, the lease keeps its own */
+    struct slice meta; /* new metadata; if absent, the lease keeps its own */
+    /* Opaque bytes that a take or claim stores in the lease, and that must match those already
+     * there. If absent, the lease keeps its own. */
+    struct slice identity;
 };
 
 /* The replicated settings: limits, retention periods and the desired membership. All fields must be
  * uint64_t. They are stored in this order, so add new ones at the end. */
 struct settings {
     uint64_t leases_max;
-    uint64_t leases_per_namespace_max; /* 0: no limit */
+    uint64_t leases_per_namespace_max; /* most leases in one namespace; 0: no limit */
     uint64_t tombstones_max;
     uint64_t tombstone_retention_ms;
     uint64_t departures_max;
@@ -207,39 +220,47 @@ struct settings {
 /* Identifies a cluster: a random id, and a generation that each recovery raises. */
 struct cluster_identity {
     uint8_t id[CLUSTER_ID_LEN];
-    uint64_t generation;        /* 1 at bootstrap */
+    uint64_t generation;        /* 1 for a new cluster; each recovery raises it */
     uint64_t generation_random; /* random number chosen for each new generation */
 };
 
-/* An operation and its arguments. Each field's comment names the kinds of operation that use it;
- * for other kinds the field is zero. */
+/* An operation and its arguments. A field that the kind of operation does not use is zero. */
 struct op {
     enum op_kind kind;
     struct slice ns;    /* the namespace, for every operation on leases */
     struct slice owner; /* the calling owner, for every operation on leases but purge */
     uint64_t ttl_ms;    /* the lease's TTL, for take, claim, renew, heartbeat and renew_all */
-    bool destroy;       /* claim: hold the key in state `del`, to tear it down */
+    bool destroy;       /* claim: set a teardown marker (state `del`) on the key */
     bool adopt;         /* claim: grant a free key only if it has been unowned for grace_ms */
     uint64_t grace_ms;
     bool reestablish; /* renew: if the key has no lease, create it again */
-    /* True for a take, claim, renew or release of one key that came through the Redis port. The
-     * first such operation reserves the port's namespaces, whose leases then leave no tombstone.
-     * For the other differences, see op_grant_is_revocable() and op_matches_identity_strictly(). */
+    /* True for a take, claim, renew or release of one key that came through the Redis-compatible
+     * port. The first such operation reserves the port's namespaces, where ended leases are then
+     * not remembered. For the other differences, see op_grant_is_revocable() and
+     * op_matches_identity_strictly(). */
     bool redis;
-    bool add; /* renew with `redis`: ttl_ms, which may be 0, is added to the expiry */
+    /* For a renew through the Redis port: true if ttl_ms, which may be 0, is added to the
+     * expiry. */
+    bool add;
     /* The keys to act on: exactly one for take and heartbeat; 1..KEYS_MAX distinct keys for claim,
      * renew and release. */
     const struct key_item *keys;
     uint32_t key_count;
-    /* renew_all: true if `set_version` holds the version that the caller last saw */
+    /* For renew_all: true if the caller gave `set_version`, the version of its set of leases that
+     * it last saw, to learn which leases it has lost since. */
     bool has_set_version;
     uint64_t set_version;
 
-    /* open_origin: the requesting node; admit: the joining node */
+    /* For open_origin, the node that asks for a session. For admit, the joining node. */
     uint64_t node_id;
-    uint64_t nonce;                   /* open_origin: a new random number for each request */
-    uint64_t target_origin;           /* settle: origin of the command to settle */
-    uint64_t target_sequence;         /* settle: sequence number of that command */
+    /* For open_origin, by which a node asks for a session: a new random number for each request. */
+    uint64_t nonce;
+    /* For settle, which cancels a command whose caller got no reply: the session (origin) in which
+     * that command was sent. */
+    uint64_t target_origin;
+    /* For settle, which cancels a command whose caller got no reply: that command's sequence
+     * number. */
+    uint64_t target_sequence;
     struct cluster_identity identity; /* bootstrap, restore, recover: the cluster's new identity */
     /* bootstrap, restore, recover, loss: the token counter is raised to at least this value. */
     uint64_t token_floor;
@@ -253,9 +274,11 @@ struct op {
     struct slice invite;
     /* Unix time on the proposing node. Invitations that expired before it are dropped. */
     uint64_t now_s;
-    uint64_t until_s; /* invite: Unix time of the last second in which it is valid */
+    uint64_t until_s; /* invite: the last second (Unix time) in which the invitation is valid */
     uint64_t uses;    /* invite: how many nodes the invitation admits */
-    bool ephemeral;   /* invite: true if for ephemeral nodes; until_s and uses are then 0 */
+    /* For invite: true if the invitation is for ephemeral nodes. It then never expires and admits
+     * any number of them, and `until_s` and `uses` are 0. */
+    bool ephemeral;
 };
 
 /* What happened to one key. The values are part of log results and protocol. */
@@ -286,9 +309,9 @@ enum limit_kind {
     LIMIT_KIND_LEASES_PER_NAMESPACE = 2,
 };
 
-/* A struct position is a log index and a command's place in that entry, counted from 0. Positions
- * are ordered by index, then place. This place stands for the end of the entry, which is where
- * reads happen. */
+/* The value of `place` in a struct position (a log index, and a command's place in that entry,
+ * counted from 0) that stands for the end of the entry, which is where reads happen. Positions are
+ * ordered by index, then place. */
 #define POSITION_PLACE_END UINT32_MAX
 
 struct position {
@@ -316,24 +339,26 @@ struct outcome {
     enum limit_kind limit;  /* UNAVAILABLE: the limit that was reached */
 };
 
-/* A lease that left an owner's set of `own` leases. */
+/* A lease that its owner has lost or turned into a teardown marker, as renew_all reports it. */
 struct departure {
     struct slice key;
-    uint64_t token; /* the lease's token before it left the set */
+    uint64_t token; /* the token under which the owner held the lease */
     enum end_reason reason;
 };
 
 /* The result of a command. The fields after `clock_ms` are valid only if `status` is STATUS_OK. */
 struct result {
-    /* One of OK, VOID, FORGOTTEN, ORIGIN_UNKNOWN and INVALID, or of the following. UNINITIALISED:
-     * the cluster is not bootstrapped. OVERLOADED: the origin has too many unconfirmed results;
-     * this result is not stored, so the command may be sent again. LIMIT: an invite found too many
-     * invitations. DENIED: an admit named an unknown or used-up invitation, or a native write went
-     * to a namespace that the Redis port has reserved. */
+    /* OK, or why the command failed. VOID: it was cancelled before it could be applied. FORGOTTEN:
+     * its result was already confirmed and dropped. ORIGIN_UNKNOWN: the sending node's session
+     * (origin) does not exist. INVALID: an argument is not acceptable. UNINITIALISED: the cluster
+     * is not bootstrapped. OVERLOADED: the origin has too many unconfirmed results; this result is
+     * not stored, so the command may be sent again. LIMIT: an invite found too many invitations.
+     * DENIED: an admit named an unknown or used-up invitation, or a native write went to a
+     * namespace that the Redis port has reserved. */
     enum status status;
     enum op_kind kind;
     struct position position;
-    uint64_t clock_ms; /* cluster clock at that position */
+    uint64_t clock_ms; /* cluster clock when the command was applied */
 
     /* For take, claim, renew, heartbeat and release: one outcome for each key, in the command's
      * order. */
@@ -344,15 +369,19 @@ struct result {
      * ended, even if they are removed later. For revoke, 1 if the invitation existed. */
     uint64_t count;
     uint64_t set_version;
-    /* renew_all: true if the departures since the caller's set version are not known, so that the
-     * caller must list its leases again. */
+    /* For renew_all: true if the state machine does not know which leases the owner has lost since
+     * the version that the caller gave, so that the caller must list its leases again. */
     bool list_again;
     const struct departure *departures;
     uint32_t departure_count;
 
-    uint64_t origin;      /* open_origin: the number of the new origin */
-    bool settled_applied; /* settle: true if the target command had been applied */
-    bool settled_ended;   /* settle: true if a lease that the command granted was revoked */
+    uint64_t origin; /* open_origin: the number of the node's new session */
+    /* For settle, which cancels a command whose caller got no reply: true if that command had
+     * already been applied. */
+    bool settled_applied;
+    /* For settle, which cancels a command whose caller got no reply: true if a lease that the
+     * command granted was revoked. */
+    bool settled_ended;
 };
 
 /* A lease as reads show it. */
@@ -372,10 +401,11 @@ struct lease_view {
 /* How a log entry changed the lease of one key; see changes.h. */
 enum change_kind {
     CHANGE_KIND_GRANTED = 1,     /* the key had no holder */
-    CHANGE_KIND_TRANSFERRED = 2, /* taken from `previous_owner` */
+    CHANGE_KIND_TRANSFERRED = 2, /* the key was taken over from another owner */
     CHANGE_KIND_REGRANTED = 3,   /* granted again to the same owner, with a new token */
     CHANGE_KIND_REESTABLISHED = 4,
-    CHANGE_KIND_TEARDOWN = 5, /* the lease entered state `del`, from `own` or as a new lease */
+    /* A teardown marker was set, on a free key or in place of the owner's lease. */
+    CHANGE_KIND_TEARDOWN = 5,
     CHANGE_KIND_RELEASED = 6,
     CHANGE_KIND_EXPIRED = 7,
     CHANGE_KIND_SETTLED = 8,

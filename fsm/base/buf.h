@@ -27,7 +27,8 @@ struct buf {
 void buf_init(struct buf *buf, size_t len_max);
 void buf_deinit(struct buf *buf);
 
-/* Empties the buffer and clears `overflown`. Keeps the memory for reuse. */
+/* Empties the buffer and clears `overflown`, the flag that an append exceeded the maximum length.
+ * Keeps the memory for reuse. */
 void buf_clear(struct buf *buf);
 
 /* Returns true if `len` more bytes can be appended without reallocating or overflowing. */
@@ -36,7 +37,8 @@ static inline bool buf_has_room(const struct buf *buf, size_t len)
     return len <= buf->cap - buf->len && len <= buf->len_max - buf->len && !buf->overflown;
 }
 
-/* The slow path of buf_append: grows the buffer and appends, or sets `overflown`. */
+/* The slow path of buf_append: grows the buffer and appends, or sets the `overflown` flag if that
+ * would exceed the maximum length. */
 void buf_append_slow(struct buf *buf, const void *bytes, size_t len);
 
 /* Appends `len` bytes. Inline, because encoders call it for every few bytes. */

@@ -8,7 +8,8 @@
 
 struct byte_cursor {
     struct slice rest; /* the bytes that have not been read yet */
-    bool failed;       /* a field was missing; a decoder also sets it for an invalid one */
+    /* True once a read has run past the end. A decoder also sets it for an invalid value. */
+    bool failed;
 };
 
 /* Returns the next `len` bytes, or an empty slice after a failure. */

@@ -17,7 +17,8 @@ struct heap_node {
 typedef bool (*heap_before_cb)(const struct heap_node *a, const struct heap_node *b);
 
 struct heap {
-    struct heap_node **nodes; /* owned array, borrowed elements */
+    /* The heap's array, which it owns. The elements belong to the caller. */
+    struct heap_node **nodes;
     size_t count;
     size_t cap;
     heap_before_cb before;

@@ -27,9 +27,9 @@ enum mp_lead {
     MP_LEAD_BIN8 = 0xc4,
     MP_LEAD_BIN16 = 0xc5,
     MP_LEAD_BIN32 = 0xc6,
-    MP_LEAD_U8 = 0xcc, /* followed by the codes for unsigned 16, 32 and 64 bits */
+    MP_LEAD_U8 = 0xcc, /* uint 8; the next three codes are uint 16, 32 and 64 */
     MP_LEAD_U64 = 0xcf,
-    MP_LEAD_I8 = 0xd0, /* followed by the codes for signed 16, 32 and 64 bits */
+    MP_LEAD_I8 = 0xd0, /* int 8; the next three codes are int 16, 32 and 64 */
     MP_LEAD_I64 = 0xd3,
     MP_LEAD_ARRAY16 = 0xdc,
     MP_LEAD_ARRAY32 = 0xdd,
@@ -132,7 +132,7 @@ static inline void mp_write_bin(struct buf *out, struct slice bytes)
     buf_append(out, bytes.base, bytes.len);
 }
 
-/* An absent slice (base NULL) becomes nil. */
+/* Appends `bytes` as a MessagePack bin value, or nil if the slice is absent (its base is NULL). */
 static inline void mp_write_optional_bin(struct buf *out, struct slice bytes)
 {
     if (bytes.base == NULL) {

@@ -28,7 +28,8 @@ enum mp_scan_verdict {
  * stopped, so every byte is scanned once, however small the pieces. */
 struct mp_scanner {
     struct mp_scan_limits limits;
-    uint64_t left[MP_SCAN_DEPTH_MAX + 1]; /* elements still missing, per open container */
+    /* For each array or map that has begun but not ended: the elements still to be scanned. */
+    uint64_t left[MP_SCAN_DEPTH_MAX + 1];
     uint32_t top;
     uint64_t items;
     size_t at;

@@ -9,8 +9,8 @@
 #include <string.h>
 
 struct slice {
-    const uint8_t *base; /* borrowed */
-    size_t len;          /* bytes */
+    const uint8_t *base; /* the first byte; the slice does not own the bytes */
+    size_t len;          /* length in bytes */
 };
 
 static inline struct slice slice_from(const void *base, size_t len)

@@ -16,9 +16,10 @@ struct suggestion {
  * candidates, sets `best` to `name`. */
 void suggestion_consider(struct suggestion *suggestion, const char *word, const char *name);
 
-/* Like suggestion_consider, for a destructive command. It is close only if it was typed exactly,
- * with two neighbours swapped, or without one inner letter. Other edits often give a word with a
- * meaning of its own: "leader" and "lease" are not "leave". */
+/* Like suggestion_consider, for a candidate that is a destructive command. It is suggested only if
+ * the user typed `word` exactly, with two neighbouring letters swapped, or without one inner
+ * letter. Other edits often give a word with a meaning of its own: "leader" and "lease" are not
+ * "leave". */
 void suggestion_consider_strictly(struct suggestion *suggestion, const char *word,
                                   const char *name);
 

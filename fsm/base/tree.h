@@ -16,7 +16,7 @@ struct tree_node {
     struct tree_node *parent;
     struct tree_node *left;
     struct tree_node *right;
-    const uint8_t *key; /* borrowed from the element */
+    const uint8_t *key; /* the sort key; its bytes belong to the element that embeds this node */
     uint64_t prefix;    /* the key's first eight bytes, big-endian, padded with zeros */
     uint32_t key_len;
     uint32_t height; /* height of the subtree rooted here; 0 if the node is in no tree */
