@@ -116,8 +116,9 @@ void batch_answered(struct batch *batch, uint32_t command_count, uint64_t now_ns
     batch->linger_until_ns = now_ns + BATCH_LINGER_NS;
 }
 
-/* The entry does not wait for the last eighth of the callers, because one slow caller would delay
- * all the others. */
+/* Returns true while the next log entry is held back to collect new commands from the callers that
+ * were just answered. It does not wait for the last eighth of them, because one slow caller would
+ * delay all the others. */
 bool batch_lingers(const struct batch *batch, uint64_t now_ns)
 {
     return batch->added_count < batch->answered_count - batch->answered_count / 8 &&
@@ -188,7 +189,8 @@ void batch_drop_waiting(struct batch *batch, struct list *out_proposals)
     }
 }
 
-/* The entry that this command goes into, or NULL when it needs a new one. */
+/* Returns the last unsubmitted log entry if a command of `command_len` bytes still fits into it, or
+ * NULL if the command needs a new entry. */
 static struct batch_entry *collecting(const struct batch *batch, size_t command_len)
 {
     if (list_empty(&batch->waiting)) {
@@ -243,8 +245,8 @@ static struct replica_proposal *proposal_at(struct list *link)
     return CONTAINER_OF(link, struct replica_proposal, link);
 }
 
-/* Removes a proposal from its waiting entry, together with its command, which starts at byte offset
- * `command_at`. */
+/* Removes a proposal from its log entry, which is not submitted yet, together with its command,
+ * which starts at byte offset `command_at`. */
 static void proposal_remove(struct batch *batch, struct replica_proposal *proposal,
                             size_t command_at)
 {

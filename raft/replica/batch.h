@@ -33,7 +33,8 @@
 #define BATCH_LINGER_NS        1000000u
 #define BATCH_LINGER_SKIPS     8u
 
-/* The most entries in flight at once. One renewal of 10,000 keys of 40 bytes needs 14 entries. */
+/* The most log entries that may be in flight (submitted to Raft and not yet applied) at once. One
+ * renewal of 10,000 keys of 40 bytes needs 14 entries. */
 #define BATCH_IN_FLIGHT_MAX       16u
 #define BATCH_OUTSTANDING_LEN_MAX (2u * 1024u * 1024u)
 
@@ -51,21 +52,23 @@ struct batch_entry {
 };
 
 struct batch {
-    /* Entries that are not closed yet. The next command goes into the last one. */
+    /* Log entries that are not submitted to Raft yet, oldest first. The next command goes into the
+     * last one. */
     struct list waiting;
     struct list spare; /* Empty entries, kept to reuse their memory. */
     unsigned spare_count;
     unsigned in_flight;
-    /* True if the first waiting entry was already waiting when the previous entry was closed. It
-     * then need not wait for the entries in flight. */
+    /* True if the oldest unsubmitted entry already existed when the previous entry was submitted.
+     * It may then be submitted at once, without waiting for earlier entries to commit. */
     bool follows;
     size_t outstanding_len; /* bytes of commands that wait or are in flight */
 
     uint64_t linger_until_ns;
-    /* How many callers were just answered. The next entry lingers for their next commands; 0 if it
-     * does not linger. */
+    /* How many callers were just answered. The next entry is briefly held back to collect their
+     * next commands; 0 if it is not held back. */
     uint32_t answered_count;
-    /* How many commands were added since the last group of callers was answered. */
+    /* How many commands were added since the leader last began to hold an entry back for the
+     * callers that it had just answered. It shows how many of them have returned. */
     uint32_t added_count;
     unsigned linger_skips;
 };
@@ -82,40 +85,44 @@ void batch_deinit(struct batch *batch);
 NODISCARD enum status batch_add(struct batch *batch, struct slice command,
                                 struct replica_proposal *proposal);
 
-/* Removes the proposal and its command from their entry, and returns true. Returns false, and
- * changes nothing, if that entry is already closed. */
+/* Removes the proposal and its command from their log entry, and returns true. Returns false, and
+ * changes nothing, if that entry was already handed over for submission to Raft. */
 bool batch_cancel(struct batch *batch, struct replica_proposal *proposal);
 
-/* True when an entry should be closed now. */
+/* Returns true if the oldest waiting log entry should stop collecting commands and be submitted to
+ * Raft now. */
 bool batch_ready(const struct batch *batch, uint64_t now_ns);
 bool batch_waiting(const struct batch *batch);
 
 /* Records that an entry of `command_count` commands was committed and that its callers are being
- * answered. The next entry may then linger to collect their next commands. */
+ * answered. The next entry may then be held back briefly to collect their next commands. */
 void batch_answered(struct batch *batch, uint32_t command_count, uint64_t now_ns);
 
 /* Returns true while the next entry is held back for new commands from the callers that were just
- * answered. That ends at `linger_until_ns` at the latest. */
+ * answered. That lasts at most BATCH_LINGER_NS. */
 bool batch_lingers(const struct batch *batch, uint64_t now_ns);
 
 /* Removes the commands whose deadline has passed from the first waiting entry, and appends their
- * proposals to `out_proposals`. Call it before batch_close(), with the time at which the entry is
- * closed. Returns false if no command remains; the entry is then discarded. */
+ * proposals to `out_proposals`. Call it just before batch_close() takes that entry for submission,
+ * with the same time as for the submission. Returns false if no command remains; the entry is then
+ * discarded. */
 bool batch_expire(struct batch *batch, uint64_t now_ns, struct list *out_proposals);
 
-/* Closes and returns the first waiting entry, which now counts as in flight. If none waits, returns
- * an empty entry, which the leader uses to commit only a clock stamp. */
+/* Returns the oldest waiting log entry for the caller to submit to Raft. It takes no more commands
+ * and now counts as in flight. If none waits, returns an empty entry, which the leader uses to
+ * commit only the cluster time. */
 struct batch_entry *batch_close(struct batch *batch);
 
-/* Moves the proposals of a closed entry to the end of `out_proposals`, in order. */
+/* Moves the proposals of an entry that batch_close() returned for submission to the end of
+ * `out_proposals`, in order. */
 void batch_take(struct batch_entry *entry, struct list *out_proposals);
 
 /* Releases an in-flight entry after it was applied or has failed. CHECKs that batch_take() has
  * removed its proposals. */
 void batch_done(struct batch *batch, struct batch_entry *entry);
 
-/* Discards all entries that are not closed yet, and appends their proposals to `out_proposals` in
- * order. */
+/* Discards all log entries that are not submitted to Raft yet, and appends their proposals to
+ * `out_proposals` in order. */
 void batch_drop_waiting(struct batch *batch, struct list *out_proposals);
 
 #endif

@@ -16,32 +16,36 @@
 
 #include <stdint.h>
 
-/* How far the clock may run ahead of what a majority has on disk. Twice the interval at which a
- * leader commits a stamp while anything depends on time (250 ms): one late commit costs nothing, a
- * stalled one stops the clock. */
+/* How far the leader's cluster clock may run ahead of the time in the last committed entry. While
+ * anything depends on time, the leader commits its clock every 250 ms. The limit is twice that, so
+ * one late commit has no effect, but the clock stops if commits stall. */
 #define CLUSTER_CLOCK_LEAD_MS 500u
 
 struct cluster_clock {
-    /* The cluster time at base_local_ns. Unlike a stamp, it is not rounded down to milliseconds. */
+    /* The cluster time at the clock's last update, in nanoseconds. Unlike the times written to log
+     * entries, it is not rounded down to milliseconds. */
     uint64_t base_cluster_ns;
     /* The leader's monotonic clock (which counts suspend) at the last update. */
     uint64_t base_local_ns;
-    uint64_t committed_ms; /* the largest stamp known to be committed */
+    /* The latest cluster time that a committed log entry is known to carry. */
+    uint64_t committed_ms;
     /* Real time that the cluster clock skipped in this term because commits stalled. It only feeds
      * a metric. */
     uint64_t lost_ns;
 };
 
-/* Start a term: the clock stands at `applied_ms`, the stamp of the last applied entry, when the
- * local clock shows `now_ns`. Call once everything before the term is applied, not earlier. */
+/* Starts a new leader's cluster clock at `applied_ms`, the time in the last applied entry; `now_ns`
+ * is the local clock. Call it only once all entries of earlier terms are applied. */
 void cluster_clock_start(struct cluster_clock *clock, uint64_t applied_ms, uint64_t now_ns);
 
-/* The stamp, in milliseconds, for an entry that is closed at `now_ns`. Read `now_ns` after the
- * entry's last command came off its socket, and add nothing to the entry afterwards. */
+/* Returns the cluster time, in milliseconds, to write into a log entry that is submitted at the
+ * local time `now_ns`. Read `now_ns` after the entry's last command was received, and add no
+ * command to the entry afterwards. */
 uint64_t cluster_clock_stamp(struct cluster_clock *clock, uint64_t now_ns);
 
-/* Records at local time `now_ns` that an entry stamped `stamp_ms` is committed, which lets the
- * clock run further. Stamps may be reported late, twice or out of order. */
+/* Records at local time `now_ns` that an entry which carries the cluster time `stamp_ms` is
+ * committed. The cluster clock may run only a little ahead of committed times, so this lets it run
+ * further. Entries may be reported late, twice or out of order. */
 void cluster_clock_committed(struct cluster_clock *clock, uint64_t stamp_ms, uint64_t now_ns);
 
 #endif

@@ -132,8 +132,9 @@ static int on_apply(struct raft_fsm *raft_fsm, const struct raft_buffer *bytes, 
     return 0;
 }
 
-/* libraft labels the snapshot with its commit index, which may lag behind what is applied (L1):
- * then the entries between would be applied twice after a restore. */
+/* libraft's callback to begin a snapshot of the table. Returns RAFT_BUSY unless the commit index
+ * equals the applied index. Libraft labels the snapshot with its commit index, which may lag (L1),
+ * and the entries in between would be applied twice after a restore. */
 static int on_snapshot(struct raft_fsm *raft_fsm, struct raft_buffer *buffers[], unsigned *count)
 {
     struct fsm_adapter *adapter = adapter_of(raft_fsm);

@@ -33,7 +33,8 @@ struct fsm_adapter_hooks {
     void (*on_fatal)(void *ctx, enum status status, const char *detail);
 };
 
-/* A snapshot that was loaded to verify it, so that restoring it need not do that again. */
+/* A snapshot that was decoded in order to verify it. The decoded table is kept, so that restoring
+ * the snapshot need not decode it again. */
 struct loaded_snapshot {
     struct fsm *fsm; /* The decoded table, owned; NULL if no snapshot is loaded. */
     /* The snapshot_checksum() of the bytes from which the table was decoded. */
@@ -74,8 +75,8 @@ struct fsm_adapter {
 void fsm_adapter_init(struct fsm_adapter *adapter, struct raft *raft,
                       const struct replica_config *config, const struct fsm_adapter_hooks *hooks);
 
-/* Encodes the next slice of each unfinished snapshot. Call it at the end of each loop turn, before
- * guard_end_turn(). */
+/* Encodes the next piece of each unfinished snapshot; working in pieces keeps the event loop
+ * responsive. Call it at the end of each loop iteration, before guard_end_turn(). */
 void fsm_adapter_turn(struct fsm_adapter *adapter, uint64_t now_ns);
 
 /* Decodes a peer's snapshot of the log up to `index` before libraft receives it, so that the

@@ -11,16 +11,17 @@
 #include "fsm/base/alloc.h"
 #include "raft/replica/replica_internal.h"
 
-/* How often a node with an incomplete log and no leader asks the voters where their logs end. This
- * is well within an election timeout. */
+/* How often a node that has no leader, and whose log may lack entries that it acknowledged, asks
+ * the voters where their logs end. This is well within an election timeout. */
 #define POLL_PERIOD_NS (200ull * NS_PER_MS)
 
-/* The most queries that a follower sends to one leader. A query may be lost, but an older release
- * never answers. */
+/* The most times that a follower asks one leader to describe its log, so that the two logs can be
+ * compared. A query may be lost, but an older release never answers. */
 #define LEADER_QUERIES_MAX 3u
 #define REPORT_WAIT_NS     (500ull * NS_PER_MS)
 
-/* The last entry of a voter's log, as reported since this node's log became incomplete. */
+/* The last entry of a voter's log, as that voter reported it after this node found that its own log
+ * may lack acknowledged entries. */
 struct log_end {
     uint64_t node_id; /* The voter's id; 0 if the slot is unused. */
     raft_term term;
@@ -31,7 +32,8 @@ struct log_audit {
     struct replica *replica;
 
     bool incomplete;
-    /* The term of the leader whose first AppendEntries set refill_index; 0 if none has. */
+    /* The term of the leader that is restoring the entries which this node may have lost; 0 until
+     * an AppendEntries arrives from such a leader. */
     raft_term refill_term;
     raft_index refill_index;
     uint64_t poll_ns;
@@ -42,8 +44,8 @@ struct log_audit {
     uint64_t leader_id;
     raft_term leader_term;
     unsigned queries_left;
-    /* Snapshots from the leader are dropped until this time, while its log report is awaited; 0
-     * once the report has arrived. */
+    /* Snapshots from the leader are dropped until this time, while this node waits for the leader's
+     * report on its log, to compare it with its own; 0 once the report has arrived. */
     uint64_t report_due_ns;
 };
 
@@ -180,8 +182,9 @@ void log_audit_turn(struct log_audit *audit, uint64_t now_ns)
     }
 }
 
-/* Sets or clears a mark in the data directory. It blocks the loop, as libraft does to write a vote.
- * Returns false if the write failed, which stops the node. */
+/* Sets or clears a mark: an empty file in the data directory that records a fact about the log. It
+ * blocks the loop, as libraft does to write a vote. Returns false if the write failed, which stops
+ * the node. */
 static bool audit_store(struct log_audit *audit, enum disk_mark mark, bool set)
 {
     struct replica *replica = audit->replica;
@@ -216,7 +219,8 @@ static void audit_begin_waiting(struct log_audit *audit, const char *why)
 
 /* Returns true if the current leader has restored all entries that this node may have lost. A
  * committed entry of the leader's term follows everything that earlier leaders committed, and this
- * leader relied on our acknowledgements only up to refill_index. */
+ * leader relied on our acknowledgements only up to audit->refill_index, which its first
+ * AppendEntries set. */
 static bool audit_refilled(const struct log_audit *audit)
 {
     const struct raft *raft = &audit->replica->raft;
@@ -249,8 +253,8 @@ static void audit_note_end(struct log_audit *audit, struct log_end end)
 }
 
 /* Returns true if this node may help to elect a candidate whose log ends at `term` and `index`. If
- * our log is incomplete, every other voter must have reported a log that is no more recent. Libraft
- * itself compares the candidate's log with ours. */
+ * our log may lack entries that we acknowledged, every other voter must have reported a log that is
+ * no more recent. Libraft itself compares the candidate's log with ours. */
 static bool audit_may_elect(const struct log_audit *audit, raft_term term, raft_index index)
 {
     const struct raft *raft = &audit->replica->raft;
@@ -287,10 +291,10 @@ static bool audit_admits_append(struct log_audit *audit, const struct raft_messa
            append->entries[0].term > guard_log_term(replica->guard);
 }
 
-/* Asks a leader for its log report, if that is still needed. Returns true for the first message of
- * this leader in this term. The query is sent before libraft's reply, so the report arrives before
- * anything that the reply causes. A leader of an older term is asked too, because it may be elected
- * again. */
+/* Asks a leader for a report on its log, to compare it with ours, if that is still needed. Returns
+ * true for the first message of this leader in this term. The query is sent before libraft's reply,
+ * so the report arrives before anything that the reply causes. A leader of an older term is asked
+ * too, because it may be elected again. */
 static bool audit_meet_leader(struct log_audit *audit, uint64_t peer_id, raft_term term)
 {
     bool first = audit->leader_id != peer_id || audit->leader_term != term;

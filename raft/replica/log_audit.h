@@ -25,22 +25,25 @@
 struct log_audit;
 struct replica;
 
-/* Creates the audit for `replica`, which it borrows. Aborts if memory runs out. */
+/* Creates the log audit, which detects that this node or its leader has lost log entries. It
+ * borrows `replica`. Aborts if memory runs out. */
 struct log_audit *log_audit_create(struct replica *replica);
 void log_audit_destroy(struct log_audit *audit);
 
-/* Reads from the data directory whether the log is marked incomplete. Call it after libraft has
- * started. */
+/* Reads from the data directory whether the log is marked incomplete, which means that it may lack
+ * entries that this node acknowledged. Call it after libraft has started. */
 void log_audit_start(struct log_audit *audit);
 
 bool log_audit_incomplete(const struct log_audit *audit);
 
 /* Inspects a received Raft message before the guard sees it. Returns false if the caller must drop
- * the message, such as a vote that a node with an incomplete log must not take part in. */
+ * the message, such as a vote that this node must not take part in because its log may lack entries
+ * that it acknowledged. */
 bool log_audit_admits(struct log_audit *audit, const struct raft_message *message);
 
-/* Handles a LOG_QUERY or LOG_REPORT from a peer. Stops the node if the leader's report contradicts
- * entries that are committed here. */
+/* Handles a peer's request to describe our log (LOG_QUERY), or its description of its own
+ * (LOG_REPORT). Stops the node if the leader's report contradicts entries that are committed
+ * here. */
 void log_audit_receive(struct log_audit *audit, uint64_t peer_id, const struct message *message);
 
 /* Notes that the link to a peer broke. If the peer is the leader, its log is compared again,
@@ -48,13 +51,14 @@ void log_audit_receive(struct log_audit *audit, uint64_t peer_id, const struct m
 void log_audit_link_lost(struct log_audit *audit, uint64_t peer_id);
 
 /* The on_contradicted and on_regression callbacks of struct guard_options; `ctx` is the replica.
- * The first marks the data directory as contradicted. The second notifies a follower that its log
- * has shrunk. */
+ * The first records in the data directory that a leader lacked entries which are committed here.
+ * The second notifies a follower that its log has shrunk. */
 void log_audit_on_contradicted(void *ctx);
 void log_audit_on_regression(void *ctx, raft_id peer_id, raft_index had, raft_index has);
 
-/* While the log is marked incomplete, polls the voters, and clears the mark once the log is
- * refilled. Call it in each loop turn of a running replica. */
+/* While this node's log is marked as possibly lacking acknowledged entries, asks the voters where
+ * their logs end if there is no leader, and clears the mark once a leader has restored the entries.
+ * Call it in each event loop iteration of a running replica. */
 void log_audit_turn(struct log_audit *audit, uint64_t now_ns);
 
 #endif

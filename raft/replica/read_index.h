@@ -20,40 +20,50 @@
 
 #define READ_INDEX_VOTERS_MAX 64u
 
-/* The leader repeats a confirmation request after this long without a majority, because messages
- * may be dropped. */
+/* Before a linearizable read, the leader asks the voters to confirm that it still leads. It asks
+ * again after this long without a majority, because messages may be dropped. */
 #define READ_INDEX_RETRY_NS 50000000ull
 
 struct read_round {
     uint64_t term;
-    uint64_t index;    /* The leader's commit index when the round began. */
-    uint64_t clock_ms; /* The leader's cluster clock when the round began. */
+    /* The leader's commit index when it began to confirm its leadership for these reads. */
+    uint64_t index;
+    /* The cluster time when the leader began to confirm its leadership for these reads. */
+    uint64_t clock_ms;
     uint64_t began_ns;
 };
 
 struct read_index {
-    struct list waiting;    /* Reads that wait for the next confirmation round. */
-    struct list confirming; /* Reads that the current confirmation round will serve. */
+    /* Reads that wait for the next round in which the voters confirm this node's leadership. */
+    struct list waiting;
+    /* Reads that may proceed once the voters have confirmed this node's leadership in the current
+     * round. */
+    struct list confirming;
     bool running;
     struct read_round round;
-    /* The number of the latest round. Voters echo it, so that late answers are ignored. */
+    /* The number of the latest round in which the leader asks the voters to confirm its leadership.
+     * Voters echo it, so that late answers are ignored. */
     uint64_t nonce;
     uint64_t asked_ns;
-    /* The ids of the voters that the round asks, without the leader. */
+    /* The ids of the voters that the leader is asking to confirm its leadership, without its
+     * own. */
     uint64_t voters[READ_INDEX_VOTERS_MAX];
     bool answered[READ_INDEX_VOTERS_MAX];
     unsigned voter_count;
-    unsigned missing; /* How many more voters must confirm for a majority. */
+    /* How many more voters must confirm this node's leadership to make a majority. */
+    unsigned missing;
 };
 
 void read_index_init(struct read_index *reads);
 void read_index_add(struct read_index *reads, struct list *read);
 
-/* True when reads wait and no round is under way. */
+/* Returns true if the leader should begin a round of asking the voters to confirm its leadership:
+ * reads are waiting, and no round is in progress. */
 bool read_index_wants_round(const struct read_index *reads);
 
-/* Begins a confirmation round for all waiting reads. `voters` lists the configuration's voters
- * except the leader, which counts towards the majority without being asked. */
+/* Begins a round in which the voters confirm this node's leadership, for all waiting reads.
+ * `voters` lists the configuration's voters except the leader, which counts towards the majority
+ * without being asked. */
 void read_index_begin(struct read_index *reads, const struct read_round *round,
                       const uint64_t *voters, unsigned voter_count);
 
@@ -67,10 +77,12 @@ unsigned read_index_ask(struct read_index *reads, uint64_t now_ns, uint64_t *out
  * is not the current round's. */
 void read_index_answer(struct read_index *reads, uint64_t voter, uint64_t term, uint64_t nonce);
 
-/* Returns true if a majority of the voters has confirmed the current round. */
+/* Returns true if a majority of the voters has confirmed, in the current round of requests, that
+ * this node still leads. */
 bool read_index_confirmed(const struct read_index *reads);
 
-/* Ends the current confirmation round, and appends its reads to `out_reads`. */
+/* Ends the current round of leadership confirmation, and appends the reads that waited for it to
+ * `out_reads`. */
 void read_index_end(struct read_index *reads, struct list *out_reads);
 
 /* Moves all reads, waiting or being confirmed, to `out_reads` for the caller to fail, as when

@@ -272,7 +272,8 @@ enum status replica_follow_generation(struct replica *replica,
     return status;
 }
 
-/* With an empty configuration and no messages, libraft has used its id for nothing. */
+/* Changes the id of a node that has no data directory. That is safe while libraft runs, because it
+ * has an empty configuration and gets no messages, so it has not used the old id. */
 void replica_change_id(struct replica *replica, uint64_t node_id)
 {
     CHECK(replica->config.backend == &replica->no_disk && replica_running(replica));
@@ -335,8 +336,9 @@ static bool is_initial_voter(const struct disk_identity *identity)
            memcmp(&identity->node_id, identity->cluster.id, sizeof identity->node_id) == 0;
 }
 
-/* Sets bootstrap_due if this node has yet to append the bootstrap command. Returns STATUS_CORRUPT
- * if so but its log is missing or its stored bootstrap settings are invalid. */
+/* Sets replica->bootstrap_due if this node has yet to append the bootstrap command, which
+ * initialises a new cluster's table. Returns STATUS_CORRUPT if so but its log is missing or its
+ * stored bootstrap settings are invalid. */
 static enum status bootstrap_prepare(struct replica *replica, const struct disk_state *state,
                                      struct disk_detail *out_detail)
 {
@@ -395,8 +397,8 @@ static enum status open_disk(struct replica *replica, char *out_why)
     return status;
 }
 
-/* Starts the replica in a node that is already running. No caller takes the reason for a failure,
- * so on_fatal reports it. */
+/* Starts the replica after the node's own startup, when it bootstraps or joins a cluster. A failure
+ * is fatal: its reason goes to the on_fatal callback, and its status is returned. */
 static enum status start_or_stop(struct replica *replica, bool bootstrap)
 {
     char why[WHY_LEN] = "";
@@ -579,8 +581,9 @@ static void raft_settings(struct replica *replica)
     }
 }
 
-/* Keeps as many entries as fit in TRAILING_BYTES, but no more than lie between two snapshots, and
- * never so few that a briefly absent follower needs a snapshot. */
+/* Returns how many entries of `entry_len` bytes the log keeps behind a snapshot: as many as fit in
+ * TRAILING_BYTES, capped by the snapshot interval and TRAILING_ENTRIES_MAX. It is at least
+ * TRAILING_ENTRIES_MIN, so that a briefly absent follower needs no snapshot. */
 unsigned replica_trailing_entries(const struct replica_config *config, uint64_t entry_len)
 {
     uint64_t entries = TRAILING_BYTES / max_u64(1, entry_len);
@@ -699,7 +702,8 @@ static void on_disk_report(void *ctx, const char *line)
     replica->callbacks.on_log(replica->callbacks.ctx, 1, line);
 }
 
-/* Waiting operations fail here. Entries in flight complete inside raft_close(). */
+/* Begins to close the replica. Operations that were not submitted to libraft fail here; entries
+ * that were submitted complete inside raft_close(). */
 void replica_close_begin(struct replica *replica)
 {
     replica->close_begun = true;
@@ -751,7 +755,8 @@ static void on_disk_closed(void *ctx)
     replica->close_cb(replica->close_ctx);
 }
 
-/* After a fail-stop libraft calls back no more, so all pending operations are failed here. */
+/* Fails all pending operations after a fatal error, because libraft will no longer call back for
+ * them. */
 void replica_abandon(struct replica *replica)
 {
     replica_entries_abandon(replica);

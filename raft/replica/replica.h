@@ -82,11 +82,13 @@ struct replica_view {
     uint64_t stored_index;
     /* The term of the last entry on this node's disk; 0 if there is none. */
     uint64_t last_term;
-    /* On a follower: the commit index in the last AppendEntries, and whether two election timeouts
-     * have passed since that came. */
+    /* On a follower, the leader's commit index according to the last AppendEntries. The next field,
+     * `leader_silent`, is true once two election timeouts have passed since that message. */
     uint64_t leader_commit_index;
     bool leader_silent;
-    bool disk_full; /* True if disk_low or append_refused is true. */
+    /* True if this node's disk is full or nearly so, or if this leader's last entry was refused
+     * because too few voters have space for it. */
+    bool disk_full;
     bool disk_low;  /* this node's own disk is full, or nearly */
     bool disk_slow; /* this node's writes to its log take too long for it to lead */
     /* True if this leader's last entry was refused because too few voters have disk space for
@@ -106,7 +108,8 @@ enum replica_problem {
     REPLICA_PROBLEM_SNAPSHOT_DAMAGED,
     /* This node received a damaged snapshot from the leader. */
     REPLICA_PROBLEM_SNAPSHOT_REJECTED,
-    REPLICA_PROBLEM_FOLLOWER_STRANDED, /* this leader can't bring a follower up to date */
+    /* This leader cannot bring a follower up to date. */
+    REPLICA_PROBLEM_FOLLOWER_STRANDED,
     /* Storing a snapshot on this node's disk keeps failing. */
     REPLICA_PROBLEM_SNAPSHOT_FAILING,
     /* Work on the data directory, other than storing a snapshot, keeps failing and is retried. */
@@ -120,7 +123,8 @@ struct replica_stats {
     uint64_t entries_appended;
     uint64_t entries_applied;
     uint64_t commands_applied;
-    uint64_t stamps; /* Appended entries that carried only a clock stamp and no command. */
+    /* Appended entries that carried only the cluster time and no command. */
+    uint64_t stamps;
     uint64_t read_rounds;
     uint64_t reads;
     uint64_t snapshots_taken; /* Snapshots that this node has taken and stored. */
@@ -148,7 +152,8 @@ struct replica_stats {
 struct replica_callbacks {
     void *ctx;
 
-    /* Monotonic clock that counts suspend, in nanoseconds; read when an entry is closed. */
+    /* Returns the time in nanoseconds of a monotonic clock that keeps running while the machine is
+     * suspended. The leader derives the cluster time of each log entry from it. */
     uint64_t (*now_ns)(void *ctx);
 
     /* Sends `bytes` to the peer's replica_receive(), and must copy them before it returns. Returns
@@ -180,7 +185,8 @@ struct replica_callbacks {
  * identity. */
 struct replica_backend_files {
     uint64_t watermark; /* The log is known to be on disk and committed up to this index. */
-    /* This field and the next stand for DISK_MARK_INCOMPLETE and DISK_MARK_CONTRADICTED of
+    /* True if the log may lack entries that this node acknowledged. In a simulation, this field and
+     * the next replace the files DISK_MARK_INCOMPLETE and DISK_MARK_CONTRADICTED of
      * raft/disk/disk.h. */
     bool incomplete;
     bool contradicted;
@@ -193,14 +199,15 @@ struct replica_config {
     const char *dir;
     struct uv_loop_s *loop;
     struct raft_io *backend;
-    /* Simulation only, with `backend`: the identity that the directory would hold. */
+    /* Simulation only: the node id that the identity file of a real data directory would hold. */
     uint64_t backend_node_id;
     struct cluster_identity backend_identity;
     /* Simulation only: reports the oldest unfinished write to the disk watchdog, guard_watch().
      * NULL if the simulated disk never hangs. */
     uint64_t (*backend_oldest_write)(void *ctx);
     void *backend_ctx;
-    /* Simulation only: the watermark and marks, which the replica borrows, reads and writes. May be
+    /* Simulation only: replaces the small files in which a data directory records how far the log
+     * is durable and whether it has lost entries. The replica borrows, reads and writes it. May be
      * NULL. */
     struct replica_backend_files *backend_files;
 
@@ -214,9 +221,9 @@ struct replica_config {
      * default. After the bootstrap the table's setting (fsm_settings()) applies on every node,
      * whatever this field says. */
     unsigned voters_wanted;
-    /* The lowest token floor to use if this start completes an interrupted bootstrap. The caller
-     * derives it from the wall clock, or passes 0 if that clock is unusable; the stored floor then
-     * applies alone. */
+    /* If this start completes an interrupted bootstrap, the new cluster's fencing token counter
+     * starts at least this high. The caller derives the value from the wall clock, or passes 0 if
+     * that clock is unusable; then only the value stored when the bootstrap began applies. */
     uint64_t token_floor;
     /* A snapshot is taken after at most this many entries. 0 selects the default, which grows up to
      * fourfold for a large table unless `snapshot_bytes` is set. */
@@ -226,7 +233,9 @@ struct replica_config {
     uint64_t snapshot_bytes;
     /* How many bytes of a snapshot are encoded per millisecond; 0 for the default. */
     size_t snapshot_slice_len;
-    uint64_t reserve_len; /* bytes kept free by a reserve file; 0: the default, 64 MiB */
+    /* The size in bytes of the reserve file, which is deleted to free space when the disk fills up;
+     * 0 for the default, 64 MiB. */
+    uint64_t reserve_len;
     /* True if this is the only replica in the process. The log in memory then uses its own
      * allocator (raft/wrap/log_memory.h). */
     bool owns_process;
@@ -300,10 +309,10 @@ NODISCARD enum status replica_join_cluster(struct replica *replica,
                                            const struct cluster_identity *identity,
                                            uint64_t node_id);
 
-/* Moves this node to a higher generation of the same cluster, to which it must then be admitted
- * again. The replica must be RUNNING with an empty log, because entries belong to the generation in
- * which they were written; otherwise the result is BUSY. After BUSY or IO nothing has changed.
- * UNKNOWN is fatal, and this call invokes on_fatal. */
+/* Moves this node to a higher generation of the same cluster (each recovery from a lost quorum
+ * starts one), to which it must then be admitted again. The replica must be RUNNING with an empty
+ * log, because entries belong to the generation in which they were written; otherwise the result is
+ * BUSY. After BUSY or IO nothing has changed. UNKNOWN is fatal, and this call invokes on_fatal. */
 NODISCARD enum status replica_follow_generation(struct replica *replica,
                                                 const struct cluster_identity *identity);
 
@@ -312,14 +321,15 @@ void replica_change_id(struct replica *replica, uint64_t node_id);
 
 void replica_view(const struct replica *replica, struct replica_view *out_view);
 
-/* Returns the view as of the last on_view call, or the current view before the first such call.
- * Code that reacts to changes should use this one: what replica_view() shows in the middle of a
- * turn may be undone by its end, and on_view is then not called. */
+/* Returns the replica's status (its view) as of the last on_view call, or the current one before
+ * the first such call. Code that reacts to changes should use this one: what replica_view() shows
+ * in the middle of an event loop iteration may be undone by its end, and on_view is then not
+ * called. */
 void replica_view_reported(const struct replica *replica, struct replica_view *out_view);
 void replica_stats(const struct replica *replica, struct replica_stats *out_stats);
 
 /* Returns a sentence that describes `problem` if the replica has that problem now, otherwise NULL.
- * The string is valid until the next turn. */
+ * The string is valid until the next replica_turn(). */
 const char *replica_problem(const struct replica *replica, enum replica_problem problem);
 
 /* Returns true if the cluster is idle: it has a leader, and no entry was appended for a second, so
@@ -327,27 +337,29 @@ const char *replica_problem(const struct replica *replica, enum replica_problem 
  * every 50 ms. */
 bool replica_quiet(const struct replica *replica);
 
-/* Members of the current configuration, at most REPLICA_MEMBERS_MAX; returns how many. */
+/* Stores the members of the current configuration, at most REPLICA_MEMBERS_MAX, in `out_members`,
+ * and returns their number. */
 unsigned replica_members(const struct replica *replica, struct replica_member *out_members);
 
-/* Sets whether this node's table can be trusted; initially it is CONSISTENT. In any other standing
- * this node proposes, stamps, reads, admits and promotes nothing, and sends no snapshot. Pending
- * operations end with QUARANTINED, or with LEADERSHIP_LOST if they may have been executed. The node
- * still stores the log and votes.
+/* Sets whether this node's table can be trusted; initially it is CONSISTENT. With any other value
+ * this node appends no entries, serves no reads, admits and promotes no members, and sends no
+ * snapshot. Pending operations end with QUARANTINED, or with LEADERSHIP_LOST if they may have been
+ * executed. The node still stores the log and votes.
  *
  * A WRONG node campaigns only if no other node was elected for a while. It may hold the only copy
- * of committed entries, and can pass them on when the owner transfers leadership with
+ * of committed entries, and can pass them on when the caller transfers leadership with
  * replica_transfer().
  *
  * Must not be called from a callback of the replica. */
 void replica_set_standing(struct replica *replica, enum replica_standing standing);
 
 /* Returns the lease table, or NULL unless the replica is RUNNING. For a linearizable read, first
- * obtain a read point. */
+ * wait for replica_read_start() or replica_read_wait() to complete. */
 const struct fsm *replica_fsm(const struct replica *replica);
 
-/* Begins a snapshot of the table as it is now, which the following turns complete. The replica must
- * be RUNNING; the copy may outlive it. */
+/* replica_copy_table() begins a table_copy: a snapshot of the lease table as it is now, which the
+ * following calls of replica_turn() encode piece by piece. The replica must be RUNNING; the copy
+ * may outlive it. */
 struct table_copy;
 struct table_copy *replica_copy_table(struct replica *replica);
 /* Returns the encoded snapshot, which is valid as long as the copy. The slice has a NULL base until
@@ -358,9 +370,9 @@ void table_copy_destroy(struct table_copy *copy);
 
 /* --- Time and transport */
 
-/* Call this at the end of every loop turn. It submits the commands collected in the turn if an
- * entry may be sent, notifies followers of commits, and starts a confirmation round if reads are
- * waiting. */
+/* Call this at the end of every event loop iteration (turn). It submits the commands collected in
+ * the turn if an entry may be sent, notifies followers of commits, and asks the voters to confirm
+ * this node's leadership if reads are waiting. */
 void replica_turn(struct replica *replica, uint64_t now_ns);
 
 /* Returns the time by which replica_turn() must be called again, or UINT64_MAX if there is none. */
@@ -383,21 +395,24 @@ void replica_link_silent(struct replica *replica, uint64_t peer_id, uint64_t now
 struct replica_proposal;
 
 /* Completes a proposal. With STATUS_OK, `result` is the encoded struct result, valid during the
- * call. Otherwise the class of `status` says whether the command may have been executed. */
+ * call. Otherwise the class of `status` (enum status_class) says whether the command may have been
+ * executed. */
 typedef void (*replica_proposal_cb)(struct replica_proposal *proposal, enum status status,
                                     struct slice result);
 
 /* One proposed command. The caller embeds this struct, sets cb, ctx and deadline_ns, and keeps it
  * alive until the completion. */
 struct replica_proposal {
-    struct list link;          /* This field and the next three are private to the replica. */
+    /* Links the proposal into a list of the replica. The caller must not touch this field or the
+     * next three. */
+    struct list link;
     struct batch_entry *entry; /* The log entry that holds the command, or NULL. */
     size_t command_len;
     uint32_t format; /* The entry format version that the command needs. */
     replica_proposal_cb cb;
     void *ctx;
-    /* If the command still waits for its entry to be closed at this time, it is never submitted.
-     * The clock is the `now_ns` callback; UINT64_MAX means no deadline. */
+    /* If the command has not been submitted to Raft by this time, it never is. The clock is the
+     * `now_ns` callback; UINT64_MAX means no deadline. */
     uint64_t deadline_ns;
 };
 
@@ -435,14 +450,16 @@ struct replica_read {
     struct read_point point;
 };
 
-/* Starts a linearizable read on the leader, which obtains a read point from a confirmation round
- * that begins after this call. The call may refuse with NOT_LEADER, NOT_SERVING, CLOSING or
- * QUARANTINED. The read completes with OK once this node has applied the point's index, or fails,
- * as with NOT_LEADER or NO_QUORUM. A read changes nothing, so no failure is of the MAYBE class. */
+/* Starts a linearizable read on the leader, which has a majority confirm its leadership after this
+ * call, and so obtains the read point (the log index and cluster time of the read). The call may
+ * refuse with NOT_LEADER, NOT_SERVING, CLOSING or QUARANTINED. The read completes with OK once this
+ * node has applied the point's index, or fails, as with NOT_LEADER or NO_QUORUM. A read changes
+ * nothing, so it can be retried after any failure. */
 NODISCARD enum status replica_read_start(struct replica *replica, struct replica_read *read);
 
 /* Completes `read` once this node has applied `read->point.index`, which the caller sets. A
- * follower uses this after the leader has given it a read point. */
+ * follower uses this after the leader has told it the index at which a linearizable read takes
+ * effect. */
 NODISCARD enum status replica_read_wait(struct replica *replica, struct replica_read *read);
 
 /* Cancels a pending read. Its callback is not called. */

@@ -16,15 +16,17 @@
 #include "fsm/base/check.h"
 #include "fsm/command_codec.h"
 
-/* The interval between clock stamps. A leader must commit one every 250 ms while anything depends
- * on time (docs/protocol.md, Time); the other 50 ms allow for a late timer and for the commit. */
+/* The interval between entries that carry the leader's cluster time (stamps). A leader must commit
+ * one every 250 ms while anything depends on time (docs/protocol.md, Time); the other 50 ms allow
+ * for a late timer and for the commit. */
 #define STAMP_INTERVAL_NS 200000000ull
 
-/* How long the leader waits to retry a stamp or barrier that libraft refused for lack of space. */
+/* How long the leader waits to retry an entry without commands (a clock update, or the first entry
+ * of its term) that libraft refused for lack of space. */
 #define REFUSED_RETRY_NS 50000000ull
 
-/* A command is accepted only if a majority has this much room in prepared segments: half a
- * segment. */
+/* A command is accepted only if a majority has this much room, in KiB, in log segment files that
+ * are already allocated: half a segment. */
 #define CAPACITY_MIN_KIB 4096u
 
 /* While the disks are full, the leader still submits one empty entry at this interval. libraft
@@ -141,8 +143,9 @@ static void leadership_won(struct replica *replica, uint64_t now_ns)
     replica->stats.elections++;
 }
 
-/* Waiting commands were never submitted, so they fail as not executed. Entries in flight complete
- * through libraft's callbacks, and may have been executed. */
+/* Resets the leader's state after this node has lost leadership. Waiting commands were never
+ * submitted, so they fail as not executed. Entries in flight complete through libraft's callbacks,
+ * and may have been executed. */
 static void leadership_lost(struct replica *replica)
 {
     replica->lead = (struct replica_lead){0};
@@ -194,8 +197,8 @@ static void encode_bootstrap(const struct replica *replica, struct buf *out)
     command_encode(&bootstrap, out);
 }
 
-/* Ignores the result of the bootstrap command, because the table shows whether the cluster is
- * bootstrapped. */
+/* The completion callback of the bootstrap command. It ignores the result, because the table shows
+ * whether the cluster is bootstrapped. */
 static void on_bootstrap(struct replica_proposal *proposal, enum status status, struct slice result)
 {
     (void)proposal;
@@ -276,10 +279,10 @@ uint64_t replica_entries_timer_ns(const struct replica *replica)
     return max_u64(min_u64(due_ns, lead->closed_ns + STAMP_INTERVAL_NS), lead->retry_ns);
 }
 
-/* Returns true if the leader should append an entry without commands. That is so when something
- * depends on time and no stamp was committed for a while, and at once when something is due for
- * removal. An entry in flight already carries a stamp. On full disks, such an entry tests whether
- * they are still full. */
+/* Returns true if the leader should append an entry that carries only the cluster time. That is so
+ * when something depends on time and no entry was submitted for a while, and at once when a record
+ * is due for removal; but not while an entry is in flight, since that carries the time too. On full
+ * disks, such an entry tests whether they are still full. */
 static bool stamp_due(struct replica *replica, uint64_t now_ns)
 {
     const struct fsm *fsm = replica->adapter.fsm;
@@ -296,8 +299,9 @@ static bool stamp_due(struct replica *replica, uint64_t now_ns)
     return fsm_next_due_ms(fsm) <= cluster_clock_stamp(&replica->lead.clock, replica_now(replica));
 }
 
-/* Closes the next entry and submits it to libraft. The caller reads `now_ns` after the last command
- * was added. On failure the entry's proposals have been completed. */
+/* Takes the next batch of commands, adds the cluster time, and submits it to libraft as one entry.
+ * The caller reads `now_ns` after the last command was added. On failure the entry's proposals have
+ * been completed. */
 static enum status append_entry(struct replica *replica, uint64_t now_ns, bool barrier)
 {
     struct replica_flight *flight = flight_take(replica);
@@ -353,17 +357,19 @@ static enum status append_entry(struct replica *replica, uint64_t now_ns, bool b
     return status;
 }
 
-/* Returns true if all entries are committed. submit() then clears the heartbeat timeout, within
- * which libraft sends nothing more to a follower that it considers silent. A reply to an earlier
- * entry would end that pause, but with no reply due the new entry would wait for the next tick. */
+/* Returns true if all entries in the log are committed. The next entry is then submitted with a
+ * heartbeat timeout of 0, so that it is sent at once. Within that timeout libraft sends nothing to
+ * a follower that it considers silent, and with no reply due to end the pause, the entry would wait
+ * for the next tick. */
 static bool nothing_under_way(struct replica *replica)
 {
     return replica->raft.commit_index == raft_last_index(&replica->raft);
 }
 
 /* Passes the entry to raft_apply() and returns libraft's code. libraft's free-space threshold is
- * set only during this call, and not for a barrier or a probe of full disks. If it were always set,
- * a new leader could not append libraft's own barrier to full disks, and would never serve. */
+ * set only during this call, and not for a barrier (a new leader's first entry) or an empty entry
+ * that tests whether the disks are still full. If it were always set, a new leader could not append
+ * libraft's own barrier to full disks, and would never serve. */
 static int submit(struct replica *replica, struct replica_flight *flight,
                   struct raft_buffer *buffer, uint64_t now_ns)
 {
@@ -424,8 +430,9 @@ static void on_entry_done(struct raft_apply *request, int code, void *result)
     flight_deliver(flight, done ? STATUS_OK : STATUS_LEADERSHIP_LOST);
 }
 
-/* Completes the flight's proposals. The batch entry is released first, because a callback may
- * propose again and need that memory. The flight holds the results, so it is recycled last. */
+/* Completes, with `status`, the proposals of a log entry that was submitted to libraft (a flight).
+ * The batch entry is released first, because a callback may propose again and need that memory. The
+ * flight holds the results, so it is recycled last. */
 static void flight_deliver(struct replica_flight *flight, enum status status)
 {
     struct replica *replica = flight->replica;
@@ -464,8 +471,8 @@ void replica_entries_drop_waiting(struct replica *replica, enum status status)
     complete_all(replica, &proposals, status);
 }
 
-/* libraft's callbacks won't come any more; its queues keep pointing at the flights, so these stay
- * allocated. */
+/* Fails all proposals with LEADERSHIP_LOST after a fatal error, when libraft no longer calls back.
+ * The records of submitted entries stay allocated, because libraft's queues still point at them. */
 void replica_entries_abandon(struct replica *replica)
 {
     replica_entries_drop_waiting(replica, STATUS_LEADERSHIP_LOST);

@@ -64,7 +64,7 @@ struct replica_peer {
     uint64_t id; /* The peer's node id; never 0. */
     bool link_up;
     /* True if libraft asked to send this peer a snapshot and the transfer was not started. The next
-     * turn notifies the guard. */
+     * replica_turn() calls guard_snapshot_done(), so that the peer can be sent another. */
     bool snapshot_dropped;
     struct snapshot_sender sender;
     struct snapshot_receiver receiver;
@@ -72,23 +72,28 @@ struct replica_peer {
 
 /* State that exists only while this node is the leader. */
 struct replica_lead {
-    /* The term in which this node leads, as of the last turn; 0 if it does not lead. */
+    /* The term in which this node leads, as of the last replica_turn(); 0 if it does not lead. */
     uint64_t term;
     bool barrier_sent;
     bool serving;
-    /* After a refused entry, no stamp or barrier is submitted before this time. */
+    /* After a refused entry, the leader submits no entry without commands (a clock update, or the
+     * first entry of its term) before this time. */
     uint64_t retry_ns;
     /* The earliest time for the next empty entry that tests whether the disks are still full. */
     uint64_t full_try_ns;
-    uint64_t closed_ns; /* when the last entry was closed */
-    /* The cluster clock. It runs only while this leader is serving. */
+    /* When this leader last submitted an entry to libraft. */
+    uint64_t closed_ns;
+    /* The cluster clock. It runs only while this leader is serving, that is, able to accept
+     * commands. */
     struct cluster_clock clock;
 };
 
 struct replica_change {
     bool running;
     struct raft_change request;
-    bool done; /* True once the change has ended with `status`. The next turn calls `cb`. */
+    /* True once the membership change or leadership transfer has ended. The next replica_turn()
+     * reports the result to its caller. */
+    bool done;
     enum status status;
     replica_change_cb cb;
     void *ctx;
@@ -106,18 +111,21 @@ struct replica_transfer {
 
 struct replica {
     struct replica_config config;
-    /* True if the owner configured no snapshot interval, so the default may grow with the table. */
+    /* True if no snapshot interval was configured, so the default number of entries between
+     * snapshots may grow with the table. */
     bool snapshots_stretch;
     struct replica_callbacks callbacks;
     enum replica_state state;
     /* The stored identity; its node_id is 0 while the node belongs to no cluster. */
     struct disk_identity identity;
-    char address[24]; /* the node id in decimal */
+    /* This node's address for libraft, which is its node id in decimal. */
+    char address[24];
 
     /* The data directory; NULL in a simulation and on a node that stores nothing. */
     struct disk *disk;
     struct guard *guard;
-    /* The state of the log audit (log_audit.h), owned by the replica. */
+    /* The state of the log audit, which detects lost log entries (log_audit.h), owned by the
+     * replica. */
     struct log_audit *audit;
     struct raft raft;
     struct raft_io no_disk; /* The libraft backend of a replica without a data directory. */
@@ -126,15 +134,15 @@ struct replica {
     /* True if this node is an initial voter whose log may lack the bootstrap command. In a
      * simulation, true for every initial voter. */
     bool bootstrap_due;
-    /* True during start() and after a failed start. on_applied and the guard's failures are not
-     * passed to the owner then. */
+    /* True while the replica starts, and after a failed start. Its on_applied callback is then not
+     * called, and fatal errors are recorded instead of being passed to on_fatal. */
     bool opening;
-    /* The fatal error, if any, that the guard reported while `opening` was true. */
+    /* The fatal error, if any, that occurred while the replica was starting. */
     enum status opening_status;
     char opening_detail[256];
 
-    /* The nesting depth of replica_enter(): how many turns and callbacks of the owner are
-     * running. */
+    /* How many calls of replica_turn() and of completion callbacks are running, one inside the
+     * other. A requested close waits until this is 0. */
     unsigned depth;
     bool closing;
     bool close_begun; /* True once replica_close_begin() has run. */
@@ -154,14 +162,16 @@ struct replica {
     struct batch batch;
     struct list flights; /* The entries in flight (struct replica_flight), ordered by index. */
     struct list spare_flights;
-    /* The flight whose entry is being applied and collects the results, or NULL. */
+    /* The entry that this leader submitted and is now applying, whose record collects the results;
+     * otherwise NULL. */
     struct replica_flight *applying;
     struct buf scratch_entry;
     struct replica_proposal bootstrap;
     bool disk_full;
 
     struct read_index reads;
-    struct list applied_waits; /* reads whose index is not applied yet, smallest first */
+    /* Reads that wait for this node to apply their log index, ordered by that index. */
+    struct list applied_waits;
 
     struct replica_change change;
     struct replica_transfer transfer;
@@ -172,7 +182,8 @@ struct replica {
     uint64_t transfer_number;
     /* When this node next campaigns, after losing its link to the leader; 0 if it does not. */
     uint64_t campaign_ns;
-    /* After this time a campaign no longer waits for this node's disk writes. */
+    /* After losing its leader, this node retries a campaign that libraft refuses because of
+     * unfinished disk writes. This is the time at which it stops retrying. */
     uint64_t campaign_end_ns;
     raft_term campaign_term; /* The term in which the link to the leader was lost. */
     /* How often this node has asked for votes since it lost the leader. */
@@ -185,7 +196,8 @@ struct replica {
     /* The state of snapshot scheduling, retention and repair, owned by the replica. */
     struct replica_snapshots *snapshots;
 
-    struct replica_view reported; /* The view for which on_view was last called. */
+    /* The replica's status at the last on_view callback, kept to detect changes. */
+    struct replica_view reported;
     uint64_t reported_configuration;
     struct replica_stats stats;
 };
@@ -196,7 +208,7 @@ struct replica {
  * complete inside raft_close(). */
 void replica_close_begin(struct replica *replica);
 
-/* Fails all pending operations after a fail-stop, when libraft will no longer call back for
+/* Fails all pending operations after a fatal error, when libraft will no longer call back for
  * them. */
 void replica_abandon(struct replica *replica);
 
@@ -206,7 +218,7 @@ unsigned replica_trailing_entries(const struct replica_config *config, uint64_t 
 
 /* --- replica_turn.c */
 
-/* Reads the owner's clock and returns it in nanoseconds. The result never decreases. */
+/* Returns the time from the now_ns callback, in nanoseconds. The result never decreases. */
 uint64_t replica_now(struct replica *replica);
 
 /* True while libraft may be called. */
@@ -216,8 +228,9 @@ bool replica_running(const struct replica *replica);
  * table is consistent. */
 bool replica_serving(const struct replica *replica);
 
-/* These bracket the turn and every call into the owner's code. If replica_close() is called in
- * between, the close begins at the outermost replica_leave(). */
+/* replica_enter() and replica_leave() bracket replica_turn() and the completion callbacks of the
+ * replica's user. If replica_close() is called in between, the close begins at the outermost
+ * replica_leave(). */
 void replica_enter(struct replica *replica);
 void replica_leave(struct replica *replica);
 
@@ -240,8 +253,8 @@ void replica_entries_turn(struct replica *replica, uint64_t now_ns);
 uint64_t replica_entries_timer_ns(const struct replica *replica);
 
 /* replica_entries_drop_waiting() fails the proposals that are not submitted yet with `status`.
- * replica_entries_abandon() fails those and the ones in flight with LEADERSHIP_LOST, after a
- * fail-stop. */
+ * replica_entries_abandon() fails those and the ones in flight with LEADERSHIP_LOST, after a fatal
+ * error. */
 void replica_entries_drop_waiting(struct replica *replica, enum status status);
 void replica_entries_abandon(struct replica *replica);
 

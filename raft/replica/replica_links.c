@@ -18,7 +18,8 @@
 _Static_assert(ENTRIES_LEN_MAX >= ENTRY_LEN_MAX, "one entry always fits");
 
 /* libraft does not let a voter campaign while it writes entries to its disk. The replica retries at
- * this interval, for at most one election timeout, so that the voter does not lose its turn. */
+ * this interval, for at most one election timeout, so that the voter keeps its place in the order
+ * in which voters campaign. */
 #define CAMPAIGN_RETRY_NS 2000000ull
 
 /* A candidate repeats its vote request at this interval, at most CAMPAIGN_ASKED_MAX times, because
@@ -405,7 +406,7 @@ static bool send_bytes(struct replica *replica, uint64_t peer_id, bool bulk, str
 /* --- snapshots */
 
 /* Takes over the snapshot that libraft wants to send. This runs inside libraft, so the chunks are
- * sent later, from the turn. */
+ * sent later, from replica_turn(). */
 static void start_snapshot(struct replica *replica, const struct raft_message *message)
 {
     struct replica_peer *peer = peer_get(replica, message->server_id);

@@ -7,8 +7,8 @@
 
 #include "fsm/base/check.h"
 
-/* A round without a majority for so many election timeouts has failed: libraft's own check makes
- * the leader step down in that time. */
+/* Linearizable reads fail if no majority has confirmed this node's leadership within this many
+ * election timeouts. Libraft's own check makes the leader step down in that time. */
 #define ROUND_ELECTIONS_MAX 2u
 
 static void begin_round(struct replica *replica, uint64_t now_ns);
@@ -170,8 +170,8 @@ static void end_round(struct replica *replica)
     }
 }
 
-/* Inserts the read into applied_waits, which is sorted by index. The search starts at the end,
- * since reads arrive nearly in order. */
+/* Queues the read until its log index is applied, in a list that is sorted by index. The search
+ * starts at the end, since reads arrive nearly in order. */
 static void wait_applied(struct replica *replica, struct replica_read *read)
 {
     struct list *before = replica->applied_waits.prev;

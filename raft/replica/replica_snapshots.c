@@ -18,18 +18,19 @@
 #include "raft/replica/replica_internal.h"
 #include "raft/wrap/log_memory.h"
 
-/* The mean entry length is updated only from at least this many entries. */
+/* The mean entry length, which decides how many entries the log keeps behind a snapshot, is
+ * recomputed only if at least this many entries were applied since the last snapshot. */
 #define ENTRIES_FOR_MEAN 32u
 #define SNAPSHOT_SHARES  16u
 
-/* For SNAPSHOT_PAUSE_NS after a snapshot, the byte threshold for the next one is multiplied by
- * SNAPSHOT_PAUSE_FACTOR. */
+/* For this long after a snapshot, the next one needs SNAPSHOT_PAUSE_FACTOR times the usual bytes of
+ * new entries, provided that the disk has room to spare. */
 #define SNAPSHOT_PAUSE_NS     (10000ull * NS_PER_MS)
 #define SNAPSHOT_PAUSE_FACTOR 3u
 
-/* The entry threshold grows by `snapshot_entries` for each SNAPSHOT_STRETCH_LEN bytes of the last
- * snapshot, up to SNAPSHOT_STRETCH_MAX times its value. Otherwise small entries would cause a large
- * table to be written each second. */
+/* By default, the number of entries between two snapshots grows by its base value for each
+ * SNAPSHOT_STRETCH_LEN bytes of the last snapshot, up to SNAPSHOT_STRETCH_MAX times its value.
+ * Otherwise small entries would cause a large table to be written each second. */
 #define SNAPSHOT_STRETCH_LEN (16u * MIB)
 #define SNAPSHOT_STRETCH_MAX 4u
 
@@ -42,7 +43,8 @@
 #define ENTRY_OVERHEAD_LEN 128u
 
 /* A follower that is fewer than this many entries behind has caught up, since the log always keeps
- * that many behind a snapshot. It is also more than are appended between two turns. */
+ * that many behind a snapshot. It is also more than are appended between two iterations of the
+ * event loop. */
 #define RETENTION_SLACK_ENTRIES 256u
 
 /* How long a rejected snapshot is reported as a problem. If the snapshot is still needed, its
@@ -51,13 +53,16 @@
 
 #define PROBLEM_LEN 400u
 
-/* The log that is kept for one follower. */
+/* A part of the log that the leader keeps from being compacted, because a follower that is being
+ * sent a snapshot will need the entries after it. */
 struct retention {
     uint64_t peer_id;
     /* The log is kept from here on: the index of the snapshot sent, later the follower's match
      * index. */
     raft_index index;
-    uint64_t start_len;   /* The value of log_len() when the snapshot was taken. */
+    /* The total bytes of applied entries (log_len()) when the snapshot was taken. It is the base
+     * for measuring how much log is kept for the follower. */
+    uint64_t start_len;
     uint64_t progress_ns; /* When the follower last made progress. */
 };
 
@@ -70,7 +75,8 @@ enum rewrite_state {
 struct replica_snapshots {
     struct replica *replica;
     uint64_t taken_seen;
-    uint64_t taken_ns;  /* When a turn last noticed that a new snapshot was taken. */
+    /* When the replica last noticed that a new snapshot was taken. */
+    uint64_t taken_ns;
     uint64_t entry_len; /* The mean length of recent entries, in bytes. */
 
     struct retention retentions[REPLICA_PEERS_MAX];
@@ -242,7 +248,8 @@ const char *replica_snapshots_problem(const struct replica_snapshots *snapshots,
 
 /* --- when a snapshot is due */
 
-/* Threshold and trailing are counted in entries by libraft; we want bytes as well. */
+/* Tells libraft after how many entries to take the next snapshot, and how many entries to keep
+ * behind it. Libraft counts only entries, so the limits in bytes are converted here. */
 static void schedule_turn(struct replica_snapshots *snapshots, uint64_t now_ns)
 {
     struct replica *replica = snapshots->replica;
@@ -270,10 +277,10 @@ static uint64_t snapshot_share(const struct replica *replica, uint64_t limit)
     return limit - limit / (2 * SNAPSHOT_SHARES) * part;
 }
 
-/* Returns true if enough bytes were applied for a snapshot. Its cost grows with the table, and
- * under large batches one would be due each second; then the log may become longer instead, where
- * the disk has room. Not much longer: a node that starts applies all of it in one turn, and must
- * not be silent for 300 ms meanwhile. */
+/* Returns true if enough bytes of entries were applied for a new snapshot to be due. Large batches
+ * would make one due each second, so the threshold is higher soon after a snapshot, if the disk has
+ * room. It is not much higher, because a starting node applies its whole log at once, and must not
+ * be silent for 300 ms meanwhile. */
 static bool snapshot_full(struct replica_snapshots *snapshots, uint64_t now_ns)
 {
     const struct replica *replica = snapshots->replica;
@@ -298,7 +305,7 @@ static uint64_t log_len(const struct replica *replica)
 }
 
 /* Returns how many entries a snapshot taken now must leave in the log for followers that are
- * catching up. Also ends the retentions that are no longer needed. */
+ * catching up. Also stops keeping entries for followers that no longer need them. */
 static uint64_t retained_entries(struct replica_snapshots *snapshots, uint64_t now_ns)
 {
     uint64_t entries = 0;
@@ -371,7 +378,7 @@ static void note_damage(struct replica_snapshots *snapshots, const char *why)
 }
 
 /* Begins to store a new snapshot in place of a damaged one. It does nothing if libraft itself would
- * not take a snapshot now; a later turn retries. */
+ * not take a snapshot now; a later replica_turn() retries. */
 static void rewrite_begin(struct replica_snapshots *snapshots)
 {
     struct raft *raft = &snapshots->replica->raft;
@@ -410,7 +417,7 @@ static void on_rewritten(struct raft_io_snapshot_put *put, int status)
 }
 
 /* Reports `problem` for the next `for_ns`, and logs it unless it is already being reported. The
- * caller has written its description to `problems`. */
+ * caller has written its description to snapshots->problems. */
 static void raise_problem(struct replica_snapshots *snapshots, enum replica_problem problem,
                           uint64_t for_ns, const char *event)
 {

@@ -202,7 +202,7 @@ static uint64_t tick_slack_ns(const struct replica *replica)
 }
 
 /* Runs the callbacks of the requests that libraft has completed. raft_uv also does so from its own
- * handles, but either before or after our turn, and a simulated backend never does. libraft's
+ * handles, but either before or after replica_turn(), and a simulated backend never does. libraft's
  * function for this is not exported, so this one walks the queue: a ring of requests, each with its
  * links in `queue` and its kind in `type`. */
 static void fire_completed(struct replica *replica)
@@ -348,8 +348,8 @@ struct table_copy *replica_copy_table(struct replica *replica)
     return table_copy_create(&replica->adapter.copies, replica->adapter.fsm, true);
 }
 
-/* Calls on_view if the view has changed in a way that the owner acts on. Log indexes do not count,
- * since they change all the time. */
+/* Calls the on_view callback if the replica's status (role, term, leader and so on) has changed.
+ * Log indexes do not count, since they change all the time. */
 static void view_turn(struct replica *replica)
 {
     struct replica_view view;

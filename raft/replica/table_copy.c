@@ -8,28 +8,35 @@
 #include "fsm/base/units.h"
 #include "fsm/snapshot.h"
 
-/* The default bytes per slice, about 400 leases. */
+/* A snapshot is encoded in slices, so that it does not block the event loop. This is the default
+ * size of a slice in bytes, about 400 leases. */
 #define SLICE_LEN_DEFAULT ((size_t)32 * 1024)
 #define SLICE_PERIOD_NS   NS_PER_MS
-/* The most slices written in one turn to make up for a long turn. */
+/* One slice of a snapshot is due per millisecond. After a long event loop iteration, at most this
+ * many are encoded at once to catch up. */
 #define SLICES_MAX 4u
 
-/* An urgent copy begins with slices four times the normal size, which double every
- * URGENT_DOUBLING_NS. On a busy machine it is better that other callers wait longer than that a
- * backup misses its deadline of 5 s. */
+/* A snapshot that a caller awaits with a deadline is encoded in larger slices: at first the normal
+ * size shifted left by this many bits, then doubling every URGENT_DOUBLING_NS. Delaying other
+ * callers on a busy machine is better than a backup that misses its deadline of 5 s. */
 #define URGENT_SHIFT_MIN   2u
 #define URGENT_SHIFT_MAX   7u
 #define URGENT_DOUBLING_NS (700 * NS_PER_MS)
 
-/* A key takes twice as many bytes in a snapshot as in an entry. */
+/* A key takes about twice as many bytes in a snapshot as in a log entry. So for each byte of
+ * entries applied, an unfinished snapshot encodes this many bytes to keep ahead of the changes. */
 #define SNAPSHOT_PER_ENTRY_LEN 2u
 
 struct table_copy {
-    struct list link;               /* in table_copies.writing */
-    struct snapshot_writer *writer; /* owned; NULL: the copy is complete */
+    /* Links this copy into the list of snapshots that are still being encoded. */
+    struct list link;
+    /* The encoder of the snapshot, owned by this copy; NULL once the encoding is complete. */
+    struct snapshot_writer *writer;
     struct buf bytes;
     bool urgent;
-    uint64_t begun_ns; /* The time of the copy's first turn; 0 until then. */
+    /* For a snapshot with a deadline, when the event loop first continued its encoding; 0 until
+     * then. */
+    uint64_t begun_ns;
 };
 
 static void copies_step(struct table_copies *copies, size_t len);

@@ -12,34 +12,38 @@
 #include "fsm/base/list.h"
 #include "raft/replica/replica.h"
 
-/* The copies that are not complete yet. */
+/* The snapshots (copies) of the lease table that are still being encoded. They are encoded in
+ * slices, so that they do not block the event loop. */
 struct table_copies {
     struct list writing;
     size_t slice_len;
-    uint64_t sliced_ns; /* When the last slice of a copy was encoded. */
-    size_t applied_len; /* Bytes of entries applied since the last slice was encoded. */
+    /* When a piece of the unfinished snapshots was last encoded. */
+    uint64_t sliced_ns;
+    /* Bytes of log entries applied since a piece of the unfinished snapshots was last encoded. */
+    size_t applied_len;
 };
 
-/* Initialises an empty set of copies that encodes `slice_len` bytes per slice; 0 selects the
- * default. */
+/* Initialises an empty set of unfinished table snapshots (copies). They will be encoded `slice_len`
+ * bytes at a time; 0 selects the default. */
 void table_copies_init(struct table_copies *copies, size_t slice_len);
 
-/* Begins a snapshot of the table as it is now. A few slices are encoded at once, which completes a
- * small table. Set `urgent` if a caller awaits the copy with a deadline; it then gets larger
- * slices. */
+/* Begins a snapshot of the table as it is now. It is encoded in slices over several event loop
+ * iterations; this call encodes the first few, which completes a small table. Set `urgent` if a
+ * caller awaits the copy with a deadline; it then gets larger slices. */
 struct table_copy *table_copy_create(struct table_copies *copies, const struct fsm *fsm,
                                      bool urgent);
 
-/* Records that an entry of `len` bytes was applied, so that the next slice is large enough to keep
- * ahead of the changes. */
+/* Records that an entry of `len` bytes was applied, so that unfinished snapshots are encoded fast
+ * enough to keep ahead of the table's changes. */
 void table_copies_note_entry(struct table_copies *copies, size_t len);
 
 void table_copies_turn(struct table_copies *copies, uint64_t now_ns);
 
-/* Returns when the next slice is due, or UINT64_MAX if no copy is unfinished. */
+/* Returns when the next piece of an unfinished table snapshot should be encoded, or UINT64_MAX if
+ * there is no such snapshot. */
 uint64_t table_copies_timer_ns(const struct table_copies *copies);
 
-/* Finishes encoding all copies now. Call it before their table is destroyed. */
+/* Finishes encoding all unfinished table snapshots now. Call it before their table is destroyed. */
 void table_copies_complete(struct table_copies *copies);
 
 #endif
