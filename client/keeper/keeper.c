@@ -23,7 +23,8 @@
 #define RULE_DESTROY "must not be set: a teardown marker is no lease to be kept"
 #define RULE_PROCESS "belongs to another process: a child inherits no lease"
 
-/* Index of the teller thread; it is last, so it can join the others. */
+/* Index of the notifier thread, which delivers events, among the keeper's threads. It is last, so
+ * it can join the others. */
 #define NOTIFIER_IDX (KEEPER_THREADS - 1u)
 
 static void free_all(struct tenure_keeper *keeper);
@@ -284,7 +285,8 @@ enum tenure_error tenure_keeper_create(struct tenure_client *client,
     return TENURE_ERROR_NONE;
 }
 
-/* Does nothing in a forked child, where the lock may be held by a thread that does not exist. */
+/* Stops the keeper's threads and frees the keeper. Does nothing in a forked child, where the lock
+ * may be held by a thread that does not exist. */
 void tenure_keeper_destroy(struct tenure_keeper *keeper)
 {
     if (keeper == NULL || keeper->process != process_stamp()) {
@@ -333,7 +335,7 @@ enum tenure_error keeper_check(struct tenure_keeper *keeper, const struct tenure
                          : TENURE_ERROR_NONE;
 }
 
-/* The state of one key during an acquire. */
+/* The state of one key during a take or claim through the keeper. */
 struct keeper_part {
     struct lease_set_entry *entry;
     uint64_t number;
@@ -363,9 +365,11 @@ static bool any_waits(const struct tenure_keeper *keeper, const struct tenure_ca
     return false;
 }
 
-/* Waits until none of the call's keys is busy, then registers the acquire for all of them at once,
- * since holding some keys while waiting for others could deadlock. A reserved key gets no entry in
- * `parts`. Returns false, with nothing registered, if the deadline passes first. */
+/* Prepares a take or claim: waits until no release, drop or idle check is running on any of its
+ * keys, then registers all keys in the lease set at once, since holding some while waiting for
+ * others could deadlock. A key that is reserved for a teardown is flagged in `out_reserved` and
+ * gets no entry in `parts`. Returns false, with nothing registered, if the deadline passes
+ * first. */
 static bool begin(struct tenure_keeper *keeper, const struct tenure_call *call,
                   const struct keeper_time *time, struct keeper_part *parts, bool *out_reserved)
 {
@@ -395,8 +399,8 @@ static struct slice optional_bytes(const void *bytes, size_t len)
     return bytes != NULL ? slice_from(bytes, len) : (struct slice){0};
 }
 
-/* Records the result of an acquire in the lease set. `reply` is NULL after an error, and `unknown`
- * is true if the request may have taken effect anyway. */
+/* Records the result of a take or claim in the keeper's set of leases. `reply` is NULL after an
+ * error, and `unknown` is true if the request may have taken effect anyway. */
 static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
                    const struct keeper_part *parts, const struct tenure_reply *reply, bool unknown)
 {

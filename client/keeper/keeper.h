@@ -10,40 +10,45 @@
 #include "client/rpc/sleeper.h"
 #include "client/tenure.h"
 
-/* A keeper runs three threads. The renewer sends renewals and waits for the node. The teller
+/* A keeper runs three threads. The renewer sends renewals and waits for the node. The notifier
  * delivers events to the application and never waits for the node. The watcher follows the node's
  * stream of changes, to detect takeovers. */
 #define KEEPER_THREADS 3u
 
 struct tenure_keeper {
     struct tenure_client *client;
-    /* A view of `client` (see client_init_view()) that keeps the connection of the latest acquire
-     * for renewals. */
+    /* The client that sends renewals. It is a view of the keeper's client (client_init_view()): it
+     * keeps the connection of the latest take or claim to itself, so that renewals do not depend on
+     * the shared pool. */
     struct tenure_client renewals;
     struct tenure_keeper_options options;
-    uint64_t process; /* process_stamp() of the process that runs the threads */
+    /* Identifies the process that runs the keeper's threads (process_stamp()), to detect a fork. */
+    uint64_t process;
     pthread_t thread[KEEPER_THREADS];
-    /* The leases of the renewer's current pass. The keeper owns this array, so that it stays
-     * reachable in a forked child, which has no renewer thread. */
+    /* The leases that the renewer thread is currently renewing or releasing. The keeper owns this
+     * array, so that it stays reachable in a forked child, which has no renewer thread. */
     struct lease_set_entry **due;
     struct sleeper renewer_sleeper;
     struct sleeper notifier_sleeper;
     struct sleeper watcher_sleeper;
-    /* True while one of the keeper's threads waits for `lock`. keeper_lock.c uses this flag and the
-     * next two mutexes to give those threads priority over callers. */
+    /* True while one of the keeper's own threads waits for the keeper's lock. Application threads
+     * that arrive meanwhile block on the mutex `door`, so that the keeper's thread goes first
+     * (keeper_lock.c). */
     atomic_bool door_shut;
     pthread_mutex_t door;
     pthread_mutex_t gate;
-    pthread_mutex_t lock;   /* protects all the fields below */
-    pthread_cond_t changed; /* broadcast when a call, a drop, a renewal or a thread ends */
+    pthread_mutex_t lock; /* protects all the fields below */
+    /* Wakes waiting threads when a keeper call, a tenure_keeper_drop(), a renewal or one of the
+     * keeper's threads ends. */
+    pthread_cond_t changed;
     struct lease_set lease_set;
-    /* True while the watcher follows changes, which it does only if there are leases. If false, an
-     * acquire must wake the watcher. */
+    /* True while the watcher thread follows the node's stream of changes, which it does only if the
+     * keeper has leases. If false, a take or claim must wake that thread. */
     bool watches;
     unsigned threads; /* the number of the keeper's threads that are still running */
     bool stopping;
-    /* True if the event callback destroyed the keeper. The teller thread then frees the keeper
-     * after the callback has returned. */
+    /* True if the event callback destroyed the keeper. The notifier thread, which runs the
+     * callback, then frees the keeper after the callback has returned. */
     bool abandoned;
 };
 
@@ -53,8 +58,8 @@ void keeper_lock(struct tenure_keeper *keeper);
 void keeper_lock_first(struct tenure_keeper *keeper);
 void keeper_unlock(struct tenure_keeper *keeper);
 
-/* Unlocks and locks again, so that a waiting thread gets its turn. The caller must hold the
- * lock. */
+/* Releases the keeper's lock and takes it again, so that a waiting thread can run in between. The
+ * caller must hold the lock. */
 void keeper_yield(struct tenure_keeper *keeper);
 
 /* Tells the keeper's threads to stop, and waits for them until `end_ns`. Returns true if all have
@@ -62,11 +67,12 @@ void keeper_yield(struct tenure_keeper *keeper);
  * still be destroyed. */
 bool keeper_stop(struct tenure_keeper *keeper, uint64_t end_ns);
 
-/* Wakes the renewer and the teller. Call it after any change to the lease set that may have made a
- * renewal or an event due, with the lock held or just released. */
+/* Wakes the threads that send renewals and deliver events. Call it after any change to the keeper's
+ * leases that may have made a renewal or an event due, with the lock held or just released. */
 void keeper_wake(struct tenure_keeper *keeper);
 
-/* The time budget of a keeper call, which covers both the wait for busy keys and the request. */
+/* The time budget of a keeper call. It covers both the wait for other threads' operations on the
+ * same keys and the request to the node. */
 struct keeper_time {
     uint64_t length_ms;
     uint64_t end_ns;
@@ -86,8 +92,9 @@ bool keeper_wait(struct tenure_keeper *keeper, const struct keeper_time *time);
 struct tenure_call keeper_remaining_call(const struct tenure_call *call,
                                          const struct keeper_time *time);
 
-/* Disable and restore pthread cancellation around a call that marks keys as busy: a thread
- * cancelled there would leave them busy forever. Pass the result of the first to the second. */
+/* keeper_defer_cancel() disables pthread cancellation and returns the old state, which
+ * keeper_allow_cancel() restores. They surround calls that make other threads wait for a key: if
+ * such a call were cancelled, those keys would stay blocked forever. */
 int keeper_defer_cancel(void);
 void keeper_allow_cancel(int state);
 
@@ -102,8 +109,9 @@ void keeper_watch(struct tenure_keeper *keeper);
 /* Returns `ns`, or the client's namespace if `ns` is NULL. */
 struct slice keeper_namespace(const struct tenure_keeper *keeper, const char *ns);
 
-/* Checks the rules that the node cannot check. Returns INVALID in a forked child, for an owner
- * other than the client's, and if `destroy` is set. */
+/* Validates a keeper call. Returns INVALID if it is made in a forked child, names an owner other
+ * than the client's, or asks for a teardown marker (`destroy`). The node cannot check these
+ * rules. */
 enum tenure_error keeper_check(struct tenure_keeper *keeper, const struct tenure_call *call,
                                struct tenure_failure *out_failure);
 

@@ -13,12 +13,15 @@
 /* The state of one tenure_keeper_release() call. Each array has one element for each item. */
 struct release_call {
     struct tenure_keeper *keeper;
-    struct tenure_client *client; /* the client or view that sends the request */
+    /* The client that sends the request: the keeper's client, or its client for renewals if no
+     * lease is left to renew. */
+    struct tenure_client *client;
     const struct tenure_call *call;
     struct keeper_time time;
     struct release *releases;
-    struct tenure_item *items; /* the items to send, with `if_token` filled in */
-    bool *skipped;             /* true for an item that is not sent to the node */
+    /* The keys to release, each with the token that the lease must have (`if_token`). */
+    struct tenure_item *items;
+    bool *skipped; /* true for an item that is not sent to the node */
 };
 
 static bool any_busy(const struct release_call *run)
@@ -31,7 +34,8 @@ static bool any_busy(const struct release_call *run)
     return false;
 }
 
-/* Waits until none of the keys is busy, then begins their releases in the lease set. Returns false,
+/* Waits until no other operation of this keeper conflicts with releasing the keys
+ * (lease_set_busy()), then records in the lease set that their releases have begun. Returns false,
  * with nothing begun, if the deadline passes first. */
 static bool begin_releases(struct release_call *run)
 {
@@ -78,8 +82,9 @@ static enum tenure_error send_releases(struct release_call *run, struct tenure_r
     return partial_call_ask(&partial, out_reply, out_failure);
 }
 
-/* Repeats the release of each lease that `reply` shows under a token that the keeper had not
- * learned of, and replaces those outcomes in `reply`. */
+/* Handles releases that were refused because our lease has a token that the keeper had not learned
+ * of. Sends them again with the token that `reply` shows, and replaces their outcomes in
+ * `reply`. */
 static void resend_retargeted(struct release_call *run, struct tenure_reply *reply)
 {
     bool any = false;

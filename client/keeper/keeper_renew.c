@@ -11,22 +11,31 @@
 #include "client/rpc/pipeline.h"
 #include "fsm/base/units.h"
 
-#define CALLS_TTL   3u   /* a renewal's timeout is TTL / 3, so it ends before the next is due */
-#define SLICE_COUNT 512u /* leases handled between yields of the lock; about 0.25 ms */
-/* After this long the renewer stops yielding the lock between slices. It is four times what all
- * slices take without contention. */
+/* A renewal's timeout is the TTL divided by this, so that it ends before the next renewal is due.
+ * The result is clamped to between DEADLINE_MS_MIN and the default timeout. */
+#define CALLS_TTL 3u
+/* The renewer thread lets other threads have the lock after this many leases, which take about 0.25
+ * ms. */
+#define SLICE_COUNT 512u
+/* The renewer thread works through its leases in slices of SLICE_COUNT, and lets other threads have
+ * the lock in between. Once the work has taken this long, it keeps the lock instead. The value is
+ * four times what all slices take without contention. */
 #define TIMEOUT_NS (20 * NS_PER_MS)
 
-/* One pass of the renewer. Its leases are in keeper->due, in the order of their calls. The items
- * borrow the keys, which stay valid during a call. Metadata and identities are copied, because an
- * acquire may replace them meanwhile. */
+/* The renewals and releases that the renewer thread sends together. Their leases are in
+ * keeper->due, in the order of their calls. The requests borrow the leases' keys, which stay valid
+ * during a call. Metadata and identities are copied, because a take or claim may replace them
+ * meanwhile. */
 struct pass {
     struct tenure_keeper *keeper;
     uint64_t called_ns;
-    unsigned count;      /* the number of leases in the pass */
-    size_t len;          /* total bytes of the leases' keys and metadata */
-    struct buf calls;    /* struct pipeline_call */
-    struct buf items;    /* struct tenure_item, one for each lease */
+    /* The number of leases that the calls of this pass renew or release. */
+    unsigned count;
+    size_t len; /* total bytes of the leases' keys and metadata */
+    /* The calls to send together, as an array of struct pipeline_call. */
+    struct buf calls;
+    /* The keys of all the calls, as an array with one struct tenure_item for each lease. */
+    struct buf items;
     struct buf attached; /* metadata and identities of the leases to re-establish */
 };
 
@@ -75,8 +84,9 @@ static void add_call(struct pass *pass, enum proto_method method,
     pass->len += batch->len;
 }
 
-/* Yields the lock between two slices, unless the work has already taken TIMEOUT_NS. On an
- * overloaded machine each waiter is slow to wake, and renewing must then come first. */
+/* Lets other threads have the keeper's lock after a slice of SLICE_COUNT leases, unless TIMEOUT_NS
+ * has passed since `began_ns`. On an overloaded machine each waiter is slow to wake, and renewing
+ * must then come first. */
 static void end_slice(struct tenure_keeper *keeper, uint64_t began_ns)
 {
     if (tenure_now_ns() - began_ns < TIMEOUT_NS) {
@@ -84,8 +94,9 @@ static void end_slice(struct tenure_keeper *keeper, uint64_t began_ns)
     }
 }
 
-/* Adds one call of due renewals to the pass. The caller holds the lock, which is yielded between
- * slices. Returns false if nothing more is due or the pass is full. */
+/* Adds one renew call, for leases that are due, to the calls that `pass` will send together. The
+ * caller holds the keeper's lock, which is yielded after every SLICE_COUNT leases. Returns false if
+ * nothing more is due or the pass is full. */
 static bool gather_renewal(struct pass *pass)
 {
     struct tenure_keeper *keeper = pass->keeper;
@@ -109,8 +120,9 @@ static bool gather_renewal(struct pass *pass)
     return batch.count > 0 && pass->len < LEASE_SET_BATCH_LEN_MAX;
 }
 
-/* Adds one call that releases grants which arrived too late. The caller holds the lock. Returns
- * false if there are no more or the pass is full. */
+/* Adds one release call, for leases whose grant arrived too late to be used, to the calls that
+ * `pass` will send together. The caller holds the keeper's lock. Returns false if there are no such
+ * leases or the pass is full. */
 static bool gather_release(struct pass *pass)
 {
     struct lease_set_batch batch = {.entries = pass->keeper->due + pass->count};
@@ -129,8 +141,8 @@ static bool gather_release(struct pass *pass)
     return true;
 }
 
-/* Sets the pointers from calls to items and from items to metadata. It runs after gathering, when
- * the buffers no longer move. Returns the number of calls. */
+/* Points each call of the pass at its items, and each item at its metadata and identity. Call it
+ * after all calls were added, when the buffers no longer move. Returns the number of calls. */
 static size_t link_items(struct pass *pass)
 {
     CHECK(!buf_overflown(&pass->calls) && !buf_overflown(&pass->items) &&
@@ -189,8 +201,9 @@ static void on_call_done(void *ctx, size_t idx, enum tenure_error error,
     }
 }
 
-/* Runs one pass. The caller holds the lock, which is released during the requests. Returns false if
- * there was nothing to do. */
+/* Sends the renewals and releases that are due, and records their results. The caller holds the
+ * keeper's lock, which is released during the requests. Returns false if there was nothing to
+ * do. */
 static bool run_pass(struct tenure_keeper *keeper)
 {
     struct pass pass = {.keeper = keeper, .called_ns = tenure_now_ns()};

@@ -6,9 +6,10 @@
 #include "client/lease/held_lease.h"
 #include "client/tenure.h"
 
-/* Converts `given`. The caller must still set the `owner` and `number` of *out_answer. The
- * request's send time is derived from the outcome's deadline; without one, the start of the call,
- * `called_ns`, is a safe lower bound. Both results borrow from `given`. */
+/* Converts the public outcome `given` to the internal structs that update a held lease. Both
+ * results borrow from `given`, and the caller must still set the `owner` and `number` of
+ * *out_answer. The request's send time is computed from the outcome's deadline; without one, the
+ * start of the call, `called_ns`, is a safe lower bound. */
 void outcome_map_of(const struct tenure_outcome *given, uint64_t called_ns, uint64_t ttl_ms,
                     struct outcome *out_outcome, struct held_lease_answer *out_answer);
 

@@ -23,8 +23,8 @@ static const char *copy_text(char **at, const char *text)
     return copy;
 }
 
-/* Builds the merged reply: a local refusal for each reserved key, and the outcomes of `answered`,
- * in order, for the others. */
+/* Builds one reply for all keys of the call. Keys that were not sent (`partial->reserved`) get a
+ * refusal made here, and the others get the outcomes of the node's reply `answered`, in order. */
 static struct tenure_reply *join(const struct partial_call *partial,
                                  const struct tenure_reply *answered)
 {

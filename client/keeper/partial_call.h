@@ -16,12 +16,16 @@ struct partial_call {
     struct tenure_client *client;
     lease_call_fn ask;
     const struct tenure_call *call;
-    const bool *reserved; /* one flag for each item; true if its key is refused locally */
-    enum tenure_outcome_kind refusal; /* the outcome of the keys that are refused locally */
+    /* One flag for each key of the call; true if the library refuses the key without asking the
+     * node. */
+    const bool *reserved;
+    /* The outcome given to the keys that the library refuses without asking the node. */
+    enum tenure_outcome_kind refusal;
 };
 
-/* Calls `partial->ask` for the keys that are not reserved, and merges its reply with the local
- * refusals. Sends nothing if all keys are reserved. */
+/* Sends the call to the node through `partial->ask`, without the keys that are flagged in
+ * `partial->reserved`. Returns one reply for all keys, in which the flagged keys are refused. Sends
+ * nothing if all keys are flagged. */
 enum tenure_error partial_call_ask(const struct partial_call *partial,
                                    struct tenure_reply **out_reply,
                                    struct tenure_failure *out_failure);

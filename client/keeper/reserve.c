@@ -51,8 +51,8 @@ struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper, c
     return reservation;
 }
 
-/* Checks the lease and the reservation under one lock, since a whole teardown could run between two
- * separate checks. */
+/* Returns true if the keeper holds the key and has not reserved it for a teardown. Both are checked
+ * under one lock, since a whole teardown could run between two separate checks. */
 bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns, const char *key)
 {
     if (keeper->process != process_stamp()) {
@@ -91,9 +91,9 @@ static void on_teardown_ended(void *ctx)
     tenure_reservation_end(ctx);
 }
 
-/* Makes the keeper give up the reserved key's lease, since its next renewal would otherwise report
- * a loss. Like a release, it first waits until the key is not busy. Returns false if the deadline
- * passes first. */
+/* Prepares the claim of a teardown marker: the keeper gives up the key's lease, since its next
+ * renewal would otherwise report a loss. First waits for conflicting operations on the key to end,
+ * and returns false if the deadline passes first. */
 static bool begin_claim(struct tenure_reservation *reservation, const struct keeper_time *time)
 {
     struct tenure_keeper *keeper = reservation->keeper;
@@ -110,7 +110,8 @@ static bool begin_claim(struct tenure_reservation *reservation, const struct kee
     return !busy;
 }
 
-/* Records the result of the teardown's claim in the lease set, as for an acquire. */
+/* Records in the keeper's set of leases whether the claim of the teardown marker was granted, was
+ * refused or failed. */
 static void end_claim(struct tenure_reservation *reservation, uint64_t called_ns, uint64_t ttl_ms,
                       enum tenure_error error, const struct tenure_reply *reply)
 {

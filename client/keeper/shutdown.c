@@ -16,7 +16,9 @@ struct ending {
     struct tenure_client *client;
     const struct tenure_shutdown *how;
     uint64_t end_ns;
-    size_t left; /* the number of leases and markers left to expire */
+    /* The number of leases and teardown markers that the shutdown could not release, and that will
+     * expire with their TTL. */
+    size_t left;
 };
 
 /* Returns the timeout for the next call, or 0 if no time is left for one. */
@@ -34,7 +36,8 @@ static bool is_gone(enum tenure_outcome_kind kind)
 }
 
 /* Returns true if `outcome` is a STALE refusal that names our own lease under a newer token. That
- * happens when an acquire whose reply was lost drew a token that the keeper never learned. */
+ * happens when a take or claim whose reply was lost was granted a token that the keeper never
+ * learned. */
 static bool has_newer_token(const struct lease_set_entry *entry, uint64_t token,
                             const struct tenure_outcome *outcome)
 {
@@ -91,10 +94,12 @@ static void tear_down(struct ending *ending, const struct lease_set_entry *entry
 
 /* --- releasing without a teardown ------------------------------------------------------------- */
 
-/* The state of releasing all leases, which are sorted by namespace and have one item each. */
+/* The state of releasing all of a keeper's leases at shutdown. The leases are sorted by namespace,
+ * and each has one item in a release call. */
 struct releases {
     struct ending *ending;
-    struct lease_set_entry **leases; /* an element is NULL once its lease needs no more requests */
+    /* The leases to release. An element is set to NULL once its lease needs no more requests. */
+    struct lease_set_entry **leases;
     struct tenure_item *items;
     size_t count;
     struct pipeline_call *calls;
@@ -157,8 +162,8 @@ static size_t plan_releases(struct releases *releases, uint64_t deadline_ms)
     return call_count;
 }
 
-/* Releases the leases of all namespaces in one pipeline, retrying until the deadline. Overwrites
- * `leases`. */
+/* Releases the leases of all namespaces with pipelined requests on one connection, retrying until
+ * the deadline. Overwrites `leases`. */
 static void release_all(struct ending *ending, struct lease_set_entry **leases, size_t count)
 {
     const struct io *io = ending->client->io;

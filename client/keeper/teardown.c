@@ -17,13 +17,18 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
-#define RULE_ITEMS  "must be one key"
-#define RETRY_PARTS 20u /* a failed refresh is retried within TTL / 20, as in a keeper */
+#define RULE_ITEMS "must be one key"
+/* A failed heartbeat of the teardown marker is retried within the TTL divided by this, as a keeper
+ * retries a renewal. */
+#define RETRY_PARTS 20u
 #define PAUSE_NS    (50 * NS_PER_MS) /* pause before repeating a request whose reply was lost */
 
 struct tenure_teardown {
-    struct tenure_client view; /* keeps the connection of the claim until the release */
-    uint64_t process;          /* process_stamp() of the process that runs the thread */
+    /* A view of the caller's client (client_init_view()), which keeps one connection to itself from
+     * the claim of the marker until its release. */
+    struct tenure_client view;
+    /* Identifies the process that runs the heartbeat thread (process_stamp()), to detect a fork. */
+    uint64_t process;
     char *ns;
     char *key;
     char *owner;
@@ -35,8 +40,11 @@ struct tenure_teardown {
     pthread_mutex_t lock; /* protects all the fields below */
     struct held_lease lease;
     bool ending;
-    uint64_t end_ns;            /* when the release must have ended */
-    enum tenure_error released; /* the release's result; read with `failure` after the join */
+    /* The deadline for releasing the teardown marker. */
+    uint64_t end_ns;
+    /* The result of releasing the marker. The heartbeat thread sets it and `failure`; read them
+     * after joining that thread. */
+    enum tenure_error released;
     struct tenure_failure failure;
 };
 
@@ -181,8 +189,8 @@ static struct tenure_teardown *create(struct tenure_client *client, const struct
     return teardown;
 }
 
-/* Returns true if the call breaks a rule that the node would not detect, because teardown_claim()
- * rewrites those arguments. */
+/* Returns true if the call's timeout, wait, TTL or identity length is out of range. They are
+ * checked here because teardown_claim() rewrites arguments before the node sees them. */
 static bool is_invalid(const struct tenure_client *client, const struct tenure_call *call)
 {
     const struct tenure_item *item = &call->items[0];

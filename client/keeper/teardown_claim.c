@@ -22,19 +22,25 @@
 
 struct marker_claim {
     const struct tenure_item *given;
-    struct tenure_item item; /* the item that the next claim sends */
+    /* The key and its arguments, as the next attempt to claim the marker sends them. */
+    struct tenure_item item;
     char nonce[IDENTITY_LEN_MAX + 1];
     uint64_t end_ns;
     uint64_t wait_end_ns;
-    bool swaps;   /* true if the next claim names the lease's token instead of the nonce */
-    bool waits;   /* true if the next claim with the nonce may wait at the node */
+    /* True if our lease already has an identity, so that the next claim names the lease's token
+     * instead of sending this teardown's random identity. */
+    bool swaps;
+    /* True if the next claim may wait at the node for the key. The first claim never waits. */
+    bool waits;
     bool unknown; /* true if a claim since the last reply may have taken effect */
 };
 
 enum claim_step {
     CLAIM_STEP_DONE,
     CLAIM_STEP_AGAIN,
-    CLAIM_STEP_UNKNOWN, /* a marker exists, and may or may not be this teardown's */
+    /* A reply was lost, and the key now has a teardown marker that may or may not be this
+     * teardown's. */
+    CLAIM_STEP_UNKNOWN,
 };
 
 static uint64_t ms_until(uint64_t at_ns)
@@ -42,7 +48,8 @@ static uint64_t ms_until(uint64_t at_ns)
     return sub_or_zero_u64(at_ns, tenure_now_ns()) / NS_PER_MS;
 }
 
-/* Draws this teardown's random identity. It is printable, since `tenure owner` shows it. */
+/* Generates the nonce: a random identity, stored with the marker, that tells this teardown from
+ * others of the same owner. It is printable, since `tenure owner` shows it. */
 static void draw_nonce(struct marker_claim *claim)
 {
     uint64_t bits = 0;
@@ -121,8 +128,9 @@ static enum claim_step step_after(struct marker_claim *claim, struct tenure_repl
     return step;
 }
 
-/* Once a claim has ended UNKNOWN, a later error cannot show that nothing was done. So `out_failure`
- * keeps the UNKNOWN failure in that case. */
+/* Claims a teardown marker, repeating the claim if a reply is lost. Once an attempt has ended
+ * UNKNOWN, a later error cannot show that nothing was done, so `out_failure` then keeps the UNKNOWN
+ * failure. */
 enum tenure_error teardown_claim(struct tenure_client *client, const struct tenure_call *call,
                                  struct tenure_reply **out_reply,
                                  struct tenure_failure *out_failure)
