@@ -32,7 +32,7 @@ struct generated_owner {
     char text[HOST_LEN_MAX + 1 + UUID_LEN + 1];
 };
 
-/* The conditions that end a call without a reply. */
+/* What ends a call if no reply comes: its timeout and its cancellation descriptor. */
 struct call_end {
     uint64_t deadline_ms; /* the timeout; 0 means the client's default */
     int cancel_fd;        /* ends the call once it is readable; 0 if there is none */

@@ -27,18 +27,25 @@ struct tenure_client {
     _Atomic(struct generated_owner *) made;
     _Atomic uint32_t last_id;
     _Atomic(struct pooled_conn *) idle[CLIENT_IDLE_MAX];
-    /* The idle connection with large buffers, for calls of many keys. */
+    /* An idle connection that keeps its large buffers, for reuse by the next call with many keys;
+     * NULL if there is none. */
     _Atomic(struct pooled_conn *) idle_bulk;
-    struct tenure_client *parent;            /* in a view, the real client; otherwise NULL */
-    _Atomic(struct pooled_conn *) dedicated; /* in a view, the connection that it keeps to itself */
+    /* If this is a view (a second handle made by client_init_view()), the client that it was made
+     * from; otherwise NULL. */
+    struct tenure_client *parent;
+    /* If this is a view (a second handle made by client_init_view()), the connection that it keeps
+     * to itself instead of returning it to the shared pool. */
+    _Atomic(struct pooled_conn *) dedicated;
 };
 
-/* A view makes calls as `client` does, but keeps the connection of its last call to itself, so
- * that other callers cannot starve it. It takes from the client's pool when it has none. The view
- * borrows `client`, and ends with pooled_conn_move(view, client). */
+/* Initializes `view` as a second handle on `client`. A view makes calls as `client` does, but keeps
+ * the connection of its last call to itself, so that other callers cannot starve it. It takes one
+ * from the client's pool when it has none. The view borrows `client`; end it with
+ * pooled_conn_move(view, client). */
 void client_init_view(struct tenure_client *view, struct tenure_client *client);
 
-/* Returns the real client behind a view, or `client` itself if it is not a view. */
+/* If `client` is a view (a second handle on a client; see client_init_view()), returns the client
+ * that it was made from. Otherwise returns `client`. */
 static inline struct tenure_client *client_root(struct tenure_client *client)
 {
     return client->parent != NULL ? client->parent : client;

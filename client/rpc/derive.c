@@ -7,7 +7,8 @@
 
 #include "client/tenure.h"
 
-#define LENGTH_LEN 8u /* bytes of the big-endian length before each string */
+/* Each string is hashed with its length before it, as a big-endian number of this many bytes. */
+#define LENGTH_LEN 8u
 
 static void write_length(uint8_t *to, uint64_t length)
 {

@@ -20,7 +20,8 @@
 #include "fsm/base/units.h"
 
 #define RECEIVE_LEN (64u * 1024u)
-/* Descriptors from this number up are not recorded. A node accepts at most 16,384 connections. */
+/* The library records its sockets in a bitmap of this many bits, so that a forked child can close
+ * its copies. Higher descriptors are not recorded. A node accepts at most 16,384 connections. */
 #define FD_COUNT  65536u
 #define WORD_BITS 64u
 
@@ -204,7 +205,8 @@ static struct timespec timespec_of(uint64_t ns)
 
 /* --- children --------------------------------------------------------------------------------- */
 
-/* Installs the fork handler. The C library removes it again if libtenure is unloaded. */
+/* Installs the handler that closes the inherited connections in a forked child. The C library
+ * removes it again if libtenure is unloaded. */
 static void prepare(void)
 {
     CHECK(pthread_atfork(NULL, NULL, close_copies) == 0);

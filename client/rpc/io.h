@@ -49,8 +49,8 @@ struct io {
     void (*count)(void *ctx, int change);
 };
 
-/* Returns the real implementation, which uses Unix sockets and the kernel's clock and has no
- * `ctx`. */
+/* Returns the I/O functions for production use, which work on Unix sockets and the kernel's clock
+ * and ignore their `ctx` argument. */
 const struct io *io_system(void);
 
 #endif

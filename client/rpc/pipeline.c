@@ -13,8 +13,9 @@
 #include "fsm/base/alloc.h"
 
 #define WINDOW_CALLS 1024u
-/* The most keys in flight, so that their outcomes, of under 512 bytes each, stay below 1 MiB. A
- * single call may have more. */
+/* The most keys in all unanswered requests together. Each outcome takes under 512 bytes, so the
+ * unread replies stay below 1 MiB, at which the node stops reading. A call that is sent alone may
+ * have more keys. */
 #define WINDOW_KEYS    2048u
 #define ROUND_PAUSE_NS (RETRY_PAUSE_NS_MIN / 2) /* the shortest pause that retry.h can ask for */
 
@@ -30,13 +31,16 @@ struct pipeline {
     pipeline_done_cb cb;
     void *ctx;
     struct pooled_conn *pooled;
-    struct flight *flights; /* their request ids are consecutive */
+    /* The state of each call, in the caller's order. Their request ids are consecutive. */
+    struct flight *flights;
     size_t count;
     size_t open; /* the number of calls that have not ended */
 
-    /* The state of the current round. */
-    size_t oldest; /* no call with a lower index is in flight */
-    size_t next;   /* index of the next call to consider for sending */
+    /* The remaining fields describe the current round: one attempt to send all due calls over one
+     * connection. */
+    /* No call with an index below this one awaits its reply. */
+    size_t oldest;
+    size_t next; /* index of the next call to consider for sending */
     size_t window_calls;
     size_t window_keys;
     bool timed_out; /* true if a reply may still arrive for a call that has timed out */
@@ -87,8 +91,8 @@ static bool window_has_room(const struct pipeline *pipeline, const struct flight
             pipeline->pooled->out.len < POOLED_CONN_LEN_MAX / 2);
 }
 
-/* Sends all the requests that fit the window in one write. If the write fails, any of them except
- * the last may have reached the node. */
+/* Sends, in one write, as many due requests as the limits on unanswered calls and keys allow. If
+ * the write fails, any of them except the last may have reached the node. */
 static void fill_window(struct pipeline *pipeline)
 {
     const struct io *io = pipeline->client->io;
@@ -240,7 +244,8 @@ static void exchange_calls(struct pipeline *pipeline)
     }
 }
 
-/* Runs one round, and returns the time at which the next is due. */
+/* Sends the calls that are due over one connection and waits for their replies. Returns the time at
+ * which the unfinished calls should be tried again. */
 static uint64_t run_round(struct pipeline *pipeline)
 {
     enum status st = STATUS_OK;

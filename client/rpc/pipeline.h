@@ -6,9 +6,9 @@
 #include "client/protocol/protocol.h"
 #include "client/tenure.h"
 
-/* One call of a pipeline. It must be a renewal or a release, because a grant whose reply came too
- * late could not be given back. `call` must have a valid deadline_ms, at most KEYS_MAX items and no
- * cancel_fd. */
+/* One of the calls that pipeline_run() sends together on one connection. It must be a renewal or a
+ * release, because a grant whose reply came too late could not be given back. `call` must have a
+ * valid deadline_ms, at most KEYS_MAX items and no cancel_fd. */
 struct pipeline_call {
     enum proto_method method;
     struct tenure_call call;

@@ -129,8 +129,9 @@ static struct pooled_conn *pooled_conn_create(void)
     return pooled;
 }
 
-/* Moves the view's dedicated connection, if it has one, into `pooled`. The view may have gained it
- * since the call began, and opening a new one may be impossible. */
+/* If `client` is a view that keeps a connection to itself (client_init_view()), moves that
+ * connection into `pooled`. The view may have gained it since the call began, and opening a new one
+ * may be impossible. */
 static void pooled_conn_adopt_dedicated(struct tenure_client *client, struct pooled_conn *pooled)
 {
     struct pooled_conn *dedicated = atomic_exchange(&client->dedicated, NULL);

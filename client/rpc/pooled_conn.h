@@ -17,17 +17,23 @@
 
 #define POOLED_CONN_BULK_KEYS_MIN 1024u
 
-/* A connection whose buffers grew beyond this many bytes frees them when it returns to the pool.
- * The second limit is for the connection that serves calls with many keys. It fits the reply to
- * KEYS_MAX renewals, which takes about four times as much again when decoded. */
-#define POOLED_CONN_LEN_MAX      (256u * 1024u)
+/* A connection whose buffers grew beyond this many bytes frees them when it returns to the pool,
+ * unless it serves calls with many keys. */
+#define POOLED_CONN_LEN_MAX (256u * 1024u)
+/* The connection that serves calls with many keys keeps buffers of up to this many bytes while
+ * idle. That fits the reply to KEYS_MAX renewals, which takes about four times as much again when
+ * decoded. */
 #define POOLED_CONN_BULK_LEN_MAX (2048u * 1024u)
 
 struct pooled_conn {
-    uint64_t process; /* process_stamp() of the process that opened `conn` */
-    int conn;         /* the socket, or -1 if not connected */
-    bool bulk;        /* true if its call has POOLED_CONN_BULK_KEYS_MIN keys or more */
-    /* This process's clock offset (time_namespace.h), read again for each new connection. */
+    /* Identifies the process that opened the socket (process_stamp()), to detect a fork. */
+    uint64_t process;
+    int conn; /* the socket, or -1 if not connected */
+    /* True if the call that took this connection has many keys: POOLED_CONN_BULK_KEYS_MIN or
+     * more. */
+    bool bulk;
+    /* How far this process's clock is ahead of the host's, if it runs in a Linux time namespace
+     * (time_namespace.h). Read again for each new connection. */
     int64_t clock_offset_ns;
     struct buf out;
     struct buf in;
@@ -40,8 +46,9 @@ struct pooled_conn {
 enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled_conn *pooled,
                                      bool fresh, enum status *out_status);
 
-/* Encodes the request and appends it to `pooled->out`. If this process's clock has a time namespace
- * offset, it first sets the request's host_deadline_ns. */
+/* Encodes the request and appends it to `pooled->out`. If this process's clock differs from the
+ * host's (a Linux time namespace), it first sets the request's host_deadline_ns to the deadline on
+ * the host's clock. */
 void pooled_conn_encode(struct pooled_conn *pooled, struct proto_request *request);
 
 /* Closes the connection, if there is one, and keeps the buffers. */
@@ -55,8 +62,9 @@ struct pooled_conn *pooled_conn_take(struct tenure_client *client, uint32_t key_
  * Thread-safe. */
 void pooled_conn_return(struct tenure_client *client, struct pooled_conn *pooled);
 
-/* Moves a view's dedicated connection, if it has one, to another view or to the client's pool. The
- * other view's older connection goes to the pool, since it may have broken meanwhile. */
+/* Moves the connection that `view` keeps to itself (see client_init_view()), if any, to `to`. If
+ * `to` is a real client, the connection joins its pool. If `to` is another view, that view's older
+ * connection goes to the pool instead, since it may have broken meanwhile. */
 void pooled_conn_move(struct tenure_client *view, struct tenure_client *to);
 
 /* Closes and frees all of the client's idle connections. */

@@ -12,7 +12,9 @@
 #include "fsm/base/check.h"
 
 static _Atomic uint32_t last_generation;
-static _Atomic uint32_t *generation; /* this process's fork generation; 0 until it has drawn one */
+/* Points to a number that tells this process from those that it was forked from. A fork resets the
+ * number to 0, and process_stamp() then assigns a new one. */
+static _Atomic uint32_t *generation;
 
 static void clear_generation(void)
 {

@@ -9,7 +9,8 @@
 /* The inputs of reply_create(). They are only borrowed: the reply gets its own copies. */
 struct reply_source {
     const struct proto_reply *reply; /* the decoded reply, whose status must be OK */
-    size_t message_len; /* size of the encoded reply, which bounds the size of its strings */
+    /* The size of the encoded reply in bytes, and so an upper bound for its strings. */
+    size_t message_len;
     const struct proto_request *request;
     uint64_t sent_ns; /* CLOCK_BOOTTIME before the request was written */
 };

@@ -25,21 +25,26 @@
 #include "fsm/base/status.h"
 #include "fsm/base/units.h"
 
-#define RETRY_PAUSE_NS_MIN (5 * NS_PER_MS) /* the first pause; a node restarts in tens of ms */
+/* The pause before the first retry. It is short because a node restarts in tens of milliseconds. */
+#define RETRY_PAUSE_NS_MIN (5 * NS_PER_MS)
 /* The longest pause between two attempts. It is short enough for a call to try several times within
  * its deadline while a leader is being elected. */
 #define RETRY_PAUSE_NS_MAX (500 * NS_PER_MS)
 
-/* What the driver of a call must do next. */
+/* What the code that performs a call's I/O must do next, as decided by the retry state machine. */
 enum retry_action {
-    RETRY_ACTION_CONNECT, /* get a connection: a pooled one or, if `fresh`, a new one */
-    RETRY_ACTION_SEND,    /* send the request, all of it */
-    RETRY_ACTION_RECEIVE, /* wait for the reply with its id until the deadline */
-    RETRY_ACTION_WAIT,    /* do nothing until `wait_until_ns` */
-    RETRY_ACTION_FINISH,  /* the call is over; `retry.status` holds its result */
+    /* Get a connection: one from the pool, or a new one if `retry.fresh` is set. */
+    RETRY_ACTION_CONNECT,
+    RETRY_ACTION_SEND, /* send the request, all of it */
+    /* Wait for the reply that has the request's id, until the deadline. */
+    RETRY_ACTION_RECEIVE,
+    /* Pause until `retry.wait_until_ns`, before the next attempt. */
+    RETRY_ACTION_WAIT,
+    RETRY_ACTION_FINISH, /* the call is over; `retry.status` holds its result */
 };
 
-/* The result of the last action, which the driver reports to retry_step(). */
+/* The result of a call's last I/O action (enum retry_action), which the caller reports to
+ * retry_step(). */
 enum retry_event {
     RETRY_EVENT_CONNECTED,      /* a new connection was opened */
     RETRY_EVENT_REUSED,         /* an idle connection was taken from the pool */

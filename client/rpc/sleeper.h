@@ -13,7 +13,8 @@ struct sleeper {
     int event_fd;
 };
 
-/* Opens the sleeper's two descriptors. Returns false if the process is out of descriptors. */
+/* Initializes a sleeper, on which a thread waits for a time or a wakeup, by opening its two
+ * descriptors. Returns false if the process is out of descriptors. */
 bool sleeper_init(struct sleeper *sleeper);
 void sleeper_deinit(struct sleeper *sleeper);
 

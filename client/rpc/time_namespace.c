@@ -14,8 +14,8 @@
 #define PATH_LEN   64u
 #define CLOCK_NAME "boottime"
 
-/* Returns the inode that identifies the namespace /proc/`process`/ns/`link`, or 0 if it cannot be
- * read, as for another user's process. */
+/* Returns the inode that identifies the Linux namespace /proc/`process`/ns/`link`, or 0 if it
+ * cannot be read, as for another user's process. */
 static ino_t namespace_of(const char *process, const char *link)
 {
     char path[PATH_LEN];

@@ -5,8 +5,9 @@
 
 #include <stdint.h>
 
-/* Returns how far a process's clock is ahead of the initial time namespace's; negative if it is
- * behind. `process` is its directory in /proc: "self" or a pid. Returns 0 if /proc does not say. */
+/* Returns how far a process's clock is ahead of the host's (Linux's initial time namespace);
+ * negative if it is behind. `process` is its directory in /proc: "self" or a pid. Returns 0 if
+ * /proc does not say. */
 int64_t time_namespace_offset_ns(const char *process);
 
 /* Converts the instant `at_ns` to a clock that is `ahead_ns` ahead of the one it was read from. The

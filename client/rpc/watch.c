@@ -14,9 +14,12 @@
 #define RULE_PREFIX "must not be given beside a key"
 #define RULE_FROM   "must be what an earlier watch has said as resume"
 #define QUIET_NS    (5 * NS_PER_S) /* how long a stream may be silent before the node is probed */
-/* How long the node has to answer a probe. A busy machine may stall for a second. */
+/* How long the node has to answer a probe (a `hello` request sent on a silent watch). A busy
+ * machine may stall for a second. */
 #define TIMEOUT_NS (5 * NS_PER_S)
-#define FULL_NS    (2 * NS_PER_S) /* pause after a node refused for having too many streams */
+/* The pause before the next attempt, after the node has refused the watch because it serves too
+ * many. */
+#define FULL_NS (2 * NS_PER_S)
 
 _Static_assert((int)TENURE_CHANGE_GRANTED == (int)CHANGE_KIND_GRANTED &&
                    (int)TENURE_CHANGE_TEARDOWN == (int)CHANGE_KIND_TEARDOWN &&
@@ -25,20 +28,26 @@ _Static_assert((int)TENURE_CHANGE_GRANTED == (int)CHANGE_KIND_GRANTED &&
 
 struct tenure_watch {
     struct tenure_client *client;
-    char *ns; /* copy of the filter, or NULL if not given; likewise the next three */
+    /* Copies of the watch's filters: namespace, key, prefix and owner. Each is NULL if it was not
+     * given. */
+    char *ns;
     char *key;
     char *prefix;
     char *owner;
     int cancel_fd;
     struct watch_stream stream;
     struct buf request;
-    int conn;             /* the socket, or -1 if not connected */
-    uint64_t process;     /* process_stamp() of the process that opened `conn` */
+    int conn; /* the socket, or -1 if not connected */
+    /* Identifies the process that opened the socket (process_stamp()), to detect a fork. */
+    uint64_t process;
     uint64_t shown_ns;    /* when the stream was last known to work; 0 if it never did */
     uint64_t received_ns; /* when the last bytes arrived from the node */
-    uint64_t asked_ns;    /* when the unanswered probe was sent; 0 if there is none */
+    /* When a `hello` request was sent to check that the silent node is alive; 0 if none awaits its
+     * reply. */
+    uint64_t asked_ns;
     struct retry retry;
-    enum retry_action action;      /* the next action of `retry` */
+    /* The I/O step that the retry state machine has asked for next. */
+    enum retry_action action;
     struct tenure_failure failure; /* why the watch is not working, while it is not */
     struct tenure_change change;
     struct buf names;  /* storage for the strings of `change` */
@@ -205,7 +214,8 @@ static bool read_resume(const char *text, struct buf *out_bytes)
 
 /* --- what is seen ----------------------------------------------------------------------------- */
 
-/* Advances the stream by one step. Returns true if that put a change into `watch->change`. */
+/* Parses the next item of the data received from the node. Returns true if it is a change for the
+ * application, which is then in `watch->change`. */
 static bool take(struct tenure_watch *watch)
 {
     struct watch_stream *stream = &watch->stream;
@@ -275,8 +285,8 @@ static void begin(struct tenure_watch *watch)
     watch->action = retry_start(&watch->retry, UINT64_MAX, true, io->now(io->ctx));
 }
 
-/* Performs the next retry action. Returns false if the current tenure_watch_next() should
- * return. */
+/* Performs the watch's next I/O step: connects, sends the watch request, or waits for data or for
+ * the end of a pause. Returns false if the current tenure_watch_next() should return. */
 static bool act(struct tenure_watch *watch, uint64_t deadline_ns)
 {
     const struct io *io = watch->client->io;

@@ -2,7 +2,9 @@
  * into it. */
 #include "client/rpc/watch_stream.h"
 
-#define PROBE_ID UINT32_MAX /* request id of a probe; watch requests count up from 1 */
+/* Request id of the `hello` that checks whether a silent node is alive. The ids of watch requests
+ * count up from 1. */
+#define PROBE_ID UINT32_MAX
 
 static void begin_scan(struct watch_stream *stream);
 static void keep_resume(struct watch_stream *stream, struct slice resume);
@@ -94,8 +96,9 @@ enum watch_stream_step watch_stream_next(struct watch_stream *stream, struct cha
     }
 }
 
-/* Starts the scan of the next message. proto_scan() cannot be used, because it refuses
- * notifications. Only the length limits the objects here; the decoder applies the exact limit. */
+/* Prepares the scanner that finds the end of the next message. proto_scan() cannot be used, because
+ * it refuses notifications. The number of MessagePack objects is bounded here only by the message's
+ * length; the decoder applies the exact limit. */
 static void begin_scan(struct watch_stream *stream)
 {
     const struct mp_scan_limits limits = {

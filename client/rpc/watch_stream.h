@@ -1,9 +1,9 @@
 /* Turns the messages that a node sends to a watcher into one sequence of changes: each change once,
  * in log order, across any number of reconnections.
  *
- *   watch_stream_encode_request ──► connection ──► bytes into `in` ──► watch_stream_next: change by
- * change ▲                                                  │ └─────────────── BROKEN, REFUSED, ASK
- * ◄────────────┘
+ *   watch_stream_encode_request ──► connection ──► bytes into `in` ──► watch_stream_next
+ *                ▲                                                            │
+ *                └─────────────────── BROKEN, REFUSED, ASK ◄──────────────────┘
  *
  * Each message carries a resume point, which takes effect once the message's last change has been
  * returned. Changes that the next stream repeats are dropped. If there is no resume point, or the
@@ -17,31 +17,48 @@
 #include "client/protocol/protocol.h"
 
 enum watch_stream_step {
-    WATCH_STREAM_STEP_READ,       /* no complete message is left: read more bytes into `in` */
-    WATCH_STREAM_STEP_CHANGE,     /* *out_change holds the next change */
-    WATCH_STREAM_STEP_LIST_AGAIN, /* changes may have been missed: list the leases */
-    WATCH_STREAM_STEP_ASK,        /* the stream ended: send a new request on this connection */
-    WATCH_STREAM_STEP_REFUSED,    /* the node refused the watch; `reply` says why */
-    WATCH_STREAM_STEP_BROKEN,     /* the received bytes are not a valid message */
+    /* No complete message is left: the caller must read more bytes into the stream's buffer
+     * `in`. */
+    WATCH_STREAM_STEP_READ,
+    /* watch_stream_next() has stored the next change in its *out_change. */
+    WATCH_STREAM_STEP_CHANGE,
+    /* The watch may have missed changes, so the application must list the leases to catch up. */
+    WATCH_STREAM_STEP_LIST_AGAIN,
+    /* The node ended the stream: the caller must send a new watch request on this connection. */
+    WATCH_STREAM_STEP_ASK,
+    WATCH_STREAM_STEP_REFUSED, /* the node refused the watch; `reply` says why */
+    WATCH_STREAM_STEP_BROKEN,  /* the received bytes are not a valid message */
 };
 
 struct watch_stream {
     struct proto_request request;
     struct slice key;
     struct buf in;
-    struct buf resume;        /* resume point after the changes returned so far; may be empty */
+    /* The node's opaque resume point, from which a new watch request continues after the changes
+     * returned so far. Empty if there is none. */
+    struct buf resume;
     struct proto_reply reply; /* the node's reply, valid until the next watch_stream_next() */
     bool open;                /* true once the node has started the stream for the last request */
 
     struct proto_decoder *decoder;
     struct mp_scanner scanner;
-    struct proto_changes part; /* the decoded changes of the first message in `in` */
-    size_t part_len;           /* length in bytes of the first message in `in`; 0 if none */
-    uint32_t next;             /* index in `part` of the next change to return */
-    struct position seen;      /* log position of the last change seen */
-    uint64_t seen_count; /* how many changes were seen at `seen`; one command can cause several */
-    uint64_t repeats;    /* how many changes at `seen` the current stream may still repeat */
-    bool begins;         /* true if the last request had no resume point, so LIST_AGAIN is due */
+    /* The decoded notification whose changes are being returned. It is the first message in the
+     * input buffer. */
+    struct proto_changes part;
+    /* Length in bytes of the first message in the input buffer; 0 if there is none. */
+    size_t part_len;
+    /* Index of the next change to return, within the current notification. */
+    uint32_t next;
+    struct position seen; /* log position of the last change seen */
+    /* How many changes were seen at the latest log position (`seen`); one command can cause
+     * several. */
+    uint64_t seen_count;
+    /* How many more changes at the latest log position (`seen`) are to be dropped, because a
+     * resumed stream may send them again. */
+    uint64_t repeats;
+    /* True if the last watch request had no resume point, so the caller must be told to list the
+     * leases (LIST_AGAIN) before the first change. */
+    bool begins;
 };
 
 /* Initializes a stream. `request` holds the filters, whose strings are borrowed, and the resume
