@@ -8,8 +8,9 @@
 #define ALWAYS      (PARAM(DEADLINE_NS) | PARAM(HOST_DEADLINE_NS) | PARAM(VERSION))
 #define FILTER      (ALWAYS | PARAM(NS) | PARAM(OWNER) | PARAM(PREFIX))
 
-/* The decoder accepts all of these for any write of leases. op_validate() then refuses what the
- * operation does not have, in the same words on every path. */
+/* The parameters that the decoder accepts for every method that writes leases. op_validate() later
+ * refuses those that the particular operation does not take, so that the error message is the same
+ * through every API. */
 #define WRITE                                                                                      \
     (ALWAYS | PARAM(NS) | PARAM(OWNER) | PARAM(TTL_MS) | PARAM(KEY) | PARAM(KEYS) |                \
      PARAM(IF_TOKEN) | PARAM(META) | PARAM(IDENTITY) | PARAM(DESTROY) | PARAM(ADOPT) |             \
@@ -18,7 +19,9 @@
 #define KIND(name) (1u << OUTCOME_KIND_##name)
 #define FAILURES   (KIND(UNAVAILABLE) | KIND(UNKNOWN))
 
-/* Name, handler, operation, callers, parameters, shape of the reply, outcomes. */
+/* One row for each method of the local API. The columns are its name, the part of the node that
+ * handles it, the operation that it proposes, who may call it, its parameters, the shape of its
+ * reply, and its possible outcomes. */
 const struct proto_method_spec proto_method_specs[PROTO_METHOD_LAST + 1] = {
     [PROTO_METHOD_HELLO] = {"hello", PROTO_HANDLER_REPORT, 0, READERS, ALWAYS, PROTO_SHAPE_FIELDS,
                             0},

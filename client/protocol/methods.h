@@ -42,23 +42,30 @@ enum proto_method {
 };
 #define PROTO_METHOD_LAST PROTO_METHOD_NAMESPACES
 
-/* The kind of client that sent a request. Each front end determines it in its own way. */
+/* The kind of client that sent a request, which decides the methods that it may call. The Unix
+ * socket, the Redis port and the HTTP port each determine it in their own way. */
 enum caller_kind {
     CALLER_ADMIN = 1 << 0, /* root or the node's own user, at the local API */
-    /* Root or the node's own user at an ephemeral node, which the leader does not trust with
-     * administration. */
+    /* The caller is root or the node's own user, but the node is ephemeral. The leader does not
+     * trust such a node with administration. */
     CALLER_EPHEMERAL_ADMIN = 1 << 1,
-    CALLER_LOCAL = 1 << 2, /* any other user who may open the local API's socket */
+    /* A user who may open the local API's socket, but is neither root nor the node's own user. */
+    CALLER_LOCAL = 1 << 2,
     CALLER_REDIS = 1 << 3, /* a client of the Redis port */
     CALLER_HTTP = 1 << 4,  /* a client of the HTTP port */
 };
 
 /* Which part of a node answers a method. */
 enum proto_handler {
-    PROTO_HANDLER_WRITE = 1, /* the dispatcher, which proposes the method's operation */
-    PROTO_HANDLER_READ,      /* the dispatcher, which reads the lease table */
-    PROTO_HANDLER_REPORT,    /* the node itself, immediately, from its own state */
-    PROTO_HANDLER_TASK,      /* the node itself, when a longer job has ended */
+    /* The node's request dispatcher handles the method, by proposing its operation to the Raft
+     * log. */
+    PROTO_HANDLER_WRITE = 1,
+    /* The node's request dispatcher handles the method, by reading the lease table. */
+    PROTO_HANDLER_READ,
+    /* The node answers immediately from its own state. */
+    PROTO_HANDLER_REPORT,
+    /* The node starts a longer job, and answers when that job has ended. */
+    PROTO_HANDLER_TASK,
     PROTO_HANDLER_SNAPSHOT,
     PROTO_HANDLER_WATCH,
 };
@@ -98,7 +105,8 @@ enum proto_param {
     PROTO_PARAM_SNAPSHOT,
     PROTO_PARAM_OFFSET,
     PROTO_PARAM_VERSION,
-    /* The rest describe one key. They stand beside `key`, or in an element of `keys`. */
+    /* This parameter and those after it describe one key. A request has them at its top level for a
+     * single key, or in each element of its array `keys`. */
     PROTO_PARAM_KEY,
     PROTO_PARAM_IF_TOKEN,
     PROTO_PARAM_META,
@@ -108,29 +116,41 @@ enum proto_param {
 #define PROTO_PARAM_BIT(param) (UINT64_C(1) << (param))
 _Static_assert(PROTO_PARAM_COUNT <= 64, "a set of parameters has 64 bits");
 
-/* What a reply holds beside its position and clock. */
+/* What a method's reply contains, apart from the log position and the cluster clock. */
 enum proto_shape {
     PROTO_SHAPE_NONE,
     PROTO_SHAPE_OUTCOMES, /* an outcome for each key */
-    PROTO_SHAPE_SET,      /* renew_all's count, set version and list of lost leases */
+    /* The reply to renew_all: the number of leases, the version of the owner's set of leases, and
+     * the leases that the owner has lost. */
+    PROTO_SHAPE_SET,
     PROTO_SHAPE_COUNT,
-    PROTO_SHAPE_OWNERS, /* a lease or nil for each key */
-    PROTO_SHAPE_PAGE,   /* leases in the order of their keys */
-    PROTO_SHAPE_FIELDS, /* named values, of a small bounded size */
-    PROTO_SHAPE_REPORT, /* named values, as many as fit a message */
+    /* The reply has each requested key's lease, or nil for a key that has none. */
+    PROTO_SHAPE_OWNERS,
+    /* The reply is one page of leases, sorted by key. */
+    PROTO_SHAPE_PAGE,
+    /* The reply is a small, bounded set of name-value pairs. */
+    PROTO_SHAPE_FIELDS,
+    /* The reply has name-value pairs, as many as fit in a message. */
+    PROTO_SHAPE_REPORT,
     PROTO_SHAPE_MEMBERS,
     PROTO_SHAPE_INVITES,
     PROTO_SHAPE_NAMESPACES,
-    PROTO_SHAPE_PART,       /* named values and a part of a snapshot */
-    PROTO_SHAPE_LIST_AGAIN, /* the `list_again` flag that ends a watch */
+    /* The reply has name-value pairs and one chunk of a snapshot file. */
+    PROTO_SHAPE_PART,
+    /* The reply that ends a watch. Its flag `list_again` tells the client that changes were missed,
+     * so it must list the leases. */
+    PROTO_SHAPE_LIST_AGAIN,
 };
 
 struct proto_method_spec {
     const char *name;
     enum proto_handler handler;
-    enum op_kind op;  /* the operation to propose; 0 unless the handler is WRITE */
+    /* The operation that the method proposes to the Raft log; 0 unless its handler is
+     * PROTO_HANDLER_WRITE. */
+    enum op_kind op;
     uint32_t callers; /* bit mask of the enum caller_kind values that may call the method */
-    uint64_t params;  /* PROTO_PARAM_BIT of each parameter that the decoder accepts */
+    /* Bit mask of the parameters that the decoder accepts for the method (see PROTO_PARAM_BIT). */
+    uint64_t params;
     enum proto_shape shape;
     uint32_t outcomes; /* bit k is set if a key's outcome may be enum outcome_kind k */
 };

@@ -14,7 +14,9 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/mp_scan.h"
 
-#define ZONE_CHUNK_LEN (16u * 1024u) /* enough for the objects of any request with a few keys */
+/* Size in bytes of a chunk of msgpack's arena allocator; enough to decode any request with a few
+ * keys. */
+#define ZONE_CHUNK_LEN (16u * 1024u)
 
 static enum proto_verdict begin_scan(struct proto_scanner *scanner, struct slice bytes);
 static void fit_zone(struct proto_decoder *decoder, uint64_t items);
@@ -55,9 +57,9 @@ enum proto_verdict proto_scanner_look(struct proto_scanner *scanner, struct slic
     return PROTO_VERDICT_REFUSED;
 }
 
-/* Checks the start of a message and chooses its scan limits. Anything but an array is refused at
- * once, instead of being read to its end first. Returns WHOLE once the first two bytes have
- * determined the limits. */
+/* Checks the first bytes of a message, and sets the scanner's size limits for a request or a reply.
+ * Returns REFUSED at once for anything but an array, MORE until two bytes have arrived, and WHOLE
+ * once the limits are set, although the message may still be incomplete. */
 static enum proto_verdict begin_scan(struct proto_scanner *scanner, struct slice bytes)
 {
     if (bytes.len > 0 && bytes.base[0] != 0x94 && bytes.base[0] != 0xdc && bytes.base[0] != 0xdd) {
@@ -212,9 +214,9 @@ void proto_map_optional_bytes(struct proto_map *map, const char *name, struct sl
     }
 }
 
-/* Empties the zone and sizes it for `items` objects. Clearing keeps only the first chunk, so that
- * chunk grows to fit the largest message; otherwise each large reply would fault in megabytes
- * again. */
+/* Empties the decoder's zone (msgpack's arena allocator) and sizes it for `items` objects. Clearing
+ * keeps only the first chunk, so that chunk grows to fit the largest message; otherwise each large
+ * reply would fault in megabytes again. */
 static void fit_zone(struct proto_decoder *decoder, uint64_t items)
 {
     size_t len = decoder->zone->chunk_size;

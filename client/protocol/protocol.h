@@ -30,22 +30,30 @@
 #define PROTO_NAMESPACES_MAX 64u             /* the most namespaces in one reply */
 
 struct proto_request {
-    uint32_t id; /* never 0, which is reserved for errors about the whole connection */
+    /* The request's id, which its reply repeats. Never 0, which is reserved for errors about the
+     * whole connection. */
+    uint32_t id;
     enum proto_method method;
-    uint64_t deadline_ns;      /* on CLOCK_BOOTTIME; 0 means DEADLINE_MS_DEFAULT after receipt */
-    uint64_t host_deadline_ns; /* the deadline in the initial time namespace; 0 if not given */
+    /* The request's deadline, on CLOCK_BOOTTIME; 0 means DEADLINE_MS_DEFAULT after the node
+     * receives it. */
+    uint64_t deadline_ns;
+    /* The deadline on the host's clock (Linux's initial time namespace), from a client whose own
+     * clock has an offset, as in a container. 0 if not given. */
+    uint64_t host_deadline_ns;
 
     /* The operation's arguments. Writes of leases use the kind, namespace (with the default filled
-     * in), owner, TTL, flags, keys and set version. `owner` uses the namespace and the keys.
-     * `list`, `count` and `watch` use the namespace and the owner as filters; an absent owner
-     * matches all, as does an absent namespace in `watch`. `cluster_set` uses the settings, and
-     * `cluster_invite` uses `uses` and `ttl_ms`, where 0 means the default. Keys are in request
-     * order and may repeat. */
+     * in), owner, TTL, flags, keys and renew_all's `set_version`. The method `owner` uses the
+     * namespace and the keys. `list`, `count` and `watch` use the namespace and the owner as
+     * filters; an absent owner matches all, as does an absent namespace in `watch`. `cluster_set`
+     * uses the settings, and `cluster_invite` uses `uses` and `ttl_ms`, where 0 means the default.
+     * Keys are in request order and may repeat. */
     struct op op;
-    uint64_t wait_ms;       /* take, claim: how long the node waits for a refused key */
-    bool stale;             /* owner, list, count: read the local table, without the leader */
-    struct slice prefix;    /* list, count, watch: only keys that begin with this */
-    struct slice from;      /* watch: the resume point; if absent, start from now */
+    uint64_t wait_ms;    /* take, claim: how long the node waits for a refused key */
+    bool stale;          /* owner, list, count: read the local table, without the leader */
+    struct slice prefix; /* list, count, watch: only keys that begin with this */
+    /* watch: where to resume, as an earlier watch's notification gave it. If absent, the watch
+     * starts from now. */
+    struct slice from;
     struct slice after;     /* list, namespaces: only names that sort after this one */
     enum lease_state state; /* list, count: only leases in this state; 0 matches both */
     uint32_t limit;         /* list: page size, 1..LIST_PAGE_MAX; 0: the maximum */
@@ -56,16 +64,18 @@ struct proto_request {
     /* cluster_init: certificate of an existing CA, in PEM; `ca_key` is its key. */
     struct slice ca_cert;
     struct slice ca_key;
-    /* cluster_transfer: the transfer target, or 0 for any voter. cluster_remove, cluster_replace:
-     * the member to remove or replace. */
+    /* cluster_transfer: the voter that should become the leader, or 0 for any voter.
+     * cluster_remove, cluster_replace: the member to remove or replace. */
     uint64_t node_id;
-    bool force; /* cluster_remove: even if the member is reachable or too few voters remain */
+    /* cluster_remove: remove the member even if it is reachable or too few voters would remain. */
+    bool force;
     /* cluster_transfer, cluster_remove, cluster_replace, cluster_leave: only report what would be
      * done. */
     bool dry_run;
-    uint64_t invite_id;      /* cluster_revoke: the invitation to revoke */
-    uint64_t snapshot;       /* snapshot: id of the snapshot to continue; 0 begins a new one */
-    uint64_t offset;         /* snapshot: byte offset of the requested part */
+    uint64_t invite_id; /* cluster_revoke: the invitation to revoke */
+    uint64_t snapshot;  /* snapshot: id of the snapshot to continue; 0 begins a new one */
+    /* snapshot: the offset in the snapshot file of the first byte to return. */
+    uint64_t offset;
     uint32_t client_version; /* the client's protocol version; 0 if it sent none */
 };
 
@@ -79,7 +89,8 @@ enum proto_value_kind {
 struct proto_field {
     struct slice name;
     enum proto_value_kind kind;
-    uint64_t number; /* the value of a U64, or 0 or 1 for a BOOL */
+    /* The field's value if it is a number, or 0 or 1 if it is a boolean. */
+    uint64_t number;
     struct slice text;
 };
 
@@ -94,18 +105,23 @@ struct proto_reply {
     uint32_t id;
     enum proto_method method;
 
-    /* If not OK, the reply is an error, and only `detail` and `violation` are valid below. */
+    /* If not OK, the reply is an error: the fields `detail` and `violation` describe it, and the
+     * result fields are not valid. */
     enum status status;
     struct slice detail; /* the node, limit or version that the error concerns; may be absent */
-    struct violation violation; /* INVALID: the broken rule; its `field` is NULL if there is none */
+    /* For the error INVALID, the argument and the rule that it breaks. Its `field` is NULL if the
+     * error names none. */
+    struct violation violation;
 
-    /* Log position at which the reply was valid; the highest one if the request was split into
-     * parts. */
+    /* The log position at which the reply was valid. If the node split the request's keys over
+     * several commands, the highest of their positions. */
     struct position position;
     uint64_t clock_ms;
-    bool stale; /* true for a stale read; position and clock are the local table's */
-    /* take, claim: time from the request's arrival until the node first submitted the attempt that
-     * produced this outcome. */
+    /* True if the node read its own table without asking the leader. The reply's position and clock
+     * are then that table's. */
+    bool stale;
+    /* For take and claim, how long the request waited at the node for its key: the time from its
+     * arrival until the node first submitted the attempt that produced the outcome. */
     uint64_t waited_ms;
 
     /* take, claim, renew, heartbeat, release: one outcome for each key, in request order, including
@@ -116,7 +132,9 @@ struct proto_reply {
     /* renew_all, release_all, purge, count: the number of leases. */
     uint64_t count;
     uint64_t set_version; /* renew_all: a version that changes whenever the owner loses a lease */
-    bool list_again;      /* renew_all, watch: true if the node no longer has the missed changes */
+    /* renew_all, watch: true if the node no longer has the changes that the client missed, so the
+     * client must list the leases again. */
+    bool list_again;
     const struct departure *departures;
     uint32_t departure_count;
 
@@ -126,10 +144,12 @@ struct proto_reply {
     uint32_t lease_count;
     bool more; /* list: there may be more after the last key */
 
-    struct slice data; /* snapshot: the requested part of the file */
+    /* snapshot: the requested chunk of the snapshot file. */
+    struct slice data;
 
-    /* status, metrics, hello, cluster_init, cluster_settings, cluster_invite, snapshot: named
-     * values. members, cluster_invites, namespaces: `row_len` values a row. */
+    /* The name-value pairs in the reply to status, metrics, hello, cluster_init, cluster_settings,
+     * cluster_invite and snapshot. For members, cluster_invites and namespaces they form a table,
+     * stored row after row with `row_len` fields in each. */
     const struct proto_field *fields;
     uint32_t field_count;
     uint32_t row_len; /* fields in each row; 0 if the reply is not a table */
@@ -138,8 +158,10 @@ struct proto_reply {
 /* The "changes" notification. A node sends any number of them between a `watch` request and its
  * reply. */
 struct proto_changes {
-    uint32_t id;         /* the id of the watch request */
-    struct slice resume; /* pass this as `from` to resume after these changes */
+    uint32_t id; /* the id of the watch request */
+    /* An opaque resume point. A new watch request that passes it as `from` continues after these
+     * changes. */
+    struct slice resume;
     const struct change *changes;
     uint32_t change_count;
 };
@@ -158,7 +180,8 @@ enum proto_verdict proto_scan(struct slice bytes, size_t *out_len);
 
 /* The state of an incremental proto_scan(), for a message that arrives in pieces. Each call of
  * proto_scanner_look() continues where the last one stopped, and takes all bytes received since the
- * message began. After WHOLE the scanner is ready for the next message. */
+ * message began. After it has found a complete message (PROTO_VERDICT_WHOLE), the scanner is ready
+ * for the next message. */
 struct proto_scanner {
     struct mp_scanner object;
     bool begun;

@@ -16,17 +16,20 @@ struct msgpack_zone;
 #define PROTO_TYPE_NOTIFICATION 2u
 #define PROTO_CHANGES           "changes"
 
-/* Limits on the parameters of a request and on the MessagePack objects in one message. A key in a
- * request is a map of four pairs, and a newer client may send twice as many. An outcome is a map of
- * ten pairs with a holder of four inside. The constant terms leave room for the parameters, and for
- * metrics and members. */
-#define PROTO_PARAMS_MAX        64u
+/* The most parameters in one request. */
+#define PROTO_PARAMS_MAX 64u
+/* The most MessagePack objects in one request. A key is a map of four pairs, and a newer client may
+ * send twice as many. The second term leaves room for the parameters. */
 #define PROTO_REQUEST_ITEMS_MAX (KEYS_MAX * 16u + 4u * PROTO_PARAMS_MAX)
-#define PROTO_REPLY_ITEMS_MAX   (KEYS_MAX * 32u + 65536u)
+/* The most MessagePack objects in one reply. A key's outcome is a map of ten pairs, with a holder
+ * of four pairs inside. The second term leaves room for metrics and members. */
+#define PROTO_REPLY_ITEMS_MAX (KEYS_MAX * 32u + 65536u)
 
-/* A client truncates an error's field name to this many bytes, and its rule to the next limit. */
+/* An error reply may name the offending argument. The client truncates that name to this many
+ * bytes. */
 #define PROTO_FIELD_LEN_MAX 64u
-#define PROTO_RULE_LEN_MAX  192u
+/* An error reply may state the broken rule. The client truncates that text to this many bytes. */
+#define PROTO_RULE_LEN_MAX 192u
 
 /* The decoder's memory. It owns the arrays, which grow to fit the largest message and are
  * reused. */
@@ -53,8 +56,8 @@ struct proto_decoder {
 void *proto_reserve(void *array, uint32_t *cap, uint32_t count, size_t size);
 
 /* Parses `bytes`, which must be exactly one MessagePack object with at most `items` nested objects.
- * The result points into `bytes` and into the decoder's zone, which is cleared first. Returns NULL
- * if the bytes are malformed. */
+ * The result points into `bytes` and into the decoder's zone (msgpack's arena allocator), which is
+ * cleared first. Returns NULL if the bytes are malformed. */
 const struct msgpack_object *proto_unpack(struct proto_decoder *decoder, struct slice bytes,
                                           uint32_t items, struct msgpack_object *object);
 
@@ -116,7 +119,8 @@ void proto_map_text(struct proto_map *map, const char *name, struct slice text);
 void proto_map_optional_text(struct proto_map *map, const char *name, struct slice text);
 void proto_map_optional_bytes(struct proto_map *map, const char *name, struct slice bytes);
 
-/* The names that a reply's result map can have, in the order in which they are written. */
+/* The entries that the MessagePack map of a successful reply can have, in the order in which they
+ * are written. */
 enum reply_slot {
     REPLY_SLOT_INDEX,
     REPLY_SLOT_PLACE,
@@ -138,7 +142,7 @@ enum reply_slot {
     REPLY_SLOT_NAMES,
 };
 
-/* Returns true if a successful reply to `method` must contain the name `slot`. */
+/* Returns true if a successful reply to `method` must contain the map entry `slot`. */
 bool proto_reply_requires(enum proto_method method, enum reply_slot slot);
 
 #endif

@@ -7,8 +7,8 @@
 
 #define SLOTS_MAX 16u
 
-/* The names in each kind of map, in the order in which the node writes them. The search for a name
- * starts after the previous match. */
+/* The names of the entries in a reply's map; they are in the order in which the node writes them,
+ * because the search for a name starts after the previous match. */
 static const char *const reply_names[REPLY_SLOT_NAMES] = {
     "index",  "place",       "clock_ms",   "stale",      "waited_ms", "outcomes",
     "count",  "set_version", "list_again", "departures", "leases",    "more",
@@ -107,8 +107,8 @@ static const char *const error_names[ERROR_SLOT_NAMES] = {
 
 _Static_assert(REPLY_SLOT_NAMES <= SLOTS_MAX + 1, "room for the slots of every map");
 
-/* The values of a map, indexed by the slots of its known names. Reading a value of the wrong type,
- * or a missing required one, sets `failed`. */
+/* The values of a decoded MessagePack map, with one slot for each name that the decoder knows.
+ * Reading a value of the wrong type, or a missing required one, sets the flag `failed`. */
 struct slots {
     const msgpack_object *values[SLOTS_MAX + 1];
     bool failed;
@@ -207,8 +207,8 @@ enum status proto_decode_changes(struct proto_decoder *decoder, struct slice byt
     return STATUS_OK;
 }
 
-/* Sorts the pairs of a map into slots by `names`. Unknown names are ignored, and a known name that
- * appears twice sets `failed`. */
+/* Returns the values of the map `object`, with the value of names[i] in slot i. Unknown names are
+ * ignored. A known name that appears twice sets the result's flag `failed`. */
 static struct slots slots_of(const msgpack_object *object, const char *const *names, size_t count)
 {
     struct slots slots = {.failed = object == NULL || object->type != MSGPACK_OBJECT_MAP};
@@ -313,8 +313,9 @@ static enum status error_read(struct proto_decoder *decoder, const msgpack_objec
     return STATUS_OK;
 }
 
-/* Returns the status called `name` if it belongs to the error `code`. Otherwise returns a generic
- * status of that code. */
+/* Converts an error reply to a status. `code` is the error's class, such as UNAVAILABLE, and `name`
+ * its exact reason, such as NO_LEADER. If the reason is not a known one of that class, returns a
+ * generic status of the class. */
 static enum status error_status(struct slice code, struct slice name)
 {
     for (int i = STATUS_OK + 1; i < STATUS_COUNT; i++) {

@@ -247,8 +247,9 @@ static void pack_holder(struct proto_map *outcome, const struct holder *holder)
     proto_map_end(&map);
 }
 
-/* Writes the results of methods that act on sets of leases: the count, `list_again`, the set
- * version and the departures. */
+/* Writes the reply entries of methods that act on many leases at once, such as renew_all: the
+ * count, the flag `list_again`, the version of the owner's set of leases, and the leases that the
+ * owner has lost. */
 static void pack_sets(struct proto_map *map, const struct proto_reply *reply)
 {
     if (proto_reply_requires(reply->method, REPLY_SLOT_COUNT)) {

@@ -36,7 +36,8 @@ enum param_kind {
     PARAM_KIND_SLICE, /* text or bytes */
     PARAM_KIND_U64,
     PARAM_KIND_U32,
-    PARAM_KIND_COUNT, /* like U32, but 0 is refused, since it means "absent" */
+    /* A 32-bit number that must not be 0, since 0 stands for an absent parameter. */
+    PARAM_KIND_COUNT,
     PARAM_KIND_BOOL,
     PARAM_KIND_STATE,
     PARAM_KIND_KEYS,
@@ -52,8 +53,11 @@ struct param {
     const char *rule;
     enum param_kind kind;
     size_t offset; /* offset of the value in struct proto_request or struct key_item */
-    size_t flag;   /* offset of the bool that records its presence, or NO_FLAG */
-    uint64_t max;  /* largest 32-bit value or slice length; 0 if checked elsewhere */
+    /* Offset of the bool that records that the parameter was given, or NO_FLAG if it has none. */
+    size_t flag;
+    /* The largest value of a 32-bit parameter, or the longest length of a string; 0 if that is
+     * checked elsewhere. */
+    uint64_t max;
 };
 
 #define NAME(name)      (name), sizeof(name) - 1
@@ -136,8 +140,11 @@ static const struct param params[PROTO_PARAM_COUNT] = {
 struct reading {
     struct proto_decoder *decoder;
     struct proto_request *request;
-    struct key_item single; /* the top-level `key`, `if_token`, `meta` and `identity` */
-    uint64_t seen;          /* PROTO_PARAM_BIT of each parameter so far */
+    /* The key of a request that names a single `key` instead of the array `keys`, with its
+     * `if_token`, `meta` and `identity`. */
+    struct key_item single;
+    /* Bit mask of the parameters decoded so far (see PROTO_PARAM_BIT). */
+    uint64_t seen;
     struct violation *violation;
 };
 
@@ -485,8 +492,9 @@ static enum status unknown_read(const msgpack_object_map *map, uint32_t idx, str
     return STATUS_OK;
 }
 
-/* Turns a top-level `key` and its arguments into a list of one key. Refuses `key` together with
- * `keys`, and a key's arguments without `key`. */
+/* Turns a request's single `key` parameter and its per-key arguments, such as `if_token`, into a
+ * list of one key. Refuses a request that has both `key` and the array `keys`, or top-level per-key
+ * arguments without `key`. */
 static enum status keys_join(struct reading *reading)
 {
     bool key = (reading->seen & PROTO_PARAM_BIT(PROTO_PARAM_KEY)) != 0;
@@ -525,7 +533,8 @@ static enum status deadline_check(const struct reading *reading, uint64_t now_ns
     return STATUS_OK;
 }
 
-/* Refuses a parameter that is in *seen already or that the method does not have; else adds it. */
+/* Records the parameter `id` in the bit mask *seen. Returns INVALID if it was given before, or if
+ * the request's method does not take it. */
 static enum status param_admit(const struct reading *reading, enum proto_param id,
                                const msgpack_object *value, uint64_t *seen)
 {
@@ -540,7 +549,8 @@ static enum status param_admit(const struct reading *reading, enum proto_param i
     return STATUS_OK;
 }
 
-/* The parameter of that name, from `first` on; PROTO_PARAM_COUNT if there is none. */
+/* Returns the parameter called `name`, searching the enum from `first` on, or PROTO_PARAM_COUNT if
+ * there is none. */
 static enum proto_param param_find(enum proto_param first, struct slice name)
 {
     enum proto_param id = first;
