@@ -5,12 +5,13 @@
 #include <stdlib.h>
 
 #define LOCK_NAMESPACE "tenure.hold"
-/* Timeout of the release. It is short because the command waits for it, and the TTL ends the lock
- * anyway. */
+/* Timeout of the call that releases the lock. It is short because the user's command cannot start
+ * until the call ends, and the lock expires with its TTL anyway. */
 #define RELEASE_MS 1000u
 
 struct acquire_lock {
-    struct tenure_client *client; /* a separate client, with a generated owner name */
+    /* The lock's own client. Its owner name is generated, so that no other process shares it. */
+    struct tenure_client *client;
     struct tenure_item item;
     int cancel_fd;
     uint64_t ttl_ms;

@@ -11,8 +11,9 @@
 
 struct acquire_lock;
 
-/* Creates a lock for `key`, which it borrows, without taking it. Its calls end early once
- * `cancel_fd` is readable. Returns NULL if out of memory. */
+/* Creates, but does not take, the lock that keeps `hold` processes with the same owner name from
+ * claiming `key` at the same time. The lock borrows `key`. Its calls end early once `cancel_fd` is
+ * readable. Returns NULL if out of memory. */
 struct acquire_lock *acquire_lock_create(const struct options *options, const char *key,
                                          int cancel_fd);
 

@@ -17,8 +17,10 @@
 #include "fsm/base/duration.h"
 #include "fsm/base/units.h"
 
-#define TTL_MS_DEFAULT  30000u
-#define DEADLINE_MS_MIN 10u /* the shortest timeout of one call; the next is the longest */
+#define TTL_MS_DEFAULT 30000u
+/* The shortest timeout that a call to the node may have. */
+#define DEADLINE_MS_MIN 10u
+/* The longest timeout that a call to the node may have. */
 #define DEADLINE_MS_MAX 60000u
 #define CODE_SIGNALLED  128 /* after signal N the exit code is this plus N, as in shells */
 
@@ -38,16 +40,21 @@ enum exit_code {
 struct options {
     const char *socket;
     const char *ns;
-    const char *owner; /* the owner that writes; in list, count and watch, a filter */
+    /* The value of --owner: the owner on whose behalf the command acts or, in list, count and
+     * watch, a filter. */
+    const char *owner;
     const char *meta;
     const char *identity;
     const char *prefix;
     const char *after;
-    const char *from; /* the resume point printed by an earlier watch */
+    /* The value of --from: where to resume, as printed by an earlier `tenure watch`. */
+    const char *from;
     const char *state;
     const char *dir;
     const char *data;
-    const char *ca_cert; /* path of the CA's certificate; the next is the path of its key */
+    /* The path of the certificate of an existing CA, for `cluster init`. */
+    const char *ca_cert;
+    /* The path of the private key of an existing CA, for `cluster init`. */
     const char *ca_key;
     uint64_t ttl_ms;
     uint64_t deadline_ms;
@@ -87,7 +94,9 @@ struct options {
     bool all;
     bool from_stdin;
     bool help;
-    char *input;       /* owned; with --stdin, the input that `args` point into */
+    /* With --stdin, the text read from standard input, into which the keys in `args` point. Owned
+     * by this struct. */
+    char *input;
     const char **args; /* the positional arguments that follow the command's name */
     size_t arg_count;
     char **behind; /* the arguments after `--`, NULL-terminated; NULL if there is no `--` */
@@ -109,10 +118,12 @@ typedef enum tenure_error (*lease_verb)(struct tenure_client *client,
 
 /* Groups of options, as bits. A command accepts the options of its groups, and the common ones. */
 enum option_group {
-    OPTION_GROUP_WRITE = 1 << 0, /* --owner */
+    /* The command accepts --owner, as the owner that acquires the lease. */
+    OPTION_GROUP_WRITE = 1 << 0,
     OPTION_GROUP_TTL = 1 << 1,
     OPTION_GROUP_META = 1 << 2,
-    OPTION_GROUP_GUARD = 1 << 3, /* --if-token */
+    /* The command accepts --if-token, to act only on a lease with that token. */
+    OPTION_GROUP_GUARD = 1 << 3,
     OPTION_GROUP_CLAIM = 1 << 4,
     OPTION_GROUP_RENEW = 1 << 5,
     OPTION_GROUP_READ = 1 << 6,
@@ -123,20 +134,28 @@ enum option_group {
     OPTION_GROUP_DEV = 1 << 11,
     OPTION_GROUP_SET = 1 << 12,
     OPTION_GROUP_NAMESPACE = 1 << 13,
-    OPTION_GROUP_FLOOR = 1 << 14, /* --token-floor */
+    /* The command accepts --token-floor, a lower bound for new fencing tokens. */
+    OPTION_GROUP_FLOOR = 1 << 14,
     OPTION_GROUP_DATA = 1 << 15,
     OPTION_GROUP_INVITE = 1 << 16,
     OPTION_GROUP_RECOVER = 1 << 17,
-    OPTION_GROUP_RECONFIG = 1 << 18, /* --dry-run */
+    /* The command reconfigures the cluster, and accepts --dry-run. */
+    OPTION_GROUP_RECONFIG = 1 << 18,
     OPTION_GROUP_FORCE = 1 << 19,
-    OPTION_GROUP_RUN = 1 << 20, /* --wait; runs a program and exits with its code */
+    /* The command runs a program under a lease and exits with the program's code. It accepts
+     * --wait. */
+    OPTION_GROUP_RUN = 1 << 20,
     OPTION_GROUP_WAIT = 1 << 21,
     OPTION_GROUP_WATCH = 1 << 22,
-    OPTION_GROUP_HOLDER = 1 << 23, /* --owner, naming the holder of existing leases */
+    /* The command accepts --owner, as the holder of existing leases. */
+    OPTION_GROUP_HOLDER = 1 << 23,
     OPTION_GROUP_RENEW_TTL = 1 << 24,
-    OPTION_GROUP_KEYS = 1 << 25,    /* --stdin */
-    OPTION_GROUP_CONFIRM = 1 << 26, /* --yes */
-    OPTION_GROUP_OFFLINE = 1 << 27, /* no options; marks a command that needs no node */
+    /* The command accepts --stdin, to read its keys from standard input. */
+    OPTION_GROUP_KEYS = 1 << 25,
+    /* The command asks for confirmation, and accepts --yes to skip the question. */
+    OPTION_GROUP_CONFIRM = 1 << 26,
+    /* The command needs no running node. This group has no options. */
+    OPTION_GROUP_OFFLINE = 1 << 27,
 };
 
 /* Parses `argv`, without the command's name, into cli->options. On a usage error, prints it and
@@ -192,8 +211,9 @@ void print_bytes(FILE *out, const void *bytes, size_t len);
 void print_name(FILE *out, const char *name);
 void print_name_bytes(FILE *out, const void *bytes, size_t len);
 
-/* Like print_name(), for a key, which has no `field=` before it. Also quotes a key that would be
- * mistaken for a field, such as `token=5`. */
+/* Prints a key as one word of a line, escaped and quoted as by print_name(). A key is printed
+ * without a `name=` before it, so one that looks like such a field, as `token=5` does, is quoted
+ * too. */
 void print_key(FILE *out, const char *key);
 
 /* Prints an outcome as one line: "KEY OUTCOME name=value ...". */
@@ -201,8 +221,8 @@ void print_outcome(FILE *out, const struct cli *cli, const struct tenure_outcome
 enum exit_code exit_code_of_outcome(enum tenure_outcome_kind kind);
 
 /* Prints "tenure: WHAT: VALUE" to standard error; `value` may be NULL. Both are escaped as by
- * print_text(), except that backslashes are not doubled. This function and the next two omit join
- * tokens and PEM blocks, which are secrets. */
+ * print_text(), except that backslashes are not doubled. This function, usage_error() and
+ * report_failure() omit join tokens and PEM blocks, which are secrets. */
 void complain(const char *what, const char *value);
 
 /* Prints a usage error as complain() does and, with --json, also to standard output. Returns
@@ -230,14 +250,14 @@ void json_write(const json_t *value);
 void json_print(json_t *object);
 void json_print_to(FILE *out, json_t *object);
 
-/* Look up a field of the reply by name. If it is absent, they return NULL, "" and 0
- * respectively. */
+/* These three functions look up a field of the reply by name. If it is absent, reply_field()
+ * returns NULL, reply_text() "" and reply_number() 0. */
 const struct tenure_field *reply_field(const struct tenure_reply *reply, const char *name);
 const char *reply_text(const struct tenure_reply *reply, const char *name);
 uint64_t reply_number(const struct tenure_reply *reply, const char *name);
 
-/* Access a reply that is a table. reply_row() returns one row as a reply that borrows its
- * fields. */
+/* For a reply that is a table, reply_row_count() returns the number of rows, and reply_row()
+ * returns one row as a reply that borrows the table's fields. */
 size_t reply_row_count(const struct tenure_reply *reply);
 struct tenure_reply reply_row(const struct tenure_reply *reply, size_t idx);
 

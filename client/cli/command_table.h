@@ -6,15 +6,20 @@
 #include "client/cli/cli.h"
 
 struct cli_command {
-    const char *name;      /* "take", "cluster init"; NULL ends the table */
+    /* The command's full name, such as "take" or "cluster init". NULL ends the table. */
+    const char *name;
     const char *section;   /* heading that the help prints before this row; may be NULL */
     const char *arguments; /* the positional arguments, as the usage line shows them; may be NULL */
     unsigned groups;       /* bit mask of the enum option_group values that it accepts */
-    enum exit_code (*run)(struct cli *cli); /* NULL for a group of commands, such as "cluster" */
-    const char *summary;                    /* one line for the list of commands */
-    const char *description;                /* one paragraph for the command's help; may be NULL */
-    const char *example;                    /* example command lines, separated by newlines */
-    const char *exit_codes; /* help on exit codes; NULL means command_exit_codes_usual */
+    /* Runs the command and returns its exit code. NULL for a group of commands, such as
+     * "cluster". */
+    enum exit_code (*run)(struct cli *cli);
+    const char *summary;     /* one line for the list of commands */
+    const char *description; /* one paragraph for the command's help; may be NULL */
+    const char *example;     /* example command lines, separated by newlines */
+    /* The help text on the command's exit codes; NULL for the usual text,
+     * command_exit_codes_usual. */
+    const char *exit_codes;
 };
 
 enum option_kind {
@@ -30,9 +35,12 @@ struct cli_option {
     const char *name;  /* such as "--ttl"; NULL ends the table */
     const char *value; /* how the help shows the value: FILE, DIR, own|del and so on */
     enum option_kind kind;
-    unsigned groups;  /* the enum option_group bits that it belongs to; 0 if it is common */
-    size_t offset;    /* offset of the option's value in struct options */
-    size_t flag;      /* offset of its `has_` flag in struct options; numbers and durations only */
+    /* The enum option_group bits of the commands that accept this option; 0 if all commands do. */
+    unsigned groups;
+    size_t offset; /* offset of the option's value in struct options */
+    /* Offset in struct options of the `has_` flag that records that the option was given. Only for
+     * numbers and durations. */
+    size_t flag;
     const char *rule; /* the error message for an invalid number or duration */
     const char *help;
     const char *letter; /* the short form, such as "-h"; may be NULL */
@@ -43,7 +51,8 @@ extern const struct cli_option option_table[];
 extern const char command_exit_codes_usual[];
 
 /* Returns the command that the first words of `argv` name, or NULL if none, and sets *out_words to
- * the number of words matched. Returns a group's row if none of its commands follows its name. */
+ * the number of words matched. If the words name only a group of commands, such as "cluster",
+ * returns the table's row for that group. */
 const struct cli_command *command_find(int argc, char **argv, int *out_words);
 
 /* Returns the last word of `command`'s name if the command is directly in `group`, and otherwise

@@ -10,7 +10,8 @@
 struct ttl_entry {
     struct tenure_item item;
     uint64_t ttl_ms;
-    size_t idx; /* index of this key's outcome in the merged reply */
+    /* The index of this key's outcome in the single reply that is built from all the requests. */
+    size_t idx;
 };
 
 struct renewal {
@@ -194,7 +195,8 @@ static bool list_own_leases(struct renewal *renewal, struct tenure_failure *out_
     return true;
 }
 
-/* Sends the shortest TTLs first and stops at a failure. Returns how many entries were answered. */
+/* Renews the leases in `renewal->entries`, in batches of equal TTL and the shortest TTL first.
+ * Stops at the first call that fails. Returns how many leases got an outcome from the node. */
 static size_t renew_entries(struct renewal *renewal, lease_verb verb, struct tenure_call call,
                             struct tenure_failure *out_failure)
 {

@@ -17,17 +17,17 @@ struct renewal *renew_by_own_ttls(const struct cli *cli, lease_verb verb,
                                   const struct tenure_call *call,
                                   struct tenure_failure *out_failure);
 
-/* Returns the merged reply, with one outcome for each item in the call's order. It is valid until
- * the renewal is destroyed. */
+/* Returns the result of renew_by_own_ttls() as one reply, with one outcome for each key in the
+ * call's order. It is valid until the renewal is destroyed. */
 const struct tenure_reply *renewal_reply(const struct renewal *renewal);
 
 /* Frees the renewal and its reply. Does nothing if `renewal` is NULL. */
 void renewal_destroy(struct renewal *renewal);
 
 /* Like tenure_renew_all(), but each lease keeps its own TTL, or gets the default if that is longer.
- * The request is needed for its set version and takes one TTL, so it is sent with the longest, and
- * the other leases are then renewed with theirs. If that second step fails, the error is UNKNOWN
- * and those leases may keep the longest TTL. */
+ * Only a renew_all request returns the `set_version` that the caller needs, and it takes a single
+ * TTL. So it is sent with the longest, and the other leases are then renewed with theirs. If that
+ * second step fails, the error is UNKNOWN and those leases may keep the longest TTL. */
 enum tenure_error renew_all_by_own_ttls(const struct cli *cli, const struct tenure_call *call,
                                         struct tenure_reply **out_reply,
                                         struct tenure_failure *out_failure);

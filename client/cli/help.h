@@ -4,14 +4,17 @@
 
 #include "client/cli/command_table.h"
 
-/* Prints the help of a command or a group; NULL: the overview. */
+/* Prints the help of a command or a group of commands. If `command` is NULL, prints the overview of
+ * all commands. */
 void help_print(FILE *out, const struct cli_command *command);
 
-/* Says on standard error that `typed` (NULL: nothing) is no command of `group` (NULL: the top
- * level), with a suggestion or else the group's help. */
+/* Prints to standard error that `typed` is not a command of `group`, followed by a suggestion or
+ * else the group's help. `typed` is NULL if the user gave no command, and `group` is NULL at the
+ * top level. */
 void help_refuse(const struct cli_command *group, const char *typed);
 
-/* Print the generated part of client/man/tenure.1, and that of client/completion.sh. */
+/* help_print_man() prints the generated part of the manual page, client/man/tenure.1.
+ * help_print_completion() prints that of the shell completion, client/completion.sh. */
 void help_print_man(void);
 void help_print_completion(void);
 

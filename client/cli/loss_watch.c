@@ -128,8 +128,8 @@ static bool change_is_loss(const struct watched_lease *lease, const struct tenur
     return false;
 }
 
-/* Reads the key's lease, and returns true if it is lost. Called when the watch begins, and whenever
- * it has missed changes. */
+/* Reads the key's lease from the node, and returns true if it is lost. Called when the watch
+ * begins, and whenever the watch has missed changes. */
 static bool table_shows_loss(const struct watched_lease *lease, struct tenure_client *client)
 {
     const struct tenure_item item = {.key = lease->key};

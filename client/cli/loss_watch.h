@@ -17,17 +17,21 @@
 
 #define LOSS_WATCH_NAME "lease-watch" /* the name of the process, and its argv[0] */
 
-/* The lease to watch. The strings are copies, since the watchdog overwrites its command line. */
+/* The lease to watch for a loss. The strings are copies, since the originals may be in argv, which
+ * the watchdog process overwrites to rename itself. */
 struct watched_lease {
     char socket[PATH_MAX];
-    char ns[64 + 1]; /* this and the next two have the maximum lengths of docs/protocol.md */
+    /* The lease's namespace. This array, `key` and `owner` each fit the longest value that
+     * docs/protocol.md allows, and a NUL. */
+    char ns[64 + 1];
     char key[512 + 1];
     char owner[255 + 1];
     uint64_t token;
     bool is_marker;
 };
 
-/* The reports that the loss watch process sends to the watchdog, one byte each. */
+/* The one-byte reports that the process which watches the lease sends to the watchdog (the process
+ * that kills the command when its lease ends). */
 enum loss_report {
     LOSS_REPORT_STARTED = 'w', /* the watch has begun, and the lease is not lost */
     LOSS_REPORT_REFUSED = 'r', /* the node does not serve the watch now; the process retries */
@@ -37,11 +41,13 @@ enum loss_report {
 void watched_lease_init(struct watched_lease *lease, const struct cli *cli, uint64_t token,
                         bool is_marker);
 
-/* Forks the loss watch process, which dies with the caller, and returns its pid. Its reports arrive
- * on *out_fd. Returns -1 if a process or a descriptor cannot be created. */
+/* Forks a process that watches the lease and reports its loss, and returns its pid. The process
+ * dies with the caller. Its reports arrive on *out_fd. Returns -1 if a process or a descriptor
+ * cannot be created. */
 pid_t loss_watch_start(const struct watched_lease *lease, int *out_fd);
 
-/* The main function of the loss watch process. main() calls it if argv[0] is LOSS_WATCH_NAME. */
+/* The main function of the process that watches a lease and reports its loss. main() calls it if
+ * argv[0] is LOSS_WATCH_NAME. */
 __attribute__((noreturn)) void loss_watch_run(void);
 
 #endif

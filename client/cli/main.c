@@ -97,7 +97,8 @@ static void on_ending_signal(int number)
     _exit(CODE_SIGNALLED + number);
 }
 
-/* `tenure help [COMMAND]`. --man and --completion are for tests/client/test_manual.py. */
+/* Runs `tenure help [COMMAND]` and returns its exit code. With --man or --completion it prints the
+ * generated part of the manual page or the shell completion, for tests/client/test_manual.py. */
 static int help(int argc, char **argv)
 {
     int words = 0;

@@ -341,8 +341,9 @@ static void defaults(struct options *options)
     }
 }
 
-/* Refuses values that the node could not refuse itself, because the library treats 0 as "not
- * given". Prints a usage error and returns false for such a value. */
+/* Checks the options --deadline, --limit, --uses and --voters. The node could not refuse a 0 for
+ * them, because the library treats 0 as "not given". Prints a usage error and returns false for a
+ * bad value. */
 static bool ranges(const struct cli *cli)
 {
     const struct options *options = &cli->options;

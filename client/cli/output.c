@@ -9,7 +9,8 @@
 #include "client/cli/wait_notice.h"
 #include "fsm/base/digits.h"
 
-/* Readers that hold numbers as doubles, such as jq and JavaScript, round larger ones. */
+/* The largest integer that is printed as a JSON number. Readers that hold numbers as doubles, such
+ * as jq and JavaScript, would round larger ones. */
 #define JSON_EXACT_MAX (1ull << 53)
 
 #define JOIN_TOKEN_PREFIX "tenure-join-"
@@ -431,8 +432,8 @@ static void print_quoted(FILE *out, const unsigned char *bytes, size_t len)
 }
 
 /* Prints the bytes with dangerous characters escaped. With `doubled`, a backslash is printed twice,
- * to tell it from an escape. Messages do without that, since the node has already escaped their
- * values. */
+ * to tell it from an escape. Error messages are printed without `doubled`, since the node has
+ * already escaped their values. */
 static void print_escaped(FILE *out, const void *bytes, size_t len, bool doubled)
 {
     const unsigned char *base = bytes;
@@ -494,8 +495,8 @@ static bool dangerous(uint32_t code)
            (code >= 0xfff9 && code <= 0xfffb) || (code >= 0xe0000 && code <= 0xe007f);
 }
 
-/* True for Unicode's Default_Ignorable_Code_Point, if the output goes to a terminal. A stream in
- * memory holds text for standard output. */
+/* Returns true if the character `code` is invisible (Unicode's Default_Ignorable_Code_Point) and
+ * `out` is a terminal. A stream in memory counts as standard output, where its text will go. */
 static bool is_invisible_on(FILE *out, uint32_t code)
 {
     static const uint32_t ranges[][2] = {

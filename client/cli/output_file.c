@@ -21,9 +21,13 @@ struct output_file {
     FILE *staged;
     char target[PATH_MAX];    /* the path, with its symbolic links followed */
     char temporary[PATH_MAX]; /* path of the temporary file; empty if there is none */
-    int fd;                   /* the destination if it is written in place; otherwise -1 */
-    bool truncates;           /* true if `fd` must be truncated before it is written */
-    char *bytes;              /* the content staged in memory for `fd` */
+    /* The descriptor of the destination if it is written directly, and not replaced by a temporary
+     * file; otherwise -1. */
+    int fd;
+    bool truncates; /* true if `fd` must be truncated before it is written */
+    /* If the destination is written directly, the content, which is kept in memory until the
+     * commit. */
+    char *bytes;
     size_t len;
 };
 

@@ -20,11 +20,19 @@
 #include "client/cli/terminal.h"
 #include "client/cli/watchdog.h"
 
-#define AHEAD_MS_MAX    5000u
-#define AHEAD_PARTS     6u   /* SIGTERM comes TTL / 6 before the lease expires */
-#define LOOK_PARTS      12u  /* the lease is checked every TTL / 12; it is renewed every TTL / 3 */
-#define LOOK_MS_MAX     500u /* longest time between checks; a teardown sends no events */
-#define CODE_NOT_FOUND  127  /* this exit code and the next are those that shells use */
+#define AHEAD_MS_MAX 5000u
+/* The command gets SIGTERM a sixth of the TTL before its lease expires, but at most AHEAD_MS_MAX
+ * before. */
+#define AHEAD_PARTS 6u
+/* The lease's deadline is checked this many times in each TTL, or more often if LOOK_MS_MAX
+ * requires it. The lease is renewed three times in each TTL. */
+#define LOOK_PARTS 12u
+/* The longest time between two checks of the lease's deadline. Polling is needed because a teardown
+ * marker sends no events. */
+#define LOOK_MS_MAX 500u
+/* The exit code if the command was not found, as in shells. */
+#define CODE_NOT_FOUND 127
+/* The exit code if the command was found but could not be executed, as in shells. */
 #define CODE_UNRUNNABLE 126
 
 struct child_run {
@@ -33,7 +41,9 @@ struct child_run {
     struct terminal terminal;
     sigset_t signals; /* the signals that are read from signal_fd */
     int signal_fd;
-    int gate_fd;      /* socket that starts the child, and returns its exec errno */
+    /* A socket to the child. The parent tells the child through it to execute the command, and the
+     * child sends back errno if that fails. */
+    int gate_fd;
     pid_t leader;     /* the command's pid, which is also its process group id */
     bool reads;       /* true if the command uses the terminal and gets it back after a stop */
     bool interrupted; /* true if a SIGINT was sent to this process */
@@ -42,7 +52,9 @@ struct child_run {
     bool lost;
     bool no_watchdog;
     uint64_t until_ns; /* the lease's deadline as last sent to the watchdog */
-    uint64_t rest_ns;  /* when the processes that the command left behind are killed */
+    /* When to kill the processes that remain in the command's group after the command itself has
+     * exited. */
+    uint64_t rest_ns;
 };
 
 static void passed_signals(sigset_t *out_signals);
@@ -150,8 +162,9 @@ static void discard_early_signals(void)
     }
 }
 
-/* Forks the child, which waits in its own group until the watchdog runs and then executes the
- * command. Returns false if a process or a descriptor could not be created. */
+/* Forks the child and starts the watchdog, which kills the command when its lease ends. The child
+ * waits in its own process group until the watchdog runs, and then executes the command. Returns
+ * false if a process or a descriptor could not be created. */
 static bool begin(struct child_run *run)
 {
     int ends[2];

@@ -17,7 +17,8 @@
 #define COLUMN_GAP  2u
 
 struct cell {
-    char *text; /* owned; escaped */
+    /* The cell's text, already escaped for printing. The cell owns it. */
+    char *text;
     size_t width;
     enum colour colour;
 };

@@ -6,7 +6,9 @@
 #include "client/cli/cli.h"
 
 enum colour {
-    COLOUR_NONE = 0, /* the values are the SGR codes of ECMA-48 */
+    /* No colour. The other values are the codes of the terminal's escape sequences (SGR in
+     * ECMA-48). */
+    COLOUR_NONE = 0,
     COLOUR_BOLD = 1,
     COLOUR_RED = 31,
     COLOUR_GREEN = 32,
@@ -16,8 +18,8 @@ enum colour {
 /* True if standard output is a terminal and --json was not given. */
 bool screen_is_used(const struct cli *cli);
 
-/* Prints our own text to standard output; in colour at a terminal, unless NO_COLOR is set or TERM
- * is dumb. */
+/* Prints `text` to standard output without escaping, so it must be the program's own. Uses `colour`
+ * at a terminal, unless NO_COLOR is set or TERM is dumb. */
 void screen_print(enum colour colour, const char *text);
 
 /* Prints a paragraph, escaped, in lines of 80 columns. The cursor must be at column `indent`. */

@@ -11,7 +11,8 @@
 struct terminal {
     int fd; /* the controlling terminal, or -1 if there is none */
     bool lent;
-    struct termios modes; /* the terminal's settings from before it was lent */
+    /* The terminal's settings from before terminal_lend() gave it to another process group. */
+    struct termios modes;
 };
 
 void terminal_open(struct terminal *terminal);
@@ -21,8 +22,9 @@ void terminal_close(struct terminal *terminal);
  * this process is in the background. */
 bool terminal_lend(struct terminal *terminal, pid_t group);
 
-/* Returns a lent terminal to this process's group. Pass `broken` if the borrower was killed and may
- * have left the terminal in any mode; the saved settings are then restored. */
+/* Makes this process's group the terminal's foreground group again, after terminal_lend(). Pass
+ * `broken` if the group that had the terminal was killed and may have left it in any mode; the
+ * saved settings are then restored. */
 void terminal_take_back(struct terminal *terminal, bool broken);
 
 #endif

@@ -14,8 +14,8 @@
 
 #define LINE_LEN 1024u
 
-/* The pending notice. It is static because there is only one standard error, and the thread may
- * outlive main(). */
+/* The state of the "waiting for ..." message that a thread prints if a command is slow. It is
+ * static because there is only one standard error, and the thread may outlive main(). */
 static struct {
     atomic_bool is_pending;
     struct sockaddr_un socket; /* the node's socket; its path is empty if no node is needed */

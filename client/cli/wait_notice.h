@@ -5,14 +5,16 @@
 
 #include "client/cli/cli.h"
 
-/* Prints a notice in one second, unless the command has printed something or ended by then. It
- * names the socket if no node listens there. Call it at most once. */
+/* Schedules a notice that tells the user what the command is waiting for. It appears after one
+ * second, unless the command has printed something or ended by then, and names the socket if no
+ * node listens there. Call this at most once. */
 void wait_notice_start(const struct cli *cli);
 
 /* Schedules the notice of wait_notice_start() again, after the user has answered a question. */
 void wait_notice_restart(void);
 
-/* Cancels the pending notice. Call it when the command prints something or ends. */
+/* Cancels the "waiting for ..." notice that wait_notice_start() scheduled. Call it when the command
+ * prints something or ends. */
 void wait_notice_cancel(void);
 
 /* Prints "tenure: waiting for WHAT" immediately, if standard error is a terminal. */

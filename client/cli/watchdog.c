@@ -23,7 +23,8 @@
 /* The exit code of the watchdog process. */
 enum verdict {
     VERDICT_IDLE,
-    VERDICT_ACTED, /* it signalled the command, because the lease was expiring or lost */
+    /* The watchdog signalled the command, because the lease was expiring or lost. */
+    VERDICT_ACTED,
     VERDICT_BROKEN,
 };
 
@@ -39,7 +40,9 @@ struct watchdog_state {
     int control_fd; /* socket to the parent; -1 once the parent has gone */
     int timer_fd;
     int leader_fd; /* pidfd, readable once the command has exited; -1 if unsupported */
-    int loss_fd;   /* socket of the loss watch; -1 if that has ended or did not start */
+    /* The socket of the child process that reports a loss of the lease (loss_watch.h); -1 if that
+     * process has ended or did not start. */
+    int loss_fd;
     pid_t loss_pid;
     bool warned; /* true once SIGTERM was sent for the current deadline */
     bool killed;
@@ -185,7 +188,8 @@ static bool open_files(struct watchdog_state *watch)
     return watch->control_fd >= 0 && watch->timer_fd >= 0;
 }
 
-/* Waits for the next event and handles it. Returns false when there is nothing left to guard. */
+/* Waits for the next event and handles it. Returns false when the watchdog has no command left to
+ * guard. */
 static bool step(struct watchdog_state *watch)
 {
     bool orphaned = watch->control_fd < 0;
@@ -264,8 +268,9 @@ static void look_at_clock(struct watchdog_state *watch)
     }
 }
 
-/* Sends a signal to the group. It counts for the exit code only if the command itself is still
- * running, and not just processes that it left behind. */
+/* Sends a signal to the command's process group. If the command itself is still running, and not
+ * just processes that it left behind, records that the watchdog has acted, which the watchdog's
+ * exit code reports. */
 static void act(struct watchdog_state *watch, int signal_number)
 {
     struct pollfd leader = {.fd = watch->leader_fd, .events = POLLIN};

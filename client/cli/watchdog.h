@@ -41,12 +41,12 @@ struct watchdog_plan {
     const struct watched_lease *lease;
 };
 
-/* Starts the watchdog process, and returns true once it guards the group. Returns false if a
- * process or a descriptor cannot be created. */
+/* Starts the watchdog: a process that kills the command's process group when the lease ends.
+ * Returns true once it is running, and false if a process or a descriptor cannot be created. */
 bool watchdog_start(struct watchdog *watchdog, const struct watchdog_plan *plan);
 
-/* Waits until the watchdog's loss watch is following the key, or has failed to. Returns false if
- * the timeout passes first. */
+/* Waits until the watchdog's child process (loss_watch.h) has begun to watch the key for a loss of
+ * the lease, or has failed to. Returns false if the timeout passes first. */
 bool watchdog_await_watch(const struct watchdog *watchdog, int timeout_ms);
 
 /* Tells the watchdog that the lease now lasts until `until_ns`. */

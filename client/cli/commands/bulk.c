@@ -92,7 +92,8 @@ enum exit_code command_purge(struct cli *cli)
     return show_count(cli, "ended", reply);
 }
 
-/* Counts what a purge would end. Prints that for --dry-run, and otherwise asks the user. */
+/* Counts the leases that a purge would end. With --dry-run it prints the count; otherwise it asks
+ * the user to confirm the purge. */
 static enum exit_code preview_purge(const struct cli *cli)
 {
     struct tenure_reply *reply = NULL;

@@ -51,10 +51,14 @@ struct dev_node {
     char redis_file[PATH_MAX];
     char identity[PATH_MAX]; /* path of a file that exists once the node is a member */
     char token_file[PATH_MAX];
-    pid_t pid;    /* 0 if the node is not running */
-    bool child;   /* true if this process started it and has not reaped it yet */
-    bool started; /* true if this process started it */
-    bool joins;   /* true if it must join: it is not a member yet, and not the first node */
+    /* The node's process id; 0 if the node is not running. */
+    pid_t pid;
+    /* True if this process started the node and has not reaped it yet. */
+    bool child;
+    /* True if this process started the node, and did not find it already running. */
+    bool started;
+    /* True if the node must join the cluster: it is not a member yet, and is not the first node. */
+    bool joins;
     char address[TEXT_LEN_MAX];
     char http[TEXT_LEN_MAX];  /* the dashboard's address; "" if the node has no HTTP port */
     char redis[TEXT_LEN_MAX]; /* the Redis port's address; "" without --redis */
@@ -546,7 +550,8 @@ static bool status_field(struct dev_node *node, const char *name, char *out_text
     return found;
 }
 
-/* The pid that the node's file names, if that process runs on our data directory; else 0. */
+/* Returns the pid in the node's pid file if that process has the node's data directory on its
+ * command line, and otherwise 0. */
 static pid_t running_pid(const struct dev_node *node)
 {
     char arguments[4 * PATH_MAX];

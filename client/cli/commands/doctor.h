@@ -4,7 +4,8 @@
 
 #include "client/cli/cli.h"
 
-/* Returns how many problems `doctor` finds in this reply to `status`. Notes do not count. */
+/* Returns how many problems `doctor` finds in this reply to `status`. Findings that are only
+ * informational do not count. */
 unsigned doctor_problem_count(const struct tenure_reply *status);
 
 #endif

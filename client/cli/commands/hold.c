@@ -17,11 +17,16 @@
 #include "client/cli/run_child.h"
 #include "client/cli/wait_notice.h"
 
-#define ASK_MS_MIN    10u /* shortest pause between attempts, even if the holder's lease is due */
-#define ASK_MS_MAX    100u
-#define ANSWER_MS_MIN 1000u  /* shortest timeout of a call near the end of the wait */
-#define WAIT_MS_MAX   55000u /* longest wait in one call, whose timeout is 5 s longer */
-#define END_MS_MIN    100u
+/* The shortest pause between attempts to acquire the key, even if the holder's lease is about to
+ * expire. */
+#define ASK_MS_MIN 10u
+#define ASK_MS_MAX 100u
+/* A repeated claim's timeout is cut to what is left of --wait, but not below this, so that the node
+ * can still answer. */
+#define ANSWER_MS_MIN 1000u
+/* The longest that one claim waits at the node for the key. The call's timeout is 5 s longer. */
+#define WAIT_MS_MAX 55000u
+#define END_MS_MIN  100u
 
 /* The key that this command acquires and holds: through a keeper, or as a teardown marker. */
 struct held {
@@ -30,15 +35,26 @@ struct held {
     uint64_t ttl_ms;
     uint64_t token;
     bool destroys;
-    bool reported;  /* true once an outcome was printed; later refusals are not */
-    bool queues;    /* true after a refusal, so that the next call may wait at the node */
-    bool unsettled; /* true if the key may have been granted without a reply */
-    int news_fd;    /* eventfd that the keeper's callback signals on a loss */
-    int signal_fd;  /* readable while one of `signals` is pending */
+    /* True once an outcome was printed. Later refusals because the key is held or being torn down
+     * are then not printed. */
+    bool reported;
+    /* True if the next claim may wait in the node's queue for the key, which it does only after a
+     * refusal. */
+    bool queues;
+    /* True if an earlier attempt may have left this process a lease on the key, as when its reply
+     * was lost. */
+    bool unsettled;
+    /* An eventfd that the keeper's callback signals when the lease is lost. */
+    int news_fd;
+    /* A signalfd that is readable while a signal that ends the wait for the key is pending. */
+    int signal_fd;
     struct tenure_keeper *keeper;
-    struct tenure_teardown *teardown; /* NULL until the marker is granted */
-    struct acquire_lock *lock;        /* only for a hold whose owner name others may share */
-    sigset_t signals;                 /* the signals that end the wait for the key */
+    /* The teardown marker that `tenure teardown` holds; NULL until it is granted. */
+    struct tenure_teardown *teardown;
+    /* Keeps `hold` processes with the same owner name from claiming the key at the same time. NULL
+     * unless other processes may share the name. */
+    struct acquire_lock *lock;
+    sigset_t signals; /* the signals that end the wait for the key */
 };
 
 /* The result of one attempt to acquire the key. */
@@ -232,8 +248,9 @@ static uint64_t wait_end_ns(const struct held *held)
     return fits ? now_ns + options->wait_ms * NS_PER_MS : UINT64_MAX;
 }
 
-/* Returns when to try again: when the holder's lease expires, but at least ten times a second,
- * since the holder may release it. After a wait at the node that time has already passed. */
+/* Returns when to try again after the attempt made at `asked_ns`: when the holder's lease expires,
+ * but within 10 to 100 ms of that attempt, since the holder may release it early. If the attempt
+ * waited at the node, the result is already in the past. */
 static uint64_t ask_again_ns(const struct answer *answer, uint64_t asked_ns)
 {
     uint64_t ms = answer->holder_ms_left < ASK_MS_MAX ? answer->holder_ms_left : ASK_MS_MAX;
@@ -251,9 +268,10 @@ static int wait_for_signal(const struct held *held, uint64_t until_ns)
     return sigtimedwait(&held->signals, NULL, &length);
 }
 
-/* Makes one attempt to acquire the key. Only after a refusal does the claim wait at the node, in
- * order of arrival, until `end_ns` and for at most WAIT_MS_MAX. A hold with a lock never waits
- * there, because the node would grant the key to every waiter with the same owner name. */
+/* Makes one attempt to acquire the key. After an earlier refusal, the claim waits in the node's
+ * queue for the key, until `end_ns` and for at most WAIT_MS_MAX. If other processes may share the
+ * owner name, it never waits there, because the node would grant the key to every waiter with that
+ * name. */
 static struct answer ask(struct held *held, bool again, uint64_t end_ns)
 {
     uint64_t left_ms = ms_until(end_ns) + 1;
@@ -271,9 +289,9 @@ static struct answer ask(struct held *held, bool again, uint64_t end_ns)
     return answer.code == EXIT_CODE_DONE ? claim_under_lock(held, deadline_ms) : answer;
 }
 
-/* Reads the key and claims it if it is free, both under the acquire lock, so that no other hold can
- * acquire it in between. The read is needed because a claim would take the key from a process with
- * the same owner name. */
+/* Reads the key and claims it if it is free, both under a short lock (acquire_lock.h), so that no
+ * other `tenure hold` can acquire it in between. The read is needed because a claim would take the
+ * key from a process with the same owner name. */
 static struct answer claim_under_lock(struct held *held, uint64_t deadline_ms)
 {
     static const struct tenure_failure late = {
@@ -296,8 +314,8 @@ static struct answer claim_under_lock(struct held *held, uint64_t deadline_ms)
     return answer;
 }
 
-/* Reads the key. Returns EXIT_CODE_DONE in `code` if it is free, and otherwise the refusal that
- * another owner's claim would get. */
+/* Reads the key's lease without claiming it. The result's `code` is EXIT_CODE_DONE if the key is
+ * free. If it is held, the result is the refusal that another owner's claim would get. */
 static struct answer look_up_holder(struct held *held, uint64_t deadline_ms)
 {
     const struct tenure_item item = {.key = held->item.key}; /* a read takes no metadata */
@@ -345,9 +363,9 @@ static struct answer claim(struct held *held, uint64_t wait_ms, uint64_t deadlin
     return answer.code == EXIT_CODE_DONE && until_ns(held) == 0 ? give_back(held) : answer;
 }
 
-/* Turns a failed call into an answer. An unavailable node may be back before the wait is over. A
- * grant whose reply was lost counts as ours at the next attempt, unless other processes may share
- * the owner name. */
+/* Converts a failed call into the result of an attempt. After UNAVAILABLE or UNKNOWN another
+ * attempt may succeed. After UNKNOWN the key may have been granted, so the next attempt accepts an
+ * existing lease of this owner as its own, unless other processes may share the owner name. */
 static struct answer read_failure(struct held *held, const struct tenure_failure *failure)
 {
     bool unknown = failure->error == TENURE_ERROR_UNKNOWN;
@@ -358,7 +376,8 @@ static struct answer read_failure(struct held *held, const struct tenure_failure
                            .failure = *failure};
 }
 
-/* Turns an outcome into an answer, and prints it unless it is one more refusal of a busy key. */
+/* Converts the node's outcome into the result of an attempt, and prints it. If the key is held or
+ * being torn down, only the first such refusal is printed. */
 static struct answer read_answer(struct held *held, const struct tenure_outcome *outcome)
 {
     struct answer answer = {

@@ -153,7 +153,8 @@ enum exit_code command_cluster_revoke(struct cli *cli)
     return EXIT_CODE_DONE;
 }
 
-/* Runs a rotation command. `done` is the message that a terminal shows on success. */
+/* Runs a command that replaces the cluster's gossip key or its CA, by making `call`. `done` is the
+ * message that a terminal shows on success. */
 static enum exit_code rotate(struct cli *cli, const char *done,
                              enum tenure_error (*call)(struct tenure_client *client,
                                                        const struct tenure_cluster_call *call,

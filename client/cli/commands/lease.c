@@ -9,7 +9,8 @@
 
 /* Pause between attempts while --wait finds the node unavailable. */
 #define RETRY_MS 100u
-/* cap of the default --grace: the default tombstone retention. */
+/* Without --grace, the grace period is the TTL, but at most this: by default the cluster remembers
+ * an ended lease no longer. */
 #define GRACE_MS_DEFAULT_MAX 600000u
 
 static enum exit_code run(struct cli *cli, lease_verb verb, bool timed);

@@ -124,7 +124,8 @@ static void print_members(const struct tenure_reply *members)
     table_destroy(table);
 }
 
-/* Returns how many members match; *out_idx is the last of them. */
+/* Returns how many members have the name `word` or, with `by_prefix`, an id or a name that begins
+ * with it. Sets *out_idx to the row of the last match. */
 static size_t match_members(const struct tenure_reply *members, const char *word, bool by_prefix,
                             size_t *out_idx)
 {

@@ -13,8 +13,10 @@
 
 #include "fsm/base/digits.h"
 
-#define SECRET_LEN 32u                  /* random bytes */
-#define TEXT_LEN   (2 * SECRET_LEN + 1) /* the secret in hexadecimal, and a newline */
+/* The number of random bytes in a generated secret. */
+#define SECRET_LEN 32u
+/* The length of the secret's file: two hexadecimal digits for each byte, and a newline. */
+#define TEXT_LEN (2 * SECRET_LEN + 1)
 
 static bool draw_secret(char out_text[TEXT_LEN + 1]);
 static bool create_secret(const char *path, const char *text, bool *out_created);

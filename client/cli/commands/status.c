@@ -48,7 +48,8 @@ enum exit_code command_metrics(struct cli *cli)
     return EXIT_CODE_DONE;
 }
 
-/* True when the node is ready and, if that was asked, a voter. */
+/* Returns true if the status `reply` shows that the node is ready and, with --voter, also a
+ * voter. */
 static bool is_ready_as_required(const struct cli *cli, const struct tenure_reply *reply)
 {
     const struct tenure_field *ready = reply_field(reply, "ready");
