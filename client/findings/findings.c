@@ -12,29 +12,38 @@
 
 /* A certificate with less time left than this should have been renewed long ago. */
 #define CERTIFICATE_S_MIN (7 * 24 * 3600ull)
-#define GRACE_MS_MAX      600000u /* the longest that tombstones are kept, by default */
-#define WARNING_PREFIX    "warning_"
-#define FIELD_NAME_LEN    128u
-#define WHAT_LEN          1024u
+/* The longest grace period of `claim --adopt` under the default settings, which is how long the
+ * cluster remembers an ended lease. */
+#define GRACE_MS_MAX   600000u
+#define WARNING_PREFIX "warning_"
+#define FIELD_NAME_LEN 128u
+#define WHAT_LEN       1024u
 
-/* The test that a rule applies to its field. */
+/* The test that a diagnostic rule applies to one field of the node's status. If the test holds, the
+ * rule reports a finding. */
 enum sign {
     SIGN_NO,
     SIGN_YES,
     SIGN_EMPTY,
     SIGN_FILLED,
     SIGN_NOT_ZERO,
-    SIGN_BELOW,  /* the number is below the rule's `limit` */
-    SIGN_RECENT, /* the age is below `limit`, and is not that of the cluster's bootstrap */
+    /* The status field is a number below the rule's `limit`. */
+    SIGN_BELOW,
+    /* The status field is the age of an event, and is below the rule's `limit`. An event that dates
+     * from the cluster's bootstrap does not count. */
+    SIGN_RECENT,
 };
 
 static const struct rule {
     const char *name;
-    bool problem; /* true for a problem; false for a note */
+    /* True if the rule's finding is a problem; false if it is only a note for information. */
+    bool problem;
     const char *field;
     enum sign sign;
     uint64_t limit;
-    const char *shown; /* the status field to show with the finding; NULL means `field` */
+    /* The name of the status field to show with the finding; NULL means the field that the rule
+     * tests. */
+    const char *shown;
     const char *what;
     const char *advice;
 } rules[] = {
@@ -131,7 +140,8 @@ static bool applies(const struct rule *rule, const struct tenure_reply *reply)
     return false;
 }
 
-/* Reports the field if it is a warning, unless member_findings.c has more to say about it. */
+/* Reports a status field named `warning_NAME` as a problem, with the advice in `advice_NAME`. Skips
+ * other fields, and warnings that another finding already covers. */
 static void report_warning(struct findings_report *report, const struct tenure_field *field)
 {
     if (field->text == NULL || strncmp(field->name, WARNING_PREFIX, strlen(WARNING_PREFIX)) != 0) {
@@ -149,7 +159,8 @@ static void report_warning(struct findings_report *report, const struct tenure_f
                                    advice[0] != '\0' ? advice : "Read the node's log.", NULL});
 }
 
-/* The node may list the members that a rule concerns in the field `names_RULE`. */
+/* Reports the finding of a rule whose test holds. If the status lists the affected members, in the
+ * field `names_` plus the rule's name, appends them to the description. */
 static void report_rule(struct findings_report *report, const struct rule *rule)
 {
     char field[FIELD_NAME_LEN];

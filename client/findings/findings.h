@@ -15,11 +15,12 @@ struct finding {
     const struct tenure_field *shown; /* a status field to show with the finding; may be NULL */
 };
 
-/* Receives one finding. The finding and its strings are valid only during the callback. */
+/* Receives one finding: a problem or a note derived from a node's status. The finding and its
+ * strings are valid only during the callback. */
 typedef void (*finding_cb)(void *ctx, const struct finding *finding);
 
-/* Calls `cb`, unless it is NULL, for each finding in a reply to `status`, of which only the fields
- * are read. Returns the number of problems; notes do not count. */
+/* Diagnoses a node from the fields of its reply to `status`. Calls `cb`, unless it is NULL, for
+ * each finding, which is a problem or an informational note. Returns the number of problems. */
 unsigned findings_examine(const struct tenure_reply *status, finding_cb cb, void *ctx);
 
 #endif

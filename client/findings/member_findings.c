@@ -18,8 +18,8 @@
 #define ADVICE_MOVED                                                                               \
     "If the voters run at new addresses, restart this node with --join and one of those. "
 
-/* Advice for a refused link to a member that sends no gossip. The process that answers may then be
- * a different node at the member's address. */
+/* Advice for when a member sends no gossip, yet a process at its address answers and refuses this
+ * node's connection. That process may be a different node. */
 #define ADVICE_ANSWERS "A process answers and refuses: first fix the cause that it states."
 
 struct paragraph {
@@ -32,7 +32,8 @@ struct paragraph {
 static const struct outage {
     const char *diagnosis;
     const char *name;
-    bool leaderless; /* true if the cause is the voters that this node cannot reach */
+    /* True if this outage means that the node has no leader because it cannot reach some voters. */
+    bool leaderless;
     const char *what;
     const char *advice;
 } outages[] = {
@@ -77,10 +78,16 @@ static const struct outage {
 /* The problems that members can have, other than a voter being down. */
 static const struct cause {
     const char *name;
-    const char *names; /* the field that lists the members */
-    const char *count; /* the field that counts them, or "" */
-    bool takes_voter;  /* a voter with this problem does not count as up */
-    const char *what;  /* the description, to which the members' names are appended */
+    /* The name of the status field that lists the members with this problem. */
+    const char *names;
+    /* The name of the status field that counts the members with this problem, or "" if there is
+     * none. */
+    const char *count;
+    /* True if a voter with this problem does not count as up, and so reduces the cluster's
+     * redundancy. */
+    bool takes_voter;
+    /* The description of the problem, to which the names of the affected members are appended. */
+    const char *what;
     const char *advice;
 } causes[] = {
     {"members_down", "names_others_down", "members_down", false,
@@ -183,7 +190,8 @@ static const struct outage *outage_of(const struct tenure_reply *status)
     return &outages[idx];
 }
 
-/* True if only this node is affected, and another finding says why. */
+/* Returns true if the outage (the reason why this node cannot write) affects only this node, and
+ * another finding, such as a full disk, already explains it. */
 static bool is_outage_explained(const struct tenure_reply *status, const struct outage *outage)
 {
     bool disk_full = has_text(status, "warning_disk_full");
@@ -281,8 +289,8 @@ static void report_blocked_election(struct findings_report *report)
     findings_add(report, &(struct finding){"log_incomplete", true, what.text, advice.text, NULL});
 }
 
-/* Reports missing redundancy. The cluster has a leader in this case, so the advice may add and
- * remove members. */
+/* Reports that the cluster is degraded: it works, but tolerates fewer failures than it should. It
+ * has a leader, so the advice may be to add and remove members. */
 static void report_degraded(struct findings_report *report)
 {
     const struct tenure_reply *status = report->status;
@@ -328,7 +336,8 @@ static const char *names_of(const struct tenure_reply *status, const struct caus
     return !lists_names && findings_number(status, cause->count) != 0 ? NAMES_UNKNOWN : NULL;
 }
 
-/* True if this node alone has the problem, and so its own warning has said more about it. */
+/* Returns true if this node is the only member with the problem `cause`, and its status has a
+ * warning of the same name, which says more about it. */
 static bool is_own_warning(const struct tenure_reply *status, const struct cause *cause)
 {
     struct paragraph warning = {""};
