@@ -44,12 +44,14 @@ extern "C" {
  * may have had one: read the key through the same node before trying again. */
 enum tenure_error {
     TENURE_ERROR_NONE = 0,
-    TENURE_ERROR_INVALID = 1,      /* an argument breaks a rule; retrying does not help */
-    TENURE_ERROR_UNAVAILABLE = 2,  /* not possible now, e.g. no leader; may be retried */
-    TENURE_ERROR_UNKNOWN = 3,      /* the request may or may not have taken effect */
-    TENURE_ERROR_DENIED = 4,       /* this caller may not make the request */
-    TENURE_ERROR_INCOMPATIBLE = 5, /* the versions or clusters cannot work together */
-    TENURE_ERROR_INTERNAL = 6,     /* a bug or a broken disk */
+    TENURE_ERROR_INVALID = 1,     /* an argument breaks a rule; retrying does not help */
+    TENURE_ERROR_UNAVAILABLE = 2, /* not possible now, e.g. no leader; may be retried */
+    TENURE_ERROR_UNKNOWN = 3,     /* the request may or may not have taken effect */
+    TENURE_ERROR_DENIED = 4,      /* this caller may not make the request */
+    /* The two sides cannot work together: their versions are incompatible, or they belong to
+     * different clusters. */
+    TENURE_ERROR_INCOMPATIBLE = 5,
+    TENURE_ERROR_INTERNAL = 6, /* a bug or a broken disk */
 };
 
 /* Returns the name of the error, such as "INVALID" or "NONE". Never returns NULL. */
@@ -60,8 +62,9 @@ struct tenure_failure {
     enum tenure_error error;
     char status[32];   /* the exact reason, e.g. "NO_LEADER" */
     char message[512]; /* a one-line description for people */
-    /* For INVALID and INCOMPATIBLE, the next three may hold the name of the offending argument, its
-     * value, and the rule that it breaks. Otherwise they are empty. */
+    /* For the errors INVALID and INCOMPATIBLE, `field` may hold the name of the offending argument,
+     * `value` its value, and `rule` the rule that it breaks. Otherwise all three strings are
+     * empty. */
     char field[72];
     char value[104];
     char rule[200];
@@ -69,20 +72,28 @@ struct tenure_failure {
 
 /* What a call did to one key, or why the cluster refused. A refusal changes nothing. */
 enum tenure_outcome_kind {
-    TENURE_OUTCOME_GRANTED = 1,       /* the caller now holds the lease */
-    TENURE_OUTCOME_HELD = 2,          /* refused: another owner holds the key */
-    TENURE_OUTCOME_TEARDOWN = 3,      /* refused: the key is being torn down */
-    TENURE_OUTCOME_GRACE = 4,         /* refused: the key has not been unowned for `grace_ms` */
-    TENURE_OUTCOME_RENEWED = 5,       /* the lease was extended and keeps its token */
-    TENURE_OUTCOME_LAPSED = 6,        /* refused: the key has no lease any more */
-    TENURE_OUTCOME_LOST = 7,          /* refused: the lease has another owner or state */
+    TENURE_OUTCOME_GRANTED = 1,  /* the caller now holds the lease */
+    TENURE_OUTCOME_HELD = 2,     /* refused: another owner holds the key */
+    TENURE_OUTCOME_TEARDOWN = 3, /* refused: the key is being torn down */
+    /* An adopting claim was refused: the key has not yet been without an owner for the whole grace
+     * period. */
+    TENURE_OUTCOME_GRACE = 4,
+    TENURE_OUTCOME_RENEWED = 5, /* the lease was extended and keeps its token */
+    TENURE_OUTCOME_LAPSED = 6,  /* refused: the key has no lease any more */
+    /* Refused: the key now has another owner, or its lease has changed between an ordinary lease
+     * and a teardown marker. */
+    TENURE_OUTCOME_LOST = 7,
     TENURE_OUTCOME_REESTABLISHED = 8, /* a lapsed lease was granted again, with a new token */
     TENURE_OUTCOME_RELEASED = 9,      /* the caller's lease was ended */
     TENURE_OUTCOME_NOT_OWNER = 10,    /* refused: the caller has no lease to release */
-    TENURE_OUTCOME_STALE = 11,        /* refused: the lease's token differs from `if_token` */
-    TENURE_OUTCOME_MISMATCH = 12,     /* refused: the lease has a different identity */
-    TENURE_OUTCOME_UNAVAILABLE = 13,  /* not done for this key, because a limit was reached */
-    TENURE_OUTCOME_UNKNOWN = 14,      /* the request may or may not have changed this key */
+    /* Refused: the lease's fencing token is not the one that the caller required with
+     * `if_token`. */
+    TENURE_OUTCOME_STALE = 11,
+    /* Refused: the identity in the call (tenure_item.identity) differs from the one stored with the
+     * lease. */
+    TENURE_OUTCOME_MISMATCH = 12,
+    TENURE_OUTCOME_UNAVAILABLE = 13, /* not done for this key, because a limit was reached */
+    TENURE_OUTCOME_UNKNOWN = 14,     /* the request may or may not have changed this key */
 };
 
 /* Returns the name of the outcome, such as "GRANTED" or "HELD". Never returns NULL. */
@@ -94,15 +105,17 @@ enum tenure_state {
     TENURE_STATE_DEL = 2, /* a teardown marker: the owner is stopping the sandbox */
 };
 
-/* Returns the name of the state: "own", "del" or "any". */
+/* Returns the name of a lease's state: "own" (an ordinary lease), "del" (a teardown marker) or
+ * "any" (a filter for both). */
 TENURE_API const char *tenure_state_name(enum tenure_state state);
 
 /* Why a lease left the set of leases that tenure_renew_all() renews for its owner. */
 enum tenure_reason {
     TENURE_REASON_RELEASED = 1,
     TENURE_REASON_EXPIRED = 2,
-    TENURE_REASON_TAKEN = 3,    /* another owner took the key */
-    TENURE_REASON_SETTLED = 4,  /* the node ended it, since the owner never received the grant */
+    TENURE_REASON_TAKEN = 3, /* another owner took the key */
+    /* The lease was ended because the reply that granted it never reached the owner. */
+    TENURE_REASON_SETTLED = 4,
     TENURE_REASON_PURGED = 5,   /* an administrator purged the namespace */
     TENURE_REASON_RESTORED = 6, /* the cluster was restored from a snapshot */
     TENURE_REASON_TEARDOWN = 7, /* the owner turned the lease into a teardown marker */
@@ -145,22 +158,23 @@ TENURE_API uint64_t tenure_now_ns(void);
  * One key of a call, with the arguments that apply to this key alone. */
 struct tenure_item {
     const char *key;
-    /* If set, the call acts only if the caller's lease has the token `if_token`. For renew,
-     * heartbeat, release, and claim with `destroy`. */
+    /* If true, the call acts on this key only if the caller's lease has the fencing token given in
+     * the field `if_token`. Used by renew, heartbeat, release, and claim with `destroy`. */
     bool has_if_token;
     uint64_t if_token;
-    /* Up to 1024 opaque bytes to store with the lease, for take, claim, and renew with
-     * `reestablish`. If NULL, the lease keeps the metadata that it has. */
+    /* Up to 1024 opaque bytes to store with the lease, for take, claim, and a renew that grants a
+     * lapsed lease again (`reestablish`). If NULL, the lease keeps the metadata that it has. */
     const void *meta;
     size_t meta_len;
-    /* Up to 32 opaque bytes that identify what the key stands for, stored like `meta`. Take and
-     * claim answer MISMATCH if the lease has a different identity. */
+    /* Up to 32 opaque bytes, stored with the lease, that identify what the key stands for, so that
+     * two things with the same key are not confused. Take and claim are refused with MISMATCH if
+     * the lease has a different identity. */
     const void *identity;
     size_t identity_len;
 };
 
-/* The arguments of a call on leases. A comment that begins with names of calls lists the calls that
- * use the field. */
+/* The arguments of a call on leases, such as tenure_take() or tenure_list(). Where a field's
+ * comment begins with names, as in "take, claim:", only those calls use the field. */
 struct tenure_call {
     const char *ns; /* the namespace; NULL means the client's namespace */
     /* The owner that makes the call; NULL means the client's owner. For list and count it is a
@@ -181,8 +195,8 @@ struct tenure_call {
     bool reestablish; /* renew: grant the lease again if it has lapsed */
     bool stale;       /* owner, list, count: read this node's table without asking the leader */
     uint64_t grace_ms;
-    /* renew_all: true if `set_version` holds the value from the previous reply. The new reply then
-     * lists the leases that the owner has lost since. */
+    /* renew_all: true if the caller has copied the previous reply's `set_version` into this call.
+     * The new reply then lists the leases that the owner has lost since that reply. */
     bool has_set_version;
     uint64_t set_version;
     /* The keys: exactly one for take and heartbeat; 1..10000 for claim, renew, release and
@@ -199,7 +213,8 @@ struct tenure_call {
  *
  * The lease that caused a refusal, or the lease that a take has replaced. */
 struct tenure_holder {
-    const char *owner; /* NULL if the outcome names no holder */
+    /* The owner name of the key's holder; NULL if the outcome names no holder. */
+    const char *owner;
     enum tenure_state state;
     uint64_t token;
     uint64_t ms_left;
@@ -209,10 +224,11 @@ struct tenure_outcome {
     const char *key; /* the key, as given in the call */
     enum tenure_outcome_kind kind;
 
-    /* The next three are set for GRANTED, RENEWED and REESTABLISHED. `token` is the fencing token,
-     * and `ms_left` the time until the lease expires in the cluster. The caller must not act as the
-     * owner after `deadline_ns` (see tenure_now_ns()), which is the time when the request was sent,
-     * plus the time it waited at the node, plus 99 % of the TTL. */
+    /* `token`, `ms_left` and `deadline_ns` are set if the outcome is GRANTED, RENEWED or
+     * REESTABLISHED. `token` is the fencing token, and `ms_left` the time until the lease expires
+     * in the cluster. The caller must not act as the owner after `deadline_ns` (see
+     * tenure_now_ns()), which is the time when the request was sent, plus the time it waited at the
+     * node, plus 99 % of the TTL. */
     uint64_t token;
     uint64_t ms_left;
     uint64_t deadline_ns;
@@ -220,12 +236,14 @@ struct tenure_outcome {
 
     /* For a refusal, the key's current holder. For a takeover, the previous holder. */
     struct tenure_holder holder;
-    uint64_t grace_ms_left; /* GRACE: time until the key can be adopted */
-    const char *limit;      /* UNAVAILABLE: name of the limit reached; otherwise NULL */
+    /* If the outcome is GRACE, the time until the grace period ends and the key can be adopted. */
+    uint64_t grace_ms_left;
+    /* If the outcome is UNAVAILABLE, the name of the limit that was reached; otherwise NULL. */
+    const char *limit;
 
-    /* The log position (the entry's index and the place within it) and the cluster clock at which
-     * this outcome was decided. Of two outcomes for one key, the higher (index, place) is the
-     * later. */
+    /* The position in the Raft log (the entry's `index`, and the command's `place` within that
+     * entry) and the cluster clock at which this outcome was decided. Of two outcomes for one key,
+     * the higher (index, place) is the later. */
     uint64_t index;
     uint32_t place;
     uint64_t clock_ms;
@@ -258,11 +276,13 @@ struct tenure_field {
     const char *name;
     const char *text; /* the value if it is a string; NULL for a number or a boolean */
     bool is_flag;
-    uint64_t number; /* the value if it is a number; 0 or 1 if `is_flag` is set */
+    /* The field's value if it is a number. For a boolean (`is_flag` is set), 0 or 1. */
+    uint64_t number;
 };
 
 struct tenure_reply {
-    /* The log position (index, place) and the cluster clock at which this reply was valid. */
+    /* The state that this reply reflects, as a position in the Raft log (the entry's `index`, and
+     * the command's `place` within that entry) and a time on the cluster clock. */
     uint64_t index;
     uint32_t place;
     uint64_t clock_ms;
@@ -272,10 +292,12 @@ struct tenure_reply {
     const struct tenure_outcome *outcomes;
     size_t outcome_count;
 
-    uint64_t count;       /* renew_all, release_all, purge, count: the number of leases */
-    uint64_t set_version; /* renew_all: the value to pass to the next renew_all */
+    uint64_t count; /* renew_all, release_all, purge, count: the number of leases */
+    /* renew_all: the version of the owner's set of leases. Pass it to the next renew_all to learn
+     * which leases were lost in between. */
+    uint64_t set_version;
     /* renew_all: true if the cluster no longer remembers which leases the owner has lost, so that
-     * `departures` cannot name them. The caller must list its leases again. */
+     * this reply cannot list them. The caller must list its leases again. */
     bool list_again;
     const struct tenure_departure *departures;
     size_t departure_count;
@@ -291,7 +313,8 @@ struct tenure_reply {
     size_t field_count;
     size_t row_len;
 
-    const void *data; /* snapshot: the next part of the file; NULL for other calls */
+    /* For tenure_snapshot(), the next chunk of the snapshot file; NULL for other calls. */
+    const void *data;
     size_t data_len;
 };
 
@@ -323,8 +346,8 @@ TENURE_CALL(metrics);     /* reads the node's metrics as named fields */
 
 /* Reads one page of the namespaces that have leases, in byte order. Each row has the fields
  * `namespace`, `leases_own` and `leases_del`. While the reply has `more` set, call again with
- * `after` set to the last name. Accepts `stale`. An older node that lacks this call answers
- * INCOMPATIBLE. */
+ * `after` set to the last name. With `stale` set, the node reads its own table without asking the
+ * leader. An older node that lacks this call answers INCOMPATIBLE. */
 TENURE_CALL(namespaces);
 
 /* --- Watching: receive each change of a lease as it happens, in log order.
@@ -344,7 +367,8 @@ TENURE_CALL(namespaces);
  * nothing. A watch has its own connection, and one thread at a time may use it. After a fork, the
  * parent's and the child's watch continue independently. */
 enum tenure_change_kind {
-    TENURE_CHANGE_LIST_AGAIN = 0, /* changes may have been missed: list the leases */
+    /* The watch may have missed changes, so the caller must list the leases to catch up. */
+    TENURE_CHANGE_LIST_AGAIN = 0,
     TENURE_CHANGE_GRANTED = 1,
     TENURE_CHANGE_TRANSFERRED = 2, /* `owner` took the key from `previous_owner` */
     TENURE_CHANGE_REGRANTED = 3,   /* granted to the same owner again, with a new token */
@@ -352,7 +376,8 @@ enum tenure_change_kind {
     TENURE_CHANGE_TEARDOWN = 5, /* the owner began to tear the key down */
     TENURE_CHANGE_RELEASED = 6,
     TENURE_CHANGE_EXPIRED = 7,
-    TENURE_CHANGE_SETTLED = 8, /* ended because the owner never received the grant */
+    /* The lease was ended because the reply that granted it never reached the owner. */
+    TENURE_CHANGE_SETTLED = 8,
     TENURE_CHANGE_PURGED = 9,
     TENURE_CHANGE_RESTORED = 10,
 };
@@ -360,7 +385,8 @@ enum tenure_change_kind {
 /* Returns the name of the change, such as "list_again" or "granted". Never returns NULL. */
 TENURE_API const char *tenure_change_name(enum tenure_change_kind kind);
 
-/* One change of a lease. For LIST_AGAIN only `kind` is set. */
+/* One change of a lease, as reported by a watch. If `kind` is LIST_AGAIN (changes may have been
+ * missed), no other field is set. */
 struct tenure_change {
     enum tenure_change_kind kind;
     const char *ns;
@@ -382,8 +408,10 @@ struct tenure_watch_options {
     const char *key;     /* watch only this key; must not be combined with `prefix` */
     const char *prefix;
     const char *owner; /* only changes by which this owner gains or loses a lease; NULL: all */
-    const char *from;  /* a result of tenure_watch_resume(); NULL starts from now */
-    int cancel_fd;     /* once this descriptor is readable, tenure_watch_next() stops waiting */
+    /* Where to resume an earlier watch: a string from tenure_watch_resume(). NULL starts from
+     * now. */
+    const char *from;
+    int cancel_fd; /* once this descriptor is readable, tenure_watch_next() stops waiting */
 };
 
 struct tenure_watch;
@@ -407,8 +435,9 @@ TENURE_API enum tenure_error tenure_watch_next(struct tenure_watch *watch, uint6
                                                struct tenure_failure *out_failure);
 
 /* Returns a string to pass as `from` to a later watch, even in another process, so that it resumes
- * after the last change returned here. That watch may repeat some changes, with the same index and
- * place. Returns NULL if there is no resume point yet. The string is valid until the next call. */
+ * after the last change returned here. That watch may repeat some changes, with the same log
+ * position. Returns NULL if there is no resume point yet. The string is valid until the next
+ * call. */
 TENURE_API const char *tenure_watch_resume(struct tenure_watch *watch);
 
 /* Closes the watch's connection and frees the watch. Does nothing if `watch` is NULL. */
@@ -421,12 +450,13 @@ TENURE_API void tenure_watch_destroy(struct tenure_watch *watch);
  * lease's identity: a caller that derives the same id from different strings then gets MISMATCH
  * instead of another caller's sandbox. */
 struct tenure_derived_id {
-    char id[33];          /* the key: 32 hexadecimal digits and a NUL */
-    uint8_t identity[32]; /* the whole digest, to pass as tenure_item.identity */
+    char id[33]; /* the key: 32 hexadecimal digits and a NUL */
+    /* The whole hash from which the key was derived, to pass as tenure_item.identity. */
+    uint8_t identity[32];
 };
 
-/* Derives an id from the strings in `parts`, none of which may be NULL. The order of the strings
- * and the boundaries between them both affect the result. */
+/* Derives a lease key and an identity by hashing the strings in `parts`, none of which may be NULL.
+ * The order of the strings and the boundaries between them both affect the result. */
 TENURE_API void tenure_derive_id(const char *const *parts, size_t part_count,
                                  struct tenure_derived_id *out_derived);
 
@@ -464,10 +494,13 @@ struct tenure_verdict {
 
 struct tenure_event {
     enum tenure_event_kind kind;
-    bool final; /* LOST: true if the lease will never be SAFE again */
+    /* In a LOST event, true if the loss is permanent. If false, the keeper may still regain the
+     * lease and report it as SAFE. */
+    bool final;
     struct tenure_verdict verdict;
-    /* For a final LOST, the newer token that the cluster has reported for the key, or 0 if none. It
-     * may belong to another owner, or to another process that uses the same owner name. */
+    /* If the event reports a permanent loss (LOST with `final` set), the newer fencing token that
+     * the cluster has reported for the key, or 0 if none. It may belong to another owner, or to
+     * another process that uses the same owner name. */
     uint64_t present_token;
 };
 
@@ -476,7 +509,8 @@ struct tenure_event {
  * keeper, no more events follow. The keeper remembers a permanently lost lease until it is dropped,
  * released or acquired again. Without a callback it forgets such a lease at once. */
 struct tenure_keeper_options {
-    void (*on_event)(void *ctx, const struct tenure_event *event); /* may be NULL */
+    /* Called when a lease becomes safe, is in danger or is lost. May be NULL. */
+    void (*on_event)(void *ctx, const struct tenure_event *event);
     void *ctx;
 };
 
@@ -591,15 +625,17 @@ TENURE_API enum tenure_error tenure_teardown_end(struct tenure_teardown *teardow
  *     tenure_reservation_end(reservation); */
 struct tenure_reservation;
 
-/* Reserves `key` if `is_idle` returns true or is NULL. Returns NULL if the key is not idle, is
- * being acquired, or is already reserved. Acquires of the key wait while `is_idle` runs, so
- * `is_idle` must neither acquire the key nor take a lock that an acquiring thread holds. */
+/* Reserves `key` for a teardown, so that this keeper refuses to acquire it, if the callback
+ * `is_idle` returns true or is NULL. Returns NULL if the key is not idle, is being acquired, or is
+ * already reserved. Acquires of the key wait while `is_idle` runs, so `is_idle` must neither
+ * acquire the key nor take a lock that an acquiring thread holds. */
 TENURE_API struct tenure_reservation *tenure_keeper_reserve(struct tenure_keeper *keeper,
                                                             const char *ns, const char *key,
                                                             bool (*is_idle)(void *ctx), void *ctx);
 
-/* Returns true if the keeper holds `key` and the key is not reserved. Needs no round trip, but
- * waits while an `is_idle` callback runs for the key. */
+/* Returns true if the keeper holds `key` and the key is not reserved for a teardown, so that its
+ * sandbox may be used. Needs no round trip, but waits while the `is_idle` callback of
+ * tenure_keeper_reserve() runs for the key. */
 TENURE_API bool tenure_keeper_reusable(struct tenure_keeper *keeper, const char *ns,
                                        const char *key);
 

@@ -17,8 +17,8 @@ struct tenure_setting {
     uint64_t value;
 };
 
-/* The arguments of an administrative call. A field that is 0 or NULL counts as not given. A comment
- * that begins with names of calls lists the calls that use the field. */
+/* The arguments of an administrative call. A field that is 0 or NULL counts as not given. Where a
+ * field's comment begins with names, as in "remove, replace:", only those calls use the field. */
 struct tenure_cluster_call {
     uint64_t deadline_ms; /* timeout of the call; 0 means the client's default */
     uint64_t voters;      /* init: the number of voters that the cluster should have: 1, 3 or 5 */
@@ -30,15 +30,19 @@ struct tenure_cluster_call {
     /* transfer: the voter that should become the leader; 0 lets the cluster choose. remove,
      * replace: the member to remove or replace. */
     uint64_t node_id;
-    bool force; /* remove: skip the checks that tenure_cluster_remove() describes */
+    /* remove: remove the member even if it is reachable or too few voters would remain. */
+    bool force;
     /* transfer, remove, replace, leave: change nothing, and only report what would be done. */
     bool dry_run;
     const struct tenure_setting *settings; /* set: the settings to change */
     size_t setting_count;
-    uint64_t uses;      /* invite: how many nodes may join with it, 1..1024; 0 means 1 */
-    uint64_t ttl_ms;    /* invite: how long it is valid, 1 s to 30 days; 0 means 1 h */
+    /* invite: how many nodes may join with the invitation, 1..1024; 0 means 1. */
+    uint64_t uses;
+    /* invite: how long the invitation is valid, 1 s to 30 days; 0 means 1 h. */
+    uint64_t ttl_ms;
     uint64_t invite_id; /* revoke: the id of the invitation to revoke */
-    /* snapshot: 0 to begin a new snapshot; after that, the field `snapshot` of the first reply. */
+    /* For tenure_snapshot(): 0 begins a new snapshot. To fetch its later parts, pass the id that
+     * the first reply has in its field `snapshot`. */
     uint64_t snapshot;
     uint64_t offset; /* snapshot: how many bytes the caller has received so far */
 };
@@ -133,9 +137,10 @@ TENURE_API enum tenure_error tenure_snapshot(struct tenure_client *client,
                                              struct tenure_reply **out_reply,
                                              struct tenure_failure *out_failure);
 
-/* Replaces the gossip key. Succeeds once every reachable member has the new key and the old one is
- * no longer accepted. An unreachable member receives the key when it next connects. UNKNOWN means
- * that the rotation has begun and continues; call again to wait for it. */
+/* Replaces the key that protects the gossip between members. Succeeds once every reachable member
+ * has the new key and the old one is no longer accepted. An unreachable member receives the key
+ * when it next connects. UNKNOWN means that the rotation has begun and continues; call again to
+ * wait for it. */
 TENURE_API enum tenure_error tenure_cluster_rotate_keys(struct tenure_client *client,
                                                         const struct tenure_cluster_call *call,
                                                         struct tenure_reply **out_reply,
