@@ -9,10 +9,11 @@
 #include "fsm/base/buf.h"
 
 #define RECORD_CAP_FIRST 64u
-#define NOWHERE          ((size_t)-1) /* offset of an absent slice */
+#define NOWHERE          ((size_t)-1) /* the offset stored for an optional string that is absent */
 
-/* Limit of the string buffer. An entry names fewer than ENTRY_LEN_MAX keys, and its sweep removes
- * only a few batches of leases, which stays far below this. */
+/* Limit of the buffer for the names and keys in one log entry's changes. An entry names fewer than
+ * ENTRY_LEN_MAX keys, and removes only a few batches of ended leases, which stays far below
+ * this. */
 #define BYTES_LEN_MAX ((size_t)256 * 1024 * 1024)
 
 struct place_of {
@@ -21,7 +22,9 @@ struct place_of {
 };
 
 struct record {
-    struct change change; /* its slices are invalid; the fields below replace them */
+    /* The change, whose slices must not be used: the other fields of this struct give each string's
+     * offset and length in the list's buffer. */
+    struct change change;
     struct place_of ns;
     struct place_of key;
     struct place_of owner;
@@ -29,7 +32,7 @@ struct record {
 };
 
 struct changes {
-    struct record *records; /* owned */
+    struct record *records; /* owned array of the changes, in the order in which they were added */
     uint32_t count;
     uint32_t cap;
     struct buf bytes;

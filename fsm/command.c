@@ -11,7 +11,8 @@
 
 #include "fsm/base/utf8.h"
 
-/* Upper bound of the settings that limit leases and tombstones. Memory runs out long before it. */
+/* Upper bound of the settings that limit the number of leases and of records of ended leases.
+ * Memory runs out long before this bound is reached. */
 #define ENTRIES_MAX_MAX 100000000ull
 
 /* The allowed range of a setting, and the error message for a value outside it. */
@@ -154,8 +155,8 @@ static enum status op_flags_validate(const struct op *op, struct violation *out_
     return op->redis ? redis_validate(op, out_violation) : STATUS_OK;
 }
 
-/* Validates an operation of the Redis port. Its leases leave no tombstone, so options that depend
- * on tombstones are rejected. */
+/* Validates an operation that came through the Redis port. No record of its leases is kept once
+ * they end, so options that depend on such records (tombstones) are rejected. */
 static enum status redis_validate(const struct op *op, struct violation *out_violation)
 {
     if (op->kind != OP_KIND_TAKE && op->kind != OP_KIND_CLAIM && op->kind != OP_KIND_RENEW &&
@@ -303,7 +304,8 @@ static enum status item_validate(const struct item_shape *shape, const struct ke
     return STATUS_OK;
 }
 
-/* Validates the cluster identity and the token floor of a bootstrap, restore or recover. */
+/* Validates the cluster identity and the starting value of the token counter in a bootstrap,
+ * restore or recover. */
 static enum status identity_validate(const struct op *op, struct violation *out_violation)
 {
     static const uint8_t zero[CLUSTER_ID_LEN];
@@ -325,8 +327,8 @@ static enum status floor_validate(const struct op *op, struct violation *out_vio
     return STATUS_OK;
 }
 
-/* Validates a bootstrap. Format 1 cannot encode the settings added later, so those must have their
- * defaults. */
+/* Validates a bootstrap. The command is written in log format 1, which cannot encode the settings
+ * added later, so those must have their defaults. */
 static enum status bootstrap_validate(const struct op *op, struct violation *out_violation)
 {
     struct settings wanted = op->settings;

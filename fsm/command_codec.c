@@ -35,7 +35,7 @@ static const uint8_t magic[4] = {'T', 'n', 'E', 'n'};
 /* The integer fields of operations without a namespace, in the order of enum op_field. */
 static const struct {
     uint32_t field;
-    size_t offset; /* in struct op */
+    size_t offset; /* byte offset of the field in struct op */
 } cluster_numbers[] = {
     {OP_FIELD_NOW_S, offsetof(struct op, now_s)},
     {OP_FIELD_UNTIL_S, offsetof(struct op, until_s)},
@@ -55,7 +55,7 @@ struct command_decoder {
     struct key_item *items; /* owned; keys of all commands decoded so far, in order */
     size_t item_count;
     size_t item_cap;
-    struct command *commands; /* owned */
+    struct command *commands; /* owned array: the commands of the entry being decoded */
     size_t command_cap;
 };
 
@@ -140,8 +140,8 @@ enum status command_decode(struct command_decoder *decoder, struct slice bytes,
     return st;
 }
 
-/* The kind is always the second byte, because both the array header and the kind are small enough
- * to take one byte each. */
+/* Finds the format version from the command's kind. The kind is always the second byte, because
+ * both the array header and the kind are small enough to take one byte each. */
 uint32_t command_format(struct slice command)
 {
     CHECK(command.len >= 2);
@@ -218,16 +218,17 @@ enum status entry_decode(struct command_decoder *decoder, struct slice bytes,
     return STATUS_OK;
 }
 
-/* Returns the oldest format version for a command's encoded kind, which may include KIND_FLAGGED,
- * or 0 if the kind is unknown. */
+/* Returns the oldest format version for a command's encoded kind, which may include the bit
+ * KIND_FLAGGED (the command carries flags), or 0 if the kind is unknown. */
 static uint32_t written_kind_format(uint64_t written)
 {
     uint32_t format = op_kind_format(written & ~(uint64_t)KIND_FLAGGED);
     return format != 0 && format < 3 && (written & KIND_FLAGGED) != 0 ? 3 : format;
 }
 
-/* Returns the length of a command's array, without flags: the kind, then origin, sequence and
- * confirmed if it is numbered, then the operation's fields. */
+/* Returns the number of elements in the MessagePack array of a command without flags: the kind; the
+ * session (origin), sequence number and confirmed sequence number if the kind has them; and the
+ * operation's fields. */
 static uint32_t fields_in_all(const struct op_spec *spec)
 {
     return (spec->numbered ? 4u : 1u) + spec->field_count;

@@ -15,8 +15,8 @@
 #include "fsm/digest.h"
 #include "fsm/fsm_state.h"
 
-/* Limit of the result and grant buffers, in bytes. It exceeds the largest result of any entry, and
- * the total length of an entry's keys. */
+/* Limit in bytes of the buffers for a command's encoded result and for the keys that it granted. It
+ * exceeds the largest result of any entry, and the total length of an entry's keys. */
 #define RESULT_BYTES_MAX ((size_t)16 * 1024 * 1024)
 
 #define DIGEST_NUMBERS_FORMAT_1 31u
@@ -349,8 +349,8 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
 }
 
 /* Returns true if the operation must be denied because the Redis port has reserved its namespace.
- * Native callers may still end leases there, but not create or extend them, so the native leases
- * from before the reservation run out. */
+ * Callers of the native API may still end leases there, but not create or extend them, so the
+ * native leases from before the reservation run out. */
 static bool reserved_against(const struct fsm *fsm, const struct op *op)
 {
     return fsm->redis_token != 0 && !op->redis && op->ttl_ms != 0 && redis_namespace(op->ns);

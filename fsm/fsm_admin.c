@@ -16,8 +16,8 @@ void fsm_apply_open_origin(struct fsm *fsm, struct result *out_result)
     out_result->origin = number;
 }
 
-/* Voids a command that has not been applied, or revokes the grants of one that has. A repeated
- * settle gets the same answer as the first. */
+/* Cancels a command whose caller got no reply: ensures that it never runs if it has not been
+ * applied, or else revokes its new grants. A repeated settle gets the same answer as the first. */
 void fsm_apply_settle(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     struct origin *origin = fsm_find_live_origin(fsm, op->target_origin);
@@ -90,8 +90,9 @@ void fsm_apply_invite(struct fsm *fsm, const struct op *op, struct result *out_r
 }
 
 /* Starts a new cluster from the state of an old one, which may still be running. The old cluster's
- * commands and join tokens must not work here, so all origins and invitations are dropped. Set
- * versions are issued above the new token floor. */
+ * commands and join tokens must not work here, so all nodes' sessions (origins) and all invitations
+ * are dropped. The token counter is raised before any lease is ended, so that the new versions of
+ * the owners' sets of leases are above the token floor too. */
 void fsm_apply_restore(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     if (memcmp(op->identity.id, fsm->identity.id, CLUSTER_ID_LEN) == 0) {
@@ -132,9 +133,9 @@ void fsm_apply_recover(struct fsm *fsm, const struct op *op, struct result *out_
     extend_survivors(fsm);
 }
 
-/* Nodes that a recovery left behind kept serving until they met this cluster and stopped. The
- * leases that they granted meanwhile are lost, so grace periods restart now, and tokens continue
- * above theirs. */
+/* Applies the report that nodes which were left out of a recovery from a lost quorum kept serving
+ * until they met this cluster and stopped. The leases that they granted meanwhile are lost, so
+ * grace periods restart now, and tokens continue above theirs. */
 void fsm_apply_loss(struct fsm *fsm, const struct op *op)
 {
     fsm->token = max_u64(fsm->token, op->token_floor);
@@ -172,8 +173,8 @@ static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome)
     return ended;
 }
 
-/* Sets the cluster's identity, raises the token counter to the floor, and restarts all grace
- * periods. */
+/* Sets the cluster's identity, raises the token counter to at least op->token_floor, and restarts
+ * all grace periods. */
 static void start_generation(struct fsm *fsm, const struct op *op)
 {
     fsm_set_identity(fsm, &op->identity);
@@ -181,8 +182,8 @@ static void start_generation(struct fsm *fsm, const struct op *op)
     fsm->lost_ms = fsm->clock_ms;
 }
 
-/* Gives every lease a full TTL from now. This does not count as a write, so a settle can still
- * revoke the lease. */
+/* Gives every lease a full TTL from now. This does not count as a write, so a grant whose reply did
+ * not reach the caller can still be revoked. */
 static void extend_survivors(struct fsm *fsm)
 {
     for (struct tree_node *node = tree_first(&fsm->table.namespaces); node != NULL;

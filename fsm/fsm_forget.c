@@ -65,8 +65,8 @@ uint64_t fsm_next_due_ms(const struct fsm *fsm)
     return next_ms;
 }
 
-/* Removes each kind of record in a batch of `removal_slice`, so that applying an entry takes
- * bounded time even if many expire together. */
+/* Removes each kind of record in a batch whose size is the setting `removal_slice`, so that
+ * applying an entry takes bounded time even if many expire together. */
 void fsm_sweep(struct fsm *fsm)
 {
     sweep_leases(fsm);
@@ -88,8 +88,9 @@ struct forgotten fsm_forgotten(const struct fsm *fsm)
     return forgotten;
 }
 
-/* The cached value stays valid until the cutoff moves: removing one of these records raises the
- * table's own high-water marks, and an end that is already past the cutoff is never stored. */
+/* Caches the latest end time and largest token of the records that are past their retention but
+ * still stored. The cache stays valid until the retention cutoff moves: removing such a record
+ * raises the table's own maxima, and an end that is already past the cutoff is never stored. */
 void fsm_forgotten_refresh(struct fsm *fsm)
 {
     if (anything_waits(fsm) && fsm->waiting_before_ms != fsm->forgotten_before_ms) {
@@ -117,8 +118,8 @@ struct origin *fsm_find_live_origin(struct fsm *fsm, uint64_t number)
     return origin;
 }
 
-/* Removes a batch of leases covered by marks, oldest mark first, and then a batch of expired leases
- * in the order (expiry, namespace, key). */
+/* Removes a batch of leases that a purge or release_all has ended, oldest operation first, and then
+ * a batch of expired leases in the order (expiry, namespace, key). */
 static void sweep_leases(struct fsm *fsm)
 {
     uint64_t slice = fsm->settings.removal_slice;
@@ -135,8 +136,9 @@ static void sweep_leases(struct fsm *fsm)
     }
 }
 
-/* Removes tombstones that are too old or too many, and departures that are too many. Old departures
- * go with their owner, in sweep_owners. */
+/* Removes a batch of tombstones (records of ended leases) that are too old or too many, and a batch
+ * of departures (an owner's records of lost leases) that are too many. Old departures are removed
+ * with their owner, in sweep_owners. */
 static void sweep_tombstones(struct fsm *fsm)
 {
     const struct settings *settings = &fsm->settings;
@@ -155,9 +157,9 @@ static void sweep_tombstones(struct fsm *fsm)
     }
 }
 
-/* Removes idle owners that are past the retention. Their departures count towards the batch, as
- * outcomes do in sweep_origins. Clients can notice an owner that awaits removal, but harmlessly:
- * "list again" may come later than it could, never too late. */
+/* Removes a batch of owners that have had no lease for longer than the retention. Each of their
+ * records of lost leases counts towards the batch size. An owner that awaits removal does no harm:
+ * renew_all may tell a client to list its leases again later than it could, but never too late. */
 static void sweep_owners(struct fsm *fsm)
 {
     for (uint64_t removed = 0; removed < fsm->settings.removal_slice; removed++) {
@@ -185,8 +187,8 @@ static void sweep_origins(struct fsm *fsm)
 }
 
 /* Forgets purges that are older than the longest allowed grace period. Their time goes into the
- * table's high-water mark, which applies to keys without a tombstone, in case longer grace periods
- * are allowed later. */
+ * table's latest forgotten end, from which a key with no recorded end counts as unowned, in case
+ * longer grace periods are allowed later. */
 static void sweep_floors(struct fsm *fsm)
 {
     for (uint64_t i = 0; i < fsm->settings.removal_slice; i++) {
@@ -206,8 +208,8 @@ static bool silent_for_too_long(const struct fsm *fsm, const struct origin *orig
     return origin->seen_ms < fsm->silent_before_ms;
 }
 
-/* Returns true if a tombstone or purge is past the retention but still stored, or if a stored dead
- * lease ended that long ago. */
+/* Returns true if something past the retention awaits removal: the record of an ended lease
+ * (tombstone) or of a purge, or a lease that ended that long ago. */
 static bool anything_waits(const struct fsm *fsm)
 {
     const struct mark *mark = marks_first(&fsm->marks);

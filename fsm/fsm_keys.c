@@ -30,8 +30,8 @@ enum row {
 };
 
 enum action {
-    ACTION_BEGIN,       /* GRANTED: the key has no lease yet */
-    ACTION_REGRANT,     /* GRANTED: the key already has a lease */
+    ACTION_BEGIN,       /* create a lease for a free key, and answer GRANTED */
+    ACTION_REGRANT,     /* grant the key's existing lease to the caller, and answer GRANTED */
     ACTION_REESTABLISH, /* REESTABLISHED: create a lapsed lease again */
     ACTION_EXTEND,      /* RENEWED: extend the caller's lease */
     ACTION_RELEASE,     /* RELEASED: end the caller's lease */
@@ -42,7 +42,8 @@ enum action {
     ACTION_NOT_OWNER,
 };
 
-/*  absent                own/self         own/peer          del/self         del/peer */
+/* The action for each operation (row) and state of the key. The columns are: no lease; the caller's
+ * lease; another owner's lease; the caller's teardown marker; another owner's teardown marker. */
 static const enum action decisions[ROW_COUNT][KEY_STATE_COUNT] = {
     [ROW_TAKE] = {ACTION_BEGIN, ACTION_REGRANT, ACTION_REGRANT, ACTION_TEARDOWN, ACTION_TEARDOWN},
     [ROW_CLAIM] = {ACTION_BEGIN, ACTION_REGRANT, ACTION_HELD, ACTION_TEARDOWN, ACTION_HELD},
@@ -60,7 +61,7 @@ struct attempt {
     struct fsm *fsm;
     const struct op *op;
     enum row row;
-    struct lease_namespace *ns; /* NULL if the namespace does not exist yet */
+    struct lease_namespace *ns; /* the command's namespace; NULL if it does not exist yet */
     const struct owner *owner;  /* the calling owner; NULL if it has no record yet */
     const struct key_item *item;
     const uint64_t *hash; /* hash of the current key; NULL if not computed yet */
@@ -115,8 +116,8 @@ void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_res
     out_result->outcome_count = op->key_count;
 }
 
-/* Returns true if this renew with `add` would otherwise succeed, but leave the lease more than
- * TTL_MS_MAX. */
+/* Returns true if this renew, which adds its TTL to the expiry, would otherwise succeed but leave
+ * the lease with more than TTL_MS_MAX to live. */
 static bool adds_too_much(struct fsm *fsm, const struct op *op)
 {
     const struct key_item *item = &op->keys[0];
@@ -217,9 +218,10 @@ static bool is_refused(struct attempt *attempt, enum action action)
     return true;
 }
 
-/* Returns true, with the outcome filled in, if the `if_token` guard fails. A lease that the caller
- * holds, in either state, must have that token. If the lease has ended, a claim with destroy must
- * not create a new one, and a re-establishment may only if tombstone_forbids() allows it. */
+/* Returns true, with the outcome filled in, if the caller's `if_token` (the token that it expects
+ * the lease to have) refuses the operation. A lease or teardown marker that the caller holds must
+ * have that token. If the key has no lease, a claim with destroy is refused, and so is a
+ * re-establishment that tombstone_forbids(). */
 static bool guard_refuses(struct attempt *attempt)
 {
     switch (attempt->key_state) {
@@ -243,10 +245,10 @@ static bool guard_refuses(struct attempt *attempt)
     return true;
 }
 
-/* Returns true if the lease with `if_token` must not be re-established: since that grant the key
- * was released, torn down by the caller or held by another owner, or such an event may have been
- * forgotten. The tombstone of an older lease forbids nothing, since it shows that the state
- * predates the caller's grant. */
+/* Returns true if a renew must not re-create the ended lease whose token the caller gave: since
+ * that grant the key was released, torn down by the caller or held by another owner, or such an
+ * event may have been forgotten. The record (tombstone) of an older lease forbids nothing, since it
+ * shows that the state predates the caller's grant. */
 static bool tombstone_forbids(const struct attempt *attempt)
 {
     uint64_t if_token = attempt->item->if_token;
@@ -313,8 +315,8 @@ static bool limit_refuses(struct attempt *attempt)
     return false;
 }
 
-/* Removes one dead lease from `ns`, or from any namespace if `ns` is NULL, because dead leases must
- * not count against a limit. Returns false if there is none. */
+/* Removes one lease that has ended but is still stored, from `ns`, or from any namespace if `ns` is
+ * NULL, because such leases must not count against a limit. Returns false if there is none. */
 static bool make_room(struct fsm *fsm, struct lease_namespace *ns)
 {
     struct lease *lease = ns == NULL ? marks_first_lease(&fsm->marks) : namespace_first_marked(ns);
@@ -374,8 +376,8 @@ static void carry_out(struct attempt *attempt, enum action action)
     outcome->expiry_ms = lease_expiry_ms(lease);
 }
 
-/* Renews a lease. With `add`, the stored TTL becomes the time that the lease has left, which is
- * what a recovery would give it again. */
+/* Renews a lease. If the operation adds its TTL to the expiry (op->add), the stored TTL becomes the
+ * time that the lease then has left, which is what a recovery would give it again. */
 static void extend(struct fsm *fsm, struct lease *lease, const struct op *op)
 {
     uint64_t expiry_ms = fsm_after_ms(op->add ? lease_expiry_ms(lease) : fsm->clock_ms, op->ttl_ms);
@@ -406,8 +408,9 @@ static struct holder holder_of(const struct fsm *fsm, const struct lease *lease)
     };
 }
 
-/* A key that the caller did not hold before is remembered with the command, for settling. A grant
- * that is not revocable is left out, so that no settle finds anything to take back. */
+/* Fills in the outcome of a successful grant. A key that the caller did not hold before is stored
+ * with the command's result, so that the grant can be revoked if the reply is lost. A grant that is
+ * not revocable is not stored. */
 static void answer_granted(struct attempt *attempt, const struct lease *lease, bool held_before)
 {
     struct fsm *fsm = attempt->fsm;

@@ -167,8 +167,9 @@ uint64_t fsm_draw_token(struct fsm *fsm)
     return ++fsm->token;
 }
 
-/* Records that the lease leaves its owner's set. The departures of all owners together are limited
- * by tombstones_max, so that many short-lived owners cannot fill the memory. */
+/* Records that the owner has lost the lease, for renew_all to report. These records (departures) of
+ * all owners together are limited by the setting tombstones_max, so that many short-lived owners
+ * cannot fill the memory. */
 static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason reason)
 {
     if (fsm_lease_traceless(fsm, lease)) {
@@ -190,8 +191,9 @@ static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason r
     }
 }
 
-/* Stores the tombstone of a lease. If the lease is removed so late that its end is already past the
- * retention, only raises the high-water marks. */
+/* Stores the record of how a lease ended (its tombstone). If the lease is removed so late that its
+ * end is already past the retention, only raises the latest end time and largest token of the
+ * forgotten records. */
 static void remember(struct fsm *fsm, struct lease *lease, const struct tombstone_end *end)
 {
     struct lease_table *table = &fsm->table;

@@ -19,8 +19,8 @@ struct listing {
 
 /* Counts the expired leases that are still stored and match an owner and a state. */
 struct due_count {
-    const struct owner *owner; /* NULL: any owner */
-    enum lease_state state;    /* 0: either state */
+    const struct owner *owner; /* count only this owner's leases; NULL: any owner */
+    enum lease_state state;    /* count only leases in this state; 0: any state */
     uint64_t count;
 };
 
@@ -162,8 +162,9 @@ void fsm_query_list(const struct fsm *fsm, const struct fsm_filter *filter, uint
     }
 }
 
-/* Usually takes the count from the counters, and subtracts the dead leases that are still stored.
- * It has to scan if the filter restricts keys, or names an owner while the namespace has marks. */
+/* Usually takes the count from the stored counters, and subtracts the leases that have ended but
+ * are still stored. It has to scan if the filter restricts keys, or names an owner while leases of
+ * a purge or release_all await removal in the namespace. */
 uint64_t fsm_query_count(const struct fsm *fsm, const struct fsm_filter *filter, uint64_t now_ms)
 {
     const struct lease_namespace *ns = namespace_of(fsm, filter->ns);
@@ -239,8 +240,8 @@ static struct lease_view view_of(const struct lease *lease)
     };
 }
 
-/* Returns true if the lease matches the filter's state, prefix and `after`. Ignores the filter's
- * owner. */
+/* Returns true if the lease matches the filter's state and key prefix, and its key is greater than
+ * the filter's `after`. Ignores the filter's owner. */
 static bool filter_passes(const struct fsm_filter *filter, const struct lease *lease)
 {
     return (filter->state == 0 || filter->state == lease->state) &&
@@ -258,7 +259,7 @@ static bool find_owner(const struct lease_namespace *ns, const struct fsm_filter
 }
 
 /* Counts the stored leases in `state` (0: either) of one owner, or of the namespace if `owner` is
- * NULL. Includes dead leases. */
+ * NULL. Includes leases that have ended but await removal. */
 static uint64_t held(const struct lease_namespace *ns, const struct owner *owner,
                      enum lease_state state)
 {
@@ -267,8 +268,9 @@ static uint64_t held(const struct lease_namespace *ns, const struct owner *owner
     return (state == LEASE_STATE_DEL ? 0 : own) + (state == LEASE_STATE_OWN ? 0 : del);
 }
 
-/* Counts the leases in `state` (0: either) that no mark covers, including expired ones. Only a
- * purge covers `del` leases, so during a purge this scans the leases granted after it. */
+/* Counts the leases in `state` (0: any) that no purge or release_all has ended, including expired
+ * ones. The stored count of ended leases does not tell the states apart, so while a purge's leases
+ * await removal this scans the leases granted after it. */
 static uint64_t unmarked(const struct lease_namespace *ns, enum lease_state state)
 {
     uint64_t all = ns->leases.count - ns->marked;
@@ -384,8 +386,9 @@ static size_t collect_one(const struct lease *lease, const struct fsm_filter *fi
     return 1;
 }
 
-/* Collects the matches from one of an owner's lists. Like collect_unpurged, it walks backwards and
- * stops at the first marked lease, because marks cover a prefix of the list. */
+/* Collects the matches from one of an owner's lists of leases, and returns their number. Walks
+ * backwards, and stops at the first lease that a purge or release_all has ended, because such
+ * leases form a prefix of the list. */
 static size_t collect_list(const struct list *head, const struct fsm_filter *filter,
                            uint64_t now_ms, const struct lease **out_leases)
 {

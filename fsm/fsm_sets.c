@@ -10,8 +10,9 @@ static void name_departures(struct fsm *fsm, const struct owner *owner, const st
 static uint64_t count_alive(const struct fsm *fsm, const struct lease_namespace *ns);
 static bool on_due(void *ctx, struct expiry_node *node);
 
-/* Ends the owner's dead leases first, so that the set version and the departures depend on the
- * clock and not on how far the sweep has come. */
+/* Renews all leases of an owner, and reports those that it has lost. First removes the owner's
+ * leases that have already ended, so that the report depends on the clock and not on how far the
+ * batched removal has come. */
 void fsm_apply_renew_all(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     struct lease_namespace *ns = namespace_find(&fsm->table, op->ns);
@@ -91,8 +92,8 @@ void fsm_apply_purge(struct fsm *fsm, const struct op *op, struct result *out_re
     namespace_set_purged(&fsm->table, ns, fsm->clock_ms);
 }
 
-/* Renews all `own` leases of the owner. If they are a large part of the namespace, rebuilds the
- * expiry queue once, in linear time, instead of moving each lease. */
+/* Renews all leases of the owner except its teardown markers. If they are a large part of the
+ * namespace, rebuilds the expiry queue once, in linear time, instead of moving each lease. */
 static void extend_all(struct fsm *fsm, struct owner *owner, uint64_t ttl_ms)
 {
     uint64_t expiry_ms = fsm_after_ms(fsm->clock_ms, ttl_ms);
@@ -110,8 +111,9 @@ static void extend_all(struct fsm *fsm, struct owner *owner, uint64_t ttl_ms)
     }
 }
 
-/* Puts the departures since the caller's set version into the result, or sets `list_again` if they
- * are not known. A version above the current one comes from a state that was lost. */
+/* Puts into the result the leases that the owner has lost since the version of its set of leases
+ * that the caller gave. If they are not known, tells the caller to list its leases again. A version
+ * above the current one comes from a state that was lost. */
 static void name_departures(struct fsm *fsm, const struct owner *owner, const struct op *op,
                             struct result *out_result)
 {
@@ -141,7 +143,8 @@ static void name_departures(struct fsm *fsm, const struct owner *owner, const st
     out_result->departures = fsm->departures;
 }
 
-/* Counts the namespace's leases that have neither expired nor been ended by a mark. */
+/* Counts the namespace's leases that have neither expired nor been ended by a purge or
+ * release_all. */
 static uint64_t count_alive(const struct fsm *fsm, const struct lease_namespace *ns)
 {
     uint64_t due = 0;

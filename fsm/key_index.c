@@ -16,9 +16,10 @@
 #include "fsm/base/check.h"
 
 #define BUCKETS_MIN     8u    /* buckets allocated by the first insertion: one cache line */
-#define SEGMENT_BUCKETS 4096u /* a power of two; 32 KiB */
+#define SEGMENT_BUCKETS 4096u /* buckets per allocated block: a power of two; 32 KiB */
 #define SEGMENTS_FIRST  4u
-/* buckets prefetched at once: about as many misses as a core can overlap */
+/* How many buckets key_index_fill prefetches at once: about as many cache misses as a core can
+ * overlap. */
 #define FILL_AHEAD     16u
 #define CACHE_LINE_LEN 64u
 

@@ -7,7 +7,8 @@
 
 #include "fsm/base/alloc.h"
 
-#define RUN_COUNT_MAX 64u /* the pointers of a run fill eight cache lines */
+/* Most elements in a run (a block of consecutive elements): its pointers fill eight cache lines. */
+#define RUN_COUNT_MAX 64u
 
 /* A walk prefetches AHEAD_COUNT elements ahead, and AHEAD_LINES cache lines of each, which covers a
  * lease with a key of 40 bytes. */
@@ -16,8 +17,8 @@
 #define CACHE_LINE_LEN 64u
 
 struct run {
-    struct tree_node node; /* in key_order.bounds */
-    struct list link;      /* in key_order.runs */
+    struct tree_node node; /* entry in the tree of these blocks, by lowest allowed key */
+    struct list link;      /* link in the list of these blocks, in key order */
     size_t count;
     void *elements[RUN_COUNT_MAX];
     uint8_t bound[];
@@ -74,7 +75,8 @@ void key_order_insert(struct key_order *order, void *element)
     run->count++;
 }
 
-/* Within its run the element is found by address, which avoids reading the other elements' keys. */
+/* Within its run (block of consecutive elements) the element is found by address, which avoids
+ * reading the other elements' keys. */
 void key_order_remove(struct key_order *order, const void *element)
 {
     CHECK(order->count > 0);
@@ -158,14 +160,15 @@ bool key_order_consistent(const struct key_order *order)
     return node == NULL && count == order->count;
 }
 
-/* Returns the run that contains `link`, or NULL if `link` is the head of the list. */
+/* Returns the run (block of elements) that embeds `link`, or NULL if `link` is the head of the
+ * list. */
 static struct run *run_at(const struct key_order *order, struct list *link)
 {
     return link == &order->runs ? NULL : CONTAINER_OF(link, struct run, link);
 }
 
-/* Returns the run in which the key belongs: the last one whose bound is not greater than the
- * key. */
+/* Returns the run (block of consecutive elements) in which the key belongs: the last one whose
+ * lower bound is not greater than the key. */
 static struct run *run_of(const struct key_order *order, struct slice key)
 {
     struct tree_node *node = tree_find_after(&order->bounds, key);
@@ -175,7 +178,8 @@ static struct run *run_of(const struct key_order *order, struct slice key)
     return CONTAINER_OF(next->prev, struct run, link);
 }
 
-/* Returns the index of the run's first element whose key is at least `key`. */
+/* Returns the index of the first element in the run (a sorted block) whose key is at least
+ * `key`. */
 static size_t run_search(const struct key_order *order, const struct run *run, struct slice key)
 {
     size_t low = 0;
@@ -193,7 +197,8 @@ static size_t run_search(const struct key_order *order, const struct run *run, s
     return low;
 }
 
-/* Creates an empty run, and links it after `before`. */
+/* Creates an empty run (block of elements) for the keys from `bound` up, and links it after
+ * `before`. */
 static struct run *run_create(struct key_order *order, struct list *before, struct slice bound)
 {
     struct run *run = xmalloc(sizeof *run + bound.len);
@@ -217,8 +222,9 @@ static void run_destroy(struct key_order *order, struct run *run)
     free(run);
 }
 
-/* Appends an element whose key is the largest. Starts a new run instead of splitting, so that
- * ascending insertions, as from a snapshot, leave every run full. */
+/* Appends an element whose key is the largest. If the last run (block of elements) is full, starts
+ * a new one instead of splitting it, so that ascending insertions, as from a snapshot, leave every
+ * run full. */
 static void run_append(struct key_order *order, struct run *last, void *element)
 {
     if (last == NULL) {
@@ -238,8 +244,8 @@ static void run_move_tail(struct run *from, size_t idx, struct run *to)
     from->count = idx;
 }
 
-/* Merges two adjacent runs if one is empty or together they fill at most half a run. Returns true
- * if it did. Either may be NULL. */
+/* Merges two adjacent runs (blocks of elements) if one is empty or together they fill at most half
+ * a run. Returns true if it did. Either may be NULL. */
 static bool runs_join(struct key_order *order, struct run *left, struct run *right)
 {
     if (left == NULL || right == NULL ||

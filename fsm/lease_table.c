@@ -11,7 +11,8 @@
 #include "fsm/owner_index.h"
 
 struct attachment {
-    /* moved here from the lease, which stores this struct's address instead */
+    /* The cached hash of the lease's fields that a renewal does not change. It is kept here because
+     * the lease uses its own slot for this struct's address. */
     uint64_t digest_fixed;
     bool has_meta;
     bool has_identity;
@@ -513,7 +514,8 @@ static size_t namespace_index_len(const struct lease_namespace *ns)
     return ns->leases.memory_len + key_index_memory(&ns->keys);
 }
 
-/* Updates the namespace's position in `table->due`, after its earliest expiry may have changed. */
+/* Updates the namespace's position in the table's queue of namespaces by expiry, after its earliest
+ * expiry may have changed. */
 static void namespace_due_changed(struct lease_table *table, struct lease_namespace *ns)
 {
     uint64_t first_ms = expiry_first_ms(&ns->due);
@@ -601,8 +603,8 @@ static size_t attachment_len(const struct lease *lease)
                : 0;
 }
 
-/* Stores the TTL and the write position, and adds the lease's hash to the table's digest. The
- * caller must update the expiry queue, which holds the expiry itself. */
+/* Stores the TTL and the log position of this write, and adds the lease's hash to the table's
+ * digest. The caller must update the expiry queue, which holds the expiry itself. */
 static void write_extension(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
                             uint64_t expiry_ms, struct position written)
 {

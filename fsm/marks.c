@@ -50,8 +50,8 @@ void marks_set(struct marks *marks, const struct mark_scope *scope)
     marks->digest += mark_digest(mark);
 }
 
-/* Marks are set in token order, so if both a purge and a release_all cover the lease, the one with
- * the smaller token ended it. */
+/* Each purge or release_all draws a new token for its mark, so if both cover the lease, the one
+ * with the smaller token came first and ended it. */
 struct mark *mark_of(const struct lease *lease)
 {
     struct mark *purge = NULL;
@@ -96,7 +96,8 @@ struct lease *namespace_first_marked(const struct lease_namespace *ns)
     return link == NULL ? NULL : first_lease(CONTAINER_OF(link, struct mark, namespace_link));
 }
 
-/* `remaining` is not hashed, because it can be derived from the leases. */
+/* Hashes a mark (a pending purge or release_all). Its count of remaining leases is left out,
+ * because that can be derived from the leases. */
 uint64_t mark_digest(const struct mark *mark)
 {
     uint64_t digest = digest_slice(DIGEST_SEED_MARK, namespace_name(mark->ns));
@@ -106,8 +107,9 @@ uint64_t mark_digest(const struct mark *mark)
     return digest_numbers(digest, numbers, sizeof numbers / sizeof numbers[0]);
 }
 
-/* Returns the first lease in the mark's scope. The lists are in token order, so leases granted
- * before the mark come first. */
+/* Returns the first lease of the namespace or owner to which the mark (a pending purge or
+ * release_all) applies. The lists are in token order, so leases granted before the mark come
+ * first. */
 static struct lease *first_lease(const struct mark *mark)
 {
     bool purge = mark->owner == NULL;
@@ -129,7 +131,7 @@ static struct mark *first_reaching(const struct list *head, bool of_owner, uint6
     return NULL;
 }
 
-/* Returns the namespace's latest purge mark, or NULL if it has none. */
+/* Returns the namespace's latest purge whose leases await removal, or NULL if it has none. */
 static struct mark *last_of_namespace(const struct lease_namespace *ns)
 {
     for (struct list *link = ns->marks.prev; link != &ns->marks; link = link->prev) {
@@ -141,8 +143,9 @@ static struct mark *last_of_namespace(const struct lease_namespace *ns)
     return NULL;
 }
 
-/* Frees a mark, and recomputes `purge_upto` or `mark_upto` from the remaining marks, so that a
- * replica that loads a snapshot gets the same values. */
+/* Frees a mark (a pending purge or release_all). Recomputes from the remaining marks the token up
+ * to which the namespace's or owner's leases count as ended, so that a replica that loads a
+ * snapshot gets the same value. */
 static void mark_free(struct marks *marks, struct mark *mark)
 {
     struct lease_namespace *ns = mark->ns;

@@ -10,7 +10,8 @@
     (OP_FIELD_CLUSTER_ID | OP_FIELD_GENERATION | OP_FIELD_GENERATION_RANDOM | OP_FIELD_TOKEN_FLOOR)
 #define INVITE (OP_FIELD_INVITE | OP_FIELD_NOW_S)
 
-/* Name, format, numbered, who may forward it, result, fields. */
+/* The properties of each operation. The columns are: name, oldest format version, whether its
+ * commands have sequence numbers, which nodes may forward it, layout of the result, fields. */
 const struct op_spec op_specs[OP_KIND_LAST + 1] = {
     [OP_KIND_TAKE] = {"take", 1, true, OP_FORWARDER_ANY, OP_RESULT_OUTCOMES,
                       FIELDS(TIMED | OP_FIELD_KEY | OP_FIELD_KEY_META | OP_FIELD_KEY_IDENTITY)},

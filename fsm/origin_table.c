@@ -10,8 +10,11 @@
 #include "fsm/base/bytes.h"
 #include "fsm/digest.h"
 
-#define OUTCOMES_CAP_FIRST 16u /* initial size of the ring; every size is a power of two */
-#define GRANT_HEAD_LEN     10u /* bytes before a grant's key: token (8), key length (2) */
+/* Initial capacity of a session's ring buffer of stored results. Every capacity is a power of
+ * two. */
+#define OUTCOMES_CAP_FIRST 16u
+/* Bytes before the key in an encoded grant: token (8), key length (2). */
+#define GRANT_HEAD_LEN 10u
 
 static void key_encode(uint64_t number, uint8_t out_key[ORIGIN_KEY_LEN]);
 static void set_at(struct origin *origin, size_t idx, struct origin_outcome *outcome);
@@ -219,7 +222,8 @@ uint64_t origin_outcome_digest(const struct origin *origin, const struct origin_
     return digest_numbers(digest, numbers, sizeof numbers / sizeof numbers[0]);
 }
 
-/* Encodes an origin's number as a big-endian tree key, so that keys sort as the numbers do. */
+/* Encodes the number of an origin (a node's session) as a big-endian tree key, so that keys sort as
+ * the numbers do. */
 static void key_encode(uint64_t number, uint8_t out_key[ORIGIN_KEY_LEN])
 {
     for (unsigned i = 0; i < ORIGIN_KEY_LEN; i++) {
@@ -232,7 +236,8 @@ static void set_at(struct origin *origin, size_t idx, struct origin_outcome *out
     origin->outcomes[(origin->first + idx) & (origin->cap - 1)] = outcome;
 }
 
-/* Returns the index of the first outcome whose sequence number is at least `sequence`. */
+/* Returns the index of the session's first stored result whose sequence number is at least
+ * `sequence`. */
 static size_t find_place(const struct origin *origin, uint64_t sequence)
 {
     size_t low = 0;
@@ -251,7 +256,7 @@ static size_t find_place(const struct origin *origin, uint64_t sequence)
     return low;
 }
 
-/* Grows the origin's ring, if necessary, to hold one more outcome. */
+/* Grows the ring buffer of an origin (a node's session), if necessary, to hold one more result. */
 static void make_room(struct origin *origin)
 {
     if (origin->count < origin->cap) {

@@ -21,7 +21,9 @@
 #include "fsm/base/mp_codec.h"
 #include "fsm/operations.h"
 
-#define HEAD_FIELDS      5u /* status kind index place clock */
+/* Number of fields that begin every encoded result: status, kind of operation, log index, place in
+ * the entry, and cluster clock. */
+#define HEAD_FIELDS      5u
 #define HOLDER_FIELDS    4u
 #define DEPARTURE_FIELDS 3u
 
@@ -50,9 +52,10 @@ static const enum status wire_statuses[] = {
 #define WIRE_STATUS_COUNT (sizeof wire_statuses / sizeof wire_statuses[0])
 
 struct result_decoder {
-    struct outcome *outcomes; /* owned */
+    struct outcome *outcomes; /* owned array: the outcome for each key of the last decoded result */
     size_t outcome_cap;
-    struct departure *departures; /* owned */
+    /* Owned array: the lost leases that the last decoded renew_all result reports. */
+    struct departure *departures;
     size_t departure_cap;
 };
 

@@ -18,26 +18,33 @@
 #define RECORD_LEN_MAX 160u
 #define HEAD_LEN_MAX   512u
 
-/* A skipped record counts as this many bytes of a step's budget, since it takes about as long. */
+/* A record that is skipped, because it is newer than the snapshot, counts as this many bytes
+ * towards the length of one snapshot_writer_step, since it takes about as long. */
 #define ABSENT_LEN 64u
 
-/* Size of the cache of owner numbers. With more owners, most lookups need a binary search. */
+/* Slots in the cache that maps an owner's hash to its record number in the snapshot. With more
+ * owners, most lookups need a binary search. */
 #define OWNER_HINTS 1024u
 
 struct snapshot_writer {
     struct buf *out;
-    size_t start;  /* offset of the snapshot in `out` */
-    size_t summed; /* offset in `out` up to which `crc` covers the body */
+    size_t start;  /* offset in the output buffer at which the snapshot starts */
+    size_t summed; /* offset in the output up to which the body is checksummed */
     uint32_t crc;
     uint32_t format;
-    struct snapshot_rows *rows; /* owned */
-    struct buf tail;            /* the encoded sections that follow the rows */
-    /* Owned array: the number of each namespace's first owner, and finally the count of all
-     * owners. */
+    /* Owned iterator over the owners, leases and other records, as they were when the snapshot
+     * began. */
+    struct snapshot_rows *rows;
+    /* The snapshot's last sections, encoded at the start and appended after all other records. */
+    struct buf tail;
+    /* Owned array: for each namespace, the record number of its first owner in the snapshot; and
+     * finally the count of all owners. */
     size_t *first_owners;
-    size_t *owner_offsets; /* owned array: offset in `out` of each owner's name */
+    size_t *owner_offsets; /* owned array: offset of each owner's name in the output */
     size_t owner_count;
-    size_t owner_hints[OWNER_HINTS]; /* cache: the owner number last found for each hash */
+    /* Cache, indexed by an owner's hash: the record number of the owner last found with that
+     * hash. */
+    size_t owner_hints[OWNER_HINTS];
 };
 
 static void write_row(struct snapshot_writer *writer, const struct row *row);
@@ -119,8 +126,9 @@ bool snapshot_writer_step(struct snapshot_writer *writer, size_t len)
     return !more;
 }
 
-/* The strings take what memory_len counts beyond the fixed structs. Records that refer to an owner
- * or a namespace store its number, not its name. */
+/* Estimates the bytes of all keys, names and other strings as the state's memory use minus its
+ * fixed-size structs. Records that refer to an owner or a namespace store its number, not its
+ * name. */
 size_t snapshot_len_estimate(const struct fsm *fsm)
 {
     uint64_t records = fsm->table.namespaces.count + fsm->owners.owner_count +

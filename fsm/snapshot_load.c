@@ -18,7 +18,7 @@
 #define COUNTER_MAX (1ull << 63)
 
 /* How many leases link_leases prefetches ahead, since token order differs from memory order. */
-#define LINK_AHEAD 16u /* about as many cache misses as a core can overlap */
+#define LINK_AHEAD 16u /* about as many leases as a core can prefetch at once */
 
 /* A loaded lease with a copy of its token, so that sorting by token does not read the leases. */
 struct loaded_lease {
@@ -27,15 +27,18 @@ struct loaded_lease {
 };
 
 struct loader {
-    struct fsm *fsm; /* owned until loading succeeds */
+    struct fsm *fsm; /* the state being loaded; owned until loading succeeds */
     struct mp_reader reader;
-    struct result_decoder *decoder; /* owned */
+    struct result_decoder *decoder; /* owned; decodes the stored results, to validate them */
     uint64_t counts[SNAPSHOT_SECTION_COUNT];
-    struct lease_namespace **namespaces; /* owned array, by record number */
-    struct owner **owners;               /* owned array, by record number */
-    struct loaded_lease *leases;         /* owned array, later sorted by token */
-    struct origin **origins;             /* owned array, later sorted by last activity */
-    const char *why;                     /* the first error found, or NULL */
+    /* Owned array of the loaded namespaces, in snapshot order. */
+    struct lease_namespace **namespaces;
+    struct owner **owners; /* owned array of the loaded owners, in snapshot order */
+    /* Owned array of the loaded leases, later sorted by token. */
+    struct loaded_lease *leases;
+    /* Owned array of the loaded origins (nodes' sessions), later sorted by last activity. */
+    struct origin **origins;
+    const char *why; /* the first error found, or NULL */
 };
 
 /* Reads the fields of one record. `number` is its index in the section, from 0. */
@@ -215,9 +218,9 @@ static void load_body(struct loader *loader)
     }
 }
 
-/* Empties the `loose` lists without freeing anything: each owner and namespace was put there while
- * it was still empty. One that is still empty makes the snapshot invalid, which the invariants
- * report. */
+/* Empties the lists of owners and namespaces that may be empty, without freeing anything: the
+ * loader created each one empty, which put it there. One that is still empty makes the snapshot
+ * invalid, which the invariants report. */
 static void clear_loose_lists(struct fsm *fsm)
 {
     while (list_pop(&fsm->table.loose) != NULL) {
@@ -582,7 +585,8 @@ static void link_leases(struct loader *loader)
     }
 }
 
-/* Counts the leases that a new mark with this scope covers and no earlier mark does. */
+/* Counts the leases that a purge (`owner` NULL) or release_all with the token `upto` ends, and that
+ * no earlier one has ended. */
 static uint64_t count_covered(const struct lease_namespace *ns, const struct owner *owner,
                               uint64_t upto)
 {

@@ -12,24 +12,27 @@
 #include "fsm/base/mp_codec.h"
 
 #define TOKEN_KEY_LEN 8u
-/* a record comes from one command, so it fits an entry */
+/* Limit of one record's encoded fields, in bytes. A record comes from one command, so it fits a log
+ * entry. */
 #define FIELDS_LEN_MAX ((size_t)ENTRY_LEN_MAX)
 
 /* A copy of a record as it was when the snapshot began. */
 struct copy {
-    struct tree_node node; /* in range.copies */
+    struct tree_node node; /* entry in the tree of saved copies, by the record's sort key */
     struct row row;
     uint64_t digest;
-    uint8_t bytes[]; /* key, owner, fields */
+    uint8_t bytes[]; /* the record's sort key, owner name and encoded fields, concatenated */
 };
 
 /* A sorted sequence of records of one kind, such as the leases of one namespace. */
 struct range {
-    struct tree copies; /* copies of changed records that the walk has not reached, by key */
-    uint64_t left;      /* rows still to be returned, not counting absent ones */
+    /* Saved copies, by key, of records that changed before the snapshot reached them. */
+    struct tree copies;
+    uint64_t left; /* records of the snapshot that this range has yet to return */
 };
 
-/* The ranges and the observer of one namespace that existed when the snapshot began. */
+/* The iteration state for one namespace that existed when the snapshot began: its owners, leases
+ * and tombstones still to be returned, and the observer that copies them before they change. */
 struct part {
     struct namespace_observer observer;
     struct snapshot_rows *rows;
@@ -39,25 +42,35 @@ struct part {
 };
 
 struct snapshot_rows {
-    struct part *parts; /* owned, in the order of names */
+    struct part *parts; /* owned array: the iteration state of each namespace, by name */
     size_t part_count;
     struct range departures;
     struct range marks;
 
-    /* The current position of the walk. */
+    /* The kind of record that the iteration is returning now. It and the following fields make up
+     * the iteration's position. */
     enum record_kind kind;
     size_t part_idx;
-    struct buf last_key; /* key of the last row returned; empty at the start of a range */
-    bool placed;         /* true while `live` and `walk` are valid */
-    const void *live;    /* the first live record after last_key, or NULL */
+    /* Sort key of the last record returned; empty when a new namespace or kind of record begins. */
+    struct buf last_key;
+    /* True while the cached position in the table (`live` and `walk`) is valid. After a change, it
+     * is looked up again from the last key. */
+    bool placed;
+    /* The next record in the current table after the last key returned, or NULL. */
+    const void *live;
     struct key_order_walk walk;
-    const struct departed *departed; /* the next live departure to return, or NULL */
+    /* The next record of a lost lease to return from the current state, or NULL. */
+    const struct departed *departed;
     const struct list *departures_head;
     uint64_t token; /* the token counter when the snapshot began */
 
-    struct copy *spent; /* owned: the copy that the last returned row points into */
-    struct buf fields;  /* encoding buffer, which the last returned row may point into */
-    uint64_t digest;    /* sum of the digests of the rows still to be returned */
+    /* Owned: the saved copy of a changed record, kept while the last returned row points into
+     * it. */
+    struct copy *spent;
+    struct buf fields; /* encoding buffer, which the last returned row may point into */
+    /* Sum of the hashes of the records still to be returned. It must reach 0, which shows that no
+     * change was missed. */
+    uint64_t digest;
 };
 
 static void on_record_change(struct namespace_observer *observer, enum record_kind kind,
@@ -260,7 +273,8 @@ static void range_clear(struct range *range)
     }
 }
 
-/* Advances the walk to the first range that has rows left, and returns it, or NULL at the end. */
+/* Advances the iteration to the first range (sequence of records of one kind) that has records left
+ * to return, and returns it, or NULL at the end. */
 static struct range *range_ahead(struct snapshot_rows *rows)
 {
     struct range *range;
@@ -316,8 +330,8 @@ static void live_pass(struct snapshot_rows *rows)
     }
 }
 
-/* Makes `link` the next departure of the walk. Stops at departures newer than the snapshot, whose
- * namespaces may have no observer. */
+/* Makes `link` the next departure (record of a lost lease) to return. Stops at departures newer
+ * than the snapshot, whose namespaces may have no observer. */
 static void departure_go_to(struct snapshot_rows *rows, const struct list *link)
 {
     rows->departed = NULL;
@@ -352,8 +366,9 @@ static const void *record_of_node(enum record_kind kind, const struct tree_node 
     return CONTAINER_OF_CONST(node, struct tombstone, node);
 }
 
-/* Returns the key by which the record is sorted in its range. For a departure or mark, that is its
- * token, written big-endian into `token_key`. */
+/* Returns the key by which the record is sorted among those of its kind. For the record of a lost
+ * lease (departure) or of a pending purge or release_all (mark), that is the number it drew from
+ * the token counter, written big-endian into `token_key`. */
 static struct slice record_key(enum record_kind kind, const void *record, uint8_t *token_key)
 {
     uint64_t token = 0;
@@ -377,7 +392,8 @@ static struct slice record_key(enum record_kind kind, const void *record, uint8_
     return slice_from(token_key, TOKEN_KEY_LEN);
 }
 
-/* Sets the owner and the fields of a row whose kind is set; returns the record's digest. */
+/* Fills in the owner and the encoded fields of `row` from the record, whose kind is row->kind.
+ * Returns the record's hash. */
 static uint64_t record_describe(struct snapshot_rows *rows, const void *record, struct row *row)
 {
     struct buf *out = &rows->fields;

@@ -45,7 +45,7 @@ static const char *const change_words[] = {
     [CHANGE_KIND_PURGED] = "purged",       [CHANGE_KIND_RESTORED] = "restored",
 };
 
-/* In the order of struct settings. */
+/* The name of each setting, in the order of the fields of struct settings. */
 static const char *const setting_words[] = {
     "leases_max",          "leases_per_namespace_max",
     "tombstones_max",      "tombstone_retention_ms",

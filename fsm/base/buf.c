@@ -90,8 +90,8 @@ int buf_write_cb(void *ctx, const char *bytes, size_t len)
     return 0;
 }
 
-/* Grows the buffer to fit `len` more bytes. Returns false, and sets `overflown`, if that would
- * exceed the maximum. */
+/* Grows the buffer to fit `len` more bytes. Returns false, and sets the `overflown` flag, if that
+ * would exceed the buffer's maximum length. */
 static bool make_room(struct buf *buf, size_t len)
 {
     if (buf->overflown || len > buf->len_max - buf->len) {

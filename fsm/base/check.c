@@ -10,7 +10,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-/* Long enough for a busy log collector to make room. */
+/* How long a failed CHECK waits for stderr to accept its message: long enough for a busy log
+ * collector to make room. */
 #define STDERR_WAIT_MS 200
 
 static struct iovec iovec_of_text(const char *text);

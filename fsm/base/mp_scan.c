@@ -9,7 +9,9 @@ struct lead {
     bool refused;
     bool container;
     bool map;
-    uint64_t count; /* elements of a short container, or payload bytes of anything else */
+    /* The size that the first byte itself implies: the elements of a short array or map, or the
+     * payload bytes of any other value. */
+    uint64_t count;
 };
 
 static enum mp_scan_verdict step(struct mp_scanner *scanner, struct slice bytes);
@@ -47,8 +49,9 @@ enum mp_scan_verdict mp_scanner_look(struct mp_scanner *scanner, struct slice by
     }
 }
 
-/* Scans one scalar, or the header of one container, which it then opens. Returns WHOLE if it
- * consumed that, or MORE, without advancing, if bytes are missing. */
+/* Scans one scalar, or the header of an array or map, whose elements are then expected next.
+ * Returns MP_SCAN_WHOLE if it consumed that, MP_SCAN_MORE, without advancing, if bytes are missing,
+ * or MP_SCAN_REFUSED. */
 static enum mp_scan_verdict step(struct mp_scanner *scanner, struct slice bytes)
 {
     size_t at = scanner->at;

@@ -3,7 +3,7 @@
 
 #include "fsm/base/check.h"
 
-__extension__ typedef unsigned __int128 u128; /* no ISO C name for it */
+__extension__ typedef unsigned __int128 u128; /* a GCC extension: ISO C has no 128-bit type */
 
 static uint64_t rotate_left(uint64_t x, unsigned by);
 

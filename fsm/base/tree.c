@@ -180,8 +180,9 @@ uint64_t tree_prefix(struct slice key)
     return prefix;
 }
 
-/* Compares a key with a node's key, like memcmp. Different prefixes decide the order on their own:
- * a short key is padded with zeros, so it correctly sorts first. */
+/* Compares a key with a node's key, like memcmp. `prefix` is the key's first eight bytes as a
+ * number. Different prefixes decide the order on their own: a short key is padded with zeros, so it
+ * correctly sorts first. */
 static int compare(uint64_t prefix, struct slice key, const struct tree_node *node)
 {
     if (prefix != node->prefix) {
