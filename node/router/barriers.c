@@ -20,7 +20,8 @@ enum name_kind {
 };
 
 struct hold_slot {
-    uint64_t hash; /* 0: never used */
+    /* The hash of an owner, namespace or key; 0: this slot was never used. */
+    uint64_t hash;
     uint32_t count;
 };
 

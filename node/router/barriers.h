@@ -9,28 +9,36 @@
 
 #include "fsm/types.h"
 
-/* A multiset of the hashed names (owners, namespaces, keys) that are being held back. */
+/* A multiset of hashed names (owners, namespaces, keys). Requests that use one of these names must
+ * wait, because an earlier command with an unknown outcome may still take effect. */
 struct hold_set {
-    struct hold_slot *slots; /* owned, open addressing; NULL while never used */
-    uint32_t cap;            /* number of slots, a power of two */
+    /* Owned: the hash table, with open addressing; NULL until the first name is added. */
+    struct hold_slot *slots;
+    uint32_t cap;  /* number of slots, a power of two */
     uint32_t used; /* slots that hold a hash, including those whose count has dropped to 0 */
 };
 
 struct barriers {
     struct hold_set set;
-    uint32_t active; /* number of holds added and not yet removed */
+    /* Number of commands that now make other requests wait: added with barriers_add(), and not yet
+     * removed. */
+    uint32_t active;
 };
 
-/* The hashed names of one command, which are held back while its number is being settled. It is
- * embedded in the router's job, and stays valid after the command's request is freed. */
+/* The hashed owner, namespace and keys of one command. Requests that use these names wait while the
+ * router settles the command (voids it, or takes back its new grants). The struct stays valid after
+ * the command's request is freed. */
 struct hold {
-    uint64_t owner; /* hash of namespace and owner */
-    uint64_t ns;    /* hash of the namespace; blocks its list and count reads */
-    /* Hash that blocks reads of any key in the namespace, for a command that names no keys; else
-     * 0. */
+    /* Hash of the command's namespace and owner, which makes that owner's writes wait. */
+    uint64_t owner;
+    /* Hash of the command's namespace, which makes `list` and `count` reads of it wait. */
+    uint64_t ns;
+    /* If the command names no keys: a hash of its namespace that makes reads of any key in that
+     * namespace wait. Otherwise 0. */
     uint64_t ns_whole;
-    uint64_t key;   /* hash of the first key; 0 if the command names none */
-    uint64_t *more; /* owned: hashes of the remaining keys, or NULL */
+    uint64_t key; /* hash of the first key; 0 if the command names none */
+    /* Owned: the hashes of the command's keys after the first; NULL if there are none. */
+    uint64_t *more;
     uint32_t more_count;
     bool made;
 };
@@ -42,19 +50,22 @@ void barriers_deinit(struct barriers *holds);
  * until barriers_add(). */
 void hold_make(struct hold *hold, const struct op *op);
 
-/* Frees and resets a hold, which must not currently be added to the barriers. Safe on a zeroed
- * hold. */
+/* Frees the hashed names in `hold` and resets it; safe on a zeroed struct. If it was passed to
+ * barriers_add(), call barriers_remove() first. */
 void hold_clear(struct hold *hold);
 
-/* Starts holding back requests that match the hold's names, until barriers_remove(). */
+/* Makes requests wait that use the owner, namespace or keys hashed in `hold`, until
+ * barriers_remove(). */
 void barriers_add(struct barriers *holds, const struct hold *hold);
 void barriers_remove(struct barriers *holds, const struct hold *hold);
 
-/* Returns true if a write by this owner in this namespace has to wait for a settle. */
+/* Returns true if a write by this owner in this namespace has to wait, because an earlier command
+ * of that owner is still being settled (voided or taken back). */
 bool barriers_block_owner(const struct barriers *holds, struct slice ns, struct slice owner);
 
-/* Returns true if a read of these keys has to wait for a settle. A `key_count` of 0 stands for a
- * list or count of the namespace. */
+/* Returns true if a read of these keys has to wait, because a command that affects them is still
+ * being settled (voided or taken back). A `key_count` of 0 stands for a list or count of the
+ * namespace. */
 bool barriers_block_read(const struct barriers *holds, struct slice ns, const struct key_item *keys,
                          uint32_t key_count);
 

@@ -15,23 +15,29 @@
 
 #include "fsm/base/units.h"
 
-/* A log position that needs this long to reach its target is behind: two election timeouts. */
+/* A node counts as lagging once it takes this long to reach a log index that was its target, such
+ * as the leader's commit index. Equals two election timeouts. */
 #define LAG_BEHIND_NS (1000u * NS_PER_MS)
 
 #define LAG_RECOVERED_NS (500u * NS_PER_MS)
 
 struct lag {
-    uint64_t mark_index; /* the target index as last noted; 0: the position has caught up */
+    /* The log index that the node is being timed to reach: the target when it was last sampled. 0:
+     * the node has caught up. */
+    uint64_t mark_index;
     uint64_t mark_ns;
-    uint64_t took_ns; /* how long the position took to reach the previous mark_index */
+    /* How long the node took to reach the previous sample of its target log index. */
+    uint64_t took_ns;
     bool behind;
 };
 
-/* Updates the measurement with the current target and the position (`index`) that follows it. Call
- * it several times per LAG_RECOVERED_NS. The target may decrease, as when a log is truncated. */
+/* Updates the measurement of how long a node's log index (`index`) takes to reach a moving target,
+ * such as the commit index. Call it several times per LAG_RECOVERED_NS. The target may decrease, as
+ * when a log is truncated. */
 void lag_update(struct lag *lag, uint64_t target_index, uint64_t index, uint64_t now_ns);
 
-/* Returns by how much time the log position trails its target, or 0 if it has caught up. */
+/* Returns by how much time the measured log index trails its target (such as the commit index), or
+ * 0 if it has caught up. */
 uint64_t lag_ns(const struct lag *lag, uint64_t now_ns);
 
 #endif

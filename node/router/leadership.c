@@ -2,8 +2,8 @@
  * latest LEADER frame. */
 #include "node/router/leadership.h"
 
-/* The leader and term according to the better source: the local replica or the last LEADER
- * frame. */
+/* The leader and term that this node believes in: from the local replica or from the last LEADER
+ * frame (a peer's announcement of the leader), whichever has the higher term. */
 struct belief {
     uint64_t leader_id;
     uint64_t term;

@@ -23,10 +23,13 @@
 /* The state of the local replica, as far as it matters for routing. */
 struct leadership_replica {
     uint64_t node_id;
-    bool running;   /* the replica is in REPLICA_STATE_RUNNING and can take requests */
-    bool has_table; /* this node is a voter or standby, and applies entries to its own table */
+    bool running; /* the replica is in REPLICA_STATE_RUNNING and can take requests */
+    /* This node is a voter or standby, and applies entries to its own lease table. */
+    bool has_table;
     bool leader;
-    bool serving; /* this node leads and has applied an entry of its own term */
+    /* This node leads and can serve requests: it has applied an entry of its own term, its state is
+     * consistent, and it is not transferring leadership. */
+    bool serving;
     uint64_t term;
     uint64_t leader_id; /* the leader that the replica knows; 0: none */
 };
@@ -43,7 +46,9 @@ struct leadership_progress {
 
 /* Where this node sends requests: nowhere yet, to its own replica, or to a peer that leads. */
 enum route_kind {
-    ROUTE_KIND_NONE, /* no leader is known, or this node leads but does not serve yet */
+    /* No leader is known, or this node leads but cannot serve requests now, as right after its
+     * election. */
+    ROUTE_KIND_NONE,
     ROUTE_KIND_SELF,
     ROUTE_KIND_PEER,
 };
@@ -52,7 +57,8 @@ struct route {
     enum route_kind kind;
     uint64_t peer_id;
     uint64_t term;
-    bool has_table; /* this node may answer reads from its own table */
+    /* This node may answer reads from its own lease table. */
+    bool has_table;
     uint64_t node_id;
 };
 
@@ -67,14 +73,17 @@ struct leadership_news {
 struct leadership {
     struct leadership_replica replica;
     uint64_t received_term; /* the term of the last LEADER frame that was accepted */
-    uint64_t received_id;   /* the leader named in that frame; 0: none, or its link broke */
+    /* The leader named in the last accepted LEADER frame; 0: none, or its link broke. */
+    uint64_t received_id;
     bool received_serving;
     uint64_t received_ns;
-    uint64_t reached_term; /* the latest term in which leadership_reached() was called; 0: none */
+    /* The latest term whose leader has answered a read of this node; 0: none. */
+    uint64_t reached_term;
     uint64_t reached_ns;
     struct leadership_progress progress;
     struct lag lag;
-    bool paused; /* the process was stalled, and has not reached a read point since */
+    /* The process was stalled, and has not caught up with a read index from the leader since. */
+    bool paused;
 };
 
 void leadership_init(struct leadership *leadership);
@@ -86,23 +95,25 @@ void leadership_set_progress(struct leadership *leadership,
                              const struct leadership_progress *progress, uint64_t now_ns);
 
 /* Reports that the process did not run for `pause_ns`. After a pause of LAG_BEHIND_NS or more its
- * knowledge is out of date, so a node with a log is not ready until it reaches a read point. */
+ * knowledge is out of date, so a node with a log is not ready until it has applied a new read index
+ * from the leader. */
 void leadership_paused(struct leadership *leadership, uint64_t pause_ns);
 
-/* Records a LEADER frame. A frame in which the sender names another node as leader is accepted only
- * if no leader of that term or a later one is known from a frame. */
+/* Records a LEADER frame, in which a peer names the leader that it knows. A frame in which the
+ * sender names another node as leader is accepted only if no leader of that term or a later one is
+ * known from a frame. */
 void leadership_receive(struct leadership *leadership, const struct leadership_news *news,
                         uint64_t now_ns);
 void leadership_peer_down(struct leadership *leadership, uint64_t peer_id);
 
-/* Records that the leader of `term` has answered this node: a node with a table reached a read
- * point, or a node without one received the reply to a query. */
+/* Records that the leader of `term` has answered this node: a node with a lease table has applied
+ * the read index that it got, or a node without one has received the reply to a forwarded read. */
 void leadership_reached(struct leadership *leadership, uint64_t term, uint64_t now_ns);
 
 struct route leadership_route(const struct leadership *leadership);
 
 /* Returns the id of the leader as far as this node knows, or 0 if it knows none. Also stores the
- * term, and whether that leader serves. */
+ * term, and whether that leader can serve requests now. */
 uint64_t leadership_leader(const struct leadership *leadership, uint64_t *out_term,
                            bool *out_serving);
 
@@ -120,8 +131,8 @@ bool leadership_ready(const struct leadership *leadership, uint64_t now_ns,
  * again. Returns UINT64_MAX if no such time is pending. */
 uint64_t leadership_ready_until_ns(const struct leadership *leadership, uint64_t now_ns);
 
-/* Returns true if this node has to obtain a read point from the leader before it can be ready: it
- * has reached none in this term, or none since its process was stalled. */
+/* Returns true if this node has to obtain a read point (Raft's read index) from the leader before
+ * it can be ready: it has reached none in this term, or none since its process was stalled. */
 bool leadership_wants_probe(const struct leadership *leadership);
 
 #endif

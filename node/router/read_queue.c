@@ -321,8 +321,8 @@ uint64_t read_queue_next_timer_ns(const struct read_queue *reads)
     return next_ns;
 }
 
-/* Stores the next WAIT or CANCEL effect that a round needs from the local replica. Returns false if
- * there is none. */
+/* Stores the next action that a round (a batch of reads) needs from the local replica: WAIT until
+ * its read index is applied, or CANCEL that wait. Returns false if there is none. */
 static bool next_round_effect(struct read_queue *reads, struct read_effect *out_effect)
 {
     for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
@@ -344,8 +344,9 @@ static bool next_round_effect(struct read_queue *reads, struct read_effect *out_
     return false;
 }
 
-/* Starts a round for all reads that need a read point, and stores the effect that asks for the
- * point. Returns false if no round is free, or one is already waiting for a remote leader. */
+/* Starts a round (one batch) for all reads that need a read index, and stores the action that asks
+ * the leader for it. Returns false if all rounds are in use, or one is already waiting for a remote
+ * leader. */
 static bool ask(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect)
 {
     bool here = reads->route.kind == ROUTE_KIND_SELF;
@@ -367,8 +368,8 @@ static bool ask(struct read_queue *reads, uint64_t now_ns, struct read_effect *o
     return true;
 }
 
-/* On a node without a table: stores a QUERY effect that sends the oldest waiting read to the
- * leader. Returns false if no read waits or too many are in flight. */
+/* On a node without a lease table: stores the action (QUERY) that forwards the oldest waiting read
+ * to the leader. Returns false if no read waits or too many are in flight. */
 static bool query(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect)
 {
     reads->probe = false;
@@ -458,8 +459,8 @@ static void query_end(struct read_queue *reads, struct request *request)
     list_prepend(&reads->wanting, &request->link);
 }
 
-/* Moves the reads of a failed round back to the front of `wanting`, in order, with `status` as the
- * reason. A peer's read fails instead of being retried. */
+/* Puts the reads in `list`, whose attempt failed with `status`, back at the front of the queue in
+ * their order. A read that a peer forwarded fails instead of being retried. */
 static void give_back(struct read_queue *reads, struct list *list, enum status status)
 {
     while (!list_empty(list)) {
@@ -487,16 +488,16 @@ static void see_answered(struct read_queue *reads, uint64_t took_ns)
         min_u64(max_u64(2 * took_ns, READ_QUEUE_SILENCE_NS_MIN), READ_QUEUE_SILENCE_NS_MAX);
 }
 
-/* Raises the timeout to twice `silence_ns`, the timeout of the request that was lost. Several
- * requests lost with the same timeout therefore double it only once. */
+/* Raises the timeout for the leader's replies to twice `silence_ns`, the timeout of the request
+ * that was lost. Several requests lost with the same timeout therefore double it only once. */
 static void see_unanswered(struct read_queue *reads, uint64_t silence_ns)
 {
     reads->silence_ns =
         max_u64(reads->silence_ns, min_u64(2 * silence_ns, READ_QUEUE_SILENCE_NS_MAX));
 }
 
-/* Queues a read to be answered from the table. If its deadline passes first, too many reads were
- * ahead of it, so it fails as OVERLOADED. */
+/* Queues a read to be answered from the lease table. If its deadline passes first, too many reads
+ * were ahead of it, so it fails as OVERLOADED. */
 static void answer(struct read_queue *reads, struct request *request)
 {
     request->last_status = STATUS_OVERLOADED;

@@ -22,61 +22,77 @@
 
 #define READ_QUEUE_ROUNDS_MAX 16u
 
-/* Most reads that a node without a table has in flight at its leader. */
+/* Most reads that a node without a lease table may have forwarded to its leader and still
+ * unanswered. */
 #define READ_QUEUE_QUERIES_MAX 256u
 
 /* How long a read waits for the log entry that removes a lease whose TTL has run out. */
 #define READ_QUEUE_DUE_NS (500u * NS_PER_MS)
 
-/* Bounds of the timeout for a READ_POINT or QUERY sent to the leader. The timeout starts at 250 ms
- * and doubles with each loss, up to 4 s. It has to grow because a retry has a new ticket, so a
- * distant leader's late answers would never count. After an answer the timeout is twice the time
- * that it took, within these bounds. A new leader or a broken link resets it. */
+/* Bounds of the timeout for a request to the leader for a read index (READ_POINT) or a whole read
+ * (QUERY). The timeout starts at 250 ms and doubles with each loss, up to 4 s. It has to grow
+ * because a retry has a new request id, so a distant leader's late answers would never count. After
+ * an answer the timeout is twice the time that it took, within these bounds. A new leader or a
+ * broken link resets it. */
 #define READ_QUEUE_SILENCE_NS_MIN (250u * NS_PER_MS)
 #define READ_QUEUE_SILENCE_NS_MAX (4000u * NS_PER_MS)
 
 enum read_round_state {
     READ_ROUND_STATE_FREE,
-    /* The local replica, which leads, is obtaining a read point and applying up to it. */
+    /* The local replica, which leads, is obtaining a read index for this batch of reads and
+     * applying the log up to it. */
     READ_ROUND_STATE_ASKED_HERE,
     READ_ROUND_STATE_ASKED_PEER,
-    READ_ROUND_STATE_POINT_KNOWN, /* the leader sent a read point; a WAIT effect is due */
+    /* The leader has sent the read index; the local replica must next be told to wait for it. */
+    READ_ROUND_STATE_POINT_KNOWN,
     READ_ROUND_STATE_WAITING,
-    READ_ROUND_STATE_UNWANTED, /* all of the round's reads are gone; a CANCEL effect is due */
+    /* No read of this batch is left; the local replica's work for it must be cancelled. */
+    READ_ROUND_STATE_UNWANTED,
 };
 
-/* One round: a batch of reads that share a read point. */
+/* One round: a batch of linearizable reads that share a read point (Raft's read index). */
 struct pending_read_round {
     enum read_round_state state;
     uint64_t ticket;
     uint64_t term;
     uint64_t peer_id;
-    uint64_t asked_ns;   /* when the leader was asked for the read point */
+    /* When the leader was asked for this batch's read index. */
+    uint64_t asked_ns;
     uint64_t silence_ns; /* the request to the leader counts as lost this long after asked_ns */
     uint64_t index;
     uint64_t clock_ms;
     struct list requests;
-    bool probe; /* the round also checks whether this node is caught up, even without reads */
+    /* The read index also serves to check whether this node is caught up, so it is wanted even if
+     * the batch has no reads. */
+    bool probe;
 };
 
 enum read_effect_kind {
-    READ_EFFECT_KIND_ASK_HERE, /* call replica_read_start() for `round` */
-    READ_EFFECT_KIND_ASK_PEER, /* send a READ_POINT frame to `peer_id`, the leader */
-    READ_EFFECT_KIND_WAIT,     /* call replica_read_wait() until `index` is applied */
-    READ_EFFECT_KIND_CANCEL,   /* call replica_read_cancel() for `round` */
-    READ_EFFECT_KIND_QUERY,    /* send `request` to `peer_id`, the leader, in a QUERY frame */
-    READ_EFFECT_KIND_ANSWER,   /* answer `request` from the table, or call read_queue_due() */
-    READ_EFFECT_KIND_FAIL,     /* fail `request` with its last_status */
+    /* Get a read index from the local replica, which leads: call replica_read_start(). */
+    READ_EFFECT_KIND_ASK_HERE,
+    /* Ask the leader, `peer_id`, for a read index with a READ_POINT frame. */
+    READ_EFFECT_KIND_ASK_PEER,
+    READ_EFFECT_KIND_WAIT, /* call replica_read_wait() until `index` is applied */
+    /* Call replica_read_cancel() for the batch of reads `round`, which is no longer needed. */
+    READ_EFFECT_KIND_CANCEL,
+    READ_EFFECT_KIND_QUERY, /* send `request` to `peer_id`, the leader, in a QUERY frame */
+    /* Answer `request` from the lease table. If the answer would show a lease whose TTL has run
+     * out, call read_queue_due() instead, unless `final` is set. */
+    READ_EFFECT_KIND_ANSWER,
+    /* Fail the read `request` with the error in request->last_status. */
+    READ_EFFECT_KIND_FAIL,
 };
 
 struct read_effect {
     enum read_effect_kind kind;
-    uint32_t round; /* index of the round, 0..READ_QUEUE_ROUNDS_MAX - 1 */
+    /* Which round (batch of reads) is meant: 0..READ_QUEUE_ROUNDS_MAX - 1. */
+    uint32_t round;
     uint64_t peer_id;
     uint64_t ticket;
     uint64_t term;
     uint64_t index;
-    /* The read, for QUERY, ANSWER and FAIL. With ANSWER and FAIL it has left the queue. */
+    /* The read to forward (kind QUERY), answer (ANSWER) or fail (FAIL). In the last two cases it
+     * has already left the queue. */
     struct request *request;
     /* For ANSWER: the read has waited long enough, so answer it even if it shows a lease whose TTL
      * has run out. */
@@ -95,9 +111,12 @@ struct read_queue {
     uint64_t ticket_last;
     uint64_t retry_at_ns;
     uint64_t pause_ns;
-    uint64_t silence_ns; /* timeout for the next READ_POINT or QUERY sent to the leader */
+    /* How long to wait for the leader's reply to the next forwarded read or request for a read
+     * index. */
+    uint64_t silence_ns;
     bool probe;
-    bool resting; /* ANSWER effects are suspended, see read_queue_rest() */
+    /* No reads are handed out to be answered for now; set by read_queue_rest(). */
+    bool resting;
 };
 
 void read_queue_init(struct read_queue *reads, uint64_t seed);
@@ -109,38 +128,43 @@ void read_queue_add(struct read_queue *reads, struct request *request);
 /* Removes a read from the queue, whatever it is waiting for. Its state must be READING. */
 void read_queue_remove(struct read_queue *reads, struct request *request);
 
-/* Requests a read point even if no read needs one, to check whether this node is caught up. */
+/* Requests a read point (Raft's read index) even if no read needs one, to check whether this node
+ * is caught up. */
 void read_queue_want_probe(struct read_queue *reads);
 
-/* Suspends ANSWER effects while `resting` is true; other effects continue. The caller sets it when
- * reading the table has used up its time in this loop turn. */
+/* While `resting` is true, the queue hands out no reads to be answered; its other work goes on. The
+ * caller sets it when reads have used up their time in this turn of the event loop. */
 void read_queue_rest(struct read_queue *reads, bool resting);
 
-/* Returns true if a read is ready to be answered, but is delayed by read_queue_rest(). */
+/* Returns true if a read is ready to be answered, but answering is suspended by
+ * read_queue_rest(). */
 bool read_queue_has_waited(const struct read_queue *reads);
 
 bool read_queue_next_effect(struct read_queue *reads, uint64_t now_ns,
                             struct read_effect *out_effect);
 
-/* Reports that the local replica has completed a round; OK means that the table has reached the
- * round's read point. Returns the term of the leader that gave the point, or 0 if the round failed
- * or is no longer needed. */
+/* Reports that the local replica has finished its work for `round`, a batch of reads. OK means that
+ * the log is applied up to the batch's read index. Returns the term of the leader that gave the
+ * index, or 0 if the batch failed or is no longer needed. */
 uint64_t read_queue_reached(struct read_queue *reads, uint32_t round, enum status status,
                             uint64_t clock_ms, uint64_t now_ns);
 
-/* The leader's READ_POINT_REPLY, or the error that kept the READ_POINT frame from being sent. */
+/* The leader's reply to a request for a read point (Raft's read index), or the error that kept the
+ * request from being sent. */
 struct read_queue_point_reply {
     uint64_t ticket;
     enum status status;
-    uint64_t index; /* the read point's log index; valid only if `status` is OK */
+    /* The log index to apply before answering the reads; valid only if `status` is OK. */
+    uint64_t index;
     uint64_t clock_ms;
 };
 void read_queue_point(struct read_queue *reads, const struct read_queue_point_reply *reply,
                       uint64_t now_ns);
 
-/* Handles a QUERY_REPLY: removes the read with that ticket from the queue and returns it. Returns
- * NULL if no read has the ticket, or if `status` is a transient failure (class NOT_DONE or MAYBE);
- * in that case the read stays queued and is sent again. */
+/* Handles the leader's reply to a forwarded read: removes the read with that ticket (request id)
+ * from the queue and returns it. Returns NULL if no read has the ticket, or if `status` is a
+ * transient failure (class NOT_DONE or MAYBE); in that case the read stays queued and is sent
+ * again. */
 struct request *read_queue_query_answered(struct read_queue *reads, uint64_t ticket,
                                           enum status status, uint64_t now_ns);
 

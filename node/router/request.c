@@ -12,21 +12,24 @@
 #include "fsm/base/hash.h"
 #include "fsm/command.h"
 
-/* Upper bounds of encoded lengths (command_codec.c): numbers take at most 9 bytes, headers of bytes
- * and arrays at most 5. */
-#define NUMBER_LEN_MAX     9u
-#define HEAD_LEN_MAX       (5u + 8u * NUMBER_LEN_MAX + 3u * 5u + NAMESPACE_LEN_MAX + OWNER_LEN_MAX)
-#define ITEM_HEAD_LEN      1u
-#define BYTES_HEAD_LEN_MAX 3u /* keys, metadata and identities are shorter than 64 KiB */
+/* Most bytes that an encoded number takes in a command (command_codec.c). The header of a byte
+ * string or an array takes at most 5. */
+#define NUMBER_LEN_MAX 9u
+#define HEAD_LEN_MAX   (5u + 8u * NUMBER_LEN_MAX + 3u * 5u + NAMESPACE_LEN_MAX + OWNER_LEN_MAX)
+#define ITEM_HEAD_LEN  1u
+
+/* Most bytes in the encoded length header of a key, metadata or identity, all of which are shorter
+ * than 64 KiB. */
+#define BYTES_HEAD_LEN_MAX 3u
 #define ABSENT_LEN         1u
 
-/* The table that finds duplicate keys is sized for at least this many keys. */
+/* The hash table that finds duplicate keys is sized for at least this many keys. */
 #define JOIN_BY_HASH_FROM 8u
 
 #define NOWHERE UINT32_MAX
 
-/* A copy of a waiting request's last refusal. The copy is needed because the next result overwrites
- * the bytes that the refusal points into. */
+/* A copy of the last refusal (such as HELD) that a request got while it waits for its key. The copy
+ * is needed because the next result overwrites the bytes that the refusal points into. */
 struct refusal {
     struct keyed_outcome keyed;
     uint64_t waited_ms;
@@ -35,7 +38,8 @@ struct refusal {
 
 /* A temporary hash table of a request's keys, used to find duplicates. */
 struct joiner {
-    uint32_t *slots; /* owned; each is an index into the array of keys, or NOWHERE */
+    /* Owned: the hash table. A slot holds an index into the array of keys, or NOWHERE if empty. */
+    uint32_t *slots;
     uint32_t mask;
 };
 
@@ -233,8 +237,8 @@ void request_error_reply(const struct request *request, enum status status,
     };
 }
 
-/* Returns true if a key appears twice in `keys`. Allocates `joiner`, large enough for join_keys();
- * the caller frees its slots. */
+/* Returns true if a key appears twice in `keys`. Allocates the hash table `joiner`, large enough
+ * for join_keys() to remove the duplicates; the caller frees its slots. */
 static bool keys_repeat(const struct key_item *keys, uint32_t count, struct joiner *joiner)
 {
     if (count < JOIN_BY_HASH_FROM) {
@@ -321,8 +325,8 @@ static uint32_t count_parts(const struct request *request)
     return parts;
 }
 
-/* Returns the index after the last key of the part that starts at key `first`. A part takes as many
- * keys as fit, and at least one. */
+/* A write is split into parts of one command each. Returns the index after the last key of the part
+ * that starts at key `first`. A part takes as many keys as fit, and at least one. */
 static uint32_t part_end(const struct request *request, uint32_t first)
 {
     const struct key_item *keys = request->keys;
@@ -346,8 +350,8 @@ static size_t item_len_max(const struct key_item *item)
     return len;
 }
 
-/* Copies an encoded result into memory that part `idx` owns, replacing its previous result. Returns
- * the copy. */
+/* Copies an encoded result into memory owned by part `idx` (one of the request's commands),
+ * replacing its previous result. Returns the copy. */
 static struct slice keep_bytes(struct request *request, uint32_t idx, struct slice bytes)
 {
     struct request_part *part = &request->parts[idx];
@@ -370,7 +374,7 @@ static struct slice keep_bytes(struct request *request, uint32_t idx, struct sli
 }
 
 /* Returns true if a result's status is the state machine's decision on the operation itself, and
- * not a problem with the command's number. */
+ * not a problem with the command's session or sequence number. */
 static bool is_verdict(enum status status)
 {
     return status == STATUS_OK || status == STATUS_INVALID || status == STATUS_LIMIT ||
@@ -409,8 +413,9 @@ static void take_departures(struct request *request, const struct result *result
     request->merged.departure_count = result->departure_count;
 }
 
-/* Returns true if `result` can belong to part `idx`: it is for the same kind of operation, has one
- * outcome per key, and has no UNKNOWN outcome, which the state machine never produces. */
+/* Returns true if `result` can belong to part `idx` (one of the request's commands): it is for the
+ * same kind of operation, has one outcome per key, and has no UNKNOWN outcome, which the state
+ * machine never produces. */
 static bool result_fits(const struct request *request, uint32_t idx, const struct result *result)
 {
     if (result->kind != request->asked->op.kind ||
@@ -432,8 +437,8 @@ static void part_done(struct request *request, uint32_t idx, enum status status)
     request->parts_done++;
 }
 
-/* Returns true if every part failed with the same API error, and then stores the first part's
- * status. */
+/* Returns true if every part (command) of the request failed with the same API error, and then
+ * stores the first part's status. */
 static bool all_failed_alike(const struct request *request, enum status *out_status)
 {
     enum api_error error = status_api_error(request->parts[0].status);
@@ -462,8 +467,8 @@ static void explain_verdict(const struct op *op, struct proto_reply *reply)
     }
 }
 
-/* Sets the outcome of each key in a failed part: UNKNOWN if the part may have been executed,
- * otherwise UNAVAILABLE. */
+/* Sets the outcome of each key in a failed part (command) of the request: UNKNOWN if the part may
+ * have been executed, otherwise UNAVAILABLE. */
 static void fill_failed(struct request *request)
 {
     for (uint32_t i = 0; i < request->part_count; i++) {

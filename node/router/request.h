@@ -28,9 +28,9 @@
 /* Bytes of result stored inside struct request: enough for one key with the longest owner. */
 #define REQUEST_BYTES_INLINE 448u
 
-/* Most keys in a part when a request is split finely. Applying a part takes time per key, not per
- * byte, and other requests wait behind the parts in flight. At this size a replica applies all of
- * those in less than a millisecond. */
+/* Most keys in one command when writes are split finely (router_cut_finely). Applying a command
+ * takes time per key, not per byte, and other requests wait behind the commands in flight. At this
+ * size a replica applies all of a request's commands in flight in less than a millisecond. */
 #define REQUEST_FINE_KEYS_MAX 256u
 
 enum request_state {
@@ -43,25 +43,34 @@ enum request_state {
     REQUEST_STATE_DELIVERING,
 };
 
-struct job;     /* the router's state for one numbered part */
-struct waiter;  /* the wait of a request that has wait_ms (waiters.h) */
-struct refusal; /* a copy of the last refusal that a waiting request got */
+/* The router's state for one command that it sends until it is answered. */
+struct job;
+
+/* The state of a take or claim that waits up to its wait_ms for a key (waiters.h). */
+struct waiter;
+
+/* A copy of the last refusal (such as HELD) that a request got while it waits for its key. */
+struct refusal;
 
 struct request_part {
-    uint32_t first; /* index of the part's first key in request.keys */
+    /* Index in request.keys of the first key in this part (one command of a split write). */
+    uint32_t first;
     uint32_t count;
-    /* Borrowed; NULL before the part is numbered and after its number is released. */
+    /* Borrowed: the router's state for sending this part's command. NULL before the command gets
+     * its sequence number, and after the router is done with that number. */
     struct job *job;
     bool done;
-    bool granted;       /* the part granted a key that the owner did not hold before */
+    /* This part of the write granted a key that the owner did not hold before. */
+    bool granted;
     enum status status; /* how the part ended; valid once `done` is set */
-    /* The encoded result, which the part's outcomes point into. Owned, unless it is
-     * request.bytes_one. */
+    /* The state machine's encoded result for this part, which the outcomes of its keys point into.
+     * Owned, unless it is the request's inline buffer, bytes_one. */
     uint8_t *bytes;
 };
 
 struct request {
-    struct list link;       /* in the router's list for `state`, or in the list of a read round */
+    /* Link in the router's list of requests in the same state, or in a list of pending reads. */
+    struct list link;
     struct heap_node timer; /* in the router's heap of deadlines */
     uint64_t timer_order;
     uint64_t deadline_ns;
@@ -70,31 +79,43 @@ struct request {
     void *owner;                       /* the submitter's context; opaque to the router */
     bool read;
     bool no_hop; /* a read from a peer: this node answers or fails it, and never forwards it */
-    /* Split into parts of at most REQUEST_FINE_KEYS_MAX keys. Set it before request_begin(). */
+    /* If true, the write is split into small commands of at most REQUEST_FINE_KEYS_MAX keys. Set it
+     * before request_begin(). */
     bool fine;
-    bool slow; /* the most recently answered part took ROUTER_SLOW_NS or longer */
+    /* The last of this request's commands to be answered took ROUTER_SLOW_NS or longer. */
+    bool slow;
 
     /* The distinct keys to submit to the state machine: the client's own array if no key repeats,
-     * otherwise `joined`. */
+     * otherwise the copy without duplicates in `joined`. */
     const struct key_item *keys;
     uint32_t key_count;
     struct key_item *joined; /* owned: the keys without duplicates; NULL if none repeats */
-    /* Owned: index in `joined` of each requested key; NULL if none repeats. */
+    /* Owned: for each key that the client named, its index in `joined`, the array without
+     * duplicates. NULL if no key repeats. */
     uint32_t *joined_of;
 
-    struct request_part *parts; /* owned, or points to `part_one` */
+    /* The parts that the write is split into, one command each. Owned, unless it points to the
+     * inline `part_one`. */
+    struct request_part *parts;
     uint32_t part_count;
     uint32_t parts_done;
-    uint32_t parts_sending;  /* parts released for sending and not yet answered */
-    uint32_t part_next;      /* index of the next part to release for sending */
-    uint64_t result_len_max; /* upper bound on the encoded results of all parts, in bytes */
+    /* Number of the request's parts (commands) released for sending and not yet answered. */
+    uint32_t parts_sending;
+    /* Index of the request's next part (command) to release for sending. */
+    uint32_t part_next;
+    /* Upper bound on the encoded results of all the request's commands, in bytes. */
+    uint64_t result_len_max;
 
-    /* One per entry of `keys`; owned, or points to `outcome_one`. */
+    /* The outcome for each distinct key. Owned, unless it points to the inline `outcome_one`. */
     struct keyed_outcome *outcomes;
     /* Owned: the reply's outcomes, one per requested key, if keys repeat. Otherwise NULL. */
     struct keyed_outcome *expanded;
-    struct departure *departures; /* owned, or NULL */
-    struct proto_reply merged; /* the reply's fields other than outcomes, merged from all parts */
+    /* Owned, or NULL: the result's list of leases that left the owner's set in an `own`
+     * operation. */
+    struct departure *departures;
+    /* The reply's fields other than outcomes, merged from the results of all the request's
+     * commands. */
+    struct proto_reply merged;
     struct violation violation;
 
     struct request_part part_one;
@@ -102,20 +123,28 @@ struct request {
     uint8_t bytes_one[REQUEST_BYTES_INLINE];
     bool bytes_one_used;
 
-    struct waiter *waiter;   /* borrowed; NULL unless the request has wait_ms */
-    struct refusal *refusal; /* owned: the last refusal while waiting; NULL if there was none */
-    /* Time from the request's arrival until the submission that produced the reply was first
-     * sent. */
+    /* Borrowed: the state of the request's wait for its key; NULL unless the client set wait_ms. */
+    struct waiter *waiter;
+    /* Owned: the last refusal (such as HELD) that the request got while waiting for its key; NULL
+     * if there was none. */
+    struct refusal *refusal;
+    /* For a request that waits for its key: the time from its arrival until the attempt that
+     * produced the reply was first sent. */
     uint64_t waited_ms;
 
     /* The remaining fields are used by reads only. */
-    uint64_t read_clock_ms; /* the cluster clock at the read point; 0 for a stale read */
+
+    /* The cluster clock that the leader gave with the read index; 0 for a stale read. */
+    uint64_t read_clock_ms;
     /* When the read stops waiting for the removal of a lease whose TTL has run out; 0: it has not
      * had to wait. */
     uint64_t due_until_ns;
-    uint64_t query_ticket;   /* ticket of the QUERY that sent this read to the leader; 0: none */
-    uint64_t query_ns;       /* when that QUERY was sent */
-    uint64_t query_wait_ns;  /* how long to wait for the QUERY's reply before resending */
+    /* The request id under which this read was forwarded to the leader; 0: none. */
+    uint64_t query_ticket;
+    /* When this read was last forwarded to the leader. */
+    uint64_t query_ns;
+    /* How long to wait for the leader's reply to this forwarded read before resending it. */
+    uint64_t query_wait_ns;
     enum status last_status; /* why the read is still unanswered; OK: no reason is recorded */
 };
 
@@ -124,31 +153,34 @@ void request_init(struct request *request);
 /* Frees the memory that the request owns and resets it, so that request_begin() can reuse it. */
 void request_clear(struct request *request);
 
-/* Sets the request up for `asked`: removes duplicate keys and splits a write into parts. Returns
- * TOO_LARGE, and clears the request, if its results could never fit into an origin's window of
- * unconfirmed numbers. */
+/* Sets the request up for `asked`: removes duplicate keys and splits a write into parts of one
+ * command each. Returns TOO_LARGE, and clears the request, if it needs more results than the state
+ * machine stores for one node at a time (window.h). */
 NODISCARD enum status request_begin(struct request *request, const struct proto_request *asked,
                                     uint64_t deadline_ns);
 
-/* Returns the operation for part `idx`. It points into the client's request. */
+/* Returns the operation for part `idx`, one of the commands that the write is split into. It points
+ * into the client's request. */
 struct op request_part_op(const struct request *request, uint32_t idx);
 
-/* Records the state machine's encoded result for part `idx`, copying the bytes. Returns OK if the
- * part is now done, which includes results that say INVALID, LIMIT or DENIED. Otherwise the part
- * stays pending, and the return value is the result's status (such as VOID, FORGOTTEN or
- * ORIGIN_UNKNOWN), or MALFORMED if the bytes are not a result for this part. */
+/* Records the state machine's encoded result for part `idx` (one of the request's commands),
+ * copying the bytes. Returns OK if the part is now done, which includes results that say INVALID,
+ * LIMIT or DENIED. Otherwise the part stays pending, and the return value is the result's status
+ * (such as VOID, FORGOTTEN or ORIGIN_UNKNOWN), or MALFORMED if the bytes are not a result for this
+ * part. */
 NODISCARD enum status request_part_answer(struct request *request, uint32_t idx,
                                           struct result_decoder *decoder, struct slice bytes);
 
-/* Marks part `idx` as done with the error `status`, without a result from the state machine. */
+/* Marks part `idx` (one of the request's commands) as done with the error `status`, without a
+ * result from the state machine. */
 void request_part_fail(struct request *request, uint32_t idx, enum status status);
 
-/* Saves the refusal that the single part of a request with wait_ms got, and resets that part so
- * that it can be submitted again. */
+/* For a request that waits for its key: saves the refusal (such as HELD) that its only command got,
+ * and resets that command so that it can be submitted again. */
 void request_keep_refusal(struct request *request);
 
-/* Completes the single, pending part of a waiting request with the refusal that
- * request_keep_refusal() saved. */
+/* For a request that waits for its key: completes its only command, which must be pending, with the
+ * earlier refusal that request_keep_refusal() saved. */
 void request_part_refuse(struct request *request);
 
 static inline bool request_complete(const struct request *request)
@@ -156,8 +188,8 @@ static inline bool request_complete(const struct request *request)
     return request->parts_done == request->part_count;
 }
 
-/* Builds the reply from the results of all parts, which must be done. The reply is valid until
- * request_clear(). */
+/* Builds the reply from the results of all the request's parts (commands), which must be done. The
+ * reply is valid until request_clear(). */
 void request_reply(struct request *request, struct proto_reply *out_reply);
 
 /* Builds a reply to the request that carries only the error `status`. */

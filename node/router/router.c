@@ -337,7 +337,7 @@ static struct request *request_take(struct router *router)
 }
 
 /* Clears a request and returns it to the pool, or frees it if the pool is full. A delivered request
- * leaves the `live` gauge here. */
+ * stops counting in stats.live here. */
 static void request_put(struct router *router, struct request *request)
 {
     if (request->state == REQUEST_STATE_DELIVERING) {
@@ -370,8 +370,9 @@ static void start(struct router *router, struct request *request)
     }
 }
 
-/* Returns true if the request has to wait for a number that is being settled. A stale read never
- * waits, since its client accepts old data. */
+/* Returns true if the request has to wait because an earlier command of its owner, or on its keys,
+ * is being settled (voided or taken back). A stale read never waits, since its client accepts old
+ * data. */
 static bool is_held(const struct router *router, const struct request *request)
 {
     const struct op *op = &request->asked->op;
@@ -382,8 +383,8 @@ static bool is_held(const struct router *router, const struct request *request)
            barriers_block_read(&router->holds, op->ns, op->keys, op->key_count);
 }
 
-/* Resumes the held requests that no settle blocks any more. Writes keep their order, and go ahead
- * of those that arrived later. */
+/* Resumes the requests that waited for an earlier command to be settled (voided or taken back) and
+ * are no longer blocked. Writes keep their order, and go ahead of later arrivals. */
 static void release_held(struct router *router)
 {
     router->holds_shrunk = false;
@@ -418,7 +419,8 @@ static struct list *queue_of(struct router *router, const struct request *reques
     return large ? &router->queue_large : &router->queue;
 }
 
-/* Numbers the queued writes in turn, as long as all parts of the next one fit into the window. */
+/* Gives sequence numbers to the queued writes, as long as all commands of the next write fit into
+ * the window (the limit on results that the state machine stores for this node). */
 static void number_queue(struct router *router)
 {
     struct request *request;
@@ -434,8 +436,9 @@ static void number_queue(struct router *router)
     }
 }
 
-/* Returns the queued write to number next, or NULL if none can be numbered now. That is the oldest
- * one or, if the oldest is large and does not fit, a small one that may overtake it. */
+/* Returns the queued write that gets sequence numbers next, or NULL if none can now. That is the
+ * oldest write or, if the oldest is large and has to wait for room, a small one that may overtake
+ * it. */
 static struct request *next_to_number(struct router *router)
 {
     struct request *small = first_free(router, &router->queue);
@@ -453,8 +456,8 @@ static struct request *next_to_number(struct router *router)
     return !large_first || may_pass(router, small, large) ? small : NULL;
 }
 
-/* Returns the first write in `queue` whose owner is not held back by a settle, or NULL. Moves the
- * held writes before it to the `held` list. */
+/* Returns the first write in `queue` whose owner has no earlier command still being settled (voided
+ * or taken back), or NULL. Moves the blocked writes before it to router->held. */
 static struct request *first_free(struct router *router, struct list *queue)
 {
     struct list *link;
@@ -476,8 +479,9 @@ static bool fits(const struct router *router, const struct request *request)
            window_fits(&router->window, request->part_count, request->result_len_max);
 }
 
-/* Returns true if `small` may be numbered ahead of `large`, and then counts it. All requests that
- * overtake `large` must fit into the window together with it, so that they cannot starve it. */
+/* Returns true if the write `small` may get its sequence number ahead of `large`, and then records
+ * the room that it takes. All writes that overtake `large` must fit into the window of outstanding
+ * commands together with it, so that they cannot starve it. */
 static bool may_pass(struct router *router, const struct request *small,
                      const struct request *large)
 {
@@ -518,8 +522,8 @@ static void feed(struct router *router, struct request *request)
     }
 }
 
-/* Marks a request as answered and queues it for a REPLY effect. The request must not be in any
- * list. */
+/* Marks a request as answered and queues it for its reply to be sent. The request must not be in
+ * any list. */
 static void answered(struct router *router, struct request *request)
 {
     forget_deadline(router, request);
@@ -561,9 +565,9 @@ static bool next_reply(struct router *router, struct router_effect *out_effect)
     return true;
 }
 
-/* Stores the hashed names of each part that granted a key, in case the grant has to be settled.
- * This must happen now: by the time the reply turns out to be undelivered, the client's request is
- * gone. */
+/* Saves the hashed owner, namespace and keys of each of the request's commands that granted a key.
+ * They are needed to take the grant back if the reply is not delivered, and by then the client's
+ * request is gone. */
 static void make_holds(struct request *request)
 {
     for (uint32_t i = 0; i < request->part_count; i++) {
@@ -602,8 +606,8 @@ static struct request *first_deadline(const struct router *router)
     return node == NULL ? NULL : CONTAINER_OF(node, struct request, timer);
 }
 
-/* Returns true if the request counts in the `waiting` gauge: it is an unnumbered write or an
- * unanswered read. */
+/* Returns true if the request counts in stats.waiting: it is a write that has no sequence number
+ * yet, or an unanswered read. */
 static bool unsent(const struct request *request)
 {
     switch (request->state) {

@@ -44,22 +44,24 @@
 #include "node/router/request.h"
 #include "node/router/waiters.h"
 
-/* Most requests that may wait at once: writes that have no number yet, and unanswered reads. */
+/* Most requests that may wait at once: writes that have no sequence number yet, and unanswered
+ * reads. */
 #define ROUTER_WAITING_MAX 16384u
 
-/* Most parts of one request in flight at once, so that a large request does not starve others. */
+/* The usual limit on the parts (commands) of one write that are in flight at once, so that a large
+ * write does not starve others. */
 #define ROUTER_PARTS_SENDING_MAX 4u
 
-/* Most parts in flight for a renewal that is split into full-size parts. A renewal costs a replica
- * a fraction of what grants do, so its parts are sent together and share disk writes. This limit
- * applies only after a full part was answered within ROUTER_SLOW_NS: on a link with little
- * bandwidth the last parts would time out. */
+/* Most parts (commands) in flight for a renewal of many keys that is split into full-size parts. A
+ * renewal costs a replica a fraction of what grants do, so its parts are sent together and share
+ * disk writes. This limit applies only after a full part was answered within ROUTER_SLOW_NS: on a
+ * link with little bandwidth the last parts would time out. */
 #define ROUTER_RENEWAL_PARTS_SENDING_MAX 16u
 
-/* A part that takes this long to be answered counts as slow. With slow commits, small parts gain
- * other requests little and make their own request miss its deadline. So a request split into small
- * parts may then have ROUTER_SLOW_PARTS_SENDING_MAX in flight, about as many keys as with full
- * parts. */
+/* A part (one command of a split write) that takes this long to be answered counts as slow. When
+ * commits are slow, small parts help other requests little and make their own request miss its
+ * deadline. So such a request may have ROUTER_SLOW_PARTS_SENDING_MAX small parts in flight: about
+ * as many keys as it would have with full-size parts. */
 #define ROUTER_SLOW_NS                (20 * NS_PER_MS)
 #define ROUTER_SLOW_PARTS_SENDING_MAX 20u
 
@@ -104,7 +106,7 @@ struct router_effect {
     struct read_effect read;
 };
 
-/* Withdraws a proposal that a PROPOSE effect gave to the local replica. Returns true if it was not
+/* Withdraws a command that the router had proposed to the local replica. Returns true if it was not
  * submitted to the log, never will be, and will get no answer. The router calls this from inside
  * its own functions, so the callback must not call the router. */
 typedef bool (*router_withdraw_cb)(void *ctx, void *proposal);
@@ -127,22 +129,23 @@ NODISCARD enum status router_submit_query(struct router *router, const struct pr
                                           uint64_t deadline_ns, void *owner,
                                           struct request **out_request);
 
-/* Starts the wait of a request that has wait_ms. Call it right after router_submit(). `now_ns` must
- * be the actual time of arrival, not the start of the loop turn, because the client may count its
- * lease's TTL from that time plus the reported wait. */
+/* Lets a take or claim wait up to its wait_ms for a key that it is refused. Call it right after
+ * router_submit(). `now_ns` must be the actual time of arrival, not the start of the loop turn,
+ * because the client may count its lease's TTL from that time plus the reported wait. */
 void router_await(struct router *router, struct request *request, uint64_t now_ns);
 
-/* Reports, after a REPLY effect, whether the reply was completely written to the client (`wholly`).
- * If not, new grants in it are settled. Frees the request. */
+/* Reports whether a request's reply was completely written to the client (`wholly`). If not, the
+ * router takes back the leases that the request newly granted. Frees the request. */
 void router_delivered(struct router *router, struct request *request, bool wholly, uint64_t now_ns);
 
-/* Cancels a request whose client is gone, before its REPLY effect was taken. Frees the request. */
+/* Cancels a request whose client is gone, before router_next_effect() has returned its reply. Frees
+ * the request. */
 void router_abandon(struct router *router, struct request *request, uint64_t now_ns);
 
 void router_set_route(struct router *router, const struct route *route, uint64_t now_ns);
 
-/* Reports that the local replica accepted the command of a PROPOSE effect. The router may pass
- * `proposal` to the withdraw callback until this attempt is answered. */
+/* Reports that the local replica accepted a command that the router asked to propose. The router
+ * may pass `proposal` to the withdraw callback until this attempt is answered. */
 void router_proposed(struct router *router, struct router_ticket ticket, void *proposal);
 
 /* Reports the outcome of the attempt that `ticket` names: OK with an encoded struct result in
@@ -156,40 +159,42 @@ void router_peer_down(struct router *router, uint64_t peer_id, uint64_t now_ns);
 /* Returns the router's queue of pending reads. The caller reports read events directly to it. */
 struct read_queue *router_reads(struct router *router);
 
-/* Returns the router's waiting requests (waiters.h). The caller reports applied changes directly to
- * them. */
+/* Returns the router's requests that wait for a key (waiters.h). The caller passes each applied
+ * change of a lease directly to that module. */
 struct waiters *router_waiters(struct router *router);
 
-/* Marks a read as answered, after the caller took its ANSWER effect or received the leader's reply
- * to it. No REPLY effect follows: the caller sends the reply itself, and then calls
- * router_delivered(). */
+/* Marks a read as answered, from the local lease table or by the leader. The router produces no
+ * reply for it: the caller sends the reply itself, and then calls router_delivered(). */
 void router_read_done(struct router *router, struct request *request);
 
-/* While `hold` is true the router emits no FORWARD effects. Use it when the link to the leader is
- * backlogged: a command that reaches its deadline inside the router certainly was not executed,
- * while one that waits in the link's queue would end UNKNOWN. */
+/* While `hold` is true the router forwards no commands to the leader. Use it when the link to the
+ * leader is backlogged: a command that reaches its deadline inside the router certainly was not
+ * executed, while one that waits in the link's queue would end UNKNOWN. */
 void router_hold_forwards(struct router *router, bool hold);
 
-/* While `finely` is true, new writes are split into parts of at most REQUEST_FINE_KEYS_MAX keys. A
- * write of many keys then takes longer, but delays other requests less. */
+/* While `finely` is true, new writes are split into commands of at most REQUEST_FINE_KEYS_MAX keys.
+ * A write of many keys then takes longer, but delays other requests less. */
 void router_cut_finely(struct router *router, bool finely);
 
 /* Expires requests whose deadline has passed, and runs the retry timers that are due. */
 void router_tick(struct router *router, uint64_t now_ns);
 uint64_t router_next_timer_ns(const struct router *router);
 
-/* Stores the next effect for the caller to carry out. Returns false if there is none now. */
+/* Stores the next effect: an action for the caller to carry out, such as forwarding a command or
+ * sending a reply. Returns false if there is none now. */
 bool router_next_effect(struct router *router, uint64_t now_ns, struct router_effect *out_effect);
 
-/* Starts the shutdown: new requests are refused with CLOSING, and requests with wait_ms stop
+/* Starts the shutdown: new requests are refused with CLOSING, and requests that wait for a key stop
  * waiting. */
 void router_close(struct router *router);
 
 /* Ends the shutdown by answering every pending request: UNKNOWN if it may have been executed,
- * otherwise CLOSING. Pending settles are abandoned. */
+ * otherwise CLOSING. The router stops trying to settle (void or take back) commands whose outcome a
+ * client did not learn. */
 void router_end(struct router *router, uint64_t now_ns);
 
-/* Returns true if no request is pending and no number is being settled. */
+/* Returns true if no request is pending and no command is still being settled (voided or taken
+ * back). */
 bool router_idle(const struct router *router);
 
 struct router_stats {
@@ -199,10 +204,15 @@ struct router_stats {
     uint64_t resubmissions;
     uint64_t settles;
     uint64_t origins;
-    uint64_t waiting;     /* gauge: writes that have no number yet, and unanswered reads */
-    uint64_t live;        /* gauge: requests accepted and not yet delivered */
-    uint64_t settling;    /* gauge: numbers being settled */
-    uint64_t unconfirmed; /* gauge: numbers above the window's confirmed mark */
+    /* Gauge: writes that have no sequence number yet, and unanswered reads. */
+    uint64_t waiting;
+    /* Gauge: requests accepted whose reply is not yet delivered. */
+    uint64_t live;
+    /* Gauge: commands being voided or taken back, because the client did not learn their
+     * outcome. */
+    uint64_t settling;
+    /* Gauge: sequence numbers in use, whose results the state machine has to keep (window.h). */
+    uint64_t unconfirmed;
 };
 void router_stats(const struct router *router, struct router_stats *out_stats);
 

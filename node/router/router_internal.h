@@ -9,35 +9,42 @@
 #include "node/router/router.h"
 #include "node/router/window.h"
 
-/* Most jobs at once: enough for a full window of the current origin, one of the previous origin,
- * and the job that opens an origin. */
+/* Most jobs (commands that the router tracks) at once. That is enough for all outstanding commands
+ * of the current origin (this node's session for exactly-once commands) and of the previous one,
+ * and for the command that opens an origin. */
 #define ROUTER_JOBS_MAX 4096u
 #define ROUTER_POOL_MAX 1024u /* most freed requests kept for reuse */
 
-/* A request is large if its results may take more bytes than this, or if it has several parts. */
+/* A request is large if its results may take more bytes than this, or if it is split into several
+ * commands. */
 #define ROUTER_LARGE_LEN (64u * 1024u)
 
-#define ROUTER_SENDINGS_TRACKED 64u /* attempts tracked per job: the bits of job.open */
+/* How many attempts to send one command are tracked individually: one per bit of job.open. */
+#define ROUTER_SENDINGS_TRACKED 64u
 
 _Static_assert((ROUTER_JOBS_MAX & (ROUTER_JOBS_MAX - 1)) == 0, "a ticket's slot is a mask");
 _Static_assert(ROUTER_JOBS_MAX > 2 * UNCONFIRMED_MAX, "two windows and an opening fit");
 
 enum job_kind {
-    JOB_KIND_PART,   /* executes one part of a client's request */
-    JOB_KIND_SETTLE, /* settles the number of a part whose outcome the client did not learn */
-    JOB_KIND_OPEN,   /* obtains a new origin from the state machine */
+    /* Executes a client's write, or one part of its keys if the write was split. */
+    JOB_KIND_PART,
+    /* Voids a command whose outcome the client did not learn, or takes back its new grants. */
+    JOB_KIND_SETTLE,
+    /* Obtains a new origin (this node's session for exactly-once commands). */
+    JOB_KIND_OPEN,
 };
 
 enum job_state {
     JOB_STATE_FREE,
-    JOB_STATE_WAITING, /* numbered, but its request already has the most parts in flight */
-    JOB_STATE_READY,   /* to be sent as soon as a leader is known */
+    /* Has a sequence number, but waits because its request has enough commands in flight. */
+    JOB_STATE_WAITING,
+    JOB_STATE_READY, /* to be sent as soon as a leader is known */
     JOB_STATE_SENT,
     /* The last attempt was refused or lost. The job is resent at `timer_ns`, or when the leader
      * changes. */
     JOB_STATE_PAUSED,
-    /* The state machine forgot the job's origin. The job waits for a number under the next
-     * origin. */
+    /* The state machine forgot the job's origin (this node's session for exactly-once commands).
+     * The job waits for a sequence number in the next session. */
     JOB_STATE_RENUMBER,
     JOB_STATE_ANSWERED, /* has its result; kept until the reply is delivered */
 };
@@ -48,16 +55,26 @@ struct job {
     uint64_t timer_ns;
     enum job_kind kind;
     enum job_state state;
-    uint64_t id; /* the id in this job's tickets; the low bits are its index in router.slots */
+    /* Identifies this job in the answers to its attempts (struct router_ticket). The low bits are
+     * the job's index in router.slots. */
+    uint64_t id;
     uint64_t origin;
     uint64_t sequence;
-    uint64_t nonce; /* JOB_KIND_OPEN only: the random value sent with the last attempt */
+    /* Only for a job that opens a session (JOB_KIND_OPEN): the random value sent with its last
+     * attempt. */
+    uint64_t nonce;
 
-    uint32_t attempts;   /* how many times the command was sent */
-    uint64_t open;       /* one bit per attempt, set while that attempt may have been executed */
-    uint32_t open_first; /* the attempt that the lowest bit of `open` stands for */
-    bool untracked;      /* an attempt too old to fit in `open` may have been executed */
-    uint64_t sent_peer;  /* the peer that the last attempt went to; 0: the local replica */
+    uint32_t attempts; /* how many times the command was sent */
+    /* One bit per attempt to send the command, set unless that attempt certainly was not
+     * executed. */
+    uint64_t open;
+    /* The number of the oldest attempt to send the command that the bit mask `open` tracks, in its
+     * lowest bit. */
+    uint32_t open_first;
+    /* An attempt to send the command may have been executed, but is too old for the bit mask `open`
+     * to track. */
+    bool untracked;
+    uint64_t sent_peer; /* the peer that the last attempt went to; 0: the local replica */
     uint64_t sent_term;
     uint64_t sent_ns;
     void *proposal; /* borrowed: the last attempt while the local replica holds it, else NULL */
@@ -65,22 +82,28 @@ struct job {
     uint64_t silence_ns;
     enum status last_status; /* why the last refused attempt was refused; OK: none was */
 
-    /* The request that a JOB_KIND_PART belongs to, until that is abandoned or delivered. */
+    /* The client's request that this job executes a part of. Valid for JOB_KIND_PART, until the
+     * request is abandoned or its reply is delivered. */
     struct request *request;
     uint32_t part;
-    bool fed; /* job_feed() was called, so the job counts in its request's parts_sending */
+    /* The job was released for sending, so it counts among its request's commands in flight. */
+    bool fed;
     struct hold hold;
 };
 
 struct router {
     router_withdraw_cb withdraw;
     void *withdraw_ctx;
-    struct list queue;       /* small writes that wait for a number, in order of arrival */
-    struct list queue_large; /* large writes that wait for numbers, in order of arrival */
-    /* While the first large request does not fit into the window, small ones may overtake it. These
-     * fields sum up the numbers and result bytes that they took, which must leave room for it. */
-    uint64_t passed_order; /* timer_order of the large request being overtaken */
+    /* Small writes that wait for a sequence number, in order of arrival. */
+    struct list queue;
+    /* Large writes that wait for sequence numbers, in order of arrival. */
+    struct list queue_large;
+    /* Small writes may overtake a large one that waits for room among the outstanding commands.
+     * This is the arrival number (timer_order) of the large write that is being overtaken. */
+    uint64_t passed_order;
+    /* How many sequence numbers the small writes took that overtook the waiting large write. */
     uint64_t passed_count;
+    /* How many bytes of results the small writes reserved that overtook the waiting large write. */
     uint64_t passed_len;
     struct list held;
     struct list numbered;
@@ -91,32 +114,41 @@ struct router {
     struct heap deadlines;
     uint64_t order_last;
 
-    struct job *slots[ROUTER_JOBS_MAX]; /* owned; allocated on first use, then reused */
+    /* Owned: all jobs. Each is allocated on first use, and reused afterwards. */
+    struct job *slots[ROUTER_JOBS_MAX];
     struct list free_jobs;
     uint32_t slot_count;
     uint32_t job_count; /* jobs in use */
     uint64_t generation;
     struct list waiting;
     struct list ready;
-    struct list ready_settles; /* ready SETTLE and OPEN jobs, which are sent before any part */
+    /* Jobs ready to be sent that void an earlier command or open a session. They are sent before
+     * any client's write. */
+    struct list ready_settles;
     struct list sent;
     struct list paused;
     struct list renumber;
     struct list answered_jobs;
     struct heap retries;
 
-    uint64_t origin; /* the origin under which new parts are numbered; 0: none is open */
+    /* The id of this node's session for exactly-once commands, in which new commands get their
+     * sequence numbers; 0: there is no session now. */
+    uint64_t origin;
     struct job *opening;
     struct window window;
     struct barriers holds;
-    bool holds_shrunk; /* a settle has ended, so the held requests must be checked again */
+    /* A command has been settled (voided or taken back), so the requests that waited for such
+     * commands must be checked again. */
+    bool holds_shrunk;
 
     struct route route;
     bool forwards_held;
     bool cuts_finely;
-    bool route_is_fast; /* the last full-size part was answered within ROUTER_SLOW_NS */
+    /* The last full-size command of a split write was answered within ROUTER_SLOW_NS. */
+    bool route_is_fast;
     struct read_queue reads;
-    struct waiters *waiters; /* owned */
+    /* Owned: the requests that wait for a key (waiters.h). */
+    struct waiters *waiters;
     struct rng rng;
     struct result_decoder *decoder;
     bool closing;
@@ -134,26 +166,31 @@ static inline uint32_t jobs_free(const struct router *router)
     return ROUTER_JOBS_MAX - router->job_count;
 }
 
-/* Creates a job for one part of a request and gives it the next number. The job is not sent before
- * job_feed(). */
+/* Creates the job that sends one part (command) of a request, and gives it the next sequence
+ * number. The job is not sent before job_feed(). */
 void job_number(struct router *router, struct request *request, uint32_t part);
 
-/* Releases a numbered part for sending. It is sent as soon as a leader is known. */
+/* Releases a job, whose command has its sequence number, for sending. It is sent as soon as a
+ * leader is known. */
 void job_feed(struct router *router, struct job *job);
 
-/* Detaches an unanswered part from its request, and settles, confirms or drops its number. Returns
- * UNKNOWN if the part may have been executed, else the status of its last refusal (OK: none). */
+/* Detaches a job from its request, which no longer waits for the answer. If the command may have
+ * been executed, returns UNKNOWN and, where still possible, settles it (voids it or takes back its
+ * new grants). Otherwise returns the status of its last refusal (OK: none). */
 enum status job_give_up(struct router *router, struct job *job);
 
-/* Ends an answered part after its reply was delivered or lost. Settles its number if `settle` is
- * true (the client did not learn of a grant) and that is still possible; otherwise confirms it. */
+/* Ends an answered job after its reply was delivered or lost. Pass `settle` if the client did not
+ * learn of a grant: the router then takes the grant back, if that is still possible. Otherwise it
+ * lets the state machine drop the command's stored result. */
 void job_delivered(struct router *router, struct job *job, bool settle);
 
-/* Gives new numbers to parts whose origin was forgotten. If there is no origin, starts opening one
- * when such parts exist or `origin_wanted` is true. */
+/* Gives new sequence numbers to commands whose origin (this node's session for exactly-once
+ * commands) the state machine has forgotten. If this node has no session, starts opening one when
+ * such commands exist or `origin_wanted` is true. */
 void jobs_pump(struct router *router, bool origin_wanted);
 
-/* Stores the next PROPOSE or FORWARD effect. Returns false if no job can be sent now. */
+/* Stores the next command to propose locally or forward to the leader. Returns false if none can be
+ * sent now. */
 bool jobs_next_effect(struct router *router, uint64_t now_ns, struct router_effect *out_effect);
 
 void jobs_set_route(struct router *router);
@@ -164,27 +201,29 @@ void jobs_end(struct router *router);
 
 bool waits_have_room(const struct router *router);
 
-/* Call when the state machine has answered a part. Returns true if the request has wait_ms, was
- * refused, and goes on waiting; the caller then confirms the part's number. */
+/* Call when the state machine has answered a request's command. Returns true if the request was
+ * refused its key and goes on waiting for it (wait_ms). The caller then releases the command's
+ * sequence number. */
 bool waits_on(struct router *router, struct request *request, uint64_t now_ns);
 
-/* Ends a part that got no answer with `status`. If the part certainly was not executed and the
- * waiting request was refused earlier, that refusal is the answer instead. A closing node always
- * reports `status`, since the client could go on waiting at another node. */
+/* Fails a part (one command of the request) that got no answer, with `status`. If the command
+ * certainly was not executed and the request was refused earlier while waiting for its key, that
+ * refusal is the answer instead. A closing node always reports `status`, since the client could go
+ * on waiting at another node. */
 void waits_part_fail(struct router *router, struct request *request, uint32_t part,
                      enum status status);
 
-/* Removes the waiter of a request that has been answered, if it has one. */
+/* Ends an answered request's wait for its key, if it was waiting (waiters.h). */
 void waits_end(struct router *router, struct request *request);
 
-/* Queues the waiting requests that are due for resubmission, and answers those whose wait has
- * ended. */
+/* Of the requests that wait for a key, queues those that are due for resubmission, and answers
+ * those whose wait has ended. */
 void waits_next(struct router *router, uint64_t now_ns);
 
 /* --- router.c */
 
-/* Call when a part was answered or has failed. Releases the request's next parts for sending, and
- * queues the reply once all parts are done. */
+/* Call when a part (one command of a split write) was answered or has failed. Releases the
+ * request's next parts for sending, and queues the reply once all parts are done. */
 void router_part_done(struct router *router, struct request *request);
 
 /* Answers a request without waiting any longer: its deadline has passed or, if `closing`, the node

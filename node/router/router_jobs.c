@@ -267,8 +267,8 @@ void router_peer_down(struct router *router, uint64_t peer_id, uint64_t now_ns)
     read_queue_peer_down(&router->reads, peer_id);
 }
 
-/* Handles an attempt that ended with `status` instead of a result from the state machine: schedules
- * a resend, renumbers the job, or fails its part. */
+/* Handles an attempt to send the job's command that ended with `status` instead of a result from
+ * the state machine. Schedules a resend, has the command get a new sequence number, or fails it. */
 static void sending_failed(struct router *router, struct job *job, uint32_t attempt,
                            enum status status, uint64_t now_ns)
 {
@@ -405,8 +405,9 @@ static void job_timer(struct router *router, struct job *job, uint64_t at_ns)
     }
 }
 
-/* Confirms the job's number, if it belongs to the current origin, and frees the job. Call it only
- * when no command with that number can take effect any more. */
+/* Frees the job and confirms its sequence number, which lets the state machine drop the stored
+ * result. A number from an earlier session (origin) needs no confirmation. Call it only when no
+ * command with that number can take effect any more. */
 static void job_confirm(struct router *router, struct job *job)
 {
     if (job->origin == router->origin && job->state != JOB_STATE_RENUMBER) {
@@ -438,8 +439,8 @@ static void settle_done(struct router *router, struct job *job)
     job_confirm(router, job);
 }
 
-/* Fails the job's part with `status`, without a result from the state machine, and confirms its
- * number. */
+/* Fails the job's part of the client's request with `status`, without a result from the state
+ * machine, and releases its sequence number. */
 static void part_fail(struct router *router, struct job *job, enum status status)
 {
     struct request *request = job->request;
@@ -487,10 +488,10 @@ static void part_answered(struct router *router, struct job *job, struct router_
     }
 }
 
-/* Handles a part after one of its attempts was refused because the state machine has forgotten the
- * origin. If no other attempt may have been executed, the part gets a new number. Otherwise it
- * fails with `status`, since that attempt may have run before the origin was forgotten. Does
- * nothing if origin_lost() has already marked the job for renumbering. */
+/* Handles a job after an attempt to send it was refused because the state machine has forgotten its
+ * origin (this node's session). If no other attempt may have been executed, the command gets a new
+ * sequence number. Otherwise it fails with `status`, since that attempt may have run before the
+ * session was forgotten. Does nothing if the job already waits for a new number. */
 static void part_not_done(struct router *router, struct job *job, enum status status)
 {
     if (job->state == JOB_STATE_RENUMBER) {
@@ -525,8 +526,9 @@ static void open_answered(struct router *router, struct job *job, struct slice b
     job_put(router, job);
 }
 
-/* Handles the result of a settle. The settle is done if the number can no longer take effect: it is
- * settled, was already confirmed, or belongs to a forgotten origin. Otherwise the settle is sent
+/* Handles the result of a settle: a command that voids an earlier command or takes back its new
+ * grants. The job is done if the earlier command can no longer take effect: it is settled, its
+ * result was already released, or its session (origin) is forgotten. Otherwise the settle is sent
  * again. */
 static void settle_answered(struct router *router, struct job *job, struct slice bytes,
                             uint64_t now_ns)
@@ -543,9 +545,10 @@ static void settle_answered(struct router *router, struct job *job, struct slice
     }
 }
 
-/* Handles an origin that the state machine has forgotten, none of whose numbers will be executed
- * any more. Parts that certainly were not executed get new numbers, parts in flight wait for their
- * own answer, and pending settles are done. */
+/* Handles the loss of an origin (a session for exactly-once commands): the state machine has
+ * forgotten it and executes none of its commands any more. Commands that certainly were not
+ * executed get new sequence numbers, those in flight wait for their own answer, and jobs that void
+ * one of its commands end. */
 static void origin_lost(struct router *router, uint64_t origin)
 {
     if (router->origin != origin) {
@@ -592,8 +595,9 @@ static bool sent_elsewhere(const struct router *router, const struct job *job)
     return job->sent_peer != peer || job->sent_term != router->route.term;
 }
 
-/* Returns the next job to send, or NULL. Settles and the opening of an origin come first. A part
- * whose deadline has passed, or whose origin is forgotten, is ended instead of sent. */
+/* Returns the next job to send, or NULL. Jobs that void a command or open a session come first. A
+ * client's command whose deadline has passed, or whose session (origin) the state machine has
+ * forgotten, is not sent. */
 static struct job *next_sending(struct router *router, uint64_t now_ns)
 {
     struct list *link = list_first(&router->ready_settles);
@@ -702,7 +706,8 @@ static void sending_not_done(struct router *router, struct job *job, uint32_t at
     }
 }
 
-/* Resets the job's attempts and back-off, before the job gets a new number or becomes a settle. */
+/* Resets the job's attempts and back-off, before its command gets a new sequence number or is
+ * replaced by a settle (a command that voids it). */
 static void forget_sendings(struct job *job)
 {
     job->attempts = 0;

@@ -27,7 +27,10 @@
 #define ORDER_LEN    8u  /* bytes of a waiter's arrival number in a tree key */
 #define SEEN_LEN     12u /* bytes of a log position in a tree key */
 #define NAME_LEN_MAX (KEY_LEN_MAX + 1u + NAMESPACE_LEN_MAX)
-#define KIN_LEN_REST (1u + 1u + ORDER_LEN) /* bytes of kin_name other than the owner */
+
+/* Bytes in a waiting claim's sort key (waiter.kin_name) besides the owner's name: the destroy flag,
+ * a 0 byte and the arrival number. */
+#define KIN_LEN_REST (1u + 1u + ORDER_LEN)
 
 enum waiter_state {
     WAITER_STATE_ASKING,
@@ -38,17 +41,22 @@ enum waiter_state {
 
 struct queue {
     struct tree_node node; /* in waiters.queues, keyed by `name` */
-    struct list changed;   /* in waiters.changed while a waiter may be due for resubmission */
-    struct tree parked;    /* refused waiters, by log position of the refusal, then arrival */
-    struct tree takes;     /* takes that are ready for resubmission, by arrival */
-    struct tree claims;    /* claims that are ready for resubmission, by arrival */
-    struct tree kin;       /* the ready claims again, by destroy flag, owner and arrival */
+    /* Links this queue into the list waiters.changed while one of its requests may be due for
+     * resubmission. */
+    struct list changed;
+    struct tree parked; /* refused waiters, by log position of the refusal, then arrival */
+    struct tree takes;  /* takes that are ready for resubmission, by arrival */
+    struct tree claims; /* claims that are ready for resubmission, by arrival */
+    /* A second index of the claims that are ready for resubmission, sorted by destroy flag, owner
+     * and arrival. It finds the claims of the key's current holder. */
+    struct tree kin;
     struct waiter *asking; /* borrowed: the resubmitted waiter that has no answer yet, or NULL */
     struct list waiters;   /* all waiters for this key, in any state */
 
     struct position changed_at; /* log position of the key's last change */
-    struct position known_at;   /* log position at which `state` and `holder` were true */
-    enum lease_state state;     /* state of the key's lease; 0: free or unknown */
+    /* The log position as of which this queue knows the key's lease state and holder. */
+    struct position known_at;
+    enum lease_state state; /* state of the key's lease; 0: free or unknown */
     uint32_t holder_len;
     uint8_t holder[OWNER_LEN_MAX];
 
@@ -56,10 +64,13 @@ struct queue {
 };
 
 struct waiter {
-    struct queue *queue;    /* borrowed */
-    struct list link;       /* in its queue's waiters */
-    void *request;          /* borrowed */
-    struct tree_node place; /* in parked, takes or claims */
+    struct queue *queue; /* borrowed: the queue of the key that this request waits for */
+    /* Link in the list of all requests that wait for the same key. */
+    struct list link;
+    void *request; /* borrowed: the request that waits, as given to waiters_add() */
+    /* Node in one of the queue's trees: the refused waiters, or the takes or claims ready to
+     * retry. */
+    struct tree_node place;
     struct tree_node kin;
     struct heap_node timer;
     uint64_t timer_ns;
@@ -70,19 +81,24 @@ struct waiter {
     bool refused;
     bool take;
     enum waiter_state state;
-    /* Tree key: the log position of the refusal, then the arrival number. `parked` uses all of it,
-     * `takes` and `claims` only the arrival number. */
+    /* The waiter's sort key: the log position of its last refusal, then its arrival number. The
+     * tree of refused waiters sorts by all of it, the trees of waiters that are ready to retry only
+     * by the arrival number. */
     uint8_t order[SEEN_LEN + ORDER_LEN];
     uint32_t owner_len;
-    uint8_t kin_name[]; /* key in queue.kin: destroy flag, owner, a 0 byte, arrival number */
+    /* Sort key in the queue's index of claims by owner: the destroy flag, the owner, a 0 byte, and
+     * the arrival number. */
+    uint8_t kin_name[];
 };
 
 struct waiters {
     struct tree queues;
-    struct list changed; /* queues in which a waiter may be due for resubmission */
+    /* The per-key queues in which a waiting request may be due for resubmission. */
+    struct list changed;
     struct heap timers;
     uint64_t order_last;
-    uint32_t asking; /* number of queues with a resubmission in flight */
+    /* Number of keys for which a waiting request was resubmitted and is still unanswered. */
+    uint32_t asking;
     bool closing;
     struct waiters_stats stats;
 };
@@ -358,7 +374,8 @@ static struct slice queue_name(struct slice ns, struct slice key, uint8_t *out_b
     return slice_from(out_bytes, key.len + 1 + ns.len);
 }
 
-/* Marks the queue, so that waiters_next() checks whether one of its waiters can be resubmitted. */
+/* Marks one key's queue of waiting requests, so that waiters_next() checks whether one of its
+ * waiters can be resubmitted. */
 static void queue_look(struct waiters *waiters, struct queue *queue)
 {
     if (!list_linked(&queue->changed)) {
@@ -414,7 +431,8 @@ static void learn_answer(const struct waiter *waiter, const struct keyed_outcome
 }
 
 /* Returns true if the outcome is worth waiting on, because a later state of the key may turn it
- * into a grant. STALE and LAPSED are final, since a guard that has failed never holds again. */
+ * into a grant. STALE and LAPSED are final, since a request's precondition (guard) that has failed
+ * never holds again. */
 static bool is_refusal(enum outcome_kind kind)
 {
     return kind == OUTCOME_KIND_HELD || kind == OUTCOME_KIND_TEARDOWN ||
@@ -442,8 +460,8 @@ static enum lease_state state_after(const struct change *change)
     return 0;
 }
 
-/* Returns the earliest ready waiter that could be granted the key in its last known state, or
- * NULL. */
+/* Of the waiting requests that are ready to retry, returns the earliest that could be granted the
+ * key in its last known state, or NULL. */
 static struct waiter *queue_next(const struct queue *queue)
 {
     if (queue->state == 0) {
@@ -461,8 +479,8 @@ static struct waiter *first_of(const struct tree *tree)
     return node == NULL ? NULL : CONTAINER_OF(node, struct waiter, place);
 }
 
-/* Returns the earliest ready claim with this `destroy` flag from the key's current holder, or
- * NULL. */
+/* Of the waiting claims that are ready to retry, returns the earliest that comes from the key's
+ * current holder and has this `destroy` flag. Returns NULL if there is none. */
 static struct waiter *first_kin(const struct queue *queue, bool destroy)
 {
     uint8_t bytes[1 + OWNER_LEN_MAX + 1];
@@ -484,7 +502,8 @@ static struct waiter *earlier(struct waiter *a, struct waiter *b)
     return tree_node_before(&a->place, &b->place) ? a : b;
 }
 
-/* Makes all parked waiters ready that were refused before log position `position`. */
+/* Makes the key's waiting requests ready to retry if they were refused before log position
+ * `position`. */
 static void wake(struct queue *queue, struct position position)
 {
     uint8_t limit[SEEN_LEN];
@@ -518,7 +537,8 @@ static void make_ready(struct waiter *waiter)
     }
 }
 
-/* Removes the waiter from the queue's trees of parked or ready waiters, if it is in one. */
+/* Removes the waiter from the queue's trees of refused waiters and of those ready to retry, if it
+ * is in one. */
 static void take_out(struct waiter *waiter)
 {
     struct queue *queue = waiter->queue;
@@ -532,8 +552,8 @@ static void take_out(struct waiter *waiter)
     }
 }
 
-/* Frees the queue's slot for a resubmission if this waiter holds it. A first submission never holds
- * it. */
+/* Only one waiter per key is resubmitted at a time. If this waiter is that one, lets the next one
+ * be resubmitted. A request's first submission does not count as a resubmission. */
 static void stop_asking(struct waiters *waiters, const struct waiter *waiter)
 {
     if (waiter->queue->asking == waiter) {

@@ -49,8 +49,9 @@
 
 #define WAITERS_MAX 16384u /* most waiting requests; equal to ROUTER_WAITING_MAX */
 
-/* Most resubmissions in flight at once. Installing a snapshot wakes the waiters of all keys, and
- * renewals must still find room among this node's UNCONFIRMED_MAX numbers. */
+/* Most waiting requests that may be resubmitted and unanswered at once. Installing a snapshot wakes
+ * the waiters of all keys, and they must leave room for renewals among the UNCONFIRMED_MAX commands
+ * that this node may have outstanding. */
 #define WAITERS_ASKING_MAX 256u
 
 struct waiters;
@@ -100,8 +101,9 @@ void waiters_changed(struct waiters *waiters, const struct changes *changes);
 void waiters_changed_all(struct waiters *waiters, uint64_t index);
 
 enum waiters_step {
-    WAITERS_STEP_NONE,   /* nothing to do until the next event or waiters_next_timer_ns() */
-    WAITERS_STEP_SUBMIT, /* submit the request again under a new number */
+    WAITERS_STEP_NONE, /* nothing to do until the next event or waiters_next_timer_ns() */
+    /* Submit the waiting request again, as a new command. */
+    WAITERS_STEP_SUBMIT,
     /* Answer the request now, and drop its unsent submission: its wait is over or the node is
      * closing. */
     WAITERS_STEP_ANSWER,
@@ -117,7 +119,8 @@ uint64_t waiters_next_timer_ns(const struct waiters *waiters);
 void waiters_close(struct waiters *waiters);
 
 struct waiters_stats {
-    uint64_t waiting;     /* gauge: requests with wait_ms, including those in flight */
+    /* Gauge: requests that may wait for a key (wait_ms), including those in flight. */
+    uint64_t waiting;
     uint64_t submissions; /* resubmissions after a refusal */
     uint64_t in_vain;     /* waits that ended with a refusal */
 };

@@ -13,29 +13,39 @@
 /* Most changes that one watchers_next() compares with filters: well below a millisecond of work. */
 #define LOOK_MAX 16384u
 
-/* A watcher without matching changes gets an empty part with the current position each time
- * 1/PROGRESS_PER of the history's capacity has been added. */
+/* A watcher without matching changes is sent an empty message with the current position each time
+ * 1/PROGRESS_PER of the change history's capacity has been added, so that it can still resume. */
 #define PROGRESS_PER 4u
 
 struct history_entry {
     uint64_t index;
-    uint32_t count;          /* number of changes, at least 1 */
-    size_t len;              /* bytes of the whole allocation, including the names */
-    struct change changes[]; /* their names are stored after the last change */
+    uint32_t count; /* number of changes, at least 1 */
+    size_t len;     /* bytes of the whole allocation, including the names */
+    /* The log entry's lease changes. The strings that they point to follow the last change. */
+    struct change changes[];
 };
 
 struct watcher {
-    struct list link;      /* in watchers.busy or watchers.idle */
-    struct list of_reader; /* in its reader's watchers */
+    /* Link in the list of watchers that have work to do (watchers.busy), or in watchers.idle. */
+    struct list link;
+    /* Link in the list of all watchers on the same connection (struct watch_reader). */
+    struct list of_reader;
     struct watch_reader *reader;
     void *stream;
-    uint64_t at;         /* number of the next history entry to examine */
-    uint32_t place;      /* index of the next change in that entry */
+    uint64_t at; /* number of the next history entry to examine */
+    /* Index of the next change to examine, within the history entry that the watcher has
+     * reached. */
+    uint32_t place;
     uint64_t from_index; /* changes with a lower log index are not reported */
-    bool sent;           /* the watcher has been given at least one part */
-    uint64_t sent_count; /* watchers.count_total when the last part was given */
+    /* At least one message, possibly empty, was produced for this watcher. */
+    bool sent;
+    /* How many changes had ever been added to the history when this watcher got its last
+     * message. */
+    uint64_t sent_count;
     uint64_t sent_len;
-    struct slice ns; /* the filter; its three names are stored right after this struct */
+    /* The namespace to watch. It and the other two filters, the key prefix and the owner, point to
+     * bytes stored right after this struct. */
+    struct slice ns;
     struct slice prefix;
     struct slice owner;
 };
@@ -45,16 +55,19 @@ struct watchers {
     uint64_t since_index; /* the history has every change from this log index on */
     uint64_t last_index;  /* log index of the last applied entry */
 
-    /* Owned: a ring, indexed by the entry's number modulo its size. */
+    /* Owned: the history of lease changes, one element per log entry with changes. It is a ring,
+     * indexed by the element's running number modulo the ring's size. */
     struct history_entry *entries[WATCHERS_HISTORY_MAX];
-    uint64_t first; /* number of the oldest entry in the ring; numbers start at 1 */
+    /* Running number of the oldest entry in the history of changes; numbers start at 1. */
+    uint64_t first;
     uint64_t next;
     uint64_t count_total; /* changes ever added, including those dropped since */
     uint64_t len_total;
 
     struct list busy;
     struct list idle;
-    struct list full; /* readers whose backlog is full, the earliest timeout first */
+    /* Connections with too much unread output, the earliest timeout first. */
+    struct list full;
     struct change part[WATCHERS_PART_MAX];
     struct watchers_stats stats;
 };
@@ -378,8 +391,8 @@ static void forget_first(struct watchers *watchers)
     *slot = NULL;
 }
 
-/* Empties the history. Also skips one entry number, so that even a watcher that had seen everything
- * gets LIST_AGAIN. */
+/* Empties the history of changes. Also skips one running number, so that even a watcher that had
+ * seen everything finds a gap, and its client is told to list the leases again. */
 static void forget_all(struct watchers *watchers, uint64_t since_index)
 {
     while (watchers->first < watchers->next) {

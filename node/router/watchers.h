@@ -47,8 +47,8 @@
 
 #define WATCHERS_HISTORY_MAX 65536u /* most changes kept in the history */
 
-/* Most bytes that the history may take. WATCHERS_HISTORY_MAX changes fit if the names in each take
- * up to 380 bytes; with longer names the history holds fewer changes. */
+/* Most bytes that the history of lease changes may take. WATCHERS_HISTORY_MAX changes fit if the
+ * names in each take up to 380 bytes; with longer names the history holds fewer changes. */
 #define WATCHERS_HISTORY_LEN_MAX (32u * 1024u * 1024u)
 
 #define WATCHERS_MAX 1024u /* most watch streams on one node */
@@ -68,8 +68,10 @@ struct watcher; /* one watch stream; owned by struct watchers */
  * struct for the connection. */
 struct watch_reader {
     struct list watchers;
-    struct list full;    /* link in the list of readers that exceed WATCHERS_BACKLOG_LEN_MAX */
-    uint64_t full_ns;    /* when the backlog exceeded the limit, or the reader last read since */
+    struct list full; /* link in the list of readers that exceed WATCHERS_BACKLOG_LEN_MAX */
+    /* When the unread output went over its limit or, if later, when the client last read some. The
+     * timeout for a slow client counts from this time. */
+    uint64_t full_ns;
     uint64_t unread_len; /* bytes queued for the connection and not yet written to it */
     bool slow;
 };
@@ -98,7 +100,7 @@ struct watch {
     struct slice owner;
     /* The first log entry to report; NULL: start with the next entry that is applied. */
     const struct watch_position *from;
-    /* The watcher is a node without a table. Each such node gets its one stream even beyond
+    /* The watcher is a node without a lease table. Each such node gets its one stream even beyond
      * WATCHERS_MAX. */
     bool peer;
     void *stream; /* the caller's handle, returned in each watch_part of this stream */
@@ -106,11 +108,11 @@ struct watch {
 
 struct watchers *watchers_create(void);
 
-/* Frees the history. watchers_leave() must have been called for every reader. */
+/* Frees the history of changes. Call watchers_leave() for every connection first. */
 void watchers_destroy(struct watchers *watchers);
 
-/* Restarts the history, empty, at the state after log entry `index` of `cluster`. Existing watchers
- * get LIST_AGAIN. */
+/* Restarts the history of changes, empty, at the state after log entry `index` of `cluster`. The
+ * clients of existing watches are told to list the leases again. */
 void watchers_begin(struct watchers *watchers, const struct cluster_identity *cluster,
                     uint64_t index);
 
@@ -120,14 +122,15 @@ void watchers_applied(struct watchers *watchers, uint64_t index, const struct ch
 
 void watch_reader_init(struct watch_reader *reader);
 
-/* Adds a watch stream to a reader, copying the filter's names. The stream gets a first part at
- * once, which may be empty. Returns NULL if there are WATCHERS_MAX watchers already, unless
- * `watch->peer` is set. */
+/* Adds a watch stream to a reader (a connection), copying the filter's names. The stream gets a
+ * first message at once, which may be empty. Returns NULL if there are WATCHERS_MAX watchers
+ * already, unless `watch->peer` is set. */
 NODISCARD struct watcher *watchers_add(struct watchers *watchers, struct watch_reader *reader,
                                        const struct watch *watch);
 void watchers_remove(struct watchers *watchers, struct watcher *watcher);
 
-/* Removes a reader and frees all of its watchers. Call it when the connection is gone. */
+/* Removes a reader (a connection's watch state) and frees all of its watchers. Call it when the
+ * connection is gone. */
 void watchers_leave(struct watchers *watchers, struct watch_reader *reader);
 
 /* Records that `len` bytes were queued for the reader's connection. */
@@ -140,25 +143,32 @@ void watchers_written(struct watchers *watchers, struct watch_reader *reader, si
                       uint64_t now_ns);
 
 enum watch_step {
-    WATCH_STEP_NONE,       /* nothing to do until the next event or watchers_next_timer_ns() */
-    WATCH_STEP_PART,       /* send the part, and call watchers_sent() before the next step */
-    WATCH_STEP_LIST_AGAIN, /* tell the client to list again; its watcher was freed */
+    WATCH_STEP_NONE, /* nothing to do until the next event or watchers_next_timer_ns() */
+    /* Send the changes in the watch_part, and call watchers_sent() before the next step. */
+    WATCH_STEP_PART,
+    /* The watch cannot continue and was freed: tell its client to list the leases again. */
+    WATCH_STEP_LIST_AGAIN,
     WATCH_STEP_SLOW, /* the reader timed out: close its connection and call watchers_leave() */
-    /* The step used up its work limit and found nothing to send. The caller may do other work
-     * before it calls again. */
+    /* The call of watchers_next() used up its work limit and found nothing to send. The caller may
+     * do other work before it calls again. */
     WATCH_STEP_REST,
 };
 
 struct watch_part {
     struct watch_reader *reader;
-    void *stream; /* for PART and LIST_AGAIN: the `stream` given to watchers_add() */
-    struct watch_position position; /* for PART: where the client resumes after this part */
-    const struct change *changes;   /* for PART: valid until the next call of this module */
+    /* The caller's handle for the stream, as given to watchers_add(). Set for WATCH_STEP_PART and
+     * WATCH_STEP_LIST_AGAIN. */
+    void *stream;
+    /* For WATCH_STEP_PART: where the client resumes its watch if this message is the last it
+     * gets. */
+    struct watch_position position;
+    /* For WATCH_STEP_PART: the lease changes to send, valid until the next call of this module. */
+    const struct change *changes;
     uint32_t change_count;
 };
 
-/* Returns what the caller has to do next for the watch streams. Fills *out_part for the steps PART,
- * LIST_AGAIN and SLOW. */
+/* Returns what the caller has to do next for the watch streams. Fills *out_part if that is to send
+ * changes (PART), tell a client to list again (LIST_AGAIN) or close a slow connection (SLOW). */
 enum watch_step watchers_next(struct watchers *watchers, uint64_t now_ns,
                               struct watch_part *out_part);
 uint64_t watchers_next_timer_ns(const struct watchers *watchers);

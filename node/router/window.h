@@ -11,9 +11,15 @@
 #include "fsm/types.h"
 
 struct window {
-    uint64_t mark; /* every number up to this one is confirmed */
-    uint64_t last; /* the last number assigned; mark <= last <= mark + UNCONFIRMED_MAX */
-    uint64_t len;  /* sum of the maximum result sizes of mark + 1 .. last, in bytes */
+    /* Every sequence number up to this one is confirmed: this node no longer needs the results of
+     * those commands, so the state machine may drop them. */
+    uint64_t mark;
+    /* The last sequence number given to a command. It is at most UNCONFIRMED_MAX above `mark`, the
+     * number up to which the state machine may drop results. */
+    uint64_t last;
+    /* Most bytes that the results can take which the state machine has to keep: those of the
+     * sequence numbers from mark + 1 to last. */
+    uint64_t len;
     struct {
         uint32_t len;
         bool confirmed;
@@ -22,16 +28,18 @@ struct window {
 
 void window_init(struct window *window);
 
-/* Returns true if the window has room for `count` more numbers whose results take up to `len` bytes
- * in total. */
+/* Returns true if this node may send `count` more commands, whose results take up to `len` bytes in
+ * total, without exceeding what the state machine stores for it. */
 bool window_fits(const struct window *window, uint64_t count, uint64_t len);
 
 /* Assigns and returns the next sequence number, for a command whose result takes at most `len`
  * bytes. The caller must have checked window_fits(). */
 uint64_t window_take(struct window *window, uint64_t len);
 
-/* Marks a number as confirmed, and advances the mark if possible. Call it once per number, when its
- * reply was completely written, it is settled, or it certainly was not executed. */
+/* Records that this node no longer needs the result of the command with this sequence number, and
+ * advances window->mark, up to which the state machine may drop results. Call it once per number:
+ * when the reply was completely written, the command was voided or taken back, or it certainly was
+ * not executed. */
 void window_confirm(struct window *window, uint64_t number);
 
 #endif
