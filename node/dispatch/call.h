@@ -6,8 +6,8 @@
 #include "node/router/waiters.h"
 #include "node/router/watchers.h"
 
-/* One call of a client. Embedded in the caller's own struct, which must live until
- * dispatch_delivered has returned. */
+/* One request of a client, as submitted to the dispatcher. Embedded in the caller's own struct,
+ * which must live until dispatch_delivered() has returned. */
 struct dispatch_call {
     /* Set by the caller. `request`, and all that it points to, must stay unchanged until on_done.
      * Its method must have a proto_method_op or read the table, and op_validate() must have
@@ -32,23 +32,26 @@ struct dispatch_call {
 struct dispatch_watch {
     /* The caller sets both callbacks. They are called only from inside dispatch_turn(). */
 
-    /* Sends the part's changes to the client. Returns the number of bytes that it queued for
-     * writing. */
+    /* Sends one batch of lease changes (`part`) to the client. Returns the number of bytes that it
+     * queued for writing. */
     size_t (*on_changes)(struct dispatch_watch *watch, const struct watch_part *part);
 
     /* Called when the stream has ended. If `slow`, the client left too much unread, and the caller
-     * must close the connection. Otherwise the history lacks the stream's next changes, and the
-     * client has to list again. */
+     * must close the connection. Otherwise this node no longer has the stream's next changes, and
+     * the client has to list the leases again. */
     void (*on_end)(struct dispatch_watch *watch, bool slow);
 
-    bool peer; /* the watcher is a node without a table, and is exempt from WATCHERS_MAX */
+    /* The watcher is another node, which has no lease table; the limit WATCHERS_MAX does not apply
+     * to it. */
+    bool peer;
 
     struct watch_reader reader; /* private to the dispatcher */
 };
 
 struct dispatch_stats {
     uint64_t calls;
-    uint64_t calls_waiting; /* gauge: writes not yet numbered for sending, and unanswered reads */
+    /* Gauge: writes that have no sequence number yet, and unanswered reads. */
+    uint64_t calls_waiting;
     uint64_t calls_unknown; /* calls that ended with the error UNKNOWN */
     uint64_t calls_unavailable;
     uint64_t forwards_sent;
@@ -56,8 +59,11 @@ struct dispatch_stats {
     uint64_t forwards_refused;
     uint64_t resubmissions;
     uint64_t settles;
-    uint64_t settling; /* gauge: commands with an unreported outcome, being settled (router.h) */
-    uint64_t origins;  /* origins that this node has opened to number its commands */
+    /* Gauge: commands being voided or taken back, because the client did not learn their
+     * outcome. */
+    uint64_t settling;
+    /* How many origins (sessions for exactly-once commands) this node has opened. */
+    uint64_t origins;
     uint64_t reads;
     uint64_t reads_waited_due;
     /* Leadership transfers that this node began because another voter is better connected, or its

@@ -21,30 +21,38 @@
 #define TIMEOUT_NS_MIN (500u * NS_PER_MS)
 #define TIMEOUT_NS_MAX (8000ull * NS_PER_MS)
 
-/* The timeout for a subscription's first reply is this many times what the previous first reply
- * took. */
+/* A node that subscribes to the leader's lease changes waits for the first reply this many times as
+ * long as the previous subscription's first reply took, within fixed bounds. */
 #define TIMEOUT_FACTOR 4u
 
-/* A subscription lasts this many times the timeout for its first reply. */
+/* A subscription to the leader's lease changes lasts this many times as long as the timeout for its
+ * first reply. */
 #define STREAM_TIMES 4u
 
 struct change_feed {
     struct dispatch_deps deps;
     struct watch_hub *hub;
-    struct list feedings; /* on the leader: the subscriptions of peers without a table */
+    /* On the leader: the subscriptions to lease changes by peers that have no lease table. */
+    struct list feedings;
 
-    /* On a node without a table: its subscription at the leader. */
+    /* Where lease changes come from. On a node without a lease table, also how far the leader's
+     * stream has got. */
     struct change_source source;
-    uint64_t ticket;  /* ticket of the current subscription */
+    /* The request id of this node's current subscription to the leader's lease changes. */
+    uint64_t ticket;
     uint64_t peer_id; /* the leader at which this node subscribed; 0: none */
     uint64_t term;
     uint64_t asked_ns;
     uint64_t timeout_ns; /* how long to wait for the subscription's first reply */
     bool answered;
-    uint64_t took_ns;      /* how long the first reply took; valid if `answered` */
-    uint64_t ask_at_ns;    /* when to renew the subscription */
-    uint64_t entry_index;  /* log index of the partly received entry; 0: none */
-    struct changes *entry; /* owned: the changes of that entry received so far */
+    /* How long the leader's first reply to the subscription took; valid if `answered` is set. */
+    uint64_t took_ns;
+    uint64_t ask_at_ns; /* when to renew the subscription */
+    /* Log index of the entry whose changes have been only partly received from the leader; 0:
+     * none. */
+    uint64_t entry_index;
+    /* Owned: the changes received so far of a log entry that is still incomplete. */
+    struct changes *entry;
 };
 
 /* On the leader: one peer's subscription to the stream of changes. */
@@ -287,8 +295,8 @@ void change_feed_receive(struct change_feed *feed, const struct frame_query_repl
     feed->source.next = next;
 }
 
-/* Switches the hub's source between the local table and the leader when this node gains or loses
- * its table. */
+/* When this node gains or loses its lease table, switches the source of changes for watches between
+ * that table and the leader. */
 static void see_source(struct change_feed *feed)
 {
     if (feed->source.remote != view_route(feed->deps.view)->has_table) {
@@ -340,8 +348,9 @@ static uint64_t next_timeout_ns(const struct change_feed *feed)
     return min_u64(max_u64(wanted_ns, TIMEOUT_NS_MIN), TIMEOUT_NS_MAX);
 }
 
-/* Restarts the stream at `position`, the first entry that this node receives. Wakes all waiters and
- * restarts the watch history, since earlier changes were missed. */
+/* Restarts the leader's stream of changes at `position`, the first entry that this node receives.
+ * Earlier changes were missed, so it wakes all requests that wait for a key and restarts the watch
+ * history. */
 static void begin(struct change_feed *feed, const struct watch_position *position)
 {
     feed->source.begun = true;
@@ -366,8 +375,8 @@ static void take(struct change_feed *feed, const struct change *change)
     changes_add(feed->entry, change);
 }
 
-/* Delivers the buffered entry, which is now complete, to the waiters and watchers. Then records
- * that nothing else has changed up to `index`. */
+/* Passes the changes of the log entry that is now completely received to waiting requests and to
+ * watches. Then records that nothing else has changed up to `index`. */
 static void finish_entry(struct change_feed *feed, uint64_t index)
 {
     if (feed->entry_index != 0) {

@@ -10,8 +10,9 @@
 
 struct change_feed;
 
-/* Creates the feed and makes it the source of changes for `hub`, which it borrows. Its
- * subscriptions are numbered upwards from `ticket`. */
+/* Creates the feed, which supplies lease changes from the local table or the leader, and makes it
+ * the source for the watches in `hub`, which it borrows. Its subscriptions at the leader get
+ * request ids upwards from `ticket`. */
 struct change_feed *change_feed_create(const struct dispatch_deps *deps, struct watch_hub *hub,
                                        uint64_t ticket);
 
@@ -29,14 +30,14 @@ NODISCARD enum status change_feed_serve(struct change_feed *feed, uint64_t peer_
  * at this node, or makes this node subscribe again if the peer was its source. */
 void change_feed_peer_down(struct change_feed *feed, uint64_t peer_id);
 
-/* Call in each loop turn, before watch_hub_turn(). Ends peers' expired subscriptions, chooses
- * between the local table and the leader as the source of changes, and subscribes at the leader if
- * needed. */
+/* Call in each turn of the event loop, before watch_hub_turn(). Ends peers' expired subscriptions,
+ * chooses between the local table and the leader as the source of changes, and subscribes at the
+ * leader if needed. */
 void change_feed_turn(struct change_feed *feed);
 uint64_t change_feed_next_timer_ns(const struct change_feed *feed);
 
-/* Returns true if a QUERY_REPLY frame belongs to this node's current subscription. Only such frames
- * may be passed to change_feed_receive(). */
+/* Returns true if a QUERY_REPLY frame belongs to this node's current subscription to the leader's
+ * lease changes. Only such frames may be passed to change_feed_receive(). */
 bool change_feed_expects(const struct change_feed *feed, const struct frame_query_reply *frame);
 void change_feed_receive(struct change_feed *feed, const struct frame_query_reply *frame);
 

@@ -8,8 +8,8 @@
 
 #define HAND_OVER_AGAIN_NS (100u * NS_PER_MS)
 
-/* Delay before resending digests after one was dropped. It allows several tries before a peer that
- * waits for this node's digest times out and stops serving. */
+/* Delay before resending this node's state digests after one was dropped. It allows several tries
+ * before a peer that waits for this node's digest times out and stops serving. */
 #define RESEND_NS (DIGEST_VOTE_TIMEOUT_NS / 5)
 
 _Static_assert(REPLICA_MEMBERS_MAX <= DIGEST_VOTE_VOTERS_MAX, "every voter fits");
@@ -17,10 +17,12 @@ _Static_assert(REPLICA_MEMBERS_MAX <= DIGEST_VOTE_VOTERS_MAX, "every voter fits"
 struct consistency {
     struct dispatch_deps deps;
     struct digest_vote digest_vote;
-    bool standing_changed; /* a snapshot replaced the state: set the replica's standing again */
+    /* A snapshot replaced the state, so the replica must be told again whether this node's state is
+     * consistent with the other voters'. */
+    bool standing_changed;
     uint64_t hand_over_at_ns;
     uint32_t hand_overs;
-    /* When to resend the digests after one was dropped; UINT64_MAX: never. */
+    /* When to resend this node's state digests after one was dropped; UINT64_MAX: never. */
     uint64_t digests_at_ns;
 };
 
@@ -116,8 +118,8 @@ uint64_t consistency_next_timer_ns(const struct consistency *consistency)
     return leads_wrongly ? min_u64(next_ns, consistency->hand_over_at_ns) : next_ns;
 }
 
-/* Either node may have been down when the other sent its digests, so all recent ones are sent
- * again. */
+/* Sends all recent state digests to a peer whose link came up, since either node may have been down
+ * when the other sent its digests. */
 void consistency_peer_up(struct consistency *consistency, uint64_t peer_id)
 {
     struct digest_vote_report words[DIGEST_VOTE_WORDS_MAX];
@@ -170,8 +172,9 @@ static void notify_members(struct consistency *consistency, const struct digest_
     }
 }
 
-/* Sends all recent digests again after a full queue dropped one. No later digest may follow to
- * replace it, since a leader whose state is suspect appends nothing. */
+/* Sends all recent state digests again after a full send queue dropped one. Waiting for the next
+ * digest would not do: a leader whose state is in doubt appends nothing, so there may never be
+ * one. */
 static void resend(struct consistency *consistency)
 {
     consistency->digests_at_ns = UINT64_MAX;
@@ -196,9 +199,9 @@ static enum replica_standing standing_of(enum digest_vote_verdict verdict)
     return REPLICA_STANDING_WRONG;
 }
 
-/* If this node leads although its state differs, transfers leadership to a voter of the majority.
- * Tries those voters in turn, since one may be down; each attempt lasts up to an election
- * timeout. */
+/* If this node leads although its state differs from the majority's, transfers leadership to a
+ * voter that has the majority's state. Tries those voters in turn, since one may be down; each
+ * attempt lasts up to an election timeout. */
 static void hand_over(struct consistency *consistency)
 {
     CHECK(!consistency_is_ok(consistency));

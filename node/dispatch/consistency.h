@@ -16,7 +16,7 @@ void consistency_destroy(struct consistency *consistency);
  * majority of voters agrees on a state. */
 bool consistency_is_ok(const struct consistency *consistency);
 
-/* The last comparison and the digests behind it, for status reports. */
+/* Returns the last comparison of the voters' state digests, and the digests, for status reports. */
 const struct digest_vote *consistency_vote(const struct consistency *consistency);
 
 /* Reloads the set of voters, which can end a quarantine. Call it after view_load_replica(). */
@@ -26,12 +26,13 @@ void consistency_update_voters(struct consistency *consistency);
  * replaced the state. */
 void consistency_applied(struct consistency *consistency, uint64_t index, bool restored);
 
-/* Call at the start of a loop turn: sends this node's new digests and compares those received. A
- * changed verdict invalidates the view. */
+/* Call at the start of each turn of the event loop. Sends this node's new state digests and
+ * compares those received. If the verdict changes, marks the cached view of the cluster (view.h) as
+ * stale. */
 void consistency_turn(struct consistency *consistency);
 uint64_t consistency_next_timer_ns(const struct consistency *consistency);
 
-/* Sends this node's recent digests over the new link. */
+/* Call when the link to a peer comes up: sends that peer this node's recent state digests. */
 void consistency_peer_up(struct consistency *consistency, uint64_t peer_id);
 
 /* Records a peer's state digest from a DIGEST frame. A malformed frame is dropped. */

@@ -14,7 +14,8 @@ struct dispatch_deps {
     struct view *view;
     struct router *router;
     struct forward_gate *gate;
-    /* Shared by all modules: a decoded message is valid only until any of them decodes another. */
+    /* The decoder for protocol messages, shared by all modules of the dispatcher. A decoded message
+     * is valid only until any of them decodes another. */
     struct proto_decoder *decoder;
     struct dispatch_stats *stats;
 };

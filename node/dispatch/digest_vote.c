@@ -9,10 +9,14 @@
 
 /* How conclusive the reported digests for one index are, the most conclusive first. */
 enum weight {
-    WEIGHT_STRONG,  /* more than half of all voters agree, or all have reported */
-    WEIGHT_SUSPECT, /* a voter differs, and the missing reports could change the verdict */
-    WEIGHT_WEAK,    /* no voter differs so far, but too few have reported */
-    WEIGHT_NONE,    /* no other voter has reported */
+    /* More than half of all voters agree on a digest, or all have reported one. */
+    WEIGHT_STRONG,
+    /* A voter's digest differs from this node's, and the missing reports could change the
+     * verdict. */
+    WEIGHT_SUSPECT,
+    /* No voter's digest differs from this node's so far, but too few have reported. */
+    WEIGHT_WEAK,
+    WEIGHT_NONE, /* no other voter has reported */
 };
 
 struct tally {
@@ -20,8 +24,9 @@ struct tally {
     uint64_t own;    /* this node's digest */
     uint64_t digest; /* the digest that the most voters reported */
     uint32_t digest_count;
-    uint32_t reporters;    /* voters that reported a digest for this index */
-    bool self_counts;      /* this node is counted in `reporters` */
+    uint32_t reporters; /* voters that reported a digest for this index */
+    /* This node is counted among the voters that reported a digest. */
+    bool self_counts;
     uint64_t differing_id; /* a voter that differs from this node; 0: none */
 };
 
@@ -343,8 +348,8 @@ static void conclude(struct digest_vote *digest_vote, const struct tally *tally,
     }
 }
 
-/* Drops this node's digests from before the index at which it was found consistent again, so that
- * it never sends the wrong ones. */
+/* Call when this node's state matches the majority's again. Drops its digests for earlier indexes,
+ * so that it never sends the wrong ones. */
 static void absolve(struct digest_vote *digest_vote)
 {
     for (uint32_t i = 0; i < DIGEST_VOTE_WORDS_MAX; i++) {

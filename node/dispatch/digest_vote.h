@@ -30,7 +30,8 @@
 #define DIGEST_VOTE_STEP     256u
 #define DIGEST_VOTE_QUIET_NS (60000ull * NS_PER_MS)
 
-/* How long to wait for the missing voters' digests after a mismatch: two election timeouts. */
+/* How long to wait for the other voters' state digests after one has differed from this node's: two
+ * election timeouts. */
 #define DIGEST_VOTE_TIMEOUT_NS (1000ull * NS_PER_MS)
 
 #define DIGEST_VOTE_WORDS_MAX  16u
@@ -73,12 +74,13 @@ struct digest_vote {
     uint64_t said_index;    /* the last index for which this node has computed a digest */
     uint64_t sent_index;    /* the last index whose digest was sent to the peers */
     uint64_t asked_index;   /* the highest index for which another voter has sent a digest */
-    bool moved;             /* an entry was applied since the last digest_vote_quiet() */
+    /* An entry was applied since digest_vote_quiet() last checked whether the log is idle. */
+    bool moved;
     uint64_t quiet_since_ns;
 
     bool received_news;
-    /* When a mismatch was seen that further voters' digests could still decide; 0: none is
-     * pending. */
+    /* Since when a voter's digest has differed from this node's while too few voters have reported
+     * to tell which is right; 0: no such mismatch is pending. */
     uint64_t suspect_since_ns;
     struct digest_vote_finding finding;
     uint64_t comparisons;  /* number of comparisons that reached a verdict */
@@ -100,11 +102,11 @@ void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, c
 bool digest_vote_applied(struct digest_vote *digest_vote, uint64_t index);
 
 /* Records that a snapshot at `index` has replaced the state. Discards this node's earlier digests
- * and the verdict. */
+ * and the result of comparing them. */
 void digest_vote_restored(struct digest_vote *digest_vote, uint64_t index);
 
-/* Returns true if the caller must compute a digest now and pass it to digest_vote_record(): the
- * last applied index has none yet, and either nothing was applied for DIGEST_VOTE_QUIET_NS or a
+/* Returns true if the caller must compute a state digest now and pass it to digest_vote_record():
+ * the last applied index has none yet, and either nothing was applied for DIGEST_VOTE_QUIET_NS or a
  * voter has sent its digest for that index. */
 bool digest_vote_quiet(struct digest_vote *digest_vote, uint64_t now_ns);
 
@@ -117,22 +119,23 @@ bool digest_vote_next_to_send(struct digest_vote *digest_vote, struct digest_vot
 
 /* Stores the digests that this node reports, for sending to a newly connected peer: at most
  * DIGEST_VOTE_WORDS_MAX, lowest index first. Returns their number, which is 0 if this node is not a
- * voter or was found wrong. */
+ * voter or its state was found to differ from the majority's. */
 uint32_t digest_vote_words(const struct digest_vote *digest_vote,
                            struct digest_vote_report *out_words);
 
 void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
                          const struct digest_vote_report *word);
 
-/* Compares the digests recorded since the last call. Returns true if the verdict has changed. */
+/* Compares the state digests recorded since the last call. Returns true if the verdict (whether
+ * this node's state matches the majority's) has changed. */
 bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns);
 
 /* Returns when to call digest_vote_quiet() and digest_vote_decide() again, or UINT64_MAX if only an
  * event can make that necessary. */
 uint64_t digest_vote_next_timer_ns(const struct digest_vote *digest_vote);
 
-/* After the verdict DIFFERS, returns a voter whose state matches the majority's, or 0 if none is
- * known. Successive values of `turn` rotate through those voters. */
+/* After this node's state was found to differ, returns a voter whose state matches the majority's,
+ * or 0 if none is known. Successive values of `turn` rotate through those voters. */
 uint64_t digest_vote_consistent_voter(const struct digest_vote *digest_vote, uint32_t turn);
 
 #endif

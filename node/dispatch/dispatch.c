@@ -20,12 +20,13 @@
 
 #define PROBE_NS (100u * NS_PER_MS)
 
-/* Most passes over the effects in one turn. An effect can cause further ones; those left after the
- * last pass wait for the next turn. */
+/* Most passes over the router's effects (the actions that it asks for) in one turn of the event
+ * loop. An effect can cause further ones; those left after the last pass wait for the next turn. */
 #define PASSES_MAX 4u
 
 struct dispatch {
-    struct replica *replica; /* borrowed; the modules below are owned */
+    /* Borrowed: this node's Raft replica. The modules in the fields below are owned. */
+    struct replica *replica;
     struct router *router;
     struct forward_gate *gate;
     struct proto_decoder *decoder;
@@ -43,8 +44,11 @@ struct dispatch {
     struct change_feed *feed;
     struct reader *reader;
 
-    bool applied;    /* an entry was applied since the last read_queue_applied() */
-    bool unfinished; /* the last turn left work, so the next one is due at once */
+    /* A log entry was applied, and the pending reads have not been told yet
+     * (read_queue_applied). */
+    bool applied;
+    /* The last turn of the event loop left work, so the next one is due at once. */
+    bool unfinished;
     uint64_t probe_at_ns;
     void (*drain_cb)(void *ctx);
     void *drain_ctx;
@@ -520,8 +524,8 @@ static void create_membership(struct dispatch *dispatch, const struct dispatch_c
     });
 }
 
-/* The view's refresh callback: reloads the replica's state, and passes the new route to the router
- * and the other modules. */
+/* Refreshes the cached view of the cluster (view.h): reloads the replica's state, and tells the
+ * router and the other modules which node leads. */
 static void refresh_view(void *ctx)
 {
     struct dispatch *dispatch = ctx;
@@ -535,7 +539,8 @@ static void refresh_view(void *ctx)
     role_notice_on_view(dispatch->notice);
 }
 
-/* Carries out all of the router's pending effects. Returns true if there was at least one. */
+/* Carries out all of the router's pending effects (actions such as forwarding a command or sending
+ * a reply). Returns true if there was at least one. */
 static bool carry_out(struct dispatch *dispatch)
 {
     bool worked = false;
@@ -582,16 +587,16 @@ static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct s
     }
 }
 
-/* Returns true if this node needs a read point to become ready. A quarantined node does not ask for
- * one, since catching up would not make it ready. */
+/* Returns true if this node needs a read index from the leader to become ready. A quarantined node
+ * does not ask for one, since catching up would not make it ready. */
 static bool wants_probe(const struct dispatch *dispatch)
 {
     return consistency_is_ok(dispatch->consistency) &&
            leadership_wants_probe(view_leadership(dispatch->view));
 }
 
-/* While this node is not known to be caught up, asks for a read point every PROBE_NS to find
- * out. */
+/* While this node is not known to be caught up, asks the leader for a read index every PROBE_NS to
+ * find out. */
 static void probe(struct dispatch *dispatch)
 {
     if (wants_probe(dispatch) && view_now_ns(dispatch->view) >= dispatch->probe_at_ns) {

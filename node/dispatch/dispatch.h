@@ -27,7 +27,8 @@ struct swim;
 struct dispatch_config {
     struct replica *replica;
     struct transport transport;
-    uint64_t seed; /* seeds the random back-off, nonces and first ticket numbers */
+    /* Seeds the random back-off, nonces and the first request ids. */
+    uint64_t seed;
     /* Reads the monotonic clock. Used to measure how long work takes within one loop turn. */
     uint64_t (*clock_ns)(void *ctx);
     void *clock_ctx;
@@ -56,24 +57,26 @@ NODISCARD enum status dispatch_submit(struct dispatch *dispatch, struct dispatch
 /* Counts a call that a front end answered as UNAVAILABLE without the dispatcher having taken it. */
 void dispatch_count_unavailable(struct dispatch *dispatch);
 
-/* Ends a call after its on_done. `wholly` is true if the reply was completely written to the
- * client, and false if it never will be. */
+/* Ends a client's call after its on_done callback has received the reply. `wholly` is true if the
+ * reply was completely written to the client, and false if it never will be. */
 void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, bool wholly,
                         uint64_t now_ns);
 
 /* Cancels a call whose client is gone, before its on_done, which is then never called. If the call
- * may have been granted a lease, the router settles it, which takes a new grant back. */
+ * may have been granted a lease, the router takes that grant back, unless the owner held the key
+ * before. */
 void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns);
 
 /* Starts a watch stream for `asked`, a valid `watch` request, whose names are copied. Fails with
- * OVERLOADED, CLOSING, UNINITIALISED or QUARANTINED. Fails with NO_LEADER on a node without a table
- * until its leader has answered, and on a restarted voter until a leader has told it what is
+ * OVERLOADED, CLOSING, UNINITIALISED or QUARANTINED. Fails with NO_LEADER on a node without a lease
+ * table until its leader has answered, and on a restarted voter until a leader has told it what is
  * committed. */
 NODISCARD enum status dispatch_watch(struct dispatch *dispatch, struct dispatch_watch *watch,
                                      const struct proto_request *asked, uint64_t now_ns);
 
-/* Reports that `len` of the bytes that on_changes queued were written to the client. A `len` of 0
- * reports progress within a message, which shows that the client is still reading. */
+/* Reports that `len` of the bytes that the watch's on_changes callback queued were written to the
+ * client. A `len` of 0 reports progress within a message, which shows that the client is still
+ * reading. */
 void dispatch_watch_written(struct dispatch *dispatch, struct dispatch_watch *watch, size_t len,
                             uint64_t now_ns);
 
@@ -99,8 +102,8 @@ void dispatch_set_gossip(struct dispatch *dispatch, const struct swim *swim);
  * does not need this call. */
 void dispatch_admitted(struct dispatch *dispatch);
 
-/* Reports that this node has switched to another generation of its cluster or to a new id, and is
- * not a member yet. Forgets the known leader, since terms may now be lower. */
+/* Reports that this node has switched to another generation of its cluster (as after a recovery) or
+ * to a new id, and is not a member yet. Forgets the known leader, since terms may now be lower. */
 void dispatch_reset_membership(struct dispatch *dispatch);
 
 /* Submits an administrator's reconfiguration (reconfig.h) to the current leader. A node that is
@@ -116,13 +119,16 @@ uint64_t dispatch_eviction_candidate(struct dispatch *dispatch, uint64_t joiner_
  * have begun, otherwise CLOSING. */
 void dispatch_end_reconfigs(struct dispatch *dispatch);
 
-/* The owner calls these two from the replica's callbacks: when the replica's view has changed, and
- * when it has applied an entry (`changes` is NULL after a snapshot). */
+/* Call from the replica's callback when the replica's view (its role, leader or members) has
+ * changed. */
 void dispatch_on_view(struct dispatch *dispatch);
+
+/* Call from the replica's callback when it has applied a log entry, with that entry's lease
+ * changes. `changes` is NULL after a snapshot has replaced the state. */
 void dispatch_on_applied(struct dispatch *dispatch, uint64_t index, const struct changes *changes);
 
-/* Call at the end of every loop turn. Carries out the router's effects, delivers replies and watch
- * changes, and runs replica_turn(). */
+/* Call at the end of every turn of the event loop. Proposes or forwards pending commands, serves
+ * reads, delivers replies and watch changes, and runs replica_turn(). */
 void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns);
 uint64_t dispatch_next_timer_ns(const struct dispatch *dispatch);
 
@@ -135,15 +141,20 @@ struct dispatch_view {
     uint64_t leader_id; /* the current leader; 0: unknown */
     uint64_t leader_term;
     bool leader_serving;
-    bool spare;   /* the leader says that this node is a spare, so its log is no longer updated */
-    bool removed; /* the leader says that this node was removed; the owner must stop the node */
-    bool left;    /* this node has left the cluster on request; the owner must stop the node */
-    /* This node is caught up with the leader (leadership.h). False while it is quarantined or
-     * fenced. */
+    bool spare; /* the leader says that this node is a spare, so its log is no longer updated */
+    /* The leader says that this node was removed; the caller must stop the node. */
+    bool removed;
+    /* This node has left the cluster on request; the caller must stop the node. */
+    bool left;
+    /* This node is caught up with the leader (leadership.h). False while it is quarantined (its
+     * state cannot be trusted) or kept from serving by dispatch_set_fence(). */
     bool ready;
     uint64_t ready_checked_ns;
-    uint32_t format; /* the log format last given to dispatch_set_format() */
-    uint64_t now_ns; /* the time of this view: the latest that the dispatcher was given */
+    /* The newest log format that all members with a log understand, as last given to
+     * dispatch_set_format(). */
+    uint32_t format;
+    /* When this view was taken: the latest time that was passed to the dispatcher. */
+    uint64_t now_ns;
 };
 void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_view);
 

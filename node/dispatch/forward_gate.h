@@ -21,14 +21,15 @@
 
 #define FORWARD_GATE_PEERS_MAX 1024u
 
-/* Most unanswered commands from one peer: as many as that peer's router can have. */
+/* Most commands that one peer may have forwarded to this node and that are still unanswered. */
 #define FORWARD_GATE_IN_FLIGHT_MAX 4096u
 
-/* After a longer stall of the loop, frames that waited in the sockets may be past their
- * deadline. */
+/* If the event loop stalls for longer than this, forwarded commands that waited in the sockets may
+ * be past their deadline, and are refused. */
 #define FORWARD_GATE_STALL_NS (500u * NS_PER_MS)
 
-/* How long frames are refused after a loop stall: enough to read all that waited during it. */
+/* How long peers' requests are refused after a stall of the event loop: enough to read all that
+ * waited during the stall. */
 #define FORWARD_GATE_SUSPECT_NS (50u * NS_PER_MS)
 
 struct forward_gate;
@@ -40,13 +41,16 @@ struct forward_gate_self {
     bool serving;
     uint64_t term;
     uint32_t format; /* the newest log format that a command may require */
-    bool unreported; /* a member has not reported its format yet, so `format` may rise soon */
+    /* A member has not yet reported which log formats it understands, so newer commands may be
+     * allowed soon. */
+    bool unreported;
 };
 
 enum forward_verdict {
     /* Propose the command; call forward_gate_done() when it is answered. */
     FORWARD_VERDICT_ACCEPT,
-    FORWARD_VERDICT_REFUSE, /* reply with the status from forward_gate_why() */
+    /* Refuse the forwarded command, with the status from forward_gate_why(). */
+    FORWARD_VERDICT_REFUSE,
     FORWARD_VERDICT_DROP,
 };
 
@@ -57,7 +61,7 @@ void forward_gate_peer_up(struct forward_gate *gate, uint64_t peer_id);
 void forward_gate_peer_down(struct forward_gate *gate, uint64_t peer_id);
 
 /* Reports that the event loop stalled for `stall_ns` before this turn's input was read. After more
- * than FORWARD_GATE_STALL_NS, the gate briefly refuses all forwarded commands. */
+ * than FORWARD_GATE_STALL_NS, this node briefly refuses all forwarded commands. */
 void forward_gate_stalled(struct forward_gate *gate, uint64_t stall_ns, uint64_t now_ns);
 
 /* Returns true shortly after a stall of the loop, while requests from peers may have waited unread

@@ -12,7 +12,8 @@
 /* One command given to the local replica, from this node's router or forwarded by a peer. */
 struct proposal {
     struct replica_proposal replica;
-    struct list link; /* in the pool */
+    /* Link in the pool of freed proposals that are kept for reuse. */
+    struct list link;
     struct proposer *proposer;
     struct router_ticket ticket;
     uint64_t peer_id; /* the peer that forwarded the command; 0: it is this node's own */
@@ -126,7 +127,8 @@ bool proposer_withdraw(void *ctx, void *proposal_ctx)
     return gone;
 }
 
-/* Rounds down, so that the receiver never assumes more time than is left. */
+/* Returns the milliseconds left until the deadline. Rounds down, so that the receiver never assumes
+ * more time than is left. */
 uint32_t proposer_left_ms(uint64_t deadline_ns, uint64_t now_ns)
 {
     if (deadline_ns == UINT64_MAX) {
@@ -197,8 +199,8 @@ void proposer_receive_reply(struct proposer *proposer, struct slice payload)
     }
 }
 
-/* Proposes an encoded command to the local replica, unless this node is fenced. On any status but
- * OK, `proposal` is returned to the pool. */
+/* Proposes an encoded command to the local replica, unless dispatch_set_fence() forbids proposals.
+ * On any status but OK, `proposal` is returned to the pool. */
 static enum status propose_bytes(struct proposer *proposer, struct slice command,
                                  struct proposal *proposal)
 {

@@ -11,7 +11,8 @@
 
 struct proposer;
 
-/* FORWARD frames are numbered upwards from `forward_number`, which must leave room to grow. */
+/* Creates the module that proposes commands or forwards them to the leader. It numbers its FORWARD
+ * frames upwards from `forward_number`, which must be far from overflowing. */
 struct proposer *proposer_create(const struct dispatch_deps *deps, uint64_t forward_number);
 
 /* Frees the proposer. Close the replica first, so that no proposal is pending. */
@@ -21,8 +22,8 @@ void proposer_destroy(struct proposer *proposer);
 void proposer_set_fence(struct proposer *proposer, enum status fence);
 enum status proposer_fence(const struct proposer *proposer);
 
-/* These two carry out the router's effects: PROPOSE gives the command to the local replica, and
- * FORWARD sends it to the leader. */
+/* Proposes the command in a PROPOSE effect (an action that the router asks for) to the local
+ * replica. proposer_forward() sends that of a FORWARD effect to the leader. */
 void proposer_propose(struct proposer *proposer, const struct router_effect *effect);
 void proposer_forward(struct proposer *proposer, const struct router_effect *effect);
 
@@ -34,7 +35,8 @@ bool proposer_withdraw(void *ctx, void *proposal_ctx);
  * gives PEER_FRAME_NO_DEADLINE. */
 uint32_t proposer_left_ms(uint64_t deadline_ns, uint64_t now_ns);
 
-/* These two handle received FORWARD and FORWARD_REPLY frames. Malformed frames are dropped. */
+/* Handles a FORWARD frame, in which a peer asks this node to propose a command.
+ * proposer_receive_reply() handles the leader's reply to one. Both drop malformed frames. */
 void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struct slice payload);
 void proposer_receive_reply(struct proposer *proposer, struct slice payload);
 

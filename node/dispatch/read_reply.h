@@ -11,12 +11,14 @@
 #include "client/protocol/protocol.h"
 #include "fsm/fsm.h"
 
-#define READ_REPLY_INVITE_LEN 5u /* reply fields per listed invitation */
+/* Number of fields per invitation in the reply that lists the invitations to join the cluster. */
+#define READ_REPLY_INVITE_LEN 5u
 #define READ_REPLY_FIELDS_MAX (INVITES_MAX * READ_REPLY_INVITE_LEN)
 
 /* Scratch memory that a reply points into. It serves one reply at a time. */
 struct read_reply {
-    struct lease_view *leases; /* owned */
+    /* Owned: the array of leases that the reply lists. */
+    struct lease_view *leases;
     uint32_t cap;
     struct proto_field fields[READ_REPLY_FIELDS_MAX];
     char ids[INVITES_MAX][2 * INVITE_ID_LEN + 1];
@@ -29,9 +31,9 @@ void read_reply_deinit(struct read_reply *answer);
 bool read_reply_shows_due(const struct fsm *fsm, const struct proto_request *asked,
                           uint64_t clock_ms);
 
-/* Builds the reply to the read `asked` from the table. `clock_ms` is the cluster clock at the read
- * point, or 0 for a stale read. The reply is valid until `answer` is reused or the table
- * changes. */
+/* Builds the reply to the read `asked` from the lease table. `clock_ms` is the cluster clock that
+ * the leader gave with the read index, or 0 for a stale read. The reply is valid until `answer` is
+ * reused or the table changes. */
 void read_reply_make(struct read_reply *answer, const struct fsm *fsm,
                      const struct proto_request *asked, uint64_t clock_ms,
                      struct proto_reply *out_reply);

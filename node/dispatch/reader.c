@@ -8,37 +8,46 @@
 #include "node/dispatch/proposer.h"
 #include "node/dispatch/read_reply.h"
 
-#define POINTS_MAX      1024u       /* most pending read points for peers */
-#define QUERIES_MAX     1024u       /* most pending queries from peers */
-#define QUERIES_LEN_MAX (64u * MIB) /* most bytes in those queries together */
+/* Most pending requests from peers for a read index. */
+#define POINTS_MAX 1024u
 
-/* Time for reading the table in one loop turn. Further reads wait for the next turn. */
+/* Most pending queries (forwarded reads) from peers. */
+#define QUERIES_MAX 1024u
+
+/* Most bytes in all pending queries from peers together. */
+#define QUERIES_LEN_MAX (64u * MIB)
+
+/* Time budget for reading the lease table in one turn of the event loop. Further reads wait for the
+ * next turn. */
 #define READS_TURN_NS (5u * NS_PER_MS)
 
-/* On the leader: a peer's pending request for a read point. */
+/* On the leader: a peer's pending request for a read point (Raft's read index). */
 struct remote_point {
     struct replica_read read;
-    struct list link; /* in reader.points while pending, else in reader.free_points */
+    /* Link in the reader's list of pending requests (`points`), or in its pool (`free_points`). */
+    struct list link;
     struct reader *reader;
     uint64_t peer_id;
     uint64_t ticket;
 };
 
-/* The replica's read operation for one round (read_queue.h) of this node's own reads. */
+/* The replica's operation that obtains or waits for a read index for one batch of this node's own
+ * reads (a round, read_queue.h). */
 struct own_point {
     struct replica_read read;
     struct reader *reader;
     uint32_t round;
 };
 
-/* On the leader: a read that a node without a table sent in a QUERY frame. */
+/* On the leader: a read that a node without a lease table sent in a QUERY frame. */
 struct remote_query {
     struct list link;
     struct dispatch_call call;
     struct reader *reader;
     struct proto_request request;
-    struct key_item *keys; /* owned */
-    uint8_t *bytes;        /* owned: the encoded request, which `request` points into */
+    /* Owned: the keys that the peer's read asks for. */
+    struct key_item *keys;
+    uint8_t *bytes; /* owned: the encoded request, which `request` points into */
     size_t len;
     uint64_t peer_id;
     uint64_t ticket;
@@ -48,7 +57,8 @@ struct reader {
     struct dispatch_deps deps;
     const struct consistency *consistency;
     struct change_feed *feed;
-    uint64_t reading_ns; /* time spent reading the table in this loop turn */
+    /* Time spent reading the lease table in this turn of the event loop. */
+    uint64_t reading_ns;
     struct read_reply answer;
     struct own_point own_points[READ_QUEUE_ROUNDS_MAX];
     struct list free_points;
@@ -153,8 +163,8 @@ void reader_run_effect(struct reader *reader, const struct read_effect *effect)
     }
 }
 
-/* A client's call is reported as delivered by its caller. A peer's query has no such caller, so
- * that happens here. */
+/* Passes the reply to the request's on_done callback. If the request is a peer's query, also tells
+ * the router that the reply was delivered; for a client's call, the front end does that. */
 void reader_reply(struct reader *reader, struct request *request, const struct proto_reply *content)
 {
     struct dispatch_call *call = request->owner;

@@ -10,18 +10,21 @@
 
 struct reader;
 
-/* Borrows its arguments. Queries that are watches, and their replies, are passed on to `feed`. */
+/* Creates the module that answers reads; it borrows its arguments. Watch requests from peers, and
+ * the leader's replies to this node's own, are passed on to `feed`. */
 struct reader *reader_create(const struct dispatch_deps *deps,
                              const struct consistency *consistency, struct change_feed *feed);
 
-/* Close the replica first, so that no read point is pending. Peers' queries get no reply. */
+/* Frees the reader. Close the replica first, so that no request for a read index is pending.
+ * Pending reads from peers get no reply. */
 void reader_destroy(struct reader *reader);
 
-/* Call at the start of each loop turn: resets the time budget for reading the table. */
+/* Call at the start of each turn of the event loop: resets the time budget for reading the lease
+ * table. */
 void reader_begin_turn(struct reader *reader);
 
-/* Carries out a READ effect of the router, such as asking for a read point or answering from the
- * table. */
+/* Carries out one step of a read that the router asks for, such as asking the leader for a read
+ * index or answering from the lease table. */
 void reader_run_effect(struct reader *reader, const struct read_effect *effect);
 
 /* Passes `content` to the on_done callback of the request's call, whether it is a read or a write.
@@ -29,8 +32,8 @@ void reader_run_effect(struct reader *reader, const struct read_effect *effect);
 void reader_reply(struct reader *reader, struct request *request,
                   const struct proto_reply *content);
 
-/* These four handle received READ_POINT and QUERY frames and their replies. Malformed frames are
- * dropped. */
+/* Handles a READ_POINT frame, in which a peer asks for a read index. The three functions below
+ * handle its reply, a QUERY (a forwarded read) and a query's reply. All drop malformed frames. */
 void reader_receive_point(struct reader *reader, uint64_t peer_id, struct slice payload);
 void reader_receive_point_reply(struct reader *reader, struct slice payload);
 void reader_receive_query(struct reader *reader, uint64_t peer_id, struct slice payload);

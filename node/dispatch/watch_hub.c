@@ -10,7 +10,8 @@
 /* How long the history of changes is kept after the last watch has ended. */
 #define RETAINED_NS (600u * NS_PER_S)
 
-/* Time for delivering changes in one loop turn. The rest waits for the next turn. */
+/* Time budget for delivering changes to watches in one turn of the event loop. The rest waits for
+ * the next turn. */
 #define TURN_NS (5u * NS_PER_MS)
 
 /* Takeovers come in bursts. After a lease was transferred to another owner, more transfers are
@@ -21,7 +22,8 @@ struct watch_hub {
     struct dispatch_deps deps;
     const struct consistency *consistency;
     const struct change_source *source;
-    /* Owned; NULL before the first watch, and RETAINED_NS after the last. */
+    /* Owned: the watches and the history of changes. NULL before the first watch; freed and NULL
+     * again once there has been no watch for RETAINED_NS. */
     struct watchers *watchers;
     uint64_t watched_ns; /* when a watch was last open or requested */
     uint64_t takeovers_until_ns;
@@ -195,8 +197,8 @@ static void record(struct watch_hub *hub, uint64_t index, const struct changes *
     }
 }
 
-/* Restarts the history at the current position of the local table, or of the leader's stream if
- * that has begun. */
+/* Restarts the history of changes at the current position of the local lease table, or of the
+ * leader's stream if that has begun. */
 static void begin_history(struct watch_hub *hub)
 {
     const struct change_source *source = hub->source;

@@ -12,10 +12,15 @@ struct watch_hub;
 
 /* Where the watch hub's changes come from: the local table, or a stream from the leader. */
 struct change_source {
-    bool remote; /* changes come from the leader, because this node has no table */
-    bool begun;  /* the leader's stream has started, so `next` and `done_index` are valid */
+    /* Changes come from the leader, because this node has no lease table. */
+    bool remote;
+    /* The leader's stream of changes has started, so the position in `next` and `done_index` is
+     * valid. */
+    bool begun;
     struct watch_position next;
-    uint64_t done_index; /* entries up to this one were delivered */
+    /* The changes of all log entries up to this index were received from the leader and passed
+     * on. */
+    uint64_t done_index;
 };
 
 /* Creates the hub. Call watch_hub_set_source() before adding the first watch. */
@@ -23,16 +28,21 @@ struct watch_hub *watch_hub_create(const struct dispatch_deps *deps,
                                    const struct consistency *consistency);
 void watch_hub_destroy(struct watch_hub *hub);
 
-/* Borrows `source`, and restarts the history at its position if that is known. Call it again when
- * the source switches or skips entries. */
+/* Sets where the watches' changes come from, borrowing `source`. Restarts the history of changes at
+ * the source's position, if that is known. Call it again when the source switches or skips
+ * entries. */
 void watch_hub_set_source(struct watch_hub *hub, const struct change_source *source);
 
-/* These three start a watch stream, report bytes written to its client, and end it. They implement
- * dispatch_watch(), dispatch_watch_written() and dispatch_unwatch(). */
+/* Starts a watch stream for the request `asked`. Implements dispatch_watch(), and fails as that
+ * does. */
 NODISCARD enum status watch_hub_add(struct watch_hub *hub, struct dispatch_watch *watch,
                                     const struct proto_request *asked, uint64_t now_ns);
+
+/* Reports bytes written to a watch's client. Implements dispatch_watch_written(). */
 void watch_hub_written(struct watch_hub *hub, struct dispatch_watch *watch, size_t len,
                        uint64_t now_ns);
+
+/* Ends a watch stream. Implements dispatch_unwatch(). */
 void watch_hub_remove(struct watch_hub *hub, struct dispatch_watch *watch);
 
 /* Counts `len` bytes as queued for an added watch and not yet written. */
