@@ -13,24 +13,24 @@
  * least this often. */
 #define LOOK_NS (1000u * NS_PER_MS)
 
-/* The interval between checks while a step should soon be possible: a change is under way, or a
- * standby is catching up. */
+/* The interval between checks of the members while a role change should soon be possible: another
+ * change is under way, or a standby is catching up. */
 #define LOOK_SOON_NS (20u * NS_PER_MS)
 
 /* Least time between two attempts to transfer leadership away from a leader that may not vote.
  * During a failed attempt no client is served for the length of an election. */
 #define TRANSFER_RETRY_NS (2000u * NS_PER_MS)
 
-/* Least time between attempts to transfer leadership if the leader may keep its vote, such as an
- * isolated one. It goes on serving in between. */
+/* Least time between attempts to transfer leadership away from a leader that may remain a voter,
+ * such as one that most members cannot reach. It goes on serving in between. */
 #define TRANSFER_RETRY_ISOLATED_NS (20ull * NS_PER_S)
 
-/* The leader checks at the short interval for a lagging standby only until it has lagged this
- * long. */
+/* The leader checks a lagging standby every LOOK_SOON_NS, to promote it promptly, but only until
+ * the standby has lagged this long. */
 #define SOON_NS (10ull * NS_PER_S)
 
-/* How long autopilot_demote() takes effect. The member keeps its vote unless the request is
- * repeated within this time. */
+/* How long a member counts as unfit to vote after a call of autopilot_demote(). If it is not
+ * demoted in that time, it keeps its vote unless the call is repeated. */
 #define RELIEF_NS (1000u * NS_PER_MS)
 
 _Static_assert(REPLICA_MEMBERS_MAX <= CONFIGURED_MEMBERS_MAX, "every member fits");
@@ -49,7 +49,8 @@ struct autopilot {
     const struct swim *swim; /* borrowed; NULL: no gossip */
     struct members members;
     struct roles roles;
-    uint64_t look_term; /* the term in which `members` and `roles` were last reset */
+    /* The term in which this leader last reset its records of the members' health and roles. */
+    uint64_t look_term;
     uint64_t look_at_ns;
     uint32_t transfer_attempts; /* transfers begun so far; rotates the choice of the target */
     uint64_t transfer_at_ns;    /* earliest time for the next leadership transfer */
@@ -157,8 +158,8 @@ void autopilot_members(struct autopilot *autopilot,
     see_design(autopilot, out_view);
 }
 
-/* Reuses the member's slot in `reliefs`, or else the first free or expired one. There is a slot for
- * each member. */
+/* Records that the member is to lose its vote. Reuses the member's slot in autopilot->reliefs, or
+ * else the first free or expired one. There is a slot for each member. */
 void autopilot_demote(struct autopilot *autopilot, uint64_t id)
 {
     struct relief *found = &autopilot->reliefs[0];

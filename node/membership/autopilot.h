@@ -10,22 +10,24 @@
 
 struct autopilot;
 
-/* Borrows its arguments. */
+/* Creates the autopilot, with which the leader assigns the members' roles. Borrows its
+ * arguments. */
 struct autopilot *autopilot_create(struct replica *replica, struct outbox *outbox,
                                    struct view *view);
 void autopilot_destroy(struct autopilot *autopilot);
 
-/* Sets the gossip state, borrowed until the next call; with NULL only the links count. The next
- * turn checks the members again. */
+/* Sets the gossip state, borrowed until the next call; with NULL, only this node's links show which
+ * members are up. The next turn of the event loop checks the members again. */
 void autopilot_set_gossip(struct autopilot *autopilot, const struct swim *swim);
 
-/* A member or its link has changed: the next turn checks the members again. */
+/* Reports that a member or its link has changed, so that the next turn of the event loop checks the
+ * members' roles again. */
 void autopilot_wake(struct autopilot *autopilot);
 void autopilot_turn(struct autopilot *autopilot);
 uint64_t autopilot_next_timer_ns(const struct autopilot *autopilot);
 
-/* On the leader: describes the current members for roles.h, in the order of replica_members().
- * `out_view` points into `out_members`. */
+/* On the leader: describes the current members and their health as input for choosing roles
+ * (roles.h), in the order of replica_members(). `out_view` points into `out_members`. */
 void autopilot_members(struct autopilot *autopilot,
                        struct roles_member out_members[CONFIGURED_MEMBERS_MAX],
                        struct roles_view *out_view);

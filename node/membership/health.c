@@ -7,7 +7,9 @@
 
 #define TICK_NS   (100u * NS_PER_MS)
 #define REPEAT_NS (2 * NS_PER_S)
-#define PEERS_MAX 128u /* room for 64 members and for nodes that are joining */
+
+/* Most peers whose health reports are kept: 64 members, and nodes that are joining. */
+#define PEERS_MAX 128u
 
 struct peer_report {
     uint64_t peer_id;
@@ -24,7 +26,8 @@ struct health {
     struct frame_health published;
 
     uint64_t better_term;
-    /* Since when a voter is better connected than this leader; 0: none is. */
+    /* Since when another voter has been better connected to the members than this leader; 0: none
+     * is. */
     uint64_t better_since_ns;
     uint64_t attempt_ns;
     unsigned attempts;
@@ -184,10 +187,11 @@ static unsigned connectivity(unsigned voters_linked, unsigned members_linked)
     return voters_linked * (UINT8_MAX + 1u) + members_linked;
 }
 
-/* Returns the best connected voter that may lead, if it is better connected than the leader;
- * otherwise 0 or a guess, with *out_guessed set. The guess is a voter that sends no reports, chosen
- * if the leader's disk is slow or the leader cannot reach a live member. That voter may reach the
- * member, and its release does not transfer leadership for this reason. */
+/* Returns the best connected voter that may lead, if it is better connected than the leader. If
+ * there is none, but the leader's disk is slow or the leader cannot reach a live member, guesses:
+ * returns a voter whose version sends no health reports, and sets *out_guessed. That voter may
+ * reach the member, and its version will not pass leadership on for this reason. Otherwise returns
+ * 0. */
 static uint64_t best_connected(const struct health *health, const struct roles_view *view,
                                bool disk_slow, bool *out_guessed)
 {

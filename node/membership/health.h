@@ -32,7 +32,8 @@
 
 #define HEALTH_DOUBLINGS_MAX 5u
 
-/* After this long without a transfer attempt, the doubled wait returns to its initial value. */
+/* The wait before transferring leadership to a better connected voter doubles with each attempt, up
+ * to a limit. After this long without an attempt, it returns to its initial value. */
 #define HEALTH_FORGET_NS (600 * NS_PER_S)
 
 struct health;
@@ -56,7 +57,7 @@ void health_peer_silent(struct health *health, uint64_t peer_id, bool silent);
 void health_receive(struct health *health, uint64_t peer_id, const struct frame_health *report);
 
 /* Returns the peer's latest health report, valid until the next call of this module. Returns NULL
- * if its link is down or silent, or its release sends no reports. */
+ * if its link is down or silent, or its software version sends no reports. */
 const struct frame_health *health_report_of(const struct health *health, uint64_t peer_id);
 
 /* Returns true if the peer's latest report has any of `conditions`, a mask of enum
@@ -72,8 +73,9 @@ uint64_t health_leader_of_peers(const struct health *health, uint64_t self_id);
 bool health_may_lead(const struct health *health, const struct roles_view *view,
                      const struct roles_member *member);
 
-/* Call on the leader at each tick. Returns a better connected voter to transfer leadership to now,
- * and counts that as an attempt. Returns 0 if the leader should stay. */
+/* Call on the leader whenever health_tick() returns true. Returns a better connected voter to
+ * transfer leadership to now, and counts that as an attempt. Returns 0 if the leader should
+ * stay. */
 uint64_t health_better_leader(struct health *health, const struct roles_view *view, uint64_t term,
                               bool disk_slow);
 

@@ -14,7 +14,8 @@ struct health_monitor {
     struct outbox *outbox;
     struct view *view;
     struct autopilot *autopilot;
-    struct health *health; /* owned */
+    /* Owned: the peers' health reports (health.h). */
+    struct health *health;
     bool fenced;
 };
 
@@ -194,8 +195,9 @@ static uint16_t own_conditions(const struct health_monitor *monitor,
                       (behind ? FRAME_CONDITION_BEHIND : 0));
 }
 
-/* Returns the count that health_monitor_voters_up() describes, and stores the number of all voters.
- * `disk_slow` is this node's own condition; the other voters report theirs. */
+/* Returns how many voters are reachable and store entries in time, and stores the number of all
+ * voters. A voter with a slow disk counts only while the majority needs it. `disk_slow` says
+ * whether this node's disk is slow; the other voters report theirs. */
 static unsigned count_voters_up(const struct health_monitor *monitor, const struct roles_view *view,
                                 bool disk_slow, unsigned *out_voters)
 {
@@ -217,7 +219,8 @@ static unsigned count_voters_up(const struct health_monitor *monitor, const stru
     return (unsigned)max_u64(fast, min_u64(keeping_up, voters / 2 + 1));
 }
 
-/* Sends both forms of the report, since the peer may know only the short one. */
+/* Sends this node's health report to a peer in both its short and its long form, since a peer of an
+ * older version may know only the short one. */
 static void send_report(const struct health_monitor *monitor, uint64_t peer_id,
                         struct frame_health report)
 {

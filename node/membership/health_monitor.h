@@ -11,25 +11,30 @@ struct outbox;
 struct replica;
 struct view;
 
-/* What this node has measured, and what its peers report (health.h). */
+/* The cluster's health as this node sees it: its own measurements and its peers' reports
+ * (health.h). */
 struct dispatch_health {
     /* The leader that this node hears from now, which may be itself; 0: none. */
     uint64_t leader_id;
     uint64_t leader_of_peers; /* another leader that a linked peer reports following; 0: none */
     bool commit_stalled;      /* the leader cannot commit */
-    /* Another node leads, and has reported voters_missing and voters_wanted. */
+    /* Another node leads, and its health report gave the numbers of missing and wanted voters in
+     * this struct. */
     bool leader_reports;
     unsigned voters_missing; /* voters that the leader finds unreachable, lagging or slow */
     /* The configured number of voters; 0: the leader does not report it. */
     unsigned voters_wanted;
-    bool behind; /* this node is a follower whose log lags (lag.h), by lag_entries and lag_ms */
+    /* This node is a follower whose log lags behind the leader's (lag.h). The fields lag_entries
+     * and lag_ms say by how much. */
+    bool behind;
     uint64_t lag_entries;
     uint64_t lag_ms;
     unsigned conditions;        /* this node's own problems, as bits of enum frame_condition */
     const struct health *peers; /* borrowed: the peers' latest health reports */
 };
 
-/* Borrows its arguments. */
+/* Creates the monitor, which measures this node's health and reports it to its peers. Borrows its
+ * arguments. */
 struct health_monitor *health_monitor_create(struct replica *replica, struct outbox *outbox,
                                              struct view *view, struct autopilot *autopilot);
 void health_monitor_destroy(struct health_monitor *monitor);
@@ -38,16 +43,17 @@ void health_monitor_destroy(struct health_monitor *monitor);
  * reports directly to it (health.h). */
 struct health *health_monitor_reports(struct health_monitor *monitor);
 
-/* Call in each loop turn, after replica_turn(). Updates this node's lag and sends its health report
- * when due. Pass `unfit` if this node should not lead for a reason that the caller knows. Returns
- * true if it began a leadership transfer, which needs another turn of the replica. */
+/* Call in each turn of the event loop, after replica_turn(). Updates this node's lag and sends its
+ * health report when due. Pass `unfit` if this node should not lead for a reason that the caller
+ * knows. Returns true if it began a leadership transfer, which needs another turn of the
+ * replica. */
 bool health_monitor_turn(struct health_monitor *monitor, bool unfit);
 
 void health_monitor_summary(const struct health_monitor *monitor,
                             struct dispatch_health *out_health);
 
-/* Sets whether this node is fenced (dispatch_set_fence). A fenced leader reports to its peers that
- * it cannot commit. */
+/* Sets whether this node is fenced: kept from proposing commands by dispatch_set_fence(). A fenced
+ * leader reports to its peers that it cannot commit. */
 void health_monitor_set_fenced(struct health_monitor *monitor, bool fenced);
 
 /* Returns how many voters are reachable and store entries in time; 0 unless this node leads and

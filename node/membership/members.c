@@ -40,9 +40,9 @@ static uint64_t lag_of(const struct members_view *view,
 }
 
 /* Returns true if the member may be a voter or standby. An ephemeral node may not, nor one whose
- * preference forbids it. A spare also must have gossiped its preference, and be able to read the
- * log's format, or the log would stop it. A member that already has the log is spared that
- * check. */
+ * role preference forbids it. A spare must also have gossiped its preference, and must understand
+ * the log's format, since an entry that it cannot read would stop it. A member that already has the
+ * log is exempt from that check. */
 static bool may_vote(const struct members_view *view,
                      const struct configured_member *configured_member,
                      const struct swim_member *known)
@@ -98,9 +98,10 @@ static bool has_caught_up(const struct members_view *view,
     return lag <= MEMBERS_LAG_MAX && !stuck && !note->lag.behind;
 }
 
-/* Updates the member's health record and returns its unhealthy_since_ns (roles.h). Only a voter's
- * earlier unhealthy periods are added. Other members are useful whenever they are up, and would
- * otherwise alternate between standby and spare forever. */
+/* Updates the member's health record, and returns since when the member counts as unhealthy. For a
+ * voter, that time is moved back by its recent earlier unhealthy periods. For other members it is
+ * not: they are useful whenever they are up, and would otherwise alternate between standby and
+ * spare forever. */
 static uint64_t unhealthy_since_ns(struct members_note *note, bool healthy, uint64_t now_ns)
 {
     uint64_t lasted_ns = now_ns - note->since_ns;
@@ -119,8 +120,9 @@ static uint64_t unhealthy_since_ns(struct members_note *note, bool healthy, uint
     return (healthy ? now_ns : note->since_ns) - note->unhealthy_before_ns;
 }
 
-/* Returns the time since `since_ns`, which may lie before the clock's 0, modulo 2^64. Returns 0 if
- * it is after `now_ns`: that is the time of the last turn, and gossip may have been read since. */
+/* Returns the time from `since_ns` to `now_ns`. `since_ns` may have wrapped around to stand for a
+ * time before the clock's 0. Returns 0 if it is after `now_ns`, which can happen because gossip may
+ * have been read since `now_ns` was taken. */
 static uint64_t passed_ns(uint64_t since_ns, uint64_t now_ns)
 {
     uint64_t passed = now_ns - since_ns;
@@ -251,8 +253,8 @@ static bool is_configured(const struct members_view *view, uint64_t id)
     return configured;
 }
 
-/* Advances *idx to the next of gossip's members that belongs in the list, because it is not dead or
- * has a role, and returns it. Returns NULL at the end. */
+/* Advances *idx to the next of gossip's members that belongs in the member list that users see,
+ * because it is not dead or has a role, and returns it. Returns NULL at the end. */
 static const struct swim_member *listed_from(const struct members_view *view, uint32_t *idx)
 {
     for (; *idx < known_count(view); ++*idx) {

@@ -31,9 +31,10 @@
  * replaced, but one with an occasional brief failure is not. */
 #define MEMBERS_HEALED_NS 10000000000ull
 
-/* A member listed in --bootstrap-expect takes a vote back from a healthy, unlisted voter once it
- * has been healthy for this long. A move between zones waits longer (MEMBERS_HEALED_NS); this wait
- * is short because the unlisted voter is often about to be stopped. */
+/* A member named in the --bootstrap-expect list takes the vote of a healthy voter that the list
+ * does not name, once the member has been healthy for this long. The wait is shorter than for
+ * moving a vote to another zone (MEMBERS_HEALED_NS), because the unlisted voter is often about to
+ * be stopped. */
 #define MEMBERS_LISTED_HEALTHY_NS 3000000000ull
 
 /* A member of the Raft configuration, with the state of this node's link to it. */
@@ -66,11 +67,15 @@ struct members {
         enum role role;
         bool healthy;
         uint64_t since_ns;
-        uint64_t unhealthy_before_ns; /* unhealthy time before since_ns that still counts */
+        /* How much of the member's earlier unhealthy time, from before its last change of health,
+         * still counts towards replacing it. */
+        uint64_t unhealthy_before_ns;
         uint64_t match_index;
-        /* Since when the member has lagged at the same match_index; 0: it has the whole log. */
+        /* Since when the member has been behind without storing any new entry; 0: it has the whole
+         * log. */
         uint64_t behind_since_ns;
-        struct lag lag;         /* lag behind the commit index; measured while the link is up */
+        /* The member's lag behind the commit index; measured while the link is up. */
+        struct lag lag;
         uint64_t dead_since_ns; /* when this leader first saw the member dead; 0: not dead */
     } notes[CONFIGURED_MEMBERS_MAX];
     unsigned count;
@@ -95,10 +100,12 @@ uint16_t members_format(const struct members_view *view);
 enum members_reach {
     MEMBERS_REACH_UP,
     MEMBERS_REACH_ISOLATED, /* the member is alive, but most other members cannot reach it */
-    MEMBERS_REACH_ONE_WAY,  /* the member dialled this node, but its advertised address fails */
+    /* The member connected to this node, but this node cannot dial its advertised address. */
+    MEMBERS_REACH_ONE_WAY,
     MEMBERS_REACH_TCP_ONLY, /* the link works, but gossip packets get no answer */
-    MEMBERS_REACH_UDP_ONLY, /* gossip works, but without a link the member cannot take part */
-    MEMBERS_REACH_SUSPECT,  /* the member is not reached, but gossip has not declared it dead */
+    /* Gossip (UDP) works, but without a TCP link the member cannot take part. */
+    MEMBERS_REACH_UDP_ONLY,
+    MEMBERS_REACH_SUSPECT, /* the member is not reached, but gossip has not declared it dead */
     MEMBERS_REACH_DOWN,
 };
 
@@ -108,9 +115,11 @@ struct members_row {
     bool configured; /* the node has a role in the Raft configuration */
     enum role role;
     enum members_reach reach;
-    bool known; /* gossip knows the node; if not, `state`, `since_ns` and `about` are unset */
+    /* Gossip knows the node; if not, the fields, `state`, `since_ns` and `about` are unset. */
+    bool known;
     enum member_state state;
-    uint64_t since_ns; /* when the node entered `state` */
+    /* When the node entered its current gossip state. */
+    uint64_t since_ns;
     /* Borrowed from gossip; NULL if the node's details are unknown. */
     const struct member_about *about;
     bool has_lag;

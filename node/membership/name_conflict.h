@@ -19,9 +19,10 @@ struct namesake {
     bool votes;
 };
 
-/* Returns true if `own` has to give way to `other`, which has the same name; the caller acts on
- * that only shortly after its start. A non-voter gives way to a voter; otherwise the node with the
- * shorter uptime does, and then the one with the higher id. Never true for both nodes. */
+/* Returns true if `own` (this node) has to give way to `other`, which has the same name; the caller
+ * acts on that only shortly after this node has started. A non-voter gives way to a voter;
+ * otherwise the node with the shorter uptime does, and then the one with the higher id. Never true
+ * for both nodes. */
 bool name_conflict_yields(const struct namesake *own, const struct namesake *other);
 
 /* Returns a user-assigned name that two live, configured members share, or "" if there is none. The

@@ -105,7 +105,8 @@ void peer_table_describe(struct peer_table *peers, uint64_t id, const struct mem
     }
 }
 
-/* An address that is too long for gossip is left out. */
+/* Converts a stored peer into gossip's description of a member. An address that is too long for
+ * gossip is left out. */
 void peer_about(const struct peer *peer, struct member_about *out_about)
 {
     *out_about = (struct member_about){

@@ -13,18 +13,22 @@
 #include "fsm/base/status.h"
 #include "node/net/gossip/packet.h"
 
-#define PEER_TABLE_MAX          1024u
-#define PEER_ADDRESS_LEN_MAX    128u /* bytes, including the final NUL */
+#define PEER_TABLE_MAX 1024u
+
+/* Most bytes in a peer's network address, including the final NUL. */
+#define PEER_ADDRESS_LEN_MAX    128u
 #define PEER_TABLE_FILE_LEN_MAX (512u * 1024u)
 
-/* Largest valid boot counter: the wall clock in the year 2106, in 256ths of a second. */
+/* Largest valid boot counter, the number that tells a node's later starts from its earlier ones. It
+ * corresponds to the wall clock in the year 2106, in 256ths of a second. */
 #define PEER_TABLE_BOOT_COUNTER_MAX (1ull << 40)
 
 struct peer {
     uint64_t id;
     char address[PEER_ADDRESS_LEN_MAX];
     bool self_reported;
-    /* `name`, `version` and `zone` are as the peer gossips them; each is empty if unknown. */
+    /* The peer's name as it gossips it; empty if unknown. The fields `version` and `zone` are
+     * filled in the same way. */
     char name[MEMBER_NAME_LEN_MAX + 1];
     char version[MEMBER_VERSION_LEN_MAX + 1];
     char zone[MEMBER_ZONE_LEN_MAX + 1];
@@ -32,20 +36,25 @@ struct peer {
     enum member_preference preference;
     uint16_t format_min;
     uint16_t format_max;
-    uint32_t gone_s; /* how long the peer has been dead; 0: it was alive when last described */
+    /* How long the peer has been dead; 0: it was alive at the last update from gossip. */
+    uint32_t gone_s;
     /* How far the peer's wall clock was ahead of this node's at its last report. This field and
-     * those below are not stored in the file. */
+     * those below are not stored in the `peers` file. */
     int64_t wall_ahead_ms;
-    /* The peer's wall clock at the moment when this node's loop clock was 0; 0: unknown. */
+    /* The peer's wall clock, in seconds, at the moment when this node's monotonic clock read 0.
+     * Adding the monotonic time gives the peer's wall clock now. 0: unknown. */
     uint64_t wall_at_0_s;
     uint64_t trust_version; /* version of the cluster's keys that the peer last reported having */
-    /* A frame to the peer was dropped, and the peer will not ask for it: resend it. */
+    /* A frame to the peer was dropped. The peer will not ask for it, so this node has to send it
+     * again. */
     bool missed;
 };
 
 struct peer_table {
-    uint64_t boot_counter; /* boot counter of the process that wrote the file; 0: unknown */
-    struct peer *items;    /* owned; sorted by id */
+    /* The boot counter (which grows with each start of this node) of the process that wrote the
+     * `peers` file; 0: unknown. */
+    uint64_t boot_counter;
+    struct peer *items; /* owned; sorted by id */
     uint32_t count;
     /* The address that this node last listened on, or "". */
     char self_address[PEER_ADDRESS_LEN_MAX];
@@ -72,8 +81,8 @@ void peer_table_describe(struct peer_table *peers, uint64_t id, const struct mem
 /* Converts a stored peer into gossip's description of a member, to seed gossip at startup. */
 void peer_about(const struct peer *peer, struct member_about *out_about);
 
-/* Sets the peer's `missed` flag, after a frame to it was dropped. Does nothing if the peer is
- * unknown. */
+/* Records in the peer's `missed` flag that a frame to it was dropped and has to be sent again. Does
+ * nothing if the peer is unknown. */
 void peer_table_note_missed(struct peer_table *peers, uint64_t id);
 
 void peer_table_forget(struct peer_table *peers, uint64_t id);

@@ -14,9 +14,9 @@
 #define RECONFIGS_MAX 64u
 #define ASK_NS        (100u * NS_PER_MS)
 
-/* How long to wait for the leader's reply before resending a request that has not begun. A reply is
- * lost unnoticed only if the leader's queue is full; a broken link or a change of leader causes a
- * resend at once. */
+/* How long to wait for the leader's reply before resending a reconfiguration request that it has
+ * not accepted yet. A reply is lost unnoticed only if the leader's queue is full; a broken link or
+ * a change of leader causes a resend at once. */
 #define ANSWER_NS (2000u * NS_PER_MS)
 
 #define TEXT_JOINS "this node was still joining: repeat the command when it is a member"
@@ -117,10 +117,10 @@ uint64_t reconfig_next_timer_ns(const struct reconfig *reconfig)
     return next_ns;
 }
 
-/* If a reply is late, a second attempt may be sent before the first is known to be accepted. The
- * leader validates that attempt as if nothing had begun, and may refuse it because of what has
- * changed since. So once an attempt is accepted the call gets a new ticket, and replies to older
- * attempts are ignored. */
+/* Handles the leader's reply to a reconfiguration request. If a reply is late, a second attempt may
+ * be sent before the first is known to be accepted. The leader validates that attempt as if nothing
+ * had begun, and may refuse it because of what has changed since. So once an attempt is accepted
+ * the call gets a new ticket, and replies to older attempts are ignored. */
 void reconfig_receive_reply(struct reconfig *reconfig, struct slice payload)
 {
     struct frame_reconfig_reply frame;
@@ -194,9 +194,9 @@ static void advance_call(struct reconfig *reconfig, struct reconfig_call *call)
     }
 }
 
-/* Completes the call with its final verdict. A refusal becomes UNKNOWN if an unanswered attempt may
- * have been accepted. A transfer is exempt: the node that answers leads, which shows how the
- * transfer ended. */
+/* Completes a reconfiguration call with the leader's final answer. A refusal becomes UNKNOWN if an
+ * earlier, unanswered attempt may have been accepted. That does not apply to a leadership transfer:
+ * the node that answers leads, which shows how the transfer ended. */
 static void end_with_verdict(struct reconfig *reconfig, struct reconfig_call *call)
 {
     bool refused = call->verdict.status != STATUS_OK;
@@ -208,9 +208,10 @@ static void end_with_verdict(struct reconfig *reconfig, struct reconfig_call *ca
     finish(reconfig, call, call->verdict.status);
 }
 
-/* Makes one attempt: validates the request here if this node leads, or sends it to the leader. A
- * node that is still joining does not ask to leave yet. The leader might answer that it is no
- * member while its admission is under way, and the membership would then outlive the node. */
+/* Makes one attempt at a reconfiguration request: validates it here if this node leads, or sends it
+ * to the leader. A node that is still joining does not ask to leave yet. The leader might answer
+ * that it is no member while its admission is under way, and the membership would then outlive the
+ * node. */
 static void ask(struct reconfig *reconfig, struct reconfig_call *call)
 {
     call->ask_at_ns = view_now_ns(reconfig->deps.view) + ASK_NS;
@@ -241,8 +242,9 @@ static void ask(struct reconfig *reconfig, struct reconfig_call *call)
     }
 }
 
-/* Returns true if the last verdict ends the call. A refusal by a node that does not lead is not
- * final. Nor is HINDERED once a change of members has begun, since the obstacle may be brief. */
+/* Returns true if the latest answer ends the reconfiguration call. A refusal by a node that does
+ * not lead is not final. Nor is HINDERED (not possible now) once a change of members has begun,
+ * since the obstacle may be brief. */
 static bool is_final(const struct reconfig_call *call)
 {
     const struct reconfig_verdict *verdict = &call->verdict;
@@ -343,9 +345,9 @@ static void await_majority(const struct reconfig *reconfig, const struct reconfi
     }
 }
 
-/* Carries out the verdict's step on the leader. If the replica refuses the step, the request's next
- * attempt tries again. A requested transfer is tried only once, so its refusal is reported as not
- * begun. */
+/* On the leader: carries out the step chosen in `verdict`, such as demoting or removing a member.
+ * If the replica refuses the step, the request's next attempt tries again. A requested transfer is
+ * tried only once, so its refusal is reported as not begun. */
 static void take_step(struct reconfig *reconfig, const struct reconfig_request *request,
                       struct reconfig_verdict *verdict)
 {

@@ -14,8 +14,8 @@ struct reconfig;
 /* An administrator's pending request to transfer leadership, or to remove, replace or let leave a
  * member (reconfig_plan.h). Embedded in the caller's own struct, which must live until on_done. */
 struct reconfig_call {
-    /* The caller sets `deadline_ns`, `on_done`, `ctx`, and the request's kind, id, force and
-     * dry_run. */
+    /* What to change. The caller sets its kind, id, force and dry_run, and also the call's
+     * `deadline_ns`, `on_done` and `ctx`. */
     struct reconfig_request request;
     uint64_t deadline_ns;
 
@@ -26,7 +26,7 @@ struct reconfig_call {
     void (*on_done)(struct reconfig_call *request, enum status status, const char *text);
     void *ctx;
 
-    /* Private to reconfig.c. */
+    /* Link in the list of pending calls. This field and those below are private to reconfig.c. */
     struct list link;
     uint64_t ticket;
     uint64_t ask_at_ns;
@@ -47,7 +47,7 @@ struct reconfig_deps {
 
 struct reconfig *reconfig_create(const struct reconfig_deps *deps);
 
-/* Pending requests are dropped without on_done. */
+/* Frees the module. Pending requests are dropped without a call of their on_done callback. */
 void reconfig_destroy(struct reconfig *reconfig);
 
 /* Starts a reconfiguration request. Returns OK if on_done will follow; otherwise the request is
@@ -57,20 +57,23 @@ NODISCARD enum status reconfig_submit(struct reconfig *reconfig, struct reconfig
 /* Completes all pending requests: UNKNOWN if one may have begun, else CLOSING. */
 void reconfig_abort(struct reconfig *reconfig);
 
-/* Sends the requests that are due and completes those that have ended. */
+/* Call in each turn of the event loop. Sends the reconfiguration requests that are due and
+ * completes those that have ended. */
 void reconfig_turn(struct reconfig *reconfig);
 uint64_t reconfig_next_timer_ns(const struct reconfig *reconfig);
 
-/* The leader changed or its link broke: the next turn resends pending requests. */
+/* Call when the leader has changed or its link broke. The next reconfig_turn() then resends the
+ * pending requests. */
 void reconfig_retry_now(struct reconfig *reconfig);
 
 /* Reports that this node is no longer a member, which completes its pending request to leave. */
 void reconfig_on_removed(struct reconfig *reconfig);
 
-/* True once a request to leave has completed with OK. */
+/* Returns true once this node's request to leave the cluster has completed with OK. */
 bool reconfig_has_left(const struct reconfig *reconfig);
 
-/* These two handle received RECONFIG_REPLY and RECONFIG frames. Malformed frames are dropped. */
+/* Handles the leader's reply to a reconfiguration request (a RECONFIG_REPLY frame). The function
+ * below handles the request itself. Both drop malformed frames. */
 void reconfig_receive_reply(struct reconfig *reconfig, struct slice payload);
 void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struct slice payload);
 

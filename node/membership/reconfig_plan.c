@@ -206,9 +206,10 @@ static void validate_replace(const struct reconfig_request *request, const struc
     }
 }
 
-/* Validates a member's request to leave. The verdict is never DONE; only the confirmed notice of
- * role_notice.h ends the request. A deposed leader may not know of a member, which would then stop
- * and yet stay in the configuration permanently. */
+/* Validates a member's request to leave. The verdict is never DONE: the request ends only when a
+ * leader that a quorum has confirmed tells the node that it is no longer a member (role_notice.h).
+ * A deposed leader may not know of a member, which would then stop and yet stay in the
+ * configuration permanently. */
 static void validate_leave(const struct reconfig_request *request, const struct roles_view *view,
                            struct reconfig_verdict *out)
 {

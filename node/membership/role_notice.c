@@ -7,8 +7,8 @@
 #include "fsm/base/alloc.h"
 #include "node/net/peer_frame.h"
 
-/* Interval at which the leader announces itself to peers without a log; below
- * LEADERSHIP_RECEIVED_NS / 2. */
+/* Interval at which the leader announces itself to peers without a log; it is less than half of
+ * LEADERSHIP_RECEIVED_NS, after which such a peer stops being ready. */
 #define SEND_NS (400u * NS_PER_MS)
 
 #define NON_MEMBERS_MAX 16u
@@ -31,9 +31,12 @@ struct role_notice {
     uint64_t send_at_ns; /* when to notify peers without a log again; UINT64_MAX: never */
     struct non_members non_members;
 
-    bool admitted; /* a leader has added this node */
-    bool removed;  /* a leader has said, after the admission, that this node is no member */
-    /* The last log index plus 1 when a leader last said that this node is a spare; 0: none has. */
+    /* A leader has added this node to the cluster. */
+    bool admitted;
+    /* A leader has said, after this node was added to the cluster, that this node is no member. */
+    bool removed;
+    /* This node's last log index plus 1, at the time when a leader last said that it is a spare; 0:
+     * no leader has. The notice holds only while the log ends at that index. */
     uint64_t spare_index;
 };
 
@@ -112,9 +115,10 @@ void role_notice_send_removed(struct role_notice *notice, uint64_t peer_id)
     prove_non_members(notice);
 }
 
-/* Ignores a notice if this node knows of a leader with a later term. Right after a start it has
- * received no LEADER frame, but the last entry of its log shows that its term had a leader. The
- * node's own term counts only while it has a leader, since failed elections raise the term too. */
+/* Handles a leader's notice that this node is a spare or not a member. Ignores it if this node
+ * knows of a leader with a later term. Right after a start no leader has announced itself, but the
+ * last entry of its log shows that its term had a leader. The node's own term counts only while it
+ * has a leader, since failed elections raise the term too. */
 bool role_notice_receive(struct role_notice *notice, struct slice payload)
 {
     struct frame_role_notice frame;
@@ -187,10 +191,10 @@ static void notify_peers(struct role_notice *notice)
     prove_non_members(notice);
 }
 
-/* Notifies a peer that it is a spare (`member`), or queues it for the notice that it is not a
- * member. A spare needs the notice because its log may end while it still had another role. None is
- * sent during a configuration change: the change may be lost with this leader, which would leave a
- * standby that believes it is a spare. */
+/* If `member` is true, notifies the peer that it is a spare; otherwise queues it for the notice
+ * that it is not a member. A spare needs the notice because its log may end while it still had
+ * another role. None is sent during a configuration change: the change may be lost with this
+ * leader, which would leave a standby that believes it is a spare. */
 static void send_role(struct role_notice *notice, uint64_t peer_id, bool member)
 {
     struct non_members *non_members = &notice->non_members;

@@ -11,15 +11,16 @@
 
 struct role_notice;
 
-/* Borrows its arguments. */
+/* Creates the module with which the leader tells spares and non-members their role, and with which
+ * this node receives such notices. Borrows its arguments. */
 struct role_notice *role_notice_create(struct replica *replica, struct outbox *outbox,
                                        struct view *view);
 void role_notice_destroy(struct role_notice *notice);
 
 /* --- the leader; on other nodes these send nothing */
 
-/* Call after each refresh of the view. If this node has just begun to lead, announces that to all
- * linked peers. */
+/* Call after each refresh of the cached view of the cluster (view.h). If this node has just begun
+ * to lead, announces that to all linked peers. */
 void role_notice_on_view(struct role_notice *notice);
 void role_notice_peer_up(struct role_notice *notice, uint64_t peer_id);
 void role_notice_peer_down(struct role_notice *notice, uint64_t peer_id);
@@ -41,7 +42,7 @@ bool role_notice_receive(struct role_notice *notice, struct slice payload);
 void role_notice_admitted(struct role_notice *notice);
 
 /* Forgets that this node was admitted, removed or made a spare. Call it when the node enters a new
- * generation of its cluster or gets a new id. */
+ * generation of its cluster (as after a recovery) or gets a new id. */
 void role_notice_reset(struct role_notice *notice);
 
 /* Returns true if this node knows that it was made a member, even if it was removed since. */

@@ -7,24 +7,31 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 
-/* Counts of the members by role and health, and the best member for each possible step. */
+/* Counts of the members by role and health, and the best member for each possible role change. */
 struct role_census {
-    bool leaves;          /* the leader itself may not vote, and has to hand over */
-    bool listed_may_come; /* a listed member has no vote, and could have one soon */
+    /* The leader itself may not vote, and has to transfer leadership. */
+    bool leaves;
+    /* A member listed in --bootstrap-expect has no vote, and could have one soon. */
+    bool listed_may_come;
     unsigned voters;
     unsigned voters_healthy;
     unsigned voters_unlisted;
-    unsigned voters_up;  /* voters that are reachable and caught up */
-    unsigned failing;    /* voters other than the leader that should be replaced */
-    unsigned standbys;   /* standbys that may vote and have not been unhealthy for long */
+    unsigned voters_up; /* voters that are reachable and caught up */
+    unsigned failing;   /* voters other than the leader that should be replaced */
+    /* Number of standbys that are allowed to become voters and have not been unhealthy for long. */
+    unsigned standbys;
     unsigned candidates; /* standbys that can be promoted to voter at once */
-    unsigned undialable; /* long-unhealthy standbys that the leader cannot dial */
-    const struct roles_member *worst;     /* the voter to demote first; never the leader */
-    const struct roles_member *leaver;    /* a voter, not the leader, that may not vote */
+    /* Number of standbys that have been unhealthy for long and that the leader cannot dial. */
+    unsigned undialable;
+    const struct roles_member *worst; /* the voter to demote first; never the leader */
+    /* A voter other than the leader that is not allowed to remain one. */
+    const struct roles_member *leaver;
     const struct roles_member *candidate; /* the standby to promote to voter first */
     const struct roles_member *spare;     /* the spare to promote to standby first */
-    const struct roles_member *idle;      /* a standby that may not vote or is long down */
-    const struct roles_member *surplus;   /* the standby to demote first if there are too many */
+    /* A standby to make a spare, because it is not allowed to become a voter or has been down for
+     * long. */
+    const struct roles_member *idle;
+    const struct roles_member *surplus; /* the standby to demote first if there are too many */
 };
 
 static void pass_over(struct roles *roles, const struct roles_view *view);
@@ -62,8 +69,8 @@ bool roles_healthy(const struct roles_member *member)
     return roles_keeps_up(member) && !member->isolated && !is_undialable(member);
 }
 
-/* Returns true if the member's recent unhealthy time adds up to replace_after_ns. It may be healthy
- * right now, between two crashes. */
+/* Returns true if the member's recent unhealthy time adds up to the time after which a voter is
+ * replaced (view->replace_after_ns). It may be healthy right now, between two crashes. */
 static bool sickly(const struct roles_view *view, const struct roles_member *member)
 {
     return view->now_ns - member->unhealthy_since_ns >= view->replace_after_ns;
@@ -126,8 +133,9 @@ struct roles_step roles_next(struct roles *roles, const struct roles_view *view)
     return step;
 }
 
-/* Skips for ROLES_PASSED_NS a standby that is still no voter ROLES_ASKED_NS after it was chosen.
- * This includes one whose promotion the replica refuses or abandons each time. */
+/* If the standby chosen for promotion is still not a voter after ROLES_ASKED_NS, excludes it from
+ * promotion for ROLES_PASSED_NS. This includes a standby whose promotion the replica refuses or
+ * abandons each time. */
 static void pass_over(struct roles *roles, const struct roles_view *view)
 {
     bool late = view->now_ns - roles->asked_since_ns >= ROLES_ASKED_NS;
@@ -249,8 +257,9 @@ static unsigned neighbours(const struct roles_view *view, const struct roles_mem
     return count;
 }
 
-/* Returns true if replacing the worst voter with `member` would spread the voters better over the
- * zones. All voters must be healthy, and an unlisted member never replaces a listed one. */
+/* Returns true if giving `member` the vote of the voter that would be demoted first spreads the
+ * voters better over the zones. All voters must be healthy. A member that --bootstrap-expect does
+ * not list never replaces one that it lists. */
 static bool spreads(const struct roles_view *view, const struct role_census *census,
                     const struct roles_member *member)
 {
@@ -260,7 +269,8 @@ static bool spreads(const struct roles_view *view, const struct role_census *cen
 }
 
 /* Returns true if --bootstrap-expect lists `member` and it can take the vote of an unlisted voter.
- * A sole voter promotes it in order to have a voter to transfer leadership to. */
+ * If the leader is the only voter, it promotes the member in order to have a voter to transfer
+ * leadership to. */
 static bool takes_vote_back(const struct role_census *census, const struct roles_member *member)
 {
     bool unlisted = census->worst != NULL ? !census->worst->listed : census->voters_unlisted > 0;
@@ -291,8 +301,8 @@ static struct roles_step step_odd(const struct roles *roles, const struct roles_
 }
 
 /* Returns how many standbys the cluster needs: the configured number, or the number of missing
- * voters if that is larger. A listed member that is to get its vote back needs a place as a standby
- * first. */
+ * voters if that is larger. A member listed in --bootstrap-expect that is to get its vote back must
+ * become a standby first, which also counts. */
 static unsigned standbys_needed(const struct roles_view *view, const struct role_census *census)
 {
     unsigned voting = census->voters - census->failing;
@@ -329,8 +339,8 @@ static struct roles_step step_standbys(const struct roles_view *view,
 
 /* Returns true if `one` should be demoted before `other`, or promoted after it. The criteria, in
  * order: it is a non-voter that cannot be dialled; it should be replaced; it is unhealthy now; it
- * was unhealthy for long recently; it is not listed; more voters share its zone; its id is
- * higher. */
+ * was unhealthy for long recently; it is not listed in --bootstrap-expect; more voters share its
+ * zone; its id is higher. */
 static bool is_worse(const struct roles_view *view, const struct roles_member *one,
                      const struct roles_member *other)
 {

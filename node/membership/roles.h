@@ -61,9 +61,11 @@
 struct roles_member {
     uint64_t id;
     enum role role;
-    /* Members with the same zone can fail together; 0: unknown, shared with none. */
+    /* A number for the member's zone. Members in one zone can fail together. 0: the zone is
+     * unknown, and counts as shared with no other member. */
     uint32_t zone;
-    bool may_vote;  /* false if the member must not be a voter: it was started so, or is leaving */
+    /* False if the member must not be a voter: its settings forbid that, or it is leaving. */
+    bool may_vote;
     bool listed;    /* the member is named in the list given to --bootstrap-expect */
     bool reachable; /* the leader has a working link to the member */
     bool isolated;  /* most other members cannot reach the member */
@@ -71,8 +73,8 @@ struct roles_member {
     bool caught_up; /* the member's log is close to the leader's, and is not stuck */
     bool recently_recovered; /* the member is healthy, but became so only recently */
     uint64_t dead_ns;        /* how long the member is known to have been dead; 0: it is not dead */
-    /* When the member became unhealthy, moved back by its recent earlier unhealthy periods, so that
-     * now minus this is their total. Equal to now for a member that has been healthy. */
+    /* Since when the member counts as unhealthy: the current time minus this is its total recent
+     * unhealthy time, including earlier periods. Equals the current time if there is none. */
     uint64_t unhealthy_since_ns;
 };
 
@@ -109,7 +111,8 @@ struct roles_step {
 struct roles {
     uint64_t even_since_ns; /* when the number of voters became even; 0: it is odd */
     uint64_t pause_until_ns;
-    uint64_t asked_id; /* the member that the last step tried to promote to voter; 0: none */
+    /* The member that the leader last tried to promote to voter; 0: none. */
+    uint64_t asked_id;
     uint64_t asked_since_ns;
     /* A ring of the standbys that are skipped until `until_ns`, because their promotion did not
      * complete in time. */
@@ -132,9 +135,9 @@ bool roles_may_lead(const struct roles_view *view, const struct roles_member *me
 bool roles_leader_makes_way(const struct roles_view *view);
 
 /* Returns the voter to transfer leadership to if the leader may not vote, is cut off from most
- * members, or has to give its vote to a listed member. Returns 0 if the leader may stay or no voter
- * can take over. Successive values of `attempt` rotate through the candidates, because a voter with
- * a full disk can look healthy and yet never take over. */
+ * members, or has to give its vote to a member listed in --bootstrap-expect. Returns 0 if the
+ * leader may stay or no voter can take over. Successive values of `attempt` rotate through the
+ * candidates, because a voter with a full disk can look healthy and yet never take over. */
 uint64_t roles_transfer_target(const struct roles_view *view, uint32_t attempt);
 
 /* Returns the next time, later than now, at which to call roles_next() even if nothing has changed;

@@ -124,9 +124,10 @@ void view_set_gossip(struct view *view, const struct swim *swim)
     view->swim = swim;
 }
 
-/* A member that cannot read the state's format has already stopped, so refusing commands of that
- * format would protect no member. A node without the log does not know the state's format: it
- * forwards whatever the leader can decode, and the leader decides. */
+/* Returns the newest log format that a command may need. A member that cannot read the state's
+ * format has already stopped, so refusing commands of that format would protect no member. A node
+ * without the log does not know the state's format: it forwards whatever the leader can decode, and
+ * the leader decides. */
 uint32_t view_command_format(const struct view *view)
 {
     if (!view->keeps_log) {

@@ -14,7 +14,8 @@
 struct view;
 
 struct view_config {
-    struct replica *replica; /* borrowed, as is `outbox` */
+    /* Borrowed: this node's Raft replica. The `outbox` below is borrowed too. */
+    struct replica *replica;
     struct outbox *outbox;
     uint64_t (*clock_ns)(void *ctx);
     void *clock_ctx;
@@ -22,31 +23,36 @@ struct view_config {
     void *refresh_ctx;
 };
 
-/* Creates a view. It starts out stale, so the first view_sync() calls `refresh`. */
+/* Creates a view: this node's cached picture of its replica and the leader. It starts out stale, so
+ * the first view_sync() calls the `refresh` callback in `config`. */
 struct view *view_create(const struct view_config *config);
 void view_destroy(struct view *view);
 
-/* view_advance() moves the view's time forward to `now_ns`, never back. view_now_ns() returns that
- * time, which all deadlines and timers use. */
+/* Moves the view's cached current time forward to `now_ns`, never back. All deadlines and timers
+ * use that time, which view_now_ns() returns. */
 void view_advance(struct view *view, uint64_t now_ns);
 uint64_t view_now_ns(const struct view *view);
 
-/* Reads the clock, to measure how long work takes within a turn. */
+/* Reads the clock, to measure how long work takes within one turn of the event loop. */
 uint64_t view_clock_ns(const struct view *view);
 
 void view_invalidate(struct view *view);
 
-/* Calls `refresh` if the view is stale. */
+/* Brings the cached view up to date if it is stale, by calling the `refresh` callback given to
+ * view_create(). */
 void view_sync(struct view *view);
 
-/* The `refresh` callback calls these two in order. view_load_replica() copies the replica's state.
- * view_update_route() recomputes where requests go, and returns true if the leader or its term has
- * changed. A node that is a `spare`, or is not `consistent`, answers no read from its own table. */
+/* Copies the replica's state into the view. Pass `spare` if the leader has said that this node is a
+ * spare, which answers no read from its own lease table. The view's `refresh` callback calls this
+ * first, and then view_update_route(). */
 void view_load_replica(struct view *view, bool spare);
+
+/* Recomputes where requests go. Returns true if the leader or its term has changed. Unless its
+ * state is `consistent` with the other voters', this node answers no read from its own table. */
 bool view_update_route(struct view *view, bool consistent);
 
-/* These two return the replica's state and the route to the leader as of the last refresh. The
- * pointers stay valid, and the next refresh changes their contents. */
+/* Returns the replica's state as of the view's last refresh; view_route() returns the route to the
+ * leader. The pointers stay valid, and the next refresh changes their contents. */
 const struct replica_view *view_replica(const struct view *view);
 const struct route *view_route(const struct view *view);
 
@@ -54,21 +60,23 @@ const struct route *view_route(const struct view *view);
  * directly. */
 struct leadership *view_leadership(struct view *view);
 
-/* These two set and return the newest log format that all voters and standbys understand; 0 means
- * that one has not reported yet. */
+/* Sets the newest log format that all voters and standbys understand; 0 means that one has not
+ * reported yet. view_format() returns it. */
 void view_set_format(struct view *view, uint32_t format);
 uint32_t view_format(const struct view *view);
 
-/* view_set_gossip() sets the gossip state, which is borrowed until the next call; NULL means that
- * there is no gossip. */
 struct swim;
+
+/* Sets the gossip state, which is borrowed until the next call; NULL: there is no gossip. */
 void view_set_gossip(struct view *view, const struct swim *swim);
 
-/* The newest format that this node accepts in a command: view_format() or the format that the state
- * has reached, whichever is newer. On a node without the log, the newest that the leader knows. */
+/* Returns the newest log format that a command may need for this node to accept it: the one that
+ * all voters and standbys understand, or the one that the state already has, whichever is newer. On
+ * a node without the log, returns the newest that the leader knows. */
 uint32_t view_command_format(const struct view *view);
 
-/* Sends the peer a LEADER frame, unless no leader is known or the peer is the leader. */
+/* Tells the peer which node leads (a LEADER frame), unless no leader is known or the peer is the
+ * leader. */
 void view_send_leader(struct view *view, uint64_t peer_id);
 
 /* Starts a leadership transfer to `target_id` with replica_transfer(), and returns its status. On
