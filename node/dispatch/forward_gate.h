@@ -21,7 +21,8 @@
 
 #define FORWARD_GATE_PEERS_MAX 1024u
 
-/* Most commands that one peer may have forwarded to this node and that are still unanswered. */
+/* Most commands that one peer may have forwarded to this node and that are still unanswered. It
+ * equals the most that a peer's router can have outstanding. */
 #define FORWARD_GATE_IN_FLIGHT_MAX 4096u
 
 /* If the event loop stalls for longer than this, forwarded commands that waited in the sockets may

@@ -33,8 +33,8 @@ void watch_hub_destroy(struct watch_hub *hub);
  * entries. */
 void watch_hub_set_source(struct watch_hub *hub, const struct change_source *source);
 
-/* Starts a watch stream for the request `asked`. Implements dispatch_watch(), and fails as that
- * does. */
+/* Starts a watch stream for the request `asked`. Implements dispatch_watch(), which lists the
+ * errors. */
 NODISCARD enum status watch_hub_add(struct watch_hub *hub, struct dispatch_watch *watch,
                                     const struct proto_request *asked, uint64_t now_ns);
 

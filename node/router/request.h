@@ -62,7 +62,8 @@ struct request_part {
     bool done;
     /* This part of the write granted a key that the owner did not hold before. */
     bool granted;
-    enum status status; /* how the part ended; valid once `done` is set */
+    /* How this part (one command of a write) ended; valid once `done` is set. */
+    enum status status;
     /* The state machine's encoded result for this part, which the outcomes of its keys point into.
      * Owned, unless it is the request's inline buffer, bytes_one. */
     uint8_t *bytes;
