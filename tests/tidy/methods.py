@@ -44,6 +44,7 @@ def read(path):
 
 def read_sources():
     sources = {name: "".join(map(read, paths)) for name, paths in FILES.items()}
+    sources["c"] = re.sub(r"/\*.*?\*/", "", sources["c"], flags=re.S)  # a mention is no call
     sys.path.insert(0, os.path.join(ROOT, "client", "python"))
     import tenure
     import tenure.aio
