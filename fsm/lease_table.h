@@ -126,8 +126,8 @@ struct tombstone {
     uint8_t bytes[]; /* the key, followed by the owner's name */
 };
 
-/* The latest end time and largest token of the ended leases and purges whose records have been
- * dropped. */
+/* What remains of the history that was dropped: the latest time at which one of its leases ended
+ * or a namespace was emptied by `purge`, and the largest token of those leases. */
 struct forgotten {
     /* The latest cluster time of any lease's end or purge whose record has been dropped. */
     uint64_t until_ms;

@@ -42,7 +42,8 @@ struct part {
 };
 
 struct snapshot_rows {
-    struct part *parts; /* owned array: the iteration state of each namespace, by name */
+    /* Owned array: one iteration state for each namespace, sorted by the namespace's name. */
+    struct part *parts;
     size_t part_count;
     struct range departures;
     struct range marks;

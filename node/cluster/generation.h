@@ -22,8 +22,9 @@ void generation_on_met(struct generation *generation, const struct cluster_ident
  * is committed. */
 void generation_tick(struct generation *generation, uint64_t now_ns);
 
-/* Returns true while a node that must stop, because the cluster was recovered without it, has to
- * keep running until its log entry saying that leases may have been lost is no longer pending. */
+/* Returns true while this node's shutdown must wait for the result of its `loss` command, which
+ * records that leases may have been lost. The node submits that command when it meets a separate
+ * recovery to the same generation. */
 bool generation_delays_stop(const struct generation *generation);
 
 #endif

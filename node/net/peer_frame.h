@@ -101,7 +101,7 @@ enum frame_condition {
 };
 
 /* A health report (health.h). It is sent as a LEADER frame with a longer payload than struct
- * frame_leader, because a release without reports ignores such a frame but closes the link on an
+ * frame_leader, because older versions of Tenure ignore such a frame but close the link on an
  * unknown frame type. */
 struct frame_health {
     uint64_t term;

@@ -322,9 +322,10 @@ static void watermark_encode(uint64_t sequence, const struct watermark *watermar
 }
 
 /* Stores in *out_end the last index in closed segments, going by their file names: 0 if there are
- * none, or the previous value if the directory can't be opened. It syncs the directory, because a
- * new name is durable only then. A failure of that sync must be reported here, as libraft's own
- * sync would not see it again. Returns 0, or -1 with errno. */
+ * none, or disk->watermark.closed if the directory can't be opened. If the index is higher than
+ * that, it syncs the directory, because a new name is durable only then. A failure of that sync
+ * must be reported here, as libraft's own sync would not see it again. Returns 0, or -1 with errno.
+ */
 static int closed_end(struct disk *disk, uint64_t *out_end)
 {
     *out_end = disk->watermark.closed;

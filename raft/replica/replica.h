@@ -298,8 +298,8 @@ replica_bootstrap_together(struct replica *replica, const struct cluster_identit
                            uint64_t node_id, const struct replica_initial_voters *initial_voters,
                            uint64_t token_floor);
 
-/* Returns the initial voters that were passed to replica_bootstrap_together(), even before a
- * restart. The list is empty on other nodes, and after a recovery. */
+/* Returns the initial voters that were passed to replica_bootstrap_together(). The list survives
+ * restarts. It is empty on nodes that never made that call, and after a recovery. */
 struct replica_initial_voters replica_initial_voters(const struct replica *replica);
 
 /* Makes an EMPTY replica a node of an existing cluster: stores the identity with the new `node_id`,
