@@ -29,4 +29,8 @@ __attribute__((cold, noreturn)) void check_fail(const char *what);
 
 #define NODISCARD __attribute__((warn_unused_result))
 
+/* For the few helpers that run several times for each key. Whether the compiler inlines a plain
+ * `inline` function depends on the size of the whole program, so unrelated code changes it. */
+#define ALWAYS_INLINE inline __attribute__((always_inline))
+
 #endif
