@@ -12,7 +12,7 @@ from credentials_file import credentials_of, replace_credential
 from harness import Cluster, check, free_port, wait_until
 from test_ephemeral import Sidecar, invite
 from test_formation import voters as forming_voters, wait_formed
-from test_gossip import metric
+from test_gossip import metric, states
 from test_lost_entries import expect_all, grant, open_segment, write_at
 from test_sealing import rotate, signs
 
@@ -73,6 +73,8 @@ def case_finding_per_cause(_rounds):
         survivor, (first, second) = cluster.leader(), cluster.followers()
         sidecar = Sidecar(cluster, invite(cluster, survivor))
         sidecar.join()
+        # A node that never reached a voter cannot tell that it has stopped, and says so.
+        wait_until(lambda: list(states(sidecar).values()) == ["up"] * 4, "the sidecar is linked")
         first.kill()
         for node in (survivor, second, sidecar):
             wait_for_problems(cluster, node, ("degraded", name_of(first), "2 of 3 voters"))
