@@ -17,11 +17,12 @@
  *   1  the first one
  *   2  configure, invite, admit, revoke, loss, and what they change in the state
  *   3  operations with flags (enum op_flag), and what they change in the state
+ *   4  permits and tickets, the access policy, and the channels of remote clients
  *
  * Tests build a node of an older release by defining FORMAT_VERSION. */
 #define FORMAT_FIRST 1u
 #ifndef FORMAT_VERSION
-#define FORMAT_VERSION 3u
+#define FORMAT_VERSION 4u
 #endif
 
 /* An operation, with the origin (the sending node's session) and the sequence number by which a
