@@ -117,50 +117,48 @@ typedef enum tenure_error (*lease_verb)(struct tenure_client *client,
                                         struct tenure_failure *out_failure);
 
 /* Groups of options, as bits. A command accepts the options of its groups, and the common ones. */
-enum option_group {
-    /* The command accepts --owner, as the owner that acquires the lease. */
-    OPTION_GROUP_WRITE = 1 << 0,
-    OPTION_GROUP_TTL = 1 << 1,
-    OPTION_GROUP_META = 1 << 2,
-    /* The command accepts --if-token, to act only on a lease with that token. */
-    OPTION_GROUP_GUARD = 1 << 3,
-    OPTION_GROUP_CLAIM = 1 << 4,
-    OPTION_GROUP_RENEW = 1 << 5,
-    OPTION_GROUP_READ = 1 << 6,
-    OPTION_GROUP_FILTER = 1 << 7,
-    OPTION_GROUP_PAGE = 1 << 8,
-    OPTION_GROUP_READY = 1 << 9,
-    OPTION_GROUP_INIT = 1 << 10,
-    OPTION_GROUP_DEV = 1 << 11,
-    OPTION_GROUP_SET = 1 << 12,
-    OPTION_GROUP_NAMESPACE = 1 << 13,
-    /* The command accepts --token-floor, a lower bound for new fencing tokens. */
-    OPTION_GROUP_FLOOR = 1 << 14,
-    OPTION_GROUP_DATA = 1 << 15,
-    OPTION_GROUP_INVITE = 1 << 16,
-    OPTION_GROUP_RECOVER = 1 << 17,
-    /* The command reconfigures the cluster, and accepts --dry-run. */
-    OPTION_GROUP_RECONFIG = 1 << 18,
-    OPTION_GROUP_FORCE = 1 << 19,
-    /* The command runs a program under a lease and exits with the program's code. It accepts
-     * --wait. */
-    OPTION_GROUP_RUN = 1 << 20,
-    OPTION_GROUP_WAIT = 1 << 21,
-    OPTION_GROUP_WATCH = 1 << 22,
-    /* The command accepts --owner, as the holder of existing leases. */
-    OPTION_GROUP_HOLDER = 1 << 23,
-    OPTION_GROUP_RENEW_TTL = 1 << 24,
-    /* The command accepts --stdin, to read its keys from standard input. */
-    OPTION_GROUP_KEYS = 1 << 25,
-    /* The command asks for confirmation, and accepts --yes to skip the question. */
-    OPTION_GROUP_CONFIRM = 1 << 26,
-    /* The command needs no running node. This group has no options. */
-    OPTION_GROUP_OFFLINE = 1 << 27,
-};
+/* The command accepts --owner, as the owner that acquires the lease. */
+#define OPTION_GROUP_WRITE (1ull << 0)
+#define OPTION_GROUP_TTL   (1ull << 1)
+#define OPTION_GROUP_META  (1ull << 2)
+/* The command accepts --if-token, to act only on a lease with that token. */
+#define OPTION_GROUP_GUARD     (1ull << 3)
+#define OPTION_GROUP_CLAIM     (1ull << 4)
+#define OPTION_GROUP_RENEW     (1ull << 5)
+#define OPTION_GROUP_READ      (1ull << 6)
+#define OPTION_GROUP_FILTER    (1ull << 7)
+#define OPTION_GROUP_PAGE      (1ull << 8)
+#define OPTION_GROUP_READY     (1ull << 9)
+#define OPTION_GROUP_INIT      (1ull << 10)
+#define OPTION_GROUP_DEV       (1ull << 11)
+#define OPTION_GROUP_SET       (1ull << 12)
+#define OPTION_GROUP_NAMESPACE (1ull << 13)
+/* The command accepts --token-floor, a lower bound for new fencing tokens. */
+#define OPTION_GROUP_FLOOR   (1ull << 14)
+#define OPTION_GROUP_DATA    (1ull << 15)
+#define OPTION_GROUP_INVITE  (1ull << 16)
+#define OPTION_GROUP_RECOVER (1ull << 17)
+/* The command reconfigures the cluster, and accepts --dry-run. */
+#define OPTION_GROUP_RECONFIG (1ull << 18)
+#define OPTION_GROUP_FORCE    (1ull << 19)
+/* The command runs a program under a lease and exits with the program's code. It accepts
+ * --wait. */
+#define OPTION_GROUP_RUN   (1ull << 20)
+#define OPTION_GROUP_WAIT  (1ull << 21)
+#define OPTION_GROUP_WATCH (1ull << 22)
+/* The command accepts --owner, as the holder of existing leases. */
+#define OPTION_GROUP_HOLDER    (1ull << 23)
+#define OPTION_GROUP_RENEW_TTL (1ull << 24)
+/* The command accepts --stdin, to read its keys from standard input. */
+#define OPTION_GROUP_KEYS (1ull << 25)
+/* The command asks for confirmation, and accepts --yes to skip the question. */
+#define OPTION_GROUP_CONFIRM (1ull << 26)
+/* The command needs no running node. This group has no options. */
+#define OPTION_GROUP_OFFLINE (1ull << 27)
 
 /* Parses `argv`, without the command's name, into cli->options. On a usage error, prints it and
  * returns false. */
-bool options_parse(struct cli *cli, unsigned groups, int argc, char **argv);
+bool options_parse(struct cli *cli, uint64_t groups, int argc, char **argv);
 
 /* Returns how many elements at the start of `argv` are options or their values. The command's name
  * follows them. */

@@ -425,6 +425,6 @@ bool command_shows_option(const struct cli_command *command, const struct cli_op
     if (strcmp(option->name, "--json") == 0) {
         return (command->groups & OPTION_GROUP_RUN) == 0;
     }
-    unsigned without_socket = OPTION_GROUP_DATA | OPTION_GROUP_OFFLINE | OPTION_GROUP_DEV;
+    uint64_t without_socket = OPTION_GROUP_DATA | OPTION_GROUP_OFFLINE | OPTION_GROUP_DEV;
     return (command->groups & without_socket) == 0 || strcmp(option->name, "--help") == 0;
 }

@@ -10,7 +10,7 @@ struct cli_command {
     const char *name;
     const char *section;   /* heading that the help prints before this row; may be NULL */
     const char *arguments; /* the positional arguments, as the usage line shows them; may be NULL */
-    unsigned groups;       /* bit mask of the enum option_group values that it accepts */
+    uint64_t groups;       /* bit mask of the OPTION_GROUP_ values that it accepts */
     /* Runs the command and returns its exit code. NULL for a group of commands, such as
      * "cluster". */
     enum exit_code (*run)(struct cli *cli);
@@ -35,8 +35,8 @@ struct cli_option {
     const char *name;  /* such as "--ttl"; NULL ends the table */
     const char *value; /* how the help shows the value: FILE, DIR, own|del and so on */
     enum option_kind kind;
-    /* The enum option_group bits of the commands that accept this option; 0 if all commands do. */
-    unsigned groups;
+    /* The OPTION_GROUP_ bits of the commands that accept this option; 0 if all commands do. */
+    uint64_t groups;
     size_t offset; /* offset of the option's value in struct options */
     /* Offset in struct options of the `has_` flag that records that the option was given. Only for
      * numbers and durations. */

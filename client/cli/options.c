@@ -118,28 +118,27 @@ const struct cli_option option_table[] = {
     {0},
 };
 
-_Static_assert(sizeof option_table / sizeof option_table[0] <= 64, "one bit each");
-
 /* The state of parsing argv. */
 struct option_reader {
     struct cli *cli;
-    unsigned groups;
+    uint64_t groups;
     char **argv;
     int argc;
     int at;
-    uint64_t seen; /* bit i is set once row i of option_table has been given */
+    /* Element i is true once row i of option_table has been given. */
+    bool seen[sizeof option_table / sizeof option_table[0]];
 };
 
 static bool read_option(struct option_reader *reader);
 static bool refuse_unknown(const struct option_reader *reader, const char *text);
-static const struct cli_option *find(const char *text, unsigned groups, const char **out_value);
+static const struct cli_option *find(const char *text, uint64_t groups, const char **out_value);
 static bool store(struct cli *cli, const struct cli_option *option, const char *value);
 static bool refuse_option(const struct cli *cli, const char *what, const char *value);
 static void defaults(struct options *options);
 static bool ranges(const struct cli *cli);
 static bool wants_json(int argc, char **argv);
 
-bool options_parse(struct cli *cli, unsigned groups, int argc, char **argv)
+bool options_parse(struct cli *cli, uint64_t groups, int argc, char **argv)
 {
     struct options *options = &cli->options;
     *options = (struct options){.json = wants_json(argc, argv)};
@@ -215,11 +214,11 @@ static bool read_option(struct option_reader *reader)
     if (option->groups != 0 && (option->groups & reader->groups) == 0) {
         return refuse_option(reader->cli, "not an option of this command", option->name);
     }
-    uint64_t bit = 1ull << (unsigned)(option - option_table);
-    if ((reader->seen & bit) != 0) {
+    bool *seen = &reader->seen[option - option_table];
+    if (*seen) {
         return refuse_option(reader->cli, "option given twice", option->name);
     }
-    reader->seen |= bit;
+    *seen = true;
     if (option->kind == OPTION_KIND_FLAG) {
         if (value != NULL) {
             return refuse_option(reader->cli, "option takes no value", text);
@@ -258,7 +257,7 @@ static bool refuse_unknown(const struct option_reader *reader, const char *text)
 
 /* Returns the option that "--name" or "--name=value" refers to, or NULL, and sets *out_value to the
  * value or NULL. Of several rows with that name it prefers the one in `groups`. */
-static const struct cli_option *find(const char *text, unsigned groups, const char **out_value)
+static const struct cli_option *find(const char *text, uint64_t groups, const char **out_value)
 {
     size_t len = strcspn(text, "=");
     const struct cli_option *found = NULL;
