@@ -160,7 +160,8 @@ enum status api_open(struct loop *loop, const struct api_config *config,
         /* conn.h may exceed this limit by a quarter plus one message, so leave room for that. */
         .input_len_max = (API_INPUT_LEN_MAX - MESSAGE_LEN_MAX) / 5 * 4,
         .wait_ns = {[PORT_WAIT_MESSAGE] = ms_to_ns(API_MESSAGE_AGE_MS_MAX),
-                    [PORT_WAIT_READ] = ms_to_ns(API_UNREAD_MS_MAX)},
+                    [PORT_WAIT_READ] = ms_to_ns(config->unread_ms_max > 0 ? config->unread_ms_max
+                                                                          : API_UNREAD_MS_MAX)},
     });
     *out_api = api;
     return STATUS_OK;

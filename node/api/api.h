@@ -91,6 +91,7 @@ struct api_config {
     bool insecure_directory;  /* allow a socket directory that every user can write to */
     struct log *log;          /* borrowed; NULL: nothing is logged */
     uint32_t connections_max; /* limit on open connections; 0: API_CONNECTIONS_MAX */
+    uint32_t unread_ms_max;   /* how long a client may read nothing; 0: API_UNREAD_MS_MAX */
 };
 
 /* Binds the unix socket and starts listening. An existing file is replaced only if it is a socket

@@ -24,8 +24,10 @@ static int setup(void **state)
     bed_open(&bed);
     buf_init(&out, 512u * 1024u * 1024u);
     buf_init(&in, 64u * 1024u * 1024u);
-    assert_int_equal(bed_listen(&bed, (struct api_config){.mode = 0600, .gid = -1}, why),
-                     STATUS_OK);
+    /* These tests leave replies unread while they copy hundreds of megabytes, which a busy machine
+     * does slowly. test_api_age.c tests the time limit. */
+    const struct api_config config = {.mode = 0600, .gid = -1, .unread_ms_max = 600000};
+    assert_int_equal(bed_listen(&bed, config, why), STATUS_OK);
     return 0;
 }
 
