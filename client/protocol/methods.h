@@ -3,6 +3,7 @@
 #ifndef CLIENT_PROTOCOL_METHODS_H_
 #define CLIENT_PROTOCOL_METHODS_H_
 
+#include "fsm/access_role.h"
 #include "fsm/base/check.h"
 #include "fsm/types.h"
 
@@ -51,8 +52,10 @@ enum caller_kind {
     CALLER_EPHEMERAL_ADMIN = 1 << 1,
     /* A user who may open the local API's socket, but is neither root nor the node's own user. */
     CALLER_LOCAL = 1 << 2,
-    CALLER_REDIS = 1 << 3, /* a client of the Redis port */
-    CALLER_HTTP = 1 << 4,  /* a client of the HTTP port */
+    CALLER_REDIS = 1 << 3,      /* a client of the Redis port */
+    CALLER_HTTP = 1 << 4,       /* a client of the HTTP port, on the dashboard's routes */
+    CALLER_NETWORK = 1 << 5,    /* a client of the network port, which needs a token */
+    CALLER_HTTP_TOKEN = 1 << 6, /* a client of the HTTP port's API, which needs a token */
 };
 
 /* Which part of a node answers a method. */
@@ -104,6 +107,10 @@ enum proto_param {
     PROTO_PARAM_INVITE_ID,
     PROTO_PARAM_SNAPSHOT,
     PROTO_PARAM_OFFSET,
+    PROTO_PARAM_TOKEN,
+    PROTO_PARAM_ACTION,
+    PROTO_PARAM_PRINCIPAL,
+    PROTO_PARAM_VALUE,
     PROTO_PARAM_VERSION,
     /* This parameter and those after it describe one key. A request has them at its top level for a
      * single key, or in each element of its array `keys`. */
@@ -152,7 +159,8 @@ struct proto_method_spec {
     /* Bit mask of the parameters that the decoder accepts for the method (see PROTO_PARAM_BIT). */
     uint64_t params;
     enum proto_shape shape;
-    uint32_t outcomes; /* bit k is set if a key's outcome may be enum outcome_kind k */
+    uint32_t outcomes;     /* bit k is set if a key's outcome may be enum outcome_kind k */
+    enum access_role role; /* the role that the caller needs in the namespace of the request */
 };
 
 /* The table of methods, indexed by enum proto_method. Row 0 is unused and all zero. */
@@ -169,10 +177,11 @@ static inline const char *proto_method_name(enum proto_method method)
     return proto_method_spec(method)->name;
 }
 
-/* True for methods that only the node's own user or root may call. */
+/* True for methods that, without an access rule, only the node's own user or root may call. */
 static inline bool proto_method_admin(enum proto_method method)
 {
-    return (proto_method_spec(method)->callers & CALLER_LOCAL) == 0;
+    enum access_role role = proto_method_spec(method)->role;
+    return role == ACCESS_ROLE_ADMIN || role == ACCESS_ROLE_MANAGE;
 }
 
 static inline enum op_kind proto_method_op(enum proto_method method)

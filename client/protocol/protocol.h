@@ -76,6 +76,12 @@ struct proto_request {
     uint64_t snapshot;  /* snapshot: id of the snapshot to continue; 0 begins a new one */
     /* snapshot: the offset in the snapshot file of the first byte to return. */
     uint64_t offset;
+    struct slice token; /* hello: the token by which the connection logs in */
+    /* access_change: what to do, to which principal, and the action's argument as text. It also
+     * uses the operation's namespace, and its owner as a prefix. access_token uses `principal`. */
+    struct slice action;
+    struct slice principal;
+    struct slice value;
     uint32_t client_version; /* the client's protocol version; 0 if it sent none */
 };
 

@@ -27,6 +27,7 @@
 #define RULE_SHAPE          "must be [0, id, method, parameters]"
 #define RULE_PARAMS         "must be a map of at most 64 names"
 #define RULE_NAME           "must have names of text"
+#define RULE_TEXT           "must be text"
 #define RULE_PEM            "must be text in PEM"
 #define RULE_SETTINGS       "must be a map of names of settings to whole numbers"
 #define RULE_KEY_OR_KEYS    "excludes key"
@@ -125,6 +126,14 @@ static const struct param params[PROTO_PARAM_COUNT] = {
                               NO_FLAG, 0},
     [PROTO_PARAM_OFFSET] = {NAME("offset"), "offset", RULE_U64, PARAM_KIND_U64, AT(offset), NO_FLAG,
                             0},
+    [PROTO_PARAM_TOKEN] = {NAME("!token"), "token", RULE_TEXT, PARAM_KIND_SLICE, AT(token), NO_FLAG,
+                           0},
+    [PROTO_PARAM_ACTION] = {NAME("action"), "action", RULE_TEXT, PARAM_KIND_SLICE, AT(action),
+                            NO_FLAG, 0},
+    [PROTO_PARAM_PRINCIPAL] = {NAME("principal"), "principal", RULE_TEXT, PARAM_KIND_SLICE,
+                               AT(principal), NO_FLAG, 0},
+    [PROTO_PARAM_VALUE] = {NAME("value"), "value", RULE_TEXT, PARAM_KIND_SLICE, AT(value), NO_FLAG,
+                           0},
     [PROTO_PARAM_VERSION] = {NAME("version"), "version", RULE_VERSION, PARAM_KIND_U32,
                              AT(client_version), NO_FLAG, UINT32_MAX},
     [PROTO_PARAM_KEY] = {NAME("key"), "key", RULE_KEY, PARAM_KIND_SLICE, ITEM_AT(key), NO_FLAG, 0},
@@ -234,6 +243,10 @@ void proto_encode_request(const struct proto_request *request, struct buf *out)
     proto_map_optional_bytes(&map, "from", request->from);
     proto_map_optional_text(&map, "ca_cert", request->ca_cert);
     proto_map_optional_text(&map, "ca_key", request->ca_key);
+    proto_map_optional_text(&map, "!token", request->token);
+    proto_map_optional_text(&map, "action", request->action);
+    proto_map_optional_text(&map, "principal", request->principal);
+    proto_map_optional_text(&map, "value", request->value);
     if (request->state != (enum lease_state)0) {
         proto_map_text(&map, "state", slice_text(lease_state_name(request->state)));
     }
@@ -543,6 +556,9 @@ static enum status param_admit(const struct reading *reading, enum proto_param i
     }
     *seen |= PROTO_PARAM_BIT(id);
     if (!proto_method_takes(reading->request->method, id)) {
+        if (id == PROTO_PARAM_TOKEN || id == PROTO_PARAM_CA_KEY) {
+            return refuse_request(reading->violation, params[id].field, "a secret", RULE_NOT_HERE);
+        }
         const struct param here = {.field = params[id].field, .rule = RULE_NOT_HERE};
         return refuse_object(&here, value, reading->violation);
     }

@@ -1,0 +1,106 @@
+/* Access control for all front ends of a node. It turns tokens into callers, holds requests to the
+ * replicated policy (fsm/policy.h), counts and logs what it denies, and slows down wrong secrets.
+ *
+ * A front end makes a caller with access_caller_init(), passes a token to access_login(), and gives
+ * the caller to front_end_submit() with each request. That also ends a waiting request whose right
+ * is revoked. Only for a stream of changes must the front end listen for changes of the policy
+ * itself, and leave out the namespaces that access_may_read() refuses. */
+#ifndef NODE_API_ACCESS_H_
+#define NODE_API_ACCESS_H_
+
+#include "fsm/base/list.h"
+#include "node/api/caller.h"
+#include "node/api/fields.h"
+#include "node/api/throttle.h"
+#include "node/dispatch/dispatch.h"
+#include "node/os/log.h"
+
+/* A token is this prefix and 64 hexadecimal digits. */
+#define ACCESS_TOKEN_PREFIX "tenure_"
+#define ACCESS_TOKEN_LEN    (sizeof ACCESS_TOKEN_PREFIX - 1 + 64u)
+
+struct access;
+
+struct access_config {
+    struct loop *loop;
+    struct log *log;
+    struct dispatch *dispatch;
+    bool ephemeral;
+};
+
+/* Borrows what `config` points to. Destroy the module after the front ends, and before the loop. */
+struct access *access_create(const struct access_config *config);
+void access_destroy(struct access *access);
+
+/* Initializes a caller without a token, and takes its address from the connected socket `fd`. */
+void access_caller_init(struct caller *caller, enum caller_kind kind, int fd);
+
+/* One attempt to log in, embedded in the front end's struct for a connection or request. */
+struct login {
+    /* Set by the front end. It is called once, from a timer, if the attempt had to wait. */
+    void (*on_done)(struct login *login);
+
+    /* The verdict: OK, DENIED for a wrong secret, or NO_LEADER if the node does not know the token
+     * and cannot tell whether its policy is current. `detail` is a static string, or NULL. */
+    enum status status;
+    const char *detail;
+
+    struct throttle_wait wait; /* private */
+};
+
+/* Checks `token`, and if it is valid, stores it in *caller. If `name` is not absent, it must be the
+ * token's principal. Returns true if the front end may act on login->status at once, as it always
+ * may for a valid token. Otherwise it must neither answer nor read on until login->on_done. */
+NODISCARD bool access_login(struct access *access, struct login *login, struct caller *caller,
+                            struct slice name, struct slice token);
+
+/* Like access_login(), for a port's password, which the front end has compared: `matches`. A right
+ * password waits as a wrong one does, or a guesser would not have to wait for the answer. */
+NODISCARD bool access_login_password(struct access *access, struct login *login,
+                                     const struct caller *caller, bool matches);
+
+/* Ends an attempt whose client is gone. Does nothing if `login` is zeroed or does not wait. */
+void access_login_cancel(struct login *login);
+
+/* Returns NULL if the caller may make the request, which needs at least `role` (or 0) beside the
+ * role of its method. Otherwise counts and logs the denial, and returns its reason, which is valid
+ * until the next call. */
+const char *access_check(struct access *access, const struct caller *caller,
+                         const struct proto_request *request, enum access_role role);
+
+/* Like access_check(), for a watch of the namespace `ns`, or of all if that is absent. */
+const char *access_check_watch(struct access *access, const struct caller *caller, struct slice ns);
+
+/* Returns true if the caller may see the namespace's name and leases. Counts and logs nothing. */
+bool access_may_read(const struct access *access, const struct caller *caller, struct slice ns);
+
+/* Room for the rows of a `namespaces` reply, and for the name at which the next page starts. */
+struct access_page {
+    struct proto_field fields[PROTO_NAMESPACES_MAX * 8];
+    uint8_t after[NAMESPACE_LEN_MAX];
+};
+
+/* Removes from a successful `namespaces` reply the rows that the caller may not read; the reply
+ * then points into `page`. Returns false if no row is left although more follow. The front end must
+ * then submit `request` again, whose `after` now points into `page`. */
+NODISCARD bool access_filter_namespaces(const struct access *access, const struct caller *caller,
+                                        struct access_page *page, struct proto_request *request,
+                                        struct proto_reply *reply);
+
+/* Appends the fields of a `whoami` reply. */
+void access_describe_caller(const struct access *access, const struct caller *caller,
+                            struct fields *out_fields);
+
+/* Embedded in a front end's struct. `on_change` is called after each change of the policy, from
+ * inside dispatch_turn(), and may remove its own listener. */
+struct access_listener {
+    void (*on_change)(struct access_listener *listener);
+    struct list link; /* private */
+};
+void access_listen(struct access *access, struct access_listener *listener);
+void access_unlisten(struct access_listener *listener);
+
+void access_add_status(const struct access *access, struct fields *out_fields);
+void access_add_metrics(const struct access *access, struct fields *out_fields);
+
+#endif

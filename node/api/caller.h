@@ -1,0 +1,26 @@
+/* Who sent a request. A front end keeps one of these for each connection, or for each HTTP request.
+ * It holds credentials and no rights, so it stays correct when the access policy changes. */
+#ifndef NODE_API_CALLER_H_
+#define NODE_API_CALLER_H_
+
+#include "client/protocol/methods.h"
+
+#define CALLER_HASH_LEN    32u
+#define CALLER_ADDRESS_LEN 48u
+
+struct caller {
+    enum caller_kind kind;
+    uint32_t uid; /* with `gid`, the peer credentials of a client of the local API's socket */
+    uint32_t gid;
+
+    /* True if the client has presented a token. Only that token's principal counts from then on,
+     * and nothing is allowed once the token is revoked. */
+    bool has_token;
+    uint8_t token_hash[CALLER_HASH_LEN];
+
+    /* The client's IP address without a port, or "uid N" on a unix socket. It is logged, and wrong
+     * secrets are counted by it. */
+    char address[CALLER_ADDRESS_LEN];
+};
+
+#endif
