@@ -15,6 +15,10 @@
  * Memory runs out long before this bound is reached. */
 #define ENTRIES_MAX_MAX 100000000ull
 
+/* Upper bound of the settings that limit the permits and the tickets of one key. One command may
+ * have to remove all of them. */
+#define SHARES_PER_KEY_MAX 50000ull
+
 /* The allowed range of a setting, and the error message for a value outside it. */
 struct setting_range {
     const char *rule;
@@ -36,6 +40,9 @@ static const struct setting_range setting_ranges[SETTINGS_COUNT] = {
     {RULE_VOTERS, 1, 5},
     {RULE_STANDBYS, 0, STANDBYS_WANTED_MAX},
     {RULE_REPLACE_AFTER_MS, REPLACE_AFTER_MS_MIN, REPLACE_AFTER_MS_MAX},
+    {"must be 1..50000", 1, SHARES_PER_KEY_MAX},
+    {"must be 1..50000", 1, SHARES_PER_KEY_MAX},
+    {"must be 1..1000000", 1, 1000000},
 };
 #define SETTING_VOTERS_WANTED (offsetof(struct settings, voters_wanted) / sizeof(uint64_t))
 
@@ -47,6 +54,9 @@ struct item_shape {
 
 static enum status op_flags_validate(const struct op *op, struct violation *out_violation);
 static enum status redis_validate(const struct op *op, struct violation *out_violation);
+static bool op_can_grant(const struct op *op);
+static enum status op_permits_validate(const struct op *op, struct violation *out_violation);
+static enum status permit_validate(const struct permit *permit, struct violation *out_violation);
 static enum status caller_op_validate(const struct op *op, uint32_t fields,
                                       struct violation *out_violation);
 static enum status cluster_op_validate(const struct op *op, uint32_t fields,
@@ -117,6 +127,28 @@ enum status owner_validate(struct slice owner, struct violation *out_violation)
     return text_validate("owner", owner, OWNER_LEN_MAX, RULE_OWNER, out_violation);
 }
 
+enum status permits_validate(struct slice key, const struct permit *permits, uint32_t count,
+                             struct violation *out_violation)
+{
+    if (count > PERMITS_MAX) {
+        return refuse_u64("permits", count, RULE_PERMITS, out_violation);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        if (permit_validate(&permits[i], out_violation) != STATUS_OK) {
+            return STATUS_INVALID;
+        }
+        if (slice_equal(permits[i].key, key)) {
+            return refuse_field("key", key, RULE_PERMIT_OWN_KEY, out_violation);
+        }
+        for (uint32_t earlier = 0; earlier < i; earlier++) {
+            if (slice_equal(permits[earlier].key, permits[i].key)) {
+                return refuse_field("key", permits[i].key, RULE_PERMIT_TWICE, out_violation);
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
 enum status settings_validate(const struct settings *settings, struct violation *out_violation)
 {
     struct settings all = *settings;
@@ -141,6 +173,9 @@ struct settings settings_default(void)
         .voters_wanted = VOTERS_WANTED_DEFAULT,
         .standbys_wanted = STANDBYS_WANTED_DEFAULT,
         .replace_after_ms = REPLACE_AFTER_MS_DEFAULT,
+        .permits_per_key_max = PERMITS_PER_KEY_MAX_DEFAULT,
+        .tickets_per_key_max = TICKETS_PER_KEY_MAX_DEFAULT,
+        .tickets_max = TICKETS_MAX_DEFAULT,
     };
 }
 
@@ -152,7 +187,50 @@ static enum status op_flags_validate(const struct op *op, struct violation *out_
     if (op->ephemeral && op->kind != OP_KIND_INVITE) {
         return refuse_field("ephemeral", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
+    if (op->ticket && op->kind != OP_KIND_ACQUIRE) {
+        return refuse_field("ticket", slice_text("true"), RULE_NOT_HERE, out_violation);
+    }
+    if (op->permit_count != 0 && op_permits_validate(op, out_violation) != STATUS_OK) {
+        return STATUS_INVALID;
+    }
     return op->redis ? redis_validate(op, out_violation) : STATUS_OK;
+}
+
+static enum status op_permits_validate(const struct op *op, struct violation *out_violation)
+{
+    if (!op_can_grant(op) || op->key_count != 1) {
+        return refuse_u64("permits", op->permit_count, RULE_PERMITS_WHERE, out_violation);
+    }
+    if (redis_namespace(op->ns)) {
+        return refuse_field("namespace", op->ns, RULE_NOT_REDIS, out_violation);
+    }
+    return permits_validate(op->keys[0].key, op->permits, op->permit_count, out_violation);
+}
+
+static enum status permit_validate(const struct permit *permit, struct violation *out_violation)
+{
+    if (permit->exclusive && permit->weight != 1) {
+        return refuse_u64("weight", permit->weight, RULE_EXCLUSIVE, out_violation);
+    }
+    if (permit->exclusive && permit->limit != 0) {
+        return refuse_u64("limit", permit->limit, RULE_EXCLUSIVE, out_violation);
+    }
+    if (permit->weight < 1 || permit->weight > PERMIT_WEIGHT_MAX) {
+        return refuse_u64("weight", permit->weight, RULE_WEIGHT, out_violation);
+    }
+    if (permit->limit > PERMIT_WEIGHT_MAX) {
+        return refuse_u64("limit", permit->limit, RULE_LIMIT, out_violation);
+    }
+    if (permit->limit != 0 && permit->weight > permit->limit) {
+        return refuse_u64("weight", permit->weight, RULE_WEIGHT_FITS, out_violation);
+    }
+    return key_validate(permit->key, out_violation);
+}
+
+static bool op_can_grant(const struct op *op)
+{
+    return op->kind == OP_KIND_TAKE || op->kind == OP_KIND_CLAIM || op->kind == OP_KIND_ACQUIRE ||
+           (op->kind == OP_KIND_RENEW && op->reestablish);
 }
 
 /* Validates an operation that came through the Redis port. No record of its leases is kept once
@@ -185,6 +263,9 @@ static enum status caller_op_validate(const struct op *op, uint32_t fields,
     enum status st = namespace_validate(op->ns, out_violation);
     if (st != STATUS_OK) {
         return st;
+    }
+    if (op->kind == OP_KIND_ACQUIRE && redis_namespace(op->ns)) {
+        return refuse_field("namespace", op->ns, RULE_NOT_REDIS, out_violation);
     }
     if ((fields & OP_FIELD_OWNER) != 0) {
         st = owner_validate(op->owner, out_violation);
@@ -267,8 +348,7 @@ static enum status keys_validate(const struct op *op, uint32_t fields,
     const struct item_shape items = {
         .guard = op->kind == OP_KIND_RENEW || op->kind == OP_KIND_HEARTBEAT ||
                  op->kind == OP_KIND_RELEASE || (op->kind == OP_KIND_CLAIM && op->destroy),
-        .attachments = op->kind == OP_KIND_TAKE || op->kind == OP_KIND_CLAIM ||
-                       (op->kind == OP_KIND_RENEW && op->reestablish),
+        .attachments = op_can_grant(op),
     };
     for (uint32_t i = 0; i < op->key_count; i++) {
         enum status st = item_validate(&items, &op->keys[i], out_violation);

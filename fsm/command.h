@@ -54,29 +54,34 @@ static inline uint32_t op_kind_format(uint64_t kind)
     return kind <= OP_KIND_LAST ? op_specs[kind].format : 0;
 }
 
-/* The bits that encode the `redis`, `add` and `ephemeral` fields of struct op, which formats 1 and
- * 2 cannot express. The values are stored in the log. */
+/* The bits that encode the optional fields of struct op, which formats 1 and 2 cannot express. The
+ * values are stored in the log. */
 enum op_flag {
     OP_FLAG_REDIS = 1,
     OP_FLAG_ADD = 2,
     OP_FLAG_EPHEMERAL = 4,
+    OP_FLAG_PERMITS = 8,
+    OP_FLAG_TICKET = 16,
 };
 
-/* The flags that format 3 can hold. A new flag needs a new format version, and op_format() and
- * command_format() must then return it. */
+/* The flags that format 3 can hold. The others need format 4. */
 #define OP_FLAGS_FORMAT_3 ((uint32_t)(OP_FLAG_REDIS | OP_FLAG_ADD | OP_FLAG_EPHEMERAL))
 
 static inline uint32_t op_flags(const struct op *op)
 {
     return (op->redis ? OP_FLAG_REDIS : 0u) | (op->add ? OP_FLAG_ADD : 0u) |
-           (op->ephemeral ? OP_FLAG_EPHEMERAL : 0u);
+           (op->ephemeral ? OP_FLAG_EPHEMERAL : 0u) |
+           (op->permit_count != 0 ? OP_FLAG_PERMITS : 0u) | (op->ticket ? OP_FLAG_TICKET : 0u);
 }
 
 /* Returns the oldest format version in which this operation can be written, or 0 for a read that
  * sets no enum op_flag. */
 static inline uint32_t op_format(const struct op *op)
 {
-    CHECK((op_flags(op) & ~OP_FLAGS_FORMAT_3) == 0);
+    if ((op_flags(op) & ~OP_FLAGS_FORMAT_3) != 0 ||
+        op->settings_given >> FORMAT_2_SETTINGS_COUNT != 0) {
+        return 4;
+    }
     return (uint32_t)max_u64(op_flags(op) != 0 ? 3 : 0, op_kind_format(op->kind));
 }
 
@@ -109,8 +114,19 @@ NODISCARD enum status op_validate(const struct op *op, struct violation *out_vio
 NODISCARD enum status namespace_validate(struct slice ns, struct violation *out_violation);
 NODISCARD enum status key_validate(struct slice key, struct violation *out_violation);
 NODISCARD enum status owner_validate(struct slice owner, struct violation *out_violation);
+/* Validates the permits that the lease of `key` asks for. */
+NODISCARD enum status permits_validate(struct slice key, const struct permit *permits,
+                                       uint32_t count, struct violation *out_violation);
 NODISCARD enum status settings_validate(const struct settings *settings,
                                         struct violation *out_violation);
+
+/* Returns how many of the settings this format version can hold. */
+static inline unsigned settings_count(uint32_t format)
+{
+    return format < 2   ? INITIAL_SETTINGS_COUNT
+           : format < 4 ? FORMAT_2_SETTINGS_COUNT
+                        : SETTINGS_COUNT;
+}
 
 /* Returns the default settings of a new cluster. */
 struct settings settings_default(void);

@@ -12,7 +12,12 @@
  * follow where the kind is numbered; then the fields that its row in operations.c names.
  *
  * From format version 3 on, an operation with flags has KIND_FLAGGED added to its kind and one more
- * field at its end: the sum of its enum op_flag, never 0. */
+ * field at its end: the sum of its enum op_flag, never 0. A flag that announces a value is followed
+ * by that value, in the order of the flags. OP_FLAG_PERMITS announces [[key weight limit exclusive]
+ * ...].
+ *
+ * A command of an older kind that needs format 4 has KIND_FORMAT_4 added to its kind. A configure
+ * lists the settings of format 4 only then. */
 #include "fsm/command_codec.h"
 
 #include <stddef.h>
@@ -28,7 +33,12 @@
 #define ITEM_CAP_FIRST      64u
 #define FIELDS_OF_ITEM      4u
 #define FIELDS_OF_BARE_ITEM 2u
+#define FIELDS_OF_PERMIT    4u
 #define KIND_FLAGGED        0x40u
+#define KIND_FORMAT_4       0x20u
+#define KIND_MARKS          (KIND_FLAGGED | KIND_FORMAT_4)
+
+_Static_assert(OP_KIND_LAST < KIND_FORMAT_4, "a kind and its marks share one byte");
 
 static const uint8_t magic[4] = {'T', 'n', 'E', 'n'};
 
@@ -55,11 +65,17 @@ struct command_decoder {
     struct key_item *items; /* owned; keys of all commands decoded so far, in order */
     size_t item_count;
     size_t item_cap;
+    struct permit *permits; /* owned; permits of all commands decoded so far, in order */
+    size_t permit_count;
+    size_t permit_cap;
     struct command *commands; /* owned array: the commands of the entry being decoded */
     size_t command_cap;
 };
 
+static uint64_t written_kind(const struct op *op);
 static uint32_t written_kind_format(uint64_t written);
+static uint32_t flag_field_count(uint32_t flags);
+static void encode_flags(const struct op *op, struct buf *out);
 static uint32_t fields_in_all(const struct op_spec *spec);
 static void encode_caller_fields(const struct op *op, uint32_t fields, struct buf *out);
 static void encode_items(const struct op *op, bool bare, struct buf *out);
@@ -70,8 +86,12 @@ static void decode_caller_fields(struct command_decoder *decoder, struct mp_read
                                  uint32_t fields, struct op *out_op);
 static void decode_items(struct command_decoder *decoder, struct mp_reader *reader, bool bare,
                          struct op *out_op);
-static void decode_cluster_fields(struct mp_reader *reader, uint32_t fields, struct op *out_op);
-static void decode_flags(struct mp_reader *reader, struct op *out_op);
+static void decode_cluster_fields(struct mp_reader *reader, uint32_t fields, uint32_t format,
+                                  struct op *out_op);
+static void decode_flags(struct command_decoder *decoder, struct mp_reader *reader,
+                         struct op *out_op);
+static void decode_permits(struct command_decoder *decoder, struct mp_reader *reader,
+                           struct op *out_op);
 static struct key_item *items_add(struct command_decoder *decoder, size_t count);
 static enum status commands_finish(struct command_decoder *decoder, struct command *commands,
                                    uint32_t count);
@@ -90,8 +110,8 @@ void command_encode(const struct command *command, struct buf *out)
         CHECK(command->origin == 0 && command->sequence == 0 && command->confirmed == 0);
     }
     uint32_t flags = op_flags(&command->op);
-    mp_write_array(out, fields_in_all(spec) + (flags != 0 ? 1 : 0));
-    mp_write_u64(out, (uint64_t)command->op.kind + (flags != 0 ? KIND_FLAGGED : 0));
+    mp_write_array(out, fields_in_all(spec) + flag_field_count(flags));
+    mp_write_u64(out, written_kind(&command->op));
     if (spec->numbered) {
         mp_write_u64(out, command->origin);
         mp_write_u64(out, command->sequence);
@@ -103,8 +123,27 @@ void command_encode(const struct command *command, struct buf *out)
         encode_cluster_fields(&command->op, spec->fields, out);
     }
     if (flags != 0) {
-        mp_write_u64(out, flags);
+        encode_flags(&command->op, out);
     }
+}
+
+void permit_write(const struct permit *permit, struct buf *out)
+{
+    mp_write_array(out, FIELDS_OF_PERMIT);
+    mp_write_bin(out, permit->key);
+    mp_write_u64(out, permit->weight);
+    mp_write_u64(out, permit->limit);
+    mp_write_bool(out, permit->exclusive);
+}
+
+struct permit permit_read(struct mp_reader *reader)
+{
+    mp_read_array_of(reader, FIELDS_OF_PERMIT);
+    struct permit permit = {.key = mp_read_bin(reader)};
+    permit.weight = mp_read_u64(reader);
+    permit.limit = mp_read_u64(reader);
+    permit.exclusive = mp_read_bool(reader);
+    return permit;
 }
 
 struct command_decoder *command_decoder_create(void)
@@ -119,6 +158,7 @@ void command_decoder_destroy(struct command_decoder *decoder)
         return;
     }
     free(decoder->items);
+    free(decoder->permits);
     free(decoder->commands);
     free(decoder);
 }
@@ -129,6 +169,7 @@ enum status command_decode(struct command_decoder *decoder, struct slice bytes,
     struct command command;
     struct mp_reader reader = mp_reader_of(bytes);
     decoder->item_count = 0;
+    decoder->permit_count = 0;
     decoder->format = FORMAT_VERSION;
     enum status st = decode_one(decoder, &reader, &command);
     if (st == STATUS_OK) {
@@ -218,12 +259,41 @@ enum status entry_decode(struct command_decoder *decoder, struct slice bytes,
     return STATUS_OK;
 }
 
-/* Returns the oldest format version for a command's encoded kind, which may include the bit
- * KIND_FLAGGED (the command carries flags), or 0 if the kind is unknown. */
+/* Returns the operation's kind as it is encoded, with the marks that tell its format. */
+static uint64_t written_kind(const struct op *op)
+{
+    bool raised = op_format(op) >= 4 && op_spec(op->kind)->format < 4;
+    return (uint64_t)op->kind | (op_flags(op) != 0 ? KIND_FLAGGED : 0) |
+           (raised ? KIND_FORMAT_4 : 0);
+}
+
+/* Returns the oldest format version for a command's encoded kind, which may include KIND_MARKS, or
+ * 0 if the kind is unknown. */
 static uint32_t written_kind_format(uint64_t written)
 {
-    uint32_t format = op_kind_format(written & ~(uint64_t)KIND_FLAGGED);
-    return format != 0 && format < 3 && (written & KIND_FLAGGED) != 0 ? 3 : format;
+    uint32_t format = op_kind_format(written & ~(uint64_t)KIND_MARKS);
+    if (format == 0 || (written & KIND_MARKS) == 0) {
+        return format;
+    }
+    return (uint32_t)max_u64(format, (written & KIND_FORMAT_4) != 0 ? 4 : 3);
+}
+
+/* Returns the number of elements that these flags add to a command: their sum, and the values that
+ * they announce. */
+static uint32_t flag_field_count(uint32_t flags)
+{
+    return flags == 0 ? 0 : 1u + ((flags & OP_FLAG_PERMITS) != 0);
+}
+
+static void encode_flags(const struct op *op, struct buf *out)
+{
+    mp_write_u64(out, op_flags(op));
+    if (op->permit_count != 0) {
+        mp_write_array(out, op->permit_count);
+        for (uint32_t i = 0; i < op->permit_count; i++) {
+            permit_write(&op->permits[i], out);
+        }
+    }
 }
 
 /* Returns the number of elements in the MessagePack array of a command without flags: the kind; the
@@ -312,15 +382,16 @@ static void encode_cluster_fields(const struct op *op, uint32_t fields, struct b
         }
     }
     if ((fields & OP_FIELD_SETTINGS) != 0) {
-        mp_write_array(out, SETTINGS_COUNT);
-        for (unsigned i = 0; i < SETTINGS_COUNT; i++) {
+        unsigned count = settings_count(op_format(op));
+        mp_write_array(out, count);
+        for (unsigned i = 0; i < count; i++) {
             mp_write_optional_u64(out, (op->settings_given >> i & 1) != 0, *settings_at(&all, i));
         }
     }
 }
 
-/* Decodes one command, but neither sets op.keys nor validates it. commands_finish does both, once
- * the array of keys can no longer be reallocated. */
+/* Decodes one command, but neither sets op.keys and op.permits nor validates it. commands_finish
+ * does both, once the decoder's arrays can no longer be reallocated. */
 static enum status decode_one(struct command_decoder *decoder, struct mp_reader *reader,
                               struct command *out_command)
 {
@@ -334,13 +405,8 @@ static enum status decode_one(struct command_decoder *decoder, struct mp_reader 
     if (format == 0 || format > decoder->format) {
         return STATUS_INCOMPATIBLE;
     }
-    bool flagged = (kind & KIND_FLAGGED) != 0;
-    kind &= ~(uint64_t)KIND_FLAGGED;
-    const struct op_spec *spec = op_spec((enum op_kind)kind);
-    if (count != fields_in_all(spec) + (flagged ? 1 : 0)) {
-        return STATUS_MALFORMED;
-    }
-    out_command->op.kind = (enum op_kind)kind;
+    out_command->op.kind = (enum op_kind)(kind & ~(uint64_t)KIND_MARKS);
+    const struct op_spec *spec = op_spec(out_command->op.kind);
     if (spec->numbered) {
         out_command->origin = mp_read_u64_within(reader, 1, UINT64_MAX);
         out_command->sequence = mp_read_u64_within(reader, 1, UINT64_MAX);
@@ -349,12 +415,16 @@ static enum status decode_one(struct command_decoder *decoder, struct mp_reader 
     if ((spec->fields & OP_FIELD_NS) != 0) {
         decode_caller_fields(decoder, reader, spec->fields, &out_command->op);
     } else {
-        decode_cluster_fields(reader, spec->fields, &out_command->op);
+        decode_cluster_fields(reader, spec->fields, format, &out_command->op);
     }
-    if (flagged) {
-        decode_flags(reader, &out_command->op);
+    if ((kind & KIND_FLAGGED) != 0) {
+        decode_flags(decoder, reader, &out_command->op);
+        count -= flag_field_count(op_flags(&out_command->op));
     }
-    return reader->failed ? STATUS_MALFORMED : STATUS_OK;
+    if ((kind & KIND_MARKS) != 0 && kind != written_kind(&out_command->op)) {
+        return STATUS_MALFORMED;
+    }
+    return reader->failed || count != fields_in_all(spec) ? STATUS_MALFORMED : STATUS_OK;
 }
 
 static void decode_caller_fields(struct command_decoder *decoder, struct mp_reader *reader,
@@ -418,18 +488,43 @@ static void decode_items(struct command_decoder *decoder, struct mp_reader *read
     out_op->key_count = count;
 }
 
-static void decode_flags(struct mp_reader *reader, struct op *out_op)
+static void decode_flags(struct command_decoder *decoder, struct mp_reader *reader,
+                         struct op *out_op)
 {
     uint64_t flags = mp_read_u64_within(reader, 1, UINT32_MAX);
     out_op->redis = (flags & OP_FLAG_REDIS) != 0;
     out_op->add = (flags & OP_FLAG_ADD) != 0;
     out_op->ephemeral = (flags & OP_FLAG_EPHEMERAL) != 0;
+    out_op->ticket = (flags & OP_FLAG_TICKET) != 0;
+    if ((flags & OP_FLAG_PERMITS) != 0) {
+        decode_permits(decoder, reader, out_op);
+    }
     if (op_flags(out_op) != flags) {
         mp_fail(reader);
     }
 }
 
-static void decode_cluster_fields(struct mp_reader *reader, uint32_t fields, struct op *out_op)
+static void decode_permits(struct command_decoder *decoder, struct mp_reader *reader,
+                           struct op *out_op)
+{
+    uint32_t count = mp_read_array(reader);
+    if (count > PERMITS_MAX) {
+        mp_fail(reader);
+        return;
+    }
+    if (decoder->permit_count + count > decoder->permit_cap) {
+        decoder->permit_cap = 2 * decoder->permit_cap + PERMITS_MAX;
+        decoder->permits =
+            xrealloc(decoder->permits, decoder->permit_cap * sizeof *decoder->permits);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        decoder->permits[decoder->permit_count++] = permit_read(reader);
+    }
+    out_op->permit_count = count;
+}
+
+static void decode_cluster_fields(struct mp_reader *reader, uint32_t fields, uint32_t format,
+                                  struct op *out_op)
 {
     if ((fields & OP_FIELD_INVITE) != 0) {
         out_op->invite = mp_read_bin(reader);
@@ -456,8 +551,8 @@ static void decode_cluster_fields(struct mp_reader *reader, uint32_t fields, str
         }
     }
     if ((fields & OP_FIELD_SETTINGS) != 0) {
-        mp_read_array_of(reader, SETTINGS_COUNT);
-        for (unsigned i = 0; i < SETTINGS_COUNT; i++) {
+        mp_read_array_of(reader, settings_count(format));
+        for (unsigned i = 0; i < settings_count(format); i++) {
             bool given = false;
             *settings_at(&out_op->settings, i) = mp_read_optional_u64(reader, &given);
             out_op->settings_given |= (uint32_t)given << i;
@@ -481,17 +576,23 @@ static struct key_item *items_add(struct command_decoder *decoder, size_t count)
     return first;
 }
 
-/* Points each command at its keys in the decoder's array, and validates the command. */
+/* Points each command at its keys and permits in the decoder's arrays, and validates the command.
+ */
 static enum status commands_finish(struct command_decoder *decoder, struct command *commands,
                                    uint32_t count)
 {
     struct violation violation;
     struct key_item *next = decoder->items;
+    const struct permit *next_permit = decoder->permits;
     for (uint32_t i = 0; i < count; i++) {
         struct op *op = &commands[i].op;
         if (op->key_count > 0) {
             op->keys = next;
             next += op->key_count;
+        }
+        if (op->permit_count > 0) {
+            op->permits = next_permit;
+            next_permit += op->permit_count;
         }
         if (op_validate(op, &violation) != STATUS_OK) {
             return STATUS_INVALID;
@@ -506,6 +607,7 @@ static enum status decode_commands(struct command_decoder *decoder, struct slice
                                    uint32_t count)
 {
     decoder->item_count = 0;
+    decoder->permit_count = 0;
     if (count > body.len) {
         return STATUS_MALFORMED;
     }

@@ -16,6 +16,11 @@
 /* Append the bytes of one command. The command must be valid (CHECK). */
 void command_encode(const struct command *command, struct buf *out);
 
+/* Write and read one permit, as commands and snapshots store it. Reading does not validate it. */
+struct mp_reader;
+void permit_write(const struct permit *permit, struct buf *out);
+struct permit permit_read(struct mp_reader *reader);
+
 /* Reusable memory for the arrays that decoding builds: the keys of a command and the commands of an
  * entry. Decoded slices point into the input bytes, decoded arrays into the decoder. */
 struct command_decoder;

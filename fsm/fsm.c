@@ -344,6 +344,10 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
     case OP_KIND_LOSS:
         fsm_apply_loss(fsm, op);
         return;
+    case OP_KIND_ACQUIRE:
+    case OP_KIND_WITHDRAW:
+        out_result->status = STATUS_INVALID;
+        return;
     }
     CHECK(false);
 }

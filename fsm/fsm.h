@@ -44,6 +44,11 @@ void fsm_apply(struct fsm *fsm, uint64_t index, const struct entry *entry, fsm_r
 /* Returns the lease changes that the last fsm_apply caused. */
 const struct changes *fsm_changes(const struct fsm *fsm);
 
+/* Return the wake-ups that the last fsm_apply caused. A ticket is woken once for each refusal, as
+ * soon as it fits at the key that refused it. The slices are valid until the next fsm_apply. */
+uint32_t fsm_wakeup_count(const struct fsm *fsm);
+struct wakeup fsm_wakeup(const struct fsm *fsm, uint32_t idx);
+
 uint64_t fsm_index(const struct fsm *fsm); /* log index of the last applied entry; 0: none */
 /* Returns the cluster clock as of the last applied entry. */
 uint64_t fsm_clock_ms(const struct fsm *fsm);
@@ -66,9 +71,9 @@ const struct invites *fsm_invites(const struct fsm *fsm);
  * version can no longer run in this cluster. */
 uint32_t fsm_format(const struct fsm *fsm);
 
-/* Returns true while anything depends on the cluster clock: a lease or a tombstone (the record of
- * an ended lease) exists, a grace period reported in a GRACE outcome is still running, or a due
- * record awaits removal. The leader then commits entries to advance the clock. */
+/* Returns true while anything depends on the cluster clock: a lease, a ticket or a tombstone (the
+ * record of an ended lease) exists, a grace period reported in a GRACE outcome is still running, or
+ * a due record awaits removal. The leader then commits entries to advance the clock. */
 bool fsm_timed(const struct fsm *fsm);
 
 /* Returns the earliest cluster time at which applying an entry would remove a record (such as an
@@ -129,10 +134,51 @@ uint64_t fsm_query_count(const struct fsm *fsm, const struct fsm_filter *filter,
  * until the table changes. */
 struct slice fsm_query_next_namespace(const struct fsm *fsm, struct slice after);
 
+/* What `describe` shows of a key, apart from the list of its permits and tickets. */
+struct key_view {
+    bool has_lease;
+    struct lease_view lease;
+    struct permit permits[PERMITS_MAX]; /* those that the key's own lease has on other keys */
+    uint32_t permit_count;
+    /* The sum of the weights of the permits on the key; PERMIT_ALL if the key has a lease or an
+     * exclusive permit. */
+    uint64_t used;
+    uint64_t holders; /* the number of permits on the key */
+    uint64_t waiting; /* the number of tickets in its queue */
+    uint64_t
+        limit; /* the smallest limit of those permits and tickets; PERMIT_ALL if none has one */
+    uint64_t since_ms; /* cluster time at which the oldest of them began; 0 if there are none */
+};
+void fsm_query_describe(const struct fsm *fsm, struct slice ns, struct slice key, uint64_t now_ms,
+                        struct key_view *out_view);
+
+/* Calls `cb` for each permit on the key and each ticket in its queue whose number is greater than
+ * `after`, in the order of their numbers, until it returns false. The first page has `after` 0. */
+typedef bool (*fsm_share_cb)(void *ctx, const struct share_view *view);
+struct share_filter {
+    struct slice ns;
+    struct slice key;
+    uint64_t after;
+};
+void fsm_query_shares(const struct fsm *fsm, const struct share_filter *filter, uint64_t now_ms,
+                      fsm_share_cb cb, void *ctx);
+
+/* Calls `cb` in byte order for each key that has live permits or tickets, until it returns false.
+ * Uses the filter's `ns`, `prefix` and `after`. */
+typedef bool (*fsm_queue_cb)(void *ctx, struct slice key, const struct key_view *view);
+void fsm_query_queues(const struct fsm *fsm, const struct fsm_filter *filter, uint64_t now_ms,
+                      fsm_queue_cb cb, void *ctx);
+
+/* Like fsm_query_shows_due, for a `describe`, which also covers the key's permits and tickets. */
+bool fsm_query_describe_shows_due(const struct fsm *fsm, struct slice ns, struct slice key,
+                                  uint64_t now_ms);
+
 /* Numbers for status and metrics. */
 struct fsm_stats {
     uint64_t leases_own;
     uint64_t leases_del;
+    uint64_t permits;
+    uint64_t tickets;
     uint64_t tombstones;
     uint64_t owners;
     uint64_t origins;

@@ -46,4 +46,8 @@ const struct op_spec op_specs[OP_KIND_LAST + 1] = {
     [OP_KIND_REVOKE] = {"revoke", 2, true, OP_FORWARDER_PERMANENT, OP_RESULT_COUNT, FIELDS(INVITE)},
     [OP_KIND_LOSS] = {"loss", 2, true, OP_FORWARDER_PERMANENT, OP_RESULT_NONE,
                       FIELDS(OP_FIELD_TOKEN_FLOOR)},
+    [OP_KIND_ACQUIRE] = {"acquire", 4, true, OP_FORWARDER_ANY, OP_RESULT_ACQUIRED,
+                         FIELDS(TIMED | OP_FIELD_KEY | OP_FIELD_KEY_META | OP_FIELD_KEY_IDENTITY)},
+    [OP_KIND_WITHDRAW] = {"withdraw", 4, true, OP_FORWARDER_ANY, OP_RESULT_COUNT,
+                          FIELDS(OWNED | OP_FIELD_KEY)},
 };

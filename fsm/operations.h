@@ -42,7 +42,7 @@ enum op_field {
     OP_FIELD_GENERATION_RANDOM = 1 << 23,
     OP_FIELD_TOKEN_FLOOR = 1 << 24,
     OP_FIELD_FIRST_SETTINGS = 1 << 25, /* an array of the 9 settings that format 1 has */
-    OP_FIELD_SETTINGS = 1 << 26,       /* an array of 11 settings; nil leaves one as it is */
+    OP_FIELD_SETTINGS = 1 << 26,       /* an array of all settings; nil leaves one as it is */
 };
 
 /* Which nodes may forward an operation to the leader. */
@@ -57,6 +57,7 @@ enum op_forwarder {
 enum op_result {
     OP_RESULT_NONE,
     OP_RESULT_OUTCOMES, /* an array with one outcome for each key */
+    OP_RESULT_ACQUIRED, /* an array with one outcome, then that outcome's field `queued` */
     /* The result of renew_all: the fields count, set_version and list_again of struct result, then
      * the leases that the owner has lost, each as [key token reason]. */
     OP_RESULT_SET,

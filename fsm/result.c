@@ -9,6 +9,7 @@
  *   HELD, TEARDOWN, LOST, NOT_OWNER, STALE, MISMATCH   holder?
  *   GRACE                                              grace_ms_left
  *   UNAVAILABLE                                        limit
+ *   FULL                                               key used limit waiting
  *   LAPSED, RELEASED, UNKNOWN                          nothing more
  *
  * A holder is [owner state token ms_left]. Statuses have their own numbers here, since the values
@@ -35,6 +36,7 @@
 #define LEN_HEAD       (LEN_ARRAY + 5u * LEN_U64)
 #define LEN_HOLDER     (LEN_ARRAY + LEN_BIN_HEADER + OWNER_LEN_MAX + 3u * LEN_U64)
 #define LEN_OUTCOME    (LEN_ARRAY + 4u * LEN_U64 + LEN_HOLDER)
+#define LEN_FULL       (LEN_ARRAY + LEN_BIN_HEADER + KEY_LEN_MAX + 4u * LEN_U64)
 #define LEN_DEPARTURE  (LEN_ARRAY + LEN_BIN_HEADER + KEY_LEN_MAX + 2u * LEN_U64)
 
 _Static_assert((size_t)KEYS_MAX *LEN_OUTCOME < MESSAGE_LEN_MAX,
@@ -65,6 +67,7 @@ static void encode_body(const struct result *result, struct buf *out);
 static void encode_outcome(const struct outcome *outcome, struct buf *out);
 static uint8_t *put_outcome(uint8_t *at, const struct outcome *outcome);
 static uint8_t *put_holder(uint8_t *at, const struct holder *holder);
+static uint8_t *put_blocked(uint8_t *at, const struct blocked *blocked);
 static void encode_renew_all(const struct result *result, struct buf *out);
 static void decode_body(struct result_decoder *decoder, struct mp_reader *reader,
                         struct result *out_result);
@@ -73,6 +76,7 @@ static void decode_outcomes(struct result_decoder *decoder, struct mp_reader *re
 static uint32_t outcome_field_count(enum outcome_kind kind);
 static void decode_outcome(struct mp_reader *reader, struct outcome *out_outcome);
 static void decode_holder(struct mp_reader *reader, struct holder *out_holder);
+static void decode_blocked(struct mp_reader *reader, struct blocked *out_blocked);
 static void decode_renew_all(struct result_decoder *decoder, struct mp_reader *reader,
                              struct result *out_result);
 
@@ -135,6 +139,9 @@ enum status result_decode(struct result_decoder *decoder, struct slice bytes,
 size_t result_len_max(const struct op *op)
 {
     enum op_result shape = op_spec(op->kind)->result;
+    if (shape == OP_RESULT_ACQUIRED || op->permit_count != 0) {
+        return LEN_HEAD + LEN_ARRAY + max_u64(LEN_OUTCOME, LEN_FULL) + 1;
+    }
     if (shape == OP_RESULT_OUTCOMES) {
         return LEN_HEAD + LEN_ARRAY + (size_t)op->key_count * LEN_OUTCOME;
     }
@@ -157,8 +164,9 @@ static size_t wire_status_of(enum status status)
 static uint32_t body_field_count(enum op_kind kind)
 {
     static const uint8_t counts[] = {
-        [OP_RESULT_NONE] = 0,  [OP_RESULT_OUTCOMES] = 1, [OP_RESULT_SET] = 4,
-        [OP_RESULT_COUNT] = 1, [OP_RESULT_ORIGIN] = 1,   [OP_RESULT_SETTLED] = 2,
+        [OP_RESULT_NONE] = 0,     [OP_RESULT_OUTCOMES] = 1, [OP_RESULT_SET] = 4,
+        [OP_RESULT_COUNT] = 1,    [OP_RESULT_ORIGIN] = 1,   [OP_RESULT_SETTLED] = 2,
+        [OP_RESULT_ACQUIRED] = 2,
     };
     return counts[op_spec(kind)->result];
 }
@@ -171,6 +179,12 @@ static void encode_body(const struct result *result, struct buf *out)
         for (uint32_t i = 0; i < result->outcome_count; i++) {
             encode_outcome(&result->outcomes[i], out);
         }
+        return;
+    case OP_RESULT_ACQUIRED:
+        CHECK(result->outcome_count == 1);
+        mp_write_array(out, 1);
+        encode_outcome(&result->outcomes[0], out);
+        mp_write_bool(out, result->outcomes[0].queued);
         return;
     case OP_RESULT_SET:
         encode_renew_all(result, out);
@@ -201,6 +215,7 @@ static uint32_t outcome_field_count(enum outcome_kind kind)
         [OUTCOME_KIND_RELEASED] = 1,    [OUTCOME_KIND_NOT_OWNER] = 2,
         [OUTCOME_KIND_STALE] = 2,       [OUTCOME_KIND_MISMATCH] = 2,
         [OUTCOME_KIND_UNAVAILABLE] = 2, [OUTCOME_KIND_UNKNOWN] = 1,
+        [OUTCOME_KIND_FULL] = 5,
     };
     CHECK((size_t)kind < sizeof counts && counts[kind] > 0);
     return counts[kind];
@@ -210,7 +225,7 @@ static uint32_t outcome_field_count(enum outcome_kind kind)
  * than for each field. */
 static void encode_outcome(const struct outcome *outcome, struct buf *out)
 {
-    uint8_t *start = buf_reserve(out, LEN_OUTCOME);
+    uint8_t *start = buf_reserve(out, outcome->kind == OUTCOME_KIND_FULL ? LEN_FULL : LEN_OUTCOME);
     if (start != NULL) {
         buf_commit(out, (size_t)(put_outcome(start, outcome) - start));
     }
@@ -241,6 +256,8 @@ static uint8_t *put_outcome(uint8_t *at, const struct outcome *outcome)
         return mp_put_u64(at, outcome->grace_ms_left);
     case OUTCOME_KIND_UNAVAILABLE:
         return mp_put_u64(at, (uint64_t)outcome->limit);
+    case OUTCOME_KIND_FULL:
+        return put_blocked(at, &outcome->blocked);
     case OUTCOME_KIND_LAPSED:
     case OUTCOME_KIND_RELEASED:
     case OUTCOME_KIND_UNKNOWN:
@@ -265,6 +282,16 @@ static uint8_t *put_holder(uint8_t *at, const struct holder *holder)
     return mp_put_u64(at, holder->ms_left);
 }
 
+static uint8_t *put_blocked(uint8_t *at, const struct blocked *blocked)
+{
+    CHECK(blocked->key.len > 0 && blocked->key.len <= KEY_LEN_MAX);
+    at = mp_put_bin_header(at, blocked->key.len);
+    memcpy(at, blocked->key.base, blocked->key.len);
+    at = mp_put_u64(at + blocked->key.len, blocked->used);
+    at = mp_put_u64(at, blocked->limit);
+    return mp_put_u64(at, blocked->waiting);
+}
+
 static void encode_renew_all(const struct result *result, struct buf *out)
 {
     CHECK(result->departure_count <= DEPARTURES_MAX_MAX);
@@ -286,6 +313,14 @@ static void decode_body(struct result_decoder *decoder, struct mp_reader *reader
     switch (op_spec(out_result->kind)->result) {
     case OP_RESULT_OUTCOMES:
         decode_outcomes(decoder, reader, out_result);
+        return;
+    case OP_RESULT_ACQUIRED:
+        decode_outcomes(decoder, reader, out_result);
+        if (out_result->outcome_count == 1) {
+            decoder->outcomes[0].queued = mp_read_bool(reader);
+        } else {
+            mp_fail(reader);
+        }
         return;
     case OP_RESULT_SET:
         decode_renew_all(decoder, reader, out_result);
@@ -331,7 +366,7 @@ static void decode_outcome(struct mp_reader *reader, struct outcome *out_outcome
     *out_outcome = (struct outcome){0};
     uint32_t count = mp_read_array(reader);
     out_outcome->kind =
-        (enum outcome_kind)mp_read_u64_within(reader, OUTCOME_KIND_GRANTED, OUTCOME_KIND_UNKNOWN);
+        (enum outcome_kind)mp_read_u64_within(reader, OUTCOME_KIND_GRANTED, OUTCOME_KIND_FULL);
     if (count != outcome_field_count(out_outcome->kind)) {
         mp_fail(reader);
         return;
@@ -360,8 +395,11 @@ static void decode_outcome(struct mp_reader *reader, struct outcome *out_outcome
         out_outcome->grace_ms_left = mp_read_u64(reader);
         return;
     case OUTCOME_KIND_UNAVAILABLE:
-        out_outcome->limit = (enum limit_kind)mp_read_u64_within(reader, LIMIT_KIND_NONE,
-                                                                 LIMIT_KIND_LEASES_PER_NAMESPACE);
+        out_outcome->limit =
+            (enum limit_kind)mp_read_u64_within(reader, LIMIT_KIND_NONE, LIMIT_KIND_TICKETS);
+        return;
+    case OUTCOME_KIND_FULL:
+        decode_blocked(reader, &out_outcome->blocked);
         return;
     case OUTCOME_KIND_LAPSED:
     case OUTCOME_KIND_RELEASED:
@@ -382,6 +420,17 @@ static void decode_holder(struct mp_reader *reader, struct holder *out_holder)
     out_holder->token = mp_read_u64(reader);
     out_holder->ms_left = mp_read_u64(reader);
     if (out_holder->owner.len < 1 || out_holder->owner.len > OWNER_LEN_MAX) {
+        mp_fail(reader);
+    }
+}
+
+static void decode_blocked(struct mp_reader *reader, struct blocked *out_blocked)
+{
+    out_blocked->key = mp_read_bin(reader);
+    out_blocked->used = mp_read_u64(reader);
+    out_blocked->limit = mp_read_u64(reader);
+    out_blocked->waiting = mp_read_u64(reader);
+    if (out_blocked->key.len < 1 || out_blocked->key.len > KEY_LEN_MAX) {
         mp_fail(reader);
     }
 }

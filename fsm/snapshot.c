@@ -265,7 +265,7 @@ static void write_head(const struct fsm *fsm, struct buf *out)
 static void write_settings(const struct fsm *fsm, struct buf *out)
 {
     struct settings settings = fsm->settings;
-    unsigned count = snapshot_settings_count(fsm->format);
+    unsigned count = settings_count(fsm->format);
     mp_write_array(out, count);
     for (unsigned i = 0; i < count; i++) {
         mp_write_u64(out, *settings_at(&settings, i));

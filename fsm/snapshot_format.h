@@ -26,7 +26,7 @@ enum snapshot_section {
     SNAPSHOT_SECTION_COUNT,
 };
 
-/* Return how many sections, head fields and settings a snapshot of this format version has. */
+/* Return how many sections and head fields a snapshot of this format version has. */
 static inline unsigned snapshot_section_count(uint32_t format)
 {
     return format < 2 ? SNAPSHOT_SECTION_INVITES : SNAPSHOT_SECTION_COUNT;
@@ -35,11 +35,6 @@ static inline unsigned snapshot_section_count(uint32_t format)
 static inline unsigned snapshot_head_count(uint32_t format)
 {
     return format < 3 ? 16 : 17;
-}
-
-static inline unsigned snapshot_settings_count(uint32_t format)
-{
-    return format < 2 ? INITIAL_SETTINGS_COUNT : SETTINGS_COUNT;
 }
 
 /* Returns a snapshot's checksum: the CRC-32C of the body, then of the header up to the checksum

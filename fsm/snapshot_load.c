@@ -294,7 +294,7 @@ static void load_head(struct loader *loader)
 
 static void load_settings(struct loader *loader)
 {
-    unsigned count = snapshot_settings_count(loader->fsm->format);
+    unsigned count = settings_count(loader->fsm->format);
     mp_read_array_of(&loader->reader, count);
     for (unsigned i = 0; i < count; i++) {
         *settings_at(&loader->fsm->settings, i) = mp_read_u64(&loader->reader);

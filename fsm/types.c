@@ -20,6 +20,7 @@ static const char *const outcome_words[] = {
     [OUTCOME_KIND_MISMATCH] = "MISMATCH",
     [OUTCOME_KIND_UNAVAILABLE] = "UNAVAILABLE",
     [OUTCOME_KIND_UNKNOWN] = "UNKNOWN",
+    [OUTCOME_KIND_FULL] = "FULL",
 };
 
 static const char *const reason_words[] = {
@@ -35,6 +36,9 @@ static const char *const limit_words[] = {
     [LIMIT_KIND_NONE] = "none",
     [LIMIT_KIND_LEASES] = "leases",
     [LIMIT_KIND_LEASES_PER_NAMESPACE] = "leases_per_namespace",
+    [LIMIT_KIND_PERMITS_PER_KEY] = "permits_per_key",
+    [LIMIT_KIND_TICKETS_PER_KEY] = "tickets_per_key",
+    [LIMIT_KIND_TICKETS] = "tickets",
 };
 
 static const char *const change_words[] = {
@@ -52,7 +56,8 @@ static const char *const setting_words[] = {
     "departures_max",      "origins_max",
     "origin_retention_ms", "removal_slice",
     "voters_wanted",       "standbys_wanted",
-    "replace_after_ms",
+    "replace_after_ms",    "permits_per_key_max",
+    "tickets_per_key_max", "tickets_max",
 };
 _Static_assert(WORD_COUNT(setting_words) == SETTINGS_COUNT, "every setting has a name");
 

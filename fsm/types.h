@@ -28,6 +28,21 @@
 #define DEADLINE_MS_MIN     10ull
 #define DEADLINE_MS_MAX     60000ull
 
+#define PERMITS_MAX       8u            /* permits of one lease */
+#define PERMIT_WEIGHT_MAX 4294967295ull /* the largest weight or limit that a request may name */
+/* The whole of a key. It is the weight of an exclusive permit and of a lease on the key itself, and
+ * the limit where a request names none. */
+#define PERMIT_ALL          (1ull << 48)
+#define TICKET_TTL_MS_MIN   2000ull
+#define TICKET_TTL_MS_MAX   10000ull
+#define WAKEUPS_PER_KEY_MAX 256u /* tickets that one log entry wakes for one key */
+
+/* Returns the TTL of the ticket that waits for a lease with this TTL. */
+static inline uint64_t ticket_ttl_ms(uint64_t lease_ttl_ms)
+{
+    return min_u64(max_u64(lease_ttl_ms, TICKET_TTL_MS_MIN), TICKET_TTL_MS_MAX);
+}
+
 /* Bytes of commands that the leader aims to batch into one log entry. */
 #define ENTRY_LEN_TARGET (32u * 1024u)
 #define ENTRY_LEN_MAX    (64u * 1024u)        /* bytes of a log entry, padding included */
@@ -60,6 +75,15 @@
 #define RULE_REDIS_NAMESPACE  "must be one of redis:0..redis:15"
 #define RULE_ADD_MS           "must leave the lease at most 86400000 ms (24 h)"
 #define RULE_ONLY_ADD         "goes with a plain renew of the Redis port only"
+#define RULE_PERMITS          "must be at most 8 permits"
+#define RULE_PERMITS_WHERE    "go with acquire, and with take, claim and renew reestablish of one key"
+#define RULE_PERMIT_TWICE     "must not be named by two permits"
+#define RULE_PERMIT_OWN_KEY   "must not be the key of the lease that carries the permit"
+#define RULE_WEIGHT           "must be a whole number in 1..4294967295"
+#define RULE_LIMIT            RULE_WEIGHT
+#define RULE_WEIGHT_FITS      "must not be above the permit's limit"
+#define RULE_EXCLUSIVE        "must be left out of an exclusive permit"
+#define RULE_NOT_REDIS        "must not be one of redis:0..redis:15, which have no permits or queues"
 #define DETAIL_REDIS_RESERVED                                                                      \
     "redis:0..redis:15 belong to the Redis port; others may only read, watch, release and purge"
 
@@ -74,10 +98,13 @@
 /* How long the idle session (origin) of a node is kept: 1 h. */
 #define ORIGIN_RETENTION_MS_DEFAULT 3600000ull
 /* Batch size in which expired leases and old records are removed after each log entry. */
-#define REMOVAL_SLICE_DEFAULT    1000ull
-#define VOTERS_WANTED_DEFAULT    3ull
-#define STANDBYS_WANTED_DEFAULT  2ull
-#define REPLACE_AFTER_MS_DEFAULT 60000ull
+#define REMOVAL_SLICE_DEFAULT       1000ull
+#define VOTERS_WANTED_DEFAULT       3ull
+#define STANDBYS_WANTED_DEFAULT     2ull
+#define REPLACE_AFTER_MS_DEFAULT    60000ull
+#define PERMITS_PER_KEY_MAX_DEFAULT 10000ull
+#define TICKETS_PER_KEY_MAX_DEFAULT 10000ull
+#define TICKETS_MAX_DEFAULT         100000ull
 
 /* Bounds of the values that the replicated state accepts. The time for which ended leases are
  * remembered (tombstone retention) also bounds the grace period of an adoption, and the setting
@@ -122,7 +149,8 @@ static inline uint64_t node_id_ephemeral(uint64_t key_id)
 /* The most bytes of results that the state machine keeps for retries in one node's session. */
 #define UNCONFIRMED_LEN_MAX (4u * 1024u * 1024u)
 
-_Static_assert(KEY_LEN_MAX + OWNER_LEN_MAX + META_LEN_MAX + IDENTITY_LEN_MAX + NAMESPACE_LEN_MAX <
+_Static_assert((1 + PERMITS_MAX) * KEY_LEN_MAX + OWNER_LEN_MAX + META_LEN_MAX + IDENTITY_LEN_MAX +
+                       NAMESPACE_LEN_MAX <
                    ENTRY_LEN_TARGET / 4,
                "a command on one key fits an entry several times");
 _Static_assert(ENTRY_LEN_TARGET < ENTRY_LEN_MAX, "one command more never passes the maximum");
@@ -177,8 +205,11 @@ enum op_kind {
     /* Reports that nodes which were left out when the cluster was recovered from a lost quorum kept
      * serving until now. The leases that they granted are lost. */
     OP_KIND_LOSS = 18,
+    /* A claim of one key that does not overtake the waiters in a queue, and can join them. */
+    OP_KIND_ACQUIRE = 19,
+    OP_KIND_WITHDRAW = 20, /* removes the ticket that an acquire has left */
 };
-#define OP_KIND_LAST OP_KIND_LOSS
+#define OP_KIND_LAST OP_KIND_WITHDRAW
 
 /* One key of an operation. */
 struct key_item {
@@ -193,6 +224,15 @@ struct key_item {
     struct slice identity;
 };
 
+/* A share of another key of the namespace, which a lease asks for. It is granted if the weights of
+ * all permits on that key stay within `limit`, and it ends with the lease. */
+struct permit {
+    struct slice key;
+    uint64_t weight; /* 1..PERMIT_WEIGHT_MAX; 1 for an exclusive permit */
+    uint64_t limit;  /* weight..PERMIT_WEIGHT_MAX; 0: no limit, as for an exclusive permit */
+    bool exclusive;  /* true if no other permit may be on the key at the same time */
+};
+
 /* The replicated settings: limits, retention periods and the desired membership. All fields must be
  * uint64_t. They are stored in this order, so add new ones at the end. */
 struct settings {
@@ -204,16 +244,20 @@ struct settings {
     uint64_t origins_max;
     uint64_t origin_retention_ms;
     uint64_t removal_slice;
-    /* The remaining settings steer membership; they do not affect the result of any command. */
+    /* The next three settings steer membership; they do not affect the result of any command. */
     uint64_t voters_wanted; /* the desired number of voters: 1, 3 or 5 */
     uint64_t standbys_wanted;
     uint64_t replace_after_ms; /* a voter that was unreachable for so long is replaced */
+    uint64_t permits_per_key_max;
+    uint64_t tickets_per_key_max; /* most waiters in the queue of one key */
+    uint64_t tickets_max;
 };
 
 #define SETTINGS_COUNT (sizeof(struct settings) / sizeof(uint64_t))
 /* The number of settings that format 1, and so a bootstrap command, can hold. The later settings
  * start at their defaults. */
-#define INITIAL_SETTINGS_COUNT 9u
+#define INITIAL_SETTINGS_COUNT  9u
+#define FORMAT_2_SETTINGS_COUNT 11u /* the number of settings that formats 2 and 3 can hold */
 
 #define CLUSTER_ID_LEN 16u
 
@@ -229,7 +273,7 @@ struct op {
     enum op_kind kind;
     struct slice ns;    /* the namespace, for every operation on leases */
     struct slice owner; /* the calling owner, for every operation on leases but purge */
-    uint64_t ttl_ms;    /* the lease's TTL, for take, claim, renew, heartbeat and renew_all */
+    uint64_t ttl_ms;    /* the lease's TTL, for operations that grant or renew */
     bool destroy;       /* claim: set a teardown marker (state `del`) on the key */
     bool adopt;         /* claim: grant a free key only if it has been unowned for grace_ms */
     uint64_t grace_ms;
@@ -242,10 +286,17 @@ struct op {
     /* For a renew through the Redis port: true if ttl_ms, which may be 0, is added to the
      * expiry. */
     bool add;
-    /* The keys to act on: exactly one for take and heartbeat; 1..KEYS_MAX distinct keys for claim,
-     * renew and release. */
+    /* For acquire: true if a refusal writes or extends the caller's ticket, its place in the queue.
+     */
+    bool ticket;
+    /* The keys to act on: exactly one for take, heartbeat, acquire and withdraw; 1..KEYS_MAX
+     * distinct keys for claim, renew and release. */
     const struct key_item *keys;
     uint32_t key_count;
+    /* For acquire, and for take, claim and renew reestablish of one key: the permits that are to
+     * replace those of the lease. If there are none, the lease keeps its own. */
+    uint32_t permit_count;
+    const struct permit *permits;
     /* For renew_all: true if the caller gave `set_version`, the version of its set of leases that
      * it last saw, to learn which leases it has lost since. */
     bool has_set_version;
@@ -296,17 +347,23 @@ enum outcome_kind {
     OUTCOME_KIND_STALE = 11,
     OUTCOME_KIND_MISMATCH = 12,
     /* Errors in place of an outcome, for one key of many. */
-    OUTCOME_KIND_UNAVAILABLE = 13, /* a lease limit was reached; see outcome.limit */
+    OUTCOME_KIND_UNAVAILABLE = 13, /* a limit of the cluster was reached; see outcome.limit */
     /* The command that carried this key may or may not have been applied. The state machine itself
      * never produces this outcome. */
     OUTCOME_KIND_UNKNOWN = 14,
+    /* A key has no room for the request; see outcome.blocked. Only an acquire or a request with
+     * permits gets this refusal. */
+    OUTCOME_KIND_FULL = 15,
 };
 
-/* The limit on the number of leases that made a grant fail. */
+/* The limit on the number of leases, permits or tickets that made a request fail. */
 enum limit_kind {
     LIMIT_KIND_NONE = 0,
     LIMIT_KIND_LEASES = 1,
     LIMIT_KIND_LEASES_PER_NAMESPACE = 2,
+    LIMIT_KIND_PERMITS_PER_KEY = 3,
+    LIMIT_KIND_TICKETS_PER_KEY = 4,
+    LIMIT_KIND_TICKETS = 5,
 };
 
 /* The value of `place` in a struct position (a log index, and a command's place in that entry,
@@ -327,16 +384,32 @@ struct holder {
     uint64_t ms_left; /* cluster milliseconds from the result's clock until expiry */
 };
 
+/* The first key that had no room for a request. */
+struct blocked {
+    struct slice key;
+    /* The sum of the weights of the permits on the key; PERMIT_ALL if it is held exclusively. */
+    uint64_t used;
+    /* The smallest limit of the request and of the tickets ahead of it; PERMIT_ALL if none has one.
+     */
+    uint64_t limit;
+    /* The tickets ahead of the request in the key's queue. Only an acquire counts them. */
+    uint64_t waiting;
+};
+
 struct outcome {
     enum outcome_kind kind;
     /* GRANTED, RENEWED, REESTABLISHED: the lease's token and expiry (cluster ms). */
     uint64_t token;
     uint64_t expiry_ms;
     bool held_before; /* GRANTED: the caller had this lease already */
+    /* For a refused acquire with op.ticket: true if the caller's ticket now stands in the queue. If
+     * it is false, the caller has no ticket, and the refusal is final. */
+    bool queued;
     /* For a refusal, the key's current holder. For GRANTED by a takeover, the previous holder. */
     struct holder holder;
     uint64_t grace_ms_left; /* GRACE: milliseconds until the key can be adopted */
     enum limit_kind limit;  /* UNAVAILABLE: the limit that was reached */
+    struct blocked blocked; /* FULL */
 };
 
 /* A lease that its owner has lost or turned into a teardown marker, as renew_all reports it. */
@@ -360,13 +433,14 @@ struct result {
     struct position position;
     uint64_t clock_ms; /* cluster clock when the command was applied */
 
-    /* For take, claim, renew, heartbeat and release: one outcome for each key, in the command's
-     * order. */
+    /* For take, claim, acquire, renew, heartbeat and release: one outcome for each key, in the
+     * command's order. */
     const struct outcome *outcomes;
     uint32_t outcome_count;
 
     /* For renew_all, the number of leases renewed. For release_all and purge, the number of leases
-     * ended, even if they are removed later. For revoke, 1 if the invitation existed. */
+     * ended, even if they are removed later. For revoke and withdraw, 1 if the invitation or ticket
+     * existed. */
     uint64_t count;
     uint64_t set_version;
     /* For renew_all: true if the state machine does not know which leases the owner has lost since
@@ -396,6 +470,33 @@ struct lease_view {
     uint64_t since_ms; /* cluster time since which this owner has it without a break */
     struct slice meta;
     struct slice identity;
+};
+
+/* A permit on a key, or a ticket in that key's queue, as `describe` shows it. */
+struct share_view {
+    bool waiting; /* true for a ticket */
+    /* The ticket's number, or the token with which the permit was first granted. A smaller number
+     * is older. */
+    uint64_t number;
+    struct slice key; /* the key of the lease that has the permit, or that the ticket waits for */
+    struct slice owner;
+    enum lease_state state;   /* of the lease; 0 for a ticket */
+    uint64_t token;           /* of the lease; 0 for a ticket */
+    uint64_t weight;          /* PERMIT_ALL: exclusive, or a ticket for the key itself */
+    uint64_t limit;           /* PERMIT_ALL: no limit */
+    uint64_t since_ms;        /* cluster time at which the permit was granted or the wait began */
+    uint64_t expiry_ms;       /* cluster time at which the lease or ticket expires */
+    struct slice blocked_key; /* for a ticket, the key that last refused it; otherwise absent */
+};
+
+/* A hint that a waiter should ask again, because a log entry has made room for it. Wake-ups are not
+ * replicated state, and replicas may differ in them. */
+struct wakeup {
+    struct slice ns;
+    struct slice key; /* the key of the lease that the waiter asks for */
+    /* The owner of the ticket. Absent if the last permit on `key` has ended, which concerns every
+     * waiting take and claim of that key. */
+    struct slice owner;
 };
 
 /* How a log entry changed the lease of one key; see changes.h. */

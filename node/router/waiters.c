@@ -426,6 +426,7 @@ static void learn_answer(const struct waiter *waiter, const struct keyed_outcome
     case OUTCOME_KIND_NOT_OWNER:
     case OUTCOME_KIND_UNAVAILABLE:
     case OUTCOME_KIND_UNKNOWN:
+    case OUTCOME_KIND_FULL:
         return;
     }
 }

@@ -95,7 +95,8 @@ void driver_pass(struct driver *driver, uint64_t ms)
 struct op driver_op(enum op_kind kind, const struct ask *ask, struct key_item *out_item)
 {
     bool timed = kind == OP_KIND_TAKE || kind == OP_KIND_CLAIM || kind == OP_KIND_RENEW ||
-                 kind == OP_KIND_HEARTBEAT || kind == OP_KIND_RENEW_ALL;
+                 kind == OP_KIND_HEARTBEAT || kind == OP_KIND_RENEW_ALL ||
+                 kind == OP_KIND_ACQUIRE;
     struct op op = {
         .kind = kind,
         .ns = slice_text(ask->ns != NULL ? ask->ns : NAMESPACE_DEFAULT),
@@ -105,6 +106,9 @@ struct op driver_op(enum op_kind kind, const struct ask *ask, struct key_item *o
         .reestablish = ask->reestablish,
         .redis = ask->redis,
         .add = ask->add,
+        .ticket = ask->ticket,
+        .permits = ask->permits,
+        .permit_count = ask->permit_count,
         .has_set_version = ask->has_set_version,
         .set_version = ask->set_version,
     };
@@ -177,11 +181,19 @@ bool driver_owner(const struct driver *driver, const char *key, struct lease_vie
 
 struct op driver_configure(const struct settings *settings)
 {
-    return (struct op){
+    struct op op = {
         .kind = OP_KIND_CONFIGURE,
         .settings = *settings,
         .settings_given = (1u << SETTINGS_COUNT) - 1,
     };
+    struct settings defaults = settings_default();
+    for (unsigned i = FORMAT_2_SETTINGS_COUNT; i < SETTINGS_COUNT; i++) {
+        if (*settings_at(&op.settings, i) == *settings_at(&defaults, i)) {
+            *settings_at(&op.settings, i) = 0;
+            op.settings_given &= ~(1u << i);
+        }
+    }
+    return op;
 }
 
 struct result driver_settle(struct driver *driver, uint64_t sequence)

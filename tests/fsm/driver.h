@@ -57,6 +57,9 @@ struct ask {
     bool reestablish;
     bool redis;
     bool add;
+    bool ticket;
+    const struct permit *permits;
+    uint32_t permit_count;
     bool guarded;
     uint64_t if_token;
     struct slice meta;
@@ -70,6 +73,8 @@ struct result driver_ask_set(struct driver *driver, enum op_kind kind, const str
 
 #define TAKE(driver, ...) driver_ask((driver), OP_KIND_TAKE, &(struct ask){__VA_ARGS__})
 #define CLAIM(driver, ...) driver_ask((driver), OP_KIND_CLAIM, &(struct ask){__VA_ARGS__})
+#define ACQUIRE(driver, ...) driver_ask((driver), OP_KIND_ACQUIRE, &(struct ask){__VA_ARGS__})
+#define WITHDRAW(driver, ...) driver_ask_set((driver), OP_KIND_WITHDRAW, &(struct ask){__VA_ARGS__})
 #define RENEW(driver, ...) driver_ask((driver), OP_KIND_RENEW, &(struct ask){__VA_ARGS__})
 #define HEARTBEAT(driver, ...) driver_ask((driver), OP_KIND_HEARTBEAT, &(struct ask){__VA_ARGS__})
 #define RELEASE(driver, ...) driver_ask((driver), OP_KIND_RELEASE, &(struct ask){__VA_ARGS__})
@@ -85,7 +90,8 @@ void driver_fill(struct driver *driver, const struct ask *ask, uint32_t count);
 /* The lease of a key in "default"; false when there is none. */
 bool driver_owner(const struct driver *driver, const char *key, struct lease_view *out_view);
 
-/* The operation that makes all settings these. */
+/* The operation that makes all settings these. It leaves out those of format 4 that have their
+ * defaults, so as not to raise the format. */
 struct op driver_configure(const struct settings *settings);
 
 /* Settles a number of the driver's origin. */

@@ -35,6 +35,9 @@ struct settings random_settings(uint64_t removal_slice)
         .voters_wanted = VOTERS_WANTED_DEFAULT,
         .standbys_wanted = STANDBYS_WANTED_DEFAULT,
         .replace_after_ms = REPLACE_AFTER_MS_DEFAULT,
+        .permits_per_key_max = PERMITS_PER_KEY_MAX_DEFAULT,
+        .tickets_per_key_max = TICKETS_PER_KEY_MAX_DEFAULT,
+        .tickets_max = TICKETS_MAX_DEFAULT,
     };
 }
 

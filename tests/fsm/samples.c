@@ -41,7 +41,10 @@ static const struct key_item two_keys_guarded[] = {
                  .removal_slice = 1000,                                                            \
                  .voters_wanted = 5,                                                               \
                  .standbys_wanted = 2,                                                             \
-                 .replace_after_ms = 60000}
+                 .replace_after_ms = 60000,                                                        \
+                 .permits_per_key_max = 10000,                                                     \
+                 .tickets_per_key_max = 10000,                                                     \
+                 .tickets_max = 100000}
 #define SECRET_HASH                                                                                \
     "\xb0\xb1\xb2\xb3\xb4\xb5\xb6\xb7"                                                             \
     "12345678abcdefgh87654321"

@@ -248,7 +248,8 @@ static bool step_write(struct resp_task *task, const struct outcome *outcome,
     case OUTCOME_KIND_UNAVAILABLE:
     case OUTCOME_KIND_UNKNOWN:
     case OUTCOME_KIND_GRACE:
-        /* Impossible with one key. */
+    case OUTCOME_KIND_FULL:
+        /* Impossible with one key and no permits. */
         put_failure(&(struct proto_reply){.status = STATUS_UNKNOWN}, writer);
         return false;
     case OUTCOME_KIND_HELD:
