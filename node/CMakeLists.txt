@@ -163,13 +163,16 @@ tenure_library(node-api SOURCES
     LIBS node-dispatch node-os node-tls tenure-rpc
 )
 tenure_library(node-http SOURCES
+    api/http/connection.c
     api/http/guard.c
+    api/http/head.c
     api/http/http.c
     api/http/metric_help.c
     api/http/metrics.c
     api/http/probes.c
     api/http/request.c
     api/http/stream.c
+    api/http/tunnel.c
     LIBS node-api node-config PkgConfig::MICROHTTPD
 )
 add_subdirectory(api/dashboard)

@@ -17,7 +17,7 @@ struct web {
     void *closed_ctx;
 };
 
-static struct http_config http_config_of(const struct config *config, uint32_t connections_max);
+static struct http_config http_config_of(const struct config *config, uint32_t descriptors_max);
 static void on_http_closed(void *ctx);
 
 enum status web_check(const struct config *config, char out_why[HTTP_WHY_LEN])
@@ -27,9 +27,9 @@ enum status web_check(const struct config *config, char out_why[HTTP_WHY_LEN])
 }
 
 enum status web_open(struct context *context, const struct service_node *node,
-                     uint32_t connections_max, char out_why[HTTP_WHY_LEN], struct web **out_web)
+                     uint32_t descriptors_max, char out_why[HTTP_WHY_LEN], struct web **out_web)
 {
-    struct http_config config = http_config_of(&context->config, connections_max);
+    struct http_config config = http_config_of(&context->config, descriptors_max);
     struct http *http = NULL;
     enum status st = http_open(context->loop, &config, out_why, &http);
     if (st != STATUS_OK) {
@@ -75,13 +75,13 @@ void web_add_metrics(const struct web *web, struct fields *out)
     fields_add_u64(out, "tenure_http_streams", stats.streams);
 }
 
-static struct http_config http_config_of(const struct config *config, uint32_t connections_max)
+static struct http_config http_config_of(const struct config *config, uint32_t descriptors_max)
 {
     return (struct http_config){
         .listen = config->http,
         .password_file = config->http_password_file,
         .hosts = config->http_hosts,
-        .connections_max = connections_max,
+        .descriptors_max = descriptors_max,
     };
 }
 

@@ -15,7 +15,7 @@ NODISCARD enum status web_check(const struct config *config, char out_why[HTTP_W
 /* Opens the HTTP port and adds its routes. Call it only if --http is set, and after the dispatcher
  * has been created. On failure, writes the reason to `out_why`. */
 NODISCARD enum status web_open(struct context *context, const struct service_node *node,
-                               uint32_t connections_max, char out_why[HTTP_WHY_LEN],
+                               uint32_t descriptors_max, char out_why[HTTP_WHY_LEN],
                                struct web **out_web);
 
 /* Closes the HTTP port. After this call no route uses the node or its dispatcher. Calls `cb` later,

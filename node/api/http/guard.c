@@ -12,6 +12,7 @@
 #define SCHEME_LEN   (sizeof SCHEME - 1)
 #define USER_LEN_MAX 256u
 
+static bool is_origin_of(struct slice origin, const char *scheme, struct slice host);
 static bool is_own_host(const struct http_guard *guard, struct slice host);
 static bool is_listed(const char *hosts, const char *name);
 static size_t len_without_root(const char *name, size_t len);
@@ -30,6 +31,26 @@ enum guard_verdict guard_validate(const struct http_guard *guard, struct slice h
         return GUARD_VERDICT_WRONG_PASSWORD;
     }
     return GUARD_VERDICT_ALLOWED;
+}
+
+bool guard_is_other_site(const struct http_guard *guard, struct slice host, struct slice origin,
+                         struct slice fetch_site)
+{
+    if (origin.len == 0 && fetch_site.len == 0) {
+        return false;
+    }
+    bool is_own_site = fetch_site.len == 0 || slice_equal(fetch_site, slice_text("same-origin")) ||
+                       slice_equal(fetch_site, slice_text("none"));
+    bool is_own_origin = origin.len == 0 || is_origin_of(origin, "http://", host) ||
+                         is_origin_of(origin, "https://", host);
+    return !is_own_site || !is_own_origin || !is_own_host(guard, host);
+}
+
+static bool is_origin_of(struct slice origin, const char *scheme, struct slice host)
+{
+    size_t len = strlen(scheme);
+    return origin.len > len && memcmp(origin.base, scheme, len) == 0 &&
+           slice_equal(slice_from(origin.base + len, origin.len - len), host);
 }
 
 /* Returns true if the Host header is an IP address, localhost or a configured name. The port is

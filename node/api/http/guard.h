@@ -27,4 +27,10 @@ enum guard_verdict {
 enum guard_verdict guard_validate(const struct http_guard *guard, struct slice host,
                                   struct slice authorization);
 
+/* Returns true if a browser made the request for a page of another site, or for one that has
+ * rebound its name to this node. Only browsers send Origin or Sec-Fetch-Site, and a page cannot
+ * forge them. The arguments are the values of the three headers, empty if a header is absent. */
+bool guard_is_other_site(const struct http_guard *guard, struct slice host, struct slice origin,
+                         struct slice fetch_site);
+
 #endif

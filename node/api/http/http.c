@@ -1,6 +1,7 @@
 /* Starts and stops the HTTP server, and runs it for a limited time in each turn of the loop.
  *
- * libmicrohttpd keeps its sockets in an epoll descriptor, which the loop watches. Its own timeout
+ * libmicrohttpd keeps its sockets in an epoll descriptor. That one and the server's own sockets are
+ * in a second, which the loop watches. libmicrohttpd's timeout
  * counts silence, which a client can break with one byte at a time, so the deadlines are ours. One
  * timer does all the work, and is off while there is no connection. */
 #include "node/api/http/http.h"
@@ -8,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -23,6 +25,9 @@
 #define CONNECTION_MEMORY_LEN (4u * HTTP_HEAD_LEN_MAX)
 #define ROUTES_NS_PER_TURN    (NS_PER_MS / 2)
 
+/* The time in each turn for accepting and for TLS, of which each handshake costs a signature. */
+#define SOCKETS_NS_PER_TURN NS_PER_MS
+
 _Static_assert(HTTP_WHY_LEN >= PASSWORD_WHY_LEN, "the sentence about a password file fits");
 
 static enum status prepare_server(struct http *http, const struct http_config *config,
@@ -31,6 +36,8 @@ static struct MHD_Daemon *start_daemon(struct http *http);
 static void free_server(struct http *http);
 static void on_readable(uv_poll_t *poll, int status, int events);
 static void on_timer(void *ctx, uint64_t now_ns);
+static void run_sockets(struct http *http);
+static void on_daemon_ready(void *ctx);
 static void run_daemon(struct http *http);
 static void run_routes(struct http *http);
 static struct http_request *first_of(const struct list *requests);
@@ -40,13 +47,16 @@ static void on_poll_closed(uv_handle_t *handle);
 enum status http_open(struct loop *loop, const struct http_config *config,
                       char out_why[HTTP_WHY_LEN], struct http **out_http)
 {
-    CHECK(config->connections_max >= 2);
+    CHECK(config->descriptors_max >= 2);
     struct http *http = xcalloc(1, sizeof *http);
     http->loop = loop;
-    http->connections_max = config->connections_max;
+    http->descriptors_max = config->descriptors_max;
+    http->connections_max = (uint32_t)min_u64(config->descriptors_max, HTTP_CONNECTIONS_MAX);
+    http->accept_ns = UINT64_MAX;
     http->request_ns = ms_to_ns(config->request_ms > 0 ? config->request_ms : HTTP_REQUEST_MS);
     list_init(&http->timed);
     list_init(&http->streams);
+    list_init(&http->held);
     list_init(&http->dropped);
     list_init(&http->queue);
     enum status st = prepare_server(http, config, out_why);
@@ -57,12 +67,23 @@ enum status http_open(struct loop *loop, const struct http_config *config,
     http->daemon = start_daemon(http);
     if (http->daemon == NULL) {
         (void)snprintf(out_why, HTTP_WHY_LEN, "libmicrohttpd could not start on %s", http->address);
-        free_server(http); /* libmicrohttpd may have closed the socket; the node ends anyway */
+        (void)close(http->listener.fd);
+        free_server(http);
         return STATUS_IO;
     }
-    close_on_fork_add(http->listen_fd);
-    int epoll_fd = MHD_get_daemon_info(http->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
-    CHECK(uv_poll_init(loop_uv(loop), &http->poll, epoll_fd) == 0);
+    close_on_fork_add(http->listener.fd);
+    http->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
+    CHECK(http->epoll_fd >= 0);
+    http->listener.on_ready = connection_on_listener;
+    http->listener.ctx = http;
+    http_poll(http, &http->listener, EPOLLIN);
+    http->daemon_socket = (struct http_socket){
+        .fd = MHD_get_daemon_info(http->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd,
+        .on_ready = on_daemon_ready,
+        .ctx = http,
+    };
+    http_poll(http, &http->daemon_socket, EPOLLIN);
+    CHECK(uv_poll_init(loop_uv(loop), &http->poll, http->epoll_fd) == 0);
     http->poll.data = http;
     CHECK(uv_poll_start(&http->poll, UV_READABLE, on_readable) == 0);
     http->timer = loop_timer_create(loop, on_timer, http);
@@ -76,7 +97,7 @@ enum status http_check(const struct http_config *config, char out_why[HTTP_WHY_L
     struct http *http = xcalloc(1, sizeof *http);
     enum status st = prepare_server(http, config, out_why);
     if (st == STATUS_OK) {
-        (void)close(http->listen_fd);
+        (void)close(http->listener.fd);
     }
     free_server(http);
     return st;
@@ -88,9 +109,20 @@ void http_close(struct http *http, void (*cb)(void *ctx), void *ctx)
     http->is_closing = true;
     http->on_closed = cb;
     http->closed_ctx = ctx;
+    http_poll(http, &http->listener, 0);
     run_daemon(http); /* sends the replies that are ready */
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &http->timed)
+    {
+        struct http_request *replying = CONTAINER_OF(link, struct http_request, link);
+        if (replying->tunnel != NULL && replying->was_served) {
+            tunnel_pump(replying);
+        }
+    }
     struct http_request *request;
     while ((request = first_of(&http->streams)) != NULL ||
+           (request = first_of(&http->held)) != NULL ||
            (request = first_of(&http->timed)) != NULL) {
         request_drop(request);
     }
@@ -105,6 +137,20 @@ void http_add_route(struct http *http, const struct http_route *route)
 {
     CHECK(http->route_count < HTTP_ROUTES_MAX && route->path[0] == '/');
     http->routes[http->route_count++] = *route;
+}
+
+void http_set_api(struct http *http, const struct http_api *api)
+{
+    http->api = *api;
+}
+
+void http_set_tls(struct http *http, struct server_tls *(*get)(void *ctx), void *ctx)
+{
+    /* With fewer descriptors there is no room for two connections with TLS. */
+    if (http->descriptors_max >= 2 * HTTP_DESCRIPTORS_PER_TLS) {
+        http->get_tls = get;
+        http->tls_ctx = ctx;
+    }
 }
 
 const char *http_address(const struct http *http)
@@ -126,6 +172,17 @@ void http_wake(struct http *http)
     loop_timer_set(http->timer, loop_now_ns(http->loop));
 }
 
+void http_poll(struct http *http, struct http_socket *socket, uint32_t events)
+{
+    if (events == socket->events) {
+        return;
+    }
+    int op = events == 0 ? EPOLL_CTL_DEL : socket->events == 0 ? EPOLL_CTL_ADD : EPOLL_CTL_MOD;
+    struct epoll_event event = {.events = events, .data.ptr = socket};
+    CHECK(epoll_ctl(http->epoll_fd, op, socket->fd, &event) == 0);
+    socket->events = events;
+}
+
 /* Does the steps of startup that a wrong configuration can make fail: reads the password file and
  * opens the listening socket. */
 static enum status prepare_server(struct http *http, const struct http_config *config,
@@ -140,7 +197,7 @@ static enum status prepare_server(struct http *http, const struct http_config *c
         st = password_read(config->password_file, &http->guard.password, out_why);
     }
     if (st == STATUS_OK) {
-        st = listener_open(&address, HTTP_CONNECTIONS_MAX, "HTTP", out_why, &http->listen_fd);
+        st = listener_open(&address, HTTP_CONNECTIONS_MAX, "HTTP", out_why, &http->listener.fd);
     }
     address_format(&address, http->address);
     return st;
@@ -149,12 +206,11 @@ static enum status prepare_server(struct http *http, const struct http_config *c
 static struct MHD_Daemon *start_daemon(struct http *http)
 {
     /* clang-format off */
-    return MHD_start_daemon(MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL,
-                            request_on_access, http,
-                            MHD_OPTION_LISTEN_SOCKET, http->listen_fd,
-                            MHD_OPTION_CONNECTION_LIMIT, (unsigned)http->connections_max,
+    return MHD_start_daemon(MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_NO_LISTEN_SOCKET,
+                            0, NULL, NULL, request_on_access, http,
+                            MHD_OPTION_CONNECTION_LIMIT, 2 * HTTP_CONNECTIONS_MAX,
                             MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_MEMORY_LEN,
-                            MHD_OPTION_NOTIFY_CONNECTION, request_on_connection, http,
+                            MHD_OPTION_NOTIFY_CONNECTION, connection_on_event, http,
                             MHD_OPTION_NOTIFY_COMPLETED, request_on_completed, http,
                             MHD_OPTION_END);
     /* clang-format on */
@@ -179,6 +235,11 @@ static void on_timer(void *ctx, uint64_t now_ns)
     if (http->is_closing) {
         return;
     }
+    if (http->accept_ns <= now_ns) {
+        http->accept_ns = UINT64_MAX;
+        http_poll(http, &http->listener, EPOLLIN);
+    }
+    run_sockets(http);
     run_daemon(http);
     while (first_deadline_ns(&http->timed) <= now_ns) {
         request_expire(first_of(&http->timed));
@@ -194,7 +255,28 @@ static void on_timer(void *ctx, uint64_t now_ns)
     bool goes_on = http->has_work || !list_empty(&http->queue) ||
                    MHD_get_timeout(http->daemon, &wait_ms) == MHD_YES;
     uint64_t at_ns = min_u64(first_deadline_ns(&http->timed), first_deadline_ns(&http->streams));
-    loop_timer_set(http->timer, goes_on ? loop_now_ns(http->loop) : at_ns);
+    loop_timer_set(http->timer,
+                   goes_on ? loop_now_ns(http->loop) : min_u64(at_ns, http->accept_ns));
+}
+
+/* Serves the server's own sockets that are ready, for at most about SOCKETS_NS_PER_TURN. It takes
+ * one event at a time, since a callback may free other sockets. The kernel reports them in turn. */
+static void run_sockets(struct http *http)
+{
+    uint64_t until_ns = loop_clock_ns() + SOCKETS_NS_PER_TURN;
+    struct epoll_event event;
+    while (epoll_wait(http->epoll_fd, &event, 1, 0) == 1) {
+        struct http_socket *socket = event.data.ptr;
+        socket->on_ready(socket->ctx);
+        if (loop_clock_ns() >= until_ns) {
+            return;
+        }
+    }
+}
+
+static void on_daemon_ready(void *ctx)
+{
+    run_daemon(ctx);
 }
 
 static void run_daemon(struct http *http)
@@ -232,9 +314,12 @@ static uint64_t first_deadline_ns(const struct list *requests)
 static void on_poll_closed(uv_handle_t *handle)
 {
     struct http *http = handle->data;
-    close_on_fork_remove(http->listen_fd);
-    (void)shutdown(http->listen_fd, SHUT_RDWR); /* also affects a forked child's copy */
+    close_on_fork_remove(http->listener.fd);
+    (void)shutdown(http->listener.fd, SHUT_RDWR); /* also affects a forked child's copy */
+    (void)close(http->listener.fd);
     MHD_stop_daemon(http->daemon);
+    (void)close(http->epoll_fd);
+    CHECK(http->held_count == 0 && http->uploads_len == 0 && http->backlogs_len == 0);
     CHECK(http->stats.connections == 0 && http->stats.streams == 0 && http->bodies_len == 0);
     loop_timer_destroy(http->timer);
     void (*cb)(void *ctx) = http->on_closed;

@@ -1,10 +1,11 @@
 /* The HTTP server of a node: libmicrohttpd on the node's loop, without a thread.
  *
  * It accepts GET and HEAD, finds the route of a path and applies the guard (guard.h) to routes that
- * show names. A route answers in one of three ways:
+ * show names. The paths of the API (struct http_api) also take other methods, and bodies. One port
+ * serves both plaintext and TLS. A route answers in one of three ways:
  *
  *   on_request ──► http_reply                                   at once
- *              ──► http_defer ──► http_reply                    later
+ *              ──► http_defer or http_hold ──► http_reply       later
  *              ──► http_stream_open ──► http_stream_write ... ──► http_stream_end
  *
  * A request belongs to its route until the route calls http_reply or http_stream_end, or until the
@@ -24,26 +25,33 @@
 
 #define HTTP_CONNECTIONS_MAX 1100u
 
+/* A connection with TLS has its socket and the two ends of a socket pair (tunnel.c). */
+#define HTTP_DESCRIPTORS_PER_TLS 3u
+#define HTTP_DESCRIPTORS_MAX     (HTTP_CONNECTIONS_MAX * HTTP_DESCRIPTORS_PER_TLS)
+
 /* The timeout for each phase: receiving a request, answering it, and sending the reply. */
 #define HTTP_REQUEST_MS 10000u
 
 #define HTTP_HEAD_LEN_MAX    16384u /* limit on the request line and headers together */
 #define HTTP_FIELDS_MAX      200u   /* limit on headers, cookies and query parameters together */
 #define HTTP_STREAMS_MAX     32u
-#define HTTP_BODY_LEN_MAX    (4u * 1024u * 1024u) /* limit on the body of a reply */
-#define HTTP_BACKLOG_LEN_MAX (1024u * 1024u)      /* limit on a stream's queued, unsent bytes */
+#define HTTP_UPLOAD_LEN_MAX  (256u * 1024u)           /* limit on the body of a request */
+#define HTTP_BODY_LEN_MAX    (4u * 1024u * 1024u)     /* limit on the body of a page */
+#define HTTP_BODIES_LEN_MAX  (4u * HTTP_BODY_LEN_MAX) /* limit on all unsent bodies together */
+#define HTTP_BACKLOG_LEN_MAX (1024u * 1024u)          /* limit on a stream's queued, unsent bytes */
 
 #define HTTP_TYPE_TEXT "text/plain; charset=utf-8"
 
 struct http;
 struct http_request;
+struct server_tls;
 
 struct http_config {
     const char *listen;        /* IP:PORT; port 0 picks a free one */
     const char *password_file; /* path of the password file; "": no password */
-    const char *hosts; /* allowed host names, comma-separated; borrowed until http_close() */
-    uint32_t connections_max;
-    uint32_t request_ms; /* timeout for each phase of a request; 0: HTTP_REQUEST_MS */
+    const char *hosts;        /* allowed host names, comma-separated; borrowed until http_close() */
+    uint32_t descriptors_max; /* how many file descriptors the connections may use */
+    uint32_t request_ms;      /* timeout for each phase of a request; 0: HTTP_REQUEST_MS */
 };
 
 struct http_route {
@@ -53,10 +61,21 @@ struct http_route {
     void *ctx;
 };
 
+/* The handler of all paths below a prefix. It gets requests of any method, with their bodies, and
+ * authenticates them itself. The server has already refused those of pages from other sites. */
+struct http_api {
+    const char *prefix; /* static */
+    void (*on_request)(void *ctx, struct http_request *request);
+
+    /* Answers at once a request that the server refuses, with the status `code` and the reason. */
+    void (*on_refused)(struct http_request *request, unsigned code, const char *why);
+    void *ctx;
+};
+
 struct http_reply {
     unsigned code;
     const char *type;  /* Content-Type */
-    struct slice body; /* copied; at most HTTP_BODY_LEN_MAX */
+    struct slice body; /* copied; at most HTTP_BODIES_LEN_MAX */
 };
 
 /* A route's callbacks for a request that it keeps after on_request returns: a deferred reply or a
@@ -99,6 +118,11 @@ void http_close(struct http *http, void (*cb)(void *ctx), void *ctx);
 /* Registers a copy of the route. */
 void http_add_route(struct http *http, const struct http_route *route);
 
+void http_set_api(struct http *http, const struct http_api *api);
+
+/* Offers TLS beside plaintext. The server calls `get` for each new connection with TLS. */
+void http_set_tls(struct http *http, struct server_tls *(*get)(void *ctx), void *ctx);
+
 /* Returns the address on which the server listens, as IP:PORT with the actual port. */
 const char *http_address(const struct http *http);
 
@@ -110,6 +134,22 @@ void http_stats(const struct http *http, struct http_stats *out_stats);
  * empty if the parameter has none, and is valid as long as the request. */
 bool http_query(const struct http_request *request, const char *name, struct slice *out_value);
 
+/* Calls `cb` with each query parameter in order, percent-decoded, until it returns false. */
+void http_query_each(const struct http_request *request,
+                     bool (*cb)(void *ctx, struct slice name, struct slice value), void *ctx);
+
+/* The request's method, its path without the query, and its body. All three are valid only during
+ * on_request. */
+const char *http_method(const struct http_request *request);
+const char *http_path(const struct http_request *request);
+struct slice http_body(const struct http_request *request);
+
+/* Returns the client's TCP socket, from which to take its address. */
+int http_client_fd(const struct http_request *request);
+
+/* Returns true if the request came through TLS, or the server listens on loopback only. */
+bool http_is_private(const struct http_request *request);
+
 /* Returns the value of a request header, or NULL. It is valid as long as the request. */
 const char *http_header(const struct http_request *request, const char *name);
 
@@ -118,6 +158,9 @@ const char *http_header(const struct http_request *request, const char *name);
  * styles. */
 void http_reply(struct http_request *request, const struct http_reply *reply);
 
+/* Adds one header to the request's next reply. Both strings must be static. */
+void http_reply_header(struct http_request *request, const char *name, const char *value);
+
 /* Like http_reply(), with one line of plain text as the body. The newline is added. */
 void http_reply_text(struct http_request *request, unsigned code, const char *line);
 
@@ -125,10 +168,20 @@ void http_reply_text(struct http_request *request, unsigned code, const char *li
  * the route's on_request callback. */
 void http_defer(struct http_request *request, const struct http_callbacks *callbacks);
 
+/* Like http_defer(), but the server neither times the request out nor closes it to make room, so
+ * the route must bound its time. If it `waits`, on_gone is called as soon as the client hangs up.
+ *
+ * Returns false if too many requests are held, and the route must then reply. Requests that wait
+ * may have two thirds of the connections, so that other calls get through. All held requests may
+ * have seven eighths, so that the probes do. */
+NODISCARD bool http_hold(struct http_request *request, const struct http_callbacks *callbacks,
+                         bool waits);
+
 /* Answers with 200 and starts a stream of server-sent events. Call it inside on_request or after
- * http_defer(). Returns false if the request is a HEAD or there are too many streams; the request
- * is then answered and over, and on_gone is not called. The server sends a comment on an idle
- * stream every 10 s, to detect clients that have hung up. */
+ * http_defer() or http_hold(). HTTP_STREAMS_MAX does not count held requests. Returns false if the
+ * request is a HEAD or there are too many streams; the request is then answered and over, and
+ * on_gone is not called. The server sends a comment on an idle stream every 10 s, to detect clients
+ * that have hung up. */
 NODISCARD bool http_stream_open(struct http_request *request,
                                 const struct http_callbacks *callbacks);
 

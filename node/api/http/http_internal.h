@@ -1,12 +1,13 @@
 /* What the parts of the HTTP server share: the server, and one connection with its request.
  *
  *   accepted ──► READING ──► QUEUED ──► ROUTED ──► REPLYING ──► READING ...
+ *                                          ├─────► HELD ──► REPLYING or STREAMING
  *                                          └─────► STREAMING
  *   from any state: DROPPED, until libmicrohttpd has closed the socket
  *
- * libmicrohttpd has the connection suspended while it is QUEUED or ROUTED, and while a stream has
- * nothing to send. So routes run outside MHD_run(), a few in each turn of the loop, however many
- * requests arrive at once. */
+ * libmicrohttpd has the connection suspended while it is QUEUED, ROUTED or HELD, and while a stream
+ * has nothing to send. So routes run outside MHD_run(), a few in each turn of the loop, however
+ * many requests arrive at once. */
 #ifndef NODE_API_HTTP_HTTP_INTERNAL_H_
 #define NODE_API_HTTP_HTTP_INTERNAL_H_
 
@@ -25,21 +26,38 @@ enum request_state {
     REQUEST_STATE_READING,
     REQUEST_STATE_QUEUED,
     REQUEST_STATE_ROUTED,
+    REQUEST_STATE_HELD,
     REQUEST_STATE_REPLYING,
     REQUEST_STATE_STREAMING,
     REQUEST_STATE_DROPPED,
+};
+
+/* A socket that the server polls itself, beside those of libmicrohttpd. */
+struct http_socket {
+    int fd;
+    uint32_t events; /* the epoll events that it is polled for; 0 if it is not polled */
+    void (*on_ready)(void *ctx);
+    void *ctx;
 };
 
 /* The state of one connection and its current request. The struct lives as long as the connection,
  * and is reused for each of its requests. */
 struct http_request {
     struct http *http;
+    int client_fd; /* the TCP socket, which is `socket` or belongs to the tunnel */
+
+    /* NULL until the first byte has arrived, and again once libmicrohttpd has closed its socket. */
     struct MHD_Connection *connection;
-    int fd;
+
+    /* The socket that libmicrohttpd gets and closes. The server polls it for the first byte, and
+     * for a hang-up while the request waits. */
+    struct http_socket socket;
+
+    struct tunnel *tunnel; /* owned; NULL unless the client speaks TLS */
     enum request_state state;
 
     /* Links the connection into one of the server's lists, by its state: `streams` if it is
-     * streaming, `dropped` if it was shut down, and otherwise `timed`. */
+     * streaming, `held` if it is held, `dropped` if it was shut down, and otherwise `timed`. */
     struct list link;
 
     /* Links the request into the server's queue while it waits to be passed to its handler. */
@@ -52,6 +70,12 @@ struct http_request {
     bool is_suspended;
     bool is_head;
     bool was_served;
+    bool is_api;  /* the path belongs to the API */
+    bool is_held; /* counted in http->held_count */
+    bool waits;   /* counted in http->waiting_count */
+    const char *method;
+    const char *path;
+    struct buf upload; /* the request's body until it is routed; counted in http->uploads_len */
     struct slice target_host;       /* host and port of an absolute request URL; otherwise empty */
     const struct http_route *route; /* NULL if no route matches the request's path */
 
@@ -59,6 +83,7 @@ struct http_request {
     struct http_callbacks callbacks;
 
     struct MHD_Response *response; /* owned; the prepared reply, until libmicrohttpd fetches it */
+    const char *header[2];         /* the name and value from http_reply_header(), or NULL */
     unsigned code;
     size_t body_len;    /* size of the reply's body, included in http->bodies_len */
     struct buf backlog; /* a stream's events that have not been sent yet */
@@ -74,26 +99,43 @@ struct http_request {
 struct http {
     struct loop *loop;
     struct MHD_Daemon *daemon;
-    uv_poll_t poll; /* polls libmicrohttpd's epoll descriptor */
+    int epoll_fd;                     /* has every polled http_socket */
+    uv_poll_t poll;                   /* polls epoll_fd */
+    struct http_socket daemon_socket; /* libmicrohttpd's own epoll descriptor */
     struct loop_timer *timer;
-    int listen_fd;
+    struct http_socket listener;
+    uint64_t accept_ns; /* when to accept again after an error; otherwise UINT64_MAX */
+
+    /* The connection that is being handed to libmicrohttpd, until libmicrohttpd reports it. */
+    struct http_request *adding;
+
+    struct server_tls *(*get_tls)(void *ctx); /* NULL if the server offers no TLS */
+    void *tls_ctx;
     char address[ADDRESS_TEXT_LEN];
     struct http_guard guard;
-    uint32_t connections_max;
+    uint32_t descriptors_max;
+    uint32_t connections_max; /* may shrink with the first client that speaks TLS */
+    uint32_t held_count;
+    uint32_t waiting_count;     /* the held requests that wait, or stream */
+    uint32_t held_stream_count; /* the held requests that stream */
+    struct http_api api;        /* zeroed if there is none */
     uint64_t request_ns;
     struct http_route routes[HTTP_ROUTES_MAX];
     unsigned route_count;
 
-    /* The connections that have a timeout running, in order of deadline: all but event streams and
-     * those already shut down. */
+    /* The connections that have a timeout running, in order of deadline: all but event streams,
+     * held requests and those already shut down. */
     struct list timed;
 
     /* The connections with an event stream, in the order of their next keep-alive ping. */
     struct list streams;
 
+    struct list held;
     struct list dropped;
     struct list queue;
-    size_t bodies_len; /* total bytes in the bodies of replies not yet sent */
+    size_t bodies_len;   /* total bytes in the bodies of replies not yet sent */
+    size_t uploads_len;  /* total bytes in the bodies of requests not yet routed */
+    size_t backlogs_len; /* total bytes in the backlogs of streams */
 
     /* True if libmicrohttpd must be run (MHD_run()) even though no socket is ready. */
     bool has_work;
@@ -109,12 +151,45 @@ struct http {
 /* Makes the event loop run libmicrohttpd (MHD_run()) in this turn or the next. */
 void http_wake(struct http *http);
 
+/* Sets the epoll events for which the socket's on_ready is called. With 0 it is no longer polled,
+ * which it must not be when it is closed. */
+void http_poll(struct http *http, struct http_socket *socket, uint32_t events);
+
+/* --- connection.c */
+
+/* Accepts one connection. Here and in the callbacks of libmicrohttpd, `ctx` is the `struct http`.
+ */
+void connection_on_listener(void *ctx);
+
+/* Called by libmicrohttpd when it has taken a connection over, or closes one. */
+void connection_on_event(void *ctx, struct MHD_Connection *connection, void **socket_ctx,
+                         enum MHD_ConnectionNotificationCode code);
+
+/* Closes and frees a connection that libmicrohttpd does not have. */
+void connection_free(struct http_request *request);
+
+/* --- tunnel.c */
+
+/* Starts TLS on the request's socket, and replaces that socket with one that carries the plaintext.
+ * Returns false if the process has no descriptors left. */
+NODISCARD bool tunnel_open(struct http_request *request, struct server_tls *tls);
+
+/* Moves what the sockets allow in both directions. `ctx` is the request, which may be freed. */
+void tunnel_pump(void *ctx);
+
+void tunnel_close(struct http_request *request);
+
+/* --- head.c */
+
+/* Reads the request line and the headers, and answers if they are unacceptable. Returns false if
+ * the connection must be closed at once. */
+NODISCARD bool head_check(struct http_request *request, const char *target, const char *version);
+
+/* Returns true if the request may reach its route or the API. Otherwise answers it. */
+bool head_passes_guard(struct http_request *request);
+
 /* --- request.c */
 
-/* Called by libmicrohttpd when a connection opens or closes. Here and in the two callbacks below,
- * `ctx` is the `struct http`. */
-void request_on_connection(void *ctx, struct MHD_Connection *connection, void **socket_ctx,
-                           enum MHD_ConnectionNotificationCode code);
 enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, const char *path,
                                   const char *method, const char *version, const char *upload,
                                   size_t *upload_len, void **request_ctx);
@@ -129,6 +204,14 @@ void request_route(struct http_request *request);
  * otherwise drops the connection. */
 void request_expire(struct http_request *request);
 
+/* Answers a request that is not routed yet with an error, in the API's format if it is the API's.
+ */
+void request_refuse(struct http_request *request, unsigned code, const char *why);
+void request_refuse_upload(struct http_request *request);
+
+/* Ends what is left of the connection's request: tells its route, and frees its buffers. */
+void request_end(struct http_request *request);
+
 /* Moves the request to `state` and restarts its timeout. */
 void request_enter(struct http_request *request, enum request_state state);
 
@@ -141,7 +224,7 @@ void request_respond(struct http_request *request, struct MHD_Response *response
                      const char *type);
 
 /* Shuts the request's connection down. If a route's handler is still working on the request, its
- * on_gone callback is called later. */
+ * on_gone callback is called later. A connection that libmicrohttpd does not have is freed. */
 void request_drop(struct http_request *request);
 
 /* Takes the request away from a handler that deferred its reply or opened a stream, and tells the
@@ -149,6 +232,9 @@ void request_drop(struct http_request *request);
 void request_take_back(struct http_request *request);
 
 /* --- stream.c */
+
+/* Returns true if the client has closed its side of the connection. */
+bool stream_has_hung_up(const struct http_request *request);
 
 /* Does the periodic keep-alive check of an event stream. Drops the connection if the client has
  * hung up or stopped reading. Otherwise, if no output is queued, queues a ping: an empty

@@ -1,42 +1,26 @@
-/* Handles one HTTP connection, from its accept through each request to its close.
- *
- * A full server closes the connection that has been in its current state for longest. A health
- * probe needs a connection for only a millisecond, so slow clients cannot lock it out. */
+/* Handles each request of a connection, from its head to its reply. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <strings.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
 
-#include "fsm/base/alloc.h"
+#include "fsm/base/units.h"
 #include "node/api/http/http_internal.h"
-#include "node/os/close_on_fork.h"
 
-#define BODIES_LEN_MAX (4 * (size_t)HTTP_BODY_LEN_MAX)
-#define LINE_LEN       512u
+#define UPLOADS_LEN_MAX (64 * (size_t)HTTP_UPLOAD_LEN_MAX)
+#define LINE_LEN        512u
 
-/* The result of checking a request's headers. */
-struct header_scan {
-    unsigned host_count;
-    const char *mistake; /* the message for a 400 reply; NULL if the headers are valid */
+struct query_walk {
+    bool (*cb)(void *ctx, struct slice name, struct slice value);
+    void *ctx;
 };
 
-static void open_connection(struct http *http, struct MHD_Connection *connection,
-                            void **socket_ctx);
-static void close_connection(struct http_request *request);
 static struct http_request *request_of(struct MHD_Connection *connection);
-static bool is_head_too_large(const struct http_request *request);
-static void refuse_large_head(struct http_request *request);
-static const char *path_of_target(const char *target, struct slice *out_target_host);
-static void check_head(struct http_request *request, const char *method, const char *version);
-static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind kind, const char *name,
-                                 const char *value);
-static bool is_host(struct slice text);
-static struct slice without_trailing_blanks(const char *value);
-static const struct http_route *find_route(const struct http *http, const char *path);
-static void end_request(struct http_request *request);
-static bool passes_guard(struct http_request *request);
-static struct slice header_or_empty(const struct http_request *request, const char *name);
+static enum MHD_Result on_query_pair(void *ctx, enum MHD_ValueKind kind, const char *name,
+                                     size_t name_len, const char *value, size_t value_len);
+static void on_hang_up(void *ctx);
+static void add_upload(struct http_request *request, struct slice bytes);
+static void forget_upload(struct http_request *request);
 static void make_room_for_body(struct http *http, size_t len);
 static void forget_reply(struct http_request *request);
 static void add_header(struct MHD_Response *response, const char *name, const char *value);
@@ -53,6 +37,39 @@ bool http_query(const struct http_request *request, const char *name, struct sli
     return true;
 }
 
+void http_query_each(const struct http_request *request,
+                     bool (*cb)(void *ctx, struct slice name, struct slice value), void *ctx)
+{
+    struct query_walk walk = {cb, ctx};
+    (void)MHD_get_connection_values_n(request->connection, MHD_GET_ARGUMENT_KIND, on_query_pair,
+                                      &walk);
+}
+
+const char *http_method(const struct http_request *request)
+{
+    return request->method;
+}
+
+const char *http_path(const struct http_request *request)
+{
+    return request->path;
+}
+
+struct slice http_body(const struct http_request *request)
+{
+    return buf_slice(&request->upload);
+}
+
+int http_client_fd(const struct http_request *request)
+{
+    return request->client_fd;
+}
+
+bool http_is_private(const struct http_request *request)
+{
+    return request->tunnel != NULL || request->http->guard.is_loopback;
+}
+
 const char *http_header(const struct http_request *request, const char *name)
 {
     return MHD_lookup_connection_value(request->connection, MHD_HEADER_KIND, name);
@@ -64,7 +81,8 @@ void http_reply(struct http_request *request, const struct http_reply *reply)
     if (request->state == REQUEST_STATE_DROPPED) {
         return;
     }
-    CHECK(request->state == REQUEST_STATE_ROUTED && reply->body.len <= HTTP_BODY_LEN_MAX);
+    CHECK(request->state == REQUEST_STATE_ROUTED || request->state == REQUEST_STATE_HELD);
+    CHECK(reply->body.len <= HTTP_BODIES_LEN_MAX);
     make_room_for_body(request->http, reply->body.len);
     request->body_len = reply->body.len;
     request->http->bodies_len += reply->body.len;
@@ -73,6 +91,12 @@ void http_reply(struct http_request *request, const struct http_reply *reply)
     request_respond(request,
                     MHD_create_response_from_buffer(reply->body.len, body, MHD_RESPMEM_MUST_COPY),
                     reply->code, reply->type);
+}
+
+void http_reply_header(struct http_request *request, const char *name, const char *value)
+{
+    request->header[0] = name;
+    request->header[1] = value;
 }
 
 void http_reply_text(struct http_request *request, unsigned code, const char *line)
@@ -88,25 +112,36 @@ void http_defer(struct http_request *request, const struct http_callbacks *callb
     request->callbacks = *callbacks;
 }
 
-void request_on_connection(void *ctx, struct MHD_Connection *connection, void **socket_ctx,
-                           enum MHD_ConnectionNotificationCode code)
+bool http_hold(struct http_request *request, const struct http_callbacks *callbacks, bool waits)
 {
-    if (code == MHD_CONNECTION_NOTIFY_STARTED) {
-        open_connection(ctx, connection, socket_ctx);
-    } else {
-        close_connection(*socket_ctx);
+    struct http *http = request->http;
+    CHECK(request->state == REQUEST_STATE_ROUTED && callbacks->on_gone != NULL);
+    if (waits && stream_has_hung_up(request)) {
+        request_drop(request);
+        return false;
     }
+    uint64_t page_streams = http->stats.streams - http->held_stream_count;
+    if (http->held_count + page_streams >= http->connections_max * 7 / 8 ||
+        (waits && http->waiting_count >= http->connections_max * 2 / 3)) {
+        return false;
+    }
+    request_enter(request, REQUEST_STATE_HELD);
+    request->callbacks = *callbacks;
+    request->is_held = true;
+    request->waits = waits;
+    http->held_count++;
+    http->waiting_count += waits ? 1 : 0;
+    request->socket.on_ready = on_hang_up;
+    http_poll(http, &request->socket, waits ? EPOLLRDHUP : 0);
+    return true;
 }
 
-/* libmicrohttpd calls this when the headers have arrived, when the request is complete, and after
- * each resume. */
+/* libmicrohttpd calls this when the headers have arrived, with each piece of a body, when the
+ * request is complete, and after each resume. */
 enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, const char *path,
                                   const char *method, const char *version, const char *upload,
-                                  /* NOLINTNEXTLINE(readability-non-const-parameter) */
                                   size_t *upload_len, void **request_ctx)
 {
-    (void)upload;
-    (void)upload_len;
     struct http *http = ctx;
     struct http_request *request = request_of(connection);
     if (request->state == REQUEST_STATE_DROPPED) {
@@ -115,12 +150,13 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
     if (*request_ctx == NULL) {
         *request_ctx = request;
         http->stats.requests++;
-        if (is_head_too_large(request)) {
-            refuse_large_head(request);
+        request->method = method;
+        if (!head_check(request, path, version)) {
             return MHD_NO;
         }
-        request->route = find_route(http, path_of_target(path, &request->target_host));
-        check_head(request, method, version);
+    } else if (*upload_len > 0) {
+        add_upload(request, slice_from(upload, *upload_len));
+        *upload_len = 0;
     } else if (request->state == REQUEST_STATE_READING) {
         request_enter(request, REQUEST_STATE_QUEUED);
         list_append(&http->queue, &request->queue_link);
@@ -143,7 +179,7 @@ void request_on_completed(void *ctx, struct MHD_Connection *connection, void **r
     (void)request_ctx;
     (void)code;
     struct http_request *request = request_of(connection);
-    end_request(request);
+    request_end(request);
     request->was_served = true;
     if (request->state != REQUEST_STATE_DROPPED) {
         request_enter(request, REQUEST_STATE_READING);
@@ -155,12 +191,19 @@ void request_route(struct http_request *request)
     const struct http_route *route = request->route;
     CHECK(request->state == REQUEST_STATE_QUEUED);
     request_enter(request, REQUEST_STATE_ROUTED);
-    if (route == NULL) {
+    if (buf_overflown(&request->upload)) {
+        request_refuse_upload(request);
+    } else if (route == NULL && !request->is_api) {
         http_reply_text(request, MHD_HTTP_NOT_FOUND,
                         "No such page. There are /, /livez, /readyz and /metrics.");
-    } else if (route->is_public || passes_guard(request)) {
-        route->on_request(route->ctx, request);
+    } else if (head_passes_guard(request)) {
+        if (request->is_api) {
+            request->http->api.on_request(request->http->api.ctx, request);
+        } else {
+            route->on_request(route->ctx, request);
+        }
     }
+    forget_upload(request);
     CHECK(request->state != REQUEST_STATE_ROUTED || request->callbacks.on_gone != NULL);
 }
 
@@ -168,7 +211,7 @@ void request_expire(struct http_request *request)
 {
     if (request->state == REQUEST_STATE_ROUTED) {
         request_take_back(request);
-        http_reply_text(request, MHD_HTTP_SERVICE_UNAVAILABLE, "The node had no answer in time.");
+        request_refuse(request, MHD_HTTP_SERVICE_UNAVAILABLE, "The node had no answer in time.");
         return;
     }
     bool is_idle = request->state == REQUEST_STATE_READING && request->was_served;
@@ -176,17 +219,51 @@ void request_expire(struct http_request *request)
     request_drop(request);
 }
 
+void request_refuse(struct http_request *request, unsigned code, const char *why)
+{
+    request_enter(request, REQUEST_STATE_ROUTED);
+    if (request->is_api) {
+        request->http->api.on_refused(request, code, why);
+    } else {
+        http_reply_text(request, code, why);
+    }
+}
+
+void request_refuse_upload(struct http_request *request)
+{
+    _Static_assert(HTTP_UPLOAD_LEN_MAX == 256 * 1024, "the sentence says so");
+    request_refuse(request, 413, "A body may have at most 256 KiB. Send fewer keys in a request.");
+}
+
+void request_end(struct http_request *request)
+{
+    request_take_back(request);
+    forget_upload(request);
+    forget_reply(request);
+}
+
 void request_enter(struct http_request *request, enum request_state state)
 {
     struct http *http = request->http;
     http->stats.streams -= request->state == REQUEST_STATE_STREAMING ? 1 : 0;
     http->stats.streams += state == REQUEST_STATE_STREAMING ? 1 : 0;
+    if (request->is_held) {
+        http->held_stream_count -= request->state == REQUEST_STATE_STREAMING ? 1 : 0;
+        http->held_stream_count += state == REQUEST_STATE_STREAMING ? 1 : 0;
+    }
+    if (request->is_held && state != REQUEST_STATE_STREAMING) {
+        http->held_count--;
+        http->waiting_count -= request->waits ? 1 : 0;
+        request->is_held = false;
+        http_poll(http, &request->socket, 0);
+    }
     request->state = state;
     list_remove(&request->link);
     list_remove(&request->queue_link);
     bool streams = state == REQUEST_STATE_STREAMING;
     request->deadline_ns = loop_now_ns(http->loop) + http->request_ns;
     list_append(state == REQUEST_STATE_DROPPED ? &http->dropped
+                : state == REQUEST_STATE_HELD  ? &http->held
                 : streams                      ? &http->streams
                                                : &http->timed,
                 &request->link);
@@ -218,10 +295,9 @@ void request_respond(struct http_request *request, struct MHD_Response *response
     add_header(response, "Content-Security-Policy",
                "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'; "
                "base-uri 'none'; form-action 'self'");
-    if (code == MHD_HTTP_UNAUTHORIZED) {
-        add_header(response, "WWW-Authenticate", "Basic realm=\"Tenure\", charset=\"UTF-8\"");
-    } else if (code == MHD_HTTP_METHOD_NOT_ALLOWED) {
-        add_header(response, "Allow", "GET, HEAD");
+    if (request->header[0] != NULL) {
+        add_header(response, request->header[0], request->header[1]);
+        request->header[0] = NULL;
     }
     request->response = response;
     request->code = code;
@@ -232,7 +308,12 @@ void request_respond(struct http_request *request, struct MHD_Response *response
  * here, and libmicrohttpd closes the connection when it notices. */
 void request_drop(struct http_request *request)
 {
-    (void)shutdown(request->fd, SHUT_RDWR);
+    if (request->connection == NULL) {
+        connection_free(request);
+        return;
+    }
+    (void)shutdown(request->socket.fd, SHUT_RDWR);
+    forget_upload(request);
     forget_reply(request);
     request_enter(request, REQUEST_STATE_DROPPED);
     request_resume(request);
@@ -248,201 +329,59 @@ void request_take_back(struct http_request *request)
     }
 }
 
-/* Sets up the state of a new connection. libmicrohttpd stops accepting at its limit, so when the
- * last slot is taken, the connection with the earliest deadline is dropped to free one. */
-static void open_connection(struct http *http, struct MHD_Connection *connection, void **socket_ctx)
-{
-    struct http_request *request = xmalloc(sizeof *request);
-    *request = (struct http_request){
-        .http = http,
-        .connection = connection,
-        .fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
-    };
-    list_init(&request->link);
-    list_init(&request->queue_link);
-    buf_init(&request->backlog, HTTP_BACKLOG_LEN_MAX);
-    close_on_fork_add(request->fd);
-    *socket_ctx = request;
-    if (++http->stats.connections == http->connections_max && !list_empty(&http->timed)) {
-        http->stats.dropped++;
-        request_drop(CONTAINER_OF(list_first(&http->timed), struct http_request, link));
-    }
-    request_enter(request, REQUEST_STATE_READING);
-}
-
-static void close_connection(struct http_request *request)
-{
-    struct http *http = request->http;
-    end_request(request);
-    request_enter(request, REQUEST_STATE_DROPPED);
-    list_remove(&request->link);
-    close_on_fork_remove(request->fd);
-    free(request);
-    http->stats.connections--;
-    http_wake(http); /* libmicrohttpd resumes accepting only in its next run */
-}
-
 static struct http_request *request_of(struct MHD_Connection *connection)
 {
     return MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
 }
 
-static bool is_head_too_large(const struct http_request *request)
-{
-    const union MHD_ConnectionInfo *info =
-        MHD_get_connection_info(request->connection, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
-    int field_count = MHD_get_connection_values(
-        request->connection, MHD_HEADER_KIND | MHD_COOKIE_KIND | MHD_GET_ARGUMENT_KIND, NULL, NULL);
-    return info->header_size > HTTP_HEAD_LEN_MAX || field_count > (int)HTTP_FIELDS_MAX;
-}
-
-/* Refuses a request whose headers are too large, by writing a 431 reply directly to the socket.
- * libmicrohttpd would build the reply in the memory that the request has left over, and silently
- * closes the connection if that is too little. */
-static void refuse_large_head(struct http_request *request)
-{
-    static const char reply[] = "HTTP/1.1 431 Request Header Fields Too Large\r\n"
-                                "Connection: close\r\nContent-Length: 0\r\n\r\n";
-    (void)send(request->fd, reply, sizeof reply - 1, MSG_NOSIGNAL | MSG_DONTWAIT);
-}
-
-/* Returns the path of a request target. If the target is an absolute URL, which a server must
- * accept, *out_target_host receives its host and port, which replace the Host header (RFC
- * 9112, 3.2.2). */
-static const char *path_of_target(const char *target, struct slice *out_target_host)
-{
-    *out_target_host = (struct slice){0};
-    if (strncasecmp(target, "http://", 7) != 0 && strncasecmp(target, "https://", 8) != 0) {
-        return target;
-    }
-    const char *target_host = strchr(target, '/') + 2;
-    const char *path = strchrnul(target_host, '/');
-    *out_target_host = slice_from(target_host, (size_t)(path - target_host));
-    return path[0] == '\0' ? "/" : path;
-}
-
-/* Validates the method and headers, and answers 405 or 400 if they are unacceptable. A reply at
- * this stage makes libmicrohttpd close the connection without reading a body. */
-static void check_head(struct http_request *request, const char *method, const char *version)
-{
-    struct header_scan scan = {0};
-    (void)MHD_get_connection_values(request->connection, MHD_HEADER_KIND, on_header, &scan);
-    /* RFC 9112, 3.2 requires a Host everywhere, but health checks of load balancers often lack it.
-     */
-    bool needs_host = strcmp(version, MHD_HTTP_VERSION_1_0) != 0 &&
-                      (request->route == NULL || !request->route->is_public);
-    if (scan.host_count > 1 || (scan.host_count == 0 && needs_host)) {
-        scan.mistake = "A request must have one Host header.";
-    } else if (request->target_host.base != NULL &&
-               (request->target_host.len == 0 || !is_host(request->target_host))) {
-        scan.mistake = "The host in the request's target is malformed.";
-    }
-    request->is_head = strcmp(method, "HEAD") == 0;
-    if (!request->is_head && strcmp(method, "GET") != 0) {
-        request_enter(request, REQUEST_STATE_ROUTED);
-        http_reply_text(request, MHD_HTTP_METHOD_NOT_ALLOWED, "Only GET and HEAD are allowed.");
-    } else if (scan.mistake != NULL) {
-        request_enter(request, REQUEST_STATE_ROUTED);
-        http_reply_text(request, MHD_HTTP_BAD_REQUEST, scan.mistake);
-    }
-}
-
-static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind kind, const char *name,
-                                 const char *value)
+static enum MHD_Result on_query_pair(void *ctx, enum MHD_ValueKind kind, const char *name,
+                                     size_t name_len, const char *value, size_t value_len)
 {
     (void)kind;
-    struct header_scan *scan = ctx;
-    struct slice text = without_trailing_blanks(value);
-    bool is_host_header = strcasecmp(name, "Host") == 0;
-    scan->host_count += is_host_header ? 1 : 0;
-    if (name[0] == '\0' || strpbrk(name, " \t\r") != NULL || strchr(value, '\r') != NULL) {
-        scan->mistake = "A header is malformed."; /* RFC 9112, 2.2 and 5.1 */
-    } else if (is_host_header && !is_host(text)) {
-        scan->mistake = "The Host header is malformed.";
-    } else if (strcasecmp(name, "Transfer-Encoding") == 0 ||
-               (strcasecmp(name, "Content-Length") == 0 &&
-                (text.len == 0 || strspn(value, "0") != text.len))) {
-        scan->mistake = "A request must not have a body.";
-    }
-    return MHD_YES;
+    const struct query_walk *walk = ctx;
+    struct slice text = slice_from(value != NULL ? value : "", value_len);
+    return walk->cb(walk->ctx, slice_from(name, name_len), text) ? MHD_YES : MHD_NO;
 }
 
-/* Returns true if `text` has only characters allowed in a host and port (RFC 3986, 3.2.2). */
-static bool is_host(struct slice text)
+static void on_hang_up(void *ctx)
 {
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.base[i] <= ' ' || text.base[i] > '~' ||
-            strchr("\"#/<>?@\\^`{|}", text.base[i]) != NULL) {
-            return false;
+    request_drop(ctx);
+    request_take_back(ctx);
+}
+
+/* Adds a piece to the request's body, after dropping the oldest other requests with a body until it
+ * fits below UPLOADS_LEN_MAX. A chunked body that is too long is discarded to its end and refused
+ * then, because libmicrohttpd cannot answer in the middle of one. */
+static void add_upload(struct http_request *request, struct slice bytes)
+{
+    struct http *http = request->http;
+    http->uploads_len -= request->upload.len;
+    buf_append(&request->upload, bytes.base, bytes.len);
+    http->uploads_len += request->upload.len;
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &http->timed)
+    {
+        struct http_request *other = CONTAINER_OF(link, struct http_request, link);
+        if (http->uploads_len <= UPLOADS_LEN_MAX) {
+            return;
+        }
+        if (other != request && other->upload.len > 0) {
+            http->stats.dropped++;
+            request_drop(other);
         }
     }
-    return true;
 }
 
-/* Returns a header's value without trailing spaces and tabs. libmicrohttpd keeps them, although
- * they are not part of the value (RFC 9112, 5.1). */
-static struct slice without_trailing_blanks(const char *value)
+static void forget_upload(struct http_request *request)
 {
-    size_t len = strlen(value);
-    while (len > 0 && (value[len - 1] == ' ' || value[len - 1] == '\t')) {
-        len--;
-    }
-    return slice_from(value, len);
-}
-
-static const struct http_route *find_route(const struct http *http, const char *path)
-{
-    for (unsigned i = 0; i < http->route_count; i++) {
-        if (strcmp(http->routes[i].path, path) == 0) {
-            return &http->routes[i];
-        }
-    }
-    return NULL;
-}
-
-static void end_request(struct http_request *request)
-{
-    request_take_back(request);
-    forget_reply(request);
-}
-
-/* Returns true if the request may access its route, judged by its Host header and password.
- * Otherwise answers the request with 401 or 403, and returns false. */
-static bool passes_guard(struct http_request *request)
-{
-    struct slice host =
-        request->target_host.len > 0 ? request->target_host : header_or_empty(request, "Host");
-    switch (
-        guard_validate(&request->http->guard, host, header_or_empty(request, "Authorization"))) {
-    case GUARD_VERDICT_ALLOWED:
-        return true;
-    case GUARD_VERDICT_FOREIGN_HOST:
-        http_reply_text(request, MHD_HTTP_FORBIDDEN,
-                        "This node does not know the host name in the address. Use its IP "
-                        "address, or add the name to --http-hosts.");
-        break;
-    case GUARD_VERDICT_NO_PASSWORD_SET:
-        http_reply_text(request, MHD_HTTP_FORBIDDEN,
-                        "This page shows keys and owners, so beyond loopback it needs a password. "
-                        "Start the node with --http-password-file FILE.");
-        break;
-    case GUARD_VERDICT_WRONG_PASSWORD:
-        http_reply_text(request, MHD_HTTP_UNAUTHORIZED,
-                        "Enter the password from --http-password-file, with any user name.");
-        break;
-    }
-    request->http->stats.denied++;
-    return false;
-}
-
-static struct slice header_or_empty(const struct http_request *request, const char *name)
-{
-    const char *value = http_header(request, name);
-    return without_trailing_blanks(value != NULL ? value : "");
+    request->http->uploads_len -= request->upload.len;
+    buf_deinit(&request->upload);
+    buf_init(&request->upload, HTTP_UPLOAD_LEN_MAX);
 }
 
 /* Drops the connections with the oldest unsent replies until a body of `len` bytes fits below
- * BODIES_LEN_MAX. */
+ * HTTP_BODIES_LEN_MAX. */
 static void make_room_for_body(struct http *http, size_t len)
 {
     struct list *link;
@@ -450,7 +389,7 @@ static void make_room_for_body(struct http *http, size_t len)
     LIST_FOR_EACH(link, after, &http->timed)
     {
         struct http_request *request = CONTAINER_OF(link, struct http_request, link);
-        if (http->bodies_len + len <= BODIES_LEN_MAX) {
+        if (http->bodies_len + len <= HTTP_BODIES_LEN_MAX) {
             return;
         }
         if (request->body_len > 0) {
@@ -468,6 +407,7 @@ static void forget_reply(struct http_request *request)
     }
     request->http->bodies_len -= request->body_len;
     request->body_len = 0;
+    request->http->backlogs_len -= request->backlog.len;
     buf_deinit(&request->backlog);
     buf_init(&request->backlog, HTTP_BACKLOG_LEN_MAX);
 }

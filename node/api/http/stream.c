@@ -14,8 +14,10 @@
  * HTTP/1.0 clients, which have no chunked encoding. */
 #define BLOCK_LEN 4096u
 
+/* The limit on the backlogs of all streams together. */
+#define BACKLOGS_LEN_MAX (64 * (size_t)HTTP_BACKLOG_LEN_MAX)
+
 static bool has_room_for_stream(struct http *http);
-static bool has_hung_up(const struct http_request *request);
 static ssize_t on_read(void *ctx, uint64_t position, char *out, size_t len_max);
 
 bool http_stream_open(struct http_request *request, const struct http_callbacks *callbacks)
@@ -25,12 +27,12 @@ bool http_stream_open(struct http_request *request, const struct http_callbacks 
         http_reply(request, &(struct http_reply){.code = MHD_HTTP_OK, .type = TYPE_EVENTS});
         return false;
     }
-    if (!has_room_for_stream(request->http)) {
+    if (!request->is_held && !has_room_for_stream(request->http)) {
         http_reply_text(request, MHD_HTTP_SERVICE_UNAVAILABLE,
                         "Too many streams are open on this node. Close one, or use another node.");
         return false;
     }
-    CHECK(request->state == REQUEST_STATE_ROUTED);
+    CHECK(request->state == REQUEST_STATE_ROUTED || request->state == REQUEST_STATE_HELD);
     request->callbacks = *callbacks;
     request->has_sent = true;
     request->ping_len = 0;
@@ -49,9 +51,12 @@ void http_stream_write(struct http_request *request, struct slice events)
         return;
     }
     CHECK(request->state == REQUEST_STATE_STREAMING);
+    struct http *http = request->http;
+    size_t len_before = request->backlog.len;
     buf_append(&request->backlog, events.base, events.len);
-    if (buf_overflown(&request->backlog)) {
-        request->http->stats.dropped++;
+    http->backlogs_len += request->backlog.len - len_before;
+    if (buf_overflown(&request->backlog) || http->backlogs_len > BACKLOGS_LEN_MAX) {
+        http->stats.dropped++;
         request_drop(request);
     } else {
         request_resume(request);
@@ -68,10 +73,16 @@ void http_stream_end(struct http_request *request)
     }
 }
 
+bool stream_has_hung_up(const struct http_request *request)
+{
+    struct pollfd socket = {.fd = request->socket.fd, .events = POLLRDHUP};
+    return poll(&socket, 1, 0) > 0;
+}
+
 void stream_ping(struct http_request *request)
 {
     bool is_stuck = request->backlog.len > 0 && !request->has_sent;
-    if (is_stuck || has_hung_up(request)) {
+    if (is_stuck || stream_has_hung_up(request)) {
         request->http->stats.dropped += is_stuck ? 1 : 0;
         request_drop(request);
         return;
@@ -94,17 +105,12 @@ static bool has_room_for_stream(struct http *http)
     LIST_FOR_EACH(link, after, &http->streams)
     {
         struct http_request *request = CONTAINER_OF(link, struct http_request, link);
-        if (has_hung_up(request)) {
+        if (!request->is_held && stream_has_hung_up(request)) {
             request_drop(request);
         }
     }
-    return http->stats.streams < min_u64(HTTP_STREAMS_MAX, http->connections_max / 2);
-}
-
-static bool has_hung_up(const struct http_request *request)
-{
-    struct pollfd socket = {.fd = request->fd, .events = POLLRDHUP};
-    return poll(&socket, 1, 0) > 0;
+    return http->stats.streams - http->held_stream_count <
+           min_u64(HTTP_STREAMS_MAX, http->connections_max / 2);
 }
 
 static ssize_t on_read(void *ctx, uint64_t position, char *out, size_t len_max)
@@ -124,6 +130,11 @@ static ssize_t on_read(void *ctx, uint64_t position, char *out, size_t len_max)
     }
     memcpy(out, request->backlog.base, len);
     buf_consume(&request->backlog, len);
+    request->http->backlogs_len -= len;
+    if (request->backlog.len == 0) { /* an idle stream keeps no memory from a burst */
+        buf_deinit(&request->backlog);
+        buf_init(&request->backlog, HTTP_BACKLOG_LEN_MAX);
+    }
     request->has_sent = true;
     size_t ping_len = min_u64(request->ping_len, len);
     request->ping_len -= ping_len;

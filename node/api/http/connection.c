@@ -1,0 +1,159 @@
+/* Accepts connections, and hands each to libmicrohttpd once its first byte shows whether it speaks
+ * TLS. So one port serves both, and probes in plaintext go on working beside clients with TLS.
+ *
+ * A full server closes the connection that has been in its current state for longest. A health
+ * probe needs a connection for only a millisecond, so slow clients cannot lock it out. */
+#include <errno.h>
+#include <netinet/in.h>
+#include <stdlib.h>
+#include <sys/epoll.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "fsm/base/alloc.h"
+#include "fsm/base/units.h"
+#include "node/api/http/http_internal.h"
+#include "node/os/close_on_fork.h"
+
+#define TLS_HANDSHAKE_RECORD 0x16 /* the first byte of a TLS client (RFC 8446, 5.1) */
+#define ACCEPT_RETRY_NS      (100 * NS_PER_MS)
+
+static void open_connection(struct http *http, int fd);
+static void on_first_byte(void *ctx);
+static bool start_tls(struct http_request *request);
+static void hand_over(struct http_request *request);
+
+void connection_on_listener(void *ctx)
+{
+    struct http *http = ctx;
+    if (http->stats.connections >= http->connections_max) {
+        http_poll(http, &http->listener, 0); /* until connection_free() has made room */
+        if (!list_empty(&http->timed)) {
+            http->stats.dropped++;
+            request_drop(CONTAINER_OF(list_first(&http->timed), struct http_request, link));
+        } else {
+            http->accept_ns = loop_now_ns(http->loop) + ACCEPT_RETRY_NS;
+        }
+        return;
+    }
+    int fd = accept4(http->listener.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (fd >= 0) {
+        open_connection(http, fd);
+    } else if (errno != EAGAIN && errno != ECONNABORTED && errno != EINTR) {
+        http_poll(http, &http->listener, 0);
+        http->accept_ns = loop_now_ns(http->loop) + ACCEPT_RETRY_NS;
+    }
+}
+
+void connection_on_event(void *ctx, struct MHD_Connection *connection, void **socket_ctx,
+                         enum MHD_ConnectionNotificationCode code)
+{
+    struct http *http = ctx;
+    if (code == MHD_CONNECTION_NOTIFY_STARTED) {
+        CHECK(http->adding != NULL);
+        http->adding->connection = connection;
+        *socket_ctx = http->adding;
+        http->adding = NULL;
+        return;
+    }
+    struct http_request *request = *socket_ctx;
+    request_end(request);
+    close_on_fork_remove(request->socket.fd);
+    bool drains = request->tunnel != NULL && request->state != REQUEST_STATE_DROPPED;
+    request_enter(request, REQUEST_STATE_REPLYING);
+    request->connection = NULL;
+    request->socket.fd = -1;
+    if (!drains) { /* otherwise the tunnel frees it, after the rest of the reply */
+        connection_free(request);
+    }
+}
+
+void connection_free(struct http_request *request)
+{
+    struct http *http = request->http;
+    CHECK(request->connection == NULL);
+    if (request->socket.fd >= 0) {
+        http_poll(http, &request->socket, 0);
+        close_on_fork_remove(request->socket.fd);
+        (void)shutdown(request->socket.fd, SHUT_RDWR);
+        (void)close(request->socket.fd);
+    }
+    if (request->tunnel != NULL) {
+        tunnel_close(request);
+    }
+    list_remove(&request->link);
+    free(request);
+    http->stats.connections--;
+    if (!http->is_closing) {
+        http_poll(http, &http->listener, EPOLLIN);
+    }
+}
+
+static void open_connection(struct http *http, int fd)
+{
+    struct http_request *request = xmalloc(sizeof *request);
+    *request = (struct http_request){
+        .http = http,
+        .client_fd = fd,
+        .socket = {.fd = fd, .on_ready = on_first_byte, .ctx = request},
+    };
+    list_init(&request->link);
+    list_init(&request->queue_link);
+    buf_init(&request->upload, HTTP_UPLOAD_LEN_MAX);
+    buf_init(&request->backlog, HTTP_BACKLOG_LEN_MAX);
+    close_on_fork_add(fd);
+    http->stats.connections++;
+    request_enter(request, REQUEST_STATE_READING);
+    http_poll(http, &request->socket, EPOLLIN);
+}
+
+static void on_first_byte(void *ctx)
+{
+    struct http_request *request = ctx;
+    uint8_t first = 0;
+    ssize_t len = recv(request->socket.fd, &first, 1, MSG_PEEK);
+    if (len < 0 && (errno == EAGAIN || errno == EINTR)) {
+        return;
+    }
+    http_poll(request->http, &request->socket, 0);
+    if (len <= 0 || (first == TLS_HANDSHAKE_RECORD && !start_tls(request))) {
+        connection_free(request);
+    } else {
+        hand_over(request);
+    }
+}
+
+/* From the first client with TLS on, each connection may need three descriptors, so fewer may fit.
+ * Returns false if the server offers no TLS or has no room. */
+static bool start_tls(struct http_request *request)
+{
+    struct http *http = request->http;
+    if (http->get_tls == NULL) {
+        return false;
+    }
+    http->connections_max =
+        (uint32_t)min_u64(http->connections_max, http->descriptors_max / HTTP_DESCRIPTORS_PER_TLS);
+    return http->stats.connections <= http->connections_max &&
+           tunnel_open(request, http->get_tls(http->tls_ctx));
+}
+
+/* Gives the request's socket to libmicrohttpd, which closes it even if it fails. Version 0.9
+ * reports the connection at once, and version 1 in its next run. */
+static void hand_over(struct http_request *request)
+{
+    struct http *http = request->http;
+    int fd = request->socket.fd;
+    const struct sockaddr_in unused = {.sin_family = AF_INET};
+    http->adding = request;
+    if (MHD_add_connection(http->daemon, fd, (const struct sockaddr *)&unused, sizeof unused) ==
+            MHD_YES &&
+        http->adding != NULL) {
+        (void)MHD_run(http->daemon);
+    }
+    if (http->adding != NULL) {
+        http->adding = NULL;
+        close_on_fork_remove(fd);
+        request->socket.fd = -1;
+        connection_free(request);
+    }
+}
