@@ -36,6 +36,7 @@ tenure_library(node-tls SOURCES
     net/tls/digest.c
     net/tls/join_token.c
     net/tls/key_screen.c
+    net/tls/root.c
     net/tls/self_test.c
     net/tls/server_tls.c
     net/tls/session.c
@@ -117,6 +118,7 @@ tenure_library(node-trust SOURCES
     cluster/trust/credentials.c
     cluster/trust/keyring.c
     cluster/trust/majority_clock.c
+    cluster/trust/port_identity.c
     cluster/trust/rotation.c
     cluster/trust/trust_sync.c
     LIBS node-cluster-base
@@ -188,6 +190,7 @@ tenure_library(node-resp SOURCES
     LIBS node-api node-config
 )
 tenure_library(node-server SOURCES
+    server/api_port.c
     server/backup.c
     server/node.c
     server/offline.c

@@ -6,7 +6,7 @@
 #define READERS  (WRITERS | CALLER_HTTP)
 
 #define PARAM(name) PROTO_PARAM_BIT(PROTO_PARAM_##name)
-#define ALWAYS      (PARAM(DEADLINE_NS) | PARAM(HOST_DEADLINE_NS) | PARAM(VERSION))
+#define ALWAYS      (PARAM(DEADLINE_NS) | PARAM(HOST_DEADLINE_NS) | PARAM(TIMEOUT_MS) | PARAM(VERSION))
 #define FILTER      (ALWAYS | PARAM(NS) | PARAM(OWNER) | PARAM(PREFIX))
 
 /* The parameters that the decoder accepts for every method that writes leases. op_validate() later

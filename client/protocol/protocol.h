@@ -40,6 +40,9 @@ struct proto_request {
     /* The deadline on the host's clock (Linux's initial time namespace), from a client whose own
      * clock has an offset, as in a container. 0 if not given. */
     uint64_t host_deadline_ns;
+    /* The deadline as a time from receipt, from a client that shares no clock with the node. It
+     * replaces the two above. 0 if not given. */
+    uint32_t timeout_ms;
 
     /* The operation's arguments. Writes of leases use the kind, namespace (with the default filled
      * in), owner, TTL, flags, keys and renew_all's `set_version`. The method `owner` uses the

@@ -19,6 +19,7 @@
 #define RULE_STATE          "must be own or del"
 #define RULE_PREFIX         "must be 0..512 bytes"
 #define RULE_DEADLINE       "must be an instant of CLOCK_BOOTTIME in ns, at most 60000 ms ahead"
+#define RULE_TIMEOUT_MS     "must be a whole number of milliseconds in 1..60000"
 #define RULE_VERSION        "must be a whole number in 0..4294967295"
 #define RULE_ONCE           "must be named once"
 #define RULE_UNKNOWN        "is required by the caller and unknown to protocol version 1"
@@ -100,6 +101,8 @@ static const struct param params[PROTO_PARAM_COUNT] = {
                            NO_FLAG, LIST_PAGE_MAX},
     [PROTO_PARAM_HOST_DEADLINE_NS] = {NAME("host_deadline_ns"), "host_deadline_ns", RULE_U64,
                                       PARAM_KIND_U64, AT(host_deadline_ns), NO_FLAG, 0},
+    [PROTO_PARAM_TIMEOUT_MS] = {NAME("timeout_ms"), "timeout_ms", RULE_TIMEOUT_MS, PARAM_KIND_COUNT,
+                                AT(timeout_ms), NO_FLAG, DEADLINE_MS_MAX},
     [PROTO_PARAM_TOKEN_FLOOR] = {NAME("token_floor"), "token_floor", RULE_U64, PARAM_KIND_U64,
                                  AT(token_floor), AT(has_token_floor), 0},
     [PROTO_PARAM_VOTERS] = {NAME("voters"), "voters", RULE_U64, PARAM_KIND_U64, AT(voters_wanted),
@@ -267,6 +270,7 @@ void proto_encode_request(const struct proto_request *request, struct buf *out)
         {"offset", request->offset, request->offset != 0},
         {"version", request->client_version, request->client_version != 0},
         {"deadline_ns", request->deadline_ns, request->deadline_ns != 0},
+        {"timeout_ms", request->timeout_ms, request->timeout_ms != 0},
         {"host_deadline_ns", request->host_deadline_ns, request->host_deadline_ns != 0},
     };
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {

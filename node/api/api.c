@@ -29,11 +29,40 @@
 #define OUTPUT_HARD_LEN (32u * 1024u * 1024u)
 #define OUTPUT_ALL_LEN  (256u * 1024u * 1024u)
 
+/* The longest unauthenticated input, and how long its sender is safe from being closed for a newer
+ * connection. */
+#define LOGIN_LEN_MAX  API_SMALL_LEN
+#define LOGIN_GRACE_NS NS_PER_S
+
+#define DROP_LOG_NS NS_PER_S /* the interval between log lines about dropped network clients */
+
+/* The `end` of a reply that waits to be encrypted with the others of its loop turn. */
+#define END_UNSEALED (UINT64_MAX - 1)
+
+#define REQUEST_LEAD 0x94 /* the first byte of a request: a MessagePack array of four */
+
+/* conn.h may exceed this limit by a quarter plus one message, so this leaves room for that. */
+#define POOL_LEN_MAX ((API_INPUT_LEN_MAX - MESSAGE_LEN_MAX) / 5 * 4)
+
+/* How far a connection of the network port has come. Other connections start at LOGIN_STAGE_DONE.
+ */
+enum login_stage {
+    LOGIN_STAGE_DONE,
+    LOGIN_STAGE_NEW,   /* it may send its first message */
+    LOGIN_STAGE_ASKED, /* the service has that message, and nothing more is read */
+};
+
 struct api {
     struct loop *loop;
     struct api_callbacks callbacks;
     struct api_socket socket;
     struct port *port;
+    struct port *network; /* NULL if there is no network port */
+    unsigned port_count;  /* ports that have not finished closing */
+    uint32_t logins_max;
+    uint32_t login_count; /* open connections of the network port that have logged in */
+    uint64_t drop_log_ns; /* the earliest time of the next log line about a dropped client */
+    struct api_network_stats network_stats;
     struct log *log;
     uint32_t overflow_uid;
     struct list direct; /* in-process connections, which have no socket */
@@ -49,6 +78,7 @@ struct api {
     struct buf busy;
 
     struct buf malformed; /* the encoded error sent before closing on malformed input */
+    struct buf needs_tls; /* the encoded error for a plaintext client of the network port */
     struct api_stats stats;
 
     /* Bytes of memory that all calls in progress hold, as reported to api_call_keep(). */
@@ -73,6 +103,7 @@ struct api_conn {
     bool refused;
 
     struct api_peer peer;
+    enum login_stage login_stage;
     struct proto_scanner scanner; /* progress in scanning the current, incomplete message */
 
     /* Links an in-process connection into the list of all such connections, api->direct. */
@@ -100,6 +131,13 @@ _Static_assert(MESSAGE_LEN_MAX < API_RETAINED_LEN_MAX, "every message fits when 
 
 static void on_listening(void *ctx);
 static bool on_open(void *ctx, struct port_client *client);
+static void on_network_listening(void *ctx);
+static bool on_network_open(void *ctx, struct port_client *client);
+static size_t on_network_bytes(struct port_client *client, struct slice bytes);
+static void on_network_drop(struct port_client *client, enum port_wait cause, const char *why);
+static void seal_replies(struct api_conn *conn);
+static size_t output_len_of(const struct port *port);
+static struct api_conn *most_unread(struct port *port, struct api_conn *most);
 static void init_conn(struct api *api, struct api_conn *conn);
 static size_t on_bytes(struct port_client *client, struct slice bytes);
 static void on_written(struct port_client *client, uint64_t position);
@@ -157,14 +195,59 @@ enum status api_open(struct loop *loop, const struct api_config *config,
         .connections_max =
             config->connections_max > 0 ? config->connections_max : API_CONNECTIONS_MAX,
         .full_reply = buf_slice(&api->busy),
-        /* conn.h may exceed this limit by a quarter plus one message, so leave room for that. */
-        .input_len_max = (API_INPUT_LEN_MAX - MESSAGE_LEN_MAX) / 5 * 4,
+        .input_len_max = POOL_LEN_MAX,
         .wait_ns = {[PORT_WAIT_MESSAGE] = ms_to_ns(API_MESSAGE_AGE_MS_MAX),
                     [PORT_WAIT_READ] = ms_to_ns(config->unread_ms_max > 0 ? config->unread_ms_max
                                                                           : API_UNREAD_MS_MAX)},
     });
+    api->port_count = 1;
     *out_api = api;
     return STATUS_OK;
+}
+
+void api_listen(struct api *api, const struct api_network *network)
+{
+    static const struct port_callbacks port_callbacks = {
+        .on_open = on_network_open,
+        .on_bytes = on_network_bytes,
+        .on_written = on_written,
+        .on_drop = on_network_drop,
+        .on_closed = on_conn_closed,
+        .on_listening = on_network_listening,
+    };
+    CHECK(api->network == NULL && network->connections_max < network->descriptors);
+    api->logins_max = network->connections_max;
+    api->port_count++;
+    api->network = port_open(&(struct port_config){
+        .loop = api->loop,
+        .log = api->log,
+        .callbacks = &port_callbacks,
+        .ctx = api,
+        .client_size = sizeof(struct api_conn),
+        .tcp_fd = network->fd,
+        .tls = network->tls,
+        .certificate_renewed_event = "api_certificate_renewed",
+        .certificate_retained_event = "api_certificate_retained",
+        .plaintext_lead = REQUEST_LEAD,
+        .plaintext_reply = buf_slice(&api->needs_tls),
+        .connections_max = network->descriptors,
+        .unauthenticated_max = API_UNAUTHENTICATED_MAX,
+        .login_grace_ns = LOGIN_GRACE_NS,
+        .dead_peer_s = API_DEAD_PEER_S,
+        .input_len_max = POOL_LEN_MAX,
+        .wait_ns = {[PORT_WAIT_LOGIN] = ms_to_ns(API_LOGIN_MS_MAX),
+                    [PORT_WAIT_MESSAGE] = ms_to_ns(API_MESSAGE_AGE_MS_MAX),
+                    [PORT_WAIT_READ] = ms_to_ns(API_UNREAD_MS_MAX)},
+    });
+}
+
+void api_conn_note_login(struct api_conn *conn)
+{
+    if (conn->login_stage != LOGIN_STAGE_DONE) {
+        conn->login_stage = LOGIN_STAGE_DONE;
+        conn->api->login_count++;
+        port_note_login(&conn->client);
+    }
 }
 
 void api_call_begin(struct api_conn *conn, struct api_call *call)
@@ -206,8 +289,8 @@ void api_call_reply(struct api *api, struct api_call *call, struct slice reply)
         call->end = UINT64_MAX; /* never written; reported when the connection has closed */
         return;
     }
-    conn_send(conn->client.conn, reply);
-    call->end = conn_position(conn->client.conn);
+    port_queue(&conn->client, reply);
+    call->end = conn->peer.remote ? END_UNSEALED : conn_position(conn->client.conn);
     mark_dirty(conn);
 }
 
@@ -263,10 +346,17 @@ void api_flush(struct api *api)
             flush_direct(conn);
             continue;
         }
+        seal_replies(conn);
         port_flush(&conn->client);
+        if (conn->login_stage != LOGIN_STAGE_DONE) {
+            port_client_close(&conn->client); /* its one message was answered without a login */
+        }
     }
     retry_held(api);
     port_turn(api->port);
+    if (api->network != NULL) {
+        port_turn(api->network);
+    }
 }
 
 void api_stats(const struct api *api, struct api_stats *out_stats)
@@ -276,7 +366,16 @@ void api_stats(const struct api *api, struct api_stats *out_stats)
     out_stats->connections_accepted = port_stats(api->port)->accepted;
     out_stats->connections_refused = port_stats(api->port)->refused;
     out_stats->input_len = port_pool(api->port)->input_len;
+    out_stats->input_len += api->network != NULL ? port_pool(api->network)->input_len : 0;
     out_stats->retained_len = api->retained_len;
+}
+
+void api_network_stats(const struct api *api, struct api_network_stats *out_stats)
+{
+    *out_stats = api->network_stats;
+    out_stats->connections = port_stats(api->network)->connections;
+    out_stats->accepted = port_stats(api->network)->accepted;
+    out_stats->refused += port_stats(api->network)->refused;
 }
 
 const char *api_why_unreachable(const struct api *api)
@@ -291,6 +390,9 @@ void api_close(struct api *api, void (*cb)(void *ctx), void *ctx)
     api->on_closed = cb;
     api->closed_ctx = ctx;
     port_close(api->port, on_port_closed, api);
+    if (api->network != NULL) {
+        port_close(api->network, on_port_closed, api);
+    }
 }
 
 static void on_listening(void *ctx)
@@ -311,6 +413,69 @@ static bool on_open(void *ctx, struct port_client *client)
     uv_os_fd_t fd;
     return uv_fileno((const uv_handle_t *)conn_stream(client->conn), &fd) == 0 &&
            api_peer_read(fd, api->socket.path, api->overflow_uid, &conn->peer);
+}
+
+static void on_network_listening(void *ctx)
+{
+    (void)ctx;
+}
+
+static bool on_network_open(void *ctx, struct port_client *client)
+{
+    struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
+    init_conn(ctx, conn);
+    conn->peer = (struct api_peer){.uid = UINT32_MAX, .gid = UINT32_MAX, .remote = true};
+    conn->login_stage = LOGIN_STAGE_NEW;
+    return true;
+}
+
+/* Applies the limits on a client that has not logged in, and passes its bytes on to on_bytes(). */
+static size_t on_network_bytes(struct port_client *client, struct slice bytes)
+{
+    struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
+    struct api *api = conn->api;
+    if (conn->login_stage != LOGIN_STAGE_NEW || bytes.len == 0) {
+        return on_bytes(client, bytes);
+    }
+    if (api->login_count >= api->logins_max) {
+        api->network_stats.refused++;
+        port_write(client, buf_slice(&api->busy), true);
+        port_client_close(client);
+        return bytes.len;
+    }
+    size_t used = on_bytes(client, slice_from(bytes.base, min_u64(bytes.len, LOGIN_LEN_MAX)));
+    if (conn->login_stage == LOGIN_STAGE_NEW && conn->waiting_len == 0 &&
+        bytes.len >= LOGIN_LEN_MAX && !conn_closing(client->conn)) {
+        refuse_bytes(conn);
+    } else if (conn->login_stage == LOGIN_STAGE_DONE && bytes.len > LOGIN_LEN_MAX) {
+        used += on_bytes(client, slice_from(bytes.base + used, bytes.len - used));
+    }
+    return used;
+}
+
+static void on_network_drop(struct port_client *client, enum port_wait cause, const char *why)
+{
+    (void)cause;
+    struct api *api = CONTAINER_OF(client, struct api_conn, client)->api;
+    uint64_t now_ns = loop_now_ns(api->loop);
+    api->network_stats.dropped++;
+    if (now_ns >= api->drop_log_ns) {
+        api->drop_log_ns = now_ns + DROP_LOG_NS;
+        LOG_EVENT(api->log, LOG_LEVEL_WARN, "api_connection_dropped", log_text("why", why));
+    }
+}
+
+/* Encrypts the replies of this loop turn together, and notes where they end in the stream. */
+static void seal_replies(struct api_conn *conn)
+{
+    port_seal(&conn->client);
+    for (struct list *link = conn->replied.prev; link != &conn->replied; link = link->prev) {
+        struct api_call *call = CONTAINER_OF(link, struct api_call, link);
+        if (call->end != END_UNSEALED) {
+            break;
+        }
+        call->end = conn_position(conn->client.conn);
+    }
 }
 
 static void init_conn(struct api *api, struct api_conn *conn)
@@ -348,6 +513,9 @@ static size_t on_bytes(struct port_client *client, struct slice bytes)
         }
         conn->waiting_len = 0;
         used += len;
+        if (conn->login_stage == LOGIN_STAGE_NEW) {
+            conn->login_stage = LOGIN_STAGE_ASKED;
+        }
         api->stats.messages++;
         api->callbacks.on_message(api->callbacks.ctx, conn, &conn->peer,
                                   slice_from(rest.base, len));
@@ -391,6 +559,9 @@ static void on_conn_closed(struct port_client *client)
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
     list_remove(&conn->dirty);
     list_remove(&conn->held);
+    if (conn->peer.remote && conn->login_stage == LOGIN_STAGE_DONE) {
+        conn->api->login_count--;
+    }
     give_up_calls(conn);
 }
 
@@ -404,6 +575,9 @@ static void on_drop(struct port_client *client, enum port_wait cause, const char
 static void on_port_closed(void *ctx)
 {
     struct api *api = ctx;
+    if (--api->port_count > 0) {
+        return;
+    }
     api->port = NULL;
     struct list *link;
     while ((link = list_first(&api->direct)) != NULL) {
@@ -413,6 +587,7 @@ static void on_port_closed(void *ctx)
     void *closed_ctx = api->closed_ctx;
     buf_deinit(&api->busy);
     buf_deinit(&api->malformed);
+    buf_deinit(&api->needs_tls);
     free(api);
     cb(closed_ctx);
 }
@@ -465,7 +640,7 @@ static void end_direct(struct api_conn *conn)
 
 static bool has_room(const struct api_conn *conn)
 {
-    return conn->in_flight < API_IN_FLIGHT_MAX &&
+    return conn->in_flight < API_IN_FLIGHT_MAX && conn->login_stage != LOGIN_STAGE_ASKED &&
            conn_output_len(conn->client.conn) < OUTPUT_SOFT_LEN &&
            (conn->waiting_len == 0 || may_keep(conn->api, conn->waiting_len));
 }
@@ -498,7 +673,8 @@ static void hold(struct api_conn *conn)
  * connection. */
 static void refuse_bytes(struct api_conn *conn)
 {
-    conn_send(conn->client.conn, buf_slice(&conn->api->malformed));
+    port_queue(&conn->client, buf_slice(&conn->api->malformed));
+    seal_replies(conn);
     conn_flush(conn->client.conn);
     api_conn_refuse(conn);
 }
@@ -541,21 +717,36 @@ static void mark_dirty(struct api_conn *conn)
  * OUTPUT_ALL_LEN. */
 static void make_room(struct api *api, size_t len)
 {
-    while (port_pool(api->port)->output_len + len > OUTPUT_ALL_LEN) {
-        struct api_conn *most = NULL;
-        struct list *link;
-        struct list *after;
-        LIST_FOR_EACH(link, after, port_clients(api->port))
-        {
-            struct api_conn *conn = CONTAINER_OF(link, struct api_conn, client.link);
-            if (most == NULL ||
-                conn_output_len(conn->client.conn) > conn_output_len(most->client.conn)) {
-                most = conn;
-            }
-        }
+    while (output_len_of(api->port) + output_len_of(api->network) + len > OUTPUT_ALL_LEN) {
+        struct api_conn *most = most_unread(api->network, most_unread(api->port, NULL));
         CHECK(most != NULL && conn_output_len(most->client.conn) > 0);
         end_unread(most);
     }
+}
+
+static size_t output_len_of(const struct port *port)
+{
+    return port != NULL ? port_pool(port)->output_len : 0;
+}
+
+/* Returns the connection with the most unread output, among `most` and those of `port`. Either may
+ * be NULL. */
+static struct api_conn *most_unread(struct port *port, struct api_conn *most)
+{
+    if (port == NULL) {
+        return most;
+    }
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, port_clients(port))
+    {
+        struct api_conn *conn = CONTAINER_OF(link, struct api_conn, client.link);
+        if (most == NULL ||
+            conn_output_len(conn->client.conn) > conn_output_len(most->client.conn)) {
+            most = conn;
+        }
+    }
+    return most;
 }
 
 static void end_unread(struct api_conn *conn)
@@ -566,8 +757,8 @@ static void end_unread(struct api_conn *conn)
     }
 }
 
-/* Encodes in advance the error replies for too many connections and for malformed input. They
- * answer no request, so their request id is 0. */
+/* Encodes in advance the error replies for too many connections, malformed input and plaintext.
+ * They answer no request, so their request id is 0. */
 static void prepare_errors(struct api *api)
 {
     buf_init(&api->busy, MESSAGE_LEN_MAX);
@@ -581,4 +772,7 @@ static void prepare_errors(struct api *api)
     reply.status = STATUS_MALFORMED;
     reply.detail = slice_text("not a Tenure protocol message, or too large");
     proto_encode_reply(&reply, &api->malformed);
+    buf_init(&api->needs_tls, MESSAGE_LEN_MAX);
+    reply.detail = slice_text("this port needs TLS");
+    proto_encode_reply(&reply, &api->needs_tls);
 }

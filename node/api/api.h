@@ -1,6 +1,6 @@
-/* The transport of the local API. It accepts connections on a unix socket, splits each stream into
- * messages, passes them to its owner (the service, service.h) and writes the replies, in any order.
- * It knows nothing of methods.
+/* The transport of the API. It accepts connections on a unix socket and the network port, splits
+ * each stream into messages, passes them to its owner (the service, service.h) and writes the
+ * replies, in any order. It knows nothing of methods.
  *
  * Memory is bounded. A message has at most MESSAGE_LEN_MAX bytes. Reading pauses before all input
  * buffers together reach API_INPUT_LEN_MAX, and while a connection has API_IN_FLIGHT_MAX unanswered
@@ -12,7 +12,10 @@
  * A client that does not read must not delay others, since a request's sequence number is confirmed
  * only once its reply is written. So a connection is closed if its socket accepts no output for
  * API_UNREAD_MS_MAX. If the total output exceeds its limit, the connection with the most unread
- * output is closed first. */
+ * output is closed first.
+ *
+ * A connection of the network port may send one small message. It is closed after the reply, unless
+ * the service has called api_conn_note_login() by then. */
 #ifndef NODE_API_API_H_
 #define NODE_API_API_H_
 
@@ -30,6 +33,17 @@
 #define API_MESSAGE_AGE_MS_MAX 30000u
 #define API_UNREAD_MS_MAX      5000u
 
+/* The limits of the network port: on connections that have not logged in, on their time, and on the
+ * time for which a peer may acknowledge nothing. */
+#define API_UNAUTHENTICATED_MAX 512u
+#define API_LOGIN_MS_MAX        10000u
+#define API_DEAD_PEER_S         30u
+
+/* The descriptors that the network port keeps for connections beyond its limit, each of which needs
+ * a TLS handshake before it can be told that the port is full. */
+#define API_REFUSING_MAX 32u
+
+struct server_tls;
 struct api;
 struct api_conn;
 
@@ -38,6 +52,9 @@ struct api_peer {
     uint32_t uid;
     uint32_t gid;
     int32_t pid;
+
+    /* True for a client of the network port. It has no user, no process and no shared clock. */
+    bool remote;
 
     /* How far the client's CLOCK_BOOTTIME is ahead of this node's, used to convert the client's
      * deadlines. The clocks differ if the processes are in different Linux time namespaces
@@ -103,6 +120,19 @@ NODISCARD enum status api_open(struct loop *loop, const struct api_config *confi
                                const struct api_callbacks *callbacks, char *out_why,
                                struct api **out_api);
 
+struct api_network {
+    int fd;                   /* a listening TCP socket, which the API takes over */
+    struct server_tls *tls;   /* borrowed until the API has closed */
+    uint32_t connections_max; /* limit on connections that have logged in */
+    uint32_t descriptors;     /* limit on all connections; above `connections_max` */
+};
+
+/* Also accepts connections from the network. Call it at most once. */
+void api_listen(struct api *api, const struct api_network *network);
+
+/* Records that the client has presented a valid token. Call it before the reply. */
+void api_conn_note_login(struct api_conn *conn);
+
 void api_call_begin(struct api_conn *conn, struct api_call *call);
 
 /* Records that the caller holds `len` bytes of memory in total for this call. They count against
@@ -156,6 +186,14 @@ struct api_stats {
     uint64_t retained_len; /* bytes of memory that the calls in progress hold now */
 };
 void api_stats(const struct api *api, struct api_stats *out_stats);
+
+struct api_network_stats {
+    uint64_t connections;
+    uint64_t accepted;
+    uint64_t refused; /* connections refused because of the connection limit */
+    uint64_t dropped; /* connections closed for bad TLS or input, or as too slow */
+};
+void api_network_stats(const struct api *api, struct api_network_stats *out_stats);
 
 /* Returns NULL if clients can reach the API at its socket path. If the socket file was lost and
  * cannot be bound again, returns the reason. */

@@ -1,4 +1,4 @@
-/* Opens the listening TCP socket of a client port (HTTP or Redis). */
+/* Opens the listening TCP socket of a client port (the network port, HTTP or Redis). */
 #ifndef NODE_API_LISTENER_H_
 #define NODE_API_LISTENER_H_
 

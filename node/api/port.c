@@ -3,6 +3,7 @@
  * the lists serves every connection. */
 #include "node/api/port.h"
 
+#include <netinet/tcp.h>
 #include <stdlib.h>
 #include <uv.h>
 
@@ -17,6 +18,9 @@
 /* The time budget for TLS handshakes in one loop turn. Each handshake costs a signature, and any
  * client can start one without a password. */
 #define HANDSHAKES_NS (2 * NS_PER_MS)
+
+/* Queued output is encrypted once there is this much of it: the most that a TLS record holds. */
+#define RECORD_LEN 16384u
 
 union server {
     uv_handle_t handle;
@@ -54,8 +58,9 @@ struct port {
     /* True while a connection that was refused because the port is full is being closed. */
     bool refusing;
 
-    /* True if a new connection is left unaccepted until the previous one, which was refused because
-     * the port is full, has closed. */
+    /* True if a new connection is left unaccepted: until the previous one, which was refused
+     * because the port is full, has closed, or until there is room for another unauthenticated one.
+     */
     bool accept_waits;
 
     /* The callback given to port_close(), called when the port has closed; NULL before that. */
@@ -68,11 +73,14 @@ static void start_listening(struct port *port);
 static void on_connection(uv_stream_t *server, int st);
 static void renew_certificate(struct port *port);
 static void accept_client(struct port *port);
+static void watch_peer(const struct port *port, uv_tcp_t *tcp);
 static void refuse_connection(struct port *port);
 static void on_refused_end(void *ctx, enum status status);
 static void on_refused_closed(void *ctx);
 static size_t on_bytes(void *ctx, struct slice bytes);
+static void on_ciphertext(void *ctx, struct slice bytes);
 static void decrypt_input(struct port_client *client, struct slice bytes);
+static void seal(struct port_client *client, struct slice bytes);
 static void write_raw(struct port_client *client, struct slice bytes);
 static void on_written(void *ctx, uint64_t position);
 static void on_eof(void *ctx);
@@ -94,6 +102,7 @@ struct port *port_open(const struct port_config *config)
     port->config = *config;
     port->conn_callbacks = (struct conn_callbacks){
         .on_bytes = on_bytes,
+        .on_ciphertext = config->tls != NULL ? on_ciphertext : NULL,
         .on_written = on_written,
         .on_end = on_end,
         .on_eof = config->callbacks->on_input_end != NULL ? on_eof : NULL,
@@ -121,11 +130,16 @@ void port_turn(struct port *port)
     port->handshakes_ns = 0;
     while (port->handshakes_ns < HANDSHAKES_NS && !list_empty(&port->handshakes)) {
         struct list *link = list_pop(&port->handshakes);
-        struct conn *conn = CONTAINER_OF(link, struct port_client, handshake_link)->conn;
-        conn_read(conn);
-        conn_retry(conn);
+        struct port_client *client = CONTAINER_OF(link, struct port_client, handshake_link);
+        conn_read(client->conn);
+        decrypt_input(client, buf_slice(&client->deferred));
+        buf_deinit(&client->deferred);
         /* For the other handshakes, and for any command that arrived too. */
         loop_turn_again(port->config.loop);
+    }
+    if (port->accept_waits && !port->refusing) {
+        port->accept_waits = false;
+        on_connection(&port->server->stream, 0);
     }
     conn_pool_turn(&port->pool);
 }
@@ -174,8 +188,33 @@ void port_write(struct port_client *client, struct slice bytes, bool last)
     write_raw(client, bytes);
 }
 
+void port_queue(struct port_client *client, struct slice bytes)
+{
+    if (client->tls == NULL) {
+        conn_send(client->conn, bytes);
+        return;
+    }
+    if (client->unsealed.len + bytes.len > RECORD_LEN) {
+        port_seal(client);
+    }
+    if (bytes.len > RECORD_LEN) {
+        seal(client, bytes);
+    } else {
+        buf_append(&client->unsealed, bytes.base, bytes.len);
+    }
+}
+
+void port_seal(struct port_client *client)
+{
+    if (client->unsealed.len > 0) {
+        seal(client, buf_slice(&client->unsealed));
+        buf_deinit(&client->unsealed);
+    }
+}
+
 void port_flush(struct port_client *client)
 {
+    port_seal(client);
     conn_flush(client->conn);
     update_wait(client, PORT_WAIT_READ, false, conn_output_len(client->conn) > 0);
 }
@@ -252,6 +291,12 @@ static void on_connection(uv_stream_t *server, int st)
     struct port_client *oldest = oldest_waiting(port, PORT_WAIT_LOGIN);
     if (oldest != NULL && (port->stats.connections >= port->config.connections_max ||
                            port->unauthenticated_count >= port->config.unauthenticated_max)) {
+        uint64_t due_ns = oldest->wait_since_ns[PORT_WAIT_LOGIN] + port->config.login_grace_ns;
+        if (loop_now_ns(port->config.loop) < due_ns) {
+            port->accept_waits = true; /* port_turn() tries again */
+            wake_at(port, due_ns);
+            return;
+        }
         port_client_drop(oldest,
                          "it had not authenticated, and another connection needed its place");
     }
@@ -291,6 +336,8 @@ static void accept_client(struct port *port)
     client->conn = conn_create(&port->pool, kind, &port->conn_callbacks, client);
     list_init(&client->link);
     list_init(&client->handshake_link);
+    buf_init(&client->deferred, CONN_READ_LEN);
+    buf_init(&client->unsealed, RECORD_LEN);
     for (enum port_wait wait = 0; wait < PORT_WAIT_NONE; wait++) {
         list_init(&client->wait_links[wait]);
     }
@@ -306,7 +353,7 @@ static void accept_client(struct port *port)
     port->stats.accepted++;
     if (kind == CONN_KIND_TCP) {
         (void)uv_tcp_nodelay((uv_tcp_t *)stream, 1);
-        (void)uv_tcp_keepalive((uv_tcp_t *)stream, 1, KEEPALIVE_S);
+        watch_peer(port, (uv_tcp_t *)stream);
     }
     client->tls = config->tls != NULL ? server_tls_accept(config->tls) : NULL;
     if (config->tls != NULL || config->needs_password) {
@@ -314,6 +361,21 @@ static void accept_client(struct port *port)
         update_wait(client, PORT_WAIT_LOGIN, false, true);
     }
     conn_read(client->conn);
+}
+
+/* Has the kernel end the connection if its peer is gone. Keep-alive probes begin after half of the
+ * allowed time, and TCP_USER_TIMEOUT limits both them and retransmissions. */
+static void watch_peer(const struct port *port, uv_tcp_t *tcp)
+{
+    uint32_t limit_s = port->config.dead_peer_s;
+    (void)uv_tcp_keepalive(tcp, 1, limit_s > 0 ? limit_s / 2 : KEEPALIVE_S);
+    uv_os_fd_t fd = -1;
+    if (limit_s > 0 && uv_fileno((uv_handle_t *)tcp, &fd) == 0) {
+        int interval_s = (int)max_u64(limit_s / 6, 1);
+        int limit_ms = (int)(limit_s * MS_PER_S);
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof interval_s);
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &limit_ms, sizeof limit_ms);
+    }
 }
 
 static void refuse_connection(struct port *port)
@@ -360,19 +422,29 @@ static size_t on_bytes(void *ctx, struct slice bytes)
     if (client->input_ended) {
         return bytes.len;
     }
-    if (client->tls == NULL) {
-        client->received_len += bytes.len;
-        size_t used = port->config.callbacks->on_bytes(client, bytes);
-        client->received_len -= bytes.len - used; /* the rest is offered again */
-        return used;
+    if (client->tls != NULL) {
+        return port->config.callbacks->on_bytes(client, bytes);
+    }
+    client->received_len += bytes.len;
+    size_t used = port->config.callbacks->on_bytes(client, bytes);
+    client->received_len -= bytes.len - used; /* the rest is offered again */
+    return used;
+}
+
+static void on_ciphertext(void *ctx, struct slice bytes)
+{
+    struct port_client *client = ctx;
+    struct port *port = client->port;
+    if (client->input_ended) {
+        return;
     }
     if (!server_tls_ready(client->tls) && port->handshakes_ns >= HANDSHAKES_NS) {
         conn_pause(client->conn);
+        buf_append(&client->deferred, bytes.base, bytes.len);
         list_append(&port->handshakes, &client->handshake_link);
-        return 0;
+        return;
     }
     decrypt_input(client, bytes);
-    return bytes.len;
 }
 
 static void decrypt_input(struct port_client *client, struct slice bytes)
@@ -397,11 +469,26 @@ static void decrypt_input(struct port_client *client, struct slice bytes)
         port_client_drop(client, why);
     }
     if (!conn_closing(client->conn)) {
-        struct slice plaintext = buf_slice(&port->plaintext);
-        CHECK(port->config.callbacks->on_bytes(client, plaintext) == plaintext.len);
+        conn_offer(client->conn, buf_slice(&port->plaintext));
     }
     if (!goes_on) {
         on_eof(client); /* close_notify */
+    }
+}
+
+/* Encrypts `bytes` and appends them to the connection's output, in pieces that keep the scratch
+ * buffer small. */
+static void seal(struct port_client *client, struct slice bytes)
+{
+    struct buf *ciphertext = &client->port->ciphertext;
+    for (size_t at = 0; at < bytes.len && !conn_closing(client->conn); at += RECORD_LEN) {
+        struct slice piece = slice_from(bytes.base + at, min_u64(bytes.len - at, RECORD_LEN));
+        buf_clear(ciphertext);
+        if (server_tls_send(client->tls, piece, false, ciphertext)) {
+            conn_send(client->conn, buf_slice(ciphertext));
+        } else {
+            port_client_close(client);
+        }
     }
 }
 
@@ -459,6 +546,8 @@ static void on_conn_closed(void *ctx)
     struct port *port = client->port;
     port->config.callbacks->on_closed(client);
     server_tls_session_destroy(client->tls);
+    buf_deinit(&client->deferred);
+    buf_deinit(&client->unsealed);
     free(client);
     release_handle(port);
 }

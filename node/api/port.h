@@ -26,7 +26,8 @@ enum port_wait {
 
 /* One client connection. The protocol module that opened the port must make this the first member
  * of its own struct for a connection. That module may read every field, and may call any function
- * on `conn` except conn_close(). With TLS it must write through port_write() only. */
+ * on `conn` except conn_close(). With TLS it must write through port_write() or port_queue() only.
+ */
 struct port_client {
     struct port *port;
     struct conn *conn;
@@ -36,6 +37,9 @@ struct port_client {
     /* Links the client into the port's queue of TLS handshakes, while its handshake is deferred to
      * a later turn of the event loop. */
     struct list handshake_link;
+
+    struct buf deferred; /* the received bytes of that deferred handshake */
+    struct buf unsealed; /* bytes given to port_queue() that are not encrypted yet */
 
     struct list wait_links[PORT_WAIT_NONE];
     uint64_t wait_since_ns[PORT_WAIT_NONE];
@@ -54,8 +58,7 @@ struct port_callbacks {
     bool (*on_open)(void *ctx, struct port_client *client);
 
     /* Called with received bytes, decrypted if the port uses TLS. Returns the number of bytes
-     * consumed; the rest is offered again later, as in conn.h. With TLS it must consume all of
-     * them. */
+     * consumed; the rest is offered again later, as in conn.h. With TLS `bytes` may be empty. */
     size_t (*on_bytes)(struct port_client *client, struct slice bytes);
 
     /* Called when the kernel has accepted all output up to `position`, an offset in the output
@@ -121,6 +124,16 @@ struct port_config {
 
     bool needs_password;
     uint32_t unauthenticated_max;
+
+    /* An unauthenticated connection that is younger than this is not closed to make room. New
+     * connections wait in the kernel's backlog instead, so that a crowd of clients that arrive
+     * together do not cut each other's handshakes short. */
+    uint64_t login_grace_ns;
+
+    /* Seconds after which a TCP peer that acknowledges nothing counts as gone; 0: several minutes.
+     */
+    uint32_t dead_peer_s;
+
     size_t input_len_max; /* limit on the input buffers of all connections; see conn_pool_init() */
     uint64_t wait_ns[PORT_WAIT_NONE];
 };
@@ -152,8 +165,13 @@ void port_close(struct port *port, void (*cb)(void *ctx), void *ctx);
  * TLS, `last` appends a close_notify. */
 void port_write(struct port_client *client, struct slice bytes, bool last);
 
-/* Writes the output that was queued with conn_send(). If the socket does not accept all of it,
- * starts the timeout within which the client must read some. */
+/* Queues `bytes` for port_flush(). With TLS, small pieces are collected and encrypted together, so
+ * conn_position() counts them only after port_seal(). */
+void port_queue(struct port_client *client, struct slice bytes);
+void port_seal(struct port_client *client);
+
+/* Writes the output that was queued with port_queue() or conn_send(). If the socket does not accept
+ * all of it, starts the timeout within which the client must read some. */
 void port_flush(struct port_client *client);
 
 /* Updates the client's timeout for incomplete messages. Pass `incomplete` if only the start of a

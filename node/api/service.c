@@ -27,6 +27,8 @@ _Static_assert(INVITES_MAX == 64, "the detail above says how many");
 #define JOIN_TOKEN_LEN_MAX    1024u
 #define RULE_INVITE_TTL_MS    "must be a whole number of milliseconds in 1000..2592000000 (1s..30d)"
 
+#define RULE_REMOTE_DEADLINE "means nothing on another host: send timeout_ms"
+
 #define RULE_WAIT_LEN "must be 0 in a message of more than 4096 bytes"
 _Static_assert(API_SMALL_LEN == 4096, "the rule above says so");
 
@@ -107,7 +109,15 @@ static enum status decode_request(struct service_call *call, const struct api_pe
     enum status st = proto_decode_request(call->service->decoder, message,
                                           time_namespace_shift(now_ns, peer->clock_lead_ns),
                                           request, out_violation);
-    if (st == STATUS_OK && request->host_deadline_ns != 0) {
+    if (st == STATUS_OK && peer->remote &&
+        (request->deadline_ns | request->host_deadline_ns) != 0) {
+        violation_set_text(out_violation, "deadline_ns", "an instant", RULE_REMOTE_DEADLINE);
+        st = STATUS_INVALID;
+    } else if (st == STATUS_OK && request->timeout_ms != 0) {
+        request->deadline_ns = now_ns + ms_to_ns(request->timeout_ms);
+        request->host_deadline_ns = 0;
+        request->timeout_ms = 0; /* a read may be forwarded to another host */
+    } else if (st == STATUS_OK && request->host_deadline_ns != 0) {
         request->deadline_ns =
             min_u64(time_namespace_shift(request->host_deadline_ns, peer->own_offset_ns),
                     now_ns + ms_to_ns(DEADLINE_MS_MAX));
@@ -139,6 +149,10 @@ static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *
     }
     if (st != STATUS_OK) {
         call_answer_error(call, st, NULL, &violation);
+        return;
+    }
+    if (peer->remote) {
+        call_answer_error(call, STATUS_DENIED, "the network port needs a token", NULL);
         return;
     }
     size_t len =

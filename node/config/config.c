@@ -120,6 +120,21 @@ static const struct spec specs[] = {
      "N",
      "Maximum number of client connections, up to 16384; 0 allows as many as the limit of open "
      "files does."},
+    {"api", KIND_ADDRESS, AT(api), 0, CONFIG_ADDRESS_LEN_MAX, ADDRESS_RULE, "IP:PORT",
+     "Where to serve clients on other hosts, over TLS and with a token, by convention on port "
+     "7422; "
+     "port 0 picks a free one. If unset, there is no such port."},
+    {"api_names", KIND_HOSTS, AT(api_names), 0, CONFIG_HOSTS_LEN_MAX,
+     "must be host names without ports, separated by commas, at most 1023 bytes", "NAME,...",
+     "Further names for the node's own certificate, such as a load balancer's. Only clients like "
+     "curl need them."},
+    {"api_tls_cert", KIND_PATH, AT(api_tls_cert), 0, CONFIG_PATH_LEN_MAX,
+     "must be a path of at most 1023 bytes without control characters", "FILE",
+     "Your own certificate chain for that port, in PEM. It and its key are read again when they "
+     "change. Required on a spare and with --no-tls."},
+    {"api_tls_key", KIND_PATH, AT(api_tls_key), 0, CONFIG_PATH_LEN_MAX,
+     "must be a path of at most 1023 bytes without control characters", "FILE",
+     "Key of that certificate, in PEM without a passphrase."},
     {"http", KIND_ADDRESS, AT(http), 0, CONFIG_ADDRESS_LEN_MAX, ADDRESS_RULE, "IP:PORT",
      "Where to serve /livez, /readyz, /metrics and the dashboard, by convention on port 7421; port "
      "0 picks a free one. If unset, there is no HTTP."},

@@ -103,6 +103,15 @@ struct config {
     /* Limit on client connections; 0: derived from the limit on open files (descriptors.h). */
     uint64_t connections_max;
 
+    char api[CONFIG_ADDRESS_LEN_MAX + 1]; /* IP:PORT of the network port; empty: off */
+
+    /* Further host names and IP addresses for the certificate that the node issues to itself,
+     * comma-separated. */
+    char api_names[CONFIG_HOSTS_LEN_MAX + 1];
+
+    char api_tls_cert[CONFIG_PATH_LEN_MAX + 1];
+    char api_tls_key[CONFIG_PATH_LEN_MAX + 1];
+
     char http[CONFIG_ADDRESS_LEN_MAX + 1]; /* IP:PORT of the HTTP server; empty: off */
 
     /* The path of the file with the dashboard's password; empty if it has no password. */

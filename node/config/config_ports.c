@@ -32,8 +32,8 @@ static bool covers(const struct address *wide, const struct address *other)
 
 enum status config_ports_validate(const struct config *config, struct config_error *out_error)
 {
-    const char *const names[] = {"listen", "http", "redis"};
-    const char *const texts[] = {config->listen, config->http, config->redis};
+    const char *const names[] = {"listen", "http", "redis", "api"};
+    const char *const texts[] = {config->listen, config->http, config->redis, config->api};
     for (size_t i = 1; i < sizeof texts / sizeof texts[0]; i++) {
         for (size_t k = 0; k < i; k++) {
             struct address later;

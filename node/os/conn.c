@@ -70,7 +70,6 @@ static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf);
 static void on_write(uv_write_t *write, int st);
 static void on_close(uv_handle_t *handle);
 static size_t room_of(const struct conn *conn);
-static void offer(struct conn *conn, struct slice bytes);
 static void starve(struct conn *conn);
 static void grant_overdraft(struct conn_pool *pool, uint64_t now_ns);
 static void end_overdraft(struct conn *conn);
@@ -293,14 +292,15 @@ static void on_read(uv_stream_t *stream, ssize_t len, const uv_buf_t *buf)
         conn->callbacks.on_eof(conn->ctx);
     } else if (len < 0) {
         end(conn, len == UV_EOF ? STATUS_OK : STATUS_IO);
+    } else if (conn->callbacks.on_ciphertext != NULL) {
+        conn->callbacks.on_ciphertext(conn->ctx, slice_from(buf->base, (size_t)len));
     } else {
-        offer(conn, slice_from(buf->base, (size_t)len));
+        conn_offer(conn, slice_from(buf->base, (size_t)len));
     }
 }
 
-/* Passes received bytes to on_bytes, and buffers what that does not consume. If nothing is buffered
- * yet, they are passed straight from the pool's shared read buffer. */
-static void offer(struct conn *conn, struct slice bytes)
+/* If nothing is buffered yet, the bytes are passed straight from the caller's buffer. */
+void conn_offer(struct conn *conn, struct slice bytes)
 {
     if (conn == conn->pool->overdrawn) {
         conn->pool->overdrawn_ns = loop_now_ns(conn->pool->loop);

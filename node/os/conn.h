@@ -70,6 +70,10 @@ struct conn_callbacks {
      * again, followed by the next bytes that arrive. */
     size_t (*on_bytes)(void *ctx, struct slice bytes);
 
+    /* Optional, for an encrypted stream. If set, received bytes come here instead of to on_bytes,
+     * and the callee passes what it has decrypted to conn_offer(). */
+    void (*on_ciphertext)(void *ctx, struct slice bytes);
+
     /* Reports that the kernel has accepted all output up to this stream position. May be called
      * from within conn_flush. */
     void (*on_written)(void *ctx, uint64_t position);
@@ -97,6 +101,10 @@ struct uv_stream_s *conn_stream(struct conn *conn);
  * that is already buffered; call conn_retry for that. */
 void conn_read(struct conn *conn);
 void conn_pause(struct conn *conn);
+
+/* Passes `bytes` to on_bytes as if they had been received, and buffers what that does not
+ * consume. */
+void conn_offer(struct conn *conn, struct slice bytes);
 
 /* Passes the buffered input to on_bytes again. Use it when on_bytes could not consume that input
  * earlier. */

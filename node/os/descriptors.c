@@ -46,12 +46,22 @@ bool descriptors_share_process(struct descriptors *out_shares, char out_why[DESC
     return descriptors_share(limit, count_open(limit), out_shares, out_why);
 }
 
-uint32_t descriptors_take(struct descriptors *shares, uint32_t wanted)
+static uint32_t take_part(struct descriptors *shares, uint32_t wanted, uint32_t part)
 {
     uint64_t spare = sub_or_zero_u64(shares->callers, DESCRIPTORS_CALLERS_MIN);
-    uint32_t taken = (uint32_t)min_u64(wanted, min_u64(shares->callers / PORT_PART, spare));
+    uint32_t taken = (uint32_t)min_u64(wanted, min_u64(shares->callers / part, spare));
     shares->callers -= taken;
     return (uint32_t)max_u64(taken, PORT_CONNECTIONS_MIN);
+}
+
+uint32_t descriptors_take(struct descriptors *shares, uint32_t wanted)
+{
+    return take_part(shares, wanted, PORT_PART);
+}
+
+uint32_t descriptors_take_half(struct descriptors *shares, uint32_t wanted)
+{
+    return take_part(shares, wanted, 2);
 }
 
 void descriptors_raise_limit(void)

@@ -47,6 +47,10 @@ NODISCARD bool descriptors_share_process(struct descriptors *out_shares,
  * Returns at least 2, which the reserved descriptors can cover. */
 uint32_t descriptors_take(struct descriptors *shares, uint32_t wanted);
 
+/* Like descriptors_take(), but takes up to half of the share. It is for the network port, which has
+ * the same clients as the local API. */
+uint32_t descriptors_take_half(struct descriptors *shares, uint32_t wanted);
+
 /* Raises the soft limit of open files towards the hard limit. Only for a standalone node: a process
  * that embeds a node may use select(), or pass its limit on to children that do. */
 void descriptors_raise_limit(void);

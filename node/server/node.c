@@ -24,6 +24,7 @@
 #include "node/os/close_on_fork.h"
 #include "node/os/descriptors.h"
 #include "node/os/wall_clock.h"
+#include "node/server/api_port.h"
 #include "node/server/backup.h"
 #include "node/server/preflight.h"
 #include "node/server/redis_port.h"
@@ -51,6 +52,7 @@ struct node {
     struct backup *backup;
     struct status_log *status_log;
     struct api *api;
+    struct api_port *api_port; /* NULL: there is no network port */
     struct service *service;
     struct web *web;   /* NULL: there is no HTTP port */
     struct resp *resp; /* NULL: there is no Redis port */
@@ -318,6 +320,12 @@ static enum node_exit check_addresses(struct node *node)
         (void)refuse_start(node, "socket_refused", st, why);
         return NODE_EXIT_CONFIG;
     }
+    st = api_port_check(&node->context.config, why);
+    if (st != STATUS_OK &&
+        !(st == STATUS_IN_USE && preflight_is_locked(node->context.config.data))) {
+        (void)refuse_start(node, "api_refused", st, why);
+        return NODE_EXIT_CONFIG;
+    }
     st = web_check(&node->context.config, why);
     if (st != STATUS_OK &&
         !(st == STATUS_IN_USE && preflight_is_locked(node->context.config.data))) {
@@ -504,6 +512,10 @@ static enum node_exit open_api(struct node *node)
         .admin_uid = (uint32_t)geteuid(),
         .ephemeral = node->context.config.ephemeral,
     });
+    bool has_port = node->context.config.api[0] != '\0';
+    uint32_t port_descriptors =
+        has_port ? descriptors_take_half(&node->descriptors, API_CONNECTIONS_MAX + API_REFUSING_MAX)
+                 : 0;
     struct api_config config;
     struct api_callbacks callbacks = service_api_callbacks(node->service);
     char why[WHY_LEN] = "";
@@ -515,7 +527,10 @@ static enum node_exit open_api(struct node *node)
         return refuse_start(node, "socket_refused", st, why);
     }
     service_set_api(node->service, node->api);
-    return NODE_EXIT_STOPPED;
+    if (has_port) {
+        st = api_port_open(node->cluster, node->api, port_descriptors, why, &node->api_port);
+    }
+    return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse_start(node, "api_refused", st, why);
 }
 
 static enum status configure_api(const struct node *node, struct api_config *out_config,
@@ -749,6 +764,7 @@ static void on_part_closed(void *ctx)
     if (node->service != NULL) {
         service_destroy(node->service);
     }
+    api_port_destroy(node->api_port);
     if (node->context.dispatch != NULL) {
         dispatch_destroy(node->context.dispatch);
     }
@@ -835,6 +851,7 @@ static struct status_sources sources_of(struct node *node)
     return (struct status_sources){.context = &node->context,
                                    .cluster = node->cluster,
                                    .api = node->api,
+                                   .api_port = node->api_port,
                                    .web = node->web,
                                    .resp = node->resp,
                                    .service = node->service};

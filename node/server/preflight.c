@@ -146,8 +146,10 @@ bool preflight_check_config(const struct config *config, struct log *log)
         LOG_EVENT(log, LOG_LEVEL_ERROR, "path_refused", log_text("why", why));
         return false;
     }
-    const char *const options[][2] = {
-        {"listen", config->listen}, {"http", config->http}, {"redis", config->redis}};
+    const char *const options[][2] = {{"listen", config->listen},
+                                      {"http", config->http},
+                                      {"redis", config->redis},
+                                      {"api", config->api}};
     for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) {
         struct address address;
         if (address_parse(slice_text(options[i][1]), &address) == STATUS_OK &&

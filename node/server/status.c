@@ -11,6 +11,7 @@
 #include "fsm/base/digits.h"
 #include "fsm/base/units.h"
 #include "node/dispatch/digest_vote.h"
+#include "node/server/api_port.h"
 #include "node/server/redis_port.h"
 #include "node/server/web.h"
 
@@ -78,6 +79,9 @@ void status_report_hello(const struct status_sources *sources, struct fields *ou
     fields_add_text(out_fields, "version", TENURE_VERSION);
     fields_add_u64(out_fields, "protocol", PROTOCOL_VERSION);
     add_identity(sources, &view, out_fields);
+    struct dispatch_health health;
+    dispatch_health(sources->context->dispatch, &health);
+    fields_add_bool(out_fields, "has_leader", health.leader_id != 0);
 }
 
 void status_report(const struct status_sources *sources, struct fields *out_fields)
@@ -92,6 +96,7 @@ void status_report(const struct status_sources *sources, struct fields *out_fiel
     fields_add_text(out_fields, "name", context->config.name);
     fields_add_text(out_fields, "address", links_address(context->links));
     web_add_status(sources->web, out_fields);
+    api_port_add_status(sources->api_port, out_fields);
     redis_port_add_status(sources->resp, out_fields);
     fields_add_u64(out_fields, "pid", (uint64_t)getpid());
     fields_add_u64(out_fields, "uptime_ms",
@@ -133,6 +138,7 @@ void status_report_metrics(const struct status_sources *sources, struct fields *
     add_raft_metrics(sources, out_fields);
     add_table_metrics(sources, out_fields);
     web_add_metrics(sources->web, out_fields);
+    api_port_add_metrics(sources->api_port, out_fields);
     redis_port_add_metrics(sources->resp, out_fields);
     status_add_member_metrics(sources, out_fields);
     status_add_warning_metrics(sources, out_fields);

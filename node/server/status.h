@@ -7,6 +7,7 @@
 #include "node/cluster/cluster.h"
 
 struct resp;
+struct api_port;
 struct web;
 
 /* The modules from which a status report is built. They are borrowed for the call. */
@@ -14,6 +15,7 @@ struct status_sources {
     struct context *context;
     const struct cluster *cluster;
     struct api *api;
+    const struct api_port *api_port; /* NULL: there is no network port */
     struct service *service;
     const struct web *web;   /* NULL: there is no HTTP port */
     const struct resp *resp; /* NULL: there is no Redis port */

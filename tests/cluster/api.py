@@ -6,6 +6,7 @@ written and the time at which the answer was read.
 """
 import select
 import socket
+import ssl
 import struct
 import time
 
@@ -46,13 +47,20 @@ class Api:
         self.sent_s = {}
         self.unpacker = msgpack.Unpacker(raw=False, strict_map_key=False,
                                          max_buffer_size=64 * 1024 * 1024)
-        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self.socket.settimeout(timeout_s)
         try:
-            self.socket.connect(path)
+            self.socket = self._connect(path)
         except OSError as error:
-            self.socket.close()
             raise ApiError("CONNECTION", f"{path}: {error}") from error
+
+    def _connect(self, path):
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as opened:
+            opened.settimeout(self.timeout_s)
+            opened.connect(path)
+            return opened.dup()
+
+    @staticmethod
+    def _deadline(deadline_ms):
+        return {"deadline_ns": boot_ns() + deadline_ms * 1_000_000}
 
     def __enter__(self):
         return self
@@ -74,7 +82,7 @@ class Api:
         self.next_id += 1
         deadline_ms = parameters.pop("deadline_ms", None)
         if deadline_ms is not None:
-            parameters["deadline_ns"] = boot_ns() + deadline_ms * 1_000_000
+            parameters.update(self._deadline(deadline_ms))
         self.sent_s[number] = time.monotonic()
         try:
             self.socket.sendall(msgpack.packb([0, number, method, parameters]))
@@ -182,3 +190,30 @@ class Api:
             if reply.error:
                 raise reply.error
             answered += 1
+
+
+class RemoteApi(Api):
+    """A connection to a network port. It verifies as strictly as Python 3.13 does by default."""
+
+    def __init__(self, address, token_file, timeout_s=10.0, login=True, ca_file=None,
+                 name="api.tenure.invalid"):
+        self.context = ssl.create_default_context(cafile=ca_file or token_file)
+        self.context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+        self.name = name
+        super().__init__(address, timeout_s)
+        if login:
+            with open(token_file) as file:
+                reply = self.call("hello", **{"!token": file.readline().strip()})
+            if reply.error:
+                self.close()
+                raise reply.error
+            self.hello = reply.result
+
+    def _connect(self, path):
+        opened = socket.create_connection(path, self.timeout_s)
+        opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return self.context.wrap_socket(opened, server_hostname=self.name)
+
+    @staticmethod
+    def _deadline(deadline_ms):
+        return {"timeout_ms": deadline_ms}

@@ -20,7 +20,7 @@ import sys
 import tempfile
 import time
 
-from api import Api, ApiError
+from api import Api, ApiError, RemoteApi
 from proxy import Proxy
 
 READY_DEADLINE_S = 20.0
@@ -132,6 +132,7 @@ class Node(Endpoint):
         self.socket_path = os.path.join(self.folder, "api.sock")
         self.log_path = os.path.join(self.folder, "log")
         self.port = free_port()
+        self.api_port = free_port() if cluster.with_api else None
         self.host = "127.0.0.1"
         self.name = None  # of its host, which then is all that its command says of its address
         self.prefix = []  # what begins its command
@@ -152,12 +153,22 @@ class Node(Endpoint):
         """Where the other nodes are told to find it."""
         return f"{self.host}:{self.proxy.port if self.proxy else self.port}"
 
+    @property
+    def api_address(self):
+        return f"{self.host}:{self.api_port}"
+
+    def remote(self, token_file, **keywords):
+        """A connection to its network port, which has logged in."""
+        return RemoteApi((self.host, self.api_port), token_file, **keywords)
+
     def command(self, join):
         listen = f"{'0.0.0.0' if self.name else self.host}:{self.port}"
         named = f"{self.name}:{self.port}" if self.name else self.address
         advertise = self.advertised or named
         arguments = [*self.prefix, self.cluster.program(self.program), "--data", self.data,
                      "--socket", self.socket_path, "--listen", listen, "--advertise", advertise]
+        if self.api_port:
+            arguments += ["--api", self.api_address]
         if join:
             arguments += ["--join", join]
         return arguments + self.cluster.options + self.options
@@ -230,15 +241,17 @@ class Cluster:
 
     With a network of hosts.py each node has a host of its own, node 1 the host 0. Nodes prove to
     each other who they are, as everywhere; `tls=False` is for tests that speak with them as one.
+    With `with_api` each has a network port: see `url`.
     """
 
     def __init__(self, count=3, options=(), with_proxies=False, ready=True, network=None,
-                 program="tenured", tls=True):
+                 program="tenured", tls=True, with_api=False):
         self.build = os.environ["TENURE_BUILD"]
         self.tls = tls
         self.options = [*options, *([] if tls else
                                     ["--insecure-network"] if network else ["--no-tls"])]
         self.with_proxies = with_proxies
+        self.with_api = with_api
         self.network = network
         self.tenured = program
         self.wants_ready = ready
@@ -291,6 +304,24 @@ class Cluster:
         except ValueError as error:
             raise TestFailure(f"tenure {' '.join(arguments)[:200]}: exit {code}, no JSON: "
                               f"{out[:300]!r} {err[:300]!r}") from error
+
+    def token_file(self, principal="tests", role="manage", namespace="*"):
+        """Gives the principal that role and a new token. Returns the path of the token's file."""
+        with self.leader().api() as api:
+            def granted():  # INCOMPATIBLE until every member has reported its format
+                return not api.call("access_change", action="grant", principal=principal,
+                                    ns=namespace, value=role).error
+            wait_until(granted, f"a rule for {principal}")
+            fields = api.result("access_token", principal=principal)["fields"]
+        descriptor, path = tempfile.mkstemp(".token", f"{principal}-", self.folder)
+        with open(descriptor, "w") as file:
+            file.write(fields["token_file"])
+        return path
+
+    def url(self, nodes=None, token_file=None):
+        """The URL of these nodes' network ports, by default of all and with a new token."""
+        addresses = ",".join(node.api_address for node in nodes or self.nodes)
+        return f"tenure://{addresses}?token_file={token_file or self.token_file()}"
 
     def found(self, *arguments):
         """Starts the first node and makes it a cluster of its own."""

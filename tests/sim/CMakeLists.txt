@@ -13,6 +13,7 @@ set(node ${PROJECT_SOURCE_DIR}/node)
 add_library(sim-glue OBJECT sim_glue.c sim_inquiry.c sim_machine.c sim_seams.c sim_trust.c
     ${node}/net/gossip/gossip.c ${node}/cluster/base/address_book.c ${node}/cluster/base/context.c
     ${node}/cluster/base/discovery.c ${node}/cluster/base/roster.c ${node}/cluster/trust/keyring.c
+    ${node}/cluster/trust/port_identity.c
     ${node}/cluster/trust/rotation.c ${node}/cluster/trust/trust_sync.c ${node}/cluster/admission.c
     ${node}/cluster/bootstrap.c ${node}/cluster/cluster.c ${node}/cluster/generation.c
     ${node}/cluster/formation/formation.c ${node}/cluster/formation/bootstrap_store.c

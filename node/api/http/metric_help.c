@@ -78,6 +78,10 @@ static const struct help_row rows[] = {
     {"http_requests_denied_total", "HTTP requests refused for their password or host name."},
     {"http_streams", "Open event streams of the dashboard."},
 
+    {"network_connections", "Open connections of the network port."},
+    {"network_connections_accepted_total", "Connections of the network port that were accepted."},
+    {"network_connections_refused_total", "Connections that the network port had no room for."},
+    {"network_connections_dropped_total", "Network connections closed for bad TLS or as too slow."},
     {"redis_connections", "Open connections of the Redis port."},
     {"redis_connections_accepted_total", "Connections of the Redis port that were accepted."},
     {"redis_connections_refused_total", "Connections that the Redis port had no room for."},

@@ -10,6 +10,7 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/cluster/trust/majority_clock.h"
+#include "node/cluster/trust/port_identity.h"
 #include "node/net/peer_frame.h"
 #include "node/net/tls/session.h"
 #include "node/os/wall_clock.h"
@@ -27,6 +28,7 @@ struct keyring {
     struct discovery *discovery;
     struct peer_table *peers; /* borrowed from the address book */
     struct credentials credentials;
+    struct root_leaf port_certificate;
     struct atomic_file *file;
     bool write_failed;
     bool missed_rotation;
@@ -71,6 +73,7 @@ struct keyring *keyring_create(struct context *context, struct address_book *boo
 void keyring_destroy(struct keyring *keyring)
 {
     credentials_deinit(&keyring->credentials);
+    port_identity_clear(&keyring->port_certificate);
     free(keyring);
 }
 
@@ -146,6 +149,18 @@ enum status keyring_bootstrap(struct keyring *keyring, struct slice ca_cert, str
     }
     *out_detail = "the node's credentials can't be written";
     return keyring_save_now(keyring) ? STATUS_OK : STATUS_IO;
+}
+
+enum status keyring_write_root(const struct keyring *keyring, struct buf *out_root,
+                               const char **out_detail)
+{
+    return port_identity_write_root(keyring->context, &keyring->credentials, out_root, out_detail);
+}
+
+const struct root_leaf *keyring_port_certificate(struct keyring *keyring)
+{
+    struct root_leaf *leaf = &keyring->port_certificate;
+    return port_identity_update(keyring->context, &keyring->credentials, leaf) ? leaf : NULL;
 }
 
 void keyring_use(struct keyring *keyring)

@@ -6,6 +6,7 @@
 #include "node/cluster/base/discovery.h"
 #include "node/cluster/trust/credentials.h"
 #include "node/net/peer_frame.h"
+#include "node/net/tls/root.h"
 
 struct keyring;
 
@@ -44,6 +45,17 @@ bool keyring_lacks_certificate(const struct keyring *keyring);
 NODISCARD enum status keyring_bootstrap(struct keyring *keyring, struct slice ca_cert,
                                         struct slice ca_key, uint8_t random[40],
                                         const char **out_detail);
+
+/* Appends, in PEM, the root by which clients recognise the cluster (root.h), for a new token's
+ * file. Returns NO_TLS if the cluster runs in plaintext and so has no root. Returns HINDERED on a
+ * spare and during a CA rotation. *out_detail is then a static string with the reason. */
+NODISCARD enum status keyring_write_root(const struct keyring *keyring, struct buf *out_root,
+                                         const char **out_detail);
+
+/* Returns this node's certificate from that root, valid until the next call. Returns NULL on a
+ * spare, in a plaintext cluster, and before the node is in a cluster. It is cheap enough to call
+ * for each new connection. */
+const struct root_leaf *keyring_port_certificate(struct keyring *keyring);
 
 /* Makes the TLS connections to peers, and gossip, use the current certificates and keys. */
 void keyring_use(struct keyring *keyring);

@@ -237,7 +237,7 @@ static void set_serial(X509 *certificate)
     BN_free(number);
 }
 
-static void add_extension(X509 *certificate, X509 *signer, int kind, const char *value)
+void certificate_extend(X509 *certificate, X509 *signer, int kind, const char *value)
 {
     X509V3_CTX context;
     X509V3_set_ctx_nodb(&context);
@@ -247,9 +247,8 @@ static void add_extension(X509 *certificate, X509 *signer, int kind, const char 
     X509_EXTENSION_free(extension);
 }
 
-/* Creates a certificate with every field set except the extensions and the signature. */
-static X509 *new_certificate(EVP_PKEY *public_key, const char *title, const X509_NAME *signer,
-                             uint64_t from_s, uint64_t until_s)
+X509 *certificate_draft(EVP_PKEY *public_key, const char *title, const X509_NAME *signer,
+                        uint64_t from_s, uint64_t until_s)
 {
     X509 *certificate = X509_new();
     CHECK(certificate != NULL && X509_set_version(certificate, X509_VERSION_3) == 1 &&
@@ -276,9 +275,7 @@ static void add_name(X509 *certificate, const char *text)
     GENERAL_NAMES_free(names);
 }
 
-/* Signs the certificate, appends it in PEM and frees it. Returns STATUS_MALFORMED if the key cannot
- * sign. */
-static enum status finish_certificate(X509 *certificate, EVP_PKEY *key, struct buf *out)
+enum status certificate_finish(X509 *certificate, EVP_PKEY *key, struct buf *out)
 {
     const EVP_MD *digest = NULL;
     bool good = choose_digest(key, &digest) && X509_sign(certificate, key, digest) > 0;
@@ -313,12 +310,13 @@ enum status certificate_create_ca(struct slice key, const uint8_t cluster_id[CLU
     char name[NAME_LEN + 1];
     write_name(cluster_id, 0, name);
     (void)snprintf(title, sizeof title, CA_TITLE "%.32s", name + 9);
-    X509 *certificate = new_certificate(pair, title, NULL, now_s - CERTIFICATE_SKEW_S,
-                                        now_s + CERTIFICATE_CA_LIFETIME_S);
-    add_extension(certificate, certificate, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
-    add_extension(certificate, certificate, NID_key_usage, "critical,keyCertSign,cRLSign");
-    add_extension(certificate, certificate, NID_subject_key_identifier, "hash");
-    enum status status = finish_certificate(certificate, pair, out_certificate);
+    X509 *certificate = certificate_draft(pair, title, NULL, now_s - CERTIFICATE_SKEW_S,
+                                          now_s + CERTIFICATE_CA_LIFETIME_S);
+    certificate_extend(certificate, certificate, NID_basic_constraints,
+                       "critical,CA:TRUE,pathlen:0");
+    certificate_extend(certificate, certificate, NID_key_usage, "critical,keyCertSign,cRLSign");
+    certificate_extend(certificate, certificate, NID_subject_key_identifier, "hash");
+    enum status status = certificate_finish(certificate, pair, out_certificate);
     EVP_PKEY_free(pair);
     return status;
 }
@@ -430,17 +428,17 @@ enum status certificate_sign(const struct certificate_signer *signer, struct sli
         const char *title =
             node_id_is_ephemeral(subject->node_id) ? "Tenure ephemeral node" : "Tenure node";
         uint64_t from_s = sub_or_zero_u64(signer->now_s, CERTIFICATE_SKEW_S);
-        X509 *certificate = new_certificate(
+        X509 *certificate = certificate_draft(
             public_key, title, X509_get_subject_name(ca), max_u64(from_s, about.from_s),
             min_u64(signer->now_s + CERTIFICATE_LIFETIME_S, about.until_s));
         add_name(certificate, name);
-        add_extension(certificate, ca, NID_basic_constraints, "critical,CA:FALSE");
-        add_extension(certificate, ca, NID_key_usage, "critical,digitalSignature");
-        add_extension(certificate, ca, NID_ext_key_usage, "serverAuth,clientAuth");
+        certificate_extend(certificate, ca, NID_basic_constraints, "critical,CA:FALSE");
+        certificate_extend(certificate, ca, NID_key_usage, "critical,digitalSignature");
+        certificate_extend(certificate, ca, NID_ext_key_usage, "serverAuth,clientAuth");
         if (X509_get0_subject_key_id(ca) != NULL) { /* else there is nothing to name it by */
-            add_extension(certificate, ca, NID_authority_key_identifier, "keyid");
+            certificate_extend(certificate, ca, NID_authority_key_identifier, "keyid");
         }
-        if (finish_certificate(certificate, key, out_certificate) != STATUS_OK) {
+        if (certificate_finish(certificate, key, out_certificate) != STATUS_OK) {
             status = STATUS_CORRUPT;
             certificate_say(out_why, "signing with the CA key failed");
         }

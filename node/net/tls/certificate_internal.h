@@ -15,6 +15,18 @@ EVP_PKEY *certificate_take_key(struct slice *text);
  * is none. The caller frees the result. */
 X509 *certificate_take(struct slice *text);
 
+/* Creates a certificate with every field set except the extensions and the signature. `signer` is
+ * the issuer's name, or NULL for a self-signed certificate. */
+X509 *certificate_draft(EVP_PKEY *public_key, const char *title, const X509_NAME *signer,
+                        uint64_t from_s, uint64_t until_s);
+
+/* Adds the extension with the NID `kind`, whose value is in the syntax of x509v3_config(5). */
+void certificate_extend(X509 *certificate, X509 *signer, int kind, const char *value);
+
+/* Signs the certificate, appends it in PEM and frees it. Returns STATUS_MALFORMED if the key cannot
+ * sign. */
+enum status certificate_finish(X509 *certificate, EVP_PKEY *key, struct buf *out);
+
 void certificate_say(struct certificate_why *out_why, const char *text);
 
 /* Fills *out_about with a parsed certificate's identity and dates. Returns false if the certificate

@@ -15,6 +15,8 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
+#include "node/net/tls/certificate_internal.h"
+#include "node/net/tls/root.h"
 
 /* Data passes through OpenSSL in pieces of this many bytes, because a memory BIO never shrinks. */
 #define PIECE_LEN 4096u
@@ -24,13 +26,23 @@ struct server_tls {
     const char *certificate_path;
     const char *key_path;
     uint64_t stamp; /* a hash of both files' metadata when they were last read */
+
+    /* The source of the certificate from the cluster's root, or NULL; see server_tls_use_root(). */
+    const struct root_leaf *(*get_leaf)(void *ctx);
+
+    void *leaf_ctx;
+    SSL_CTX *leaf_context; /* holds that certificate; NULL until a client has needed it */
+    uint64_t leaf_version;
 };
 
 struct server_tls_session {
     SSL *ssl;
 };
 
-static SSL_CTX *load_context(const struct server_tls *tls, char *out_why);
+static SSL_CTX *load_context(struct server_tls *tls, char *out_why);
+static SSL_CTX *create_context(void);
+static int on_server_name(SSL *ssl, int *out_alert, void *ctx);
+static SSL_CTX *context_of_leaf(struct server_tls *tls);
 static bool is_readable(const char *path, char *out_why);
 static bool refuse_file(const char *path, const char *why, char *out_why);
 static int on_passphrase(char *out, int len, int writes, void *ctx);
@@ -57,8 +69,16 @@ void server_tls_destroy(struct server_tls *tls)
 {
     if (tls != NULL) {
         SSL_CTX_free(tls->context);
+        SSL_CTX_free(tls->leaf_context);
         free(tls);
     }
+}
+
+void server_tls_use_root(struct server_tls *tls, const struct root_leaf *(*get)(void *ctx),
+                         void *ctx)
+{
+    tls->get_leaf = get;
+    tls->leaf_ctx = ctx;
 }
 
 enum server_tls_renewal server_tls_renew(struct server_tls *tls, char out_why[SERVER_TLS_WHY_LEN])
@@ -141,21 +161,18 @@ bool server_tls_send(struct server_tls_session *session, struct slice plain, boo
     return fine;
 }
 
-static SSL_CTX *load_context(const struct server_tls *tls, char *out_why)
+static SSL_CTX *load_context(struct server_tls *tls, char *out_why)
 {
     const char *chain = tls->certificate_path;
     const char *key = tls->key_path;
-    SSL_CTX *context = SSL_CTX_new(TLS_server_method());
+    SSL_CTX *context = create_context();
     bool fine = context != NULL || refuse_file(chain, "OpenSSL can't set up TLS", out_why);
     if (fine) {
-        SSL_CTX_set_default_passwd_cb(context, on_passphrase);
-        (void)SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET);
-        (void)SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
-        (void)SSL_CTX_set_num_tickets(context, 0);
-        (void)SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
-        if (SSL_CTX_get_min_proto_version(context) < TLS1_2_VERSION) {
-            CHECK(SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1);
-        }
+        (void)SSL_CTX_set_tlsext_servername_callback(context, on_server_name);
+        (void)SSL_CTX_set_tlsext_servername_arg(context, tls);
+    }
+    if (chain[0] == '\0' && key[0] == '\0') {
+        return context;
     }
     fine = fine && is_readable(chain, out_why) && is_readable(key, out_why);
     if (fine && SSL_CTX_use_certificate_chain_file(context, chain) != 1) {
@@ -175,6 +192,66 @@ static SSL_CTX *load_context(const struct server_tls *tls, char *out_why)
         return NULL;
     }
     return context;
+}
+
+/* Returns a context without a certificate, or NULL if OpenSSL's configuration allows none. */
+static SSL_CTX *create_context(void)
+{
+    SSL_CTX *context = SSL_CTX_new(TLS_server_method());
+    if (context == NULL) {
+        return NULL;
+    }
+    SSL_CTX_set_default_passwd_cb(context, on_passphrase);
+    (void)SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET);
+    (void)SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+    (void)SSL_CTX_set_num_tickets(context, 0);
+    (void)SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
+    if (SSL_CTX_get_min_proto_version(context) < TLS1_2_VERSION) {
+        CHECK(SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1);
+    }
+    return context;
+}
+
+/* Chooses the certificate. OpenSSL calls this in every handshake, also without a server name. */
+static int on_server_name(SSL *ssl, int *out_alert, void *ctx)
+{
+    struct server_tls *tls = ctx;
+    const char *name = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
+    bool has_own = tls->certificate_path[0] != '\0';
+    bool wants_root = !has_own || (name != NULL && strcmp(name, ROOT_SERVER_NAME) == 0);
+    SSL_CTX *context = wants_root ? context_of_leaf(tls) : NULL;
+    if ((context != NULL && SSL_set_SSL_CTX(ssl, context) != NULL) || has_own) {
+        return SSL_TLSEXT_ERR_NOACK;
+    }
+    *out_alert = SSL_AD_UNRECOGNIZED_NAME;
+    return SSL_TLSEXT_ERR_ALERT_FATAL;
+}
+
+/* Returns the context with the node's current certificate from the root, or NULL if it has none. */
+static SSL_CTX *context_of_leaf(struct server_tls *tls)
+{
+    const struct root_leaf *leaf = tls->get_leaf != NULL ? tls->get_leaf(tls->leaf_ctx) : NULL;
+    if (leaf == NULL) {
+        return NULL;
+    }
+    if (leaf->version != tls->leaf_version) {
+        struct slice certificate_text = buf_slice(&leaf->certificate);
+        struct slice key_text = buf_slice(&leaf->key);
+        X509 *certificate = certificate_take(&certificate_text);
+        EVP_PKEY *key = certificate_take_key(&key_text);
+        SSL_CTX_free(tls->leaf_context);
+        tls->leaf_context = create_context();
+        tls->leaf_version = leaf->version;
+        if (tls->leaf_context != NULL &&
+            SSL_CTX_use_cert_and_key(tls->leaf_context, certificate, key, NULL, 1) != 1) {
+            SSL_CTX_free(tls->leaf_context); /* the host's security level is above P-256 */
+            tls->leaf_context = NULL;
+        }
+        X509_free(certificate);
+        EVP_PKEY_free(key);
+        ERR_clear_error();
+    }
+    return tls->leaf_context;
 }
 
 /* Returns true if `path` is a readable regular file. Reading a pipe would block the loop. */

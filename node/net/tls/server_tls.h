@@ -1,6 +1,6 @@
-/* TLS 1.2 and 1.3 for a client port, with a certificate that the operator provides. The caller does
- * the socket I/O. Clients present no certificate. Links between nodes have their own rules
- * (session.h). */
+/* TLS 1.2 and 1.3 for a client port, with a certificate that the operator provides, or one from
+ * the cluster's root (root.h), or both. The caller does the socket I/O. Clients present no
+ * certificate. Links between nodes have their own rules (session.h). */
 #ifndef NODE_NET_TLS_SERVER_TLS_H_
 #define NODE_NET_TLS_SERVER_TLS_H_
 
@@ -8,14 +8,22 @@
 
 #define SERVER_TLS_WHY_LEN 320u
 
+struct root_leaf;
 struct server_tls;
 struct server_tls_session;
 
 /* Loads a certificate chain and its key from PEM files, with blocking reads. The paths are
- * borrowed. On failure returns NULL, with the reason in `out_why`. */
+ * borrowed. If both are empty, the operator provides no certificate. On failure returns NULL, with
+ * the reason in `out_why`. */
 struct server_tls *server_tls_create(const char *certificate_path, const char *key_path,
                                      char out_why[SERVER_TLS_WHY_LEN]);
 void server_tls_destroy(struct server_tls *tls);
+
+/* Makes each handshake ask `get` for the node's certificate from the cluster's root, if the client
+ * asks for ROOT_SERVER_NAME or the operator provides no certificate. `get` may return NULL. A
+ * handshake for which there is no certificate at all ends with the alert unrecognized_name. */
+void server_tls_use_root(struct server_tls *tls, const struct root_leaf *(*get)(void *ctx),
+                         void *ctx);
 
 enum server_tls_renewal {
     SERVER_TLS_RENEWAL_NONE,   /* the files have not changed */
