@@ -19,6 +19,7 @@ from tenure._internal.rpc.process import new_owner, now_ns
 from tenure.client import Client
 from tenure.derived import DerivedId, derive_id
 from tenure.duration import Duration
+from tenure.election import Election, Observer
 from tenure.errors import (
     DeniedError,
     IncompatibleError,
@@ -37,10 +38,13 @@ from tenure.keeper import Keeper
 from tenure.lock import Lock, LockLease
 from tenure.reservation import Reservation
 from tenure.results import (
+    WHOLE_KEY,
+    Blocked,
     Change,
     ChangeKind,
     Count,
     Departure,
+    Description,
     Fields,
     Holder,
     Item,
@@ -51,11 +55,15 @@ from tenure.results import (
     Outcome,
     Outcomes,
     Page,
+    Permit,
+    PermitHolder,
     Position,
+    QueueCount,
     Reason,
     RenewAll,
     State,
     Value,
+    Waiter,
 )
 from tenure.teardown import Teardown
 from tenure.watch import Watch
@@ -63,6 +71,7 @@ from tenure.watch import Watch
 __version__ = "0.3.0"
 
 __all__ = [
+    "Blocked",
     "Change",
     "ChangeKind",
     "Client",
@@ -70,7 +79,9 @@ __all__ = [
     "DeniedError",
     "Departure",
     "DerivedId",
+    "Description",
     "Duration",
+    "Election",
     "Event",
     "EventKind",
     "Fields",
@@ -89,10 +100,14 @@ __all__ = [
     "LockNotHeldError",
     "LockTimeoutError",
     "NamespaceCount",
+    "Observer",
     "Outcome",
     "Outcomes",
     "Page",
+    "Permit",
+    "PermitHolder",
     "Position",
+    "QueueCount",
     "Reason",
     "RenewAll",
     "Reservation",
@@ -103,6 +118,8 @@ __all__ = [
     "UnknownError",
     "Value",
     "Verdict",
+    "WHOLE_KEY",
+    "Waiter",
     "Watch",
     "WrongTypeError",
     "__version__",

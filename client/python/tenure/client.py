@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Callable
+from typing import TYPE_CHECKING, Any, Callable, Collection
 
 from tenure._internal.keeper.full_client import FullClient
 from tenure._internal.keeper.shutdown import Stop
@@ -13,8 +13,10 @@ from tenure._internal.rpc.blocking import blocking, blocking_iterator
 from tenure._internal.rpc.client import SOCKET_DEFAULT, BaseClient, Keys
 from tenure._internal.rpc.lock_owners import LockOwners
 from tenure._internal.rpc.process import GeneratedOwner
+from tenure._internal.rpc.queue_verbs import QueueClient
 from tenure._internal.rpc.threads import THREADS, run
 from tenure.duration import Duration
+from tenure.election import Election
 from tenure.lock import Lock, LockLease
 from tenure.teardown import Teardown
 from tenure.watch import Watch
@@ -107,18 +109,54 @@ class Client:
 
     def lock(
         self,
-        key: str,
+        key: str | Collection[str],
         *,
         ttl_ms: Duration,
         wait_ms: Duration | None = None,
+        fair: bool = False,
+        shared: bool = False,
         meta: bytes | None = None,
         namespace: str | None = None,
         on_lost: Callable[[LockLease], object] | None = None,
     ) -> Lock:
         lock = self._core.lock(
-            key, ttl_ms=ttl_ms, wait_ms=wait_ms, meta=meta, namespace=namespace, on_lost=on_lost
+            key,
+            ttl_ms=ttl_ms,
+            wait_ms=wait_ms,
+            fair=fair,
+            shared=shared,
+            meta=meta,
+            namespace=namespace,
+            on_lost=on_lost,
         )
         return Lock(lock)
+
+    def semaphore(
+        self,
+        key: str,
+        *,
+        limit: int,
+        ttl_ms: Duration,
+        weight: int = 1,
+        wait_ms: Duration | None = None,
+        meta: bytes | None = None,
+        namespace: str | None = None,
+        on_lost: Callable[[LockLease], object] | None = None,
+    ) -> Lock:
+        lock = self._core.semaphore(
+            key,
+            limit=limit,
+            ttl_ms=ttl_ms,
+            weight=weight,
+            wait_ms=wait_ms,
+            meta=meta,
+            namespace=namespace,
+            on_lost=on_lost,
+        )
+        return Lock(lock)
+
+    def election(self, key: str, *, namespace: str | None = None) -> Election:
+        return Election(self._core.election(key, namespace=namespace))
 
     def teardown(
         self,
@@ -162,6 +200,8 @@ class Client:
         return run(self._core.shutdown(core, stop=stop, deadline_ms=deadline_ms))
 
     lock.__doc__ = FullClient.lock.__doc__
+    semaphore.__doc__ = FullClient.semaphore.__doc__
+    election.__doc__ = FullClient.election.__doc__
     teardown.__doc__ = FullClient.teardown.__doc__
     watch.__doc__ = BaseClient.watch.__doc__
     shutdown.__doc__ = FullClient.shutdown.__doc__
@@ -170,6 +210,8 @@ class Client:
     close = blocking(BaseClient.close)
     take = blocking(BaseClient.take)
     claim = blocking(BaseClient.claim)
+    acquire = blocking(QueueClient.acquire)
+    withdraw = blocking(QueueClient.withdraw)
     renew = blocking(BaseClient.renew)
     heartbeat = blocking(BaseClient.heartbeat)
     release = blocking(BaseClient.release)
@@ -180,6 +222,8 @@ class Client:
     release_all = blocking(BaseClient.release_all)
     owner = blocking(BaseClient.owner)
     owners = blocking(BaseClient.owners)
+    describe = blocking(QueueClient.describe)
+    queues = blocking(QueueClient.queues)
     list = blocking(BaseClient.list)
     count = blocking(BaseClient.count)
     namespaces = blocking(BaseClient.namespaces)

@@ -91,6 +91,7 @@ class Keeper:
     close = blocking(core.Keeper.close)
     take = blocking(core.Keeper.take)
     claim = blocking(core.Keeper.claim)
+    acquire = blocking(core.Keeper.acquire)
     claim_many = blocking(core.Keeper.claim_many)
     release = blocking(core.Keeper.release)
     drop = blocking(core.Keeper.drop)

@@ -34,7 +34,7 @@ class LockLease:
 
     @property
     def key(self) -> str:
-        """What is locked."""
+        """What is locked; of several keys, the first."""
         return self._core.key
 
     @property
@@ -55,8 +55,8 @@ class LockLease:
 
 
 class Lock:
-    """What ``Client.lock`` returns. It may be used again, and by many threads at once; like
-    ``threading.Lock`` it is not reentrant."""
+    """What ``Client.lock`` and ``Client.semaphore`` return. It may be used again, and by many
+    threads at once; like ``threading.Lock`` it is not reentrant."""
 
     def __init__(self, lock: core.Lock) -> None:
         """For the client."""

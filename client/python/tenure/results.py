@@ -7,10 +7,13 @@ ending in ``_ns`` are instants of CLOCK_BOOTTIME on this host (``tenure.now_ns()
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from typing import Union
 
 Value = Union[int, str, bool]
+
+WHOLE_KEY = 2**48
+"""In ``used`` and ``limit``: a lease on the key itself, an exclusive permit, or no limit."""
 
 
 class Kind(str, enum.Enum):
@@ -28,6 +31,8 @@ class Kind(str, enum.Enum):
     NOT_OWNER = "NOT_OWNER"
     STALE = "STALE"
     MISMATCH = "MISMATCH"
+    FULL = "FULL"
+    """A permit does not fit, or older waiters come first: see ``Outcome.blocked``."""
     UNAVAILABLE = "UNAVAILABLE"
     """In place of an outcome, for one key of many: a limit, which ``Outcome.limit`` names."""
     UNKNOWN = "UNKNOWN"
@@ -79,8 +84,39 @@ class Holder:
 
 
 @dataclass(frozen=True)
+class Permit:
+    """A share of another key, which is granted with a lease and ends with it.
+
+    Attributes:
+        key: what is counted, in the lease's namespace. Nobody creates or deletes it.
+        limit: the permit fits if the weights on the key, with its own, are at most this.
+            None: it is counted, and only a lease or an exclusive permit on the key refuses it.
+        weight: how much of the limit it uses.
+        exclusive: it admits no other permit. It then has neither limit nor weight.
+    """
+
+    key: str
+    _: KW_ONLY
+    limit: int | None = None
+    weight: int = 1
+    exclusive: bool = False
+
+
+@dataclass(frozen=True)
+class Blocked:
+    """The first key without room: the sum of its permits' weights, the limit that applied, and how
+    many older tickets wait there. ``used`` and ``limit`` may be ``WHOLE_KEY``."""
+
+    key: str
+    used: int
+    limit: int
+    waiting: int
+
+
+@dataclass(frozen=True)
 class Outcome:
-    """What became of one key of ``take``, ``claim``, ``renew``, ``heartbeat`` or ``release``.
+    """What became of one key of ``take``, ``claim``, ``acquire``, ``renew``, ``heartbeat`` or
+    ``release``.
 
     Its truth value is ``ok``.
 
@@ -96,9 +132,10 @@ class Outcome:
         held_before: GRANTED: this owner had the lease already.
         holder: of a refusal, or of a takeover from whom; None where there is nobody to name.
         grace_ms_left: GRACE: ask again after that.
-        limit: UNAVAILABLE: ``leases`` or ``leases_per_namespace``.
+        limit: UNAVAILABLE: which limit of the cluster was reached, such as ``leases``.
         position: what all of it is true of.
         waited_ms: of a call with ``wait_ms``: after how long this outcome was asked for.
+        blocked: FULL: which key had no room.
     """
 
     key: str
@@ -112,6 +149,7 @@ class Outcome:
     grace_ms_left: int | None = None
     limit: str | None = None
     waited_ms: int = 0
+    blocked: Blocked | None = None
 
     @property
     def ok(self) -> bool:
@@ -193,7 +231,7 @@ class Page:
 
 @dataclass(frozen=True)
 class Count:
-    """Answer to ``count``, ``release_all`` and ``purge``."""
+    """Answer to ``count``, ``release_all``, ``withdraw`` and ``purge``."""
 
     count: int
     stale: bool
@@ -207,6 +245,65 @@ class NamespaceCount:
     namespace: str
     leases_own: int
     leases_del: int
+
+
+@dataclass(frozen=True)
+class PermitHolder:
+    """A lease that has a permit on the described key. ``key`` is the lease's own."""
+
+    key: str
+    owner: str
+    token: int
+    weight: int
+    exclusive: bool
+    since_ms: int
+    ms_left: int
+
+
+@dataclass(frozen=True)
+class Waiter:
+    """A ticket in the queue of the described key. ``key`` is that of the lease that it asks for."""
+
+    key: str
+    owner: str
+    ticket: int
+    weight: int
+    exclusive: bool
+    limit: int | None
+    since_ms: int
+    ms_left: int
+
+
+@dataclass(frozen=True)
+class Description:
+    """Answer to ``describe``.
+
+    Attributes:
+        lease: on the key itself, or None.
+        permits: those that this lease carries. Their limits are not stored.
+        used: the sum of the weights of the permits on the key; may be ``WHOLE_KEY``.
+        waiting: the number of tickets in its queue.
+        holders, waiters: those permits and tickets, oldest first.
+    """
+
+    lease: Lease | None
+    permits: tuple[Permit, ...]
+    used: int
+    waiting: int
+    holders: tuple[PermitHolder, ...]
+    waiters: tuple[Waiter, ...]
+    stale: bool
+    position: Position
+
+
+@dataclass(frozen=True)
+class QueueCount:
+    """One row of ``queues``: a key's ``used``, and how many permits and tickets it has."""
+
+    key: str
+    used: int
+    holders: int
+    waiting: int
 
 
 class ChangeKind(str, enum.Enum):

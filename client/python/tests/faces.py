@@ -20,7 +20,7 @@ MODULES = {
     "test_client_construction", "test_client_deadline", "test_client_replies", "test_client_retry",
     "test_client_verbs", "test_client_waiting", "test_keeper", "test_keeper_release", "test_lock",
     "test_reserve", "test_shutdown", "test_teardown", "test_teardown_exclusion", "test_watch",
-    "test_client_snapshot",
+    "test_client_snapshot", "test_queue_verbs", "test_fair_lock", "test_election",
 }
 
 # Tests with these in their names are about signals, forks and threads. test_aio.py has what
@@ -89,7 +89,7 @@ def face(request):
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("tenure._internal.rpc.blocking.run", run)
-        for module in ("client", "keeper", "lock", "reservation", "teardown", "watch"):
+        for module in ("client", "election", "keeper", "lock", "reservation", "teardown", "watch"):
             patch.setattr(f"tenure.{module}.run", run)
         patch.setattr("tenure.client._Core", _Client)
         patch.setattr("tenure.keeper.core", types.SimpleNamespace(

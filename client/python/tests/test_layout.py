@@ -23,8 +23,9 @@ LAYERS = [
     ("tenure._internal.keeper",),
     ("tenure._internal",),
 ]
-TOP = {"__init__", "client", "deerflow", "derived", "duration", "errors", "events", "keeper",
-       "lock", "reservation", "results", "teardown", "watch", "_deerflow_shape", "_deerflow_store"}
+TOP = {"__init__", "client", "deerflow", "derived", "duration", "election", "errors", "events",
+       "keeper", "lock", "reservation", "results", "teardown", "watch",
+       "_deerflow_shape", "_deerflow_store"}
 MODULES = {
     ".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts).removesuffix(".__init__"): path
     for path in PACKAGE.rglob("*.py")

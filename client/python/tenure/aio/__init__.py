@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import sys
 
+from tenure._internal.keeper.election import Election, Observer
 from tenure._internal.keeper.full_client import FullClient
 from tenure._internal.keeper.keeper import Keeper
 from tenure._internal.keeper.lock import Lock, LockLease
@@ -18,7 +19,17 @@ from tenure._internal.keeper.teardown import Teardown
 from tenure._internal.rpc import tasks as _tasks
 from tenure._internal.rpc.watch import Watch
 
-__all__ = ["Client", "Keeper", "Lock", "LockLease", "Reservation", "Teardown", "Watch"]
+__all__ = [
+    "Client",
+    "Election",
+    "Keeper",
+    "Lock",
+    "LockLease",
+    "Observer",
+    "Reservation",
+    "Teardown",
+    "Watch",
+]
 
 sys.modules["tenure.aio.tasks"] = _tasks  # A pickle of version 0.2.0 names that module.
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from tenure._internal.keeper.engine import Engine
 from tenure._internal.lease.holding import NOWHERE, Answer, sent_ns_of
 from tenure._internal.lease.keeping import Kept
+from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.process import now_ns
 from tenure.results import Holder, Item, Kind, Outcome, Outcomes, State
 
@@ -18,13 +19,12 @@ class Acquiring:
     answered as the node would, once the marker of their teardown stands: TEARDOWN, held by
     ourselves."""
 
-    def __init__(
-        self, engine: Engine, namespace: str, items: tuple[Item, ...], ttl_ms: int
-    ) -> None:
+    def __init__(self, engine: Engine, request: Request) -> None:
         self._engine = engine
-        self._namespace = namespace
-        self._items = items
-        self._ttl_ms = ttl_ms
+        self._namespace = request.namespace or ""
+        self._items = request.items
+        self._ttl_ms = request.ttl_ms or 0
+        self._permits = request.permits
         self._parts: list[tuple[Item, Kept, int, int]] = []  # with number and time of the write
         self._answered: list[tuple[Kept, int]] = []  # with the number of the write
         self._reserved: list[bool] = []
@@ -56,7 +56,7 @@ class Acquiring:
             self._answered.append((kept, number))
             sent_ns = sent_ns_of(outcome, self._ttl_ms, sent_ns)
             answer = Answer(number, sent_ns, self._ttl_ms, self._engine.owner, outcome)
-            self._engine.keeping.acquired(kept, answer, item, now_ns())
+            self._engine.keeping.acquired(kept, answer, item, now_ns(), self._permits)
 
     def fail(self, is_unknown: bool) -> None:
         """The caller gets no outcomes, whether they are in the table already or not."""

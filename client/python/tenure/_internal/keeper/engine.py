@@ -211,7 +211,7 @@ class Engine:
         request = Request("release", batch.namespace, self.owner, tuple(batch.items))
         if not batch.is_late:
             request.method, request.ttl_ms = "renew", batch.ttl_ms
-            request.reestablish = batch.reestablish
+            request.reestablish, request.permits = batch.reestablish, batch.permits
         length_ms = max(min(batch.ttl_ms // _CALLS_TTL, _CALL_MS_MAX), rules.DEADLINE_MS_MIN)
         return Job(request, now_ns() + length_ms * NS_PER_MS)
 

@@ -1,9 +1,12 @@
-"""The methods of both clients that start or end a worker: locks, teardowns and shutdown."""
+"""The methods of both clients that start or end a worker: locks, elections, teardowns and
+shutdown."""
 
 from __future__ import annotations
 
-from typing import Any, Callable
+from typing import Any, Callable, Collection
 
+from tenure._internal.keeper.election import Election
+from tenure._internal.keeper.fair_lock import FairLock, lock_permits
 from tenure._internal.keeper.keeper import Keeper
 from tenure._internal.keeper.lock import Lock
 from tenure._internal.keeper.shutdown import Stop
@@ -11,22 +14,24 @@ from tenure._internal.keeper.starting import Starting
 from tenure._internal.keeper.teardown import Teardown
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
-from tenure._internal.rpc.client import BaseClient
 from tenure._internal.rpc.process import now_ns
+from tenure._internal.rpc.queue_verbs import QueueClient
 from tenure._internal.rpc.session import NS_PER_MS
 from tenure.duration import Duration, to_ms
-from tenure.results import Item
+from tenure.results import Item, Permit
 
 
-class FullClient(BaseClient):
+class FullClient(QueueClient):
     """See ``tenure.Client``. A subclass chooses the runtime."""
 
     def lock(
         self,
-        key: str,
+        key: str | Collection[str],
         *,
         ttl_ms: Duration,
         wait_ms: Duration | None = None,
+        fair: bool = False,
+        shared: bool = False,
         meta: bytes | None = None,
         namespace: str | None = None,
         on_lost: Callable[[Any], object] | None = None,
@@ -37,9 +42,46 @@ class FullClient(BaseClient):
         Entering raises LockTimeoutError after ``wait_ms``; None waits for ever. Leaving raises
         LockLostError if the lease was lost meanwhile, unless the block has raised.
         ``on_lost`` is called once with the lease, in the background, when it no longer holds.
+
+        ``fair`` serves the waiters of all nodes in order of arrival. ``shared`` makes a read lock,
+        which admits other readers. A list of up to 8 keys is locked all at once or not at all.
+        Those two kinds are always fair.
         """
         claim = Request("claim", self._space(namespace), ttl_ms=to_ms(ttl_ms))
+        rules.check_flag("fair", fair)
+        if rules.check_flag("shared", shared) or not isinstance(key, str):
+            permits = lock_permits(key, shared)
+            return FairLock(self, claim, Item(permits[0].key, meta=meta), wait_ms, on_lost, permits)
+        if fair:
+            return FairLock(self, claim, Item(key, meta=meta), wait_ms, on_lost, ())
         return Lock(self, claim, Item(key, meta=meta), wait_ms, on_lost)
+
+    def semaphore(
+        self,
+        key: str,
+        *,
+        limit: int,
+        ttl_ms: Duration,
+        weight: int = 1,
+        wait_ms: Duration | None = None,
+        meta: bytes | None = None,
+        namespace: str | None = None,
+        on_lost: Callable[[Any], object] | None = None,
+    ) -> Lock:
+        """A fair ``lock`` that admits holders until their weights add up to ``limit``.
+
+        The limit is not stored, so all callers should name the same. A holder that dies gives its
+        share back after ``ttl_ms``.
+        """
+        rules.check_number("limit", limit, 1, rules.U32_MAX, rules.RULE_WEIGHT)
+        claim = Request("claim", self._space(namespace), ttl_ms=to_ms(ttl_ms))
+        permit = Permit(key, limit=limit, weight=weight)
+        return FairLock(self, claim, Item(key, meta=meta), wait_ms, on_lost, (permit,))
+
+    def election(self, key: str, *, namespace: str | None = None) -> Election:
+        """A leader election on that key: ``campaign`` to lead, ``leader`` and ``observe`` to see
+        who does."""
+        return Election(self, self._space(namespace), key)
 
     def teardown(
         self,

@@ -61,6 +61,7 @@ class Held:
         self._namespace = namespace
         self._owner = owner
         self._key = key
+        self._lease_key = key  # A lock that consists of permits has a private one.
         self._ttl_ms = ttl_ms
         self._holding = Holding()
         self._until_ns = 0
@@ -240,7 +241,7 @@ class Held:
         while not self._is_release_tried:
             try:
                 self._release_outcome = await client.release(
-                    self._key,
+                    self._lease_key,
                     if_token=token,
                     namespace=self._namespace,
                     owner=self._owner,

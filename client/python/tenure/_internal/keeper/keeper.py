@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from types import TracebackType
-from typing import Callable
+from typing import Callable, Iterable
 
 from tenure._internal.keeper.acquiring import Acquiring
 from tenure._internal.keeper.engine import Engine, Listener
@@ -14,15 +14,17 @@ from tenure._internal.keeper.shutdown import Ending, Stop
 from tenure._internal.lease.keeping import Kept, Mark
 from tenure._internal.lease.releasing import Release
 from tenure._internal.protocol import rules
+from tenure._internal.protocol.permits import permits_of
 from tenure._internal.protocol.protocol import Request, Result
 from tenure._internal.rpc import answers
-from tenure._internal.rpc.client import BaseClient, Keys, items_of
+from tenure._internal.rpc.client import Keys, items_of
 from tenure._internal.rpc.process import NEVER_NS, now_ns
+from tenure._internal.rpc.queue_verbs import QueueClient
 from tenure._internal.rpc.session import NS_PER_MS, not_submitted
 from tenure.duration import Duration, to_ms
 from tenure.errors import InvalidError, TenureError, UnknownError
 from tenure.events import Verdict
-from tenure.results import Item, Outcome, Outcomes
+from tenure.results import Item, Outcome, Outcomes, Permit
 
 _UNDO_MS_MIN = 40  # for releasing what an interrupted acquire was granted, as a call does
 _UNDO_MS_MAX = 1000
@@ -34,8 +36,8 @@ class Keeper:
     ``on_event``, and the functions given to ``drop`` and ``Client.shutdown``, may be ``async``.
     """
 
-    def __init__(self, client: BaseClient, *, on_event: Listener | None = None) -> None:
-        if not isinstance(client, BaseClient):
+    def __init__(self, client: QueueClient, *, on_event: Listener | None = None) -> None:
+        if not isinstance(client, QueueClient):
             raise rules.wrong_type("client", client, "tenure.aio.Client")
         self._client = client
         self._engine = Engine(client, on_event)
@@ -87,6 +89,7 @@ class Keeper:
         key: str,
         *,
         ttl_ms: Duration,
+        permits: Iterable[Permit] | None = None,
         meta: bytes | None = None,
         identity: bytes | None = None,
         namespace: str | None = None,
@@ -97,7 +100,7 @@ class Keeper:
         Metadata that is not given is that of the last acquire here which gave any.
         """
         items = (Item(key, None, meta, identity),)
-        request = self._request("take", namespace, items, ttl_ms=ttl_ms)
+        request = self._request("take", namespace, items, ttl_ms=ttl_ms, permits=permits)
         return (await self._acquire(request, deadline_ms, answers.outcome))[0]
 
     async def claim(
@@ -106,6 +109,7 @@ class Keeper:
         *,
         ttl_ms: Duration,
         grace_ms: Duration | None = None,
+        permits: Iterable[Permit] | None = None,
         meta: bytes | None = None,
         identity: bytes | None = None,
         namespace: str | None = None,
@@ -114,7 +118,31 @@ class Keeper:
         """As ``Client.claim``, and holds the lease from then on. TEARDOWN: it may be reserved here.
         """
         items = (Item(key, None, meta, identity),)
-        request = self._request("claim", namespace, items, ttl_ms=ttl_ms, grace_ms=grace_ms)
+        request = self._request(
+            "claim", namespace, items, ttl_ms=ttl_ms, grace_ms=grace_ms, permits=permits
+        )
+        return (await self._acquire(request, deadline_ms, answers.outcome))[0]
+
+    async def acquire(
+        self,
+        key: str,
+        *,
+        ttl_ms: Duration,
+        wait_ms: Duration | None = None,
+        permits: Iterable[Permit] | None = None,
+        meta: bytes | None = None,
+        identity: bytes | None = None,
+        namespace: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Outcome:
+        """As ``Client.acquire``, and holds the lease from then on. TEARDOWN: it may be reserved
+        here. If the cluster loses the lease, it is restored with its permits but without their
+        limits, since what they count still exists."""
+        items = (Item(key, None, meta, identity),)
+        request = self._request("acquire", namespace, items, ttl_ms=ttl_ms, permits=permits)
+        if wait_ms is not None:
+            wait_ms_max = rules.deadline_ms_or(deadline_ms, rules.U64_MAX)
+            request.wait_ms = rules.check_wait_ms(wait_ms, wait_ms_max)
         return (await self._acquire(request, deadline_ms, answers.outcome))[0]
 
     async def claim_many(
@@ -288,10 +316,12 @@ class Keeper:
         *,
         ttl_ms: Duration | None = None,
         grace_ms: Duration | None = None,
+        permits: Iterable[Permit] | None = None,
     ) -> Request:
         """One that keeps the rules; the client checks what it sends by itself."""
         space, owner = self._space(namespace), self._engine.owner
         request = Request(method, space, owner, items, to_ms(ttl_ms), grace_ms=to_ms(grace_ms))
+        request.permits = permits_of(permits)
         request.check()
         return request
 
@@ -308,11 +338,12 @@ class Keeper:
         self._engine.check_process()
         until_ns = self._until_ns(deadline_ms)
         desk, space = self._engine.desk, request.namespace or ""
-        acquiring = Acquiring(self._engine, space, request.items, request.ttl_ms or 0)
+        acquiring = Acquiring(self._engine, request)
 
-        def record(result: Result) -> None:
+        def record(result: Result) -> Outcome:
             check(result)
             acquiring.outcomes = answers.outcomes(result)
+            return acquiring.outcomes[0]
 
         async def undo(error: BaseException) -> None:
             is_not_done = isinstance(error, TenureError) and not isinstance(error, UnknownError)
@@ -324,7 +355,10 @@ class Keeper:
             if not await desk.ask(acquiring.begin, until_ns, ("acquire", space, keys)):
                 raise not_submitted()
             request.items = acquiring.asked
-            if request.items:
+            if request.items and request.wait_ms:
+                await self._client.run_acquire(request, deadline_ms, record)
+                until_ns = self._until_ns(deadline_ms)
+            elif request.items:
                 await self._client.run(request, left_ms(until_ns), record)
             await desk.ask(acquiring.answer)
             outcomes = acquiring.join()

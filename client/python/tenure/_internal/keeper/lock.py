@@ -115,13 +115,19 @@ class LockLease(Held):
             if self.outcome.ok and not self.holds():
                 await self._claim_now(meta, end_ns)
         if not self.outcome.ok:
-            if not self._may_be_granted:
-                self._client._lock_owners.give(self._owner)
-            holder = self.outcome.holder
-            why = self.outcome.kind.value if holder is None else f"{holder.owner} holds it"
+            self._on_timeout()
             raise LockTimeoutError(
-                f"could not lock {self._key!r} within {wait_ms} ms: {why}; retry, or raise wait_ms"
+                f"could not lock {self._key!r} within {wait_ms} ms: {self._explain_refusal()}; "
+                "retry, or raise wait_ms"
             )
+
+    def _on_timeout(self) -> None:
+        if not self._may_be_granted:
+            self._client._lock_owners.give(self._owner)
+
+    def _explain_refusal(self) -> str:
+        holder = self.outcome.holder
+        return self.outcome.kind.value if holder is None else f"{holder.owner} holds it"
 
     async def _claim_now(self, meta: bytes | None, wait_end_ns: int) -> None:
         """The time that a claim queues behind those of other locks counts against ``wait_ms`` and
@@ -152,7 +158,12 @@ class LockLease(Held):
 
     async def _claim_once(self, meta: bytes | None, wait_ms: int | None, length_ms: int) -> None:
         called_ns = now_ns()
-        self.outcome = await self._client.claim(
+        self.outcome = await self._ask(meta, wait_ms, length_ms)
+        if self.outcome.ok:
+            self._note_claim(called_ns, self.outcome)
+
+    async def _ask(self, meta: bytes | None, wait_ms: int | None, length_ms: int) -> Outcome:
+        return await self._client.claim(
             self._key,
             ttl_ms=self._ttl_ms,
             wait_ms=wait_ms,
@@ -161,8 +172,6 @@ class LockLease(Held):
             owner=self._owner,
             deadline_ms=length_ms,
         )
-        if self.outcome.ok:
-            self._note_claim(called_ns, self.outcome)
 
     async def _run(self) -> None:
         if self._turn.acquire(blocking=False):
@@ -196,7 +205,7 @@ class LockLease(Held):
 
     async def _extend(self, deadline_ms: int) -> Outcome:
         return await self._renewer.renew(
-            self._key,
+            self._lease_key,
             ttl_ms=self._ttl_ms,
             if_token=self.token,
             namespace=self._namespace,

@@ -30,6 +30,7 @@ from tenure._internal.lease.holding import (
     Standing,
     believed_ns,
 )
+from tenure._internal.protocol.permits import Permits
 from tenure._internal.protocol.rules import KEYS_MAX
 from tenure._internal.rpc.process import NEVER_NS
 from tenure._internal.rpc.schedule import Schedule
@@ -78,6 +79,7 @@ class Kept:
     ttl_ms: int = 0  # 0: it was never granted
     meta: bytes | None = None  # what a table that lost it is given again, as the next
     identity: bytes | None = None
+    permits: Permits = ()  # without their limits
     granted: int = 0  # token of the newest grant, with which these were asked for
     sole_acquire: int = 0  # number of the only acquire that was granted it; 0: there were more
     open_ttl_ms: int = 0  # smallest one of the writes that are not answered
@@ -122,6 +124,7 @@ class Batch:
     reestablish: bool
     sent_ns: int
     is_late: bool = False  # to be let go
+    permits: Permits = ()  # of its only lease, which is to be established again
     kept: list[Kept] = field(default_factory=list)
     items: list[Item] = field(default_factory=list)
 
@@ -180,10 +183,13 @@ class Keeping:
         self._settle(kept)
         return kept, number
 
-    def acquired(self, kept: Kept, answer: Answer, item: Item, now_ns: int) -> None:
-        """It was answered. Metadata and identity that were not asked for leave what there is."""
+    def acquired(
+        self, kept: Kept, answer: Answer, item: Item, now_ns: int, permits: Permits = ()
+    ) -> None:
+        """It was answered. Metadata and identity that were not asked for leave what there is.
+        FULL speaks of another key, so a lease that is held already goes on."""
         outcome = answer.outcome
-        if outcome.kind in _UNDECIDED:
+        if outcome.kind in _UNDECIDED or outcome.kind is Kind.FULL:
             self.not_acquired(kept, answer.number, outcome.kind is Kind.UNKNOWN, now_ns)
             return
         self._expire(now_ns)
@@ -199,6 +205,8 @@ class Keeping:
             _take_answer(kept, answer)
         if outcome.kind is Kind.GRANTED and kept.granted < (outcome.token or 0):
             self._take_grant(kept, answer, item)
+            if permits or not (outcome.held_before or outcome.holder):  # else they are unchanged
+                kept.permits = tuple(replace(permit, limit=None) for permit in permits)
         _note_settled(kept, answer)
         kept.token = kept.holding.token
         self._end_acquire(kept)
@@ -324,9 +332,12 @@ class Keeping:
         while (first := schedule.first()) is not None:
             due_ns, kept = first
             length += kept.length
+            permits = kept.permits if kept.has_lapsed else ()
             if batch is None:
-                batch = Batch(*group, kept.has_lapsed, now_ns)
+                batch = Batch(*group, kept.has_lapsed, now_ns, permits=permits)
             elif length > BATCH_LEN_MAX or len(batch.kept) == KEYS_MAX:
+                break
+            elif permits or batch.permits:  # a request with permits has one key
                 break
             if due_ns > until_ns or kept.has_lapsed != batch.reestablish:
                 break

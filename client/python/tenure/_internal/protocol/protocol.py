@@ -8,13 +8,14 @@ is no reply raises ``BrokenReply``: the connection it came on is of no use any m
 from __future__ import annotations
 
 import contextlib
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Iterable, TypeVar, Union
 
 import msgpack  # type: ignore
 
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.origin import is_raised_in
+from tenure._internal.protocol.permits import Permits, check_permits, encode_permit
 from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, REPLY_ITEMS_MAX, BrokenReply
 from tenure.errors import (
     ERRORS_BY_CODE,
@@ -24,10 +25,12 @@ from tenure.errors import (
     UnknownError,
 )
 from tenure.results import (
+    Blocked,
     Change,
     ChangeKind,
     Count,
     Departure,
+    Description,
     Fields,
     Holder,
     Item,
@@ -36,11 +39,15 @@ from tenure.results import (
     NamespaceCount,
     Outcome,
     Page,
+    Permit,
+    PermitHolder,
     Position,
+    QueueCount,
     Reason,
     RenewAll,
     State,
     Value,
+    Waiter,
 )
 
 PROTOCOL_VERSION = 1
@@ -75,6 +82,22 @@ class SnapshotPart:
     data: bytes
 
 
+@dataclass(frozen=True)
+class DescriptionPage:
+    """One reply to ``describe``. ``resume`` asks for the next page; None: this is the last."""
+
+    description: Description
+    resume: bytes | None
+
+
+@dataclass(frozen=True)
+class QueuePage:
+    """One reply to ``queues``. ``more``: ask again after the last row."""
+
+    rows: tuple[QueueCount, ...]
+    more: bool
+
+
 Result = Union[
     tuple[Outcome, ...],
     RenewAll,
@@ -86,14 +109,18 @@ Result = Union[
     Changes,
     NamespacePage,
     SnapshotPart,
+    DescriptionPage,
+    QueuePage,
 ]
 
-_KEYED = frozenset(("take", "claim", "renew", "heartbeat", "release"))
-_BY_KEY = _KEYED | {"owner"}  # the methods that have items
+_KEYED = frozenset(("take", "claim", "acquire", "renew", "heartbeat", "release"))
+_BY_KEY = _KEYED | {"owner", "withdraw", "describe"}  # the methods that have items
 _READS = frozenset(
     (
         "hello",
         "owner",
+        "describe",
+        "queues",
         "list",
         "count",
         "namespaces",
@@ -119,7 +146,7 @@ _FIELDS = _ORDERS | frozenset(
         "cluster_rotate_authority",
     )
 )
-_COUNTS = frozenset(("release_all", "purge", "count", "cluster_revoke"))
+_COUNTS = frozenset(("release_all", "purge", "count", "withdraw", "cluster_revoke"))
 _ROWS = {"members": b"members", "cluster_invites": b"invites"}
 
 
@@ -162,6 +189,8 @@ class Request:
     """The parameter ``from``."""
     wait_ms: int | None = None
     """At most the length of the call, which is not known here."""
+    permits: Permits = ()
+    stay: bool = False
     limit: int | None = None
     token_floor: int | None = None
     voters: int | None = None
@@ -185,6 +214,13 @@ class Request:
         """It changes nothing and may be asked again."""
         return self.method in _READS
 
+    def with_wait(self, wait_ms: int | None, is_last: bool) -> Request:
+        """One of several calls that make up this request's wait. An ``acquire`` keeps its ticket
+        until the last of them, so it waits for at least 1 ms even where it only polls."""
+        if self.method != "acquire":
+            return replace(self, wait_ms=wait_ms)
+        return replace(self, wait_ms=wait_ms or 1, stay=self.stay or not is_last)
+
     def check(self) -> None:
         """Raises InvalidError for the first rule that is broken."""
         if self.namespace is not None:
@@ -205,6 +241,15 @@ class Request:
         else:
             self._check_selection()
             self._check_administration()
+        if self.permits or self.stay is not False:
+            self._check_queueing()
+
+    def _check_queueing(self) -> None:
+        if rules.check_flag("stay", self.stay) and not self.wait_ms:
+            raise rules.invalid("stay", "true", _RULE_STAY)
+        if self.method == "renew" and not self.reestablish:
+            raise rules.invalid("permits", str(len(self.permits)), rules.RULE_PERMITS_WHERE)
+        check_permits(self.permits, self.items[0].key)
 
     def _check_selection(self) -> None:
         if self.prefix is not None:
@@ -246,15 +291,16 @@ class Request:
         if not 1 <= len(self.items) <= rules.KEYS_MAX:
             raise rules.invalid("keys", str(len(self.items)), rules.RULE_KEYS)
         guarded = self.method in _GUARDED or (self.method == "claim" and self.destroy)
-        attaching = self.method in ("take", "claim") or (
+        attaching = self.method in ("take", "claim", "acquire") or (
             self.method == "renew" and self.reestablish
         )
         for item in self.items:
             _check_item(item, guarded, attaching)
 
 
-_TIMED = frozenset(("take", "claim", "renew", "heartbeat", "renew_all"))
+_TIMED = frozenset(("take", "claim", "acquire", "renew", "heartbeat", "renew_all"))
 _GUARDED = frozenset(("renew", "heartbeat", "release"))
+_RULE_STAY = "goes with wait_ms only"
 _CHECKING = frozenset((__name__, "enum"))
 
 
@@ -333,7 +379,11 @@ def _names_of(request: Request) -> dict[str, object]:
         names["stale"] = True
     if request.wait_ms is not None:
         names["wait_ms"] = request.wait_ms
-    if request.method not in _BY_KEY:
+    if request.stay:
+        names["stay"] = True
+    if request.permits:
+        names["!permits"] = [encode_permit(permit) for permit in request.permits]
+    if request.method not in _BY_KEY or request.method == "describe":
         names.update(_names_of_keyless(request))
     if request.version is not None:
         names["version"] = request.version
@@ -510,6 +560,10 @@ def decode_result(request: Request, result: object, sent_ns: int) -> Result:
         return _page(names, position)
     if request.method == "namespaces":
         return _namespace_page(names)
+    if request.method == "describe":
+        return _description_page(names, position)
+    if request.method == "queues":
+        return _queue_page(names)
     if request.method == "snapshot":
         return _snapshot_part(names)
     if request.method in _ROWS:
@@ -586,7 +640,14 @@ def _outcome(
         _number(names, b"grace_ms_left") if kind is Kind.GRACE else None,
         _text_or_none(names, b"limit") if b"limit" in names else None,
         waited_ms,
+        _blocked(names.get(b"blocked")) if kind is Kind.FULL else None,
     )
+
+
+def _blocked(value: object) -> Blocked:
+    names = _wire_map(value)
+    numbers = (_number(names, name) for name in (b"used", b"limit", b"waiting"))
+    return Blocked(_text(names, b"key"), *numbers)
 
 
 def _holder(value: object) -> Holder:
@@ -634,6 +695,59 @@ def _namespace_page(names: Wire) -> NamespacePage:
         for row in map(_wire_map, _array(names, b"namespaces"))
     )
     return NamespacePage(rows, _flag(names, b"more"))
+
+
+def _description_page(names: Wire, position: Position) -> DescriptionPage:
+    description = Description(
+        lease=_leases(names, position, 1)[0],
+        permits=tuple(_permit(_wire_map(row)) for row in _array(names, b"permits")),
+        used=_number(names, b"used"),
+        waiting=_number(names, b"waiting"),
+        holders=tuple(_permit_holder(_wire_map(row)) for row in _array(names, b"holders")),
+        waiters=tuple(_waiter(_wire_map(row)) for row in _array(names, b"waiters")),
+        stale=_flag(names, b"stale"),
+        position=position,
+    )
+    return DescriptionPage(description, _bytes(names, b"resume") if _flag(names, b"more") else None)
+
+
+def _permit(names: Wire) -> Permit:
+    weight = _number_or(names, b"weight", 1)
+    return Permit(_text(names, b"key"), weight=weight, exclusive=_flag(names, b"exclusive"))
+
+
+def _permit_holder(names: Wire) -> PermitHolder:
+    return PermitHolder(
+        key=_text(names, b"key"),
+        owner=_text(names, b"owner"),
+        token=_number(names, b"token"),
+        weight=_number_or(names, b"weight", 1),
+        exclusive=_flag(names, b"exclusive"),
+        since_ms=_number(names, b"since_ms"),
+        ms_left=_number(names, b"ms_left"),
+    )
+
+
+def _waiter(names: Wire) -> Waiter:
+    return Waiter(
+        key=_text(names, b"key"),
+        owner=_text(names, b"owner"),
+        ticket=_number(names, b"ticket"),
+        weight=_number_or(names, b"weight", 1),
+        exclusive=_flag(names, b"exclusive"),
+        limit=_number(names, b"limit") if b"limit" in names else None,
+        since_ms=_number(names, b"since_ms"),
+        ms_left=_number(names, b"ms_left"),
+    )
+
+
+def _queue_page(names: Wire) -> QueuePage:
+    counts = (b"used", b"holders", b"waiting")
+    rows = tuple(
+        QueueCount(_text(row, b"key"), *(_number(row, name) for name in counts))
+        for row in map(_wire_map, _array(names, b"queues"))
+    )
+    return QueuePage(rows, _flag(names, b"more"))
 
 
 def _snapshot_part(names: Wire) -> SnapshotPart:

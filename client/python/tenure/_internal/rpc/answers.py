@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from typing import TypeVar, Union
 
-from tenure._internal.protocol.protocol import NamespacePage, Result, SnapshotPart
+from tenure._internal.protocol.protocol import (
+    DescriptionPage,
+    NamespacePage,
+    QueuePage,
+    Result,
+    SnapshotPart,
+)
 from tenure._internal.rpc.session import no_answer
 from tenure.errors import UnavailableError
 from tenure.results import Count, Fields, Kind, Lease, Outcome, Outcomes, Page, RenewAll, Value
@@ -62,6 +68,16 @@ def page(result: Result) -> Page:
 def namespace_page(result: Result) -> NamespacePage:
     """Of that method."""
     return _expect(NamespacePage, result)
+
+
+def description_page(result: Result) -> DescriptionPage:
+    """One page of ``describe``."""
+    return _expect(DescriptionPage, result)
+
+
+def queue_page(result: Result) -> QueuePage:
+    """One page of ``queues``."""
+    return _expect(QueuePage, result)
 
 
 def snapshot_part(result: Result) -> SnapshotPart:

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-from dataclasses import replace
 from typing import Callable, Generic, TypeVar
 
 from tenure._internal.protocol.protocol import (
@@ -48,7 +47,7 @@ _RELEASE_NS_MAX = 1000 * NS_PER_MS
 _POLL_NS_MIN = 100 * NS_PER_MS
 _POLL_NS_PER_WAITER = 2 * NS_PER_MS
 
-_ACQUIRING = frozenset(("take", "claim"))
+_ACQUIRING = frozenset(("take", "claim", "acquire"))
 _RENEWING = frozenset(("renew", "heartbeat", "renew_all", "release", "release_all"))
 
 PROBE_NUMBER = U32_MAX
@@ -134,17 +133,17 @@ class Call(Generic[_Answer]):
             while not slot.is_granted and now_ns() < end_ns:
                 with self._pool.slot(Lane.POLL) as poll:
                     if await poll.wait(end_ns) and not slot.is_granted:
-                        self._restart(None)
+                        self._restart(None, is_last=False)
                         error = await self._converse()
                         if error is not None or _has_grant(self._result):
                             return error
                 pause_ns = max(_POLL_NS_MIN, slot.queue_length * _POLL_NS_PER_WAITER)
                 await slot.wait(min(now_ns() + pause_ns, end_ns))
-            self._restart(max((end_ns - now_ns()) // NS_PER_MS, 0))
+            self._restart(max((end_ns - now_ns()) // NS_PER_MS, 0), is_last=True)
             return await (self._converse() if slot.is_granted else self._queue())
 
-    def _restart(self, wait_ms: int | None) -> None:
-        request = replace(self._request, wait_ms=wait_ms)
+    def _restart(self, wait_ms: int | None, is_last: bool) -> None:
+        request = self._request.with_wait(wait_ms, is_last)
         self._message = encode_request(request, self._number, self._deadline_ns)
         self._session = Session(self._deadline_ns, request.read_only)
 

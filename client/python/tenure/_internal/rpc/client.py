@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import os
-from dataclasses import replace
 from types import TracebackType
 from typing import (
     Any,
@@ -19,6 +18,7 @@ from typing import (
 )
 
 from tenure._internal.protocol import rules
+from tenure._internal.protocol.permits import permits_of
 from tenure._internal.protocol.protocol import PROTOCOL_VERSION, Request, Result
 from tenure._internal.protocol.rules import WAIT_MS_MAX
 from tenure._internal.rpc import answers
@@ -43,6 +43,7 @@ from tenure.results import (
     Outcome,
     Outcomes,
     Page,
+    Permit,
     RenewAll,
     State,
 )
@@ -127,6 +128,7 @@ class BaseClient:
         *,
         ttl_ms: Duration,
         wait_ms: Duration | None = None,
+        permits: Iterable[Permit] | None = None,
         meta: bytes | None = None,
         identity: bytes | None = None,
         namespace: str | None = None,
@@ -135,9 +137,11 @@ class BaseClient:
     ) -> Outcome:
         """Makes the lease ours, whoever has it: GRANTED, TEARDOWN or MISMATCH.
 
-        ``wait_ms``: as for ``claim``.
+        ``wait_ms`` and ``permits``: as for ``claim``. HELD: other leases have permits on the key.
         """
-        request = self._write("take", namespace, owner, ttl_ms=ttl_ms, wait_ms=wait_ms)
+        request = self._write(
+            "take", namespace, owner, ttl_ms=ttl_ms, wait_ms=wait_ms, permits=permits
+        )
         return await self._one(request, Item(key, None, meta, identity), deadline_ms)
 
     async def claim(
@@ -148,6 +152,7 @@ class BaseClient:
         destroy: bool = False,
         grace_ms: Duration | None = None,
         wait_ms: Duration | None = None,
+        permits: Iterable[Permit] | None = None,
         if_token: int | None = None,
         meta: bytes | None = None,
         identity: bytes | None = None,
@@ -161,7 +166,8 @@ class BaseClient:
         long. ``if_token``: with destroy, only if our lease has that token. ``wait_ms``: a refusal
         is the answer only after so long; until then the node asks again whenever that can help, in
         the order in which those who wait came. A ``deadline_ms`` must cover the wait; without one
-        the call lasts as long as the wait needs.
+        the call lasts as long as the wait needs. ``permits``: up to 8, granted with the lease or
+        not at all; one that does not fit gives FULL at once, since only ``acquire`` waits for room.
         """
         request = self._write(
             "claim",
@@ -171,6 +177,7 @@ class BaseClient:
             destroy=destroy,
             grace_ms=grace_ms,
             wait_ms=wait_ms,
+            permits=permits,
         )
         return await self._one(request, Item(key, if_token, meta, identity), deadline_ms)
 
@@ -180,6 +187,7 @@ class BaseClient:
         *,
         ttl_ms: Duration,
         reestablish: bool = False,
+        permits: Iterable[Permit] | None = None,
         if_token: int | None = None,
         meta: bytes | None = None,
         identity: bytes | None = None,
@@ -189,9 +197,12 @@ class BaseClient:
     ) -> Outcome:
         """Extends our lease: RENEWED, LAPSED, LOST or STALE.
 
-        ``reestablish``: grants it anew where nobody has it; with that ``meta`` and ``identity``.
+        ``reestablish``: grants it anew where nobody has it; with that ``meta``, ``identity`` and
+        ``permits``.
         """
-        request = self._write("renew", namespace, owner, ttl_ms=ttl_ms, reestablish=reestablish)
+        request = self._write(
+            "renew", namespace, owner, ttl_ms=ttl_ms, reestablish=reestablish, permits=permits
+        )
         return await self._one(request, Item(key, if_token, meta, identity), deadline_ms)
 
     async def heartbeat(
@@ -608,6 +619,7 @@ class BaseClient:
         wait_ms: Duration | None = None,
         reestablish: bool = False,
         set_version: int | None = None,
+        permits: Iterable[Permit] | None = None,
     ) -> Request:
         return Request(
             method,
@@ -619,26 +631,39 @@ class BaseClient:
             wait_ms=None if wait_ms is None else to_ms(wait_ms),
             reestablish=reestablish,
             set_version=set_version,
+            permits=() if permits is None else permits_of(permits),
         )
 
     def _one(
         self, request: Request, item: Item, deadline_ms: Duration | None
     ) -> Awaitable[Outcome]:
         request.items = (item,)
+        if request.wait_ms is None:
+            return self._run(request, deadline_ms, answers.outcome)
+        return self._run_waiting(request, deadline_ms, answers.outcome)
+
+    def _run_waiting(
+        self, request: Request, deadline_ms: Duration | None, finish: Callable[[Result], Outcome]
+    ) -> Awaitable[Outcome]:
         wait_ms = request.wait_ms
         if deadline_ms is None and isinstance(wait_ms, int) and wait_ms > self._deadline_ms:
-            return self._wait_long(request, now_ns() + wait_ms * NS_PER_MS)
-        return self._run(request, deadline_ms, answers.outcome)
+            return self._wait_long(request, now_ns() + wait_ms * NS_PER_MS, finish)
+        return self._run(request, deadline_ms, finish)
 
-    async def _wait_long(self, request: Request, end_ns: int) -> Outcome:
+    async def _wait_long(
+        self, request: Request, end_ns: int, finish: Callable[[Result], Outcome]
+    ) -> Outcome:
         """Waits longer than the client's deadline, in several calls if one cannot last so long."""
         rules.check_wait_ms(request.wait_ms, rules.U64_MAX)
         while True:
             rest_ms = max(-((now_ns() - end_ns) // NS_PER_MS), 0)
-            part = replace(request, wait_ms=min(rest_ms, WAIT_MS_MAX))
+            is_last = rest_ms <= WAIT_MS_MAX
+            part = request.with_wait(min(rest_ms, WAIT_MS_MAX), is_last)
             length_ms = min((part.wait_ms or 0) + self._deadline_ms, rules.DEADLINE_MS_MAX)
-            outcome = await self._run(part, length_ms, answers.outcome)
-            if outcome.token is not None or rest_ms <= WAIT_MS_MAX:
+            # A refusal that comes this early is one that the node does not wait out.
+            early_ns = now_ns() + WAIT_MS_MAX * NS_PER_MS // 2
+            outcome = await self._run(part, length_ms, finish)
+            if outcome.token is not None or is_last or now_ns() < early_ns:
                 return outcome
 
     async def _many(self, request: Request, keys: Keys, deadline_ms: Duration | None) -> Outcomes:
