@@ -18,6 +18,7 @@ tenure_library(fsm-base SOURCES
 )
 tenure_library(fsm SOURCES
     changes.c
+    channels.c
     command.c
     command_codec.c
     expiry.c

@@ -190,6 +190,13 @@ static enum status op_flags_validate(const struct op *op, struct violation *out_
     if (op->ticket && op->kind != OP_KIND_ACQUIRE) {
         return refuse_field("ticket", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
+    if (op->channel.opened_ms > CLOCK_MS_MAX) {
+        return refuse_u64("channel_ms", op->channel.opened_ms, RULE_CHANNEL_MS, out_violation);
+    }
+    if ((op->remote || op->channel.id != 0) && op->ns.base == NULL &&
+        op->kind != OP_KIND_CLOSE_CHANNEL) {
+        return refuse_u64("channel", op->channel.id, RULE_NOT_HERE, out_violation);
+    }
     if (op->permit_count != 0 && op_permits_validate(op, out_violation) != STATUS_OK) {
         return STATUS_INVALID;
     }
@@ -294,6 +301,9 @@ static enum status caller_op_validate(const struct op *op, uint32_t fields,
 static enum status cluster_op_validate(const struct op *op, uint32_t fields,
                                        struct violation *out_violation)
 {
+    if (op->kind == OP_KIND_CLOSE_CHANNEL && op->channel.id == 0) {
+        return refuse_u64("channel", 0, RULE_CHANNEL, out_violation);
+    }
     if ((fields & OP_FIELD_TARGET_ORIGIN) != 0 && op->target_origin == 0) {
         return refuse_u64("origin", 0, RULE_AT_LEAST_1, out_violation);
     }

@@ -62,6 +62,8 @@ enum op_flag {
     OP_FLAG_EPHEMERAL = 4,
     OP_FLAG_PERMITS = 8,
     OP_FLAG_TICKET = 16,
+    OP_FLAG_REMOTE = 32,
+    OP_FLAG_CHANNEL = 64,
 };
 
 /* The flags that format 3 can hold. The others need format 4. */
@@ -71,7 +73,8 @@ static inline uint32_t op_flags(const struct op *op)
 {
     return (op->redis ? OP_FLAG_REDIS : 0u) | (op->add ? OP_FLAG_ADD : 0u) |
            (op->ephemeral ? OP_FLAG_EPHEMERAL : 0u) |
-           (op->permit_count != 0 ? OP_FLAG_PERMITS : 0u) | (op->ticket ? OP_FLAG_TICKET : 0u);
+           (op->permit_count != 0 ? OP_FLAG_PERMITS : 0u) | (op->ticket ? OP_FLAG_TICKET : 0u) |
+           (op->remote ? OP_FLAG_REMOTE : 0u) | (op->channel.id != 0 ? OP_FLAG_CHANNEL : 0u);
 }
 
 /* Returns the oldest format version in which this operation can be written, or 0 for a read that
@@ -86,11 +89,11 @@ static inline uint32_t op_format(const struct op *op)
 }
 
 /* Returns true if this operation's grant may be revoked when its reply does not reach the caller (a
- * settle). It may not if the caller can learn of the grant in another way: a Redis client may ask
- * GET at another node. */
+ * settle). It may not if the caller can learn of the grant in another way: a remote or Redis client
+ * may read the key at another node. */
 static inline bool op_grant_is_revocable(const struct op *op)
 {
-    return !op->redis;
+    return !op->redis && !op->remote;
 }
 
 /* Returns true if an operation that carries an identity (opaque bytes that must match the lease's)

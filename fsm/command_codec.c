@@ -14,7 +14,7 @@
  * From format version 3 on, an operation with flags has KIND_FLAGGED added to its kind and one more
  * field at its end: the sum of its enum op_flag, never 0. A flag that announces a value is followed
  * by that value, in the order of the flags. OP_FLAG_PERMITS announces [[key weight limit exclusive]
- * ...].
+ * ...], and OP_FLAG_CHANNEL [id opened_ms].
  *
  * A command of an older kind that needs format 4 has KIND_FORMAT_4 added to its kind. A configure
  * lists the settings of format 4 only then. */
@@ -282,7 +282,8 @@ static uint32_t written_kind_format(uint64_t written)
  * they announce. */
 static uint32_t flag_field_count(uint32_t flags)
 {
-    return flags == 0 ? 0 : 1u + ((flags & OP_FLAG_PERMITS) != 0);
+    return flags == 0 ? 0
+                      : 1u + ((flags & OP_FLAG_PERMITS) != 0) + ((flags & OP_FLAG_CHANNEL) != 0);
 }
 
 static void encode_flags(const struct op *op, struct buf *out)
@@ -293,6 +294,11 @@ static void encode_flags(const struct op *op, struct buf *out)
         for (uint32_t i = 0; i < op->permit_count; i++) {
             permit_write(&op->permits[i], out);
         }
+    }
+    if (op->channel.id != 0) {
+        mp_write_array(out, 2);
+        mp_write_u64(out, op->channel.id);
+        mp_write_u64(out, op->channel.opened_ms);
     }
 }
 
@@ -498,6 +504,12 @@ static void decode_flags(struct command_decoder *decoder, struct mp_reader *read
     out_op->ticket = (flags & OP_FLAG_TICKET) != 0;
     if ((flags & OP_FLAG_PERMITS) != 0) {
         decode_permits(decoder, reader, out_op);
+    }
+    out_op->remote = (flags & OP_FLAG_REMOTE) != 0;
+    if ((flags & OP_FLAG_CHANNEL) != 0) {
+        mp_read_array_of(reader, 2);
+        out_op->channel.id = mp_read_u64(reader);
+        out_op->channel.opened_ms = mp_read_u64(reader);
     }
     if (op_flags(out_op) != flags) {
         mp_fail(reader);

@@ -26,6 +26,7 @@ enum digest_seed {
     DIGEST_SEED_ORIGIN = 8,
     DIGEST_SEED_OUTCOME = 9,
     DIGEST_SEED_INVITE = 10,
+    DIGEST_SEED_CHANNEL = 20,
 };
 
 /* The multiplier of digest_numbers(), which hashes an array of numbers word by word, as hash64 does

@@ -21,6 +21,7 @@
 
 #define DIGEST_NUMBERS_FORMAT_1 31u
 #define DIGEST_NUMBERS_FORMAT_2 34u
+#define DIGEST_NUMBERS_FORMAT_3 35u
 
 static void apply_command(struct fsm *fsm, const struct command *command, fsm_result_cb cb,
                           void *ctx);
@@ -41,6 +42,7 @@ struct fsm *fsm_create(void)
     marks_init(&fsm->marks);
     origin_table_init(&fsm->origins);
     invites_init(&fsm->invites);
+    channels_init(&fsm->channels);
     fsm->changes = changes_create();
     buf_init(&fsm->result, RESULT_BYTES_MAX);
     buf_init(&fsm->grants, RESULT_BYTES_MAX);
@@ -67,6 +69,7 @@ void fsm_destroy(struct fsm *fsm)
     lease_table_deinit(&fsm->table);
     origin_table_deinit(&fsm->origins);
     invites_deinit(&fsm->invites);
+    channels_deinit(&fsm->channels);
     changes_destroy(fsm->changes);
     buf_deinit(&fsm->result);
     buf_deinit(&fsm->grants);
@@ -190,9 +193,13 @@ uint64_t fsm_digest(const struct fsm *fsm)
         fsm->invites.digest,
         /* From here on: format 3. */
         fsm->redis_token,
+        /* From here on: format 4. */
+        fsm->channels.floor_ms,
+        fsm->channels.digest,
     };
     size_t count = fsm->format < 2   ? DIGEST_NUMBERS_FORMAT_1
                    : fsm->format < 3 ? DIGEST_NUMBERS_FORMAT_2
+                   : fsm->format < 4 ? DIGEST_NUMBERS_FORMAT_3
                                      : sizeof numbers / sizeof numbers[0];
     return digest_numbers(DIGEST_SEED_SCALARS, numbers, count);
 }
@@ -208,7 +215,8 @@ void fsm_stats(const struct fsm *fsm, struct fsm_stats *out_stats)
         .outcomes = fsm->origins.outcome_count,
         .namespaces = fsm->table.namespaces.count,
         .memory_len = sizeof *fsm + fsm->table.memory_len + fsm->table.index_len +
-                      fsm->owners.memory_len + fsm->origins.memory_len,
+                      fsm->owners.memory_len + fsm->origins.memory_len +
+                      channels_memory_len(&fsm->channels),
     };
 }
 
@@ -301,6 +309,11 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
         out_result->status = STATUS_DENIED;
         return;
     }
+    if (op->channel.id != 0 && op->kind != OP_KIND_CLOSE_CHANNEL &&
+        !channels_is_open(&fsm->channels, op->channel, fsm->clock_ms)) {
+        out_result->status = STATUS_CHANNEL_CLOSED;
+        return;
+    }
     switch (op->kind) {
     case OP_KIND_TAKE:
     case OP_KIND_CLAIM:
@@ -340,6 +353,9 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
     case OP_KIND_ADMIT:
     case OP_KIND_REVOKE:
         fsm_apply_invite(fsm, op, out_result);
+        return;
+    case OP_KIND_CLOSE_CHANNEL:
+        channels_close(&fsm->channels, op->channel, fsm->clock_ms);
         return;
     case OP_KIND_LOSS:
         fsm_apply_loss(fsm, op);

@@ -173,13 +173,16 @@ static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome)
     return ended;
 }
 
-/* Sets the cluster's identity, raises the token counter to at least op->token_floor, and restarts
- * all grace periods. */
+/* Sets the cluster's identity, raises the token counter to at least op->token_floor, restarts all
+ * grace periods, and closes all channels. */
 static void start_generation(struct fsm *fsm, const struct op *op)
 {
     fsm_set_identity(fsm, &op->identity);
     fsm->token = max_u64(fsm->token, op->token_floor);
     fsm->lost_ms = fsm->clock_ms;
+    if (fsm->format >= 4) {
+        channels_close_all(&fsm->channels, fsm->clock_ms);
+    }
 }
 
 /* Gives every lease a full TTL from now. This does not count as a write, so a grant whose reply did

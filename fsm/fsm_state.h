@@ -3,6 +3,7 @@
 #define FSM_FSM_STATE_H_
 
 #include "fsm/base/buf.h"
+#include "fsm/channels.h"
 #include "fsm/fsm.h"
 #include "fsm/invites.h"
 #include "fsm/lease_table.h"
@@ -44,6 +45,7 @@ struct fsm {
     struct owner_index owners;
     struct marks marks;
     struct origin_table origins;
+    struct channels channels;
     struct invites invites;
 
     /* The remaining fields are working memory, not replicated state. */

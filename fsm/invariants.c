@@ -516,6 +516,9 @@ static const char *check_format(const struct fsm *fsm)
     if (!invites_consistent(&fsm->invites)) {
         return "the invitations are out of order";
     }
+    if (!channels_consistent(&fsm->channels, fsm->clock_ms)) {
+        return "a closed channel is impossible";
+    }
     if (fsm->format < 2 &&
         (fsm->invites.count > 0 || settings->standbys_wanted != initial.standbys_wanted ||
          settings->replace_after_ms != initial.replace_after_ms)) {

@@ -47,9 +47,9 @@ _Static_assert(LEN_HEAD + LEN_ARRAY + 3u * LEN_U64 + DEPARTURES_MAX_MAX * LEN_DE
 
 /* The statuses that a result can have. A status is encoded as its index in this array. */
 static const enum status wire_statuses[] = {
-    STATUS_OK,      STATUS_VOID,       STATUS_FORGOTTEN,     STATUS_ORIGIN_UNKNOWN,
-    STATUS_INVALID, STATUS_OVERLOADED, STATUS_UNINITIALISED, STATUS_LIMIT,
-    STATUS_DENIED,
+    STATUS_OK,      STATUS_VOID,           STATUS_FORGOTTEN,     STATUS_ORIGIN_UNKNOWN,
+    STATUS_INVALID, STATUS_OVERLOADED,     STATUS_UNINITIALISED, STATUS_LIMIT,
+    STATUS_DENIED,  STATUS_CHANNEL_CLOSED,
 };
 #define WIRE_STATUS_COUNT (sizeof wire_statuses / sizeof wire_statuses[0])
 

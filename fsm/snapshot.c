@@ -145,7 +145,7 @@ size_t snapshot_len_estimate(const struct fsm *fsm)
     uint64_t memory = fsm->table.memory_len + fsm->owners.memory_len + fsm->origins.memory_len;
     CHECK(memory >= structures);
     return SNAPSHOT_HEADER_LEN + HEAD_LEN_MAX + records * RECORD_LEN_MAX + (memory - structures) +
-           invites_len_max(&fsm->invites);
+           invites_len_max(&fsm->invites) + channels_memory_len(&fsm->channels);
 }
 
 static void write_row(struct snapshot_writer *writer, const struct row *row)
@@ -244,6 +244,9 @@ static void write_head(const struct fsm *fsm, struct buf *out)
     if (fsm->format >= 3) {
         mp_write_u64(out, fsm->redis_token);
     }
+    if (fsm->format >= 4) {
+        mp_write_u64(out, fsm->channels.floor_ms);
+    }
     const uint64_t counts[SNAPSHOT_SECTION_COUNT] = {
         [SNAPSHOT_SECTION_NAMESPACES] = fsm->table.namespaces.count,
         [SNAPSHOT_SECTION_OWNERS] = fsm->owners.owner_count,
@@ -254,6 +257,7 @@ static void write_head(const struct fsm *fsm, struct buf *out)
         [SNAPSHOT_SECTION_ORIGINS] = fsm->origins.origins.count,
         [SNAPSHOT_SECTION_OUTCOMES] = fsm->origins.outcome_count,
         [SNAPSHOT_SECTION_INVITES] = fsm->invites.count,
+        [SNAPSHOT_SECTION_CHANNELS] = fsm->channels.by_id.count,
     };
     unsigned count = snapshot_section_count(fsm->format);
     mp_write_array(out, count);
@@ -293,6 +297,7 @@ static void write_tail(const struct fsm *fsm, struct buf *out)
     for (unsigned i = 0; i < fsm->invites.count; i++) {
         invite_write(&fsm->invites.items[i], out);
     }
+    channels_write(&fsm->channels, out);
 }
 
 static void write_origins(const struct fsm *fsm, struct buf *out)

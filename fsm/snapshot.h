@@ -7,18 +7,17 @@
  *
  *   head         index clock token bootstrapped id generation random [settings] lost_ms
  *                grace_end_ms forgotten_before silent_before forgotten_until forgotten_token
- *                forgotten_version redis_token (from format 3 on) [count of each section below]
- *   namespaces   name purged_ms                                         in the order of names
- *   owners       namespace# name set_version forgotten_version idle_ms? (namespace, name)
- *   departures   owner# version token reason key                        by version
- *   leases       owner# key state token ttl_ms expiry_ms since_ms index place meta? identity?
- *                                                                       (namespace, key)
- *   tombstones   namespace# key owner state token reason ended_ms       (namespace, key)
- *   marks        namespace# owner#? upto set_ms                         by token
- *   origins      number confirmed seen_ms seen_index seen_place      by number
- *   outcomes     origin# sequence index place void ended result namespace grant_count grants
- *                                                                       (origin, sequence)
- *   invitations  hash until_s uses [node ...]                           by hash; from format 2 on
+ *                forgotten_version redis_token (from format 3 on) channel_floor_ms (from format 4
+ * on) [count of each section below] namespaces   name purged_ms in the order of names owners
+ * namespace# name set_version forgotten_version idle_ms? (namespace, name) departures   owner#
+ * version token reason key                        by version leases       owner# key state token
+ * ttl_ms expiry_ms since_ms index place meta? identity? (namespace, key) tombstones   namespace#
+ * key owner state token reason ended_ms       (namespace, key) marks        namespace# owner#? upto
+ * set_ms                         by token origins      number confirmed seen_ms seen_index
+ * seen_place      by number outcomes     origin# sequence index place void ended result namespace
+ * grant_count grants (origin, sequence) invitations  hash until_s uses [node ...] by hash; from
+ * format 2 on channels     id opened_ms closed_ms                                 by age; from
+ * format 4 on
  *
  * "#" counts the records of the named section from 0, "?" may be nil. Lists in the order of tokens,
  * queues and sums follow from the records. Loading validates every field, P1 and P5, and the

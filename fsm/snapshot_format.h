@@ -23,18 +23,21 @@ enum snapshot_section {
     SNAPSHOT_SECTION_ORIGINS,
     SNAPSHOT_SECTION_OUTCOMES,
     SNAPSHOT_SECTION_INVITES,
+    SNAPSHOT_SECTION_CHANNELS, /* this and the later ones: from format 4 on */
     SNAPSHOT_SECTION_COUNT,
 };
 
 /* Return how many sections and head fields a snapshot of this format version has. */
 static inline unsigned snapshot_section_count(uint32_t format)
 {
-    return format < 2 ? SNAPSHOT_SECTION_INVITES : SNAPSHOT_SECTION_COUNT;
+    return format < 2   ? SNAPSHOT_SECTION_INVITES
+           : format < 4 ? SNAPSHOT_SECTION_CHANNELS
+                        : SNAPSHOT_SECTION_COUNT;
 }
 
 static inline unsigned snapshot_head_count(uint32_t format)
 {
-    return format < 3 ? 16 : 17;
+    return format < 3 ? 16 : format < 4 ? 17 : 18;
 }
 
 /* Returns a snapshot's checksum: the CRC-32C of the body, then of the header up to the checksum

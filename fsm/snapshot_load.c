@@ -66,6 +66,7 @@ static void load_mark(struct loader *loader, uint64_t number);
 static void load_origin(struct loader *loader, uint64_t number);
 static void load_outcome(struct loader *loader, uint64_t number);
 static void load_invites(struct loader *loader);
+static void load_channel(struct loader *loader, uint64_t number);
 static bool grants_fine(struct slice ns, struct slice grants, uint64_t count);
 static void link_leases(struct loader *loader);
 static uint64_t count_covered(const struct lease_namespace *ns, const struct owner *owner,
@@ -209,6 +210,7 @@ static void load_body(struct loader *loader)
     load_section(loader, SNAPSHOT_SECTION_ORIGINS, load_origin);
     load_section(loader, SNAPSHOT_SECTION_OUTCOMES, load_outcome);
     load_invites(loader);
+    load_section(loader, SNAPSHOT_SECTION_CHANNELS, load_channel);
     if (loader->why == NULL && !mp_done(&loader->reader)) {
         fail(loader, "there are extra bytes after the last record");
     }
@@ -236,6 +238,7 @@ static void load_section(struct loader *loader, enum snapshot_section section, l
         [SNAPSHOT_SECTION_DEPARTURES] = 5, [SNAPSHOT_SECTION_LEASES] = 11,
         [SNAPSHOT_SECTION_TOMBSTONES] = 7, [SNAPSHOT_SECTION_MARKS] = 4,
         [SNAPSHOT_SECTION_ORIGINS] = 5,    [SNAPSHOT_SECTION_OUTCOMES] = 10,
+        [SNAPSHOT_SECTION_CHANNELS] = 3,
     };
     for (uint64_t i = 0; i < loader->counts[section] && loader->why == NULL; i++) {
         mp_read_array_of(&loader->reader, field_counts[section]);
@@ -284,6 +287,9 @@ static void load_head(struct loader *loader)
     fsm->owners.forgotten_version = mp_read_u64(reader);
     if (fsm->format >= 3) {
         fsm->redis_token = mp_read_u64(reader);
+    }
+    if (fsm->format >= 4) {
+        fsm->channels.floor_ms = mp_read_u64(reader);
     }
     load_counts(loader);
     struct violation violation;
@@ -529,6 +535,14 @@ static void load_outcome(struct loader *loader, uint64_t number)
         return;
     }
     origin_keep(&loader->fsm->origins, origin, &record);
+}
+
+static void load_channel(struct loader *loader, uint64_t number)
+{
+    (void)number;
+    if (!channels_read_next(&loader->fsm->channels, &loader->reader)) {
+        fail(loader, "a closed channel is malformed or out of order");
+    }
 }
 
 static void load_invites(struct loader *loader)

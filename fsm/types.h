@@ -74,6 +74,8 @@ static inline uint64_t ticket_ttl_ms(uint64_t lease_ttl_ms)
 #define RULE_INVITE_UNTIL     "must be 1 s..30 days ahead"
 #define RULE_REDIS_NAMESPACE  "must be one of redis:0..redis:15"
 #define RULE_ADD_MS           "must leave the lease at most 86400000 ms (24 h)"
+#define RULE_CHANNEL          "must be a whole number in 1..18446744073709551615"
+#define RULE_CHANNEL_MS       "must be the clock_ms of an earlier reply, beside !channel"
 #define RULE_ONLY_ADD         "goes with a plain renew of the Redis port only"
 #define RULE_PERMITS          "must be at most 8 permits"
 #define RULE_PERMITS_WHERE    "go with acquire, and with take, claim and renew reestablish of one key"
@@ -208,8 +210,10 @@ enum op_kind {
     /* A claim of one key that does not overtake the waiters in a queue, and can join them. */
     OP_KIND_ACQUIRE = 19,
     OP_KIND_WITHDRAW = 20, /* removes the ticket that an acquire has left */
+    /* Ensures that no write of a remote client's channel is executed from now on. */
+    OP_KIND_CLOSE_CHANNEL = 22,
 };
-#define OP_KIND_LAST OP_KIND_WITHDRAW
+#define OP_KIND_LAST OP_KIND_CLOSE_CHANNEL
 
 /* One key of an operation. */
 struct key_item {
@@ -268,6 +272,13 @@ struct cluster_identity {
     uint64_t generation_random; /* random number chosen for each new generation */
 };
 
+/* Names a series of writes of a remote client, so that the client can cancel those of them that are
+ * still under way (channels.h). */
+struct client_channel {
+    uint64_t id;        /* a random number; 0: no channel */
+    uint64_t opened_ms; /* a cluster time that the client had seen before it drew the number */
+};
+
 /* An operation and its arguments. A field that the kind of operation does not use is zero. */
 struct op {
     enum op_kind kind;
@@ -289,6 +300,11 @@ struct op {
     /* For acquire: true if a refusal writes or extends the caller's ticket, its place in the queue.
      */
     bool ticket;
+    /* True if the caller came through the network port or HTTP; see op_grant_is_revocable(). */
+    bool remote;
+    /* For an operation on leases, the channel that must still be open, if any. For close_channel,
+     * the one to close. */
+    struct client_channel channel;
     /* The keys to act on: exactly one for take, heartbeat, acquire and withdraw; 1..KEYS_MAX
      * distinct keys for claim, renew and release. */
     const struct key_item *keys;

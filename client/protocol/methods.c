@@ -7,6 +7,7 @@
 
 #define PARAM(name) PROTO_PARAM_BIT(PROTO_PARAM_##name)
 #define ALWAYS      (PARAM(DEADLINE_NS) | PARAM(HOST_DEADLINE_NS) | PARAM(TIMEOUT_MS) | PARAM(VERSION))
+#define CHANNEL     (PARAM(CHANNEL) | PARAM(CHANNEL_MS))
 #define FILTER      (ALWAYS | PARAM(NS) | PARAM(OWNER) | PARAM(PREFIX))
 
 /* The parameters that the decoder accepts for every method that writes leases. op_validate() later
@@ -15,7 +16,7 @@
 #define WRITE                                                                                      \
     (ALWAYS | PARAM(NS) | PARAM(OWNER) | PARAM(TTL_MS) | PARAM(KEY) | PARAM(KEYS) |                \
      PARAM(IF_TOKEN) | PARAM(META) | PARAM(IDENTITY) | PARAM(DESTROY) | PARAM(ADOPT) |             \
-     PARAM(GRACE_MS) | PARAM(REESTABLISH) | PARAM(SET_VERSION))
+     PARAM(GRACE_MS) | PARAM(REESTABLISH) | CHANNEL | PARAM(SET_VERSION))
 
 #define KIND(name) (1u << OUTCOME_KIND_##name)
 #define FAILURES   (KIND(UNAVAILABLE) | KIND(UNKNOWN))
@@ -54,6 +55,9 @@ const struct proto_method_spec proto_method_specs[PROTO_METHOD_LAST + 1] = {
                                   WRITE, PROTO_SHAPE_COUNT, 0, ACCESS_ROLE_LOCK},
     [PROTO_METHOD_PURGE] = {"purge", PROTO_HANDLER_WRITE, OP_KIND_PURGE, MANAGERS, WRITE,
                             PROTO_SHAPE_COUNT, 0, ACCESS_ROLE_MANAGE},
+    [PROTO_METHOD_CLOSE_CHANNEL] = {"close_channel", PROTO_HANDLER_WRITE, OP_KIND_CLOSE_CHANNEL,
+                                    WRITERS & ~CALLER_HTTP_TOKEN, ALWAYS | CHANNEL,
+                                    PROTO_SHAPE_NONE, 0, ACCESS_ROLE_ANYONE},
     [PROTO_METHOD_OWNER] = {"owner", PROTO_HANDLER_READ, 0, READERS | CALLER_REDIS,
                             ALWAYS | PARAM(NS) | PARAM(KEY) | PARAM(KEYS) | PARAM(STALE),
                             PROTO_SHAPE_OWNERS, 0, ACCESS_ROLE_READ},

@@ -75,6 +75,10 @@ static const struct param params[PROTO_PARAM_COUNT] = {
                            NO_FLAG, 0},
     [PROTO_PARAM_TTL_MS] = {NAME("ttl_ms"), "ttl_ms", RULE_TTL_MS, PARAM_KIND_U64, AT(op.ttl_ms),
                             NO_FLAG, 0},
+    [PROTO_PARAM_CHANNEL] = {NAME("!channel"), "channel", RULE_CHANNEL, PARAM_KIND_U64,
+                             AT(op.channel.id), NO_FLAG, 0},
+    [PROTO_PARAM_CHANNEL_MS] = {NAME("channel_ms"), "channel_ms", RULE_CHANNEL_MS, PARAM_KIND_U64,
+                                AT(op.channel.opened_ms), NO_FLAG, 0},
     [PROTO_PARAM_DESTROY] = {NAME("destroy"), "destroy", RULE_BOOL, PARAM_KIND_BOOL, AT(op.destroy),
                              NO_FLAG, 0},
     [PROTO_PARAM_ADOPT] = {NAME("adopt"), "adopt", RULE_BOOL, PARAM_KIND_BOOL, AT(op.adopt),
@@ -176,6 +180,7 @@ static enum status unknown_read(const msgpack_object_map *map, uint32_t idx, str
                                 struct violation *violation);
 static enum status keys_join(struct reading *reading);
 static enum status deadline_check(const struct reading *reading, uint64_t now_ns);
+static enum status channel_check(const struct reading *reading);
 static enum status param_admit(const struct reading *reading, enum proto_param id,
                                const msgpack_object *value, uint64_t *seen);
 static enum proto_param param_find(enum proto_param first, struct slice name);
@@ -215,6 +220,9 @@ enum status proto_decode_request(struct proto_decoder *decoder, struct slice byt
     }
     if (st == STATUS_OK) {
         st = keys_join(&reading);
+    }
+    if (st == STATUS_OK) {
+        st = channel_check(&reading);
     }
     return st == STATUS_OK ? deadline_check(&reading, now_ns) : st;
 }
@@ -550,6 +558,20 @@ static enum status deadline_check(const struct reading *reading, uint64_t now_ns
     return STATUS_OK;
 }
 
+/* Refuses half a channel, which would give the caller none of the protection that it expects. */
+static enum status channel_check(const struct reading *reading)
+{
+    bool named = (reading->seen & PROTO_PARAM_BIT(PROTO_PARAM_CHANNEL)) != 0;
+    bool dated = (reading->seen & PROTO_PARAM_BIT(PROTO_PARAM_CHANNEL_MS)) != 0;
+    if (named != dated) {
+        return refuse_request(reading->violation, "channel_ms", dated ? "alone" : "missing",
+                              RULE_CHANNEL_MS);
+    }
+    return named && reading->request->op.channel.id == 0
+               ? refuse_request(reading->violation, "channel", "0", RULE_CHANNEL)
+               : STATUS_OK;
+}
+
 /* Records the parameter `id` in the bit mask *seen. Returns INVALID if it was given before, or if
  * the request's method does not take it. */
 static enum status param_admit(const struct reading *reading, enum proto_param id,
@@ -646,6 +668,10 @@ static void pack_op(struct proto_map *map, const struct proto_request *request)
     pack_keys(map, op);
     if (op->ttl_ms != 0) {
         proto_map_u64(map, "ttl_ms", op->ttl_ms);
+    }
+    if (op->channel.id != 0) {
+        proto_map_u64(map, "!channel", op->channel.id);
+        proto_map_u64(map, "channel_ms", op->channel.opened_ms);
     }
     if (op->destroy) {
         proto_map_bool(map, "destroy", true);

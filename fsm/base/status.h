@@ -69,7 +69,8 @@ enum api_error {
     X(IN_USE, NEVER, INTERNAL, "in use by another process")                                        \
     X(IO, NEVER, INTERNAL, "an input or output error")                                             \
     X(NO_MEMORY, NOT_DONE, UNAVAILABLE, "out of memory")                                           \
-    X(INTERNAL, NEVER, INTERNAL, "an internal error")
+    X(INTERNAL, NEVER, INTERNAL, "an internal error")                                              \
+    X(CHANNEL_CLOSED, NOT_DONE, UNAVAILABLE, "the request's channel is closed; open a new one")
 
 enum status {
 #define STATUS_ENUM(name, class_, error, text) STATUS_##name,

@@ -155,6 +155,8 @@ static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *
         call_answer_error(call, STATUS_DENIED, "the network port needs a token", NULL);
         return;
     }
+    struct op *op = &call->request.op;
+    op->remote = peer->remote && op->kind != 0 && op->ns.base != NULL;
     size_t len =
         sizeof *call + call_keep_keys(call) + (call->message_long != NULL ? message.len : 0);
     /* A call that waits for a lease is not counted, since it would hold the memory budget for long.
@@ -416,6 +418,7 @@ static void ask_node(struct service_call *call)
     } else {
         CHECK(call->request.method == PROTO_METHOD_HELLO);
         node->hello(node->ctx, &fields);
+        reply.clock_ms = dispatch_clock_ms(call->service->config.dispatch);
     }
     reply.fields = fields.items;
     reply.field_count = fields.count;

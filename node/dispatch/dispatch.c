@@ -422,6 +422,12 @@ void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_vi
     out_view->left = reconfig_has_left(dispatch->reconfig);
 }
 
+uint64_t dispatch_clock_ms(const struct dispatch *dispatch)
+{
+    const struct fsm *fsm = replica_fsm(dispatch->replica);
+    return fsm != NULL ? fsm_clock_ms(fsm) : 0;
+}
+
 void dispatch_health(const struct dispatch *dispatch, struct dispatch_health *out_health)
 {
     health_monitor_summary(dispatch->monitor, out_health);

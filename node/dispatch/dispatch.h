@@ -158,6 +158,9 @@ struct dispatch_view {
 };
 void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_view);
 
+/* Returns the cluster clock at the last entry that this node has applied; 0 without a table. */
+uint64_t dispatch_clock_ms(const struct dispatch *dispatch);
+
 /* Stores the cluster's health as this node sees it: its own measurements and its peers' reports. */
 void dispatch_health(const struct dispatch *dispatch, struct dispatch_health *out_health);
 

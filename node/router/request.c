@@ -15,7 +15,7 @@
 /* Most bytes that an encoded number takes in a command (command_codec.c). The header of a byte
  * string or an array takes at most 5. */
 #define NUMBER_LEN_MAX 9u
-#define HEAD_LEN_MAX   (5u + 8u * NUMBER_LEN_MAX + 3u * 5u + NAMESPACE_LEN_MAX + OWNER_LEN_MAX)
+#define HEAD_LEN_MAX   (6u + 11u * NUMBER_LEN_MAX + 3u * 5u + NAMESPACE_LEN_MAX + OWNER_LEN_MAX)
 #define ITEM_HEAD_LEN  1u
 
 /* Most bytes in the encoded length header of a key, metadata or identity, all of which are shorter
@@ -378,7 +378,7 @@ static struct slice keep_bytes(struct request *request, uint32_t idx, struct sli
 static bool is_verdict(enum status status)
 {
     return status == STATUS_OK || status == STATUS_INVALID || status == STATUS_LIMIT ||
-           status == STATUS_DENIED;
+           status == STATUS_DENIED || status == STATUS_CHANNEL_CLOSED;
 }
 
 static void take_result(struct request *request, uint32_t idx, const struct result *result)

@@ -20,8 +20,9 @@ FILES = {
 }
 
 # How the C client sends the methods that have no public call of their own name. The library sends
-# `hello` by itself, to probe a watch's connection, so that method needs no public call.
-C_SENDERS = {"watch": r"\btenure_watch_create\(", "hello": r"\.method = PROTO_METHOD_HELLO\b"}
+# `hello` and `close_channel` by itself, so they need no public call.
+C_SENDERS = {"watch": r"\btenure_watch_create\(", "hello": r"\.method = PROTO_METHOD_HELLO\b",
+             "close_channel": r"\bPROTO_METHOD_CLOSE_CHANNEL\b"}
 
 # (source, text in it, what stands there instead, a part of the finding)
 FAULTS = [
