@@ -230,3 +230,21 @@ func TestAPictureOfABadHistoryIsWritten(t *testing.T) {
 		t.Errorf("no picture with the fault: %v", err)
 	}
 }
+
+// A remote client's take ends UNKNOWN, and its next read shows the key with its old owner. The take
+// may still land later only if that read was another client's.
+func TestARemoteWriteCannotLandAfterItsClientWentOn(t *testing.T) {
+	const lostTake = `{"kind":"op","client":7,"key":"k","owner":"b","op":"take","ttl_ms":100,` +
+		`"remote":true,"call_ns":3000000,"return_ns":4000000,"error":"UNKNOWN"}`
+	read := func(client int) string {
+		return `{"kind":"op","client":` + strconv.Itoa(client) + `,"key":"k","op":"owner",` +
+			`"call_ns":5000000,"return_ns":6000000,"outcome":"LEASE","index":2,"place":4294967295,` +
+			`"clock_ms":20,"holder":{"owner":"a","state":"own","token":5,"ms_left":90}}`
+	}
+	if found := judgeLines(t, fresh, claimA, lostTake, read(8), renewA); len(found.complaints) > 0 {
+		t.Errorf("refused although the client has not gone on: %v", found.complaints)
+	}
+	if found := judgeLines(t, fresh, claimA, lostTake, read(7), renewA); len(found.complaints) == 0 {
+		t.Error("a take that landed after its client's next read is accepted")
+	}
+}

@@ -219,7 +219,8 @@ func (log *logOrder) clockAfter(r *record) int64 {
 
 // settledBy finds for each operation that its node ended as UNKNOWN the first answer in the log that
 // the node gives only after settling it: whatever its owner asked next on it, and any read of the
-// key (section 6). A node that was started again has another name.
+// key (section 6). A node that was started again has another name. For a remote client's
+// operation it is the first answer to what that client asked next through any node, renewals aside.
 func settledBy(h *history) map[*record]*record {
 	if !hasPositions(h) {
 		return nil
@@ -228,7 +229,11 @@ func settledBy(h *history) map[*record]*record {
 	type looked struct{ node, key string }
 	byOwner := map[caller][]*record{}
 	reads := map[looked][]*record{}
+	byClient := map[int][]*record{}
 	for _, r := range h.answered {
+		if !r.Stale && r.Op != "renew" && r.Op != "renew_all" && r.Op != "heartbeat" {
+			byClient[r.Client] = append(byClient[r.Client], r)
+		}
 		if r.Op != "owner" {
 			at := caller{r.Node, r.Owner, r.Ns}
 			byOwner[at] = append(byOwner[at], r)
@@ -239,11 +244,13 @@ func settledBy(h *history) map[*record]*record {
 	}
 	first := map[*record]*record{}
 	for _, u := range h.unknown {
-		if !u.ByNode || u.Node == "" {
-			continue
+		var later [][]*record
+		if u.Remote {
+			later = append(later, byClient[u.Client])
+		} else if u.ByNode && u.Node != "" {
+			later = append(later, byOwner[caller{u.Node, u.Owner, u.Ns}], reads[looked{u.Node, nameOf(u)}])
 		}
-		for _, list := range [][]*record{byOwner[caller{u.Node, u.Owner, u.Ns}],
-			reads[looked{u.Node, nameOf(u)}]} {
+		for _, list := range later {
 			for _, r := range list {
 				if r.Call > u.Return && (first[u] == nil || isBefore(r, first[u])) {
 					first[u] = r

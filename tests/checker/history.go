@@ -39,6 +39,7 @@ type record struct {
 	Identity    string  `json:"identity"`
 	Stale       bool    `json:"stale"`
 	Redis       bool    `json:"redis"`
+	Remote      bool    `json:"remote"`
 	Add         bool    `json:"add"`
 	Value       string  `json:"value"`
 
@@ -213,6 +214,9 @@ func spreadOver(list []*record, lives map[string]map[string]life) []*record {
 func isBefore(a, b *record) bool {
 	return a.Index < b.Index || a.Index == b.Index && a.Place < b.Place
 }
+
+// isRevocable says whether settling may end a lease that this operation was granted.
+func (r *record) isRevocable() bool { return !r.Redis && !r.Remote }
 
 // grants says whether the answer gave the lease with a token of its own.
 func (r *record) grants() bool {

@@ -488,7 +488,7 @@ func (s *state) effectLive(r *record, i int, clockMax int64) bool {
 		return r.Add && mine && s.mode == "own"
 	}
 	s.granted(r, 0, clockMax)
-	if !mine && !r.Redis {
+	if !mine && r.isRevocable() {
 		s.settles = i + 1
 	}
 	return true
@@ -522,7 +522,7 @@ func (s *state) effectAbsent(in *input, i int, clockMax int64) bool {
 		return false
 	}
 	s.granted(r, 0, clockMax)
-	if !r.Redis {
+	if r.isRevocable() {
 		s.settles = i + 1
 	}
 	return true

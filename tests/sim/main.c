@@ -192,6 +192,7 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
     config.waiting = (unsigned)waiting;
     config.watchers = true;
     config.redis = seed % 3 != 0; /* the others stay in an older format */
+    config.remote = seed % 3 == 1;
     config.keys = (unsigned)keys;
     config.think_ms = (unsigned)think_ms;
     config.voters = voters_by_seed(seed);
@@ -260,14 +261,15 @@ static void show(const struct sim *sim, const struct sim_report *report, double 
                  " entries=%" PRIu64 " calls=%" PRIu64 " granted=%" PRIu64 " refused=%" PRIu64
                  " reads=%" PRIu64 " due_waits=%" PRIu64 " forwards=%" PRIu64 " unknown=%" PRIu64
                  " unavailable=%" PRIu64 " settles=%" PRIu64 " faults=%" PRIu64
-                 " snapshots=%" PRIu64 " waited=%" PRIu64 " told=%" PRIu64 " lists=%" PRIu64
-                 " behind_ms=%" PRIu64 " longest_ms=%" PRIu64 " hash=%016" PRIx64 "\n",
+                 " snapshots=%" PRIu64 " waited=%" PRIu64 " late=%" PRIu64 " told=%" PRIu64
+                 " lists=%" PRIu64 " behind_ms=%" PRIu64 " longest_ms=%" PRIu64 " hash=%016" PRIx64
+                 "\n",
                  sim->failure[0] == '\0' ? "ok" : "FAILED", sim->config.seed, sim->config.nodes,
                  simulated_s, simulated_s / core_s, report->events, report->entries, report->calls,
                  report->granted, report->refused, report->reads, report->reads_waited_due,
                  report->forwards, report->unknown, report->unavailable, report->settles,
-                 report->faults, report->snapshots, report->waited, report->told, report->lists,
-                 report->behind_ms, report->longest_ms, report->hash);
+                 report->faults, report->snapshots, report->waited, report->late, report->told,
+                 report->lists, report->behind_ms, report->longest_ms, report->hash);
 }
 
 /* How each node stood when the run ended. */

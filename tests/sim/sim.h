@@ -24,6 +24,7 @@
  *   sim_members.c  what people ask of members, and who ends by it
  *   sim_clients.c  gateways that fight for keys, and what they believe (client/lease/held_lease)
  *   sim_redis.c    users of Redis locks, who may look through another node
+ *   sim_remote.c   clients on other hosts, whose requests may arrive late
  *   sim_watch.c    gateways that follow who has which key
  *   sim_waits.c    claims that wait for their key, and whose turn it is
  *   sim_history.c  what they saw, for tests/checker
@@ -59,6 +60,7 @@ struct sim_client;
 struct sim_check;
 struct sim_faults;
 struct sim_redis;
+struct sim_remote;
 struct sim_split_check;
 struct sim_tls;
 struct sim_trust;
@@ -75,6 +77,7 @@ struct sim_config {
     unsigned waiting;          /* and so many more, who wait for keys */
     bool watchers;             /* each node has gateways that watch */
     bool redis;                /* and a user of Redis locks */
+    bool remote;               /* there are clients on other hosts too */
     unsigned keys;             /* that all of them fight for */
     unsigned think_ms;         /* a client waits up to so long between two calls; 0: the default */
     unsigned replace_after_ms; /* a voter that is missed for so long is replaced; 0: the default */
@@ -156,6 +159,7 @@ struct sim {
     struct sim_client *clients; /* owned */
     unsigned client_count;
     struct sim_redis *redis;      /* owned */
+    struct sim_remote *remote;    /* owned */
     struct sim_wait *waits;       /* owned; of each client */
     struct sim_watcher *watchers; /* owned */
     unsigned watcher_count;
@@ -197,6 +201,7 @@ struct sim_report {
     uint64_t settles;
     uint64_t snapshots; /* installed */
     uint64_t waited;    /* grants that somebody waited for */
+    uint64_t late;      /* writes that were refused because their channel was closed */
     uint64_t told;      /* changes, to whoever watches */
     uint64_t lists;     /* that watchers began with */
     uint64_t behind_ms; /* the longest that a log was behind while nothing was wrong */

@@ -11,6 +11,7 @@
 #include "tests/sim/sim_check.h"
 #include "tests/sim/sim_history.h"
 #include "tests/sim/sim_redis.h"
+#include "tests/sim/sim_remote.h"
 #include "tests/sim/sim_waits.h"
 
 #define OWNERS_OF_CLIENT 2u /* one client speaks for several gateways */
@@ -99,6 +100,7 @@ void sim_clients_create(struct sim *sim)
     CHECK(sim->clients != NULL);
     sim_history_begin(sim);
     sim_redis_create(sim);
+    sim_remote_create(sim);
     for (unsigned i = 0; i < sim->client_count; i++) {
         struct sim_client *client = &sim->clients[i];
         client->sim = sim;
@@ -122,11 +124,13 @@ void sim_clients_destroy(struct sim *sim)
     }
     free(sim->clients);
     sim_redis_destroy(sim);
+    sim_remote_destroy(sim);
 }
 
 void sim_clients_begin(struct sim *sim, unsigned node)
 {
     sim_redis_begin(sim, node);
+    sim_remote_begin(sim);
     for (unsigned i = 0; sim->loaded && i < sim->client_count; i++) {
         struct sim_client *client = &sim->clients[i];
         if (client->node->idx == node && !client->busy) {
@@ -139,6 +143,7 @@ void sim_clients_begin(struct sim *sim, unsigned node)
 void sim_clients_node_died(struct sim *sim, unsigned node)
 {
     sim_redis_node_died(sim, node);
+    sim_remote_node_died(sim, node);
     for (unsigned i = 0; i < sim->client_count; i++) {
         struct sim_client *client = &sim->clients[i];
         if (client->node->idx != node) {
@@ -172,7 +177,7 @@ bool sim_clients_idle(const struct sim *sim)
             return false;
         }
     }
-    return sim_redis_idle(sim);
+    return sim_redis_idle(sim) && sim_remote_idle(sim);
 }
 
 uint64_t sim_clients_believe(const struct sim *sim, struct slice owner, unsigned key,
@@ -194,6 +199,7 @@ uint64_t sim_clients_believe(const struct sim *sim, struct slice owner, unsigned
 void sim_clients_unserved(struct sim *sim)
 {
     sim_redis_unserved(sim);
+    sim_remote_unserved(sim);
     for (unsigned i = 0; i < sim->client_count; i++) {
         sim->clients[i].served = false;
     }
@@ -206,11 +212,12 @@ bool sim_clients_served(const struct sim *sim)
             return false;
         }
     }
-    return sim_redis_served(sim);
+    return sim_redis_served(sim) && sim_remote_served(sim);
 }
 
 void sim_clients_report(const struct sim *sim, struct sim_report *out_report)
 {
+    out_report->late = sim_remote_late(sim);
     for (unsigned i = 0; i < sim->client_count; i++) {
         const struct sim_report *seen = &sim->clients[i].seen;
         out_report->calls += seen->calls;

@@ -70,11 +70,13 @@ static void put_asked(FILE *out, const struct sim_said *said)
                   proto_method_name(said->request->method), op->ttl_ms);
     (void)fprintf(out, "%s%s", op->destroy ? ",\"destroy\":true" : "",
                   op->reestablish ? ",\"reestablish\":true" : "");
+    (void)fprintf(out, ",\"ns\":\"%.*s\"%s", (int)op->ns.len, (const char *)op->ns.base,
+                  op->remote ? ",\"remote\":true" : "");
     if (op->redis) {
         struct slice identity = said->item->identity;
-        (void)fprintf(out, ",\"ns\":\"%.*s\",\"redis\":true,\"add\":%s,\"identity\":\"%.*s\"",
-                      (int)op->ns.len, (const char *)op->ns.base, op->add ? "true" : "false",
-                      (int)identity.len, identity.len > 0 ? (const char *)identity.base : "");
+        (void)fprintf(out, ",\"redis\":true,\"add\":%s,\"identity\":\"%.*s\"",
+                      op->add ? "true" : "false", (int)identity.len,
+                      identity.len > 0 ? (const char *)identity.base : "");
     }
     if (op->adopt) {
         (void)fprintf(out, ",\"adopt\":true,\"grace_ms\":%" PRIu64, op->grace_ms);
