@@ -3,6 +3,7 @@
 # tests and the command line link, `libtenure` (shared and static) the same code for users, `tenure`
 # the command line.
 tenure_library(tenure-protocol SOURCES
+    protocol/description.c
     protocol/methods.c
     protocol/protocol.c
     protocol/reply_check.c

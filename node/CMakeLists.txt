@@ -25,7 +25,9 @@ tenure_library(node-router SOURCES
     router/router.c
     router/router_jobs.c
     router/router_waits.c
+    router/router_withdrawals.c
     router/waiters.c
+    router/waiters_fair.c
     router/watchers.c
     router/window.c
     LIBS fsm tenure-protocol

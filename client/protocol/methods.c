@@ -16,7 +16,7 @@
 #define WRITE                                                                                      \
     (ALWAYS | PARAM(NS) | PARAM(OWNER) | PARAM(TTL_MS) | PARAM(KEY) | PARAM(KEYS) |                \
      PARAM(IF_TOKEN) | PARAM(META) | PARAM(IDENTITY) | PARAM(DESTROY) | PARAM(ADOPT) |             \
-     PARAM(GRACE_MS) | PARAM(REESTABLISH) | CHANNEL | PARAM(SET_VERSION))
+     PARAM(GRACE_MS) | PARAM(REESTABLISH) | PARAM(PERMITS) | CHANNEL | PARAM(SET_VERSION))
 
 #define KIND(name) (1u << OUTCOME_KIND_##name)
 #define FAILURES   (KIND(UNAVAILABLE) | KIND(UNKNOWN))
@@ -29,17 +29,25 @@ const struct proto_method_spec proto_method_specs[PROTO_METHOD_LAST + 1] = {
                             PROTO_SHAPE_FIELDS, 0, ACCESS_ROLE_ANYONE},
     [PROTO_METHOD_TAKE] = {"take", PROTO_HANDLER_WRITE, OP_KIND_TAKE, WRITERS | CALLER_REDIS,
                            WRITE | PARAM(WAIT_MS), PROTO_SHAPE_OUTCOMES,
-                           FAILURES | KIND(GRANTED) | KIND(TEARDOWN) | KIND(MISMATCH),
+                           FAILURES | KIND(GRANTED) | KIND(HELD) | KIND(TEARDOWN) | KIND(MISMATCH) |
+                               KIND(FULL),
                            ACCESS_ROLE_TAKE},
     [PROTO_METHOD_CLAIM] = {"claim", PROTO_HANDLER_WRITE, OP_KIND_CLAIM, WRITERS | CALLER_REDIS,
                             WRITE | PARAM(WAIT_MS), PROTO_SHAPE_OUTCOMES,
                             FAILURES | KIND(GRANTED) | KIND(HELD) | KIND(TEARDOWN) | KIND(GRACE) |
-                                KIND(LAPSED) | KIND(STALE) | KIND(MISMATCH),
+                                KIND(LAPSED) | KIND(STALE) | KIND(MISMATCH) | KIND(FULL),
                             ACCESS_ROLE_LOCK},
+    [PROTO_METHOD_ACQUIRE] = {"acquire", PROTO_HANDLER_WRITE, OP_KIND_ACQUIRE, WRITERS,
+                              WRITE | PARAM(WAIT_MS) | PARAM(STAY), PROTO_SHAPE_OUTCOMES,
+                              FAILURES | KIND(GRANTED) | KIND(HELD) | KIND(TEARDOWN) |
+                                  KIND(MISMATCH) | KIND(FULL),
+                              ACCESS_ROLE_LOCK},
+    [PROTO_METHOD_WITHDRAW] = {"withdraw", PROTO_HANDLER_WRITE, OP_KIND_WITHDRAW, WRITERS, WRITE,
+                               PROTO_SHAPE_COUNT, 0, ACCESS_ROLE_LOCK},
     [PROTO_METHOD_RENEW] = {"renew", PROTO_HANDLER_WRITE, OP_KIND_RENEW, WRITERS | CALLER_REDIS,
                             WRITE, PROTO_SHAPE_OUTCOMES,
                             FAILURES | KIND(RENEWED) | KIND(REESTABLISHED) | KIND(LAPSED) |
-                                KIND(LOST) | KIND(STALE),
+                                KIND(LOST) | KIND(STALE) | KIND(FULL),
                             ACCESS_ROLE_LOCK},
     [PROTO_METHOD_HEARTBEAT] = {"heartbeat", PROTO_HANDLER_WRITE, OP_KIND_HEARTBEAT, WRITERS, WRITE,
                                 PROTO_SHAPE_OUTCOMES,
@@ -67,6 +75,14 @@ const struct proto_method_spec proto_method_specs[PROTO_METHOD_LAST + 1] = {
     [PROTO_METHOD_COUNT] = {"count", PROTO_HANDLER_READ, 0, READERS,
                             FILTER | PARAM(STATE) | PARAM(STALE), PROTO_SHAPE_COUNT, 0,
                             ACCESS_ROLE_READ},
+    [PROTO_METHOD_DESCRIBE] = {"describe", PROTO_HANDLER_READ, 0, READERS,
+                               ALWAYS | PARAM(NS) | PARAM(KEY) | PARAM(STALE) | PARAM(FROM) |
+                                   PARAM(LIMIT),
+                               PROTO_SHAPE_DESCRIPTION, 0, ACCESS_ROLE_READ},
+    [PROTO_METHOD_QUEUES] = {"queues", PROTO_HANDLER_READ, 0, READERS,
+                             ALWAYS | PARAM(NS) | PARAM(PREFIX) | PARAM(STALE) | PARAM(AFTER) |
+                                 PARAM(LIMIT),
+                             PROTO_SHAPE_QUEUES, 0, ACCESS_ROLE_READ},
     [PROTO_METHOD_NAMESPACES] = {"namespaces", PROTO_HANDLER_READ, 0, READERS,
                                  ALWAYS | PARAM(STALE) | PARAM(AFTER), PROTO_SHAPE_NAMESPACES, 0,
                                  ACCESS_ROLE_ANYONE},

@@ -40,6 +40,10 @@ enum proto_method {
     PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY,
     PROTO_METHOD_SNAPSHOT,
     PROTO_METHOD_WATCH,
+    PROTO_METHOD_ACQUIRE,
+    PROTO_METHOD_WITHDRAW,
+    PROTO_METHOD_DESCRIBE,
+    PROTO_METHOD_QUEUES,
     PROTO_METHOD_NAMESPACES,
 };
 #define PROTO_METHOD_LAST PROTO_METHOD_NAMESPACES
@@ -98,6 +102,8 @@ enum proto_param {
     PROTO_PARAM_LIMIT,
     PROTO_PARAM_HOST_DEADLINE_NS,
     PROTO_PARAM_TIMEOUT_MS,
+    PROTO_PARAM_PERMITS,
+    PROTO_PARAM_STAY,
     PROTO_PARAM_TOKEN_FLOOR,
     PROTO_PARAM_VOTERS,
     PROTO_PARAM_CA_CERT,
@@ -146,6 +152,9 @@ enum proto_shape {
     PROTO_SHAPE_MEMBERS,
     PROTO_SHAPE_INVITES,
     PROTO_SHAPE_NAMESPACES,
+    /* The reply has one key's lease, and a page of the permits and tickets on that key. */
+    PROTO_SHAPE_DESCRIPTION,
+    PROTO_SHAPE_QUEUES, /* a table with a row for each key that has permits or tickets */
     /* The reply has name-value pairs and one chunk of a snapshot file. */
     PROTO_SHAPE_PART,
     /* The reply that ends a watch. Its flag `list_again` tells the client that changes were missed,
@@ -196,6 +205,12 @@ static inline enum op_kind proto_method_op(enum proto_method method)
 static inline bool proto_method_reads(enum proto_method method)
 {
     return proto_method_spec(method)->handler == PROTO_HANDLER_READ;
+}
+
+/* True for the reads that show permits and tickets. */
+static inline bool proto_method_reads_queues(enum proto_method method)
+{
+    return method == PROTO_METHOD_DESCRIBE || method == PROTO_METHOD_QUEUES;
 }
 
 static inline bool proto_method_takes(enum proto_method method, enum proto_param param)

@@ -99,6 +99,7 @@ void proto_decoder_destroy(struct proto_decoder *decoder)
     free(decoder->leases);
     free(decoder->fields);
     free(decoder->changes);
+    free(decoder->shares);
     free(decoder);
 }
 
@@ -181,10 +182,23 @@ struct proto_map proto_map_begin(struct buf *out, struct msgpack_packer *packer)
 
 void proto_map_end(const struct proto_map *map)
 {
-    CHECK(map->count <= 15);
-    if (map->at < map->out->len) {
-        map->out->base[map->at] = (uint8_t)(0x80u | map->count);
+    struct buf *out = map->out;
+    CHECK(map->count <= PROTO_PARAMS_MAX);
+    if (map->count > 15) {
+        buf_append_u16(out, 0); /* the longer header needs two more bytes */
     }
+    if (buf_overflown(out)) {
+        return;
+    }
+    uint8_t *header = out->base + map->at;
+    if (map->count <= 15) {
+        header[0] = (uint8_t)(0x80u | map->count);
+        return;
+    }
+    memmove(header + 3, header + 1, out->len - map->at - 3);
+    header[0] = 0xde;
+    header[1] = 0;
+    header[2] = (uint8_t)map->count;
 }
 
 void proto_map_bool(struct proto_map *map, const char *name, bool value)

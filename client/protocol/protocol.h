@@ -26,6 +26,7 @@
 #define PROTO_RULE_WAIT_MS                                                                         \
     "must be a whole number of milliseconds in 0..the deadline, and 0 with more than one key"
 #define PROTO_RULE_FROM      "must be what a node has said as resume"
+#define PROTO_RULE_PERMITS   "must be 1..8 maps of key, weight, limit and exclusive"
 #define PROTO_PART_LEN_MAX   (1024u * 1024u) /* the most snapshot bytes in one reply */
 #define PROTO_NAMESPACES_MAX 64u             /* the most namespaces in one reply */
 
@@ -51,15 +52,16 @@ struct proto_request {
      * uses the settings, and `cluster_invite` uses `uses` and `ttl_ms`, where 0 means the default.
      * Keys are in request order and may repeat. */
     struct op op;
-    uint64_t wait_ms;    /* take, claim: how long the node waits for a refused key */
+    uint64_t wait_ms;    /* take, claim, acquire: how long the node waits for a refused key */
+    bool stay;           /* acquire: the ticket outlives a wait that ends without a grant */
     bool stale;          /* owner, list, count: read the local table, without the leader */
     struct slice prefix; /* list, count, watch: only keys that begin with this */
     /* watch: where to resume, as an earlier watch's notification gave it. If absent, the watch
-     * starts from now. */
+     * starts from now. describe: the `resume` of the previous page. */
     struct slice from;
     struct slice after;     /* list, namespaces: only names that sort after this one */
     enum lease_state state; /* list, count: only leases in this state; 0 matches both */
-    uint32_t limit;         /* list: page size, 1..LIST_PAGE_MAX; 0: the maximum */
+    uint32_t limit; /* list, describe, queues: page size, 1..LIST_PAGE_MAX; 0: the maximum */
 
     bool has_token_floor; /* cluster_init: true if tokens must start at `token_floor` or above */
     uint64_t token_floor;
@@ -110,6 +112,20 @@ struct keyed_outcome {
     uint64_t clock_ms;
 };
 
+/* What `describe` shows of a key besides its lease. The counts and `used` are of the whole key. */
+struct proto_description {
+    const struct permit *permits; /* those that the key's own lease has on other keys */
+    uint32_t permit_count;
+    uint64_t used;    /* the sum of the weights on the key; PERMIT_ALL if it is held exclusively */
+    uint64_t holding; /* the number of permits on the key */
+    uint64_t waiting; /* the number of tickets in its queue */
+    /* One page of those permits and tickets. A decoded page has the permits first, and a permit's
+     * `number` is 0. */
+    const struct share_view *shares;
+    uint32_t share_count;
+    struct slice resume; /* the next page's `from`; absent on the last page */
+};
+
 struct proto_reply {
     uint32_t id;
     enum proto_method method;
@@ -129,16 +145,16 @@ struct proto_reply {
     /* True if the node read its own table without asking the leader. The reply's position and clock
      * are then that table's. */
     bool stale;
-    /* For take and claim, how long the request waited at the node for its key: the time from its
-     * arrival until the node first submitted the attempt that produced the outcome. */
+    /* For take, claim and acquire, how long the request waited at the node for its key: the time
+     * from its arrival until the node first submitted the attempt that produced the outcome. */
     uint64_t waited_ms;
 
-    /* take, claim, renew, heartbeat, release: one outcome for each key, in request order, including
-     * repeated keys. */
+    /* take, claim, acquire, renew, heartbeat, release: one outcome for each key, in request order,
+     * including repeated keys. */
     const struct keyed_outcome *outcomes;
     uint32_t outcome_count;
 
-    /* renew_all, release_all, purge, count: the number of leases. */
+    /* renew_all, release_all, purge, count: the number of leases. withdraw: of tickets. */
     uint64_t count;
     uint64_t set_version; /* renew_all: a version that changes whenever the owner loses a lease */
     /* renew_all, watch: true if the node no longer has the changes that the client missed, so the
@@ -147,18 +163,19 @@ struct proto_reply {
     const struct departure *departures;
     uint32_t departure_count;
 
-    /* owner: one lease for each key, in request order; its key is absent (base NULL) if the key has
-     * no lease. list: one page of leases. */
+    /* owner, describe: one lease for each key, in request order; its key is absent (base NULL) if
+     * the key has no lease. list: one page of leases. */
     const struct lease_view *leases;
     uint32_t lease_count;
-    bool more; /* list: there may be more after the last key */
+    bool more; /* list, describe, queues: there may be more after this page */
+    struct proto_description description;
 
     /* snapshot: the requested chunk of the snapshot file. */
     struct slice data;
 
     /* The name-value pairs in the reply to status, metrics, hello, cluster_init, cluster_settings,
-     * cluster_invite and snapshot. For members, cluster_invites and namespaces they form a table,
-     * stored row after row with `row_len` fields in each. */
+     * cluster_invite and snapshot. For members, cluster_invites, namespaces and queues they form a
+     * table, stored row after row with `row_len` fields in each. */
     const struct proto_field *fields;
     uint32_t field_count;
     uint32_t row_len; /* fields in each row; 0 if the reply is not a table */

@@ -41,12 +41,15 @@ struct proto_decoder {
     struct lease_view *leases;
     struct proto_field *fields;
     struct change *changes;
+    struct share_view *shares;
+    struct permit permits[PERMITS_MAX];
     uint32_t item_cap;
     uint32_t outcome_cap;
     uint32_t departure_cap;
     uint32_t lease_cap;
     uint32_t field_cap;
     uint32_t change_cap;
+    uint32_t share_cap;
     char field[PROTO_FIELD_LEN_MAX + 1];
     char rule[PROTO_RULE_LEN_MAX + 1];
 };
@@ -69,8 +72,8 @@ bool proto_slice_of(const struct msgpack_object *object, struct slice *out_slice
 void proto_pack_text(struct msgpack_packer *packer, struct slice text);
 void proto_pack_bytes(struct msgpack_packer *packer, struct slice bytes);
 
-/* A MessagePack map that is being written, whose pairs are counted as they are added. It holds at
- * most 15 pairs, so that its header is one byte, which proto_map_end() fills in. */
+/* A MessagePack map that is being written, whose pairs are counted as they are added. It begins
+ * with a header of one byte, which proto_map_end() fills in, and widens for more than 15 pairs. */
 struct proto_map {
     struct buf *out;
     struct msgpack_packer *packer;
@@ -138,11 +141,24 @@ enum reply_slot {
     REPLY_SLOT_MEMBERS,
     REPLY_SLOT_INVITES,
     REPLY_SLOT_NAMESPACES,
+    REPLY_SLOT_QUEUES,
     REPLY_SLOT_DATA,
     REPLY_SLOT_NAMES,
 };
 
 /* Returns true if a successful reply to `method` must contain the map entry `slot`. */
 bool proto_reply_requires(enum proto_method method, enum reply_slot slot);
+
+/* --- description.c */
+
+/* Adds the pair `name` with an array of permits to the map. */
+void proto_map_permits(struct proto_map *map, const char *name, const struct permit *permits,
+                       uint32_t count);
+
+/* Write and read the entries that only a reply to `describe` has. Reading takes the reply's whole
+ * map, needs reply->clock_ms, and returns false if the entries are malformed. */
+void proto_map_description(struct proto_map *map, const struct proto_reply *reply);
+bool proto_description_read(struct proto_decoder *decoder, const struct msgpack_object *object,
+                            struct proto_reply *reply);
 
 #endif

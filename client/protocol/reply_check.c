@@ -54,5 +54,11 @@ bool proto_reply_fits(const struct proto_request *request, const struct proto_re
     if (shape == PROTO_SHAPE_OWNERS) {
         return owners_fit(request, reply);
     }
+    if (shape == PROTO_SHAPE_DESCRIPTION) {
+        /* A page that is not the last must lead on, or a caller would read it for ever. */
+        struct slice resume = reply->description.resume;
+        return owners_fit(request, reply) &&
+               (!reply->more || (resume.len > 0 && !slice_equal(resume, request->from)));
+    }
     return shape != PROTO_SHAPE_PAGE || page_fits(request, reply);
 }

@@ -4,15 +4,14 @@
 #include <msgpack.h>
 
 #include "client/protocol/protocol_internal.h"
-
-#define SLOTS_MAX 16u
+#include "client/protocol/slots.h"
 
 /* The names of the entries in a reply's map; they are in the order in which the node writes them,
  * because the search for a name starts after the previous match. */
 static const char *const reply_names[REPLY_SLOT_NAMES] = {
     "index",  "place",       "clock_ms",   "stale",      "waited_ms", "outcomes",
     "count",  "set_version", "list_again", "departures", "leases",    "more",
-    "fields", "members",     "invites",    "namespaces", "data",
+    "fields", "members",     "invites",    "namespaces", "queues",    "data",
 };
 
 enum outcome_slot {
@@ -22,6 +21,7 @@ enum outcome_slot {
     OUTCOME_SLOT_HELD_BEFORE,
     OUTCOME_SLOT_HOLDER,
     OUTCOME_SLOT_GRACE_MS_LEFT,
+    OUTCOME_SLOT_BLOCKED,
     OUTCOME_SLOT_LIMIT,
     OUTCOME_SLOT_INDEX,
     OUTCOME_SLOT_PLACE,
@@ -29,8 +29,8 @@ enum outcome_slot {
     OUTCOME_SLOT_NAMES,
 };
 static const char *const outcome_names[OUTCOME_SLOT_NAMES] = {
-    "outcome",       "token", "ms_left", "held_before", "holder",
-    "grace_ms_left", "limit", "index",   "place",       "clock_ms",
+    "outcome", "token", "ms_left", "held_before", "holder",   "grace_ms_left",
+    "blocked", "limit", "index",   "place",       "clock_ms",
 };
 
 enum holder_slot {
@@ -41,6 +41,15 @@ enum holder_slot {
     HOLDER_SLOT_NAMES,
 };
 static const char *const holder_names[HOLDER_SLOT_NAMES] = {"owner", "state", "token", "ms_left"};
+
+enum blocked_slot {
+    BLOCKED_SLOT_KEY,
+    BLOCKED_SLOT_USED,
+    BLOCKED_SLOT_LIMIT,
+    BLOCKED_SLOT_WAITING,
+    BLOCKED_SLOT_NAMES,
+};
+static const char *const blocked_names[BLOCKED_SLOT_NAMES] = {"key", "used", "limit", "waiting"};
 
 enum departure_slot {
     DEPARTURE_SLOT_KEY,
@@ -105,21 +114,8 @@ static const char *const error_names[ERROR_SLOT_NAMES] = {
     "code", "status", "message", "detail", "field", "value", "rule",
 };
 
-_Static_assert(REPLY_SLOT_NAMES <= SLOTS_MAX + 1, "room for the slots of every map");
+_Static_assert(REPLY_SLOT_NAMES <= SLOTS_MAX, "room for the slots of every map");
 
-/* The values of a decoded MessagePack map, with one slot for each name that the decoder knows.
- * Reading a value of the wrong type, or a missing required one, sets the flag `failed`. */
-struct slots {
-    const msgpack_object *values[SLOTS_MAX + 1];
-    bool failed;
-};
-
-static struct slots slots_of(const msgpack_object *object, const char *const *names, size_t count);
-static uint64_t slot_u64(struct slots *slots, size_t slot);
-static uint64_t slot_u64_or(struct slots *slots, size_t slot, uint64_t absent);
-static bool slot_bool(struct slots *slots, size_t slot);
-static struct slice slot_slice(struct slots *slots, size_t slot);
-static const msgpack_object_array *slot_array(struct slots *slots, size_t slot);
 static enum status error_read(struct proto_decoder *decoder, const msgpack_object *object,
                               struct proto_reply *reply);
 static enum status error_status(struct slice code, struct slice name);
@@ -131,6 +127,7 @@ static bool outcomes_read(struct proto_decoder *decoder, const msgpack_object_ar
 static bool outcome_read(const msgpack_object *object, const struct proto_reply *reply,
                          struct keyed_outcome *keyed);
 static bool holder_read(const msgpack_object *object, struct holder *holder);
+static bool blocked_read(const msgpack_object *object, struct blocked *blocked);
 static bool departures_read(struct proto_decoder *decoder, const msgpack_object_array *array,
                             struct proto_reply *reply);
 static bool leases_read(struct proto_decoder *decoder, const msgpack_object_array *array,
@@ -205,84 +202,6 @@ enum status proto_decode_changes(struct proto_decoder *decoder, struct slice byt
         .change_count = array->size,
     };
     return STATUS_OK;
-}
-
-/* Returns the values of the map `object`, with the value of names[i] in slot i. Unknown names are
- * ignored. A known name that appears twice sets the result's flag `failed`. */
-static struct slots slots_of(const msgpack_object *object, const char *const *names, size_t count)
-{
-    struct slots slots = {.failed = object == NULL || object->type != MSGPACK_OBJECT_MAP};
-    size_t next = 0;
-    for (uint32_t i = 0; !slots.failed && i < object->via.map.size; i++) {
-        struct slice name;
-        if (!proto_slice_of(&object->via.map.ptr[i].key, &name)) {
-            slots.failed = true;
-            break;
-        }
-        for (size_t tried = 0; tried < count; tried++) {
-            size_t slot = next + tried < count ? next + tried : next + tried - count;
-            if (name.len == 0 || name.base[0] != (uint8_t)names[slot][0] ||
-                !slice_equal(name, slice_text(names[slot]))) {
-                continue;
-            }
-            slots.failed = slots.values[slot] != NULL;
-            slots.values[slot] = &object->via.map.ptr[i].val;
-            next = slot + 1;
-            break;
-        }
-    }
-    return slots;
-}
-
-static uint64_t slot_u64(struct slots *slots, size_t slot)
-{
-    const msgpack_object *object = slots->values[slot];
-    if (object == NULL || object->type != MSGPACK_OBJECT_POSITIVE_INTEGER) {
-        slots->failed = true;
-        return 0;
-    }
-    return object->via.u64;
-}
-
-static uint64_t slot_u64_or(struct slots *slots, size_t slot, uint64_t absent)
-{
-    return slots->values[slot] == NULL ? absent : slot_u64(slots, slot);
-}
-
-/* Returns the boolean in `slot`, or false if it is missing. */
-static bool slot_bool(struct slots *slots, size_t slot)
-{
-    const msgpack_object *object = slots->values[slot];
-    if (object == NULL) {
-        return false;
-    }
-    if (object->type != MSGPACK_OBJECT_BOOLEAN) {
-        slots->failed = true;
-        return false;
-    }
-    return object->via.boolean;
-}
-
-/* Returns the string or bytes in `slot`, or an absent slice if it is missing. */
-static struct slice slot_slice(struct slots *slots, size_t slot)
-{
-    struct slice slice = {0};
-    const msgpack_object *object = slots->values[slot];
-    if (object != NULL && !proto_slice_of(object, &slice)) {
-        slots->failed = true;
-    }
-    return slice;
-}
-
-/* Returns the array in `slot`, or NULL if it is missing. */
-static const msgpack_object_array *slot_array(struct slots *slots, size_t slot)
-{
-    const msgpack_object *object = slots->values[slot];
-    if (object != NULL && object->type != MSGPACK_OBJECT_ARRAY) {
-        slots->failed = true;
-        return NULL;
-    }
-    return object == NULL ? NULL : &object->via.array;
 }
 
 static enum status error_read(struct proto_decoder *decoder, const msgpack_object *object,
@@ -364,6 +283,7 @@ static bool result_read(struct proto_decoder *decoder, const msgpack_object *obj
     enum proto_shape shape = proto_method_spec(reply->method)->shape;
     enum reply_slot rows_slot = shape == PROTO_SHAPE_INVITES      ? REPLY_SLOT_INVITES
                                 : shape == PROTO_SHAPE_NAMESPACES ? REPLY_SLOT_NAMESPACES
+                                : shape == PROTO_SHAPE_QUEUES     ? REPLY_SLOT_QUEUES
                                                                   : REPLY_SLOT_MEMBERS;
     const msgpack_object_array *rows = slot_array(&slots, rows_slot);
     for (int i = REPLY_SLOT_OUTCOMES; i < REPLY_SLOT_NAMES; i++) {
@@ -390,7 +310,8 @@ static bool result_read(struct proto_decoder *decoder, const msgpack_object *obj
     return (outcomes == NULL || outcomes_read(decoder, outcomes, reply)) &&
            (departures == NULL || departures_read(decoder, departures, reply)) &&
            (leases == NULL || leases_read(decoder, leases, reply)) &&
-           (rows == NULL || rows_read(decoder, rows, reply));
+           (rows == NULL || rows_read(decoder, rows, reply)) &&
+           (shape != PROTO_SHAPE_DESCRIPTION || proto_description_read(decoder, object, reply));
 }
 
 static bool outcomes_read(struct proto_decoder *decoder, const msgpack_object_array *array,
@@ -434,6 +355,10 @@ static bool outcome_read(const msgpack_object *object, const struct proto_reply 
     if (leased && !add_u64(keyed->clock_ms, ms_left, &outcome->expiry_ms)) {
         return false;
     }
+    if (outcome->kind == OUTCOME_KIND_FULL &&
+        !blocked_read(slots.values[OUTCOME_SLOT_BLOCKED], &outcome->blocked)) {
+        return false;
+    }
     const msgpack_object *holder = slots.values[OUTCOME_SLOT_HOLDER];
     return holder == NULL || holder_read(holder, &outcome->holder);
 }
@@ -446,6 +371,16 @@ static bool holder_read(const msgpack_object *object, struct holder *holder)
     holder->token = slot_u64(&slots, HOLDER_SLOT_TOKEN);
     holder->ms_left = slot_u64(&slots, HOLDER_SLOT_MS_LEFT);
     return known && !slots.failed && holder->owner.base != NULL;
+}
+
+static bool blocked_read(const msgpack_object *object, struct blocked *blocked)
+{
+    struct slots slots = slots_of(object, blocked_names, BLOCKED_SLOT_NAMES);
+    blocked->key = slot_slice(&slots, BLOCKED_SLOT_KEY);
+    blocked->used = slot_u64(&slots, BLOCKED_SLOT_USED);
+    blocked->limit = slot_u64(&slots, BLOCKED_SLOT_LIMIT);
+    blocked->waiting = slot_u64(&slots, BLOCKED_SLOT_WAITING);
+    return !slots.failed && blocked->key.base != NULL;
 }
 
 static bool departures_read(struct proto_decoder *decoder, const msgpack_object_array *array,

@@ -15,6 +15,7 @@ static void pack_rows(struct proto_map *map, const char *name, const struct prot
 static void pack_outcome(struct buf *out, msgpack_packer *packer, const struct proto_reply *reply,
                          const struct keyed_outcome *keyed);
 static void pack_holder(struct proto_map *outcome, const struct holder *holder);
+static void pack_blocked(struct proto_map *outcome, const struct blocked *blocked);
 static void pack_sets(struct proto_map *map, const struct proto_reply *reply);
 static void pack_lease(struct buf *out, msgpack_packer *packer, const struct lease_view *lease,
                        uint64_t clock_ms);
@@ -68,10 +69,13 @@ size_t proto_reply_len_max(const struct proto_request *request)
     const size_t departure = 64 + KEY_LEN_MAX;
     const size_t lease = 192 + NAMESPACE_LEN_MAX + OWNER_LEN_MAX + META_LEN_MAX + IDENTITY_LEN_MAX;
     const size_t row = 128; /* an id and three numbers with their names */
+    const size_t share = 192 + 2 * KEY_LEN_MAX + OWNER_LEN_MAX;
+    const size_t page = request->limit == 0 ? LIST_PAGE_MAX : request->limit;
     size_t len = base;
     switch (proto_method_spec(request->method)->shape) {
     case PROTO_SHAPE_OUTCOMES:
-        return base + request->op.key_count * outcome;
+        /* Only a request of one key can be FULL, which names another key. */
+        return base + KEY_LEN_MAX + request->op.key_count * outcome;
     case PROTO_SHAPE_SET:
         return base + DEPARTURES_MAX_MAX * departure;
     case PROTO_SHAPE_OWNERS:
@@ -80,8 +84,11 @@ size_t proto_reply_len_max(const struct proto_request *request)
         }
         return len;
     case PROTO_SHAPE_PAGE:
-        return base +
-               (request->limit == 0 ? LIST_PAGE_MAX : request->limit) * (lease + KEY_LEN_MAX);
+        return base + page * (lease + KEY_LEN_MAX);
+    case PROTO_SHAPE_DESCRIPTION:
+        return base + lease + KEY_LEN_MAX + (PERMITS_MAX + page) * share;
+    case PROTO_SHAPE_QUEUES:
+        return base + page * (row + KEY_LEN_MAX);
     case PROTO_SHAPE_REPORT:
     case PROTO_SHAPE_MEMBERS:
         return MESSAGE_LEN_MAX;
@@ -117,6 +124,8 @@ bool proto_reply_requires(enum proto_method method, enum reply_slot slot)
         [PROTO_SHAPE_MEMBERS] = SLOT(MEMBERS),
         [PROTO_SHAPE_INVITES] = SLOT(INVITES),
         [PROTO_SHAPE_NAMESPACES] = SLOT(NAMESPACES),
+        [PROTO_SHAPE_DESCRIPTION] = SLOT(LEASES),
+        [PROTO_SHAPE_QUEUES] = SLOT(QUEUES),
         [PROTO_SHAPE_PART] = SLOT(FIELDS) | SLOT(DATA),
         [PROTO_SHAPE_LIST_AGAIN] = SLOT(LIST_AGAIN),
     };
@@ -181,6 +190,10 @@ static void pack_result(struct proto_map *map, const struct proto_reply *reply)
         pack_rows(map, "invites", reply);
     } else if (proto_reply_requires(reply->method, REPLY_SLOT_NAMESPACES)) {
         pack_rows(map, "namespaces", reply);
+    } else if (proto_reply_requires(reply->method, REPLY_SLOT_QUEUES)) {
+        pack_rows(map, "queues", reply);
+    } else if (reply->method == PROTO_METHOD_DESCRIBE) {
+        proto_map_description(map, reply);
     }
     if (proto_reply_requires(reply->method, REPLY_SLOT_DATA)) {
         proto_map_name(map, "data");
@@ -218,6 +231,9 @@ static void pack_outcome(struct buf *out, msgpack_packer *packer, const struct p
     if (outcome->kind == OUTCOME_KIND_GRACE) {
         proto_map_u64(&map, "grace_ms_left", outcome->grace_ms_left);
     }
+    if (outcome->kind == OUTCOME_KIND_FULL) {
+        pack_blocked(&map, &outcome->blocked);
+    }
     if (outcome->limit != LIMIT_KIND_NONE) {
         proto_map_word(&map, "limit", limit_kind_name(outcome->limit));
     }
@@ -244,6 +260,17 @@ static void pack_holder(struct proto_map *outcome, const struct holder *holder)
     proto_map_word(&map, "state", lease_state_name(holder->state));
     proto_map_u64(&map, "token", holder->token);
     proto_map_u64(&map, "ms_left", holder->ms_left);
+    proto_map_end(&map);
+}
+
+static void pack_blocked(struct proto_map *outcome, const struct blocked *blocked)
+{
+    proto_map_name(outcome, "blocked");
+    struct proto_map map = proto_map_begin(outcome->out, outcome->packer);
+    proto_map_text(&map, "key", blocked->key);
+    proto_map_u64(&map, "used", blocked->used);
+    proto_map_u64(&map, "limit", blocked->limit);
+    proto_map_u64(&map, "waiting", blocked->waiting);
     proto_map_end(&map);
 }
 

@@ -44,6 +44,7 @@ enum param_kind {
     PARAM_KIND_STATE,
     PARAM_KIND_KEYS,
     PARAM_KIND_SETTINGS,
+    PARAM_KIND_PERMITS,
 };
 
 #define NO_FLAG SIZE_MAX
@@ -107,6 +108,9 @@ static const struct param params[PROTO_PARAM_COUNT] = {
                                       PARAM_KIND_U64, AT(host_deadline_ns), NO_FLAG, 0},
     [PROTO_PARAM_TIMEOUT_MS] = {NAME("timeout_ms"), "timeout_ms", RULE_TIMEOUT_MS, PARAM_KIND_COUNT,
                                 AT(timeout_ms), NO_FLAG, DEADLINE_MS_MAX},
+    [PROTO_PARAM_PERMITS] = {NAME("!permits"), "permits", PROTO_RULE_PERMITS, PARAM_KIND_PERMITS, 0,
+                             NO_FLAG, 0},
+    [PROTO_PARAM_STAY] = {NAME("stay"), "stay", RULE_BOOL, PARAM_KIND_BOOL, AT(stay), NO_FLAG, 0},
     [PROTO_PARAM_TOKEN_FLOOR] = {NAME("token_floor"), "token_floor", RULE_U64, PARAM_KIND_U64,
                                  AT(token_floor), AT(has_token_floor), 0},
     [PROTO_PARAM_VOTERS] = {NAME("voters"), "voters", RULE_U64, PARAM_KIND_U64, AT(voters_wanted),
@@ -152,6 +156,23 @@ static const struct param params[PROTO_PARAM_COUNT] = {
                               ITEM_AT(identity), NO_FLAG, 0},
 };
 
+/* The names in the map of one permit. */
+enum permit_param {
+    PERMIT_PARAM_KEY,
+    PERMIT_PARAM_WEIGHT,
+    PERMIT_PARAM_LIMIT,
+    PERMIT_PARAM_EXCLUSIVE,
+    PERMIT_PARAM_COUNT,
+};
+
+#define PERMIT_AT(member) offsetof(struct permit, member)
+static const struct param permit_params[PERMIT_PARAM_COUNT] = {
+    {NAME("key"), "key", RULE_KEY, PARAM_KIND_SLICE, PERMIT_AT(key), NO_FLAG, 0},
+    {NAME("weight"), "weight", RULE_WEIGHT, PARAM_KIND_U64, PERMIT_AT(weight), NO_FLAG, 0},
+    {NAME("limit"), "limit", RULE_LIMIT, PARAM_KIND_U64, PERMIT_AT(limit), NO_FLAG, 0},
+    {NAME("exclusive"), "exclusive", RULE_BOOL, PARAM_KIND_BOOL, PERMIT_AT(exclusive), NO_FLAG, 0},
+};
+
 /* The state of decoding one request. */
 struct reading {
     struct proto_decoder *decoder;
@@ -178,6 +199,9 @@ static enum status settings_read(const struct param *param, const msgpack_object
                                  struct op *op, struct violation *violation);
 static enum status unknown_read(const msgpack_object_map *map, uint32_t idx, struct slice name,
                                 struct violation *violation);
+static enum status permits_read(struct reading *reading, const msgpack_object *object);
+static enum status permit_map_read(const msgpack_object_map *map, struct permit *permit,
+                                   struct violation *violation);
 static enum status keys_join(struct reading *reading);
 static enum status deadline_check(const struct reading *reading, uint64_t now_ns);
 static enum status channel_check(const struct reading *reading);
@@ -242,6 +266,9 @@ void proto_encode_request(const struct proto_request *request, struct buf *out)
     }
     if (request->op.ephemeral) {
         proto_map_bool(&map, "ephemeral", true);
+    }
+    if (request->stay) {
+        proto_map_bool(&map, "stay", true);
     }
     if (request->force) {
         proto_map_bool(&map, "force", true);
@@ -343,6 +370,9 @@ static enum status param_read(struct reading *reading, const msgpack_object_map 
     }
     if (id == PROTO_PARAM_KEYS) {
         return keys_read(reading, value);
+    }
+    if (id == PROTO_PARAM_PERMITS) {
+        return permits_read(reading, value);
     }
     void *target = id < PROTO_PARAM_KEY ? (void *)reading->request : &reading->single;
     return value_read(&params[id], value, target, reading->violation);
@@ -459,6 +489,7 @@ static enum status value_read(const struct param *param, const msgpack_object *o
     case PARAM_KIND_SETTINGS:
         return settings_read(param, object, (struct op *)(void *)place, violation);
     case PARAM_KIND_KEYS:
+    case PARAM_KIND_PERMITS:
         break;
     }
     if (!fits) {
@@ -494,6 +525,65 @@ static enum status settings_read(const struct param *param, const msgpack_object
         }
         *settings_at(&op->settings, idx) = pair->val.via.u64;
         op->settings_given |= 1u << idx;
+    }
+    return STATUS_OK;
+}
+
+static enum status permits_read(struct reading *reading, const msgpack_object *object)
+{
+    const struct param *param = &params[PROTO_PARAM_PERMITS];
+    if (object->type != MSGPACK_OBJECT_ARRAY) {
+        return refuse_object(param, object, reading->violation);
+    }
+    uint32_t count = object->via.array.size;
+    if (count == 0 || count > PERMITS_MAX) {
+        violation_set_u64(reading->violation, "permits", count,
+                          count == 0 ? PROTO_RULE_PERMITS : RULE_PERMITS);
+        return STATUS_INVALID;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        const msgpack_object *element = &object->via.array.ptr[i];
+        bool is_map =
+            element->type == MSGPACK_OBJECT_MAP && element->via.map.size <= PROTO_PARAMS_MAX;
+        enum status st = is_map ? permit_map_read(&element->via.map, &reading->decoder->permits[i],
+                                                  reading->violation)
+                                : refuse_object(param, element, reading->violation);
+        if (st != STATUS_OK) {
+            return st;
+        }
+    }
+    reading->request->op.permits = reading->decoder->permits;
+    reading->request->op.permit_count = count;
+    return STATUS_OK;
+}
+
+/* Decodes one permit. An unknown name is INVALID here, because a misspelt `limit` that was ignored
+ * would admit everybody. */
+static enum status permit_map_read(const msgpack_object_map *map, struct permit *permit,
+                                   struct violation *violation)
+{
+    *permit = (struct permit){.key = slice_text(""), .weight = 1};
+    bool seen[PERMIT_PARAM_COUNT] = {false};
+    for (uint32_t i = 0; i < map->size; i++) {
+        struct slice name = {0};
+        (void)proto_slice_of(&map->ptr[i].key, &name);
+        size_t id = 0;
+        while (id < PERMIT_PARAM_COUNT && !slice_equal(name, slice_text(permit_params[id].name))) {
+            id++;
+        }
+        if (id == PERMIT_PARAM_COUNT) {
+            return refuse_object(&params[PROTO_PARAM_PERMITS], &map->ptr[i].key, violation);
+        }
+        if (seen[id]) {
+            return refuse_request(violation, permit_params[id].field, "twice", RULE_ONCE);
+        }
+        seen[id] = true;
+        if (value_read(&permit_params[id], &map->ptr[i].val, permit, violation) != STATUS_OK) {
+            return STATUS_INVALID;
+        }
+    }
+    if (seen[PERMIT_PARAM_LIMIT] && permit->limit == 0) { /* in the struct, 0 means no limit */
+        return refuse_request(violation, "limit", "0", RULE_LIMIT);
     }
     return STATUS_OK;
 }
@@ -666,6 +756,9 @@ static void pack_op(struct proto_map *map, const struct proto_request *request)
     }
     proto_map_optional_text(map, "owner", op->owner);
     pack_keys(map, op);
+    if (op->permit_count > 0) {
+        proto_map_permits(map, "!permits", op->permits, op->permit_count);
+    }
     if (op->ttl_ms != 0) {
         proto_map_u64(map, "ttl_ms", op->ttl_ms);
     }

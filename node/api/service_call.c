@@ -66,6 +66,13 @@ size_t call_keep_keys(struct service_call *call)
         memcpy(call->keys, op->keys, len);
         op->keys = call->keys;
     }
+    if (op->permit_count > 0) {
+        size_t permits_len = op->permit_count * sizeof *call->permits;
+        call->permits = xmalloc(permits_len);
+        memcpy(call->permits, op->permits, permits_len);
+        op->permits = call->permits;
+        len += permits_len;
+    }
     return len;
 }
 
@@ -73,9 +80,11 @@ void call_forget_request(struct service_call *call)
 {
     free(call->message_long);
     free(call->keys);
+    free(call->permits);
     buf_deinit(&call->join_token);
     call->message_long = NULL;
     call->keys = NULL;
+    call->permits = NULL;
 }
 
 uint64_t call_deadline_of(const struct service_call *call, uint64_t now_ns)

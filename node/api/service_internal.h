@@ -91,6 +91,7 @@ struct service_call {
     /* A heap copy of the request's array of keys, which the call owns; NULL if the request has at
      * most one key, which is stored inline. */
     struct key_item *keys;
+    struct permit *permits; /* owned: a copy of the request's permits; NULL if it has none */
 
     struct key_item key;
     uint8_t message[MESSAGE_INLINE_LEN];
@@ -120,8 +121,8 @@ void call_put(struct service_call *call);
 /* Copies the message into memory that the call owns, and returns the copy. */
 struct slice call_keep_message(struct service_call *call, struct slice message);
 
-/* Copies the request's array of keys into the call, because the decoder reuses its own array for
- * the next message. Returns the number of bytes allocated outside the call's struct. */
+/* Copies the request's arrays of keys and permits into the call, because the decoder reuses its own
+ * for the next message. Returns the number of bytes allocated outside the call's struct. */
 size_t call_keep_keys(struct service_call *call);
 
 /* Frees the heap memory of the call's request (long message, keys, join token) once the request is

@@ -34,6 +34,7 @@ struct refusal {
     struct keyed_outcome keyed;
     uint64_t waited_ms;
     uint8_t holder[OWNER_LEN_MAX];
+    uint8_t blocked[KEY_LEN_MAX];
 };
 
 /* A temporary hash table of a request's keys, used to find duplicates. */
@@ -52,6 +53,8 @@ static void cut_parts(struct request *request, const struct op *op);
 static uint32_t count_parts(const struct request *request);
 static uint32_t part_end(const struct request *request, uint32_t first);
 static struct slice keep_bytes(struct request *request, uint32_t idx, struct slice bytes);
+static void keep_name(struct slice *name, uint8_t *room, size_t room_len);
+static bool has_outcomes(const struct request *request);
 static bool is_verdict(enum status status);
 static void take_result(struct request *request, uint32_t idx, const struct result *result);
 static void take_departures(struct request *request, const struct result *result);
@@ -72,7 +75,7 @@ void request_init(struct request *request)
 void request_clear(struct request *request)
 {
     CHECK(!list_linked(&request->link) && !heap_contains(&request->timer));
-    CHECK(request->waiter == NULL);
+    CHECK(request->waiter == NULL && request->withdrawal == NULL);
     for (uint32_t i = 0; i < request->part_count; i++) {
         CHECK(request->parts[i].job == NULL);
         if (request->parts[i].bytes != request->bytes_one) {
@@ -125,6 +128,7 @@ struct op request_part_op(const struct request *request, uint32_t idx)
     struct op op = request->asked->op;
     op.keys = request->keys == NULL ? NULL : &request->keys[request->parts[idx].first];
     op.key_count = request->parts[idx].count;
+    op.ticket = op.kind == OP_KIND_ACQUIRE && request->asked->wait_ms > 0;
     return op;
 }
 
@@ -173,12 +177,8 @@ void request_keep_refusal(struct request *request)
     struct refusal *refusal = request->refusal;
     refusal->keyed = request->outcome_one;
     refusal->waited_ms = request->waited_ms;
-    struct slice *holder = &refusal->keyed.outcome.holder.owner;
-    CHECK(holder->len <= sizeof refusal->holder);
-    if (holder->base != NULL) {
-        memcpy(refusal->holder, holder->base, holder->len);
-        *holder = slice_from(refusal->holder, holder->len);
-    }
+    keep_name(&refusal->keyed.outcome.holder.owner, refusal->holder, sizeof refusal->holder);
+    keep_name(&refusal->keyed.outcome.blocked.key, refusal->blocked, sizeof refusal->blocked);
     part->done = false;
     request->parts_done = 0;
     request->part_next = 0;
@@ -208,7 +208,7 @@ void request_reply(struct request *request, struct proto_reply *out_reply)
     *out_reply = request->merged;
     out_reply->id = request->asked->id;
     out_reply->method = request->asked->method;
-    if (request->asked->op.key_count == 0) {
+    if (!has_outcomes(request)) {
         return;
     }
     fill_failed(request);
@@ -373,6 +373,21 @@ static struct slice keep_bytes(struct request *request, uint32_t idx, struct sli
     return slice_from(part->bytes, bytes.len);
 }
 
+/* Copies a name into `room`, unless it is absent, and points it at the copy. */
+static void keep_name(struct slice *name, uint8_t *room, size_t room_len)
+{
+    CHECK(name->len <= room_len);
+    if (name->base != NULL) {
+        memcpy(room, name->base, name->len);
+        *name = slice_from(room, name->len);
+    }
+}
+
+static bool has_outcomes(const struct request *request)
+{
+    return proto_method_spec(request->asked->method)->shape == PROTO_SHAPE_OUTCOMES;
+}
+
 /* Returns true if a result's status is the state machine's decision on the operation itself, and
  * not a problem with the command's session or sequence number. */
 static bool is_verdict(enum status status)
@@ -419,7 +434,7 @@ static void take_departures(struct request *request, const struct result *result
 static bool result_fits(const struct request *request, uint32_t idx, const struct result *result)
 {
     if (result->kind != request->asked->op.kind ||
-        result->outcome_count != request->parts[idx].count) {
+        result->outcome_count != (has_outcomes(request) ? request->parts[idx].count : 0)) {
         return false;
     }
     for (uint32_t i = 0; i < result->outcome_count; i++) {

@@ -46,11 +46,14 @@ enum request_state {
 /* The router's state for one command that it sends until it is answered. */
 struct job;
 
-/* The state of a take or claim that waits up to its wait_ms for a key (waiters.h). */
+/* The state of a request that waits up to its wait_ms for a key (waiters.h). */
 struct waiter;
 
 /* A copy of the last refusal (such as HELD) that a request got while it waits for its key. */
 struct refusal;
+
+/* What the router needs to withdraw the ticket of an acquire. */
+struct withdrawal;
 
 struct request_part {
     /* Index in request.keys of the first key in this part (one command of a split write). */
@@ -79,6 +82,7 @@ struct request {
     const struct proto_request *asked; /* the client's request; borrowed */
     void *owner;                       /* the submitter's context; opaque to the router */
     bool read;
+    bool own;    /* the router made this request itself, so no client waits for a reply */
     bool no_hop; /* a read from a peer: this node answers or fails it, and never forwards it */
     /* If true, the write is split into small commands of at most REQUEST_FINE_KEYS_MAX keys. Set it
      * before request_begin(). */
@@ -132,6 +136,9 @@ struct request {
     /* For a request that waits for its key: the time from its arrival until the attempt that
      * produced the reply was first sent. */
     uint64_t waited_ms;
+    /* Owned, or NULL: the withdrawal that this request carries out. For an answered acquire with
+     * `stay`, the one to begin if its reply is lost. */
+    struct withdrawal *withdrawal;
 
     /* The remaining fields are used by reads only. */
 

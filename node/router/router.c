@@ -51,6 +51,8 @@ struct router *router_create(uint64_t seed, router_withdraw_cb withdraw, void *c
     read_queue_init(&router->reads, rng_next(&router->rng));
     router->waiters = waiters_create();
     barriers_init(&router->holds);
+    list_init(&router->withdrawals);
+    barriers_init(&router->withdrawing);
     router->decoder = result_decoder_create();
     jobs_init(router);
     return router;
@@ -80,6 +82,7 @@ void router_destroy(struct router *router)
     waiters_destroy(router->waiters);
     heap_deinit(&router->deadlines);
     barriers_deinit(&router->holds);
+    barriers_deinit(&router->withdrawing);
     result_decoder_destroy(router->decoder);
     free(router);
 }
@@ -135,6 +138,9 @@ void router_delivered(struct router *router, struct request *request, bool wholl
         if (job != NULL) {
             job_delivered(router, job, !wholly && request->parts[i].granted);
         }
+    }
+    if (request->withdrawal != NULL) {
+        withdrawals_delivered(router, request, wholly);
     }
     list_remove(&request->link);
     request_put(router, request);
@@ -221,14 +227,19 @@ uint64_t router_next_timer_ns(const struct router *router)
 bool router_next_effect(struct router *router, uint64_t now_ns, struct router_effect *out_effect)
 {
     *out_effect = (struct router_effect){0};
-    if (router->holds_shrunk) {
-        release_held(router);
-    }
-    waits_next(router, now_ns);
-    jobs_pump(router, !list_empty(&router->queue) || !list_empty(&router->queue_large));
-    number_queue(router);
-    return jobs_next_effect(router, now_ns, out_effect) || next_reply(router, out_effect) ||
-           next_read(router, now_ns, out_effect);
+    do {
+        if (router->holds_shrunk) {
+            release_held(router);
+        }
+        waits_next(router, now_ns);
+        jobs_pump(router, !list_empty(&router->queue) || !list_empty(&router->queue_large));
+        number_queue(router);
+        if (jobs_next_effect(router, now_ns, out_effect) || next_reply(router, out_effect) ||
+            next_read(router, now_ns, out_effect)) {
+            return true;
+        }
+    } while (router->holds_shrunk); /* a withdrawal has ended, which has no effect of its own */
+    return false;
 }
 
 void router_close(struct router *router)
@@ -258,6 +269,16 @@ void router_stats(const struct router *router, struct router_stats *out_stats)
 {
     *out_stats = router->stats;
     out_stats->unconfirmed = router->window.last - router->window.mark;
+}
+
+struct request *router_submit_own(struct router *router, const struct proto_request *asked)
+{
+    struct request *request = request_take(router);
+    enum status st = request_begin(request, asked, UINT64_MAX);
+    CHECK(st == STATUS_OK);
+    request->own = true;
+    start(router, request);
+    return request;
 }
 
 void router_part_done(struct router *router, struct request *request)
@@ -371,16 +392,21 @@ static void start(struct router *router, struct request *request)
 }
 
 /* Returns true if the request has to wait because an earlier command of its owner, or on its keys,
- * is being settled (voided or taken back). A stale read never waits, since its client accepts old
- * data. */
+ * is being settled (voided or taken back), or because a ticket is being withdrawn. A stale read
+ * never waits, since its client accepts old data. */
 static bool is_held(const struct router *router, const struct request *request)
 {
     const struct op *op = &request->asked->op;
+    if (router->withdrawing.active > 0 && withdrawals_block(router, request)) {
+        return true;
+    }
     if (!request->read) {
         return barriers_block_owner(&router->holds, op->ns, op->owner);
     }
+    /* A lease on any key of the namespace may have a permit on the key that is described. */
+    uint32_t key_count = proto_method_reads_queues(request->asked->method) ? 0 : op->key_count;
     return !request->asked->stale &&
-           barriers_block_read(&router->holds, op->ns, op->keys, op->key_count);
+           barriers_block_read(&router->holds, op->ns, op->keys, key_count);
 }
 
 /* Resumes the requests that waited for an earlier command to be settled (voided or taken back) and
@@ -544,7 +570,13 @@ static void forget_deadline(struct router *router, struct request *request)
 
 static bool next_reply(struct router *router, struct router_effect *out_effect)
 {
-    struct list *link = list_pop(&router->answered);
+    struct list *link;
+    while ((link = list_pop(&router->answered)) != NULL &&
+           CONTAINER_OF(link, struct request, link)->own) {
+        struct request *own = CONTAINER_OF(link, struct request, link);
+        own->state = REQUEST_STATE_DELIVERING;
+        router_delivered(router, own, true, 0);
+    }
     if (link == NULL) {
         return false;
     }

@@ -28,6 +28,8 @@
  *   - A number is confirmed when its reply was completely written, when it is settled, or when it
  *     is certain that no attempt was or will be executed. The number of a refused request that goes
  *     on waiting (waiters.h) is confirmed too, and the request is resubmitted under a new one.
+ *   - When an acquire stops waiting without a grant, the router withdraws its ticket. With `stay`
+ *     it does so only if the reply did not reach the client.
  *
  * States of a number (struct job):
  *
@@ -129,7 +131,7 @@ NODISCARD enum status router_submit_query(struct router *router, const struct pr
                                           uint64_t deadline_ns, void *owner,
                                           struct request **out_request);
 
-/* Lets a take or claim wait up to its wait_ms for a key that it is refused. Call it right after
+/* Lets a request wait up to its wait_ms for a key that it is refused. Call it right after
  * router_submit(). `now_ns` must be the actual time of arrival, not the start of the loop turn,
  * because the client may count its lease's TTL from that time plus the reported wait. */
 void router_await(struct router *router, struct request *request, uint64_t now_ns);
@@ -203,6 +205,7 @@ struct router_stats {
     uint64_t unavailable;
     uint64_t resubmissions;
     uint64_t settles;
+    uint64_t withdrawals; /* tickets that the router has begun to withdraw */
     uint64_t origins;
     /* Gauge: writes that have no sequence number yet, and unanswered reads. */
     uint64_t waiting;

@@ -1,5 +1,6 @@
 /* State shared by the router's files: router.c handles requests, router_jobs.c sends and settles
- * numbered commands (jobs), and router_waits.c lets refused requests wait. */
+ * numbered commands (jobs), router_waits.c lets refused requests wait, and router_withdrawals.c
+ * withdraws the tickets that they leave behind. */
 #ifndef NODE_ROUTER_ROUTER_INTERNAL_H_
 #define NODE_ROUTER_ROUTER_INTERNAL_H_
 
@@ -137,8 +138,10 @@ struct router {
     struct job *opening;
     struct window window;
     struct barriers holds;
-    /* A command has been settled (voided or taken back), so the requests that waited for such
-     * commands must be checked again. */
+    struct list withdrawals;     /* the unanswered withdrawals of tickets, oldest first */
+    struct barriers withdrawing; /* their owners */
+    /* A command has been settled (voided or taken back), or a ticket withdrawn. So the requests
+     * that were held back must be checked again. */
     bool holds_shrunk;
 
     struct route route;
@@ -220,7 +223,22 @@ void waits_end(struct router *router, struct request *request);
  * those whose wait has ended. */
 void waits_next(struct router *router, uint64_t now_ns);
 
+/* --- router_withdrawals.c */
+
+/* Call when a wait has ended. If it may have left a ticket, withdraws that. With `stay` it only
+ * sets request->withdrawal, in case the reply is lost. */
+void withdrawals_answered(struct router *router, struct request *request);
+
+/* Call before a request with a `withdrawal` is freed. `wholly` is true if its reply was written. */
+void withdrawals_delivered(struct router *router, struct request *request, bool wholly);
+
+/* Returns true if the request has to wait for a withdrawal. At least one must be unanswered. */
+bool withdrawals_block(const struct router *router, const struct request *request);
+
 /* --- router.c */
+
+/* Submits a write that the router makes for itself. It has no deadline and gets no reply. */
+struct request *router_submit_own(struct router *router, const struct proto_request *asked);
 
 /* Call when a part (one command of a split write) was answered or has failed. Releases the
  * request's next parts for sending, and queues the reply once all parts are done. */

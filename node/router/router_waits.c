@@ -18,7 +18,8 @@ bool waits_have_room(const struct router *router)
 {
     struct waiters_stats stats;
     waiters_stats(router->waiters, &stats);
-    return stats.waiting < WAITERS_MAX;
+    /* Each wait may end in a withdrawal, so this bounds those too. */
+    return stats.waiting + router->withdrawing.active < WAITERS_MAX;
 }
 
 bool waits_on(struct router *router, struct request *request, uint64_t now_ns)
@@ -55,6 +56,7 @@ void waits_end(struct router *router, struct request *request)
     if (request->waiter != NULL) {
         waiters_remove(router->waiters, request->waiter);
         request->waiter = NULL;
+        withdrawals_answered(router, request);
     }
 }
 

@@ -11,7 +11,7 @@
  * refusal. While the key is free, every waiter is resubmitted in turn. While an owner holds it,
  * takes may still transfer it, and that owner's own claims would be granted. While it is being torn
  * down, only that owner's claims with `destroy` would be. The ready claims are therefore also
- * indexed by owner.
+ * indexed by owner. An `acquire` has the same states, but waiters_fair.c decides when it is ready.
  *
  * All indexes are trees with byte-string keys, whose links are embedded in the waiter, so queueing
  * allocates nothing. */
@@ -20,88 +20,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
-#include "fsm/base/heap.h"
-#include "fsm/base/list.h"
-#include "fsm/base/tree.h"
-
-#define ORDER_LEN    8u  /* bytes of a waiter's arrival number in a tree key */
-#define SEEN_LEN     12u /* bytes of a log position in a tree key */
-#define NAME_LEN_MAX (KEY_LEN_MAX + 1u + NAMESPACE_LEN_MAX)
-
-/* Bytes in a waiting claim's sort key (waiter.kin_name) besides the owner's name: the destroy flag,
- * a 0 byte and the arrival number. */
-#define KIN_LEN_REST (1u + 1u + ORDER_LEN)
-
-enum waiter_state {
-    WAITER_STATE_ASKING,
-    WAITER_STATE_PARKED,
-    WAITER_STATE_READY,
-    WAITER_STATE_DONE,
-};
-
-struct queue {
-    struct tree_node node; /* in waiters.queues, keyed by `name` */
-    /* Links this queue into the list waiters.changed while one of its requests may be due for
-     * resubmission. */
-    struct list changed;
-    struct tree parked; /* refused waiters, by log position of the refusal, then arrival */
-    struct tree takes;  /* takes that are ready for resubmission, by arrival */
-    struct tree claims; /* claims that are ready for resubmission, by arrival */
-    /* A second index of the claims that are ready for resubmission, sorted by destroy flag, owner
-     * and arrival. It finds the claims of the key's current holder. */
-    struct tree kin;
-    struct waiter *asking; /* borrowed: the resubmitted waiter that has no answer yet, or NULL */
-    struct list waiters;   /* all waiters for this key, in any state */
-
-    struct position changed_at; /* log position of the key's last change */
-    /* The log position as of which this queue knows the key's lease state and holder. */
-    struct position known_at;
-    enum lease_state state; /* state of the key's lease; 0: free or unknown */
-    uint32_t holder_len;
-    uint8_t holder[OWNER_LEN_MAX];
-
-    uint8_t name[]; /* the key, a 0 byte, and the namespace; neither contains a 0 */
-};
-
-struct waiter {
-    struct queue *queue; /* borrowed: the queue of the key that this request waits for */
-    /* Link in the list of all requests that wait for the same key. */
-    struct list link;
-    void *request; /* borrowed: the request that waits, as given to waiters_add() */
-    /* Node in one of the queue's trees: the refused waiters, or the takes or claims ready to
-     * retry. */
-    struct tree_node place;
-    struct tree_node kin;
-    struct heap_node timer;
-    uint64_t timer_ns;
-    uint64_t arrived_ns;
-    uint64_t until_ns;
-    uint64_t sent_ns; /* when the current submission was first sent; valid if `sent` */
-    bool sent;
-    bool refused;
-    bool take;
-    enum waiter_state state;
-    /* The waiter's sort key: the log position of its last refusal, then its arrival number. The
-     * tree of refused waiters sorts by all of it, the trees of waiters that are ready to retry only
-     * by the arrival number. */
-    uint8_t order[SEEN_LEN + ORDER_LEN];
-    uint32_t owner_len;
-    /* Sort key in the queue's index of claims by owner: the destroy flag, the owner, a 0 byte, and
-     * the arrival number. */
-    uint8_t kin_name[];
-};
-
-struct waiters {
-    struct tree queues;
-    /* The per-key queues in which a waiting request may be due for resubmission. */
-    struct list changed;
-    struct heap timers;
-    uint64_t order_last;
-    /* Number of keys for which a waiting request was resubmitted and is still unanswered. */
-    uint32_t asking;
-    bool closing;
-    struct waiters_stats stats;
-};
+#include "node/router/waiters_internal.h"
 
 static struct queue *queue_get(struct waiters *waiters, struct slice ns, struct slice key);
 static struct queue *queue_find(const struct waiters *waiters, struct slice ns, struct slice key);
@@ -116,17 +35,20 @@ static struct waiter *queue_next(const struct queue *queue);
 static struct waiter *first_of(const struct tree *tree);
 static struct waiter *first_kin(const struct queue *queue, bool destroy);
 static struct waiter *earlier(struct waiter *a, struct waiter *b);
+static void queue_changed(struct waiters *waiters, struct queue *queue, struct position position);
+static uint64_t plain_refused(struct waiter *waiter, const struct keyed_outcome *answer,
+                              uint64_t now_ns);
+static struct waiter *next_plain(struct waiters *waiters);
 static void wake(struct queue *queue, struct position position);
 static void park(struct waiter *waiter, struct position refused_at);
 static void make_ready(struct waiter *waiter);
 static void take_out(struct waiter *waiter);
-static void stop_asking(struct waiters *waiters, const struct waiter *waiter);
+static void stop_asking(struct waiters *waiters, struct waiter *waiter);
 static void retire(struct waiters *waiters, struct waiter *waiter);
 static bool is_over(const struct waiters *waiters, const struct waiter *waiter, uint64_t now_ns);
 static void set_timer(struct waiters *waiters, struct waiter *waiter, uint64_t at_ns);
 static struct waiter *next_due(const struct waiters *waiters, uint64_t now_ns);
 static bool timer_before(const struct heap_node *a, const struct heap_node *b);
-static bool is_before(struct position a, struct position b);
 static void put_position(uint8_t *out, struct position position);
 static void put_big_endian(uint8_t *out, uint64_t value, unsigned len);
 
@@ -135,6 +57,8 @@ struct waiters *waiters_create(void)
     struct waiters *waiters = xcalloc(1, sizeof *waiters);
     tree_init(&waiters->queues);
     list_init(&waiters->changed);
+    list_init(&waiters->woken);
+    list_init(&waiters->renewing);
     heap_init(&waiters->timers, timer_before);
     return waiters;
 }
@@ -157,8 +81,8 @@ void waiters_destroy(struct waiters *waiters)
 struct waiter *waiters_add(struct waiters *waiters, const struct op *op, uint64_t now_ns,
                            uint64_t until_ns, void *request)
 {
-    CHECK((op->kind == OP_KIND_TAKE || op->kind == OP_KIND_CLAIM) && op->key_count == 1);
-    CHECK(op->owner.len <= OWNER_LEN_MAX);
+    CHECK(op->kind == OP_KIND_TAKE || op->kind == OP_KIND_CLAIM || op->kind == OP_KIND_ACQUIRE);
+    CHECK(op->key_count == 1 && op->owner.len <= OWNER_LEN_MAX);
     if (waiters->stats.waiting >= WAITERS_MAX) {
         return NULL;
     }
@@ -178,6 +102,9 @@ struct waiter *waiters_add(struct waiters *waiters, const struct op *op, uint64_
     set_timer(waiters, waiter, until_ns);
     list_init(&waiter->link);
     list_append(&waiter->queue->waiters, &waiter->link);
+    if (op->kind == OP_KIND_ACQUIRE) {
+        fair_add(waiters, waiter, op);
+    }
     waiters->stats.waiting++;
     return waiter;
 }
@@ -206,7 +133,7 @@ bool waiters_answered(struct waiters *waiters, struct waiter *waiter,
     struct queue *queue = waiter->queue;
     learn_answer(waiter, answer);
     queue_look(waiters, queue);
-    bool refused = is_refusal(answer->outcome.kind);
+    bool refused = waiter->fair ? answer->outcome.queued : is_refusal(answer->outcome.kind);
     if (!refused || now_ns >= waiter->until_ns) {
         waiters->stats.in_vain += refused ? 1 : 0;
         retire(waiters, waiter);
@@ -214,16 +141,8 @@ bool waiters_answered(struct waiters *waiters, struct waiter *waiter,
     }
     stop_asking(waiters, waiter);
     waiter->refused = true;
-    park(waiter, answer->position);
-    if (is_before(answer->position, queue->changed_at)) {
-        make_ready(waiter);
-    }
-    uint64_t again_ns = UINT64_MAX;
-    if (answer->outcome.kind == OUTCOME_KIND_GRACE) {
-        /* No grace outlasts the longest retention, so cap the value that a peer sent. */
-        uint64_t left_ms = min_u64(answer->outcome.grace_ms_left, TOMBSTONE_RETENTION_MS_MAX);
-        again_ns = now_ns + ms_to_ns(left_ms);
-    }
+    uint64_t again_ns = waiter->fair ? fair_refused(waiters, waiter, answer->position, now_ns)
+                                     : plain_refused(waiter, answer, now_ns);
     set_timer(waiters, waiter, min_u64(again_ns, waiter->until_ns));
     return true;
 }
@@ -242,6 +161,9 @@ void waiters_remove(struct waiters *waiters, struct waiter *waiter)
 {
     struct queue *queue = waiter->queue;
     retire(waiters, waiter);
+    if (waiter->fair) {
+        fair_remove(waiters, waiter);
+    }
     list_remove(&waiter->link);
     free(waiter);
     waiters->stats.waiting--;
@@ -261,11 +183,32 @@ void waiters_changed(struct waiters *waiters, const struct changes *changes)
         if (queue == NULL) {
             continue;
         }
-        queue->changed_at = change.position;
-        queue_learn(queue, change.position, state_after(&change), change.owner);
-        wake(queue, change.position);
-        queue_look(waiters, queue);
+        enum lease_state state = state_after(&change);
+        queue_learn(queue, change.position, state, change.owner);
+        queue_changed(waiters, queue, change.position);
+        if (state != 0) {
+            /* Another call has got the key for this owner, who no longer has to queue for it. */
+            fair_wake(waiters, queue, change.owner, change.position);
+        }
     }
+}
+
+void waiters_wake(struct waiters *waiters, uint64_t index, const struct wakeup *wakeup)
+{
+    struct position position = {.index = index, .place = POSITION_PLACE_END};
+    struct queue *queue = queue_find(waiters, wakeup->ns, wakeup->key);
+    if (queue != NULL && wakeup->owner.len > 0) {
+        fair_wake(waiters, queue, wakeup->owner, position);
+    } else if (queue != NULL) {
+        queue_learn(queue, position, 0, wakeup->owner);
+        queue_changed(waiters, queue, position);
+    }
+}
+
+bool waiters_need_ticket(const struct waiters *waiters, const struct op *op)
+{
+    const struct queue *queue = queue_find(waiters, op->ns, op->keys[0].key);
+    return queue != NULL && fair_first_of(queue, op->owner) != NULL;
 }
 
 void waiters_changed_all(struct waiters *waiters, uint64_t index)
@@ -282,6 +225,7 @@ void waiters_changed_all(struct waiters *waiters, uint64_t index)
         queue->changed_at = position;
         queue_learn(queue, position, 0, nobody);
         wake(queue, end);
+        fair_wake_all(waiters, queue, position);
         queue_look(waiters, queue);
     }
 }
@@ -292,8 +236,10 @@ enum waiters_step waiters_next(struct waiters *waiters, uint64_t now_ns, void **
     while ((waiter = next_due(waiters, now_ns)) != NULL) {
         bool asking = waiter->state == WAITER_STATE_ASKING;
         if (!is_over(waiters, waiter, now_ns)) {
-            /* The grace has ended. A change may have made it ready before. */
-            if (waiter->state == WAITER_STATE_PARKED) {
+            /* Its grace has ended, or its ticket needs renewing. It may be ready already. */
+            if (waiter->state == WAITER_STATE_PARKED && waiter->fair) {
+                fair_renew(waiters, waiter);
+            } else if (waiter->state == WAITER_STATE_PARKED) {
                 make_ready(waiter);
                 queue_look(waiters, waiter->queue);
             }
@@ -307,23 +253,23 @@ enum waiters_step waiters_next(struct waiters *waiters, uint64_t now_ns, void **
             return WAITERS_STEP_ANSWER;
         }
     }
-    struct list *link;
-    while (waiters->asking < WAITERS_ASKING_MAX && (link = list_pop(&waiters->changed)) != NULL) {
-        struct queue *queue = CONTAINER_OF(link, struct queue, changed);
-        waiter = queue->asking == NULL ? queue_next(queue) : NULL;
-        if (waiter != NULL) {
-            take_out(waiter);
-            waiter->state = WAITER_STATE_ASKING;
-            waiter->sent = false;
-            queue->asking = waiter;
-            waiters->asking++;
-            set_timer(waiters, waiter, waiter->until_ns);
-            waiters->stats.submissions++;
-            *out_request = waiter->request;
-            return WAITERS_STEP_SUBMIT;
-        }
+    if (waiters->stats.waiting == 0 || waiters->asking >= WAITERS_ASKING_MAX) {
+        return WAITERS_STEP_NONE;
     }
-    return WAITERS_STEP_NONE;
+    waiter = next_plain(waiters);
+    waiter = waiter != NULL ? waiter : fair_next(waiters);
+    if (waiter == NULL) {
+        return WAITERS_STEP_NONE;
+    }
+    take_out(waiter);
+    waiter->state = WAITER_STATE_ASKING;
+    waiter->sent = false;
+    waiter->resubmitted = true;
+    waiters->asking++;
+    set_timer(waiters, waiter, waiter->until_ns);
+    waiters->stats.submissions++;
+    *out_request = waiter->request;
+    return WAITERS_STEP_SUBMIT;
 }
 
 uint64_t waiters_next_timer_ns(const struct waiters *waiters)
@@ -389,7 +335,7 @@ static void queue_look(struct waiters *waiters, struct queue *queue)
 static void queue_learn(struct queue *queue, struct position position, enum lease_state state,
                         struct slice holder)
 {
-    if (is_before(position, queue->known_at) || holder.len > OWNER_LEN_MAX) {
+    if (position_before(position, queue->known_at) || holder.len > OWNER_LEN_MAX) {
         return;
     }
     queue->known_at = position;
@@ -503,6 +449,48 @@ static struct waiter *earlier(struct waiter *a, struct waiter *b)
     return tree_node_before(&a->place, &b->place) ? a : b;
 }
 
+/* Returns the take or claim whose turn it is, and marks its key as having a resubmission in flight.
+ * Returns NULL if there is none. */
+static struct waiter *next_plain(struct waiters *waiters)
+{
+    struct list *link;
+    while ((link = list_pop(&waiters->changed)) != NULL) {
+        struct queue *queue = CONTAINER_OF(link, struct queue, changed);
+        struct waiter *waiter = queue->asking == NULL ? queue_next(queue) : NULL;
+        if (waiter != NULL) {
+            queue->asking = waiter;
+            return waiter;
+        }
+    }
+    return NULL;
+}
+
+/* Parks a refused take or claim. Returns when its grace ends, or UINT64_MAX if it has none. */
+static uint64_t plain_refused(struct waiter *waiter, const struct keyed_outcome *answer,
+                              uint64_t now_ns)
+{
+    park(waiter, answer->position);
+    if (position_before(answer->position, waiter->queue->changed_at)) {
+        make_ready(waiter);
+    }
+    if (answer->outcome.kind != OUTCOME_KIND_GRACE) {
+        return UINT64_MAX;
+    }
+    /* No grace outlasts the longest retention, so cap the value that a peer sent. */
+    return now_ns + ms_to_ns(min_u64(answer->outcome.grace_ms_left, TOMBSTONE_RETENTION_MS_MAX));
+}
+
+/* Wakes the takes and claims that were refused before the key changed at `position`. On a spare, a
+ * wake-up can overtake the changes before it. */
+static void queue_changed(struct waiters *waiters, struct queue *queue, struct position position)
+{
+    if (position_before(queue->changed_at, position)) {
+        queue->changed_at = position;
+    }
+    wake(queue, position);
+    queue_look(waiters, queue);
+}
+
 /* Makes the key's waiting requests ready to retry if they were refused before log position
  * `position`. */
 static void wake(struct queue *queue, struct position position)
@@ -543,7 +531,9 @@ static void make_ready(struct waiter *waiter)
 static void take_out(struct waiter *waiter)
 {
     struct queue *queue = waiter->queue;
-    if (waiter->state == WAITER_STATE_PARKED) {
+    if (waiter->fair) {
+        list_remove(&waiter->ready);
+    } else if (waiter->state == WAITER_STATE_PARKED) {
         tree_remove(&queue->parked, &waiter->place);
     } else if (waiter->state == WAITER_STATE_READY) {
         tree_remove(waiter->take ? &queue->takes : &queue->claims, &waiter->place);
@@ -553,14 +543,16 @@ static void take_out(struct waiter *waiter)
     }
 }
 
-/* Only one waiter per key is resubmitted at a time. If this waiter is that one, lets the next one
- * be resubmitted. A request's first submission does not count as a resubmission. */
-static void stop_asking(struct waiters *waiters, const struct waiter *waiter)
+/* Ends the waiter's resubmission, if it has one in flight, so that the next waiter may have its
+ * turn. A request's first submission does not count as a resubmission. */
+static void stop_asking(struct waiters *waiters, struct waiter *waiter)
 {
     if (waiter->queue->asking == waiter) {
         waiter->queue->asking = NULL;
-        waiters->asking--;
+        queue_look(waiters, waiter->queue);
     }
+    waiters->asking -= waiter->resubmitted ? 1 : 0;
+    waiter->resubmitted = false;
 }
 
 /* Ends the waiter's wait. If its resubmission was in flight, the queue's next waiter may be
@@ -570,10 +562,7 @@ static void retire(struct waiters *waiters, struct waiter *waiter)
     take_out(waiter);
     waiter->state = WAITER_STATE_DONE;
     set_timer(waiters, waiter, UINT64_MAX);
-    if (waiter->queue->asking == waiter) {
-        stop_asking(waiters, waiter);
-        queue_look(waiters, waiter->queue);
-    }
+    stop_asking(waiters, waiter);
 }
 
 static bool is_over(const struct waiters *waiters, const struct waiter *waiter, uint64_t now_ns)
@@ -609,11 +598,6 @@ static bool timer_before(const struct heap_node *a, const struct heap_node *b)
     return left->timer_ns != right->timer_ns
                ? left->timer_ns < right->timer_ns
                : memcmp(left->order + SEEN_LEN, right->order + SEEN_LEN, ORDER_LEN) < 0;
-}
-
-static bool is_before(struct position a, struct position b)
-{
-    return a.index != b.index ? a.index < b.index : a.place < b.place;
 }
 
 static void put_position(uint8_t *out, struct position position)

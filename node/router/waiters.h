@@ -18,6 +18,9 @@
  * needs a refusal of its own to answer with. So it may win a key before this node learns that the
  * key is free.
  *
+ * An `acquire` waits fairly. It waits after each refusal that left a ticket, and is resubmitted
+ * when the state machine wakes that ticket, or to renew it (waiters_fair.c).
+ *
  * A waiting request has exactly one key. With several, some would be granted and expire while the
  * client, unaware of them, waits for the rest; and two clients could wait for each other. Request
  * validation refuses wait_ms with more than one key as INVALID.
@@ -30,7 +33,7 @@
  *   the state machine has answered      waiters_answered; true: confirm the number and leave the
  *                                       request alone until waiters_next names it
  *   it is answered or abandoned         waiters_remove
- *   an entry was applied here           waiters_changed
+ *   an entry was applied here           waiters_changed, and waiters_wake for each wake-up
  *   a snapshot was installed            waiters_changed_all
  *   after any of these, and on a timer  waiters_next until there is nothing to do
  *
@@ -62,9 +65,9 @@ struct waiters *waiters_create(void);
 /* Frees all waiters, without answering their requests. */
 void waiters_destroy(struct waiters *waiters);
 
-/* Registers a take or claim of one key that has just arrived and is being submitted. It waits until
- * `until_ns`, which must not be after its deadline. Copies the names in `op`; waiters_next() hands
- * `request` back. Returns NULL if WAITERS_MAX requests are waiting already. */
+/* Registers a take, claim or acquire of one key that has just arrived and is being submitted. It
+ * waits until `until_ns`, which must not be after its deadline. Copies the names in `op`;
+ * waiters_next() hands `request` back. Returns NULL if WAITERS_MAX requests are waiting already. */
 NODISCARD struct waiter *waiters_add(struct waiters *waiters, const struct op *op, uint64_t now_ns,
                                      uint64_t until_ns, void *request);
 
@@ -96,6 +99,14 @@ void waiters_remove(struct waiters *waiters, struct waiter *waiter);
 /* Wakes the waiters of the keys that an applied log entry has changed. */
 void waiters_changed(struct waiters *waiters, const struct changes *changes);
 
+/* Passes on a wake-up of the log entry at `index`. One with an owner wakes that owner's acquires of
+ * the key. One without says that the key's last permit has ended, and wakes its takes and
+ * claims. */
+void waiters_wake(struct waiters *waiters, uint64_t index, const struct wakeup *wakeup);
+
+/* Returns true if an acquire with the namespace, key and owner of `op` is waiting. */
+bool waiters_need_ticket(const struct waiters *waiters, const struct op *op);
+
 /* Wakes all waiters, because any key may have changed up to log index `index`, as after installing
  * a snapshot. */
 void waiters_changed_all(struct waiters *waiters, uint64_t index);
@@ -121,6 +132,7 @@ void waiters_close(struct waiters *waiters);
 struct waiters_stats {
     /* Gauge: requests that may wait for a key (wait_ms), including those in flight. */
     uint64_t waiting;
+    uint64_t fair;        /* gauge: the acquires among them */
     uint64_t submissions; /* resubmissions after a refusal */
     uint64_t in_vain;     /* waits that ended with a refusal */
 };

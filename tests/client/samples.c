@@ -25,6 +25,12 @@ static const struct key_item many_keys[] = {
     {.key = TEXT("c"), .meta = TEXT(""), .identity = TEXT("0123456789abcdef0123456789abcdef")},
 };
 
+static const struct permit permits[] = {
+    {.key = TEXT("user/alice"), .weight = 1, .limit = 3},
+    {.key = TEXT("memory"), .weight = 512},
+    {.key = TEXT("index"), .weight = 1, .exclusive = true},
+};
+
 static const struct request_sample request_table[] = {
     {"hello", {.id = 1, .method = PROTO_METHOD_HELLO, .client_version = 1}},
     {"take",
@@ -171,6 +177,30 @@ static const struct request_sample request_table[] = {
       .prefix = TEXT("sbx-"),
       .from = TEXT("0123456789abcdef0123456789abcdef01234567"),
       .op = {.ns = TEXT("default"), .owner = TEXT("host:1")}}},
+    {"acquire",
+     {.id = 40,
+      .method = PROTO_METHOD_ACQUIRE,
+      .wait_ms = 4000,
+      .stay = true,
+      .op = {.kind = OP_KIND_ACQUIRE,
+             .owner = TEXT("host:1"),
+             .ttl_ms = 30000,
+             .keys = one_key,
+             .key_count = 1,
+             .permits = permits,
+             .permit_count = 3}}},
+    {"withdraw",
+     {.id = 41,
+      .method = PROTO_METHOD_WITHDRAW,
+      .op = {.kind = OP_KIND_WITHDRAW, .owner = TEXT("host:1"), .keys = one_key, .key_count = 1}}},
+    {"describe",
+     {.id = 42,
+      .method = PROTO_METHOD_DESCRIBE,
+      .from = TEXT("8 bytes."),
+      .limit = 2,
+      .op = {.keys = one_key, .key_count = 1}}},
+    {"queues",
+     {.id = 43, .method = PROTO_METHOD_QUEUES, .prefix = TEXT("user/"), .after = TEXT("user/a")}},
 };
 
 const struct request_sample *request_samples(size_t *out_count)
@@ -252,6 +282,44 @@ static const struct proto_field fields[] = {
     {.name = TEXT("state"), .kind = PROTO_VALUE_KIND_TEXT, .text = TEXT("")},
     {.name = TEXT("ready"), .kind = PROTO_VALUE_KIND_BOOL, .number = 0},
     {.name = TEXT("term"), .kind = PROTO_VALUE_KIND_U64, .number = UINT64_MAX},
+};
+
+static const struct keyed_outcome full[] = {{
+    .outcome = {.kind = OUTCOME_KIND_FULL,
+                .blocked = {.key = TEXT("user/alice"), .used = 3, .limit = 3, .waiting = 1}},
+    .position = AT,
+    .clock_ms = 1000,
+}};
+
+static const struct share_view shares[] = {
+    {.key = TEXT("sbx-2"),
+     .owner = TEXT("host:1"),
+     .state = LEASE_STATE_OWN,
+     .token = 77,
+     .weight = 2,
+     .limit = 3,
+     .since_ms = 400,
+     .expiry_ms = 31000},
+    {.waiting = true,
+     .number = 78,
+     .key = TEXT("sbx-1"),
+     .owner = TEXT("host:2"),
+     .blocked_key = TEXT("sbx-1"),
+     .weight = PERMIT_ALL,
+     .limit = PERMIT_ALL,
+     .since_ms = 900,
+     .expiry_ms = 10900},
+};
+
+static const struct lease_view no_lease[1];
+
+static const struct proto_field queue_row[] = {
+    {.name = TEXT("key"), .kind = PROTO_VALUE_KIND_TEXT, .text = TEXT("user/alice")},
+    {.name = TEXT("used"), .number = 3},
+    {.name = TEXT("holders"), .number = 2},
+    {.name = TEXT("waiting"), .number = 1},
+    {.name = TEXT("limit"), .number = 3},
+    {.name = TEXT("since_ms"), .number = 400},
 };
 
 static const struct reply_sample reply_table[] = {
@@ -347,6 +415,43 @@ static const struct reply_sample reply_table[] = {
       .outcomes = outcomes,
       .outcome_count = 1}},
     {"watch", {.id = 27, .method = PROTO_METHOD_WATCH, .list_again = true}},
+    {"acquire_full",
+     {.id = 40,
+      .method = PROTO_METHOD_ACQUIRE,
+      .position = AT,
+      .clock_ms = 1000,
+      .outcomes = full,
+      .outcome_count = 1}},
+    {"withdraw", {.id = 41, .method = PROTO_METHOD_WITHDRAW, .position = AT, .count = 1}},
+    {"describe",
+     {.id = 42,
+      .method = PROTO_METHOD_DESCRIBE,
+      .position = {.index = 9, .place = POSITION_PLACE_END},
+      .clock_ms = 1000,
+      .leases = no_lease,
+      .lease_count = 1,
+      .more = true,
+      .description = {.used = 2,
+                      .holding = 1,
+                      .waiting = 5,
+                      .shares = shares,
+                      .share_count = 2,
+                      .resume = TEXT("8 bytes!")}}},
+    {"describe_lease",
+     {.id = 42,
+      .method = PROTO_METHOD_DESCRIBE,
+      .position = {.index = 9, .place = POSITION_PLACE_END},
+      .clock_ms = 1000,
+      .leases = leases,
+      .lease_count = 1,
+      .description = {.permits = permits, .permit_count = 3, .used = PERMIT_ALL}}},
+    {"queues",
+     {.id = 43,
+      .method = PROTO_METHOD_QUEUES,
+      .position = {.index = 9, .place = POSITION_PLACE_END},
+      .fields = queue_row,
+      .field_count = 6,
+      .row_len = 6}},
     {"error_invalid",
      {.id = 13,
       .method = PROTO_METHOD_TAKE,

@@ -1,0 +1,129 @@
+/* Withdraws the ticket of an `acquire` whose caller no longer waits.
+ *
+ * A withdrawal is a request that the router makes for itself. Like any write it is held while its
+ * owner has a command that is being settled, so no submission of the acquire can write the ticket
+ * again afterwards. It has no deadline, since a ticket does not expire during an outage either.
+ *
+ * Until it is answered, the router holds back that owner's next acquire, whose ticket it would
+ * otherwise remove, and the reads that would show the ticket. Renewals are never held. */
+#include <stdlib.h>
+
+#include "fsm/base/alloc.h"
+#include "node/router/router_internal.h"
+
+struct withdrawal {
+    struct list link;        /* in router.withdrawals once it has begun */
+    struct request *request; /* borrowed: the request that carries it out, once it has begun */
+    struct hold hold;
+    struct proto_request asked;
+    struct key_item key;
+    uint8_t names[]; /* the bytes of the namespace, the owner and the key */
+};
+
+static bool may_have_ticket(const struct request *request);
+static struct withdrawal *withdrawal_create(const struct op *acquire);
+static struct slice copy_name(struct slice name, uint8_t **at);
+static void withdrawal_begin(struct router *router, struct withdrawal *withdrawal);
+
+void withdrawals_answered(struct router *router, struct request *request)
+{
+    if (request->asked->op.kind != OP_KIND_ACQUIRE || !may_have_ticket(request)) {
+        return;
+    }
+    /* The names are copied now, since the client's request may be gone when its reply is lost. */
+    struct withdrawal *withdrawal = withdrawal_create(&request->asked->op);
+    if (request->asked->stay) {
+        request->withdrawal = withdrawal;
+    } else {
+        withdrawal_begin(router, withdrawal);
+    }
+}
+
+void withdrawals_delivered(struct router *router, struct request *request, bool wholly)
+{
+    struct withdrawal *withdrawal = request->withdrawal;
+    request->withdrawal = NULL;
+    if (withdrawal->request == request) {
+        barriers_remove(&router->withdrawing, &withdrawal->hold);
+        hold_clear(&withdrawal->hold);
+        list_remove(&withdrawal->link);
+        router->holds_shrunk = true;
+        free(withdrawal);
+    } else if (wholly) {
+        free(withdrawal);
+    } else {
+        withdrawal_begin(router, withdrawal);
+    }
+}
+
+bool withdrawals_block(const struct router *router, const struct request *request)
+{
+    const struct proto_request *asked = request->asked;
+    if (request->read) {
+        /* A read waits only for earlier withdrawals, so a steady stream cannot starve it. */
+        const struct withdrawal *oldest =
+            CONTAINER_OF(list_first(&router->withdrawals), struct withdrawal, link);
+        return proto_method_reads_queues(asked->method) && !asked->stale &&
+               oldest->request->timer_order < request->timer_order;
+    }
+    return (asked->op.kind == OP_KIND_ACQUIRE || asked->op.kind == OP_KIND_WITHDRAW) &&
+           !request->own &&
+           barriers_block_owner(&router->withdrawing, asked->op.ns, asked->op.owner);
+}
+
+/* Returns true unless it is certain that an answered acquire has left no ticket behind. */
+static bool may_have_ticket(const struct request *request)
+{
+    if (request->part_one.status != STATUS_OK) {
+        return request->refusal != NULL ||
+               status_class(request->part_one.status) == STATUS_CLASS_MAYBE;
+    }
+    const struct outcome *outcome = &request->outcome_one.outcome;
+    return outcome->kind != OUTCOME_KIND_GRANTED && (outcome->queued || request->refusal != NULL);
+}
+
+static struct withdrawal *withdrawal_create(const struct op *acquire)
+{
+    struct slice key = acquire->keys[0].key;
+    struct withdrawal *withdrawal =
+        xcalloc(1, sizeof *withdrawal + acquire->ns.len + acquire->owner.len + key.len);
+    list_init(&withdrawal->link);
+    withdrawal->asked.method = PROTO_METHOD_WITHDRAW;
+    /* It begins as a copy, so that it is made on behalf of the same caller. */
+    struct op *op = &withdrawal->asked.op;
+    *op = *acquire;
+    op->kind = OP_KIND_WITHDRAW;
+    op->ttl_ms = 0;
+    op->permits = NULL;
+    op->permit_count = 0;
+    op->keys = &withdrawal->key;
+    uint8_t *at = withdrawal->names;
+    op->ns = copy_name(acquire->ns, &at);
+    op->owner = copy_name(acquire->owner, &at);
+    withdrawal->key.key = copy_name(key, &at);
+    return withdrawal;
+}
+
+/* Copies `name` to *at, advances *at past it, and returns the copy. */
+static struct slice copy_name(struct slice name, uint8_t **at)
+{
+    memcpy(*at, name.base, name.len);
+    *at += name.len;
+    return slice_from(*at - name.len, name.len);
+}
+
+/* Submits the withdrawal. Frees it instead if another acquire still waits with the same ticket, or
+ * if the node can send nothing any more. */
+static void withdrawal_begin(struct router *router, struct withdrawal *withdrawal)
+{
+    if (router->ended || waiters_need_ticket(router->waiters, &withdrawal->asked.op)) {
+        free(withdrawal);
+        return;
+    }
+    withdrawal->request = router_submit_own(router, &withdrawal->asked);
+    withdrawal->request->withdrawal = withdrawal;
+    hold_make(&withdrawal->hold, &withdrawal->asked.op);
+    barriers_add(&router->withdrawing, &withdrawal->hold);
+    list_append(&router->withdrawals, &withdrawal->link);
+    router->stats.withdrawals++;
+}

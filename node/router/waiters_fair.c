@@ -1,0 +1,110 @@
+/* Decides when a waiting `acquire` is submitted again.
+ *
+ * The order of acquires is that of their tickets, which the state machine keeps. So the node has no
+ * turns to give. It resubmits a waiter when a wake-up names its ticket, and otherwise after a third
+ * of the ticket's TTL. That renews the ticket, and makes up for a wake-up that was lost. */
+#include "node/router/waiters_internal.h"
+
+#define RENEWALS_PER_TTL 3u
+
+static void wake_waiter(struct waiters *waiters, struct waiter *waiter);
+static struct waiter *if_owned_by(struct tree_node *node, struct slice owner);
+
+void fair_add(struct waiters *waiters, struct waiter *waiter, const struct op *op)
+{
+    waiter->fair = true;
+    waiter->ticket_ttl_ns = ms_to_ns(ticket_ttl_ms(op->ttl_ms));
+    list_init(&waiter->ready);
+    /* An acquire has no destroy flag, so its name begins with the owner. */
+    tree_insert(&waiter->queue->fair, &waiter->kin,
+                slice_from(waiter->kin_name + 1, waiter->owner_len + KIN_LEN_REST - 1));
+    waiters->stats.fair++;
+}
+
+void fair_remove(struct waiters *waiters, struct waiter *waiter)
+{
+    tree_remove(&waiter->queue->fair, &waiter->kin);
+    waiters->stats.fair--;
+}
+
+uint64_t fair_refused(struct waiters *waiters, struct waiter *waiter, struct position position,
+                      uint64_t now_ns)
+{
+    CHECK(waiter->fair && waiter->state == WAITER_STATE_ASKING);
+    waiter->state = WAITER_STATE_PARKED;
+    waiter->refused_at = position;
+    wake_waiter(waiters, waiter); /* a wake-up may have arrived before the refusal did */
+    /* A renewal just before the end of the wait could be in flight at the deadline, and would turn
+     * a refusal into UNKNOWN. Without it the ticket still has half of its TTL left then. */
+    bool outlasts = waiter->until_ns - now_ns <= waiter->ticket_ttl_ns / 2;
+    return outlasts ? UINT64_MAX : now_ns + waiter->ticket_ttl_ns / RENEWALS_PER_TTL;
+}
+
+void fair_renew(struct waiters *waiters, struct waiter *waiter)
+{
+    CHECK(waiter->fair && waiter->state == WAITER_STATE_PARKED);
+    waiter->state = WAITER_STATE_READY;
+    list_append(&waiters->renewing, &waiter->ready);
+}
+
+void fair_wake(struct waiters *waiters, struct queue *queue, struct slice owner,
+               struct position position)
+{
+    for (struct waiter *waiter = fair_first_of(queue, owner); waiter != NULL;
+         waiter = if_owned_by(tree_next(&waiter->kin), owner)) {
+        if (position_before(waiter->woken_at, position)) {
+            waiter->woken_at = position;
+        }
+        wake_waiter(waiters, waiter);
+    }
+}
+
+void fair_wake_all(struct waiters *waiters, struct queue *queue, struct position position)
+{
+    for (struct tree_node *node = tree_first(&queue->fair); node != NULL; node = tree_next(node)) {
+        struct waiter *waiter = CONTAINER_OF(node, struct waiter, kin);
+        /* In another generation of the cluster, positions may be lower than those seen so far. */
+        waiter->woken_at = position;
+        if (waiter->state == WAITER_STATE_PARKED) {
+            fair_renew(waiters, waiter);
+        }
+    }
+}
+
+struct waiter *fair_next(struct waiters *waiters)
+{
+    struct list *link = list_first(&waiters->woken);
+    link = link != NULL ? link : list_first(&waiters->renewing);
+    if (link == NULL) {
+        return NULL;
+    }
+    struct waiter *waiter = CONTAINER_OF(link, struct waiter, ready);
+    waiter->woken_at = (struct position){0}; /* its submission follows every wake-up so far */
+    return waiter;
+}
+
+struct waiter *fair_first_of(const struct queue *queue, struct slice owner)
+{
+    return if_owned_by(tree_find_from(&queue->fair, owner), owner);
+}
+
+/* If the waiter's last wake-up is later than its last refusal, lets it ask again ahead of those
+ * that only renew. A waiter with a submission in flight is looked at when that is answered. */
+static void wake_waiter(struct waiters *waiters, struct waiter *waiter)
+{
+    bool idle = waiter->state == WAITER_STATE_PARKED || waiter->state == WAITER_STATE_READY;
+    if (idle && position_before(waiter->refused_at, waiter->woken_at)) {
+        waiter->state = WAITER_STATE_READY;
+        list_remove(&waiter->ready);
+        list_append(&waiters->woken, &waiter->ready);
+    }
+}
+
+/* Returns the waiter of a node in a queue's tree `fair`, or NULL if it has another owner. */
+static struct waiter *if_owned_by(struct tree_node *node, struct slice owner)
+{
+    struct waiter *waiter = node == NULL ? NULL : CONTAINER_OF(node, struct waiter, kin);
+    bool owned =
+        waiter != NULL && slice_equal(slice_from(waiter->kin_name + 1, waiter->owner_len), owner);
+    return owned ? waiter : NULL;
+}
