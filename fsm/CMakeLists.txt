@@ -24,12 +24,16 @@ tenure_library(fsm SOURCES
     expiry.c
     fsm.c
     fsm_admin.c
+    fsm_describe.c
     fsm_forget.c
     fsm_keys.c
     fsm_lease.c
+    fsm_permits.c
     fsm_query.c
+    fsm_queue.c
     fsm_sets.c
     invariants.c
+    invariants_permits.c
     invites.c
     key_index.c
     key_order.c
@@ -39,8 +43,12 @@ tenure_library(fsm SOURCES
     origin_table.c
     owner_index.c
     result.c
+    semaphores.c
     snapshot.c
     snapshot_load.c
+    snapshot_permits.c
     snapshot_rows.c
+    tally.c
+    tickets.c
     LIBS fsm-base
 )

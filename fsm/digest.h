@@ -26,6 +26,7 @@ enum digest_seed {
     DIGEST_SEED_ORIGIN = 8,
     DIGEST_SEED_OUTCOME = 9,
     DIGEST_SEED_INVITE = 10,
+    DIGEST_SEED_TICKET = 12,
     DIGEST_SEED_CHANNEL = 20,
 };
 

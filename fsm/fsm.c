@@ -40,10 +40,13 @@ struct fsm *fsm_create(void)
     lease_table_init(&fsm->table);
     owner_index_init(&fsm->owners);
     marks_init(&fsm->marks);
+    semaphores_init(&fsm->semaphores);
+    ticket_table_init(&fsm->tickets);
     origin_table_init(&fsm->origins);
     invites_init(&fsm->invites);
     channels_init(&fsm->channels);
     fsm->changes = changes_create();
+    fsm->wakeups = changes_create();
     buf_init(&fsm->result, RESULT_BYTES_MAX);
     buf_init(&fsm->grants, RESULT_BYTES_MAX);
     return fsm;
@@ -61,16 +64,21 @@ void fsm_destroy(struct fsm *fsm)
         return;
     }
     marks_deinit(&fsm->marks);
+    ticket_table_clear(&fsm->tickets, &fsm->semaphores);
+    ticket_table_deinit(&fsm->tickets);
     owner_index_deinit(&fsm->owners);
     for (struct tree_node *node = tree_first(&fsm->table.namespaces); node != NULL;
          node = tree_next(node)) {
-        owner_free_all(CONTAINER_OF(node, struct lease_namespace, node));
+        struct lease_namespace *ns = CONTAINER_OF(node, struct lease_namespace, node);
+        semaphores_free_all(&fsm->semaphores, &fsm->table, ns);
+        owner_free_all(ns);
     }
     lease_table_deinit(&fsm->table);
     origin_table_deinit(&fsm->origins);
     invites_deinit(&fsm->invites);
     channels_deinit(&fsm->channels);
     changes_destroy(fsm->changes);
+    changes_destroy(fsm->wakeups);
     buf_deinit(&fsm->result);
     buf_deinit(&fsm->grants);
     free(fsm->outcomes);
@@ -86,12 +94,14 @@ void fsm_apply(struct fsm *fsm, uint64_t index, const struct entry *entry, fsm_r
     fsm->clock_ms = max_u64(fsm->clock_ms, entry->stamp_ms);
     fsm_forget_advance(fsm);
     changes_clear(fsm->changes);
+    changes_clear(fsm->wakeups);
     for (uint32_t i = 0; i < entry->command_count; i++) {
         fsm->place = i;
         apply_command(fsm, &entry->commands[i], cb, ctx);
     }
     fsm->place = POSITION_PLACE_END;
     fsm_sweep(fsm);
+    fsm_wake(fsm);
     tidy(fsm);
 }
 
@@ -148,7 +158,8 @@ const struct invites *fsm_invites(const struct fsm *fsm)
 bool fsm_timed(const struct fsm *fsm)
 {
     return lease_table_count(&fsm->table) > 0 || fsm->table.tombstone_count > 0 ||
-           fsm->clock_ms < fsm->grace_end_ms || fsm_next_due_ms(fsm) <= fsm->clock_ms;
+           fsm->tickets.due.count > 0 || fsm->clock_ms < fsm->grace_end_ms ||
+           fsm_next_due_ms(fsm) <= fsm->clock_ms;
 }
 
 uint64_t fsm_digest(const struct fsm *fsm)
@@ -196,6 +207,10 @@ uint64_t fsm_digest(const struct fsm *fsm)
         /* From here on: format 4. */
         fsm->channels.floor_ms,
         fsm->channels.digest,
+        fsm->tickets.digest,
+        settings->permits_per_key_max,
+        settings->tickets_per_key_max,
+        settings->tickets_max,
     };
     size_t count = fsm->format < 2   ? DIGEST_NUMBERS_FORMAT_1
                    : fsm->format < 3 ? DIGEST_NUMBERS_FORMAT_2
@@ -209,6 +224,8 @@ void fsm_stats(const struct fsm *fsm, struct fsm_stats *out_stats)
     *out_stats = (struct fsm_stats){
         .leases_own = fsm->table.own_count,
         .leases_del = fsm->table.del_count,
+        .permits = fsm->semaphores.permit_count,
+        .tickets = fsm->tickets.due.count,
         .tombstones = fsm->table.tombstone_count,
         .owners = fsm->owners.owner_count,
         .origins = fsm->origins.origins.count,
@@ -216,6 +233,7 @@ void fsm_stats(const struct fsm *fsm, struct fsm_stats *out_stats)
         .namespaces = fsm->table.namespaces.count,
         .memory_len = sizeof *fsm + fsm->table.memory_len + fsm->table.index_len +
                       fsm->owners.memory_len + fsm->origins.memory_len +
+                      fsm->semaphores.memory_len + fsm->tickets.memory_len +
                       channels_memory_len(&fsm->channels),
     };
 }
@@ -320,7 +338,7 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
     case OP_KIND_RENEW:
     case OP_KIND_HEARTBEAT:
     case OP_KIND_RELEASE:
-        fsm_apply_keys(fsm, op, out_result);
+        fsm_apply_keys(fsm, op, 0, out_result);
         return;
     case OP_KIND_RENEW_ALL:
         fsm_apply_renew_all(fsm, op, out_result);
@@ -361,8 +379,10 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
         fsm_apply_loss(fsm, op);
         return;
     case OP_KIND_ACQUIRE:
+        fsm_apply_acquire(fsm, op, out_result);
+        return;
     case OP_KIND_WITHDRAW:
-        out_result->status = STATUS_INVALID;
+        fsm_apply_withdraw(fsm, op, out_result);
         return;
     }
     CHECK(false);

@@ -178,6 +178,7 @@ static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome)
 static void start_generation(struct fsm *fsm, const struct op *op)
 {
     fsm_set_identity(fsm, &op->identity);
+    ticket_table_clear(&fsm->tickets, &fsm->semaphores); /* live waiters will ask again */
     fsm->token = max_u64(fsm->token, op->token_floor);
     fsm->lost_ms = fsm->clock_ms;
     if (fsm->format >= 4) {

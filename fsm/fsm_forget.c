@@ -17,6 +17,7 @@ struct waiting {
 };
 
 static void sweep_leases(struct fsm *fsm);
+static void sweep_tickets(struct fsm *fsm);
 static void sweep_tombstones(struct fsm *fsm);
 static void sweep_owners(struct fsm *fsm);
 static void sweep_origins(struct fsm *fsm);
@@ -59,6 +60,7 @@ uint64_t fsm_next_due_ms(const struct fsm *fsm)
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->table.ages), retention_ms));
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->table.floors), retention_ms));
     next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->owners.idle), retention_ms));
+    next_ms = min_u64(next_ms, past(expiry_first_ms(&fsm->tickets.due), 0));
     if (origin != NULL) {
         next_ms = min_u64(next_ms, past(origin->seen_ms, settings->origin_retention_ms));
     }
@@ -70,6 +72,7 @@ uint64_t fsm_next_due_ms(const struct fsm *fsm)
 void fsm_sweep(struct fsm *fsm)
 {
     sweep_leases(fsm);
+    sweep_tickets(fsm);
     sweep_tombstones(fsm);
     sweep_owners(fsm);
     sweep_origins(fsm);
@@ -133,6 +136,12 @@ static void sweep_leases(struct fsm *fsm)
             break;
         }
         fsm_lease_end_dead(fsm, lease);
+    }
+}
+
+static void sweep_tickets(struct fsm *fsm)
+{
+    for (uint64_t i = 0; i < fsm->settings.removal_slice && fsm_remove_expired_ticket(fsm); i++) {
     }
 }
 

@@ -1,5 +1,5 @@
-/* Executes take, claim, renew, heartbeat and release: the decision table of docs/protocol.md, and
- * the precedence of its guards.
+/* Executes take, claim, acquire, renew, heartbeat and release: the decision table of
+ * docs/protocol.md, and the precedence of its guards.
  *
  * The keys of a command are decided independently, in order. Refusing a key does not undo earlier
  * ones. */
@@ -61,6 +61,7 @@ struct attempt {
     struct fsm *fsm;
     const struct op *op;
     enum row row;
+    uint64_t number;            /* the request leaves room for the tickets with a smaller number */
     struct lease_namespace *ns; /* the command's namespace; NULL if it does not exist yet */
     const struct owner *owner;  /* the calling owner; NULL if it has no record yet */
     const struct key_item *item;
@@ -80,6 +81,7 @@ static bool guard_refuses(struct attempt *attempt);
 static bool tombstone_forbids(const struct attempt *attempt);
 static bool identity_differs(const struct attempt *attempt);
 static bool grace_runs(struct attempt *attempt);
+static bool permits_refuse(struct attempt *attempt);
 static bool limit_refuses(struct attempt *attempt);
 static bool make_room(struct fsm *fsm, struct lease_namespace *ns);
 static void carry_out(struct attempt *attempt, enum action action);
@@ -88,7 +90,8 @@ static bool refuse_attempt(struct attempt *attempt, enum outcome_kind kind);
 static struct holder holder_of(const struct fsm *fsm, const struct lease *lease);
 static void answer_granted(struct attempt *attempt, const struct lease *lease, bool held_before);
 
-void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_result)
+void fsm_apply_keys(struct fsm *fsm, const struct op *op, uint64_t number,
+                    struct result *out_result)
 {
     if ((op->adopt && op->grace_ms > fsm->settings.tombstone_retention_ms) ||
         (op->add && adds_too_much(fsm, op))) {
@@ -100,7 +103,7 @@ void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_res
         fsm->outcomes = outcomes;
         fsm->outcome_cap = op->key_count;
     }
-    struct attempt attempt = {.fsm = fsm, .op = op, .row = row_of(op)};
+    struct attempt attempt = {.fsm = fsm, .op = op, .row = row_of(op), .number = number};
     uint64_t hashes[LEASE_PREFETCH_MAX];
     for (uint32_t i = 0; i < op->key_count; i++) {
         if (i % LEASE_PREFETCH_MAX == 0 && attempt.ns != NULL) {
@@ -159,7 +162,7 @@ static enum row row_of(const struct op *op)
     if (op->kind == OP_KIND_RENEW) {
         return op->reestablish ? ROW_REESTABLISH : ROW_RENEW;
     }
-    if (op->kind == OP_KIND_CLAIM) {
+    if (op->kind == OP_KIND_CLAIM || op->kind == OP_KIND_ACQUIRE) {
         return op->destroy ? ROW_DESTROY : ROW_CLAIM;
     }
     if (op->kind == OP_KIND_TAKE) {
@@ -202,11 +205,12 @@ static bool is_refused(struct attempt *attempt, enum action action)
     case ACTION_NOT_OWNER:
         return refuse_attempt(attempt, OUTCOME_KIND_NOT_OWNER);
     case ACTION_BEGIN:
-        return grace_runs(attempt) || limit_refuses(attempt);
+        return grace_runs(attempt) || permits_refuse(attempt) || limit_refuses(attempt);
     case ACTION_REESTABLISH:
-        return limit_refuses(attempt);
+        return permits_refuse(attempt) || limit_refuses(attempt);
     case ACTION_REGRANT:
-        return identity_differs(attempt) && refuse_attempt(attempt, OUTCOME_KIND_MISMATCH);
+        return identity_differs(attempt) ? refuse_attempt(attempt, OUTCOME_KIND_MISMATCH)
+                                         : permits_refuse(attempt);
     case ACTION_EXTEND:
     case ACTION_RELEASE:
         return false;
@@ -296,6 +300,27 @@ static bool grace_runs(struct attempt *attempt)
     return refuse_attempt(attempt, OUTCOME_KIND_GRACE);
 }
 
+/* Returns true, with the outcome filled in, if other leases have permits on the key, or if there is
+ * no room for the request. In a namespace without permits and tickets, only a lease on the key of a
+ * permit can be in the way. */
+static bool permits_refuse(struct attempt *attempt)
+{
+    struct lease_namespace *ns = attempt->ns;
+    if (ns == NULL || (ns->semaphores.count == 0 && attempt->op->permit_count == 0)) {
+        return false;
+    }
+    const struct lease *holder =
+        attempt->lease == NULL ? fsm_oldest_holder(attempt->fsm, ns, attempt->item->key) : NULL;
+    if (holder != NULL) {
+        attempt->outcome->holder = holder_of(attempt->fsm, holder);
+        return refuse_attempt(attempt, attempt->row == ROW_REESTABLISH ? OUTCOME_KIND_LOST
+                                                                       : OUTCOME_KIND_HELD);
+    }
+    struct room_request request = {
+        .op = attempt->op, .ns = ns, .lease = attempt->lease, .number = attempt->number};
+    return fsm_room_refuses(attempt->fsm, &request, attempt->outcome);
+}
+
 static bool limit_refuses(struct attempt *attempt)
 {
     struct fsm *fsm = attempt->fsm;
@@ -343,14 +368,14 @@ static void carry_out(struct attempt *attempt, enum action action)
         fsm_record_change(fsm, op->destroy ? CHANGE_KIND_TEARDOWN : CHANGE_KIND_GRANTED, lease,
                           slice_from(NULL, 0));
         answer_granted(attempt, lease, false);
-        return;
+        break;
     case ACTION_REGRANT:
         if (attempt->key_state == KEY_STATE_OWN_PEER) {
             outcome->holder = holder_of(fsm, lease);
         }
         fsm_lease_regrant(fsm, lease, op, attempt->item);
         answer_granted(attempt, lease, attempt->key_state != KEY_STATE_OWN_PEER);
-        return;
+        break;
     case ACTION_REESTABLISH:
         lease = fsm_lease_begin(fsm, op, attempt->item, LEASE_STATE_OWN);
         fsm_record_change(fsm, CHANGE_KIND_REESTABLISHED, lease, slice_from(NULL, 0));
@@ -371,6 +396,9 @@ static void carry_out(struct attempt *attempt, enum action action)
     case ACTION_NOT_OWNER:
         CHECK(false);
         return;
+    }
+    if (op->permit_count > 0 && action != ACTION_EXTEND) {
+        fsm_grant_permits(fsm, lease, op);
     }
     outcome->token = lease->token;
     outcome->expiry_ms = lease_expiry_ms(lease);
@@ -408,15 +436,13 @@ static struct holder holder_of(const struct fsm *fsm, const struct lease *lease)
     };
 }
 
-/* Fills in the outcome of a successful grant. A key that the caller did not hold before is stored
+/* Makes the outcome that of a successful grant. A key that the caller did not hold before is stored
  * with the command's result, so that the grant can be revoked if the reply is lost. A grant that is
  * not revocable is not stored. */
 static void answer_granted(struct attempt *attempt, const struct lease *lease, bool held_before)
 {
     struct fsm *fsm = attempt->fsm;
     attempt->outcome->kind = OUTCOME_KIND_GRANTED;
-    attempt->outcome->token = lease->token;
-    attempt->outcome->expiry_ms = lease_expiry_ms(lease);
     attempt->outcome->held_before = held_before;
     if (!held_before && op_grant_is_revocable(attempt->op)) {
         struct origin_grant grant = {.token = lease->token, .key = lease_key(lease)};

@@ -1,5 +1,5 @@
-/* All leases begin and end here, so that the owner's set, the tombstones, the marks and the changes
- * for watchers are always updated together. */
+/* All leases begin and end here, so that the owner's set, the permits, the tombstones, the marks
+ * and the changes for watchers are always updated together. */
 #include "fsm/fsm_state.h"
 
 static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason reason);
@@ -38,8 +38,16 @@ void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason,
     }
     remember(fsm, lease, &end);
     struct mark *mark = mark_of(lease);
+    struct permit_set *permits = lease_permits(lease);
+    struct semaphore *queue = semaphore_find(lease_namespace(lease), lease_key(lease));
     owner_unlink(&fsm->owners, lease, fsm->clock_ms);
     lease_remove(&fsm->table, lease);
+    if (permits != NULL) {
+        permit_set_destroy(&fsm->semaphores, permits);
+    }
+    if (queue != NULL) {
+        semaphore_note_change(&fsm->semaphores, queue);
+    }
     if (mark != NULL) {
         mark_lease_gone(&fsm->marks, mark);
     }

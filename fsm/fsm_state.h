@@ -1,4 +1,4 @@
-/* The internals of the state machine. Only fsm*.c, snapshot*.c and invariants.c include this. */
+/* The internals of the state machine. Only fsm*.c, snapshot*.c and invariants*.c include this. */
 #ifndef FSM_FSM_STATE_H_
 #define FSM_FSM_STATE_H_
 
@@ -10,6 +10,7 @@
 #include "fsm/marks.h"
 #include "fsm/origin_table.h"
 #include "fsm/owner_index.h"
+#include "fsm/tickets.h"
 
 struct fsm {
     /* The replicated state starts here: the snapshot and the digest cover each field from here to
@@ -44,12 +45,16 @@ struct fsm {
     struct lease_table table;
     struct owner_index owners;
     struct marks marks;
+    struct semaphores semaphores;
+    struct ticket_table tickets;
     struct origin_table origins;
     struct channels channels;
     struct invites invites;
 
     /* The remaining fields are working memory, not replicated state. */
     struct changes *changes; /* lease changes caused by the last entry */
+    /* The wake-ups of the last entry, stored as changes of which only the names are set. */
+    struct changes *wakeups;
     /* Position of the running command within its entry, or POSITION_PLACE_END after the last
      * one. */
     uint32_t place;
@@ -175,7 +180,9 @@ void fsm_record_change(struct fsm *fsm, enum change_kind kind, const struct leas
 
 /* --- fsm_keys.c, fsm_sets.c, fsm_admin.c: each executes one operation and fills in its result. */
 
-void fsm_apply_keys(struct fsm *fsm, const struct op *op, struct result *out_result);
+/* The request leaves room for the tickets with a number less than `number`; 0 ignores all. */
+void fsm_apply_keys(struct fsm *fsm, const struct op *op, uint64_t number,
+                    struct result *out_result);
 void fsm_apply_renew_all(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_release_all(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_purge(struct fsm *fsm, const struct op *op, struct result *out_result);
@@ -187,6 +194,43 @@ void fsm_apply_restore(struct fsm *fsm, const struct op *op, struct result *out_
 void fsm_apply_recover(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_configure(struct fsm *fsm, const struct op *op);
 void fsm_apply_invite(struct fsm *fsm, const struct op *op, struct result *out_result);
+
+/* --- fsm_permits.c: decides whether there is room for a request, and grants permits. */
+
+/* Returns the key's semaphore, or NULL, after it has removed the leases and tickets on it that have
+ * ended. The semaphore may then be empty. */
+struct semaphore *fsm_find_live_semaphore(struct fsm *fsm, struct lease_namespace *ns,
+                                          struct slice key);
+
+/* Returns the live lease with the oldest permit on the key, or NULL if there is none. */
+const struct lease *fsm_oldest_holder(struct fsm *fsm, struct lease_namespace *ns,
+                                      struct slice key);
+
+/* A request that the decision table would grant. */
+struct room_request {
+    const struct op *op; /* if it is an acquire or names permits, it has one key */
+    struct lease_namespace *ns;
+    const struct lease *lease; /* the key's live lease, or NULL */
+    uint64_t number;           /* the request leaves room for the tickets with a smaller number */
+};
+
+/* Returns true, with the outcome FULL or UNAVAILABLE filled in, if the request has no room. */
+bool fsm_room_refuses(struct fsm *fsm, const struct room_request *request,
+                      struct outcome *out_outcome);
+
+/* Replaces the permits of a lease that was just granted by those that the operation names. */
+void fsm_grant_permits(struct fsm *fsm, struct lease *lease, const struct op *op);
+
+/* --- fsm_queue.c: tickets and wake-ups. */
+
+void fsm_apply_acquire(struct fsm *fsm, const struct op *op, struct result *out_result);
+void fsm_apply_withdraw(struct fsm *fsm, const struct op *op, struct result *out_result);
+
+/* Removes the ticket that expired first. Returns false if none has expired. */
+bool fsm_remove_expired_ticket(struct fsm *fsm);
+
+/* Lists the wake-ups of the entry, and frees the semaphores that it has left empty. */
+void fsm_wake(struct fsm *fsm);
 
 /* --- fsm_query.c */
 

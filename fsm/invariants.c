@@ -81,6 +81,9 @@ const char *invariants_check_loaded(const struct fsm *fsm)
     if (broken == NULL) {
         broken = check_format(fsm);
     }
+    if (broken == NULL) {
+        broken = invariants_check_permits(fsm);
+    }
     return broken != NULL ? broken : check_sums(fsm, &sums);
 }
 
@@ -165,7 +168,8 @@ static const char *check_namespace(const struct fsm *fsm, struct lease_namespace
     if (!tree_consistent(&ns->tombstones) || !tree_consistent(&ns->owners)) {
         return "a tree of a namespace is out of order";
     }
-    if (ns->leases.count + ns->tombstones.count + ns->owners.count == 0 && ns->purged_ms == 0) {
+    if (ns->leases.count + ns->tombstones.count + ns->owners.count + ns->semaphores.count == 0 &&
+        ns->purged_ms == 0) {
         return "a namespace is kept without need";
     }
     bool queued = expiry_contains(&ns->due_node);
@@ -508,8 +512,8 @@ static const char *check_silence(const struct fsm *fsm)
  * value. */
 static const char *check_format(const struct fsm *fsm)
 {
-    const struct settings *settings = &fsm->settings;
-    const struct settings initial = settings_default();
+    struct settings settings = fsm->settings;
+    struct settings initial = settings_default();
     if (fsm->format < FORMAT_FIRST || fsm->format > FORMAT_VERSION) {
         return "the format of the state is not known";
     }
@@ -519,9 +523,11 @@ static const char *check_format(const struct fsm *fsm)
     if (!channels_consistent(&fsm->channels, fsm->clock_ms)) {
         return "a closed channel is impossible";
     }
-    if (fsm->format < 2 &&
-        (fsm->invites.count > 0 || settings->standbys_wanted != initial.standbys_wanted ||
-         settings->replace_after_ms != initial.replace_after_ms)) {
+    bool too_new = fsm->format < 2 && fsm->invites.count > 0;
+    for (unsigned i = settings_count(fsm->format); i < SETTINGS_COUNT; i++) {
+        too_new = too_new || *settings_at(&settings, i) != *settings_at(&initial, i);
+    }
+    if (too_new) {
         return "the state holds more than its format";
     }
     if (fsm->format < 3 && invites_have_ephemeral(&fsm->invites)) {

@@ -13,6 +13,9 @@ const char *invariants_check(const struct fsm *fsm);
  * queues and lists of leases: the loader builds those itself, so no input can corrupt them. */
 const char *invariants_check_loaded(const struct fsm *fsm);
 
+/* The part of both that concerns permits and tickets. */
+const char *invariants_check_permits(const struct fsm *fsm);
+
 /* Checks that the token counter and the clock did not go back from `before` to `after` (P5).
  * Returns NULL, or a static string that describes the violation. */
 const char *invariants_check_step(const struct fsm *before, const struct fsm *after);

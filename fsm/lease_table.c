@@ -1,7 +1,7 @@
-/* Each record is one allocation, with its strings at the end. A lease's metadata and identity can
- * change, so they have a separate allocation. A record's hash is subtracted from the digest before
- * a change and added again afterwards. The fields that a renewal does not change are hashed only
- * once per grant. */
+/* Each record is one allocation, with its strings at the end. A lease's metadata, identity and
+ * permits can change, so they have a separate allocation. A record's hash is subtracted from the
+ * digest before a change and added again afterwards. The fields that a renewal does not change are
+ * hashed only once per grant. */
 #include "fsm/lease_table.h"
 
 #include <stdlib.h>
@@ -9,6 +9,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/digest.h"
 #include "fsm/owner_index.h"
+#include "fsm/semaphores.h"
 
 struct attachment {
     /* The cached hash of the lease's fields that a renewal does not change. It is kept here because
@@ -18,7 +19,9 @@ struct attachment {
     bool has_identity;
     uint16_t meta_len;
     uint8_t identity_len;
-    uint8_t bytes[]; /* the metadata, followed by the identity */
+    bool has_permits;
+    uint8_t
+        bytes[]; /* the metadata, the identity, and the address of the permits if there are any */
 };
 
 static struct slice key_of_lease(const void *lease);
@@ -38,7 +41,8 @@ static void lease_will_change(struct lease_table *table, const struct lease *lea
 static void lease_free(struct lease_table *table, struct lease *lease);
 static void write_grant(struct lease_table *table, struct lease *lease,
                         const struct lease_grant *grant);
-static void attach(struct lease_table *table, struct lease *lease, const struct lease_grant *grant);
+static void attach(struct lease_table *table, struct lease *lease, struct slice meta,
+                   struct slice identity, struct permit_set *permits);
 static size_t attachment_len(const struct lease *lease);
 static void write_extension(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
                             uint64_t expiry_ms, struct position written);
@@ -305,6 +309,25 @@ struct slice lease_identity(const struct lease *lease)
     return slice_from(attachment->bytes + attachment->meta_len, attachment->identity_len);
 }
 
+struct permit_set *lease_permits(const struct lease *lease)
+{
+    struct permit_set *permits = NULL;
+    if (lease->attached && lease->attachment->has_permits) {
+        const struct attachment *attachment = lease->attachment;
+        memcpy(&permits, attachment->bytes + attachment->meta_len + attachment->identity_len,
+               sizeof(void *));
+    }
+    return permits;
+}
+
+void lease_set_permits(struct lease_table *table, struct lease *lease, struct permit_set *permits)
+{
+    lease_will_change(table, lease);
+    attach(table, lease, lease_meta(lease), lease_identity(lease), permits);
+    lease->attachment->digest_fixed = compute_fixed_digest(lease);
+    table->lease_digest += lease_digest(lease);
+}
+
 uint64_t lease_digest(const struct lease *lease)
 {
     return digest_with_expiry(lease, lease_expiry_ms(lease));
@@ -427,6 +450,9 @@ static uint64_t compute_fixed_digest(const struct lease *lease)
     digest = digest_slice(digest, owner_name(lease->owner));
     digest = digest_slice(digest, lease_meta(lease));
     digest = digest_slice(digest, lease_identity(lease));
+    if (lease_permits(lease) != NULL) {
+        digest = permit_set_digest(digest, lease_permits(lease));
+    }
     uint64_t numbers[] = {lease->token, lease->since_ms, lease->state};
     return digest_numbers(digest, numbers, sizeof numbers / sizeof numbers[0]);
 }
@@ -472,7 +498,7 @@ static bool tombstone_age_before(const struct expiry_node *a, const struct expir
 static bool namespace_is_empty(const struct lease_namespace *ns)
 {
     return ns->leases.count == 0 && ns->tombstones.count == 0 && ns->owners.count == 0 &&
-           ns->purged_ms == 0;
+           ns->semaphores.count == 0 && ns->purged_ms == 0;
 }
 
 static void namespace_free(struct lease_table *table, struct lease_namespace *ns)
@@ -559,7 +585,11 @@ static void write_grant(struct lease_table *table, struct lease *lease,
     lease->state = (uint8_t)grant->state;
     lease->token = grant->token;
     lease->since_ms = grant->since_ms;
-    attach(table, lease, grant);
+    if (grant->meta.base != NULL || grant->identity.base != NULL) {
+        attach(table, lease, grant->meta.base != NULL ? grant->meta : lease_meta(lease),
+               grant->identity.base != NULL ? grant->identity : lease_identity(lease),
+               lease_permits(lease));
+    }
     uint64_t *fixed = lease->attached ? &lease->attachment->digest_fixed : &lease->digest_fixed;
     *fixed = compute_fixed_digest(lease);
     write_extension(table, lease, grant->ttl_ms, grant->expiry_ms, grant->written);
@@ -567,16 +597,15 @@ static void write_grant(struct lease_table *table, struct lease *lease,
     namespace_due_changed(table, lease_namespace(lease));
 }
 
-/* Replaces the lease's metadata or identity, if the grant carries one. */
-static void attach(struct lease_table *table, struct lease *lease, const struct lease_grant *grant)
+/* Replaces the lease's attachment, into which `meta` and `identity` may point. */
+static void attach(struct lease_table *table, struct lease *lease, struct slice meta,
+                   struct slice identity, struct permit_set *permits)
 {
-    if (grant->meta.base == NULL && grant->identity.base == NULL) {
-        return;
-    }
-    struct slice meta = grant->meta.base != NULL ? grant->meta : lease_meta(lease);
-    struct slice identity = grant->identity.base != NULL ? grant->identity : lease_identity(lease);
+    size_t address_len = permits != NULL ? sizeof(void *) : 0;
     CHECK(meta.len <= META_LEN_MAX && identity.len <= IDENTITY_LEN_MAX);
-    struct attachment *attachment = xmalloc(sizeof *attachment + meta.len + identity.len);
+    struct attachment *attachment =
+        xmalloc(sizeof *attachment + meta.len + identity.len + address_len);
+    attachment->has_permits = permits != NULL;
     attachment->has_meta = meta.base != NULL;
     attachment->has_identity = identity.base != NULL;
     attachment->meta_len = (uint16_t)meta.len;
@@ -587,6 +616,7 @@ static void attach(struct lease_table *table, struct lease *lease, const struct 
     if (identity.len > 0) {
         memcpy(attachment->bytes + meta.len, identity.base, identity.len);
     }
+    memcpy(attachment->bytes + meta.len + identity.len, &permits, address_len);
     table->memory_len -= attachment_len(lease);
     if (lease->attached) {
         free(lease->attachment);
@@ -598,9 +628,12 @@ static void attach(struct lease_table *table, struct lease *lease, const struct 
 
 static size_t attachment_len(const struct lease *lease)
 {
-    return lease->attached
-               ? sizeof(struct attachment) + lease_meta(lease).len + lease_identity(lease).len
-               : 0;
+    if (!lease->attached) {
+        return 0;
+    }
+    const struct attachment *attachment = lease->attachment;
+    return sizeof *attachment + attachment->meta_len + attachment->identity_len +
+           (attachment->has_permits ? sizeof(void *) : 0);
 }
 
 /* Stores the TTL and the log position of this write, and adds the lease's hash to the table's
@@ -613,6 +646,9 @@ static void write_extension(struct lease_table *table, struct lease *lease, uint
     lease->written_index = written.index;
     lease->written_place = written.place;
     table->lease_digest += digest_with_expiry(lease, expiry_ms);
+    if (lease_permits(lease) != NULL) {
+        permit_set_extend(lease_permits(lease), expiry_ms);
+    }
 }
 
 static void count_lease(struct lease_table *table, const struct lease *lease, uint64_t by)

@@ -18,15 +18,18 @@
 #include "fsm/key_order.h"
 #include "fsm/types.h"
 
-struct owner; /* defined in owner_index.h */
+struct owner;      /* defined in owner_index.h */
+struct permit_set; /* defined in semaphores.h */
 
 struct lease_namespace {
     struct tree_node node; /* in lease_table.namespaces, by name */
     struct key_order leases;
     struct key_index keys; /* hash index of the leases, for lookup by key */
     struct tree tombstones;
-    struct tree owners; /* the namespace's owners (struct owner), sorted by name */
-    struct expiry due;  /* expiry queue: leases by (expiry, key) */
+    struct tree owners;     /* the namespace's owners (struct owner), sorted by name */
+    struct tree semaphores; /* the keys that have permits or tickets (struct semaphore) */
+    struct tree tickets;    /* struct ticket, sorted by key and owner */
+    struct expiry due;      /* expiry queue: leases by (expiry, key) */
     /* Entry in the table's queue of namespaces by earliest expiry, while this one has leases. */
     struct expiry_node due_node;
     /* Entry in the table's queue of purged namespaces, while this one's last purge is
@@ -59,6 +62,7 @@ enum record_kind {
     RECORD_KIND_DEPARTURE, /* the record that an owner lost a lease (struct departed) */
     RECORD_KIND_LEASE,
     RECORD_KIND_TOMBSTONE,
+    RECORD_KIND_TICKET,
     RECORD_KIND_MARK, /* a purge or release_all whose leases await removal (struct mark) */
 };
 
@@ -87,11 +91,11 @@ struct lease {
     struct owner *owner; /* borrowed; an owner is not freed while it has a lease */
     uint64_t token;
     union {
-        /* If the lease has no metadata or identity (`attached` is false): the cached hash of the
-         * fields that a renewal does not change. */
+        /* If the lease has no metadata, identity or permits (`attached` is false): the cached hash
+         * of the fields that a renewal does not change. */
         uint64_t digest_fixed;
-        /* If the lease has metadata or an identity (`attached` is true): an owned block that holds
-         * them, and the cached hash `digest_fixed`. */
+        /* If the lease has metadata, an identity or permits (`attached` is true): an owned block
+         * that holds them, and the cached hash `digest_fixed`. */
         struct attachment *attachment;
     };
     /* Log index of the last write to this lease. A grant whose reply did not reach the caller is
@@ -257,6 +261,11 @@ struct slice lease_meta(const struct lease *lease);
 /* Returns the lease's identity (opaque bytes that a take or claim must not contradict), or a slice
  * with a NULL base if it has none. */
 struct slice lease_identity(const struct lease *lease);
+/* Returns the lease's permits, or NULL if it has none. */
+struct permit_set *lease_permits(const struct lease *lease);
+/* Makes the lease point to these permits, which it does not own. From then on, the table tells them
+ * of every change of the lease's expiry. */
+void lease_set_permits(struct lease_table *table, struct lease *lease, struct permit_set *permits);
 /* Returns the hash that this lease contributes to lease_table.lease_digest. */
 uint64_t lease_digest(const struct lease *lease);
 /* Returns true if the lease's cached hash of the fields that a renewal does not change matches a

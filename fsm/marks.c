@@ -96,6 +96,12 @@ struct lease *namespace_first_marked(const struct lease_namespace *ns)
     return link == NULL ? NULL : first_lease(CONTAINER_OF(link, struct mark, namespace_link));
 }
 
+uint64_t namespace_last_mark_token(const struct lease_namespace *ns)
+{
+    return list_empty(&ns->marks) ? 0
+                                  : CONTAINER_OF(ns->marks.prev, struct mark, namespace_link)->upto;
+}
+
 /* Hashes a mark (a pending purge or release_all). Its count of remaining leases is left out,
  * because that can be derived from the leases. */
 uint64_t mark_digest(const struct mark *mark)

@@ -77,6 +77,10 @@ const struct mark *marks_first(const struct marks *marks);
 struct lease *marks_first_lease(const struct marks *marks);
 struct lease *namespace_first_marked(const struct lease_namespace *ns);
 
+/* Returns the token of the namespace's latest purge or release_all whose leases await removal, or 0
+ * if there is none. */
+uint64_t namespace_last_mark_token(const struct lease_namespace *ns);
+
 uint64_t mark_digest(const struct mark *mark);
 
 #endif

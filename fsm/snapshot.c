@@ -11,6 +11,7 @@
 #include "fsm/base/bytes.h"
 #include "fsm/base/mp_codec.h"
 #include "fsm/snapshot_format.h"
+#include "fsm/snapshot_permits.h"
 #include "fsm/snapshot_rows.h"
 
 /* Upper bound of a record's bytes apart from its strings: about ten numbers of nine bytes, plus
@@ -145,7 +146,8 @@ size_t snapshot_len_estimate(const struct fsm *fsm)
     uint64_t memory = fsm->table.memory_len + fsm->owners.memory_len + fsm->origins.memory_len;
     CHECK(memory >= structures);
     return SNAPSHOT_HEADER_LEN + HEAD_LEN_MAX + records * RECORD_LEN_MAX + (memory - structures) +
-           invites_len_max(&fsm->invites) + channels_memory_len(&fsm->channels);
+           snapshot_permits_len_max(fsm) + invites_len_max(&fsm->invites) +
+           channels_memory_len(&fsm->channels);
 }
 
 static void write_row(struct snapshot_writer *writer, const struct row *row)
@@ -162,11 +164,15 @@ static void write_row(struct snapshot_writer *writer, const struct row *row)
         mp_write_u64(out, owner_number(writer, row));
         break;
     case RECORD_KIND_LEASE:
-        mp_write_array(out, 11);
+        mp_write_array(out, snapshot_lease_field_count(writer->format));
         mp_write_u64(out, owner_number(writer, row));
         break;
     case RECORD_KIND_TOMBSTONE:
         mp_write_array(out, 7);
+        mp_write_u64(out, row->namespace_number);
+        break;
+    case RECORD_KIND_TICKET:
+        mp_write_array(out, 8);
         mp_write_u64(out, row->namespace_number);
         break;
     case RECORD_KIND_MARK: {
@@ -258,6 +264,7 @@ static void write_head(const struct fsm *fsm, struct buf *out)
         [SNAPSHOT_SECTION_OUTCOMES] = fsm->origins.outcome_count,
         [SNAPSHOT_SECTION_INVITES] = fsm->invites.count,
         [SNAPSHOT_SECTION_CHANNELS] = fsm->channels.by_id.count,
+        [SNAPSHOT_SECTION_TICKETS] = fsm->tickets.due.count,
     };
     unsigned count = snapshot_section_count(fsm->format);
     mp_write_array(out, count);

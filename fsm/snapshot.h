@@ -7,17 +7,22 @@
  *
  *   head         index clock token bootstrapped id generation random [settings] lost_ms
  *                grace_end_ms forgotten_before silent_before forgotten_until forgotten_token
- *                forgotten_version redis_token (from format 3 on) channel_floor_ms (from format 4
- * on) [count of each section below] namespaces   name purged_ms in the order of names owners
- * namespace# name set_version forgotten_version idle_ms? (namespace, name) departures   owner#
- * version token reason key                        by version leases       owner# key state token
- * ttl_ms expiry_ms since_ms index place meta? identity? (namespace, key) tombstones   namespace#
- * key owner state token reason ended_ms       (namespace, key) marks        namespace# owner#? upto
- * set_ms                         by token origins      number confirmed seen_ms seen_index
- * seen_place      by number outcomes     origin# sequence index place void ended result namespace
- * grant_count grants (origin, sequence) invitations  hash until_s uses [node ...] by hash; from
- * format 2 on channels     id opened_ms closed_ms                                 by age; from
- * format 4 on
+ *                forgotten_version redis_token (from format 3 on) channel_floor_ms (from 4 on)
+ *                [count of each section, in the order of enum snapshot_section]
+ *   namespaces   name purged_ms                                         in the order of names
+ *   owners       namespace# name set_version forgotten_version idle_ms? (namespace, name)
+ *   departures   owner# version token reason key                        by version
+ *   leases       owner# key state token ttl_ms expiry_ms since_ms index place meta? identity?
+ *                [[permit number since_ms] ...] (from format 4 on)      (namespace, key)
+ *   tombstones   namespace# key owner state token reason ended_ms       (namespace, key)
+ *   tickets      namespace# key owner number since_ms expiry_ms place_count [permit ...]
+ *                (from format 4 on)                                     (namespace, key, owner)
+ *   marks        namespace# owner#? upto set_ms                         by token
+ *   origins      number confirmed seen_ms seen_index seen_place         by number
+ *   outcomes     origin# sequence index place void ended result namespace grant_count grants
+ *                                                                       (origin, sequence)
+ *   invitations  hash until_s uses [node ...]                           by hash; from format 2 on
+ *   channels     id opened_ms closed_ms                                 by age; from format 4 on
  *
  * "#" counts the records of the named section from 0, "?" may be nil. Lists in the order of tokens,
  * queues and sums follow from the records. Loading validates every field, P1 and P5, and the
@@ -34,9 +39,9 @@ void snapshot_encode(const struct fsm *fsm, struct buf *out);
 /* Encodes a snapshot in steps, between which the fsm may apply more entries. The bytes are those
  * that snapshot_encode would have produced at the time of snapshot_writer_create. That call takes
  * time in proportion to the namespaces, pending purges and release_alls, and results kept for
- * retries; the steps write owners, leases and the records of ended leases. The writer copies any
- * such record that changes before it is written. Destroy the writer before the fsm. It borrows
- * `out`, which needs the same room as for snapshot_encode. */
+ * retries; the steps write owners, leases, tickets and the records of ended leases. The writer
+ * copies any such record that changes before it is written. Destroy the writer before the fsm. It
+ * borrows `out`, which needs the same room as for snapshot_encode. */
 struct snapshot_writer;
 struct snapshot_writer *snapshot_writer_create(const struct fsm *fsm, struct buf *out);
 void snapshot_writer_destroy(struct snapshot_writer *writer);

@@ -24,6 +24,7 @@ enum snapshot_section {
     SNAPSHOT_SECTION_OUTCOMES,
     SNAPSHOT_SECTION_INVITES,
     SNAPSHOT_SECTION_CHANNELS, /* this and the later ones: from format 4 on */
+    SNAPSHOT_SECTION_TICKETS,  /* its records follow the tombstones */
     SNAPSHOT_SECTION_COUNT,
 };
 
@@ -38,6 +39,12 @@ static inline unsigned snapshot_section_count(uint32_t format)
 static inline unsigned snapshot_head_count(uint32_t format)
 {
     return format < 3 ? 16 : format < 4 ? 17 : 18;
+}
+
+/* Returns how many fields the record of a lease has: its permits are one from format 4 on. */
+static inline unsigned snapshot_lease_field_count(uint32_t format)
+{
+    return format < 4 ? 11 : 12;
 }
 
 /* Returns a snapshot's checksum: the CRC-32C of the body, then of the header up to the checksum

@@ -12,6 +12,7 @@
 #include "fsm/result.h"
 #include "fsm/snapshot.h"
 #include "fsm/snapshot_format.h"
+#include "fsm/snapshot_permits.h"
 
 /* Upper bound of a snapshot's log index and token counter. No real cluster reaches it, and a
  * counter near overflow would later fail a CHECK. */
@@ -62,6 +63,7 @@ static void load_owner(struct loader *loader, uint64_t number);
 static void load_departure(struct loader *loader, uint64_t number);
 static void load_lease(struct loader *loader, uint64_t number);
 static void load_tombstone(struct loader *loader, uint64_t number);
+static void load_ticket(struct loader *loader, uint64_t number);
 static void load_mark(struct loader *loader, uint64_t number);
 static void load_origin(struct loader *loader, uint64_t number);
 static void load_outcome(struct loader *loader, uint64_t number);
@@ -206,6 +208,7 @@ static void load_body(struct loader *loader)
         link_leases(loader);
     }
     load_section(loader, SNAPSHOT_SECTION_TOMBSTONES, load_tombstone);
+    load_section(loader, SNAPSHOT_SECTION_TICKETS, load_ticket);
     load_section(loader, SNAPSHOT_SECTION_MARKS, load_mark);
     load_section(loader, SNAPSHOT_SECTION_ORIGINS, load_origin);
     load_section(loader, SNAPSHOT_SECTION_OUTCOMES, load_outcome);
@@ -233,12 +236,17 @@ static void clear_loose_lists(struct fsm *fsm)
 
 static void load_section(struct loader *loader, enum snapshot_section section, load_cb load)
 {
-    static const uint8_t field_counts[] = {
-        [SNAPSHOT_SECTION_NAMESPACES] = 2, [SNAPSHOT_SECTION_OWNERS] = 5,
-        [SNAPSHOT_SECTION_DEPARTURES] = 5, [SNAPSHOT_SECTION_LEASES] = 11,
-        [SNAPSHOT_SECTION_TOMBSTONES] = 7, [SNAPSHOT_SECTION_MARKS] = 4,
-        [SNAPSHOT_SECTION_ORIGINS] = 5,    [SNAPSHOT_SECTION_OUTCOMES] = 10,
+    const unsigned field_counts[] = {
+        [SNAPSHOT_SECTION_NAMESPACES] = 2,
+        [SNAPSHOT_SECTION_OWNERS] = 5,
+        [SNAPSHOT_SECTION_DEPARTURES] = 5,
+        [SNAPSHOT_SECTION_LEASES] = snapshot_lease_field_count(loader->fsm->format),
+        [SNAPSHOT_SECTION_TOMBSTONES] = 7,
+        [SNAPSHOT_SECTION_MARKS] = 4,
+        [SNAPSHOT_SECTION_ORIGINS] = 5,
+        [SNAPSHOT_SECTION_OUTCOMES] = 10,
         [SNAPSHOT_SECTION_CHANNELS] = 3,
+        [SNAPSHOT_SECTION_TICKETS] = 8,
     };
     for (uint64_t i = 0; i < loader->counts[section] && loader->why == NULL; i++) {
         mp_read_array_of(&loader->reader, field_counts[section]);
@@ -425,10 +433,11 @@ static void load_lease(struct loader *loader, uint64_t number)
             return;
         }
     }
-    loader->leases[number] = (struct loaded_lease){
-        .token = grant.token,
-        .lease = lease_add_unindexed(&loader->fsm->table, key, owner, &grant),
-    };
+    struct lease *lease = lease_add_unindexed(&loader->fsm->table, key, owner, &grant);
+    loader->leases[number] = (struct loaded_lease){.token = grant.token, .lease = lease};
+    if (loader->fsm->format >= 4 && !snapshot_load_permits(loader->fsm, lease, reader)) {
+        fail(loader, "the permits of a lease are malformed");
+    }
 }
 
 static void load_tombstone(struct loader *loader, uint64_t number)
@@ -454,6 +463,14 @@ static void load_tombstone(struct loader *loader, uint64_t number)
         return;
     }
     tombstone_add(&loader->fsm->table, ns, key, &end);
+}
+
+static void load_ticket(struct loader *loader, uint64_t number)
+{
+    (void)number;
+    if (!snapshot_load_ticket(loader->fsm, namespace_at(loader), &loader->reader)) {
+        fail(loader, "a ticket is malformed");
+    }
 }
 
 static void load_mark(struct loader *loader, uint64_t number)

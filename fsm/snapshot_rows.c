@@ -1,6 +1,7 @@
-/* Owners, leases and tombstones are walked namespace by namespace, in key order. The walk remembers
- * the last key, and finds its position again after a change. Departures and marks are each ordered
- * by their token, across all namespaces. Marks are few, and are all copied at the start.
+/* Owners, leases, tombstones and tickets are walked namespace by namespace, in key order. The walk
+ * remembers the last key, and finds its position again after a change. Departures and marks are
+ * each ordered by their token, across all namespaces. Marks are few, and are all copied at the
+ * start.
  *
  * The digests of the rows must add up to those of the table at the start (CHECK). So a change that
  * was not announced to the observers crashes the node instead of corrupting the snapshot. */
@@ -10,11 +11,16 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/mp_codec.h"
+#include "fsm/snapshot_permits.h"
 
 #define TOKEN_KEY_LEN 8u
 /* Limit of one record's encoded fields, in bytes. A record comes from one command, so it fits a log
  * entry. */
 #define FIELDS_LEN_MAX ((size_t)ENTRY_LEN_MAX)
+
+_Static_assert(offsetof(struct owner, node) == 0 && offsetof(struct tombstone, node) == 0 &&
+                   offsetof(struct ticket, node) == 0,
+               "the address of a tree's node is that of its record");
 
 /* A copy of a record as it was when the snapshot began. */
 struct copy {
@@ -31,14 +37,15 @@ struct range {
     uint64_t left; /* records of the snapshot that this range has yet to return */
 };
 
-/* The iteration state for one namespace that existed when the snapshot began: its owners, leases
- * and tombstones still to be returned, and the observer that copies them before they change. */
+/* The iteration state for one namespace that existed when the snapshot began: its records
+ * still to be returned, and the observer that copies them before they change. */
 struct part {
     struct namespace_observer observer;
     struct snapshot_rows *rows;
     struct range owners;
     struct range leases;
     struct range tombstones;
+    struct range tickets;
 };
 
 struct snapshot_rows {
@@ -64,6 +71,7 @@ struct snapshot_rows {
     const struct departed *departed;
     const struct list *departures_head;
     uint64_t token; /* the token counter when the snapshot began */
+    uint32_t format;
 
     /* Owned: the saved copy of a changed record, kept while the last returned row points into
      * it. */
@@ -83,7 +91,6 @@ static struct range *range_ahead(struct snapshot_rows *rows);
 static const void *live_peek(struct snapshot_rows *rows);
 static void live_pass(struct snapshot_rows *rows);
 static void departure_go_to(struct snapshot_rows *rows, const struct list *link);
-static const void *record_of_node(enum record_kind kind, const struct tree_node *node);
 static struct slice record_key(enum record_kind kind, const void *record, uint8_t *token_key);
 static uint64_t record_describe(struct snapshot_rows *rows, const void *record, struct row *row);
 static uint64_t describe_lease(const struct lease *lease, struct buf *out);
@@ -103,11 +110,13 @@ struct snapshot_rows *snapshot_rows_create(const struct fsm *fsm)
         .kind = RECORD_KIND_OWNER,
         .departures_head = &fsm->owners.departures,
         .token = fsm->token,
+        .format = fsm->format,
         .digest = fsm->owners.owner_digest + fsm->owners.departure_digest +
-                  fsm->table.lease_digest + fsm->table.tombstone_digest + fsm->marks.digest,
+                  fsm->table.lease_digest + fsm->table.tombstone_digest + fsm->marks.digest +
+                  fsm->tickets.digest,
     };
     CHECK(rows->parts != NULL);
-    buf_init(&rows->last_key, KEY_LEN_MAX);
+    buf_init(&rows->last_key, TICKET_NAME_LEN_MAX);
     buf_init(&rows->fields, FIELDS_LEN_MAX);
     for (struct tree_node *at = tree_first(&fsm->table.namespaces); at != NULL;
          at = tree_next(at)) {
@@ -117,6 +126,7 @@ struct snapshot_rows *snapshot_rows_create(const struct fsm *fsm)
         part->owners.left = ns->owners.count;
         part->leases.left = ns->leases.count;
         part->tombstones.left = ns->tombstones.count;
+        part->tickets.left = ns->tickets.count;
         namespace_observe(ns, &part->observer, on_record_change);
     }
     departure_go_to(rows, rows->departures_head->next);
@@ -132,6 +142,7 @@ void snapshot_rows_destroy(struct snapshot_rows *rows)
         range_clear(&part->owners);
         range_clear(&part->leases);
         range_clear(&part->tombstones);
+        range_clear(&part->tickets);
     }
     range_clear(&rows->departures);
     range_clear(&rows->marks);
@@ -259,6 +270,8 @@ static struct range *range_of(struct snapshot_rows *rows, enum record_kind kind,
         return &rows->parts[part_idx].leases;
     case RECORD_KIND_TOMBSTONE:
         return &rows->parts[part_idx].tombstones;
+    case RECORD_KIND_TICKET:
+        return &rows->parts[part_idx].tickets;
     case RECORD_KIND_MARK:
         break;
     }
@@ -310,9 +323,10 @@ static const void *live_peek(struct snapshot_rows *rows)
         rows->walk = key_order_after(&ns->leases, last_key);
         rows->live = key_order_next(&rows->walk);
     } else {
-        bool owners = rows->kind == RECORD_KIND_OWNER;
-        const struct tree *tree = owners ? &ns->owners : &ns->tombstones;
-        rows->live = record_of_node(rows->kind, tree_find_after(tree, last_key));
+        const struct tree *tree = rows->kind == RECORD_KIND_OWNER    ? &ns->owners
+                                  : rows->kind == RECORD_KIND_TICKET ? &ns->tickets
+                                                                     : &ns->tombstones;
+        rows->live = tree_find_after(tree, last_key);
     }
     return rows->live;
 }
@@ -324,10 +338,7 @@ static void live_pass(struct snapshot_rows *rows)
     } else if (rows->kind == RECORD_KIND_LEASE) {
         rows->live = key_order_next(&rows->walk);
     } else {
-        const struct tree_node *node = rows->kind == RECORD_KIND_OWNER
-                                           ? &((const struct owner *)rows->live)->node
-                                           : &((const struct tombstone *)rows->live)->node;
-        rows->live = record_of_node(rows->kind, tree_next(node));
+        rows->live = tree_next(rows->live);
     }
 }
 
@@ -356,17 +367,6 @@ static size_t namespace_number_of(const struct snapshot_rows *rows,
 
 /* --- Records. */
 
-static const void *record_of_node(enum record_kind kind, const struct tree_node *node)
-{
-    if (node == NULL) {
-        return NULL;
-    }
-    if (kind == RECORD_KIND_OWNER) {
-        return CONTAINER_OF_CONST(node, struct owner, node);
-    }
-    return CONTAINER_OF_CONST(node, struct tombstone, node);
-}
-
 /* Returns the key by which the record is sorted among those of its kind. For the record of a lost
  * lease (departure) or of a pending purge or release_all (mark), that is the number it drew from
  * the token counter, written big-endian into `token_key`. */
@@ -380,6 +380,8 @@ static struct slice record_key(enum record_kind kind, const void *record, uint8_
         return lease_key(record);
     case RECORD_KIND_TOMBSTONE:
         return tombstone_key(record);
+    case RECORD_KIND_TICKET:
+        return tree_key(record);
     case RECORD_KIND_DEPARTURE:
         token = ((const struct departed *)record)->version;
         break;
@@ -424,6 +426,13 @@ static uint64_t record_describe(struct snapshot_rows *rows, const void *record, 
     case RECORD_KIND_LEASE:
         referred = ((const struct lease *)record)->owner;
         digest = describe_lease(record, out);
+        if (rows->format >= 4) {
+            snapshot_write_permits(record, out);
+        }
+        break;
+    case RECORD_KIND_TICKET:
+        snapshot_write_ticket(record, out);
+        digest = ticket_digest(record);
         break;
     case RECORD_KIND_TOMBSTONE: {
         const struct tombstone *tombstone = record;

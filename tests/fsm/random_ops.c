@@ -13,6 +13,7 @@ static const char *const metas[] = {"", "u", "http://sandbox:8080"};
 static struct op admin_op(struct random_ops *random);
 static struct op caller_op(struct random_ops *random);
 static void fill_items(struct random_ops *random, struct op *op);
+static void add_queueing(struct random_ops *random, struct op *op);
 static struct op node_op(struct random_ops *random);
 
 void random_ops_init(struct random_ops *random, uint64_t seed)
@@ -49,6 +50,9 @@ struct command random_command(struct random_ops *random)
         return command;
     }
     command.op = rng_chance(&random->rng, 30) ? admin_op(random) : caller_op(random);
+    if (random->queues && command.op.key_count > 0) {
+        add_queueing(random, &command.op);
+    }
     size_t who = rng_below(&random->rng, RANDOM_ORIGINS_MAX);
     command.origin = random->origins[who] != 0 ? random->origins[who] : 1;
     uint64_t newest = random->sequences[who] + 1;
@@ -70,6 +74,9 @@ void random_pass(struct random_ops *random)
     uint64_t ms = rng_below(&random->rng, 20);
     if (rng_chance(&random->rng, 20)) {
         ms += rng_below(&random->rng, 700);
+    }
+    if (random->queues && rng_chance(&random->rng, 30)) {
+        ms += rng_below(&random->rng, TICKET_TTL_MS_MIN);
     }
     random->clock_ms += ms;
 }
@@ -194,6 +201,44 @@ static void fill_items(struct random_ops *random, struct op *op)
     }
     op->keys = random->items;
     op->key_count = count;
+}
+
+/* Turns some operations into an acquire or a withdraw, and gives some grants permits. A key mostly
+ * asks for the same permits again, so that tickets keep their numbers. */
+static void add_queueing(struct random_ops *random, struct op *op)
+{
+    static const char *const keys[] = {"key-0", "key-1", "pool-a", "pool-b", "pool-c"};
+    struct rng *rng = &random->rng;
+    struct key_item *item = &random->items[0];
+    bool grants = op->kind == OP_KIND_TAKE || op->kind == OP_KIND_CLAIM || op->reestablish;
+    if (op->kind == OP_KIND_HEARTBEAT && rng_chance(rng, 500)) {
+        *item = (struct key_item){.key = item->key};
+        op->kind = OP_KIND_WITHDRAW;
+        op->ttl_ms = 0;
+    } else if (grants && !op->reestablish && !op->destroy && !op->adopt && rng_chance(rng, 600)) {
+        op->kind = OP_KIND_ACQUIRE;
+        op->key_count = 1;
+        op->ticket = rng_chance(rng, 700);
+    }
+    if (!grants || rng_chance(rng, 250)) {
+        return;
+    }
+    struct rng usual;
+    rng_init(&usual, rng_chance(rng, 800) ? item->key.base[item->key.len - 1] : rng_next(rng));
+    uint64_t first = rng_below(&usual, 5);
+    for (uint64_t i = 0, count = 1 + rng_below(&usual, RANDOM_PERMITS_MAX); i < count; i++) {
+        struct permit permit = {.key = slice_text(keys[(first + i) % 5]), .weight = 1};
+        permit.exclusive = rng_chance(&usual, 100);
+        if (!permit.exclusive) {
+            permit.weight += rng_below(&usual, 2);
+            permit.limit = rng_chance(rng, 300) ? 0 : permit.weight + rng_below(rng, 4);
+        }
+        if (!slice_equal(permit.key, item->key)) {
+            random->permits[op->permit_count++] = permit;
+        }
+    }
+    op->permits = random->permits;
+    op->key_count = 1;
 }
 
 static struct op node_op(struct random_ops *random)

@@ -7,6 +7,7 @@
 #include "fsm/command.h"
 
 #define RANDOM_KEYS_MAX 4u
+#define RANDOM_PERMITS_MAX 3u
 #define RANDOM_ORIGINS_MAX 4u
 
 struct random_ops {
@@ -18,6 +19,8 @@ struct random_ops {
     uint64_t sequences[RANDOM_ORIGINS_MAX];
     uint64_t generation;
     uint8_t cluster;
+    bool queues; /* set it to get permits and tickets too, and with them format 4 */
+    struct permit permits[RANDOM_PERMITS_MAX];
     struct key_item items[RANDOM_KEYS_MAX];
     char keys[RANDOM_KEYS_MAX][16];
 };

@@ -51,6 +51,7 @@ static void run_with_snapshots(uint64_t seed)
 {
     struct random_ops random;
     random_ops_init(&random, seed);
+    random.queues = seed % 2 == 0;
     struct settings settings = random_settings(2);
     struct driver *stays = driver_create(&settings);
     struct driver *reloads = driver_create(&settings);
@@ -137,6 +138,11 @@ static void assert_same_answer(const struct result *a, const struct result *b, b
         assert_int_equal(x->held_before, y->held_before);
         assert_int_equal(x->grace_ms_left, y->grace_ms_left);
         assert_int_equal(x->limit, y->limit);
+        assert_int_equal(x->queued, y->queued);
+        assert_true(slice_equal(x->blocked.key, y->blocked.key));
+        assert_int_equal(x->blocked.used, y->blocked.used);
+        assert_int_equal(x->blocked.limit, y->blocked.limit);
+        assert_int_equal(x->blocked.waiting, y->blocked.waiting);
         assert_true(slice_equal(x->holder.owner, y->holder.owner));
         assert_int_equal(x->holder.state, y->holder.state);
         assert_int_equal(x->holder.ms_left, y->holder.ms_left);
@@ -217,6 +223,22 @@ static void assert_same_end(const struct twin *slow, const struct twin *fast, st
     assert_int_equal(fsm_query_unowned_since(a, ns, key), fsm_query_unowned_since(b, ns, key));
 }
 
+static void assert_same_description(const struct twin *slow, const struct twin *fast,
+                                    struct slice key)
+{
+    struct slice ns = slice_text(NAMESPACE_DEFAULT);
+    struct key_view x;
+    struct key_view y;
+    fsm_query_describe(slow->driver->fsm, ns, key, slow->driver->clock_ms, &x);
+    fsm_query_describe(fast->driver->fsm, ns, key, fast->driver->clock_ms, &y);
+    assert_int_equal(x.permit_count, y.permit_count);
+    assert_int_equal(x.used, y.used);
+    assert_int_equal(x.holders, y.holders);
+    assert_int_equal(x.waiting, y.waiting);
+    assert_int_equal(x.limit, y.limit);
+    assert_int_equal(x.since_ms, y.since_ms);
+}
+
 static void run_twins(uint64_t seed, uint64_t retention_ms, uint64_t origin_retention_ms)
 {
     struct random_ops random;
@@ -226,12 +248,22 @@ static void run_twins(uint64_t seed, uint64_t retention_ms, uint64_t origin_rete
     settings.leases_max = 10;
     settings.leases_per_namespace_max = 7;
     settings.departures_max = 64;
+    random.queues = seed % 2 == 0;
     settings.tombstone_retention_ms = retention_ms;
     settings.origin_retention_ms = origin_retention_ms;
     settings.removal_slice = 1;
     struct twin slow = {.driver = driver_create(&settings)};
     settings.removal_slice = 1000;
     struct twin fast = {.driver = driver_create(&settings)};
+    if (seed % 4 == 0) {
+        struct op limits = {
+            .kind = OP_KIND_CONFIGURE,
+            .settings = {.permits_per_key_max = 2, .tickets_per_key_max = 3, .tickets_max = 5},
+            .settings_given = 7u << FORMAT_2_SETTINGS_COUNT,
+        };
+        (void)twin_run(&slow, &limits, 0);
+        (void)twin_run(&fast, &limits, 0);
+    }
     for (unsigned step = 0; step < STEPS; step++) {
         random_pass(&random);
         struct command command = random_command(&random);
@@ -245,6 +277,9 @@ static void run_twins(uint64_t seed, uint64_t retention_ms, uint64_t origin_rete
             char name[] = "key-0";
             name[4] = (char)('0' + key);
             assert_same_end(&slow, &fast, slice_text(name));
+        }
+        for (uint32_t i = 0; i < command.op.permit_count; i++) {
+            assert_same_description(&slow, &fast, command.op.permits[i].key);
         }
     }
     driver_destroy(slow.driver);

@@ -91,6 +91,7 @@ static void test_snapshot_rows__every_kind_of_command_leaves_the_slices_alone(vo
         struct bed bed = {.driver = driver_create(&settings), .seed = seed};
         struct random_ops random;
         random_ops_init(&random, seed);
+        random.queues = seed % 2 == 0;
         rng_init(&bed.rng, seed);
         bed.driver->unchecked = true;
         for (unsigned step = 0; step < 2500; step++) {

@@ -1,0 +1,167 @@
+/* Decides whether a request has room, and grants its permits (docs/protocol.md 1.6).
+ *
+ * The sums of a semaphore include leases and tickets that have ended but are still stored. So each
+ * decision first removes those from the keys that it looks at, and its outcome does not depend on
+ * how far the batched removal has come. */
+#include "fsm/fsm_state.h"
+
+static void end_dead_holders(struct fsm *fsm, struct semaphore *semaphore);
+static bool permit_blocked(struct fsm *fsm, const struct room_request *request,
+                           const struct permit *permit, struct blocked *out_blocked);
+static bool too_many_permits(const struct fsm *fsm, const struct room_request *request);
+static const struct held_permit *held_already(const struct room_request *request, struct slice key);
+static void mark_tombstone(struct fsm *fsm, const struct lease *lease, struct slice key);
+
+struct semaphore *fsm_find_live_semaphore(struct fsm *fsm, struct lease_namespace *ns,
+                                          struct slice key)
+{
+    struct semaphore *semaphore = semaphore_find(ns, key);
+    if (semaphore == NULL) {
+        return NULL;
+    }
+    end_dead_holders(fsm, semaphore);
+    for (const struct tally_node *node;
+         (node = tally_first_expired(&semaphore->queue, fsm->clock_ms)) != NULL;) {
+        ticket_table_remove(&fsm->tickets, &fsm->semaphores, ticket_place_of(node)->ticket);
+    }
+    return semaphore;
+}
+
+const struct lease *fsm_oldest_holder(struct fsm *fsm, struct lease_namespace *ns, struct slice key)
+{
+    const struct semaphore *semaphore = fsm_find_live_semaphore(fsm, ns, key);
+    const struct tally_node *node = semaphore == NULL ? NULL : tally_after(&semaphore->holders, 0);
+    return node == NULL ? NULL : held_permit_of(node)->lease;
+}
+
+bool fsm_room_refuses(struct fsm *fsm, const struct room_request *request,
+                      struct outcome *out_outcome)
+{
+    const struct op *op = request->op;
+    struct permit whole_key = {.key = op->keys[0].key, .weight = 1, .exclusive = true};
+    bool full = op->kind == OP_KIND_ACQUIRE && request->lease == NULL &&
+                permit_blocked(fsm, request, &whole_key, &out_outcome->blocked);
+    for (uint32_t i = 0; i < op->permit_count && !full; i++) {
+        full = permit_blocked(fsm, request, &op->permits[i], &out_outcome->blocked);
+    }
+    if (full) {
+        out_outcome->kind = OUTCOME_KIND_FULL;
+        return true;
+    }
+    if (too_many_permits(fsm, request)) {
+        out_outcome->kind = OUTCOME_KIND_UNAVAILABLE;
+        out_outcome->limit = LIMIT_KIND_PERMITS_PER_KEY;
+        return true;
+    }
+    return false;
+}
+
+void fsm_grant_permits(struct fsm *fsm, struct lease *lease, const struct op *op)
+{
+    struct permit_grant grants[PERMITS_MAX];
+    for (uint32_t i = 0; i < op->permit_count; i++) {
+        const struct held_permit *held = permit_set_find(lease_permits(lease), op->permits[i].key);
+        grants[i] = (struct permit_grant){
+            .permit = op->permits[i],
+            .number = held != NULL ? held->node.number : lease->token,
+            .since_ms = held != NULL ? held->since_ms : fsm->clock_ms,
+        };
+        if (held == NULL) {
+            mark_tombstone(fsm, lease, op->permits[i].key);
+        }
+    }
+    permits_replace(&fsm->semaphores, &fsm->table, lease, grants, op->permit_count);
+}
+
+/* Removes the leases with a permit on the key that have ended, oldest permit first. The tally finds
+ * the expired ones. Those that a purge or release_all has ended need a search, which is done once
+ * for each such operation, and only while its leases await removal. */
+static void end_dead_holders(struct fsm *fsm, struct semaphore *semaphore)
+{
+    const struct tally_node *node;
+    uint64_t upto = namespace_last_mark_token(semaphore->ns);
+    if (upto > semaphore->searched_upto) {
+        semaphore->searched_upto = upto;
+        for (node = tally_after(&semaphore->holders, 0); node != NULL;) {
+            struct lease *lease = held_permit_of(node)->lease;
+            node = tally_next(node);
+            if (fsm_lease_dead(lease, fsm->clock_ms)) {
+                fsm_lease_end_dead(fsm, lease);
+            }
+        }
+    }
+    while ((node = tally_first_expired(&semaphore->holders, fsm->clock_ms)) != NULL) {
+        fsm_lease_end_dead(fsm, held_permit_of(node)->lease);
+    }
+}
+
+/* Returns true, with *out_blocked filled in, if the permit does not fit. What the lease already has
+ * of that key is not counted twice, and is enough if the request asks for no more. */
+static bool permit_blocked(struct fsm *fsm, const struct room_request *request,
+                           const struct permit *permit, struct blocked *out_blocked)
+{
+    struct tally_sum share = permit_share(permit, EXPIRY_NEVER);
+    const struct held_permit *held = held_already(request, permit->key);
+    uint64_t held_weight = held != NULL ? held->node.own.weight : 0;
+    if (held_weight >= share.weight) {
+        return false;
+    }
+    uint64_t used = fsm_find_live_lease(fsm, request->ns, permit->key) != NULL ? PERMIT_ALL : 0;
+    struct tally_sum older = tally_sum_empty();
+    const struct semaphore *semaphore = fsm_find_live_semaphore(fsm, request->ns, permit->key);
+    if (semaphore != NULL) {
+        used += tally_total(&semaphore->holders).weight;
+        older = tally_before(&semaphore->queue, request->number);
+    }
+    if (share_fits(used - held_weight, older, share)) {
+        return false;
+    }
+    *out_blocked = (struct blocked){
+        .key = permit->key,
+        .used = used,
+        .limit = min_u64(older.limit, share.limit),
+        .waiting = older.count,
+    };
+    return true;
+}
+
+/* Returns true if a new permit would exceed the setting permits_per_key_max. permit_blocked has
+ * removed the ended leases from the keys of all new permits. */
+static bool too_many_permits(const struct fsm *fsm, const struct room_request *request)
+{
+    for (uint32_t i = 0; i < request->op->permit_count; i++) {
+        struct slice key = request->op->permits[i].key;
+        const struct semaphore *semaphore = semaphore_find(request->ns, key);
+        if (semaphore != NULL && held_already(request, key) == NULL &&
+            semaphore->holders.tree.count >= fsm->settings.permits_per_key_max) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static const struct held_permit *held_already(const struct room_request *request, struct slice key)
+{
+    return request->lease == NULL ? NULL : permit_set_find(lease_permits(request->lease), key);
+}
+
+/* Rewrites the key's tombstone, if it has one, as if `lease`, which gets a permit on the key, had
+ * held and released it. The last holder of the key then cannot re-establish its lease under a
+ * guard, as though nobody had been inside meanwhile. The time stays, so no grace period restarts.
+ */
+static void mark_tombstone(struct fsm *fsm, const struct lease *lease, struct slice key)
+{
+    struct tombstone *tombstone = tombstone_find(lease_namespace(lease), key);
+    if (tombstone == NULL) {
+        return;
+    }
+    struct tombstone_end end = {
+        .owner = owner_name(lease->owner),
+        .state = LEASE_STATE_OWN,
+        .token = max_u64(lease->token, tombstone->token),
+        .reason = END_REASON_RELEASED,
+        .ended_ms = tombstone->ended_ms,
+    };
+    tombstone_remove(&fsm->table, tombstone);
+    tombstone_add(&fsm->table, lease_namespace(lease), key, &end);
+}
