@@ -56,6 +56,7 @@ tenure_library(node-gossip SOURCES
 tenure_library(node-net SOURCES
     net/outbox.c
     net/peer_frame.c
+    net/wakeup_frame.c
     LIBS fsm tenure-protocol
 )
 tenure_library(node-link SOURCES
@@ -104,6 +105,7 @@ tenure_library(node-dispatch SOURCES
     dispatch/dispatch.c
     dispatch/forward_gate.c
     dispatch/proposer.c
+    dispatch/queue_reply.c
     dispatch/read_reply.c
     dispatch/reader.c
     dispatch/watch_hub.c

@@ -22,6 +22,9 @@ enum status front_end_submit(const struct front_end *front_end, enum caller_kind
     }
     st = call->deadline_ns <= now_ns ? STATUS_DEADLINE
                                      : dispatch_submit(front_end->dispatch, call, now_ns);
+    if (st == STATUS_HINDERED && !call->request->op.redis) {
+        out_refusal->detail = "a voter or standby has not reported its format version yet";
+    }
     if (status_api_error(st) == API_ERROR_UNAVAILABLE && caller != CALLER_HTTP) {
         dispatch_count_unavailable(front_end->dispatch);
     }

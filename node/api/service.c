@@ -336,10 +336,9 @@ static enum status complete_request(struct dispatch_call *dispatch_call,
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply)
 {
     struct service_call *call = dispatch_call->ctx;
-    if (call->request.wait_ms == 0) {
-        uint64_t now_ns = loop_now_ns(call->service->config.loop);
-        histogram_add(&call->service->stats.durations, now_ns - call->submitted_ns);
-    }
+    struct service_stats *stats = &call->service->stats;
+    histogram_add(call->request.wait_ms == 0 ? &stats->durations : &stats->waits,
+                  sub_or_zero_u64(loop_now_ns(call->service->config.loop), call->submitted_ns));
     if (call->saves) {
         call->request.method = PROTO_METHOD_SNAPSHOT;
         if (reply->status == STATUS_OK) {
@@ -390,7 +389,7 @@ static void answer_too_new(struct service_call *call)
     struct dispatch_view view;
     dispatch_view(call->service->config.dispatch, &view);
     char detail[128];
-    unsigned needed = op_format(&call->request.op);
+    unsigned needed = dispatch_request_format(&call->request);
     if (view.format == 0) {
         (void)snprintf(detail, sizeof detail,
                        "needs format version %u; a member has not reported its version yet",

@@ -3,6 +3,7 @@
 #include "node/api/validate.h"
 
 #include "fsm/command.h"
+#include "node/dispatch/queue_reply.h"
 #include "node/router/watchers.h"
 
 /* Lower limits for cluster settings. The state machine accepts smaller values, but no cluster would
@@ -93,8 +94,10 @@ static enum status validate_read(const struct proto_request *request,
     if (request->op.ns.base != NULL) {
         st = namespace_validate(request->op.ns, out_violation);
     }
+    bool describes = request->method == PROTO_METHOD_DESCRIBE;
     if (st == STATUS_OK && request->from.base != NULL &&
-        !watch_position_read(request->from, &from)) {
+        !(describes ? request->from.len == QUEUE_REPLY_RESUME_LEN
+                    : watch_position_read(request->from, &from))) {
         violation_set(out_violation, "from", request->from, PROTO_RULE_FROM);
         st = STATUS_INVALID;
     }
@@ -104,6 +107,10 @@ static enum status validate_read(const struct proto_request *request,
     if (request->method == PROTO_METHOD_OWNER && st == STATUS_OK &&
         (request->op.key_count < 1 || request->op.key_count > KEYS_MAX)) {
         violation_set_u64(out_violation, "keys", request->op.key_count, "must be 1..10000 keys");
+        st = STATUS_INVALID;
+    }
+    if (describes && st == STATUS_OK && request->op.key_count != 1) {
+        violation_set_u64(out_violation, "keys", request->op.key_count, RULE_ONE_KEY);
         st = STATUS_INVALID;
     }
     for (uint32_t i = 0; i < request->op.key_count && st == STATUS_OK; i++) {

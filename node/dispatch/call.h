@@ -3,6 +3,7 @@
 #define NODE_DISPATCH_CALL_H_
 
 #include "client/protocol/protocol.h"
+#include "fsm/command.h"
 #include "node/router/waiters.h"
 #include "node/router/watchers.h"
 
@@ -26,6 +27,14 @@ struct dispatch_call {
 
     void *internal; /* private to the dispatcher */
 };
+
+/* Returns the format version that all voters and standbys must know before a request is served, or
+ * 0 if any will do. */
+static inline uint32_t dispatch_request_format(const struct proto_request *request)
+{
+    return proto_method_reads_queues(request->method) ? op_kind_format(OP_KIND_ACQUIRE)
+                                                      : op_format(&request->op);
+}
 
 /* One watch stream (watchers.h) of a client, on a connection of its own. Embedded in the
  * caller's own struct, which must live until dispatch_unwatch() or on_end. */
@@ -59,6 +68,7 @@ struct dispatch_stats {
     uint64_t forwards_refused;
     uint64_t resubmissions;
     uint64_t settles;
+    uint64_t withdrawals; /* tickets withdrawn because their caller stopped waiting */
     /* Gauge: commands being voided or taken back, because the client did not learn their
      * outcome. */
     uint64_t settling;

@@ -17,6 +17,8 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/fsm.h"
+#include "node/net/wakeup_frame.h"
 
 #define TIMEOUT_NS_MIN (500u * NS_PER_MS)
 #define TIMEOUT_NS_MAX (8000ull * NS_PER_MS)
@@ -28,6 +30,10 @@
 /* A subscription to the leader's lease changes lasts this many times as long as the timeout for its
  * first reply. */
 #define STREAM_TIMES 4u
+
+/* The wake-ups of one entry may take about this many bytes. Beyond that, subscribers are told to
+ * wake all of their waiters. */
+#define WAKEUPS_LEN_MAX (256u * 1024u)
 
 struct change_feed {
     struct dispatch_deps deps;
@@ -68,11 +74,12 @@ struct feeding {
 
 static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *part);
 static void on_end(struct dispatch_watch *watch, bool slow);
-static bool answer(struct feeding *feeding, const struct buf *message);
+static bool answer(struct feeding *feeding, uint64_t ticket, const struct buf *message);
 static void feeding_end(struct feeding *feeding);
 static void see_source(struct change_feed *feed);
 static void ask(struct change_feed *feed);
 static uint64_t next_timeout_ns(const struct change_feed *feed);
+static void receive_wakeups(struct change_feed *feed, struct slice bytes);
 static void begin(struct change_feed *feed, const struct watch_position *position);
 static void take(struct change_feed *feed, const struct change *change);
 static void finish_entry(struct change_feed *feed, uint64_t index);
@@ -110,11 +117,13 @@ enum status change_feed_serve(struct change_feed *feed, uint64_t peer_id,
     struct list *link;
     struct list *after;
     uint64_t unread_len = 0;
+    bool seamless = false; /* the peer has had every wake-up of its last subscription */
     LIST_FOR_EACH(link, after, &feed->feedings)
     {
         struct feeding *older = CONTAINER_OF(link, struct feeding, link);
         if (older->peer_id == peer_id) {
             unread_len += older->watch.reader.unread_len;
+            seamless = !older->lost;
             feeding_end(older);
         }
     }
@@ -136,7 +145,38 @@ enum status change_feed_serve(struct change_feed *feed, uint64_t peer_id,
     }
     watch_hub_queued(feed->hub, &feeding->watch, unread_len);
     list_append(&feed->feedings, &feeding->link);
+    const struct fsm *fsm = replica_fsm(feed->deps.replica);
+    if (!seamless && fsm_format(fsm) >= op_kind_format(OP_KIND_ACQUIRE)) {
+        struct buf *message = outbox_message(feed->deps.outbox);
+        wakeup_frame_begin(fsm_index(fsm), message);
+        feeding->lost = !answer(feeding, WAKEUP_FRAME_TICKET, message);
+    }
     return STATUS_OK;
+}
+
+void change_feed_send_wakeups(struct change_feed *feed, const struct fsm *fsm)
+{
+    if (list_empty(&feed->feedings)) {
+        return;
+    }
+    struct buf *message = outbox_message(feed->deps.outbox);
+    wakeup_frame_begin(fsm_index(fsm), message);
+    for (uint32_t i = 0; i < fsm_wakeup_count(fsm); i++) {
+        if (message->len > WAKEUPS_LEN_MAX) {
+            buf_clear(message);
+            wakeup_frame_begin(fsm_index(fsm), message);
+            break;
+        }
+        struct wakeup wakeup = fsm_wakeup(fsm, i);
+        wakeup_frame_add(&wakeup, message);
+    }
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &feed->feedings)
+    {
+        struct feeding *feeding = CONTAINER_OF(link, struct feeding, link);
+        feeding->lost = feeding->lost || !answer(feeding, WAKEUP_FRAME_TICKET, message);
+    }
 }
 
 void change_feed_peer_down(struct change_feed *feed, uint64_t peer_id)
@@ -166,7 +206,7 @@ static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *
         .change_count = part->change_count,
     };
     proto_encode_changes(&changes, message);
-    feeding->lost = feeding->lost || !answer(feeding, message);
+    feeding->lost = feeding->lost || !answer(feeding, feeding->ticket, message);
     return feeding->lost ? 0 : message->len;
 }
 
@@ -178,16 +218,16 @@ static void on_end(struct dispatch_watch *watch, bool slow)
         proto_encode_reply(
             &(struct proto_reply){.id = 1, .method = PROTO_METHOD_WATCH, .list_again = true},
             message);
-        (void)answer(feeding, message);
+        (void)answer(feeding, feeding->ticket, message);
     }
     feeding_end(feeding);
 }
 
-static bool answer(struct feeding *feeding, const struct buf *message)
+static bool answer(struct feeding *feeding, uint64_t ticket, const struct buf *message)
 {
     struct change_feed *feed = feeding->feed;
     const struct frame_query_reply frame = {
-        .ticket = feeding->ticket,
+        .ticket = ticket,
         .status = STATUS_OK,
         .reply = buf_slice(message),
     };
@@ -247,12 +287,17 @@ uint64_t change_feed_next_timer_ns(const struct change_feed *feed)
 
 bool change_feed_expects(const struct change_feed *feed, const struct frame_query_reply *frame)
 {
-    return feed->source.remote && frame->ticket == feed->ticket;
+    return feed->source.remote &&
+           (frame->ticket == feed->ticket || frame->ticket == WAKEUP_FRAME_TICKET);
 }
 
 void change_feed_receive(struct change_feed *feed, const struct frame_query_reply *frame)
 {
     CHECK(change_feed_expects(feed, frame));
+    if (frame->ticket == WAKEUP_FRAME_TICKET) {
+        receive_wakeups(feed, frame->reply);
+        return;
+    }
     struct proto_changes changes;
     struct proto_reply ended;
     struct watch_position next;
@@ -346,6 +391,20 @@ static uint64_t next_timeout_ns(const struct change_feed *feed)
     }
     uint64_t wanted_ns = feed->answered ? TIMEOUT_FACTOR * feed->took_ns : 2 * feed->timeout_ns;
     return min_u64(max_u64(wanted_ns, TIMEOUT_NS_MIN), TIMEOUT_NS_MAX);
+}
+
+static void receive_wakeups(struct change_feed *feed, struct slice bytes)
+{
+    struct waiters *waiters = router_waiters(feed->deps.router);
+    struct byte_cursor cursor = {.rest = bytes};
+    uint64_t index = wakeup_frame_index(&cursor);
+    if (!cursor.failed && cursor.rest.len == 0) {
+        waiters_changed_all(waiters, index);
+    }
+    struct wakeup wakeup;
+    while (wakeup_frame_next(&cursor, &wakeup)) {
+        waiters_wake(waiters, index, &wakeup);
+    }
 }
 
 /* Restarts the leader's stream of changes at `position`, the first entry that this node receives.

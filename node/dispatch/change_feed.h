@@ -2,7 +2,10 @@
  *
  * While a client waits or watches on such a node, it subscribes at the leader and passes each entry
  * to its own waiters and watch hub, as if it had applied it. It renews the subscription from its
- * last position, so a lost frame or a new leader loses no change that the leader still has. */
+ * last position, so a lost frame or a new leader loses no change that the leader still has.
+ *
+ * The leader also sends its subscribers the wake-ups of each entry. It keeps no history of those.
+ * After a gap it says that some were missed, and all waiters ask again. */
 #ifndef NODE_DISPATCH_CHANGE_FEED_H_
 #define NODE_DISPATCH_CHANGE_FEED_H_
 
@@ -25,6 +28,9 @@ void change_feed_destroy(struct change_feed *feed);
 NODISCARD enum status change_feed_serve(struct change_feed *feed, uint64_t peer_id,
                                         const struct frame_query *frame,
                                         const struct proto_request *request);
+
+/* Sends the wake-ups of the entry that `fsm` has just applied to every subscriber. */
+void change_feed_send_wakeups(struct change_feed *feed, const struct fsm *fsm);
 
 /* Reports that the link to a peer broke, so frames may have been lost. Ends the peer's subscription
  * at this node, or makes this node subscribe again if the peer was its source. */

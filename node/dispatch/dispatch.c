@@ -58,6 +58,7 @@ struct dispatch {
 static void create_membership(struct dispatch *dispatch, const struct dispatch_config *config);
 static void refresh_view(void *ctx);
 static bool carry_out(struct dispatch *dispatch);
+static void pass_on_wakeups(struct dispatch *dispatch, uint64_t index);
 static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct slice payload);
 static bool wants_probe(const struct dispatch *dispatch);
 static void probe(struct dispatch *dispatch);
@@ -121,10 +122,9 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
         proposer_fence(dispatch->proposer) == STATUS_QUARANTINED) {
         return STATUS_QUARANTINED;
     }
-    if (op_format(&call->request->op) > view_command_format(dispatch->view)) {
-        /* Redis clients retry what is unavailable, and the missing report is usually on its way. */
-        bool unreported = call->request->op.redis && view_format(dispatch->view) == 0;
-        return unreported ? STATUS_HINDERED : STATUS_INCOMPATIBLE;
+    uint32_t format = dispatch_request_format(call->request);
+    if (format > view_command_format(dispatch->view)) {
+        return format_refusal(format, call->request->op.redis, view_format(dispatch->view) == 0);
     }
     /* A watching client must learn of a takeover at once, even during its own large renewals. */
     router_cut_finely(dispatch->router, watch_hub_expects_takeovers(dispatch->hub));
@@ -335,6 +335,7 @@ void dispatch_on_applied(struct dispatch *dispatch, uint64_t index, const struct
         waiters_changed_all(waiters, index);
     } else {
         waiters_changed(waiters, changes);
+        pass_on_wakeups(dispatch, index);
     }
     watch_hub_applied(dispatch->hub, index, changes);
     dispatch->applied = true;
@@ -465,6 +466,7 @@ void dispatch_stats(const struct dispatch *dispatch, struct dispatch_stats *out_
     out_stats->calls_unavailable += router.unavailable;
     out_stats->resubmissions = router.resubmissions;
     out_stats->settles = router.settles;
+    out_stats->withdrawals = router.withdrawals;
     out_stats->settling = router.settling;
     out_stats->origins = router.origins;
     waiters_stats(router_waiters(dispatch->router), &out_stats->waiters);
@@ -573,6 +575,21 @@ static bool carry_out(struct dispatch *dispatch)
         }
     }
     return worked;
+}
+
+/* Gives the wake-ups of the entry that was just applied to this node's waiters, and to the nodes
+ * without a table. */
+static void pass_on_wakeups(struct dispatch *dispatch, uint64_t index)
+{
+    const struct fsm *fsm = replica_fsm(dispatch->replica);
+    uint32_t count = fsm_wakeup_count(fsm);
+    for (uint32_t i = 0; i < count; i++) {
+        struct wakeup wakeup = fsm_wakeup(fsm, i);
+        waiters_wake(router_waiters(dispatch->router), index, &wakeup);
+    }
+    if (count > 0) {
+        change_feed_send_wakeups(dispatch->feed, fsm);
+    }
 }
 
 static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct slice payload)

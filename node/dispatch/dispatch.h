@@ -49,7 +49,7 @@ void dispatch_set_fence(struct dispatch *dispatch, enum status fence);
 
 /* Submits a client's call. Returns OK if on_done will follow. Otherwise the call is refused:
  * OVERLOADED, CLOSING, UNINITIALISED; INCOMPATIBLE if a member does not know the operation;
- * HINDERED for an operation of the Redis port while a member has not reported its format;
+ * HINDERED for one of the Redis port or of format 4 while a member has not reported its format;
  * QUARANTINED while this node's state cannot be trusted. */
 NODISCARD enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *call,
                                       uint64_t now_ns);

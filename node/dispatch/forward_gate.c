@@ -184,7 +184,7 @@ static enum status validate_command(struct forward_gate *gate, uint64_t peer_id,
         return st;
     }
     if (op_format(&command.op) > self->format) {
-        return command.op.redis && self->unreported ? STATUS_HINDERED : STATUS_INCOMPATIBLE;
+        return format_refusal(op_format(&command.op), command.op.redis, self->unreported);
     }
     enum op_forwarder allowed = op_spec(command.op.kind)->forwarder;
     bool permitted = allowed == OP_FORWARDER_ANY ||

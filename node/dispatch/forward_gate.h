@@ -55,6 +55,14 @@ enum forward_verdict {
     FORWARD_VERDICT_DROP,
 };
 
+/* Returns the status that refuses a request because the members are not known to support the format
+ * `needed`. While a member is `unreported`, its report is usually on its way. Requests of the Redis
+ * port and those of format 4 are then HINDERED, which clients retry. */
+static inline enum status format_refusal(uint32_t needed, bool redis, bool unreported)
+{
+    return unreported && (redis || needed >= 4) ? STATUS_HINDERED : STATUS_INCOMPATIBLE;
+}
+
 struct forward_gate *forward_gate_create(void);
 void forward_gate_destroy(struct forward_gate *gate);
 

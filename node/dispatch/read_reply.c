@@ -43,6 +43,7 @@ void read_reply_init(struct read_reply *answer)
 void read_reply_deinit(struct read_reply *answer)
 {
     free(answer->leases);
+    queue_reply_deinit(&answer->queues);
     *answer = (struct read_reply){0};
 }
 
@@ -51,6 +52,13 @@ bool read_reply_shows_due(const struct fsm *fsm, const struct proto_request *ask
 {
     if (asked->op.ns.base == NULL) {
         return false; /* it shows no lease */
+    }
+    if (asked->method == PROTO_METHOD_DESCRIBE) {
+        return fsm_query_describe_shows_due(fsm, asked->op.ns, asked->op.keys[0].key, clock_ms);
+    }
+    if (asked->method == PROTO_METHOD_QUEUES) {
+        /* A lease on any key may have a permit on one with the prefix. */
+        return fsm_query_shows_due(fsm, asked->op.ns, (struct slice){0}, false, clock_ms);
     }
     if (asked->method != PROTO_METHOD_OWNER) {
         return fsm_query_shows_due(fsm, asked->op.ns, asked->prefix, false, clock_ms);
@@ -79,6 +87,10 @@ void read_reply_make(struct read_reply *answer, const struct fsm *fsm,
         make_owner(answer, fsm, asked, out_reply);
     } else if (asked->method == PROTO_METHOD_LIST) {
         make_list(answer, fsm, asked, out_reply);
+    } else if (asked->method == PROTO_METHOD_DESCRIBE) {
+        queue_reply_describe(&answer->queues, fsm, asked, out_reply);
+    } else if (asked->method == PROTO_METHOD_QUEUES) {
+        queue_reply_list(&answer->queues, fsm, asked, out_reply);
     } else if (asked->method == PROTO_METHOD_CLUSTER_SETTINGS) {
         make_settings(answer, fsm, out_reply);
     } else if (asked->method == PROTO_METHOD_CLUSTER_INVITES) {

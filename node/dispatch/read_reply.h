@@ -10,6 +10,7 @@
 
 #include "client/protocol/protocol.h"
 #include "fsm/fsm.h"
+#include "node/dispatch/queue_reply.h"
 
 /* Number of fields per invitation in the reply that lists the invitations to join the cluster. */
 #define READ_REPLY_INVITE_LEN 5u
@@ -22,6 +23,7 @@ struct read_reply {
     uint32_t cap;
     struct proto_field fields[READ_REPLY_FIELDS_MAX];
     char ids[INVITES_MAX][2 * INVITE_ID_LEN + 1];
+    struct queue_reply queues;
 };
 
 void read_reply_init(struct read_reply *answer);

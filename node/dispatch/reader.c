@@ -78,6 +78,7 @@ static void on_remote_point(struct replica_read *read, enum status status, struc
 static void on_query_done(struct dispatch_call *call, const struct proto_reply *content);
 static enum status query_start(struct reader *reader, uint64_t peer_id,
                                const struct frame_query *frame);
+static enum status validate_query(const struct reader *reader, const struct proto_request *request);
 static enum status leads(const struct reader *reader, uint64_t term);
 static void send_point_reply(struct reader *reader, uint64_t peer_id,
                              const struct frame_read_point_reply *frame);
@@ -263,7 +264,7 @@ void reader_receive_query_reply(struct reader *reader, struct slice payload)
         leadership_reached(view_leadership(reader->deps.view), view_route(reader->deps.view)->term,
                            view_now_ns(reader->deps.view));
     } else {
-        request_error_reply(request, STATUS_INTERNAL, &content);
+        request_error_reply(request, st == STATUS_INCOMPATIBLE ? st : STATUS_INTERNAL, &content);
     }
     reader->deps.stats->reads++;
     router_read_done(reader->deps.router, request);
@@ -429,6 +430,11 @@ static enum status query_start(struct reader *reader, uint64_t peer_id,
         query_free(query);
         return STATUS_DENIED;
     }
+    st = validate_query(reader, &query->request);
+    if (st != STATUS_OK) {
+        query_free(query);
+        return st;
+    }
     if (query->request.op.key_count > 0) {
         size_t len = query->request.op.key_count * sizeof *query->keys;
         query->keys = xmalloc(len);
@@ -445,6 +451,19 @@ static enum status query_start(struct reader *reader, uint64_t peer_id,
         query_free(query);
     }
     return st;
+}
+
+/* Returns OK if a peer's read can be answered: it has the key that `describe` needs, and the
+ * members know its format, which only a node with a log can tell. */
+static enum status validate_query(const struct reader *reader, const struct proto_request *request)
+{
+    if (request->method == PROTO_METHOD_DESCRIBE && request->op.key_count != 1) {
+        return STATUS_INVALID;
+    }
+    uint32_t format = dispatch_request_format(request);
+    return format <= view_command_format(reader->deps.view)
+               ? STATUS_OK
+               : format_refusal(format, false, view_format(reader->deps.view) == 0);
 }
 
 /* Returns OK if this node may now serve a peer's read that is meant for the leader of `term`;

@@ -285,8 +285,10 @@ static void add_request_metrics(const struct status_sources *sources, struct fie
         {"tenure_settling", dispatch.settling},
         {"tenure_origins_opened_total", dispatch.origins},
         {"tenure_waiting", dispatch.waiters.waiting},
+        {"tenure_waiting_fair", dispatch.waiters.fair},
         {"tenure_waiting_submissions_total", dispatch.waiters.submissions},
         {"tenure_waiting_in_vain_total", dispatch.waiters.in_vain},
+        {"tenure_tickets_withdrawn_total", dispatch.withdrawals},
         {"tenure_watching", dispatch.watchers.watchers},
         {"tenure_watch_history_changes", dispatch.watchers.history},
         {"tenure_watch_history_bytes", dispatch.watchers.history_len},
@@ -298,6 +300,7 @@ static void add_request_metrics(const struct status_sources *sources, struct fie
     };
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
     fields_add_histogram(out, "tenure_request_duration_seconds", &service.durations);
+    fields_add_histogram(out, "tenure_wait_duration_seconds", &service.waits);
 }
 
 static void add_raft_metrics(const struct status_sources *sources, struct fields *out)
@@ -356,6 +359,8 @@ static void add_table_metrics(const struct status_sources *sources, struct field
         {"tenure_leases_max", fsm_settings(fsm)->leases_max},
         {"tenure_tombstones", stats.tombstones},
         {"tenure_owners", stats.owners},
+        {"tenure_permits", stats.permits},
+        {"tenure_tickets", stats.tickets},
         {"tenure_table_bytes", stats.memory_len},
     };
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
@@ -562,6 +567,8 @@ static void add_table_counts(const struct fsm *fsm, struct fields *out)
     fields_add_u64(out, "leases_del", stats.leases_del);
     fields_add_u64(out, "tombstones", stats.tombstones);
     fields_add_u64(out, "owners", stats.owners);
+    fields_add_u64(out, "permits", stats.permits);
+    fields_add_u64(out, "tickets", stats.tickets);
     fields_add_u64(out, "origins", stats.origins);
     fields_add_u64(out, "outcomes_unconfirmed", stats.outcomes);
     fields_add_u64(out, "table_bytes", stats.memory_len);

@@ -8,6 +8,7 @@ import subprocess
 import sys
 
 import release
+import test_queues
 import test_upgrade
 from cases import SKIPPED, play
 from harness import Cluster, check, leave_on_sigterm, wait_until
@@ -210,6 +211,10 @@ def case_mixed(rounds):
 def case_redis(rounds):
     return test_upgrade.case_upgrade_redis(
         rounds, os.path.join(release.build("15b29ce"), "tenured"), before_format=2)
+
+
+def case_queues(_rounds):
+    return test_queues.upgrade(os.path.join(release.build("84b4712"), "tenured"))
 
 
 def main():

@@ -9,6 +9,7 @@
 #include "node/dispatch/forward_gate.h"
 #include "node/net/peer_frame.h"
 #include "node/net/transport.h"
+#include "node/net/wakeup_frame.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
@@ -37,6 +38,20 @@ static void try_forward(struct slice payload, struct buf *again)
     forward_gate_destroy(forwarder);
 }
 
+static void try_wakeups(struct slice bytes, struct buf *again)
+{
+    struct byte_cursor cursor = {.rest = bytes};
+    struct wakeup wakeup;
+    buf_clear(again);
+    wakeup_frame_begin(wakeup_frame_index(&cursor), again);
+    while (wakeup_frame_next(&cursor, &wakeup)) {
+        wakeup_frame_add(&wakeup, again);
+    }
+    if (!cursor.failed) {
+        compare(again, bytes, true);
+    }
+}
+
 static void try_reads(uint8_t type, struct slice payload, struct buf *again)
 {
     struct frame_read_point point;
@@ -57,6 +72,7 @@ static void try_reads(uint8_t type, struct slice payload, struct buf *again)
                frame_query_reply_decode(payload, &query_reply) == STATUS_OK) {
         frame_query_reply_encode(&query_reply, again);
         compare(again, payload, query_reply.status != STATUS_UNKNOWN);
+        try_wakeups(query_reply.reply, again);
     }
 }
 

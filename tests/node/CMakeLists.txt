@@ -16,6 +16,7 @@ tenure_test(router/test_router_settle SOURCES router/router_bed.c LIBS node-rout
 tenure_test(router/test_router_window SOURCES router/router_bed.c LIBS node-router)
 tenure_test(router/test_router_chance SOURCES router/router_bed.c LIBS node-router)
 tenure_test(router/test_router_waiting SOURCES router/router_bed.c LIBS node-router)
+tenure_test(router/test_router_tickets SOURCES router/router_bed.c LIBS node-router)
 tenure_test(net/link/test_link_frame LIBS node-server)
 tenure_test(net/link/test_targets LIBS node-server)
 tenure_test(net/link/test_link_members SOURCES net/link/link_bed.c LIBS node-server tls-people)

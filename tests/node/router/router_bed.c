@@ -14,8 +14,6 @@ static void keep_read(struct bed *bed, const struct read_effect *effect);
 static void on_result(void *ctx, uint32_t place, struct slice result);
 static uint32_t submit_one(struct bed *bed, enum proto_method method, const char *key,
                            const char *owner, uint64_t deadline_ms);
-static struct proto_request ask_one(struct bed *bed, enum proto_method method, const char *key,
-                                    const char *owner);
 
 void bed_init(struct bed *bed, uint64_t seed)
 {
@@ -152,7 +150,7 @@ uint32_t bed_owner(struct bed *bed, const char *key, uint64_t deadline_ms)
 uint32_t bed_claim_waiting(struct bed *bed, const char *key, const char *owner, uint64_t wait_ms,
                            uint64_t deadline_ms)
 {
-    struct proto_request asked = ask_one(bed, PROTO_METHOD_CLAIM, key, owner);
+    struct proto_request asked = bed_request(bed, PROTO_METHOD_CLAIM, key, owner);
     asked.wait_ms = wait_ms;
     uint32_t call = 0;
     CHECK(bed_submit(bed, &asked, deadline_ms, &call) == STATUS_OK);
@@ -169,7 +167,7 @@ uint32_t bed_await(struct bed *bed, const char *key, const char *owner, uint64_t
 
 uint32_t bed_begin_release(struct bed *bed, const char *key, const char *owner)
 {
-    struct proto_request asked = ask_one(bed, PROTO_METHOD_RELEASE, key, owner);
+    struct proto_request asked = bed_request(bed, PROTO_METHOD_RELEASE, key, owner);
     asked.op.ttl_ms = 0;
     uint32_t call = 0;
     CHECK(bed_submit(bed, &asked, 5000, &call) == STATUS_OK);
@@ -246,6 +244,10 @@ void bed_apply(struct bed *bed, uint32_t sending)
     it->applied = true;
     fsm_apply(bed->fsm, ++bed->index, &entry, on_result, it);
     waiters_changed(router_waiters(bed->router), fsm_changes(bed->fsm));
+    for (uint32_t i = 0; !bed->wakeups_lost && i < fsm_wakeup_count(bed->fsm); i++) {
+        struct wakeup wakeup = fsm_wakeup(bed->fsm, i);
+        waiters_wake(router_waiters(bed->router), bed->index, &wakeup);
+    }
     command_decoder_destroy(decoder);
 }
 
@@ -376,6 +378,9 @@ static void keep_reply(struct bed *bed, struct request *request, const struct pr
         struct slice holder = reply->outcomes[0].outcome.holder.owner;
         (void)snprintf(call->holder, sizeof call->holder, "%.*s", (int)holder.len,
                        holder.base == NULL ? "" : (const char *)holder.base);
+        struct slice blocked = reply->outcomes[0].outcome.blocked.key;
+        (void)snprintf(call->blocked, sizeof call->blocked, "%.*s", (int)blocked.len,
+                       blocked.base == NULL ? "" : (const char *)blocked.base);
         call->outcomes = calloc(reply->outcome_count, sizeof *call->outcomes);
         CHECK(call->outcomes != NULL);
         for (uint32_t i = 0; i < reply->outcome_count; i++) {
@@ -440,15 +445,14 @@ static void on_result(void *ctx, uint32_t place, struct slice bytes)
 static uint32_t submit_one(struct bed *bed, enum proto_method method, const char *key,
                            const char *owner, uint64_t deadline_ms)
 {
-    struct proto_request asked = ask_one(bed, method, key, owner);
+    struct proto_request asked = bed_request(bed, method, key, owner);
     uint32_t idx = 0;
     CHECK(bed_submit(bed, &asked, deadline_ms, &idx) == STATUS_OK);
     return idx;
 }
 
-/* Its names are those of the next call. */
-static struct proto_request ask_one(struct bed *bed, enum proto_method method, const char *key,
-                                    const char *owner)
+struct proto_request bed_request(struct bed *bed, enum proto_method method, const char *key,
+                                 const char *owner)
 {
     CHECK(bed->call_count < BED_CALLS_MAX);
     struct bed_call *call = &bed->calls[bed->call_count];

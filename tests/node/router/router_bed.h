@@ -50,6 +50,7 @@ struct bed_call {
     uint64_t token;
     uint64_t count;
     char holder[24]; /* whom a refusal names */
+    char blocked[24]; /* the key that FULL names */
     uint64_t waited_ms;
     enum outcome_kind *outcomes; /* owned: all of them */
 };
@@ -68,6 +69,7 @@ struct bed {
     bool withdrawable; /* the replica here submits nothing: what it has can be taken back */
     uint32_t withdrawn;
     bool keep_replies; /* replies are not delivered; the test calls bed_deliver */
+    bool wakeups_lost; /* the router does not hear of wake-ups */
     /* Effects of reads, the last of each kind. */
     struct read_effect read_last;
     uint32_t reads_asked_here;
@@ -112,6 +114,10 @@ uint32_t bed_claim_waiting(struct bed *bed, const char *key, const char *owner, 
 
 /* One that waits, with a deadline of 5 s: it was refused. */
 uint32_t bed_await(struct bed *bed, const char *key, const char *owner, uint64_t wait_ms);
+
+/* The request for the next call, to be completed and passed to bed_submit. A read has no owner. */
+struct proto_request bed_request(struct bed *bed, enum proto_method method, const char *key,
+                                 const char *owner);
 
 uint32_t bed_begin_release(struct bed *bed, const char *key, const char *owner);
 

@@ -1,0 +1,293 @@
+/* Acquires that wait with a ticket: when the router asks again, and when it withdraws the ticket. */
+#include "node/router/router.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "tests/node/router/router_bed.h"
+
+#define RENEWAL_MS 3333u /* a third of the longest TTL of a ticket, rounded down */
+
+static const struct permit seat = {.key = {(const uint8_t *)"seats", 5}, .weight = 1, .limit = 1};
+
+/* A bed where "holder" has "k". */
+static struct bed *begin(void **state)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take(bed, "k", "holder", 5000);
+    bed_settle_all(bed);
+    return bed;
+}
+
+static uint32_t submit(struct bed *bed, const struct proto_request *asked)
+{
+    uint32_t call = 0;
+    assert_int_equal(bed_submit(bed, asked, 60000, &call), STATUS_OK);
+    return call;
+}
+
+/* Submits an acquire of "k", and leaves it unanswered. */
+static uint32_t ask(struct bed *bed, const char *owner, uint64_t wait_ms, bool stay)
+{
+    struct proto_request asked = bed_request(bed, PROTO_METHOD_ACQUIRE, "k", owner);
+    asked.wait_ms = wait_ms;
+    asked.stay = stay;
+    return submit(bed, &asked);
+}
+
+static uint32_t queue_up(struct bed *bed, const char *owner, uint64_t wait_ms, bool stay)
+{
+    uint32_t call = ask(bed, owner, wait_ms, stay);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[call].replies, 0);
+    return call;
+}
+
+static uint32_t ask_for_seat(struct bed *bed, enum proto_method method, const char *owner,
+                             uint64_t wait_ms)
+{
+    struct proto_request asked = bed_request(bed, method, owner, owner);
+    asked.wait_ms = wait_ms;
+    asked.op.permits = &seat;
+    asked.op.permit_count = 1;
+    uint32_t call = submit(bed, &asked);
+    bed_settle_all(bed);
+    return call;
+}
+
+static uint64_t tickets(const struct bed *bed)
+{
+    struct fsm_stats stats;
+    fsm_stats(bed->fsm, &stats);
+    return stats.tickets;
+}
+
+static enum op_kind last_sent(const struct bed *bed)
+{
+    return bed->sendings[bed->sending_count - 1].kind;
+}
+
+static void test_router__a_handover_is_two_commands_among_a_thousand_waiters(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t first = bed->call_count;
+    for (unsigned i = 0; i < 1000; i++) {
+        char owner[16];
+        (void)snprintf(owner, sizeof owner, "w%u", 1000 - i);
+        queue_up(bed, owner, 50000, false);
+    }
+    const char *holder = "holder";
+    for (uint32_t call = first; call < first + 1000; call++) {
+        uint32_t sent = bed->sending_count;
+        bed_release(bed, "k", holder);
+        bed_settle_all(bed); /* no time passes, so no timer helps */
+        assert_int_equal(bed->sending_count, sent + 2);
+        assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_GRANTED);
+        holder = bed->calls[call].owner_text;
+    }
+    assert_int_equal(bed_stats(bed).withdrawals, 0);
+    assert_true(router_idle(bed->router));
+}
+
+static void test_router__a_renewal_makes_up_for_a_lost_wakeup(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = queue_up(bed, "a", 50000, false);
+    bed->wakeups_lost = true;
+    bed_release(bed, "k", "holder");
+    bed_run(bed, RENEWAL_MS);
+    assert_int_equal(last_sent(bed), OP_KIND_RELEASE);
+    bed_run(bed, 1);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_GRANTED);
+    assert_int_equal(bed->calls[call].waited_ms, RENEWAL_MS);
+}
+
+static void test_router__a_wakeup_may_arrive_before_its_refusal(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = ask(bed, "a", 50000, false);
+    uint32_t refused = bed->sending_count - 1;
+    bed_apply(bed, refused);
+    bed_release(bed, "k", "holder");
+    bed_reply(bed, refused);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_GRANTED);
+}
+
+static void test_router__a_snapshot_wakes_every_ticket_once(void **state)
+{
+    struct bed *bed = begin(state);
+    queue_up(bed, "a", 50000, false);
+    queue_up(bed, "b", 50000, false);
+    uint32_t sent = bed->sending_count;
+    waiters_changed_all(router_waiters(bed->router), bed->index + 1000);
+    bed_turn(bed);
+    bed_settle_all(bed);
+    assert_int_equal(bed->sending_count, sent + 2);
+}
+
+/* It could be in flight at the deadline, and the caller would get UNKNOWN for a refusal. */
+static void test_router__no_ticket_is_renewed_just_before_the_wait_ends(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = queue_up(bed, "a", RENEWAL_MS + 2, true);
+    uint32_t sent = bed->sending_count;
+    bed_run(bed, RENEWAL_MS + 2);
+    assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_HELD);
+    assert_int_equal(bed->sending_count, sent);
+}
+
+static void test_router__a_withdrawal_holds_back_only_what_it_could_harm(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = queue_up(bed, "a", 700, false);
+    bed_run(bed, 700);
+    assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_HELD);
+    uint32_t withdrawal = bed->sending_count - 1;
+    assert_int_equal(last_sent(bed), OP_KIND_WITHDRAW);
+    ask(bed, "a", 700, false);
+    struct proto_request describe = bed_request(bed, PROTO_METHOD_DESCRIBE, "k", NULL);
+    submit(bed, &describe);
+    assert_int_equal(last_sent(bed), OP_KIND_WITHDRAW);
+    assert_int_equal(bed->reads_asked_here, 0);
+    bed_renew(bed, "other", "a", 5000);
+    assert_int_equal(last_sent(bed), OP_KIND_RENEW);
+
+    bed_serve(bed, withdrawal);
+    assert_int_equal(tickets(bed), 0);
+    assert_int_equal(last_sent(bed), OP_KIND_ACQUIRE);
+    assert_int_equal(bed->reads_asked_here, 1);
+}
+
+static void test_router__a_ticket_stays_only_if_the_reply_arrives(void **state)
+{
+    struct bed *bed = begin(state);
+    bed->keep_replies = true;
+    uint32_t reached = queue_up(bed, "a", 700, true);
+    uint32_t lost = queue_up(bed, "b", 700, true);
+    bed_run(bed, 700);
+    bed_deliver(bed, reached, true);
+    bed_settle_all(bed);
+    assert_int_equal(tickets(bed), 2);
+    bed_deliver(bed, lost, false);
+    bed_settle_all(bed);
+    assert_int_equal(tickets(bed), 1);
+    assert_true(router_idle(bed->router));
+}
+
+/* Otherwise the late submission would write the ticket again. */
+static void test_router__a_submission_in_flight_is_settled_before_the_withdrawal(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t call = ask(bed, "a", 50000, true);
+    uint32_t submission = bed->sending_count - 1;
+    bed_abandon(bed, call);
+    assert_int_equal(bed->sending_count, submission + 2);
+    assert_int_equal(last_sent(bed), OP_KIND_SETTLE);
+    bed_apply(bed, submission);
+    assert_int_equal(tickets(bed), 1);
+    bed_settle_all(bed);
+    assert_int_equal(tickets(bed), 0);
+    assert_true(router_idle(bed->router));
+}
+
+static void test_router__a_grant_that_reaches_nobody_leaks_no_permit(void **state)
+{
+    struct bed *bed = begin(state);
+    bed->keep_replies = true;
+    uint32_t gone = ask_for_seat(bed, PROTO_METHOD_ACQUIRE, "a", 50000);
+    uint32_t next = ask_for_seat(bed, PROTO_METHOD_ACQUIRE, "b", 50000);
+    assert_int_equal(bed->calls[next].replies, 0);
+    bed_deliver(bed, gone, false);
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[next].outcome, OUTCOME_KIND_GRANTED);
+}
+
+static void test_router__a_ticket_stays_while_another_call_waits_with_it(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t first = queue_up(bed, "a", 50000, false);
+    uint32_t second = queue_up(bed, "a", 50000, false);
+    bed_abandon(bed, first);
+    bed_settle_all(bed);
+    assert_int_equal(tickets(bed), 1);
+    bed_abandon(bed, second);
+    bed_settle_all(bed);
+    assert_int_equal(tickets(bed), 0);
+}
+
+static void test_router__a_closing_node_withdraws_the_tickets_that_do_not_stay(void **state)
+{
+    struct bed *bed = begin(state);
+    uint32_t leaves = queue_up(bed, "a", 50000, false);
+    uint32_t stays = queue_up(bed, "b", 50000, true);
+    router_close(bed->router);
+    bed_turn(bed);
+    assert_int_equal(bed->calls[leaves].status, STATUS_CLOSING);
+    assert_int_equal(bed->calls[stays].status, STATUS_CLOSING);
+    assert_false(router_idle(bed->router));
+    bed_settle_all(bed);
+    assert_int_equal(tickets(bed), 1);
+    assert_true(router_idle(bed->router));
+}
+
+static void test_router__an_owner_does_not_wait_for_its_own_lease(void **state)
+{
+    struct bed *bed = begin(state);
+    ask_for_seat(bed, PROTO_METHOD_CLAIM, "a", 0);
+    bed_take(bed, "b", "b", 5000);
+    bed_settle_all(bed);
+    uint32_t call = ask_for_seat(bed, PROTO_METHOD_ACQUIRE, "b", 50000);
+    assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_FULL);
+    assert_true(router_idle(bed->router));
+}
+
+static void test_router__only_an_acquire_waits_full_out(void **state)
+{
+    struct bed *bed = begin(state);
+    ask_for_seat(bed, PROTO_METHOD_CLAIM, "a", 0);
+    uint32_t claim = ask_for_seat(bed, PROTO_METHOD_CLAIM, "b", 700);
+    uint32_t acquire = ask_for_seat(bed, PROTO_METHOD_ACQUIRE, "c", 700);
+    assert_int_equal(bed->calls[claim].outcome, OUTCOME_KIND_FULL);
+    assert_int_equal(bed->calls[acquire].replies, 0);
+    bed_run(bed, 700);
+    assert_int_equal(bed->calls[acquire].outcome, OUTCOME_KIND_FULL);
+    assert_string_equal(bed->calls[acquire].blocked, "seats");
+}
+
+static void test_router__the_end_of_the_last_permit_wakes_a_plain_waiter(void **state)
+{
+    struct bed *bed = begin(state);
+    ask_for_seat(bed, PROTO_METHOD_CLAIM, "a", 0);
+    uint32_t call = bed_await(bed, "seats", "b", 4000);
+    bed_release(bed, "a", "a");
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_GRANTED);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        ROUTER_TEST(a_handover_is_two_commands_among_a_thousand_waiters),
+        ROUTER_TEST(a_renewal_makes_up_for_a_lost_wakeup),
+        ROUTER_TEST(a_wakeup_may_arrive_before_its_refusal),
+        ROUTER_TEST(a_snapshot_wakes_every_ticket_once),
+        ROUTER_TEST(no_ticket_is_renewed_just_before_the_wait_ends),
+        ROUTER_TEST(a_withdrawal_holds_back_only_what_it_could_harm),
+        ROUTER_TEST(a_ticket_stays_only_if_the_reply_arrives),
+        ROUTER_TEST(a_submission_in_flight_is_settled_before_the_withdrawal),
+        ROUTER_TEST(a_grant_that_reaches_nobody_leaks_no_permit),
+        ROUTER_TEST(a_ticket_stays_while_another_call_waits_with_it),
+        ROUTER_TEST(a_closing_node_withdraws_the_tickets_that_do_not_stay),
+        ROUTER_TEST(an_owner_does_not_wait_for_its_own_lease),
+        ROUTER_TEST(only_an_acquire_waits_full_out),
+        ROUTER_TEST(the_end_of_the_last_permit_wakes_a_plain_waiter),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
