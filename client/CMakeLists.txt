@@ -22,6 +22,7 @@ tenure_library(tenure-lease SOURCES
 tenure_library(tenure-rpc SOURCES
     rpc/client.c
     rpc/io.c
+    rpc/permit_call.c
     rpc/pipeline.c
     rpc/pooled_conn.c
     rpc/process.c
@@ -39,6 +40,7 @@ tenure_library(tenure-client SOURCES
     keeper/keeper_release.c
     keeper/keeper_renew.c
     keeper/keeper_watch.c
+    keeper/kept_permits.c
     keeper/outcome_map.c
     keeper/partial_call.c
     keeper/reserve.c
@@ -66,10 +68,13 @@ tenure_program(tenure SOURCES
     cli/deadline.c
     cli/default_ttl.c
     cli/commands/dev.c
+    cli/commands/describe.c
     cli/commands/doctor.c
     cli/watchdog.c
     cli/commands/hold.c
+    cli/held_key.c
     cli/commands/invite.c
+    cli/commands/leader.c
     cli/commands/lease.c
     cli/loss_watch.c
     cli/main.c
@@ -77,6 +82,7 @@ tenure_program(tenure SOURCES
     cli/options.c
     cli/output.c
     cli/output_file.c
+    cli/permit_options.c
     cli/commands/read.c
     cli/run_child.c
     cli/commands/secret.c
@@ -86,7 +92,7 @@ tenure_program(tenure SOURCES
     cli/terminal.c
     cli/wait_notice.c
     cli/commands/watch.c
-    LIBS tenure-client tenure-findings PkgConfig::JANSSON
+    LIBS tenure-client tenure-derive tenure-findings PkgConfig::JANSSON
 )
 
 # --- libtenure for users: one library each, with everything of ours inside and nothing of ours but
@@ -131,7 +137,8 @@ set_target_properties(tenure-static PROPERTIES OUTPUT_NAME tenure LINKER_LANGUAG
 # --- what is installed beside libraries and programs: component libtenure for those who write
 # clients, tenure-doc for those who sit at a terminal.
 install(FILES tenure.h tenure_admin.h TYPE INCLUDE COMPONENT libtenure)
-install(FILES examples/keep.c examples/stop.c examples/storage.c examples/watch.c
+install(FILES examples/keep.c examples/semaphore.c examples/stop.c examples/storage.c
+    examples/watch.c
     DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples COMPONENT libtenure)
 install(FILES ${PROJECT_SOURCE_DIR}/docs/protocol.md ${PROJECT_SOURCE_DIR}/LICENSE
     TYPE DOC COMPONENT libtenure)

@@ -8,19 +8,26 @@ _tenure_words()
 {
     case $1 in
         # BEGIN generated from client/cli/command_table.c
-        '' | help) echo take claim renew heartbeat release \
-            hold teardown renew-all release-all purge owner \
-            list count namespaces watch status doctor \
-            members metrics cluster snapshot help --version ;;
-        'take') echo --owner= --ttl= --wait= --meta= --identity= \
+        '' | help) echo take claim acquire withdraw renew \
+            heartbeat release hold elect teardown renew-all \
+            release-all purge owner describe leader list \
+            count namespaces watch status doctor members \
+            metrics cluster snapshot help --version ;;
+        'take') echo --owner= --ttl= --wait= --permit= --meta= \
+            --identity= --namespace= ;;
+        'claim') echo --owner= --ttl= --wait= --permit= --destroy \
+            --adopt --grace= --if-token= --meta= --identity= --stdin \
             --namespace= ;;
-        'claim') echo --owner= --ttl= --wait= --destroy --adopt \
-            --grace= --if-token= --meta= --identity= --stdin --namespace= ;;
+        'acquire') echo --owner= --ttl= --wait= --permit= --meta= \
+            --identity= --namespace= ;;
+        'withdraw') echo --owner= --namespace= ;;
         'renew') echo --owner= --ttl= --reestablish --if-token= --meta= \
             --identity= --stdin --namespace= ;;
         'heartbeat') echo --owner= --ttl= --if-token= --namespace= ;;
         'release') echo --owner= --if-token= --stdin --namespace= ;;
-        'hold') echo --owner= --ttl= --wait= --meta= --identity= \
+        'hold') echo --owner= --ttl= --wait= --limit= --weight= \
+            --shared --fair --permit= --meta= --identity= --namespace= ;;
+        'elect') echo --owner= --ttl= --wait= --meta= --identity= \
             --namespace= ;;
         'teardown') echo --owner= --ttl= --wait= --meta= --identity= \
             --namespace= ;;
@@ -28,6 +35,8 @@ _tenure_words()
         'release-all') echo --owner= --namespace= ;;
         'purge') echo --dry-run --yes --namespace= ;;
         'owner') echo --stdin --stale --namespace= ;;
+        'describe') echo --prefix= --stale --namespace= ;;
+        'leader') echo --follow --namespace= ;;
         'list') echo --owner= --prefix= --state=own,del --after= --limit= \
             --stale --namespace= ;;
         'count') echo --owner= --prefix= --state=own,del --stale --namespace= ;;

@@ -4,10 +4,10 @@
  * Calls block, may be made from any thread, and go to this host's node over its Unix socket.
  * Creating a client never connects; the first call does. Each call has a connection to itself while
  * it runs, and holds no lock while it waits. Every call ends by its deadline (5 s by default),
- * whatever the node does. After a fork the child may go on using the client: it opens its own
- * connections and, if the client generates the owner name, gets a different one. The library
- * changes no signal handler and never raises SIGPIPE. docs/protocol.md states the guarantees and
- * the meaning of each outcome.
+ * whatever the node does; that of tenure_acquire() counts from the end of its wait. After a fork
+ * the child may go on using the client: it opens its own connections and, if the client generates
+ * the owner name, gets a different one. The library changes no signal handler and never raises
+ * SIGPIPE. docs/protocol.md states the guarantees and the meaning of each outcome.
  *
  *     struct tenure_client *client;
  *     struct tenure_reply *reply;
@@ -94,6 +94,9 @@ enum tenure_outcome_kind {
     TENURE_OUTCOME_MISMATCH = 12,
     TENURE_OUTCOME_UNAVAILABLE = 13, /* not done for this key, because a limit was reached */
     TENURE_OUTCOME_UNKNOWN = 14,     /* the request may or may not have changed this key */
+    /* Refused: a permit does not fit its limit, or earlier callers wait for the room. Only
+     * tenure_acquire() and calls with permits get it; tenure_reply_blocked() says where. */
+    TENURE_OUTCOME_FULL = 15,
 };
 
 /* Returns the name of the outcome, such as "GRANTED" or "HELD". Never returns NULL. */
@@ -184,8 +187,8 @@ struct tenure_call {
     /* take, claim, renew, heartbeat, renew_all: how long the lease lasts, 10..86400000. */
     uint64_t ttl_ms;
     /* take, claim of one key: how long the node waits for a refused key, 0..deadline_ms. The node
-     * retries whenever the key changes, serves waiters in order of arrival, and returns a refusal
-     * only when this time is over. */
+     * retries whenever the key changes, serves its own waiters in order of arrival, and returns a
+     * refusal only when this time is over. acquire: any length, or TENURE_WAIT_FOREVER. */
     uint64_t wait_ms;
     /* A descriptor, such as an eventfd or a signalfd, that ends the call early: once it is
      * readable, the call behaves as if its deadline had passed. 0 means none. */
@@ -349,6 +352,128 @@ TENURE_CALL(metrics);     /* reads the node's metrics as named fields */
  * `after` set to the last name. With `stale` set, the node reads its own table without asking the
  * leader. An older node that lacks this call answers INCOMPATIBLE. */
 TENURE_CALL(namespaces);
+
+/* --- Permits and fair queues: semaphores, quotas, read-write locks and elections.
+ *
+ * A lease may carry up to 8 permits on other keys of its namespace. They are granted with the
+ * lease, all or none, and end with it, so a process that dies cannot leak one. A semaphore is just
+ * a key with permits on it: nobody creates it, and the limit comes with each call.
+ *
+ *     a fair mutex, a write lock, leadership   acquire the key itself
+ *     a semaphore                              acquire a key of your own, with a limited permit
+ *     a read lock                              the same, with a permit that has no limit
+ *     several locks, all or none               the same, with an exclusive permit on each
+ *     3 sandboxes a user and 100 in all        acquire the sandbox's key, with two permits
+ *
+ * These calls answer INCOMPATIBLE while a member of the cluster runs a release without them. */
+#define TENURE_PERMITS_MAX  8u
+#define TENURE_WAIT_FOREVER UINT64_MAX
+
+/* The weight of a lease on a key itself, or of an exclusive permit. As a limit it means none. */
+#define TENURE_WHOLE_KEY (UINT64_C(1) << 48)
+
+struct tenure_permit {
+    const char *key;
+    uint64_t weight; /* how much of the limit the permit uses, 1..4294967295; 0 means 1 */
+    /* The most that the permits on `key` may weigh together, this one included: 1..4294967295, or 0
+     * for no limit. */
+    uint64_t limit;
+    bool exclusive; /* admit no other permit or lease on `key`; not with `weight` or `limit` */
+};
+
+/* The arguments of a call on one key, with the permits for its lease. Name the narrowest limit
+ * first: a waiter holds its place at each key up to the first one that has no room. */
+struct tenure_permit_call {
+    struct tenure_call call;
+    /* If there are none, the lease keeps the permits that it has. */
+    const struct tenure_permit *permits;
+    size_t permit_count;
+    /* Only for a keeper: if the cluster loses the lease, as after a purge, report it as LOST. By
+     * default the keeper re-establishes it with its permits and without their limits, which suits a
+     * sandbox that exists anyway, but may admit one holder too many to a semaphore. */
+    bool never_reestablish;
+};
+
+/* Declares tenure_<name>(), which works like the calls of TENURE_CALL. */
+#define TENURE_PERMIT_CALL(name)                                                                   \
+    TENURE_API enum tenure_error tenure_##name(                                                    \
+        struct tenure_client *client, const struct tenure_permit_call *ask,                        \
+        struct tenure_reply **out_reply, struct tenure_failure *out_failure)
+
+/* Claims one key, with or without permits, but never ahead of a caller that waits for the same
+ * room. Waiters are served in the order in which they came, on whichever node.
+ *
+ * With `wait_ms` the call keeps its place in the queue for that long, however long, and asks again
+ * if its node restarts or the cluster has no leader. It returns the grant, or the last refusal or
+ * error, at most `deadline_ms` after the wait. If it is cancelled or fails, it takes up to 1 s more
+ * to give up its place. Two calls for one key and owner share a place, and both are granted. */
+TENURE_PERMIT_CALL(acquire);
+
+/* Like tenure_take(), tenure_claim() and tenure_renew() with `reestablish`, for one key with
+ * permits. They respect the limits, but overtake the queue, and do not wait for room. */
+TENURE_PERMIT_CALL(take_permits);
+TENURE_PERMIT_CALL(claim_permits);
+TENURE_PERMIT_CALL(renew_permits);
+
+/* Removes the owner's ticket for one key, that is, its place in the queue. The reply's `count` is 1
+ * if there was one. A call that still waits draws a new ticket; end it with `cancel_fd` instead. */
+TENURE_CALL(withdraw);
+
+/* Why a call was refused with FULL. */
+struct tenure_blocked {
+    const char *key;  /* the first key that had no room */
+    uint64_t used;    /* the sum of the weights on that key */
+    uint64_t limit;   /* the smallest limit of the call and of those that wait ahead of it */
+    uint64_t waiting; /* how many wait ahead of the caller */
+};
+
+/* If the reply's outcome is FULL, fills *out_blocked and returns true. The key belongs to the
+ * reply, whose `fields` have the same four values by name. */
+TENURE_API bool tenure_reply_blocked(const struct tenure_reply *reply,
+                                     struct tenure_blocked *out_blocked);
+
+/* A lease that has a permit on the described key, or a caller that waits for room there. */
+struct tenure_share {
+    const char *key; /* the key of the lease that it has, or waits for */
+    const char *owner;
+    enum tenure_state state; /* of a holder's lease; ANY for a waiter */
+    uint64_t number;         /* a holder's fencing token, or the number of a waiter's ticket */
+    uint64_t weight;         /* TENURE_WHOLE_KEY if it is exclusive, or waits for the key itself */
+    uint64_t limit;          /* the limit that it has named; TENURE_WHOLE_KEY if none */
+    uint64_t since_ms;       /* cluster clock when it began to hold or to wait */
+    uint64_t ms_left;        /* until its lease or ticket expires, unless it is renewed */
+    const char *blocked_key; /* the key that last refused a waiter; NULL for a holder */
+};
+
+/* One page of tenure_describe(). Free it with tenure_reply_free(&description->reply). */
+struct tenure_description {
+    /* Has the cluster clock, `more`, and the key's own lease in leases[0], as for tenure_owner().
+     */
+    struct tenure_reply reply;
+    const struct tenure_permit *permits; /* those that the key's own lease carries */
+    size_t permit_count;
+    uint64_t used;    /* the sum of the weights of all permits on the key */
+    uint64_t holding; /* the number of those permits */
+    uint64_t waiting; /* the length of the whole queue */
+    /* This page's holders and waiters, each oldest first. */
+    const struct tenure_share *holders;
+    size_t holder_count;
+    const struct tenure_share *waiters;
+    size_t waiter_count;
+    const char *resume; /* if reply.more is set, the `after` of the next page; otherwise NULL */
+};
+
+/* Reads who holds one key or permits on it, and who waits for it. The call may set `stale`, `limit`
+ * and `after`. */
+TENURE_API enum tenure_error tenure_describe(struct tenure_client *client,
+                                             const struct tenure_call *call,
+                                             struct tenure_description **out_description,
+                                             struct tenure_failure *out_failure);
+
+/* Reads one page of the keys that have permits or waiters, in byte order. Each row has the fields
+ * `key`, `used`, `holders` and `waiting`. The call may set `prefix`, `after`, `limit` and
+ * `stale`. */
+TENURE_CALL(queues);
 
 /* --- Watching: receive each change of a lease as it happens, in log order.
  *
@@ -550,6 +675,17 @@ TENURE_API void tenure_keeper_destroy(struct tenure_keeper *keeper);
 TENURE_KEEPER_CALL(take);
 TENURE_KEEPER_CALL(claim);
 TENURE_KEEPER_CALL(release);
+
+/* The same for tenure_acquire(), tenure_take_permits() and tenure_claim_permits(). A lease is
+ * re-established with the permits last given to this keeper for it. */
+#define TENURE_KEEPER_PERMIT_CALL(name)                                                            \
+    TENURE_API enum tenure_error tenure_keeper_##name(                                             \
+        struct tenure_keeper *keeper, const struct tenure_permit_call *ask,                        \
+        struct tenure_reply **out_reply, struct tenure_failure *out_failure)
+
+TENURE_KEEPER_PERMIT_CALL(acquire);
+TENURE_KEEPER_PERMIT_CALL(take_permits);
+TENURE_KEEPER_PERMIT_CALL(claim_permits);
 
 /* Returns true if the keeper holds the lease on `key` at this moment. A NULL `ns` means the
  * client's namespace. */

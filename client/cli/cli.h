@@ -66,6 +66,8 @@ struct options {
     uint64_t voters;
     uint64_t token_floor;
     uint64_t uses;
+    uint64_t permit_limit; /* the --limit of `hold` */
+    uint64_t weight;
     bool has_ttl;
     bool has_deadline;
     bool has_wait;
@@ -76,6 +78,11 @@ struct options {
     bool has_voters;
     bool has_token_floor;
     bool has_uses;
+    bool has_permit_limit;
+    bool has_weight;
+    bool fair;
+    bool shared;
+    bool follow;
     bool destroy;
     bool ephemeral;
     bool adopt;
@@ -94,6 +101,9 @@ struct options {
     bool all;
     bool from_stdin;
     bool help;
+    /* The values of --permit, which may be repeated, as they were typed. */
+    const char *permits[TENURE_PERMITS_MAX];
+    size_t permit_count;
     /* With --stdin, the text read from standard input, into which the keys in `args` point. Owned
      * by this struct. */
     char *input;
@@ -107,7 +117,7 @@ struct cli {
     struct options options;
     struct tenure_client *client;
     const char *command; /* the command's name, such as "cluster init" */
-    int own_code;        /* exit code of the program that `hold` or `teardown` ran */
+    int own_code;        /* exit code of the program that the command ran */
 };
 
 /* The signature of the library's lease calls, such as tenure_take() and tenure_renew(). */
@@ -155,6 +165,13 @@ typedef enum tenure_error (*lease_verb)(struct tenure_client *client,
 #define OPTION_GROUP_CONFIRM (1ull << 26)
 /* The command needs no running node. This group has no options. */
 #define OPTION_GROUP_OFFLINE (1ull << 27)
+#define OPTION_GROUP_PERMIT  (1ull << 28)
+/* The command accepts --limit, --weight, --shared and --fair: the ways of `hold` to share a key. */
+#define OPTION_GROUP_SHARE (1ull << 29)
+/* The command accepts a --wait of any length, in a fair queue. */
+#define OPTION_GROUP_QUEUE  (1ull << 30)
+#define OPTION_GROUP_FOLLOW (1ull << 31)
+#define OPTION_GROUP_PREFIX (1ull << 32)
 
 /* Parses `argv`, without the command's name, into cli->options. On a usage error, prints it and
  * returns false. */
@@ -214,8 +231,22 @@ void print_name_bytes(FILE *out, const void *bytes, size_t len);
  * too. */
 void print_key(FILE *out, const char *key);
 
-/* Prints an outcome as one line: "KEY OUTCOME name=value ...". */
-void print_outcome(FILE *out, const struct cli *cli, const struct tenure_outcome *outcome);
+/* Prints an outcome as one line: "KEY OUTCOME name=value ...". `reply` is the reply that has the
+ * outcome, or NULL if there is none. */
+void print_outcome(FILE *out, const struct cli *cli, const struct tenure_outcome *outcome,
+                   const struct tenure_reply *reply);
+
+/* Prints a lease to standard output as one line, without the newline; "KEY none" if it has no
+ * owner. json_of_lease() returns JSON null then. */
+void print_lease(const struct tenure_lease *lease);
+json_t *json_of_lease(const struct tenure_lease *lease);
+
+/* Prints the reply's count, or with --json an object that has it. */
+void show_reply_count(const struct cli *cli, const struct tenure_reply *reply);
+
+/* Prints the lease as `tenure owner` does at a terminal: a table of one row. */
+void show_lease_table(const struct tenure_lease *lease, uint64_t clock_ms);
+
 enum exit_code exit_code_of_outcome(enum tenure_outcome_kind kind);
 
 /* Prints "tenure: WHAT: VALUE" to standard error; `value` may be NULL. Both are escaped as by
@@ -273,6 +304,11 @@ bool parse_id(const char *text, uint64_t *out_id);
 /* --- The commands. */
 enum exit_code command_take(struct cli *cli);
 enum exit_code command_claim(struct cli *cli);
+enum exit_code command_acquire(struct cli *cli);
+enum exit_code command_withdraw(struct cli *cli);
+enum exit_code command_elect(struct cli *cli);
+enum exit_code command_leader(struct cli *cli);
+enum exit_code command_describe(struct cli *cli);
 enum exit_code command_renew(struct cli *cli);
 enum exit_code command_heartbeat(struct cli *cli);
 enum exit_code command_release(struct cli *cli);

@@ -30,25 +30,49 @@ const struct cli_command command_table[] = {
         .name = "take",
         .section = "Leases",
         .arguments = "KEY",
-        .groups = KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_WAIT,
+        .groups =
+            KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_WAIT | OPTION_GROUP_PERMIT,
         .run = command_take,
         .summary = "Acquire a key, even from another owner",
         .description = "The lease gets a new fencing token, and the previous owner loses the key. "
                        "A teardown marker cannot be taken. To acquire a key only if it is "
                        "free, use `tenure claim`.",
         .example = "tenure take box-1 --owner gateway-a --ttl 1m30s",
-        .exit_codes = "0 granted, 1 refused (TEARDOWN or MISMATCH)" ERRORS,
+        .exit_codes = "0 granted, 1 refused (such as TEARDOWN or MISMATCH)" ERRORS,
     },
     {
         .name = "claim",
         .arguments = "KEY...",
         .groups = KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_GUARD |
-                  OPTION_GROUP_CLAIM | OPTION_GROUP_WAIT | OPTION_GROUP_KEYS,
+                  OPTION_GROUP_CLAIM | OPTION_GROUP_WAIT | OPTION_GROUP_KEYS | OPTION_GROUP_PERMIT,
         .run = command_claim,
         .summary = "Acquire keys that no other owner holds",
         .description = "Each key has its own outcome, and the worst decides the exit code.",
         .example = "tenure claim box-1 --owner gateway-b --wait 10s",
         .exit_codes = "0 granted, 1 refused (such as HELD, TEARDOWN or GRACE)" ERRORS,
+    },
+    {
+        .name = "acquire",
+        .arguments = "KEY",
+        .groups =
+            KEYED | OPTION_GROUP_TTL | OPTION_GROUP_META | OPTION_GROUP_QUEUE | OPTION_GROUP_PERMIT,
+        .run = command_acquire,
+        .summary = "Acquire a key in turn, within limits",
+        .description = "Like `tenure claim`, but never ahead of others that wait, on any node. The "
+                       "permits are granted with the lease, all or none, and end with it. FULL "
+                       "names the first key without room, and its limit.",
+        .example = "tenure acquire box-1 --permit user/alice=3 --permit sandboxes=100",
+        .exit_codes = "0 granted, 1 refused (such as FULL or HELD)" ERRORS,
+    },
+    {
+        .name = "withdraw",
+        .arguments = "KEY",
+        .groups = OPTION_GROUP_HOLDER | OPTION_GROUP_NAMESPACE,
+        .run = command_withdraw,
+        .summary = "Give up an owner's place in a queue",
+        .description = "Prints 1 if the owner had a ticket for the key, and otherwise 0. A process "
+                       "that still waits draws a new ticket, at the end of the queue.",
+        .example = "tenure withdraw box-1 --owner gateway-a",
     },
     {
         .name = "renew",
@@ -86,13 +110,26 @@ const struct cli_command command_table[] = {
     {
         .name = "hold",
         .arguments = "KEY -- CMD [ARG...]",
-        .groups = RUNNING,
+        .groups = RUNNING | OPTION_GROUP_SHARE | OPTION_GROUP_PERMIT,
         .run = command_hold,
         .summary = "Run a command while holding a key, like flock",
         .description = "Waits until the key is free, renews the lease while CMD runs, and releases "
                        "it afterwards. If the lease is lost, CMD's process group is killed. CMD "
                        "gets TENURE_KEY, TENURE_TOKEN and TENURE_OWNER in its environment.",
-        .example = "tenure hold nightly --wait 0s -- ./backup.sh",
+        .example = "tenure hold nightly --wait 0s -- ./backup.sh\n"
+                   "tenure hold deploys --limit 3 --wait 10m -- ./deploy",
+        .exit_codes = EXITS_RUN,
+    },
+    {
+        .name = "elect",
+        .arguments = "KEY -- CMD [ARG...]",
+        .groups = RUNNING,
+        .run = command_elect,
+        .summary = "Run a command whenever this candidate is the leader",
+        .description = "Like `tenure hold --fair`, but if the lease is lost, CMD is killed and the "
+                       "candidate queues up again. When CMD ends by itself, the candidate resigns "
+                       "and exits. `tenure leader` shows the leader with its --meta.",
+        .example = "tenure elect scheduler --meta 10.0.0.7:80 -- ./scheduler",
         .exit_codes = EXITS_RUN,
     },
     {
@@ -140,6 +177,28 @@ const struct cli_command command_table[] = {
         .summary = "Show who holds keys",
         .description = "A key that nobody holds is shown as `none`, and is no error.",
         .example = "tenure owner box-1 box-2",
+    },
+    {
+        .name = "describe",
+        .arguments = "[KEY]",
+        .groups = READING | OPTION_GROUP_PREFIX,
+        .run = command_describe,
+        .summary = "Show who holds a key or permits on it, and who waits",
+        .description = "Holders and waiters are shown oldest first. Without KEY it lists the keys "
+                       "that have permits or waiters.",
+        .example = "tenure describe sandboxes\ntenure describe --prefix user/",
+    },
+    {
+        .name = "leader",
+        .arguments = "KEY",
+        .groups = OPTION_GROUP_NAMESPACE | OPTION_GROUP_FOLLOW,
+        .run = command_leader,
+        .summary = "Show or follow the winner of `tenure elect`",
+        .description =
+            "Prints the key's lease, or `none`. For the node that leads the cluster, see "
+            "`tenure status`.",
+        .example = "tenure leader scheduler --follow",
+        .exit_codes = "0 done, 1 there is no leader" ERRORS,
     },
     {
         .name = "list",

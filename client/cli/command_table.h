@@ -27,6 +27,7 @@ enum option_kind {
     OPTION_KIND_TEXT,
     OPTION_KIND_NUMBER,
     OPTION_KIND_DURATION,
+    OPTION_KIND_PERMIT, /* text that may be given several times, kept in options.permits */
 };
 
 /* A command-line option. An option that means different things in different commands has one row

@@ -1,7 +1,7 @@
 /* Only a change that the holder cannot undo counts as a loss. The keeper of a `hold` re-establishes
- * an expired or purged lease under a new token, but a teardown marker is never re-established. A
- * release is left for the holder to notice, since the command may release the key itself as its
- * last step. Any later grant of the key is a loss. */
+ * an expired or purged lease under a new token, but never a teardown marker or a lease
+ * with permits. A release is left for the holder to notice, since the command may release the key
+ * itself as its last step. Any later grant of the key is a loss. */
 #include "client/cli/loss_watch.h"
 
 #include <poll.h>
@@ -18,16 +18,16 @@ static void send_report(enum loss_report report);
 static bool change_is_loss(const struct watched_lease *lease, const struct tenure_change *change);
 static bool table_shows_loss(const struct watched_lease *lease, struct tenure_client *client);
 
-void watched_lease_init(struct watched_lease *lease, const struct cli *cli, uint64_t token,
-                        bool is_marker)
+void watched_lease_init(struct watched_lease *lease, const struct cli *cli, const char *key,
+                        uint64_t token, bool is_final)
 {
     const struct options *options = &cli->options;
-    *lease = (struct watched_lease){.token = token, .is_marker = is_marker};
+    *lease = (struct watched_lease){.token = token, .is_final = is_final};
     (void)snprintf(lease->socket, sizeof lease->socket, "%s",
                    options->socket != NULL ? options->socket : TENURE_SOCKET_DEFAULT);
     (void)snprintf(lease->ns, sizeof lease->ns, "%s",
                    options->ns != NULL ? options->ns : TENURE_NAMESPACE_DEFAULT);
-    (void)snprintf(lease->key, sizeof lease->key, "%s", options->args[0]);
+    (void)snprintf(lease->key, sizeof lease->key, "%s", key);
     (void)snprintf(lease->owner, sizeof lease->owner, "%s", tenure_client_owner(cli->client));
 }
 
@@ -115,12 +115,12 @@ static bool change_is_loss(const struct watched_lease *lease, const struct tenur
     case TENURE_CHANGE_TEARDOWN:
         return change->token > lease->token;
     case TENURE_CHANGE_REESTABLISHED:
-        return lease->is_marker || strcmp(change->owner, lease->owner) != 0;
+        return lease->is_final || strcmp(change->owner, lease->owner) != 0;
     case TENURE_CHANGE_EXPIRED:
     case TENURE_CHANGE_SETTLED:
     case TENURE_CHANGE_PURGED:
     case TENURE_CHANGE_RESTORED:
-        return lease->is_marker;
+        return lease->is_final;
     case TENURE_CHANGE_RELEASED:
     case TENURE_CHANGE_LIST_AGAIN:
         break;
@@ -139,8 +139,8 @@ static bool table_shows_loss(const struct watched_lease *lease, struct tenure_cl
         (void)poll(NULL, 0, RETRY_MS);
     }
     const struct tenure_lease *found = &reply->leases[0];
-    bool lost = lease->is_marker;
-    if (found->owner != NULL && lease->is_marker) {
+    bool lost = lease->is_final;
+    if (found->owner != NULL && lease->is_final) {
         lost = found->token != lease->token;
     } else if (found->owner != NULL) {
         lost = found->state != TENURE_STATE_OWN || strcmp(found->owner, lease->owner) != 0;

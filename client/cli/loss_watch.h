@@ -27,7 +27,9 @@ struct watched_lease {
     char key[512 + 1];
     char owner[255 + 1];
     uint64_t token;
-    bool is_marker;
+    /* True if the holder never re-establishes the lease, so that any end of it is a loss: a
+     * teardown marker, or a lease with permits. */
+    bool is_final;
 };
 
 /* The one-byte reports that the process which watches the lease sends to the watchdog (the process
@@ -38,8 +40,8 @@ enum loss_report {
     LOSS_REPORT_LOST = 'l',
 };
 
-void watched_lease_init(struct watched_lease *lease, const struct cli *cli, uint64_t token,
-                        bool is_marker);
+void watched_lease_init(struct watched_lease *lease, const struct cli *cli, const char *key,
+                        uint64_t token, bool is_final);
 
 /* Forks a process that watches the lease and reports its loss, and returns its pid. The process
  * dies with the caller. Its reports arrive on *out_fd. Returns -1 if a process or a descriptor

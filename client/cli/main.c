@@ -1,7 +1,7 @@
 /* The entry point of `tenure`: finds the command, runs it, and computes the exit code.
  *
- * `hold` and `teardown` exit with the code of the program that they run. If they fail themselves,
- * they exit with OWN_CODE plus the usual code.
+ * `hold`, `elect` and `teardown` exit with the code of the program that they run. If they fail
+ * themselves, they exit with OWN_CODE plus the usual code.
  *
  * A run that could not print its result has not succeeded. If standard output is closed, its disk
  * is full or its reader has gone, the exit code is EXIT_CODE_INTERNAL. */
@@ -127,8 +127,8 @@ static bool asks_for_help(int argc, char **argv)
     return false;
 }
 
-/* Returns true if `argv` names `hold` or `teardown`. They print nothing to standard output, so they
- * work even if it is closed. */
+/* Returns true if `argv` names `hold`, `elect` or `teardown`. They print nothing to standard
+ * output, so they work even if it is closed. */
 static bool runs_command(int argc, char **argv)
 {
     int leading = options_leading(argc, argv);

@@ -18,7 +18,8 @@
 #define DURATION(member, range)                                                                    \
     .value = "DURATION", .kind = OPTION_KIND_DURATION, .offset = AT(member##_ms),                  \
     .flag = AT(has_##member), .rule = "must be a duration such as 500ms, 30s or 1m30s" range
-#define ANY_NUMBER "a whole number in 0..18446744073709551615"
+#define PERMIT_NUMBER "a whole number in 1..4294967295"
+#define ANY_NUMBER    "a whole number in 0..18446744073709551615"
 
 /* All options, in the order in which the help lists them. */
 const struct cli_option option_table[] = {
@@ -41,8 +42,21 @@ const struct cli_option option_table[] = {
     {"--wait", DURATION(wait, ""), .groups = OPTION_GROUP_WAIT,
      .help = "Wait up to this long for one key, at most 1m (default: 0s)"},
     {"--wait", DURATION(wait, ""), .groups = OPTION_GROUP_RUN,
-     .help = "Wait up to this long for the key; 0s tries once (default: hold waits forever, "
+     .help = "Wait up to this long for the key; 0s tries once (default: forever; for "
              "teardown 0s)"},
+    {"--wait", DURATION(wait, ""), .groups = OPTION_GROUP_QUEUE,
+     .help = "Wait in the queue for up to this long (default: 0s)"},
+    {"--limit", NUMBER("N", permit_limit, PERMIT_NUMBER), .groups = OPTION_GROUP_SHARE,
+     .help = "Let up to N commands hold the key at once: a semaphore"},
+    {"--weight", NUMBER("N", weight, PERMIT_NUMBER), .groups = OPTION_GROUP_SHARE,
+     .help = "Count as N commands towards --limit (default: 1)"},
+    {"--shared", FLAG(shared), .groups = OPTION_GROUP_SHARE,
+     .help = "Share the key with other readers; a writer uses --fair"},
+    {"--fair", FLAG(fair), .groups = OPTION_GROUP_SHARE,
+     .help = "Wait in order of arrival across all nodes, as --limit, --shared and --permit do"},
+    {"--permit", .value = "KEY=LIMIT", .kind = OPTION_KIND_PERMIT, .groups = OPTION_GROUP_PERMIT,
+     .help = "Also count the lease towards a limit on this key; up to 8 times, narrowest first. "
+             "LIMIT is a number, `none` or `exclusive`. KEY=WEIGHT/LIMIT gives a weight"},
     {"--destroy", FLAG(destroy), .groups = OPTION_GROUP_CLAIM,
      .help = "Set a teardown marker, which nobody can take over"},
     {"--adopt", FLAG(adopt), .groups = OPTION_GROUP_CLAIM,
@@ -61,7 +75,8 @@ const struct cli_option option_table[] = {
      .help = "The set_version of the previous call; also lists the leases lost since then"},
     {"--stdin", FLAG(from_stdin), .groups = OPTION_GROUP_KEYS,
      .help = "Read the keys from standard input, one on each line"},
-    {"--prefix", TEXT("TEXT", prefix), .groups = OPTION_GROUP_FILTER | OPTION_GROUP_WATCH,
+    {"--prefix", TEXT("TEXT", prefix),
+     .groups = OPTION_GROUP_FILTER | OPTION_GROUP_WATCH | OPTION_GROUP_PREFIX,
      .help = "Only keys that start with this"},
     {"--from", TEXT("RESUME", from), .groups = OPTION_GROUP_WATCH,
      .help =
@@ -71,6 +86,8 @@ const struct cli_option option_table[] = {
     {"--after", TEXT("KEY", after), .groups = OPTION_GROUP_PAGE, .help = "Start after this key"},
     {"--limit", NUMBER("N", limit, "a whole number in 1..1000"), .groups = OPTION_GROUP_PAGE,
      .help = "At most this many, 1..1000 (default: all)"},
+    {"--follow", FLAG(follow), .groups = OPTION_GROUP_FOLLOW,
+     .help = "Go on, and print each new leader or its absence"},
     {"--stale", FLAG(stale), .groups = OPTION_GROUP_READ,
      .help = "Read this node's copy without asking the leader"},
     {"--all", FLAG(all), .groups = OPTION_GROUP_READY,
@@ -215,7 +232,7 @@ static bool read_option(struct option_reader *reader)
         return refuse_option(reader->cli, "not an option of this command", option->name);
     }
     bool *seen = &reader->seen[option - option_table];
-    if (*seen) {
+    if (*seen && option->kind != OPTION_KIND_PERMIT) {
         return refuse_option(reader->cli, "option given twice", option->name);
     }
     *seen = true;
@@ -284,6 +301,12 @@ static bool store(struct cli *cli, const struct cli_option *option, const char *
         return true;
     case OPTION_KIND_TEXT:
         memcpy(place, &value, sizeof value);
+        return true;
+    case OPTION_KIND_PERMIT:
+        if (cli->options.permit_count == TENURE_PERMITS_MAX) {
+            return refuse_option(cli, "a lease has at most 8 permits, got one more", value);
+        }
+        cli->options.permits[cli->options.permit_count++] = value;
         return true;
     case OPTION_KIND_NUMBER:
         valid = parse_u64(value, &number);

@@ -227,7 +227,9 @@ static bool launch(struct child_run *run)
     if (isatty(STDIN_FILENO) && isatty(STDOUT_FILENO)) {
         run->reads = terminal_lend(&run->terminal, run->leader);
     }
-    let_go_of_files();
+    if (plan->out_asked_to_end == NULL) {
+        let_go_of_files();
+    }
     (void)send(run->gate_fd, &go, sizeof go, MSG_NOSIGNAL);
     return true;
 }
@@ -326,6 +328,11 @@ static void take_signals(struct child_run *run)
  * kill the command's children. */
 static void pass_signal(struct child_run *run, int number)
 {
+    sigset_t ending;
+    ending_signals(&ending);
+    if (run->plan->out_asked_to_end != NULL && sigismember(&ending, number) == 1) {
+        *run->plan->out_asked_to_end = true;
+    }
     run->interrupted = run->interrupted || number == SIGINT;
     if (number == SIGTERM || number == SIGINT || number == SIGHUP || number == SIGQUIT) {
         watchdog_signal(&run->watchdog, number);

@@ -23,6 +23,9 @@ struct run_plan {
     int news_fd;
     bool nested; /* true if this process itself runs under another `hold` or `teardown` */
     const struct watched_lease *lease;
+    /* NULL if the command runs only once. Otherwise this process keeps its standard input and
+     * output for the next run, and sets the flag if it passes on a signal that asks it to end. */
+    bool *out_asked_to_end;
 };
 
 /* Fills *out_signals with the signals that ask a program to end, such as SIGTERM and SIGINT, except

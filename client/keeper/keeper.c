@@ -7,6 +7,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "client/keeper/kept_permits.h"
 #include "client/keeper/outcome_map.h"
 #include "client/keeper/partial_call.h"
 #include "client/rpc/client.h"
@@ -401,9 +402,11 @@ static struct slice optional_bytes(const void *bytes, size_t len)
 
 /* Records the result of a take or claim in the keeper's set of leases. `reply` is NULL after an
  * error, and `unknown` is true if the request may have taken effect anyway. */
-static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
+static void finish(struct tenure_keeper *keeper, const struct tenure_permit_call *ask,
                    const struct keeper_part *parts, const struct tenure_reply *reply, bool unknown)
 {
+    const struct tenure_call *call = &ask->call;
+    struct buf permits = kept_permits_encode(ask->permits, reply != NULL ? ask->permit_count : 0);
     struct slice owner = slice_text(tenure_client_owner(keeper->client));
     keeper_lock(keeper);
     uint64_t now_ns = tenure_now_ns();
@@ -425,6 +428,8 @@ static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
         const struct lease_set_attached attached = {
             .meta = optional_bytes(item->meta, item->meta_len),
             .identity = optional_bytes(item->identity, item->identity_len),
+            .permits = optional_bytes(permits.base, permits.len),
+            .never_reestablish = ask->never_reestablish,
         };
         lease_set_acquired(&keeper->lease_set, parts[i].entry, &answer, &attached, now_ns);
     }
@@ -434,13 +439,16 @@ static void finish(struct tenure_keeper *keeper, const struct tenure_call *call,
     (void)pthread_cond_broadcast(&keeper->changed);
     keeper_unlock(keeper);
     keeper_wake(keeper);
+    buf_deinit(&permits);
 }
 
-static enum tenure_error acquire(struct tenure_keeper *keeper, lease_call_fn ask,
-                                 const struct tenure_call *call, struct tenure_reply **out_reply,
+static enum tenure_error acquire(struct tenure_keeper *keeper, permit_call_fn verb,
+                                 const struct tenure_permit_call *ask,
+                                 struct tenure_reply **out_reply,
                                  struct tenure_failure *out_failure)
 {
-    size_t count_max = ask == tenure_take ? 1 : KEYS_MAX;
+    const struct tenure_call *call = &ask->call;
+    size_t count_max = verb == tenure_claim_permits && ask->permit_count == 0 ? KEYS_MAX : 1;
     struct keeper_time time = {0};
     enum tenure_error error = keeper_check(keeper, call, out_failure);
     if (error == TENURE_ERROR_NONE) {
@@ -450,24 +458,29 @@ static enum tenure_error acquire(struct tenure_keeper *keeper, lease_call_fn ask
         return error;
     }
     if (call->ttl_ms < TTL_MS_MIN || call->ttl_ms > TTL_MS_MAX || call->item_count > count_max) {
-        return ask(keeper->client, call, out_reply, out_failure); /* reports the error */
+        return verb(keeper->client, ask, out_reply, out_failure); /* reports the error */
     }
     struct keeper_part *parts = make_parts(call);
     bool *reserved = make_reserved(call);
     int cancel_state = keeper_defer_cancel();
     if (begin(keeper, call, &time, parts, reserved)) {
-        const struct tenure_call rest = keeper_remaining_call(call, &time);
+        struct tenure_call rest = keeper_remaining_call(call, &time);
+        if (verb == tenure_acquire) { /* its deadline counts from the end of its wait */
+            rest.wait_ms = call->wait_ms;
+        }
         struct tenure_client view;
         client_init_view(&view, keeper->client);
         const struct partial_call partial = {.client = &view,
-                                             .ask = ask,
+                                             .ask = verb,
+                                             .permits = ask->permits,
+                                             .permit_count = ask->permit_count,
                                              .call = &rest,
                                              .reserved = reserved,
                                              .refusal = TENURE_OUTCOME_TEARDOWN};
         error = partial_call_ask(&partial, out_reply, out_failure);
         /* The node has answered on this connection, so renewals can rely on it. */
         pooled_conn_move(&view, error == TENURE_ERROR_NONE ? &keeper->renewals : keeper->client);
-        finish(keeper, call, parts, error == TENURE_ERROR_NONE ? *out_reply : NULL,
+        finish(keeper, ask, parts, error == TENURE_ERROR_NONE ? *out_reply : NULL,
                error == TENURE_ERROR_UNKNOWN);
     } else {
         error = failure_set(out_failure, STATUS_DEADLINE, (struct slice){0}, NULL);
@@ -482,15 +495,29 @@ enum tenure_error tenure_keeper_take(struct tenure_keeper *keeper, const struct 
                                      struct tenure_reply **out_reply,
                                      struct tenure_failure *out_failure)
 {
-    return acquire(keeper, tenure_take, call, out_reply, out_failure);
+    const struct tenure_permit_call ask = {.call = *call};
+    return acquire(keeper, tenure_take_permits, &ask, out_reply, out_failure);
 }
 
 enum tenure_error tenure_keeper_claim(struct tenure_keeper *keeper, const struct tenure_call *call,
                                       struct tenure_reply **out_reply,
                                       struct tenure_failure *out_failure)
 {
-    return acquire(keeper, tenure_claim, call, out_reply, out_failure);
+    const struct tenure_permit_call ask = {.call = *call};
+    return acquire(keeper, tenure_claim_permits, &ask, out_reply, out_failure);
 }
+
+#define KEEPER_PERMIT_CALL(name)                                                                   \
+    enum tenure_error tenure_keeper_##name(                                                        \
+        struct tenure_keeper *keeper, const struct tenure_permit_call *ask,                        \
+        struct tenure_reply **out_reply, struct tenure_failure *out_failure)                       \
+    {                                                                                              \
+        return acquire(keeper, tenure_##name, ask, out_reply, out_failure);                        \
+    }
+
+KEEPER_PERMIT_CALL(acquire)
+KEEPER_PERMIT_CALL(take_permits)
+KEEPER_PERMIT_CALL(claim_permits)
 
 /* --- asking ----------------------------------------------------------------------------------- */
 

@@ -65,6 +65,14 @@ static bool begin_releases(struct release_call *run)
     return !busy;
 }
 
+static enum tenure_error ask_release(struct tenure_client *client,
+                                     const struct tenure_permit_call *ask,
+                                     struct tenure_reply **out_reply,
+                                     struct tenure_failure *out_failure)
+{
+    return tenure_release(client, &ask->call, out_reply, out_failure);
+}
+
 static enum tenure_error send_releases(struct release_call *run, struct tenure_reply **out_reply,
                                        struct tenure_failure *out_failure)
 {
@@ -75,7 +83,7 @@ static enum tenure_error send_releases(struct release_call *run, struct tenure_r
     struct tenure_call rest = keeper_remaining_call(run->call, &run->time);
     rest.items = run->items;
     const struct partial_call partial = {.client = run->client,
-                                         .ask = tenure_release,
+                                         .ask = ask_release,
                                          .call = &rest,
                                          .reserved = run->skipped,
                                          .refusal = TENURE_OUTCOME_NOT_OWNER};

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "client/keeper/keeper.h"
+#include "client/keeper/kept_permits.h"
 #include "client/keeper/outcome_map.h"
 #include "client/rpc/pipeline.h"
 #include "fsm/base/units.h"
@@ -24,8 +25,8 @@
 
 /* The renewals and releases that the renewer thread sends together. Their leases are in
  * keeper->due, in the order of their calls. The requests borrow the leases' keys, which stay valid
- * during a call. Metadata and identities are copied, because a take or claim may replace them
- * meanwhile. */
+ * during a call. Metadata, identities and permits are copied, because a take or claim may replace
+ * them meanwhile. */
 struct pass {
     struct tenure_keeper *keeper;
     uint64_t called_ns;
@@ -71,7 +72,7 @@ static uint64_t call_ms(uint64_t ttl_ms)
 static void add_call(struct pass *pass, enum proto_method method,
                      const struct lease_set_batch *batch)
 {
-    const struct pipeline_call call = {
+    struct pipeline_call call = {
         .method = method,
         .call = {.ns = (const char *)batch->entries[0]->ns.base,
                  .deadline_ms = call_ms(batch->ttl_ms),
@@ -79,6 +80,10 @@ static void add_call(struct pass *pass, enum proto_method method,
                  .reestablish = batch->reestablish,
                  .item_count = batch->count},
     };
+    if (batch->has_permits) {
+        call.permits =
+            kept_permits_decode(buf_slice(&batch->entries[0]->permits), &call.permit_count);
+    }
     buf_append(&pass->calls, &call, sizeof call);
     pass->count += batch->count;
     pass->len += batch->len;
@@ -220,6 +225,9 @@ static bool run_pass(struct tenure_keeper *keeper)
     keeper_unlock(keeper);
     size_t count = link_items(&pass);
     pipeline_run(&keeper->renewals, calls_of(&pass), count, on_call_done, &pass);
+    for (size_t i = 0; i < count; i++) {
+        free(calls_of(&pass)[i].permits);
+    }
     buf_deinit(&pass.calls);
     buf_deinit(&pass.items);
     buf_deinit(&pass.attached);

@@ -7,14 +7,16 @@
 
 #include "client/tenure.h"
 
-typedef enum tenure_error (*lease_call_fn)(struct tenure_client *client,
-                                           const struct tenure_call *call,
-                                           struct tenure_reply **out_reply,
-                                           struct tenure_failure *out_failure);
+typedef enum tenure_error (*permit_call_fn)(struct tenure_client *client,
+                                            const struct tenure_permit_call *ask,
+                                            struct tenure_reply **out_reply,
+                                            struct tenure_failure *out_failure);
 
 struct partial_call {
     struct tenure_client *client;
-    lease_call_fn ask;
+    permit_call_fn ask;
+    const struct tenure_permit *permits;
+    size_t permit_count;
     const struct tenure_call *call;
     /* One flag for each key of the call; true if the library refuses the key without asking the
      * node. */

@@ -45,6 +45,7 @@ static void forget(struct lease_set *lease_set, struct lease_set_entry *entry)
     buf_deinit(&entry->id);
     buf_deinit(&entry->meta);
     buf_deinit(&entry->identity);
+    buf_deinit(&entry->permits);
     free(entry);
 }
 
@@ -91,6 +92,7 @@ static struct lease_set_entry *find_or_create(struct lease_set *lease_set, struc
     buf_init(&entry->id, ns.len + key.len + 2);
     buf_init(&entry->meta, SIZE_MAX / 2);
     buf_init(&entry->identity, SIZE_MAX / 2);
+    buf_init(&entry->permits, SIZE_MAX / 2);
     write_id(&entry->id, ns, key);
     entry->ns = slice_from(entry->id.base, ns.len);
     entry->key = slice_from(entry->id.base + ns.len + 1, key.len);
@@ -337,9 +339,14 @@ static void take_grant(struct lease_set *lease_set, struct lease_set_entry *entr
     entry->lapsed = false;
     entry->leftover = 0; /* this grant has replaced the leftover lease */
     list_remove(&entry->late);
+    if (!answer->outcome->held_before) {
+        buf_clear(&entry->permits);
+    }
     if (attached != NULL) {
         replace(&entry->meta, attached->meta);
         replace(&entry->identity, attached->identity);
+        replace(&entry->permits, attached->permits);
+        entry->never_reestablish = attached->never_reestablish;
     }
     renew_batch_join(lease_set, entry, answer->ttl_ms);
 }
@@ -349,7 +356,8 @@ void lease_set_acquired(struct lease_set *lease_set, struct lease_set_entry *ent
                         const struct lease_set_attached *attached, uint64_t now_ns)
 {
     const struct outcome *outcome = answer->outcome;
-    if (!is_definite(outcome)) {
+    /* FULL refuses the new permits, and says nothing about a lease that we may have already. */
+    if (!is_definite(outcome) || outcome->kind == OUTCOME_KIND_FULL) {
         bool unknown = outcome->kind == OUTCOME_KIND_UNKNOWN;
         lease_set_not_acquired(lease_set, entry, answer->number, unknown, now_ns);
         return;
@@ -357,7 +365,7 @@ void lease_set_acquired(struct lease_set *lease_set, struct lease_set_entry *ent
     expire(lease_set, now_ns);
     note_absent(entry, answer);
     meet(entry, answer);
-    if (outcome->kind == OUTCOME_KIND_GRACE && is_held(entry)) {
+    if (outcome->kind == OUTCOME_KIND_GRACE && is_held(entry) && !entry->never_reestablish) {
         /* The key has no holder: the cluster has lost our lease, as the next renewal would find. */
         held_lease_not_done(&entry->lease, answer->number);
         entry->lapsed = true;
@@ -547,7 +555,8 @@ void lease_set_renewed(struct lease_set *lease_set, struct lease_set_entry *entr
     bool regranted = is_held(entry) && ours;
     bool was_final = entry->lease.is_final;
     /* LAPSED in answer to a re-establishment means that another owner had the key meanwhile. */
-    entry->lapsed = outcome->kind == OUTCOME_KIND_LAPSED && is_held(entry) && !entry->restoring;
+    entry->lapsed = outcome->kind == OUTCOME_KIND_LAPSED && is_held(entry) && !entry->restoring &&
+                    !entry->never_reestablish;
     entry->renewal = 0;
     entry->restoring = false;
     if (entry->lapsed || regranted) {

@@ -93,6 +93,9 @@ struct lease_set_entry {
      * cluster has lost. */
     struct buf meta;
     struct buf identity;
+    /* The lease's permits, in the keeper's encoding, or nothing. A request carries the permits of
+     * one lease only, so a lease that has any is re-established by itself. */
+    struct buf permits;
     /* The latest log position at which we learned, during an acquire, that the key was not ours. A
      * grant from before that position is verified at once by a renewal. */
     struct position suspected_at;
@@ -130,8 +133,9 @@ struct lease_set_entry {
     /* True if the renewal in flight asks the cluster to re-establish the lease, which the cluster
      * has lost while this process still relied on it. */
     bool restoring;
-    bool lapsed;       /* the cluster has lost the lease; the next renewal re-establishes it */
-    unsigned acquires; /* the number of acquires of this key in flight */
+    bool lapsed;            /* the cluster has lost the lease; the next renewal re-establishes it */
+    bool never_reestablish; /* once the cluster has lost the lease, it is lost here too */
+    unsigned acquires;      /* the number of acquires of this key in flight */
     /* True while the lease is being released or dropped. It may then be neither acquired nor
      * renewed. */
     bool closed;
@@ -190,11 +194,13 @@ struct lease_set_entry *lease_set_acquire(struct lease_set *lease_set,
                                           const struct lease_set_request *request,
                                           uint64_t *out_number);
 
-/* The metadata and identity that an acquire sent. A slice with a NULL base leaves the stored value
- * unchanged. */
+/* The metadata, identity and permits that an acquire sent. A slice with a NULL base leaves the
+ * stored value unchanged, except that a new lease has no permits. */
 struct lease_set_attached {
     struct slice meta;
     struct slice identity;
+    struct slice permits;
+    bool never_reestablish;
 };
 
 /* Ends an acquire with the node's answer. `attached` is NULL if the acquire sent no metadata or
@@ -264,6 +270,7 @@ struct lease_set_batch {
     size_t len; /* bytes of keys and metadata in the batch */
     uint64_t ttl_ms;
     bool reestablish;
+    bool has_permits; /* the batch is one lease, which must be re-established with its permits */
 };
 
 /* Adds to the batch up to `more_max` leases that are due or nearly due, and returns how many; 0

@@ -113,13 +113,20 @@ const struct renew_group *renew_batch_of_batch(const struct lease_set *lease_set
     return batch->joins || lease_set_due_ns(lease_set) <= now_ns ? next_group(lease_set) : NULL;
 }
 
+/* Returns true if the entry's renewal needs a request of its own, to carry its permits. */
+static bool goes_alone(const struct lease_set_entry *entry)
+{
+    return entry->lapsed && entry->permits.len > 0;
+}
+
 bool renew_batch_pick(const struct renew_group *group, uint64_t now_ns,
                       struct lease_set_batch *batch)
 {
     struct lease_set_entry *entry = first_of(group);
     size_t len = batch->len + entry->id.len + entry->meta.len + entry->identity.len;
+    len += goes_alone(entry) ? entry->permits.len : 0;
     bool fits = batch->count < LEASE_SET_BATCH_MAX && len <= LEASE_SET_BATCH_LEN_MAX &&
-                entry->lapsed == batch->reestablish;
+                entry->lapsed == batch->reestablish && !batch->has_permits && !goes_alone(entry);
     if (entry->due_ns > now_ns + ms_to_ns(group->ttl_ms) / LEASE_SET_EARLY_PARTS ||
         (batch->count > 0 && !fits)) {
         return false;
@@ -128,6 +135,7 @@ bool renew_batch_pick(const struct renew_group *group, uint64_t now_ns,
     batch->len = len;
     batch->ttl_ms = group->ttl_ms;
     batch->reestablish = entry->lapsed;
+    batch->has_permits = goes_alone(entry);
     return true;
 }
 

@@ -198,6 +198,15 @@ struct proto_request client_request(struct tenure_client *client, enum proto_met
     return request;
 }
 
+enum tenure_error client_call(struct tenure_client *client, struct proto_request *request,
+                              const struct tenure_call *timing, struct tenure_reply **out_reply,
+                              struct tenure_failure *out_failure)
+{
+    const struct call_end end = {.deadline_ms = timing->deadline_ms,
+                                 .cancel_fd = timing->cancel_fd};
+    return run(client, request, end, out_reply, out_failure);
+}
+
 uint64_t tenure_now_ns(void)
 {
     return io_system()->now(NULL);
@@ -218,6 +227,7 @@ void tenure_reply_free(struct tenure_reply *reply)
 
 LEASE_CALL(take, TAKE)
 LEASE_CALL(claim, CLAIM)
+LEASE_CALL(withdraw, WITHDRAW)
 LEASE_CALL(renew, RENEW)
 LEASE_CALL(heartbeat, HEARTBEAT)
 LEASE_CALL(release, RELEASE)
@@ -228,6 +238,7 @@ LEASE_CALL(owner, OWNER)
 LEASE_CALL(list, LIST)
 LEASE_CALL(count, COUNT)
 LEASE_CALL(namespaces, NAMESPACES)
+LEASE_CALL(queues, QUEUES)
 LEASE_CALL(status, STATUS)
 LEASE_CALL(members, MEMBERS)
 LEASE_CALL(metrics, METRICS)

@@ -64,6 +64,21 @@ uint32_t client_draw_ids(struct tenure_client *client, uint32_t count);
 struct proto_request client_request(struct tenure_client *client, enum proto_method method,
                                     const struct tenure_call *call, struct key_item *keys);
 
+/* Gives the request `count` permits, at most PERMITS_MAX. It borrows their keys, and `room`, which
+ * must have that many elements. */
+void client_add_permits(struct proto_request *request, const struct tenure_permit *permits,
+                        size_t count, struct permit *room);
+
+/* Sends the request and waits for its reply, as the public calls do. Only `deadline_ms` and
+ * `cancel_fd` of `timing` are used. */
+enum tenure_error client_call(struct tenure_client *client, struct proto_request *request,
+                              const struct tenure_call *timing, struct tenure_reply **out_reply,
+                              struct tenure_failure *out_failure);
+
+/* Decodes the resume string of a watch or a description, which has two hexadecimal digits for each
+ * byte. Returns false if it is malformed, or does not fit `out_bytes`. */
+bool client_read_resume(const char *text, struct buf *out_bytes);
+
 /* Like tenure_client_create(), but the client does all I/O through `io`, which must outlive it. */
 enum tenure_error client_create_with(const struct io *io, const struct tenure_options *options,
                                      struct tenure_client **out_client,

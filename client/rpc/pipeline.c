@@ -273,9 +273,13 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
     struct pipeline pipeline = {
         .client = client, .cb = cb, .ctx = ctx, .count = count, .open = count};
     size_t key_count = 0;
+    size_t permit_count = 0;
     for (size_t i = 0; i < count; i++) {
         key_count += calls[i].call.item_count;
+        permit_count += calls[i].permit_count;
     }
+    struct permit *permits = xcalloc(permit_count + 1, sizeof *permits);
+    struct permit *room = permits;
     struct key_item *keys = xcalloc(key_count + 1, sizeof *keys);
     pipeline.flights = xcalloc(count + 1, sizeof *pipeline.flights);
     CHECK(count < UINT32_MAX);
@@ -284,6 +288,8 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
     for (size_t i = 0, at = 0; i < count; at += calls[i++].call.item_count) {
         struct flight *flight = &pipeline.flights[i];
         flight->request = client_request(client, calls[i].method, &calls[i].call, &keys[at]);
+        client_add_permits(&flight->request, calls[i].permits, calls[i].permit_count, room);
+        room += calls[i].permit_count;
         flight->request.id = first_id + (uint32_t)i;
         flight->request.deadline_ns = now_ns + ms_to_ns(calls[i].call.deadline_ms);
         flight->action = retry_start(&flight->retry, flight->request.deadline_ns, false,
@@ -298,5 +304,6 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
     }
     pooled_conn_return(client, pipeline.pooled);
     free(pipeline.flights);
+    free(permits);
     free(keys);
 }

@@ -12,6 +12,9 @@
 struct pipeline_call {
     enum proto_method method;
     struct tenure_call call;
+    /* The permits of the one lease that the call re-establishes, at most TENURE_PERMITS_MAX. */
+    struct tenure_permit *permits;
+    size_t permit_count;
 };
 
 /* Called when the call at index `idx` has ended; the pipeline no longer uses that call's memory.

@@ -7,11 +7,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "fsm/base/digits.h"
+
 _Static_assert((int)TENURE_OUTCOME_GRANTED == (int)OUTCOME_KIND_GRANTED &&
                    (int)TENURE_OUTCOME_GRACE == (int)OUTCOME_KIND_GRACE &&
                    (int)TENURE_OUTCOME_LOST == (int)OUTCOME_KIND_LOST &&
                    (int)TENURE_OUTCOME_MISMATCH == (int)OUTCOME_KIND_MISMATCH &&
-                   (int)TENURE_OUTCOME_UNKNOWN == (int)OUTCOME_KIND_UNKNOWN,
+                   (int)TENURE_OUTCOME_UNKNOWN == (int)OUTCOME_KIND_UNKNOWN &&
+                   (int)TENURE_OUTCOME_FULL == (int)OUTCOME_KIND_FULL,
                "outcomes have the same numbers inside and outside");
 _Static_assert((int)TENURE_STATE_OWN == (int)LEASE_STATE_OWN &&
                    (int)TENURE_STATE_DEL == (int)LEASE_STATE_DEL,
@@ -39,6 +42,12 @@ static void fill_lease(struct arena *arena, const struct lease_view *from, uint6
                        struct tenure_lease *to);
 static void fill_field(struct arena *arena, const struct proto_field *from,
                        struct tenure_field *to);
+static void fill_blocked(struct arena *arena, const struct blocked *from, struct tenure_field *to);
+static size_t description_len(const struct proto_description *from);
+static void fill_description(struct arena *arena, const struct proto_reply *from,
+                             struct tenure_description *to);
+static void fill_share(struct arena *arena, const struct share_view *from, uint64_t clock_ms,
+                       struct tenure_share *to);
 static void put(char *to, size_t size, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
@@ -49,7 +58,7 @@ const char *tenure_error_name(enum tenure_error error)
 
 const char *tenure_outcome_name(enum tenure_outcome_kind kind)
 {
-    bool known = kind >= TENURE_OUTCOME_GRANTED && kind <= TENURE_OUTCOME_UNKNOWN;
+    bool known = kind >= TENURE_OUTCOME_GRANTED && kind <= TENURE_OUTCOME_FULL;
     return known ? outcome_kind_name((enum outcome_kind)kind) : "?";
 }
 
@@ -79,21 +88,25 @@ struct tenure_reply *reply_create(const struct reply_source *source)
     for (uint32_t i = 0; i < source->request->op.key_count; i++) {
         keys_len += source->request->op.keys[i].key.len + 1;
     }
+    bool describes = source->request->method == PROTO_METHOD_DESCRIBE;
+    bool is_full = from->outcome_count == 1 && from->outcomes[0].outcome.kind == OUTCOME_KIND_FULL;
+    size_t field_count = is_full ? REPLY_BLOCKED_FIELDS : from->field_count;
     size_t arrays_len = from->outcome_count * sizeof(struct tenure_outcome) +
                         from->departure_count * sizeof(struct tenure_departure) +
                         from->lease_count * sizeof(struct tenure_lease) +
-                        from->field_count * sizeof(struct tenure_field);
-    size_t len = sizeof(struct tenure_reply) + arrays_len + source->message_len + keys_len;
+                        field_count * sizeof(struct tenure_field);
+    size_t head_len = describes ? description_len(&from->description) : sizeof(struct tenure_reply);
+    size_t len = head_len + arrays_len + source->message_len + keys_len;
     struct tenure_reply *reply = calloc(1, len);
     if (reply == NULL) {
         return NULL;
     }
-    char *at = (char *)(reply + 1);
+    char *at = (char *)reply + head_len;
     struct tenure_outcome *outcomes = place_array(&at, from->outcome_count, sizeof *outcomes);
     struct tenure_departure *departures =
         place_array(&at, from->departure_count, sizeof *departures);
     struct tenure_lease *leases = place_array(&at, from->lease_count, sizeof *leases);
-    struct tenure_field *fields = place_array(&at, from->field_count, sizeof *fields);
+    struct tenure_field *fields = place_array(&at, field_count, sizeof *fields);
     struct arena arena = {.at = at, .end = (char *)reply + len};
     for (uint32_t i = 0; i < from->outcome_count; i++) {
         fill_outcome(&arena, source, i, &outcomes[i]);
@@ -106,8 +119,14 @@ struct tenure_reply *reply_create(const struct reply_source *source)
     for (uint32_t i = 0; i < from->lease_count; i++) {
         fill_lease(&arena, &from->leases[i], from->clock_ms, &leases[i]);
     }
-    for (uint32_t i = 0; i < from->field_count; i++) {
+    for (uint32_t i = 0; i < field_count && !is_full; i++) {
         fill_field(&arena, &from->fields[i], &fields[i]);
+    }
+    if (is_full) {
+        fill_blocked(&arena, &from->outcomes[0].outcome.blocked, fields);
+    }
+    if (describes) {
+        fill_description(&arena, from, reply_description(reply));
     }
     size_t data_len = 0;
     const void *data = copy_bytes(&arena, from->data, &data_len);
@@ -127,7 +146,7 @@ struct tenure_reply *reply_create(const struct reply_source *source)
         .lease_count = from->lease_count,
         .more = from->more,
         .fields = fields,
-        .field_count = from->field_count,
+        .field_count = field_count,
         .row_len = from->row_len,
         .data = data,
         .data_len = data_len,
@@ -258,6 +277,68 @@ static void fill_field(struct arena *arena, const struct proto_field *from, stru
     to->is_flag = from->kind == PROTO_VALUE_KIND_BOOL;
     to->number = from->number;
     to->text = from->kind == PROTO_VALUE_KIND_TEXT ? copy_text(arena, from->text) : NULL;
+}
+
+static void fill_blocked(struct arena *arena, const struct blocked *from, struct tenure_field *to)
+{
+    const char *key = copy_text(arena, from->key);
+    to[0] = (struct tenure_field){.name = "key", .text = key != NULL ? key : ""};
+    to[1] = (struct tenure_field){.name = "used", .number = from->used};
+    to[2] = (struct tenure_field){.name = "limit", .number = from->limit};
+    to[3] = (struct tenure_field){.name = "waiting", .number = from->waiting};
+}
+
+/* Returns the bytes of a struct tenure_description and of what follows it: the permits, the shares
+ * and the digits of `resume`, padded for the arrays behind them. */
+static size_t description_len(const struct proto_description *from)
+{
+    return sizeof(struct tenure_description) + from->permit_count * sizeof(struct tenure_permit) +
+           from->share_count * sizeof(struct tenure_share) +
+           (2 * from->resume.len / sizeof(uint64_t) + 1) * sizeof(uint64_t);
+}
+
+static void fill_description(struct arena *arena, const struct proto_reply *from,
+                             struct tenure_description *to)
+{
+    const struct proto_description *description = &from->description;
+    char *at = (char *)(to + 1);
+    struct tenure_permit *permits = place_array(&at, description->permit_count, sizeof *permits);
+    struct tenure_share *shares = place_array(&at, description->share_count, sizeof *shares);
+    for (uint32_t i = 0; i < description->permit_count; i++) {
+        const struct permit *permit = &description->permits[i];
+        permits[i] = (struct tenure_permit){.key = copy_text(arena, permit->key),
+                                            .weight = permit->exclusive ? 0 : permit->weight,
+                                            .limit = permit->limit,
+                                            .exclusive = permit->exclusive};
+    }
+    for (uint32_t i = 0; i < description->share_count; i++) { /* decoded with the holders first */
+        fill_share(arena, &description->shares[i], from->clock_ms, &shares[i]);
+        to->holder_count += description->shares[i].waiting ? 0 : 1;
+    }
+    hex_encode(description->resume.base, description->resume.len, at);
+    to->permits = permits;
+    to->permit_count = description->permit_count;
+    to->used = description->used;
+    to->holding = description->holding;
+    to->waiting = description->waiting;
+    to->holders = shares;
+    to->waiters = shares + to->holder_count;
+    to->waiter_count = description->share_count - to->holder_count;
+    to->resume = from->more && description->resume.len > 0 ? at : NULL;
+}
+
+static void fill_share(struct arena *arena, const struct share_view *from, uint64_t clock_ms,
+                       struct tenure_share *to)
+{
+    to->key = copy_text(arena, from->key);
+    to->owner = copy_text(arena, from->owner);
+    to->state = (enum tenure_state)from->state;
+    to->number = from->waiting ? from->number : from->token;
+    to->weight = from->weight;
+    to->limit = from->limit;
+    to->since_ms = from->since_ms;
+    to->ms_left = sub_or_zero_u64(from->expiry_ms, clock_ms);
+    to->blocked_key = copy_text(arena, from->blocked_key);
 }
 
 /* Like snprintf(), for output that may be truncated. */

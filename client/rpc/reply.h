@@ -6,6 +6,9 @@
 #include "client/protocol/protocol.h"
 #include "client/tenure.h"
 
+/* A reply with the outcome FULL has these fields, in this order: key, used, limit and waiting. */
+#define REPLY_BLOCKED_FIELDS 4u
+
 /* The inputs of reply_create(). They are only borrowed: the reply gets its own copies. */
 struct reply_source {
     const struct proto_reply *reply; /* the decoded reply, whose status must be OK */
@@ -18,6 +21,12 @@ struct reply_source {
 /* Builds the public reply in one allocation, which free() releases. Returns NULL if out of
  * memory. */
 struct tenure_reply *reply_create(const struct reply_source *source);
+
+/* Returns the description that begins with this reply, which must answer `describe`. */
+static inline struct tenure_description *reply_description(struct tenure_reply *reply)
+{
+    return (struct tenure_description *)(void *)reply;
+}
 
 /* Returns a writable pointer to outcome `idx`, so that the library can change it before it returns
  * the reply to the application. */

@@ -55,7 +55,6 @@ struct tenure_watch {
 };
 
 static struct slice keep_text(char **out_copy, const char *text);
-static bool read_resume(const char *text, struct buf *out_bytes);
 static void begin(struct tenure_watch *watch);
 static bool take(struct tenure_watch *watch);
 static void show(struct tenure_watch *watch, const struct change *change);
@@ -89,7 +88,7 @@ enum tenure_error tenure_watch_create(struct tenure_client *client,
     buf_init(&from, MESSAGE_LEN_MAX);
     if (given->key != NULL && given->prefix != NULL) {
         violation_set(&violation, "prefix", slice_text(given->prefix), RULE_PREFIX);
-    } else if (given->from != NULL && !read_resume(given->from, &from)) {
+    } else if (given->from != NULL && !client_read_resume(given->from, &from)) {
         violation_set(&violation, "from", slice_text(given->from), RULE_FROM);
     }
     if (violation.field != NULL) {
@@ -195,9 +194,7 @@ static struct slice keep_text(char **out_copy, const char *text)
     return slice_text(*out_copy);
 }
 
-/* Decodes a resume string, which has two hexadecimal digits for each byte. Returns false if it is
- * malformed. */
-static bool read_resume(const char *text, struct buf *out_bytes)
+bool client_read_resume(const char *text, struct buf *out_bytes)
 {
     static const char digits[] = "0123456789abcdef";
     size_t len = strlen(text);

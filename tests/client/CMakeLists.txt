@@ -19,6 +19,7 @@ file(GLOB traces CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/tests/golden/keeper/*.t
 tenure_test(lease/test_lease_set_traces LIBS tenure-client ARGS ${traces})
 tenure_test(lease/test_lease_set_unheard LIBS tenure-client)
 tenure_test(rpc/test_derive LIBS tenure-derive golden)
+tenure_test(rpc/test_permit_call SOURCES fake_node.c LIBS tenure-client)
 tenure_test(rpc/test_pipeline SOURCES fake_node.c LIBS tenure-client)
 tenure_test(rpc/test_process LIBS tenure-client)
 tenure_test(rpc/test_pooled_conn LIBS tenure-client)
@@ -36,8 +37,8 @@ tenure_test(cli/test_cli SOURCES fake_node.c samples.c LIBS tenure-client PkgCon
 tenure_test(cli/test_doctor SOURCES fake_node.c LIBS tenure-client PkgConfig::JANSSON
     ARGS $<TARGET_FILE:tenure>)
 foreach(test IN ITEMS keeper/test_crowds keeper/test_keeper keeper/test_keeper_hazards
-    keeper/test_keeper_latency keeper/test_keeper_release keeper/test_keeper_renew
-    keeper/test_reserve keeper/test_shutdown keeper/test_teardown_claim)
+    keeper/test_keeper_latency keeper/test_keeper_permits keeper/test_keeper_release
+    keeper/test_keeper_renew keeper/test_reserve keeper/test_shutdown keeper/test_teardown_claim)
     tenure_test(${test} SOURCES keeper/keeper_bed.c fake_node.c LIBS tenure-client
         ARGS $<TARGET_FILE:tenured> LABELS unit threads)
 endforeach()

@@ -19,7 +19,7 @@ cmake --install "$build" --prefix "$folder/prefix" --component libtenure >/dev/n
 pc=$(find "$folder/prefix" -name tenure.pc)
 export PKG_CONFIG_PATH="${pc%/*}" LD_LIBRARY_PATH="${pc%/pkgconfig/*}"
 cd "$folder"
-for name in keep stop storage watch; do
+for name in keep semaphore stop storage watch; do
     # shellcheck disable=SC2046 # words are wanted
     "$cc" "$@" -std=c11 -Wall -Wextra -Wpedantic -Werror \
         "prefix/share/doc/tenure/examples/$name.c" -o "$name" $(pkg-config --cflags --libs tenure)
@@ -68,6 +68,11 @@ tenure claim box-2 --owner gateway-b --ttl 5m >/dev/null || fail "claim after th
 ./stop box-2 'touch touched' >stopped && fail "stopped what somebody uses"
 expect "stop of another's" "box-2: left alone, HELD by gateway-b" "$(cat stopped)"
 [ ! -e touched ] || fail "the command ran on another's sandbox"
+
+# semaphore: of three that run inside each other, the third finds no room; afterwards there is.
+./semaphore jobs 2 './semaphore jobs 2 "./semaphore jobs 2 true"' >said && fail "three got in"
+expect "semaphore" "jobs: 2 of 2 in use, 0 ahead of us" "$(cat said)"
+./semaphore jobs 1 true || fail "semaphore: exit $? when all have left"
 
 # storage: the old owner's write is refused, by the tokens that the node has given.
 ./storage box-3 | sed 's/token [0-9]*:/token N:/' >stored

@@ -68,7 +68,7 @@ def method_findings(constant, sources):
         yield f"{name}: no entry in the list of methods of docs/protocol.md"
     if row and entry and bool(entry[1]) == bool(re.search("READERS|WRITERS|CALLER_LOCAL", row[1])):
         yield f"{name}: the star in docs/protocol.md does not match the callers of its row"
-    c_call = C_SENDERS.get(name, rf"\btenure_{name}\(|TENURE_CALL\({name}\)")
+    c_call = C_SENDERS.get(name, rf"\btenure_{name}\(|TENURE_(PERMIT_)?CALL\({name}\)")
     calls = {"C": re.search(c_call, sources["c"]),
              "Python": f"def {name}(" in sources["python"]}
     for client, has_call in calls.items():

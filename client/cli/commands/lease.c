@@ -1,4 +1,4 @@
-/* take, claim, renew, heartbeat, release: one outcome for each key. */
+/* take, claim, acquire, renew, heartbeat, release: one outcome for each key. */
 #include "client/cli/cli.h"
 
 #include <poll.h>
@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "client/cli/default_ttl.h"
+#include "client/cli/permit_options.h"
 
 /* Pause between attempts while --wait finds the node unavailable. */
 #define RETRY_MS 100u
@@ -14,11 +15,14 @@
 #define GRACE_MS_DEFAULT_MAX 600000u
 
 static enum exit_code run(struct cli *cli, lease_verb verb, bool timed);
+static struct tenure_item item_of(const struct options *options, const char *key);
 static enum tenure_error call_until_served(const struct cli *cli, lease_verb verb,
-                                           struct tenure_call call, struct tenure_reply **out_reply,
+                                           struct tenure_permit_call ask,
+                                           struct tenure_reply **out_reply,
                                            struct tenure_failure *out_failure);
 static enum exit_code show(const struct cli *cli, const struct tenure_reply *reply);
-static json_t *json_of_outcome(const struct tenure_outcome *outcome);
+static json_t *json_of_outcome(const struct tenure_outcome *outcome,
+                               const struct tenure_reply *reply);
 static bool has_lease(enum tenure_outcome_kind kind);
 static const char *owner_of(const struct cli *cli);
 static uint64_t deadline_ms(const struct options *options);
@@ -31,6 +35,34 @@ enum exit_code command_take(struct cli *cli)
 enum exit_code command_claim(struct cli *cli)
 {
     return run(cli, tenure_claim, true);
+}
+
+enum exit_code command_acquire(struct cli *cli)
+{
+    const struct options *options = &cli->options;
+    struct permit_list list;
+    if (options->arg_count != 1) {
+        return usage_error(cli, "expected one key; name others with --permit", NULL);
+    }
+    if (!permit_list_parse(cli, &list)) {
+        return EXIT_CODE_USAGE;
+    }
+    const struct tenure_item item = item_of(options, options->args[0]);
+    const struct tenure_permit_call ask = {
+        .call = {.ttl_ms = options->has_ttl ? options->ttl_ms : TTL_MS_DEFAULT,
+                 .wait_ms = options->wait_ms,
+                 .items = &item,
+                 .item_count = 1},
+        .permits = list.permits,
+        .permit_count = list.count,
+    };
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    enum exit_code code = tenure_acquire(cli->client, &ask, &reply, &failure) == TENURE_ERROR_NONE
+                              ? show(cli, reply)
+                              : report_failure(cli, &failure);
+    tenure_reply_free(reply);
+    return code;
 }
 
 enum exit_code command_renew(struct cli *cli)
@@ -48,7 +80,8 @@ enum exit_code command_release(struct cli *cli)
     return run(cli, tenure_release, false);
 }
 
-void print_outcome(FILE *out, const struct cli *cli, const struct tenure_outcome *outcome)
+void print_outcome(FILE *out, const struct cli *cli, const struct tenure_outcome *outcome,
+                   const struct tenure_reply *reply)
 {
     print_key(out, outcome->key);
     fprintf(out, " %s", tenure_outcome_name(outcome->kind));
@@ -66,6 +99,13 @@ void print_outcome(FILE *out, const struct cli *cli, const struct tenure_outcome
     }
     if (outcome->limit != NULL) {
         fprintf(out, " limit=%s", outcome->limit);
+    }
+    struct tenure_blocked blocked;
+    if (reply != NULL && tenure_reply_blocked(reply, &blocked)) {
+        fputs(" blocked=", out);
+        print_name(out, blocked.key);
+        fprintf(out, " used=%s limit=%s waiting=%llu", amount_text(blocked.used, "all").text,
+                amount_text(blocked.limit, "none").text, (unsigned long long)blocked.waiting);
     }
     if (outcome->holder.owner != NULL) {
         bool taken = outcome->kind == TENURE_OUTCOME_GRANTED;
@@ -94,6 +134,7 @@ enum exit_code exit_code_of_outcome(enum tenure_outcome_kind kind)
     case TENURE_OUTCOME_NOT_OWNER:
     case TENURE_OUTCOME_STALE:
     case TENURE_OUTCOME_MISMATCH:
+    case TENURE_OUTCOME_FULL:
         return EXIT_CODE_REFUSED;
     case TENURE_OUTCOME_UNAVAILABLE:
         return EXIT_CODE_UNAVAILABLE;
@@ -112,21 +153,17 @@ static enum exit_code run(struct cli *cli, lease_verb verb, bool timed)
     if (options->has_grace && !options->adopt) {
         return usage_error(cli, "--grace needs --adopt", NULL);
     }
+    struct permit_list list;
+    if (!permit_list_parse(cli, &list)) {
+        return EXIT_CODE_USAGE;
+    }
     struct tenure_item *items = calloc(options->arg_count, sizeof *items);
     if (items == NULL) {
         complain("out of memory", NULL);
         return EXIT_CODE_INTERNAL;
     }
     for (size_t i = 0; i < options->arg_count; i++) {
-        items[i] = (struct tenure_item){
-            .key = options->args[i],
-            .has_if_token = options->has_if_token,
-            .if_token = options->if_token,
-            .meta = options->meta,
-            .meta_len = options->meta == NULL ? 0 : strlen(options->meta),
-            .identity = options->identity,
-            .identity_len = options->identity == NULL ? 0 : strlen(options->identity),
-        };
+        items[i] = item_of(options, options->args[i]);
     }
     uint64_t ttl_ms = options->has_ttl ? options->ttl_ms : TTL_MS_DEFAULT;
     uint64_t grace_ms = ttl_ms < GRACE_MS_DEFAULT_MAX ? ttl_ms : GRACE_MS_DEFAULT_MAX;
@@ -154,7 +191,9 @@ static enum exit_code run(struct cli *cli, lease_verb verb, bool timed)
         free(items);
         return code;
     }
-    enum tenure_error error = call_until_served(cli, verb, call, &reply, &failure);
+    const struct tenure_permit_call ask = {
+        .call = call, .permits = list.permits, .permit_count = list.count};
+    enum tenure_error error = call_until_served(cli, verb, ask, &reply, &failure);
     enum exit_code code = EXIT_CODE_DONE;
     if (error != TENURE_ERROR_NONE) {
         code = report_failure(cli, &failure);
@@ -166,23 +205,40 @@ static enum exit_code run(struct cli *cli, lease_verb verb, bool timed)
     return code;
 }
 
+static struct tenure_item item_of(const struct options *options, const char *key)
+{
+    return (struct tenure_item){
+        .key = key,
+        .has_if_token = options->has_if_token,
+        .if_token = options->if_token,
+        .meta = options->meta,
+        .meta_len = options->meta == NULL ? 0 : strlen(options->meta),
+        .identity = options->identity,
+        .identity_len = options->identity == NULL ? 0 : strlen(options->identity),
+    };
+}
+
 /* Makes the call, and repeats it during --wait while the node is unavailable, as when it is still
  * starting. The library's own retries do not cover a node that belongs to no cluster yet. */
 static enum tenure_error call_until_served(const struct cli *cli, lease_verb verb,
-                                           struct tenure_call call, struct tenure_reply **out_reply,
+                                           struct tenure_permit_call ask,
+                                           struct tenure_reply **out_reply,
                                            struct tenure_failure *out_failure)
 {
     uint64_t began_ns = tenure_now_ns();
-    uint64_t wait_end_ns = began_ns + call.wait_ms * NS_PER_MS;
-    uint64_t end_ns = began_ns + call.deadline_ms * NS_PER_MS;
+    uint64_t wait_end_ns = began_ns + ask.call.wait_ms * NS_PER_MS;
+    uint64_t end_ns = began_ns + ask.call.deadline_ms * NS_PER_MS;
     for (;;) {
-        enum tenure_error error = verb(cli->client, &call, out_reply, out_failure);
+        enum tenure_error error =
+            ask.permit_count == 0 ? verb(cli->client, &ask.call, out_reply, out_failure)
+            : verb == tenure_take ? tenure_take_permits(cli->client, &ask, out_reply, out_failure)
+                                  : tenure_claim_permits(cli->client, &ask, out_reply, out_failure);
         if (error != TENURE_ERROR_UNAVAILABLE || ms_until(wait_end_ns) < RETRY_MS) {
             return error;
         }
         (void)poll(NULL, 0, RETRY_MS);
-        call.deadline_ms = deadline_left_ms(end_ns);
-        call.wait_ms = ms_until(wait_end_ns);
+        ask.call.deadline_ms = deadline_left_ms(end_ns);
+        ask.call.wait_ms = ms_until(wait_end_ns);
     }
 }
 
@@ -206,9 +262,9 @@ static enum exit_code show(const struct cli *cli, const struct tenure_reply *rep
         enum exit_code own = exit_code_of_outcome(outcome->kind);
         code = own > code ? own : code;
         if (outcomes != NULL) {
-            json_array_append_new(outcomes, json_of_outcome(outcome));
+            json_array_append_new(outcomes, json_of_outcome(outcome, reply));
         } else {
-            print_outcome(stdout, cli, outcome);
+            print_outcome(stdout, cli, outcome, reply);
         }
     }
     if (outcomes != NULL) {
@@ -221,7 +277,8 @@ static enum exit_code show(const struct cli *cli, const struct tenure_reply *rep
     return code;
 }
 
-static json_t *json_of_outcome(const struct tenure_outcome *outcome)
+static json_t *json_of_outcome(const struct tenure_outcome *outcome,
+                               const struct tenure_reply *reply)
 {
     json_t *object = json_object();
     json_set(object, "key", json_text(outcome->key));
@@ -248,6 +305,15 @@ static json_t *json_of_outcome(const struct tenure_outcome *outcome)
     }
     if (outcome->limit != NULL) {
         json_set(object, "limit", json_text(outcome->limit));
+    }
+    struct tenure_blocked blocked;
+    if (tenure_reply_blocked(reply, &blocked)) {
+        json_t *where = json_object();
+        json_set(where, "key", json_text(blocked.key));
+        json_set(where, "used", json_number(blocked.used));
+        json_set(where, "limit", json_number(blocked.limit));
+        json_set(where, "waiting", json_number(blocked.waiting));
+        json_set(object, "blocked", where);
     }
     json_set(object, "index", json_number(outcome->index));
     json_set(object, "place", json_number(outcome->place));

@@ -6,13 +6,15 @@
 
 #include "client/cli/screen.h"
 
+static const char *const lease_headings[] = {
+    "KEY", "STATE", "OWNER", "TOKEN", "EXPIRES", "TTL", "HELD", "META", "IDENTITY", NULL,
+};
+
 static enum exit_code list_pages(const struct cli *cli, struct tenure_call call,
                                  struct table *table);
 static struct table *lease_table_if_terminal(const struct cli *cli);
 static void add_lease_row(struct table *table, const struct tenure_lease *lease, uint64_t clock_ms);
 static bool filter_of(const struct cli *cli, struct tenure_call *out_call);
-static void show_lease(const struct tenure_lease *lease);
-static json_t *json_of_lease(const struct tenure_lease *lease);
 static void show_bytes(const char *name, const void *bytes, size_t len);
 
 enum exit_code command_owner(struct cli *cli)
@@ -48,7 +50,8 @@ enum exit_code command_owner(struct cli *cli)
         } else if (table != NULL) {
             add_lease_row(table, &lease, reply->clock_ms);
         } else {
-            show_lease(&lease);
+            print_lease(&lease);
+            putchar('\n');
         }
     }
     table_destroy(table);
@@ -86,6 +89,13 @@ enum exit_code command_count(struct cli *cli)
     if (tenure_count(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
+    show_reply_count(cli, reply);
+    tenure_reply_free(reply);
+    return EXIT_CODE_DONE;
+}
+
+void show_reply_count(const struct cli *cli, const struct tenure_reply *reply)
+{
     if (cli->options.json) {
         json_t *object = json_object();
         json_set(object, "count", json_number(reply->count));
@@ -94,8 +104,6 @@ enum exit_code command_count(struct cli *cli)
     } else {
         printf("%llu\n", (unsigned long long)reply->count);
     }
-    tenure_reply_free(reply);
-    return EXIT_CODE_DONE;
 }
 
 /* Fetches all pages, or only one with --limit, and prints each as it arrives. */
@@ -119,7 +127,8 @@ static enum exit_code list_pages(const struct cli *cli, struct tenure_call call,
                 continue;
             }
             if (!options->json) {
-                show_lease(&reply->leases[i]);
+                print_lease(&reply->leases[i]);
+                putchar('\n');
                 continue;
             }
             fputs(first ? "{\"leases\": [" : ", ", stdout);
@@ -157,10 +166,14 @@ static enum exit_code list_pages(const struct cli *cli, struct tenure_call call,
 
 static struct table *lease_table_if_terminal(const struct cli *cli)
 {
-    static const char *const headings[] = {
-        "KEY", "STATE", "OWNER", "TOKEN", "EXPIRES", "TTL", "HELD", "META", "IDENTITY", NULL,
-    };
-    return screen_is_used(cli) ? table_create(headings) : NULL;
+    return screen_is_used(cli) ? table_create(lease_headings) : NULL;
+}
+
+void show_lease_table(const struct tenure_lease *lease, uint64_t clock_ms)
+{
+    struct table *table = table_create(lease_headings);
+    add_lease_row(table, lease, clock_ms);
+    table_destroy(table);
 }
 
 static void add_lease_row(struct table *table, const struct tenure_lease *lease, uint64_t clock_ms)
@@ -206,11 +219,11 @@ static bool filter_of(const struct cli *cli, struct tenure_call *out_call)
     return true;
 }
 
-static void show_lease(const struct tenure_lease *lease)
+void print_lease(const struct tenure_lease *lease)
 {
     print_key(stdout, lease->key);
     if (lease->owner == NULL) {
-        fputs(" none\n", stdout);
+        fputs(" none", stdout);
         return;
     }
     printf(" %s token=%llu ms_left=%llu ttl_ms=%llu", tenure_state_name(lease->state),
@@ -220,10 +233,9 @@ static void show_lease(const struct tenure_lease *lease)
     print_name(stdout, lease->owner);
     show_bytes("meta", lease->meta, lease->meta_len);
     show_bytes("identity", lease->identity, lease->identity_len);
-    fputc('\n', stdout);
 }
 
-static json_t *json_of_lease(const struct tenure_lease *lease)
+json_t *json_of_lease(const struct tenure_lease *lease)
 {
     if (lease->owner == NULL) {
         return json_null();

@@ -1,0 +1,296 @@
+/* describe, withdraw: who holds and who waits for a key, and which keys have permits or a queue. */
+#include "client/cli/cli.h"
+
+#include <inttypes.h>
+
+#include "client/cli/permit_options.h"
+#include "client/cli/screen.h"
+
+#define KEY_LEN_MAX 512u
+
+/* Where the rows of one description go: into a table, into JSON arrays, or else out as lines. */
+struct listing {
+    struct table *table;
+    json_t *object;
+};
+
+static enum exit_code describe_key(const struct cli *cli);
+static void show_head(const struct cli *cli, const struct tenure_description *page,
+                      struct listing *listing);
+static json_t *json_of_head(const struct tenure_lease *lease,
+                            const struct tenure_description *page);
+static void show_share(const struct listing *listing, const struct tenure_share *share, bool waits,
+                       uint64_t clock_ms);
+static json_t *json_of_share(const struct tenure_share *share, bool waits);
+static void json_set_weight(json_t *object, uint64_t weight);
+static enum exit_code list_queues(const struct cli *cli);
+static void show_queue(const struct tenure_reply *row, struct table *table, json_t *array);
+
+enum exit_code command_describe(struct cli *cli)
+{
+    const struct options *options = &cli->options;
+    if (options->arg_count > (options->prefix == NULL ? 1 : 0)) {
+        return usage_error(cli, "expected one key, or --prefix, or neither", NULL);
+    }
+    return options->arg_count == 1 ? describe_key(cli) : list_queues(cli);
+}
+
+enum exit_code command_withdraw(struct cli *cli)
+{
+    if (cli->options.arg_count != 1) {
+        return usage_error(cli, "expected one key", NULL);
+    }
+    const struct tenure_item item = {.key = cli->options.args[0]};
+    const struct tenure_call call = {.items = &item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    if (tenure_withdraw(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+        return report_failure(cli, &failure);
+    }
+    show_reply_count(cli, reply);
+    tenure_reply_free(reply);
+    return EXIT_CODE_DONE;
+}
+
+/* --- one key ---------------------------------------------------------------------------------- */
+
+static enum exit_code describe_key(const struct cli *cli)
+{
+    const struct tenure_item item = {.key = cli->options.args[0]};
+    struct tenure_call call = {.stale = cli->options.stale, .items = &item, .item_count = 1};
+    struct listing listing = {0};
+    struct tenure_description *page = NULL;
+    struct tenure_failure failure;
+    enum tenure_error error = TENURE_ERROR_NONE;
+    do {
+        struct tenure_description *previous = page;
+        error = tenure_describe(cli->client, &call, &page, &failure);
+        if (error != TENURE_ERROR_NONE) {
+            break;
+        }
+        if (previous == NULL) {
+            show_head(cli, page, &listing);
+        } else {
+            tenure_reply_free(&previous->reply);
+        }
+        for (size_t i = 0; i < page->holder_count; i++) {
+            show_share(&listing, &page->holders[i], false, page->reply.clock_ms);
+        }
+        for (size_t i = 0; i < page->waiter_count; i++) {
+            show_share(&listing, &page->waiters[i], true, page->reply.clock_ms);
+        }
+        call.after = page->resume;
+    } while (call.after != NULL && !ferror(stdout));
+    table_destroy(listing.table);
+    if (error == TENURE_ERROR_NONE && listing.object != NULL) {
+        json_set_position(listing.object, &page->reply);
+        json_print(json_incref(listing.object));
+    }
+    json_decref(listing.object);
+    tenure_reply_free(page != NULL ? &page->reply : NULL);
+    return error == TENURE_ERROR_NONE ? EXIT_CODE_DONE : report_failure(cli, &failure);
+}
+
+/* Shows the key's own lease and its totals, and prepares `listing` for the rows. */
+static void show_head(const struct cli *cli, const struct tenure_description *page,
+                      struct listing *listing)
+{
+    static const char *const headings[] = {"KEY",     "STATE",      "OWNER",  "WEIGHT",
+                                           "LIMIT",   "TOKEN",      "TICKET", "FOR",
+                                           "EXPIRES", "BLOCKED AT", NULL};
+    struct tenure_lease lease = page->reply.leases[0];
+    lease.key = cli->options.args[0];
+    if (cli->options.json) {
+        listing->object = json_of_head(&lease, page);
+        return;
+    }
+    bool for_person = screen_is_used(cli);
+    if (for_person) {
+        print_key(stdout, lease.key);
+        if (page->holding > 0) {
+            printf(": %s in use, %" PRIu64 " holding", amount_text(page->used, "all").text,
+                   page->holding);
+        } else {
+            fputs(lease.owner != NULL ? ": held" : ": free", stdout);
+        }
+        printf(", %" PRIu64 " waiting\n", page->waiting);
+    } else {
+        print_lease(&lease);
+        if (lease.owner != NULL) {
+            printf(" held_ms=%" PRIu64, sub_or_zero_u64(page->reply.clock_ms, lease.since_ms));
+        }
+        printf(" used=%s holding=%" PRIu64 " waiting=%" PRIu64 "\n",
+               amount_text(page->used, "all").text, page->holding, page->waiting);
+    }
+    if (for_person && lease.owner != NULL) {
+        show_lease_table(&lease, page->reply.clock_ms);
+    }
+    for (size_t i = 0; i < page->permit_count; i++) {
+        const struct tenure_permit *permit = &page->permits[i];
+        uint64_t weight = permit->exclusive ? TENURE_WHOLE_KEY : permit->weight;
+        fputs(for_person ? "with a permit on " : "", stdout);
+        print_key(stdout, permit->key);
+        printf(for_person ? ", weight %s\n" : " permit weight=%s\n",
+               amount_text(weight, "all").text);
+    }
+    if (for_person && page->holder_count + page->waiter_count > 0) {
+        putchar('\n');
+        listing->table = table_create(headings);
+    }
+}
+
+static json_t *json_of_head(const struct tenure_lease *lease, const struct tenure_description *page)
+{
+    json_t *permits = json_array();
+    for (size_t i = 0; i < page->permit_count; i++) {
+        const struct tenure_permit *permit = &page->permits[i];
+        json_t *object = json_object();
+        json_set(object, "key", json_text(permit->key));
+        json_set_weight(object, permit->exclusive ? TENURE_WHOLE_KEY : permit->weight);
+        if (permit->limit != 0) {
+            json_set(object, "limit", json_number(permit->limit));
+        }
+        json_array_append_new(permits, object);
+    }
+    json_t *object = json_object();
+    json_set(object, "key", json_text(lease->key));
+    json_set(object, "lease", json_of_lease(lease));
+    json_set(object, "permits", permits);
+    json_set(object, "used", json_number(page->used));
+    json_set(object, "holding", json_number(page->holding));
+    json_set(object, "waiting", json_number(page->waiting));
+    json_set(object, "holders", json_array());
+    json_set(object, "waiters", json_array());
+    return object;
+}
+
+static void show_share(const struct listing *listing, const struct tenure_share *share, bool waits,
+                       uint64_t clock_ms)
+{
+    const char *state = waits ? "waits" : "holds";
+    uint64_t for_ms = sub_or_zero_u64(clock_ms, share->since_ms);
+    struct amount_text weight = amount_text(share->weight, "all");
+    struct amount_text limit = amount_text(share->limit, "none");
+    struct amount_text number;
+    (void)snprintf(number.text, sizeof number.text, "%" PRIu64, share->number);
+    if (listing->object != NULL) {
+        json_array_append_new(json_object_get(listing->object, waits ? "waiters" : "holders"),
+                              json_of_share(share, waits));
+    } else if (listing->table != NULL) {
+        table_add(listing->table, COLOUR_NONE, share->key);
+        table_add(listing->table, waits ? COLOUR_YELLOW : COLOUR_GREEN, state);
+        table_add(listing->table, COLOUR_NONE, share->owner);
+        table_add_words(listing->table, weight.text);
+        table_add_words(listing->table, share->limit != TENURE_WHOLE_KEY ? limit.text : "");
+        table_add_words(listing->table, waits ? "" : number.text);
+        table_add_words(listing->table, waits ? number.text : "");
+        table_add(listing->table, COLOUR_NONE, duration_rough(for_ms).text);
+        table_add(listing->table, COLOUR_NONE, duration_rough(share->ms_left).text);
+        table_add(listing->table, COLOUR_NONE,
+                  share->blocked_key != NULL ? share->blocked_key : "");
+    } else {
+        print_key(stdout, share->key);
+        printf(" %s %s=%s weight=%s", state, waits ? "ticket" : "token", number.text, weight.text);
+        if (share->limit != TENURE_WHOLE_KEY) {
+            printf(" limit=%s", limit.text);
+        }
+        printf(" %s_ms=%" PRIu64 " ms_left=%" PRIu64 " owner=", waits ? "waited" : "held", for_ms,
+               share->ms_left);
+        print_name(stdout, share->owner);
+        if (share->blocked_key != NULL) {
+            fputs(" blocked=", stdout);
+            print_name(stdout, share->blocked_key);
+        }
+        putchar('\n');
+    }
+}
+
+static json_t *json_of_share(const struct tenure_share *share, bool waits)
+{
+    json_t *object = json_object();
+    json_set(object, "key", json_text(share->key));
+    json_set(object, "owner", json_text(share->owner));
+    json_set(object, waits ? "ticket" : "token", json_number(share->number));
+    if (!waits) {
+        json_set(object, "state", json_text(tenure_state_name(share->state)));
+    } else if (share->blocked_key != NULL) {
+        json_set(object, "blocked_key", json_text(share->blocked_key));
+    }
+    json_set_weight(object, share->weight);
+    if (share->limit != TENURE_WHOLE_KEY) {
+        json_set(object, "limit", json_number(share->limit));
+    }
+    json_set(object, "since_ms", json_number(share->since_ms));
+    json_set(object, "ms_left", json_number(share->ms_left));
+    return object;
+}
+
+static void json_set_weight(json_t *object, uint64_t weight)
+{
+    if (weight >= TENURE_WHOLE_KEY) {
+        json_set(object, "exclusive", json_true());
+    } else {
+        json_set(object, "weight", json_number(weight));
+    }
+}
+
+/* --- all keys --------------------------------------------------------------------------------- */
+
+static enum exit_code list_queues(const struct cli *cli)
+{
+    static const char *const headings[] = {"KEY", "USED", "HOLDERS", "WAITING", NULL};
+    struct table *table = screen_is_used(cli) ? table_create(headings) : NULL;
+    json_t *array = cli->options.json ? json_array() : NULL;
+    struct tenure_call call = {.stale = cli->options.stale, .prefix = cli->options.prefix};
+    char after[KEY_LEN_MAX + 1];
+    for (bool more = true; more;) {
+        struct tenure_reply *page = NULL;
+        struct tenure_failure failure;
+        if (tenure_queues(cli->client, &call, &page, &failure) != TENURE_ERROR_NONE) {
+            table_destroy(table);
+            json_decref(array);
+            return report_failure(cli, &failure);
+        }
+        for (size_t i = 0; i < reply_row_count(page); i++) {
+            struct tenure_reply row = reply_row(page, i);
+            show_queue(&row, table, array);
+            (void)snprintf(after, sizeof after, "%s", reply_text(&row, "key"));
+            call.after = after;
+        }
+        more = page->more && reply_row_count(page) > 0 && !ferror(stdout);
+        tenure_reply_free(page);
+    }
+    if (table != NULL && call.after == NULL) {
+        complain("no matching key has permits or waiters in the namespace",
+                 cli->options.ns != NULL ? cli->options.ns : TENURE_NAMESPACE_DEFAULT);
+    }
+    table_destroy(table);
+    if (array != NULL) {
+        json_t *object = json_object();
+        json_set(object, "queues", array);
+        json_print(object);
+    }
+    return EXIT_CODE_DONE;
+}
+
+/* Adds one key to `table` or `array` if either is given, and otherwise prints it as a line. */
+static void show_queue(const struct tenure_reply *row, struct table *table, json_t *array)
+{
+    struct amount_text used = amount_text(reply_number(row, "used"), "all");
+    if (table != NULL) {
+        table_add(table, COLOUR_NONE, reply_text(row, "key"));
+        table_add_words(table, used.text);
+        table_add_number(table, reply_number(row, "holders"));
+        table_add_number(table, reply_number(row, "waiting"));
+    } else if (array != NULL) {
+        json_t *object = json_object();
+        for (size_t i = 0; i < row->field_count; i++) {
+            json_set(object, row->fields[i].name, json_of_field(&row->fields[i]));
+        }
+        json_array_append_new(array, object);
+    } else {
+        print_key(stdout, reply_text(row, "key"));
+        printf(" used=%s holders=%" PRIu64 " waiting=%" PRIu64 "\n", used.text,
+               reply_number(row, "holders"), reply_number(row, "waiting"));
+    }
+}
