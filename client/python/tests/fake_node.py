@@ -49,6 +49,11 @@ class Peer:
     def grant(self, number: int, **names: object) -> None:
         self.answer(number, outcomes=[{**GRANTED, **names}])
 
+    def grant_all(self, numbers: list[int]) -> None:
+        """In one write."""
+        result = {**BASE, "outcomes": [GRANTED]}
+        self.socket.sendall(b"".join(packed(1, number, None, result) for number in numbers))
+
     def refuse(self, number: int, code: str, status: str) -> None:
         self.write(1, number, {"code": code, "status": status, "message": status.lower()}, None)
 

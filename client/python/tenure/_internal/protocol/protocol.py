@@ -115,6 +115,7 @@ Result = Union[
 
 _KEYED = frozenset(("take", "claim", "acquire", "renew", "heartbeat", "release"))
 _BY_KEY = _KEYED | {"owner", "withdraw", "describe"}  # the methods that have items
+_OTHER_WRITES = frozenset(("renew_all", "release_all", "withdraw", "purge"))
 _READS = frozenset(
     (
         "hello",
@@ -167,7 +168,7 @@ _Word = TypeVar("_Word", bound="Kind | State | Reason | ChangeKind")
 # --- requests ------------------------------------------------------------------------------------
 
 
-@dataclass
+@dataclass(slots=True)
 class Request:
     """One request; what a method does not have stays as it is here. ``check`` judges it."""
 
@@ -213,6 +214,11 @@ class Request:
     def read_only(self) -> bool:
         """It changes nothing and may be asked again."""
         return self.method in _READS
+
+    @property
+    def has_channel(self) -> bool:
+        """A remote client names a channel in it: it is a write about leases or tickets."""
+        return self.method in _KEYED or self.method in _OTHER_WRITES
 
     def with_wait(self, wait_ms: int | None, is_last: bool) -> Request:
         """One of several calls that make up this request's wait. An ``acquire`` keeps its ticket
@@ -335,9 +341,19 @@ def _check_attached(field: str, value: object, len_max: int, rule: str, attachin
         raise rules.invalid(field, rules.escape(data), rules.RULE_META_WHERE)
 
 
-def encode_request(request: Request, number: int, deadline_ns: int | None = None) -> bytes:
-    """The message. InvalidError (status TOO_LARGE) if it is longer than one may be."""
+def encode_request(
+    request: Request,
+    number: int,
+    deadline_ns: int | None = None,
+    extra: dict[str, object] | None = None,
+) -> bytes:
+    """The message. InvalidError (status TOO_LARGE) if it is longer than one may be.
+
+    ``extra`` has the parameters that depend on the connection.
+    """
     names = _names_of(request)
+    if extra is not None:
+        names.update(extra)
     if deadline_ns is not None:
         names["deadline_ns"] = deadline_ns
         if request.clock_offset_ns != 0:
@@ -445,7 +461,7 @@ def _packed_item(item: Item) -> object:
 # --- replies -------------------------------------------------------------------------------------
 
 
-@dataclass
+@dataclass(slots=True)
 class Reply:
     """A reply by its number; ``result`` waits for ``decode_result``. 0: of the connection.
 
@@ -494,10 +510,10 @@ def parse_reply(message: bytes) -> Reply:
         raise BrokenReply(f"not MessagePack: {cause}") from None
     if isinstance(parts, list) and len(parts) == 3:
         return _notification(parts)
-    if not isinstance(parts, list) or len(parts) != 4 or not _is_number(parts[0], 1):
+    if not isinstance(parts, list) or len(parts) != 4:
         raise BrokenReply("not an array of four")
     kind, number, error, result = parts
-    if kind != 1 or not _is_number(number, rules.U32_MAX):
+    if type(kind) is not int or kind != 1 or not _is_number(number, rules.U32_MAX):
         raise BrokenReply("not a reply")
     return Reply(number, None if error is None else _error_of(error), result)
 
@@ -586,7 +602,7 @@ def _outcomes(
     values = _array(names, b"outcomes")
     if len(values) != len(request.items):
         raise BrokenReply(f"{len(values)} outcomes for {len(request.items)} keys")
-    waited_ms = _number_or(names, b"waited_ms", 0, rules.DEADLINE_MS_MAX)
+    waited_ms = _number(names, b"waited_ms", rules.DEADLINE_MS_MAX) if b"waited_ms" in names else 0
     deadline_ns = _local_deadline_ns(request, sent_ns + waited_ms * 1_000_000)
     outcomes = []
     for item, value in zip(request.items, values):
@@ -600,6 +616,16 @@ _REASONS = {reason.value.encode(): reason for reason in Reason}
 _CHANGES = {kind.value.encode(): kind for kind in ChangeKind}
 _PLACED = frozenset((b"index", b"place", b"clock_ms"))
 _LEASED = frozenset((Kind.GRANTED, Kind.RENEWED, Kind.REESTABLISHED))
+_OUTCOME_DEFAULTS = vars(Outcome("", Kind.UNKNOWN, Position(0, 0, 0)))
+
+
+def has_unknown_outcome(result: Wire) -> bool:
+    """True if some key of a result, which is not decoded yet, has the outcome UNKNOWN."""
+    values = result.get(b"outcomes")
+    for value in values if isinstance(values, list) else ():
+        if isinstance(value, dict) and value.get(b"outcome") == b"UNKNOWN":
+            return True
+    return False
 
 
 def decodable_outcomes(request: Request, result: object, sent_ns: int) -> tuple[Outcome, ...]:
@@ -627,21 +653,25 @@ def _outcome(
             _number_or(names, b"place", shared.place, rules.U32_MAX),
             _number_or(names, b"clock_ms", shared.clock_ms),
         )
-    leased = kind in _LEASED
-    return Outcome(
-        key,
-        kind,
-        position,
-        _number(names, b"token") if leased else None,
-        _number(names, b"ms_left") if leased else None,
-        deadline_ns if leased else None,
-        _flag(names, b"held_before") if b"held_before" in names else False,
-        _holder(names[b"holder"]) if b"holder" in names else None,
-        _number(names, b"grace_ms_left") if kind is Kind.GRACE else None,
-        _text_or_none(names, b"limit") if b"limit" in names else None,
-        waited_ms,
-        _blocked(names.get(b"blocked")) if kind is Kind.FULL else None,
-    )
+    # The constructor of a frozen class costs a call for each field, also for those that keep their
+    # defaults. This is the hottest place of the client.
+    outcome = object.__new__(Outcome)
+    fields = outcome.__dict__
+    fields.update(_OUTCOME_DEFAULTS, key=key, kind=kind, position=position, waited_ms=waited_ms)
+    if kind in _LEASED:
+        fields["token"], fields["ms_left"] = _number(names, b"token"), _number(names, b"ms_left")
+        fields["deadline_ns"] = deadline_ns
+    elif kind is Kind.GRACE:
+        fields["grace_ms_left"] = _number(names, b"grace_ms_left")
+    elif kind is Kind.FULL:
+        fields["blocked"] = _blocked(names.get(b"blocked"))
+    if b"held_before" in names:
+        fields["held_before"] = _flag(names, b"held_before")
+    if b"holder" in names:
+        fields["holder"] = _holder(names[b"holder"])
+    if b"limit" in names:
+        fields["limit"] = _text_or_none(names, b"limit")
+    return outcome
 
 
 def _blocked(value: object) -> Blocked:

@@ -8,12 +8,18 @@ from __future__ import annotations
 
 from typing import Callable
 
+import msgpack  # type: ignore
+
 from tenure._internal.protocol import rules
+from tenure._internal.protocol.origin import is_raised_in
 
 MESSAGE_LEN_MAX = 8 * 1024 * 1024
 KEPT_LEN_MAX = 2 * MESSAGE_LEN_MAX  # bytes that may come while one call waits
 DEPTH_MAX = 8  # containers inside each other
 REPLY_ITEMS_MAX = rules.KEYS_MAX * 32 + 65536  # objects in one reply
+
+_SPLIT_LEN_MAX = 64 * 1024  # So many bytes cannot hold too many objects.
+_SPLITTING = frozenset((__name__, "msgpack._unpacker", "msgpack._cmsgpack", "msgpack.fallback"))
 
 
 class BrokenReply(Exception):
@@ -111,6 +117,24 @@ class Reader:
         self._pieces = [bytes(self._buffer)] if self._buffer else []
         self._joined = len(self._pieces)
         self._joined_len = len(self._buffer)
+
+    def split(self) -> list[bytes]:
+        """Takes the whole messages of a short first piece, which is faster than ``next`` for many.
+        It leaves their depth to msgpack's own limit, and whatever is wrong to ``next``."""
+        if self._joined or not self._pieces or not 0 < len(self._pieces[0]) <= _SPLIT_LEN_MAX:
+            return []
+        piece, at, messages = self._pieces[0], 0, []
+        skipper = msgpack.Unpacker(max_buffer_size=len(piece))
+        skipper.feed(piece)
+        try:
+            while at < len(piece):
+                skipper.skip()
+                messages.append(piece[at : (at := skipper.tell())])
+        except (ValueError, msgpack.UnpackException) as error:
+            if not is_raised_in(error, _SPLITTING):
+                raise
+        self._buffer, self._joined, self._joined_len = bytearray(piece[at:]), 1, len(piece)
+        return messages
 
     def next(self) -> bytes | None:
         """The next whole message, None if it is not there yet; raises BrokenReply."""

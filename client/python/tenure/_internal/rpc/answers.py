@@ -22,7 +22,11 @@ _Answer = TypeVar("_Answer")
 
 def outcome(result: Result) -> Outcome:
     """Of one key; an error in place of its outcome is raised."""
-    one = _expect(Outcome, _expect(tuple, result)[0])
+    one = result[0] if isinstance(result, tuple) else result
+    if not isinstance(one, Outcome):
+        raise AssertionError(f"{type(one).__name__} instead of Outcome")
+    if one.token is not None:
+        return one
     if one.kind is Kind.UNAVAILABLE:
         raise UnavailableError(
             f"cannot grant {one.key!r}: the cluster has reached its limit on {one.limit}; release "

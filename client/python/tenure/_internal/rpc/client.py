@@ -23,14 +23,15 @@ from tenure._internal.protocol.protocol import PROTOCOL_VERSION, Request, Result
 from tenure._internal.protocol.rules import WAIT_MS_MAX
 from tenure._internal.rpc import answers
 from tenure._internal.rpc.answers import Leases, Members
-from tenure._internal.rpc.call import Call
 from tenure._internal.rpc.lock_owners import LockOwners
 from tenure._internal.rpc.pipeline import Job
 from tenure._internal.rpc.pipelined_calls import OnEnded, run_jobs
 from tenure._internal.rpc.pool import Connections, Pool, RenewalConnections
 from tenure._internal.rpc.process import GeneratedOwner, now_ns
+from tenure._internal.rpc.remote_call import new_call
 from tenure._internal.rpc.runtime import Runtime
 from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.url import is_url, parse_url
 from tenure._internal.rpc.watch import Watch
 from tenure.duration import Duration, to_ms
 from tenure.errors import InternalError
@@ -49,6 +50,8 @@ from tenure.results import (
 )
 
 SOCKET_DEFAULT = "/run/tenure/api.sock"
+
+_FINISH_NS = 1000 * NS_PER_MS  # How long ``close`` waits for the cleanup after earlier calls.
 
 # `list` is a verb of the class below.
 Keys = Iterable[Union[str, Item]]
@@ -86,7 +89,8 @@ class BaseClient:
             rules.IDLE_MAX_MAX,
             rules.RULE_IDLE_MAX,
         )
-        self._pool = Pool(path, connections_idle_max, self.runtime)
+        url = parse_url(path) if is_url(path) else None
+        self._pool = Pool(path, connections_idle_max, self.runtime, url)
         self._generated = GeneratedOwner()
         self._lock_owners = LockOwners()
 
@@ -103,7 +107,10 @@ class BaseClient:
 
     async def close(self) -> None:
         """Closes idle connections and releases no lease. The client may be used again."""
-        self._pool.close()
+        try:
+            await self._pool.finish(now_ns() + _FINISH_NS)
+        finally:
+            self._pool.close()
 
     @property
     def owner_id(self) -> str:
@@ -623,8 +630,8 @@ class BaseClient:
     ) -> Request:
         return Request(
             method,
-            self._space(namespace),
-            self.owner_id if owner is None else owner,
+            self._namespace if namespace is None else namespace,
+            (self._owner or self._generated.get()) if owner is None else owner,
             ttl_ms=ttl_ms if type(ttl_ms) is int else to_ms(ttl_ms),
             destroy=destroy,
             grace_ms=None if grace_ms is None else to_ms(grace_ms),
@@ -685,19 +692,21 @@ class BaseClient:
         from there."""
         if began_ns is None:
             began_ns = now_ns()
-        length_ms = rules.deadline_ms_or(deadline_ms, self._deadline_ms)
+        length_ms = self._deadline_ms
+        if deadline_ms is not None:
+            length_ms = rules.check_deadline_ms(deadline_ms)
         request.check()
         if request.wait_ms is not None:
             rules.check_wait_ms(request.wait_ms, length_ms)
-        return Call(self._pool, request, began_ns + length_ms * NS_PER_MS, finish).run()
+        return new_call(self._pool, request, began_ns + length_ms * NS_PER_MS, finish).run()
 
 
 def _checked_path(socket_path: object) -> bytes:
-    """The path as the kernel takes it."""
+    """The path as the kernel takes it, or a URL."""
     if not isinstance(socket_path, (str, os.PathLike)):
         raise rules.wrong_type("socket", socket_path, "str or os.PathLike", rules.RULE_SOCKET)
     path = os.fsencode(socket_path)
-    if not 1 <= len(path) <= rules.SOCKET_LEN_MAX or b"\0" in path:
+    if not is_url(path) and (not 1 <= len(path) <= rules.SOCKET_LEN_MAX or b"\0" in path):
         raise rules.invalid("socket", rules.escape(path), rules.RULE_SOCKET)
     return path
 

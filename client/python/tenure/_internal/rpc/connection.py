@@ -1,7 +1,7 @@
-"""One connection to a node: a unix socket on which every wait ends by its deadline.
+"""One connection to a node: a socket on which every wait ends by its deadline.
 
-Deadlines are instants of CLOCK_BOOTTIME in nanoseconds. A connection belongs to one call at a time
-and to the process that opened it.
+Deadlines are instants of CLOCK_BOOTTIME in nanoseconds. A connection belongs to one borrower at a
+time and to the process that opened it.
 
 How an operation ended is returned and not raised: a signal handler may raise anything on top of a
 running call, also a TimeoutError, an error with a number of the kernel or what a call of its own
@@ -16,18 +16,26 @@ import os
 import socket
 import weakref
 from types import CodeType
-from typing import Iterator
+from typing import Awaitable, Iterator, Protocol
 
 from tenure._internal.protocol.origin import is_raised_in
+from tenure._internal.protocol.protocol import Reply, Request, encode_request, parse_reply
 from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, Reader
-from tenure._internal.rpc.process import now_ns, process_stamp
+from tenure._internal.protocol.rules import U32_MAX
+from tenure._internal.rpc.process import NEVER_NS, after_fork, now_ns, process_stamp
 from tenure._internal.rpc.runtime import Runtime, is_ready
 from tenure._internal.rpc.session import not_connected, not_submitted
-from tenure.errors import DeniedError, TenureError, UnavailableError
+from tenure.errors import DeniedError, IncompatibleError, TenureError, UnavailableError
+
+PROBE_NUMBER = U32_MAX
+"""No call has it: for what is asked beside one."""
 
 _RECEIVE_LEN = 64 * 1024
-_NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)  # without it: Python ignores SIGPIPE
-_OURS = frozenset((__name__, Reader.__module__, socket.__name__))
+NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)  # without it: Python ignores SIGPIPE
+_OURS = frozenset(
+    (__name__, Reader.__module__, socket.__name__, "ssl")
+    + tuple(f"{__package__}.{name}" for name in ("login", "remote", "tls"))
+)
 _OPERATIONS = ("__init__", "setblocking", "connect", "send", "recv", "shutdown")
 _NO_DESCRIPTOR = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
 
@@ -61,7 +69,17 @@ def _drop_copies() -> None:
         os.close(nothing)
 
 
-os.register_at_fork(after_in_child=_drop_copies)
+after_fork(_drop_copies)
+
+
+class Stream(Protocol):
+    """A non-blocking socket, or TLS over one."""
+
+    def send(self, data: bytes | bytearray | memoryview, flags: int, /) -> int:
+        """As a socket's."""
+
+    def recv(self, size: int, /) -> bytes:
+        """As a socket's."""
 
 
 class Connection:
@@ -71,10 +89,14 @@ class Connection:
     operation, and each of them hands the GIL to another thread.
     """
 
+    is_remote = False
+    """True if the node takes no grant back when the connection closes."""
+
     def __init__(self, connected: socket.socket, runtime: Runtime) -> None:
         self._runtime = runtime
         self.reader = Reader()
         self._socket = connected
+        self._stream: Stream = connected
         _sockets.add(weakref.ref(connected, _sockets.discard))
         self.stamp = process_stamp()
         self._is_spent = False
@@ -91,7 +113,50 @@ class Connection:
 
     def is_fit(self) -> bool:
         """It is ours and has nothing to say: neither an end nor bytes that nobody asked for."""
-        return self.is_ours and not is_ready(self._socket, to_write=False)
+        return self.is_ours and not self.is_outdated() and not is_ready(self._socket, False)
+
+    def fileno(self) -> int:
+        """The socket's descriptor."""
+        return self._socket.fileno()
+
+    # --- what connections with a token, and those to the network port, do differently ---
+
+    def is_outdated(self) -> bool:
+        """True if no more requests may be sent on it."""
+        return False
+
+    def encode(self, request: Request, number: int, deadline_ns: int) -> bytes:
+        """The message for a request that is about to be sent."""
+        return encode_request(request, number, deadline_ns)
+
+    def note(self, reply: Reply) -> None:
+        """Sees each reply before its caller does, and may replace its error."""
+
+    def give_up(self, number: int) -> None:
+        """The caller waits no longer for the outcome of that request."""
+
+    def look_after(self) -> int:
+        """Checks on the node while a reply is awaited. Returns when to call it again."""
+        return NEVER_NS
+
+    def _wait(self, until_ns: int, to_write: bool) -> Awaitable[None]:
+        return self._runtime.ready(self._socket, until_ns, to_write)
+
+    # --- sending and receiving ---
+
+    def next_reply(self) -> Reply | None:
+        """The next reply that has been received whole. Raises BrokenReply."""
+        if (message := self.reader.next()) is None:
+            return None
+        self.note(reply := parse_reply(message))
+        return reply
+
+    def replies(self) -> Iterator[Reply]:
+        """All replies that have been received whole. Raises BrokenReply."""
+        for message in self.reader.split():
+            self.note(reply := parse_reply(message))
+            yield reply
+        yield from iter(self.next_reply, None)
 
     def begin(self) -> None:
         """Before a request: what was read is no part of its answer, and what is there unread
@@ -102,6 +167,8 @@ class Connection:
 
     async def send(self, data: bytes, deadline_ns: int) -> TenureError | None:
         """None when the last byte was handed over; else it was not, and why."""
+        if self.is_outdated():
+            return not_connected()
         left = memoryview(data)
         while left:
             if not self.is_ours:
@@ -109,56 +176,56 @@ class Connection:
             if now_ns() >= deadline_ns:
                 return not_submitted()
             try:
-                left = left[self._socket.send(left, _NO_SIGNAL) :]
+                left = left[self._stream.send(left, NO_SIGNAL) :]
             except OSError as error:
                 if not _is_only_late(error):
                     return not_connected()
-                await self._runtime.ready(self._socket, deadline_ns, to_write=True)
+                await self._wait(deadline_ns, to_write=True)
         return None
+
+    def write(self, data: bytearray) -> int | None:
+        """Sends as much as the socket takes now, and returns how much. None: it is broken."""
+        try:
+            return self._stream.send(data, NO_SIGNAL) if self.is_ours else None
+        except OSError as error:
+            return 0 if _is_only_late(error) else None
+
+    def read(self) -> bool:
+        """Gives the reader what has come, be it that there is no more. False: nothing has."""
+        try:
+            if self.is_ours:
+                self.reader.fill(self._stream.recv, _RECEIVE_LEN)
+                self._drain()
+                return True
+        except OSError as error:
+            if _is_only_late(error):
+                return False
+        self.reader.feed(b"")
+        return True
 
     async def offer(self, data: bytearray, until_ns: int) -> int:
         """Sends as much as the socket takes by then, and returns how much. If the connection is
         broken the reader gets what is left to read, and its end."""
-        try:
-            if self.is_ours:
-                return self._socket.send(data, _NO_SIGNAL)
-        except OSError as error:
-            if _is_only_late(error):
-                await self._runtime.ready(self._socket, until_ns, to_write=True)
-                return 0
-        self.last_look()
-        self.reader.feed(b"")
-        return 0
+        length = None if self.is_outdated() else self.write(data)
+        if length is None:
+            self.last_look()
+            self.reader.feed(b"")
+        elif length == 0:
+            await self._wait(until_ns, to_write=True)
+        return length or 0
 
     async def collect(self, until_ns: int) -> None:
         """Gives the reader what has come, also if that instant has passed. May return early."""
-        await self._runtime.ready(self._socket, until_ns, to_write=False)
-        try:
-            if self.is_ours:
-                self.reader.fill(self._socket.recv, _RECEIVE_LEN)
-                self._drain()
-                return
-        except OSError as error:
-            if _is_only_late(error):
-                return
-        self.reader.feed(b"")
+        await self._wait(until_ns, to_write=False)
+        self.read()
 
     async def listen(self, until_ns: int) -> bool:
         """True when the reader got something, be it that there is no more; False: nothing came
         until then."""
         while now_ns() < until_ns:
-            await self._runtime.ready(self._socket, until_ns, to_write=False)
-            if not self.is_ours:
-                self.reader.feed(b"")
+            await self._wait(until_ns, to_write=False)
+            if self.read():
                 return True
-            try:
-                self.reader.fill(self._socket.recv, _RECEIVE_LEN)
-                self._drain()
-                return True
-            except OSError as error:
-                if not _is_only_late(error):
-                    self.reader.feed(b"")
-                    return True
         return False
 
     def _drain(self) -> None:
@@ -168,11 +235,11 @@ class Connection:
             return
         try:
             for _ in range(MESSAGE_LEN_MAX // _RECEIVE_LEN):
-                self.reader.fill(self._socket.recv, _RECEIVE_LEN)
+                self.reader.fill(self._stream.recv, _RECEIVE_LEN)
                 if self.reader.last_len < _RECEIVE_LEN:
                     return
         except BlockingIOError as error:
-            _raise_if_foreign(error)
+            raise_if_foreign(error)
 
     def last_look(self) -> bool:
         """Shuts the receiving side and gives the reader what is there already; False: nothing.
@@ -184,11 +251,11 @@ class Connection:
         is_anything = False
         if not self.is_ours:
             return False  # the answer is of the process that this one was forked from
-        with _ignoring_kernel_errors():
+        with ignoring_kernel_errors():
             self._socket.shutdown(socket.SHUT_RD)
-        with _ignoring_kernel_errors():
+        with ignoring_kernel_errors():
             while not self.reader.is_ended:
-                self.reader.fill(self._socket.recv, _RECEIVE_LEN)
+                self.reader.fill(self._stream.recv, _RECEIVE_LEN)
                 is_anything = is_anything or not self.reader.is_ended
         return is_anything
 
@@ -197,14 +264,16 @@ class Connection:
         connection itself lives on."""
         if self.is_ours:
             # A child may have a copy of the descriptor: without this the node would see no end.
-            with _ignoring_kernel_errors():
+            with ignoring_kernel_errors():
                 self._socket.shutdown(socket.SHUT_RDWR)
         self._socket.close()
 
 
-def open_connection(path: bytes, runtime: Runtime) -> Connection | TenureError:
-    """A new one, at once; or that nobody listens (yet), that no descriptor is left, or that this
-    user may not."""
+def open_socket(path: bytes) -> socket.socket | TenureError:
+    """Connects to a unix socket at once, or says that nobody listens (yet), that no descriptor is
+    left, or that this user may not."""
+    if not hasattr(socket, "AF_UNIX"):
+        return IncompatibleError("this system has no unix sockets; use a tenure:// URL")
     try:
         connecting = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     except OSError as error:
@@ -219,24 +288,31 @@ def open_connection(path: bytes, runtime: Runtime) -> Connection | TenureError:
     except BaseException:
         connecting.close()
         raise
-    return Connection(connecting, runtime)
+    return connecting
 
 
 def _error_of(error: OSError, path: bytes) -> TenureError:
-    _raise_if_foreign(error)
+    raise_if_foreign(error)
     shown = os.fsdecode(path)
     failure = f"cannot connect to the node at {shown}: {error.strerror}"
     if error.errno in (errno.EACCES, errno.EPERM):
         advice = "run as the node's user, or set the node's socket_mode and socket_group"
         return DeniedError(f"{failure}; {advice}", status="DENIED", detail=shown)
-    if error.errno in _NO_DESCRIPTOR:
-        advice = "check this process's memory and its limit on open files (ulimit -n)"
-        return UnavailableError(f"{failure}; {advice}", status="NO_MEMORY")
+    if (lack := lack_of_descriptors(error, f"cannot connect to the node at {shown}")) is not None:
+        return lack
     advice = "check that tenured is running and that socket_path or TENURE_SOCKET names its socket"
     return UnavailableError(f"{failure}; {advice}", status="NOT_CONNECTED", detail=shown)
 
 
-def _raise_if_foreign(error: OSError) -> None:
+def lack_of_descriptors(error: OSError, failure: str) -> TenureError | None:
+    """The error to report if this process has no descriptor or memory left, else None."""
+    if error.errno not in _NO_DESCRIPTOR:
+        return None
+    advice = "check this process's memory and its limit on open files (ulimit -n)"
+    return UnavailableError(f"{failure}: {error.strerror}; {advice}", status="NO_MEMORY")
+
+
+def raise_if_foreign(error: OSError) -> None:
     """Raises it again unless it comes from an operation on a socket."""
     if not is_raised_in(error, _OURS) and not is_raised_in(error, _OURS, _wrappers()):
         raise error
@@ -253,14 +329,14 @@ def _wrappers() -> set[CodeType]:
 def _is_only_late(error: OSError) -> bool:
     """Nothing could be done yet; False: the connection is broken. Raises what is no error of the
     socket."""
-    _raise_if_foreign(error)
-    return error.errno == errno.EAGAIN
+    raise_if_foreign(error)
+    return isinstance(error, BlockingIOError)
 
 
 @contextlib.contextmanager
-def _ignoring_kernel_errors() -> Iterator[None]:
+def ignoring_kernel_errors() -> Iterator[None]:
     """For what is done to a socket that may be broken."""
     try:
         yield
     except OSError as error:
-        _raise_if_foreign(error)
+        raise_if_foreign(error)

@@ -11,7 +11,7 @@ from __future__ import annotations
 import random
 from collections import deque
 from dataclasses import dataclass, field
-from typing import Iterable
+from typing import Callable, Iterable
 
 from tenure._internal.protocol.protocol import Reply, Request, decode_result, encode_request
 from tenure._internal.protocol.reader import BrokenReply
@@ -80,7 +80,14 @@ class Pipeline:
         ended, self._ended = self._ended, []
         return ended
 
-    def prepare(self, now_ns: int) -> None:
+    @property
+    def first_deadline_ns(self) -> int:
+        """The earliest deadline of the jobs that wait to be sent."""
+        return min((job.deadline_ns for job in (*self._unsent, *self._paused)), default=0)
+
+    def prepare(
+        self, now_ns: int, encode: Callable[[Request, int, int], bytes] = encode_request
+    ) -> None:
         """Adds the requests that may be sent now to ``output``."""
         if self._resume_ns <= now_ns:
             self._unsent.extend(self._paused)
@@ -91,7 +98,7 @@ class Pipeline:
                 self._end(job, not_submitted())
                 continue
             self._number += 1
-            self.output += encode_request(job.request, self._number, job.deadline_ns)
+            self.output += encode(job.request, self._number, job.deadline_ns)
             job.number, job.sent_ns = self._number, now_ns
             job.end_offset = self._written + len(self.output)
             self._in_flight[job.number] = job

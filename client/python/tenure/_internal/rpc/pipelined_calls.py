@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Callable, Sequence
 
-from tenure._internal.protocol.protocol import parse_reply
 from tenure._internal.protocol.reader import BrokenReply
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.pipeline import Job, Pipeline
@@ -28,15 +27,19 @@ async def run_jobs(pool: Connections, jobs: Sequence[Job], on_ended: OnEnded) ->
         while not pipeline.is_done:
             if connection is None:
                 await pool.runtime.sleep_until(pipeline.next_ns)
-            pipeline.prepare(now_ns())
-            made = connection or pool.take() or pool.connect()
-            connection = None if isinstance(made, TenureError) else made
-            if isinstance(made, TenureError):
-                pipeline.disconnected(made, now_ns())
-            elif not pipeline.is_done and not await _exchange(made, pipeline):
-                made.close()
-                connection = None
-                pipeline.disconnected(not_connected(), now_ns())
+                made = pool.take() or await pool.connect(pipeline.first_deadline_ns)
+                if isinstance(made, TenureError):
+                    pipeline.prepare(now_ns())
+                    pipeline.disconnected(made, now_ns())
+                else:
+                    connection = made
+                    connection.begin()
+            if connection is not None:
+                pipeline.prepare(now_ns(), connection.encode)
+                if not pipeline.is_done and not await _exchange(connection, pipeline):
+                    connection.close()
+                    connection = None
+                    pipeline.disconnected(not_connected(), now_ns())
             if ended := pipeline.take_ended():
                 on_ended(ended)
         if connection is not None and not pipeline.has_unanswered:
@@ -55,8 +58,8 @@ async def _exchange(connection: Connection, pipeline: Pipeline) -> bool:
     await connection.collect(0 if pipeline.output else pipeline.next_ns)
     reader = connection.reader
     try:
-        while (message := reader.next()) is not None:
-            pipeline.answered(parse_reply(message), now_ns())
+        for reply in connection.replies():
+            pipeline.answered(reply, now_ns())
     except BrokenReply:
         return False
     if reader.is_ended:

@@ -15,42 +15,55 @@ import contextlib
 import os
 import weakref
 from collections import deque
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.origin import is_raised_in
-from tenure._internal.rpc.connection import Connection, connection_count, open_connection
+from tenure._internal.rpc.connection import Connection, connection_count, open_socket
+from tenure._internal.rpc.login import TokenFile, log_in_locally
 from tenure._internal.rpc.runtime import Runtime
+from tenure._internal.rpc.shared import Sharing, Source
 from tenure._internal.rpc.slots import Lane, Slot, open_files_max
 from tenure._internal.rpc.threads import THREADS
+from tenure._internal.rpc.undoing import Undoing
+from tenure._internal.rpc.url import Url
 from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from tenure._internal.rpc.remote import Remote
 
 _OURS = frozenset((__name__,))
 _UNCROWDED = 8  # With so few connections, the limit is not worth a system call.
 
 
-class Connections(Protocol):
-    """Where a call has its connections from."""
+class Connections(Source, Protocol):
+    """Where a call has its connections from, and what it shares with the client's other calls."""
 
-    runtime: Runtime
+    remote: Remote | None
+    """None for a unix socket."""
+    sharing: Sharing
+    undoing: Undoing
+    lane: Lane | None
+    """The lane of all its calls. None: that depends on the method."""
 
-    def take(self) -> Connection | None:
-        """One that is there already, or None. It is the caller's until given back."""
-
-    def connect(self) -> Connection | TenureError:
-        """A new one, or why there is none."""
-
-    def give(self, connection: Connection, has_grant: bool = False) -> None:
-        """Takes one back, whatever it has been through. ``has_grant``: it brought a lease."""
-
-    def slot(self, lane: Lane) -> Slot:
-        """What a call must be granted before it takes a connection."""
+    def lacks_spare(self) -> bool:
+        """True if a connection that brings a grant is to be set aside for renewals."""
 
 
 class Pool:
-    """At most ``idle_max`` idle connections to the node at ``path``; makes new ones on demand."""
+    """At most ``idle_max`` idle connections to the node at ``path``; makes new ones on demand.
+    If ``path`` is a URL, ``url`` is what it says."""
 
-    def __init__(self, path: bytes, idle_max: int, runtime: Runtime = THREADS) -> None:
+    lane: Lane | None = None
+
+    def __init__(
+        self, path: bytes, idle_max: int, runtime: Runtime = THREADS, url: Url | None = None
+    ) -> None:
+        self.remote = _new_remote(url) if url is not None and url.nodes else None
+        self.sharing = Sharing()
+        self.undoing = Undoing()
+        self._url = url
+        self._token_file = None if url is None else TokenFile(url.token_file)
         self.runtime = runtime
         self._path = path
         self._lane_path = path  # ``connect`` may replace the path, and the lanes must stay.
@@ -60,9 +73,9 @@ class Pool:
         self._holders: set[weakref.ref[object]] = set()
         self._is_closed = False
 
-    def __reduce__(self) -> tuple[type[Pool], tuple[bytes, int, Runtime]]:
+    def __reduce__(self) -> tuple[type[Pool], tuple[bytes, int, Runtime, Url | None]]:
         """A pickle or a deep copy starts without connections."""
-        return Pool, (self._path, self._idle_max, self.runtime)
+        return Pool, (self._path, self._idle_max, self.runtime, self._url)
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Only a pickle of version 0.1.0 has a state, which lacks the later attributes."""
@@ -76,11 +89,22 @@ class Pool:
         """As ``take``, for the connection that is set aside for renewals."""
         return _take_fit(self._spare)
 
-    def connect(self) -> Connection | TenureError:
+    def lacks_spare(self) -> bool:
+        """True if a connection that brings a grant is to be set aside for renewals."""
+        return bool(self._holders) and not self._spare
+
+    async def connect(self, deadline_ns: int) -> Connection | TenureError:
         """A new connection, or why there is none. A relative path becomes absolute once it has
         led to a node, so that a later change of directory cannot cut a holder off."""
-        connection = open_connection(self._path, self.runtime)
-        if isinstance(connection, Connection) and not os.path.isabs(self._path):
+        if self.remote is not None:
+            return await self.remote.connect(self.runtime, deadline_ns)
+        if self._url is not None and self._token_file is not None:
+            path = self._url.socket_path
+            return await log_in_locally(path, self._token_file, self.runtime, deadline_ns)
+        if isinstance(connected := open_socket(self._path), TenureError):
+            return connected
+        connection = Connection(connected, self.runtime)
+        if not os.path.isabs(self._path):
             with contextlib.suppress(FileNotFoundError):  # The directory has been removed.
                 path = os.path.join(os.getcwdb(), self._path)
                 if len(path) <= rules.SOCKET_LEN_MAX:
@@ -126,10 +150,19 @@ class Pool:
 
     def blocking_copy(self) -> Pool:
         """A pool of the same node whose calls block, and which keeps no connection."""
-        return Pool(self._path, 0)
+        copy = Pool(self._path, 0)
+        copy.remote, copy._url, copy._token_file = self.remote, self._url, self._token_file
+        return copy
+
+    async def finish(self, until_ns: int) -> None:
+        """Waits for the workers that clean up after calls, since the program may end next."""
+        await self.undoing.wait(None, until_ns)
+        if self.remote is not None and self.remote.channels.unclosed:
+            await self.remote.wait_until_closed(self.runtime, until_ns)
 
     def close(self) -> None:
         """Closes the idle connections; those in use are closed or come back by their calls."""
+        self.sharing.end_idle(self.runtime)
         self._is_closed = True
         _shrink(self._idle, 0)
         if not self._holders:
@@ -139,17 +172,24 @@ class Pool:
 class RenewalConnections:
     """A pool as the workers that renew see it: with the spare connection and their own lane."""
 
+    lane: Lane | None = Lane.BACKGROUND
+
     def __init__(self, pool: Pool) -> None:
-        self.runtime = pool.runtime
+        self.runtime, self.remote = pool.runtime, pool.remote
+        self.sharing, self.undoing = pool.sharing, pool.undoing
         self._pool = pool
 
     def take(self) -> Connection | None:
         """The spare connection, else an idle one."""
         return self._pool.take_spare() or self._pool.take()
 
-    def connect(self) -> Connection | TenureError:
+    def lacks_spare(self) -> bool:
+        """A renewal brings no grant."""
+        return False
+
+    async def connect(self, deadline_ns: int) -> Connection | TenureError:
         """As the pool does."""
-        return self._pool.connect()
+        return await self._pool.connect(deadline_ns)
 
     def give(self, connection: Connection, has_grant: bool = False) -> None:
         """The connection becomes the spare, if there is none."""
@@ -158,6 +198,12 @@ class RenewalConnections:
     def slot(self, lane: Lane) -> Slot:
         """No call of the program uses this lane."""
         return self._pool.slot(Lane.BACKGROUND)
+
+
+def _new_remote(url: Url) -> Remote:
+    from tenure._internal.rpc.remote import Remote  # A local client does without ``ssl``.
+
+    return Remote(url)
 
 
 def _take_fit(connections: deque[Connection]) -> Connection | None:

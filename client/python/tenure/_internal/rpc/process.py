@@ -7,17 +7,25 @@ import os
 import socket
 import time
 import uuid
+from typing import Callable
 
 NEVER_NS = 2**63
 """Later than any time."""
 
 _HOST_LEN_MAX = 200  # of the host's name in an owner
 
-# macOS has no CLOCK_BOOTTIME; its CLOCK_MONOTONIC counts suspend.
-_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+# macOS has no CLOCK_BOOTTIME; its CLOCK_MONOTONIC counts suspend. Windows has neither, and there
+# ``time.monotonic`` does.
+_CLOCK: int | None = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 
 _nonce = 0
 _clock_offset_ns = 0
+
+
+def after_fork(function: Callable[[], object]) -> None:
+    """Has the function called in each forked child, on a system that can fork."""
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=function)
 
 
 def _start_process() -> None:
@@ -34,7 +42,7 @@ def _start_process() -> None:
 
 
 _start_process()
-os.register_at_fork(after_in_child=_start_process)
+after_fork(_start_process)
 
 
 def clock_offset_ns() -> int:
@@ -50,7 +58,7 @@ def process_stamp() -> tuple[int, int]:
 
 def now_ns() -> int:
     """Now on CLOCK_BOOTTIME, in nanoseconds: the clock of deadlines, which counts suspend."""
-    return time.clock_gettime_ns(_CLOCK)
+    return time.monotonic_ns() if _CLOCK is None else time.clock_gettime_ns(_CLOCK)
 
 
 class GeneratedOwner:

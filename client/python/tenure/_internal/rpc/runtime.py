@@ -15,6 +15,7 @@ import sys
 from typing import Any, Callable, Coroutine, Protocol, TypeVar
 
 from tenure._internal.rpc.process import NEVER_NS, process_stamp
+from tenure.errors import UnavailableError
 
 SLICE_S = 1.0
 """The longest single wait: the kernel does not count suspend in a wait, and deadlines do."""
@@ -29,9 +30,9 @@ def is_ready(connected: socket.socket, to_write: bool, within_s: float = 0) -> b
     number = connected.fileno()
     if number < 0:
         return True
-    if not hasattr(select, "poll"):  # eventlet removes it, and its select takes any number
+    if not hasattr(select, "poll"):  # Windows and eventlet, whose select takes any number
         reading, writing = [] if to_write else [number], [number] if to_write else []
-        return any(select.select(reading, writing, [], within_s))
+        return any(select.select(reading, writing, writing, within_s))
     poll = select.poll()
     poll.register(number, select.POLLOUT if to_write else select.POLLIN)
     return bool(poll.poll(within_s * 1000))
@@ -84,6 +85,9 @@ class Mailbox(Protocol[_T]):
 class Runtime(Protocol):
     """Has no state, so that a client can be copied and pickled."""
 
+    is_event_loop: bool
+    """True if ``scheduler`` is an event loop, whose calls can share a connection."""
+
     async def ready(self, connected: socket.socket, until_ns: int, to_write: bool) -> None:
         """Waits until a non-blocking socket can be read or written. May return early."""
 
@@ -124,3 +128,14 @@ class Runtime(Protocol):
 
     def report(self, error: BaseException) -> None:
         """Shows an exception that has no caller to catch it."""
+
+
+def try_spawn(
+    runtime: Runtime, work: Work, name: str, on_end: Callable[[], None] | None = None
+) -> bool:
+    """Starts a worker. Returns False if there is no thread left, or no event loop running."""
+    try:
+        runtime.spawn(work, name, on_end)
+    except (UnavailableError, RuntimeError):
+        return False
+    return True

@@ -2,7 +2,8 @@
 
 Each kind of call has a lane with its own slots and its own queue, so a renewal never waits behind
 claims. Lanes are shared by all clients of a node. Each event loop has its own and the blocking
-client has one set, because a task that cannot run must not hold up a thread or another loop.
+client has one set, because a task that cannot run must not hold up a thread or another loop. A
+shared connection takes one slot for all its calls.
 
 There is no lock, since signal handlers may call the client. Racing threads can overfill a lane by a
 few slots, which the margin below the limit of open files absorbs.
@@ -11,19 +12,21 @@ few slots, which the margin below the limit of open files absorbs.
 from __future__ import annotations
 
 import enum
-import os
-import resource
 import sys
 import weakref
 from collections import OrderedDict
 
 from tenure._internal.protocol.origin import is_raised_in
+from tenure._internal.rpc.process import after_fork
 from tenure._internal.rpc.runtime import Latch, Runtime
+
+if sys.platform != "win32":
+    import resource
 
 _OURS = frozenset((__name__,))
 
 
-class Lane(enum.Enum):
+class Lane(enum.IntEnum):
     """A kind of call."""
 
     CALL = enum.auto()
@@ -54,6 +57,8 @@ descriptors at most. The caps keep a turn of an event loop short, since a renewa
 
 def open_files_max() -> int:
     """The limit of this process at the moment."""
+    if sys.platform == "win32":
+        return 512  # as many sockets as ``select`` takes
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return sys.maxsize if limit == resource.RLIM_INFINITY else limit
 
@@ -95,7 +100,7 @@ class _Queue:
 
 _queues: weakref.WeakKeyDictionary[object, dict[tuple[bytes, Lane], _Queue]]
 _queues = weakref.WeakKeyDictionary()
-os.register_at_fork(after_in_child=_queues.clear)
+after_fork(_queues.clear)
 
 
 class Slot:

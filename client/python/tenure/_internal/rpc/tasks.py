@@ -130,6 +130,8 @@ class _Mailbox(Generic[_T]):
 class Tasks:
     """A ``rpc.runtime.Runtime``. It is bound to no loop: each wait uses the running one."""
 
+    is_event_loop = True
+
     async def ready(self, connected: socket.socket, until_ns: int, to_write: bool) -> None:
         # On a busy loop the answer comes within one turn, which costs far less than a callback and
         # a timer do.

@@ -83,6 +83,8 @@ class _Mailbox(Generic[_T]):
 class Threads:
     """A ``rpc.runtime.Runtime``. Its threads hold up no process that exits."""
 
+    is_event_loop = False
+
     async def ready(self, connected: socket.socket, until_ns: int, to_write: bool) -> None:
         is_ready(connected, to_write, min(max(until_ns - now_ns(), 0) / 1e9, SLICE_S))
 

@@ -18,15 +18,15 @@ from tenure._internal.protocol.protocol import (
     Result,
     decode_result,
     encode_request,
-    parse_reply,
 )
 from tenure._internal.protocol.reader import BrokenReply
-from tenure._internal.rpc.call import PROBE_NUMBER, Call
-from tenure._internal.rpc.connection import Connection
+from tenure._internal.rpc.connection import PROBE_NUMBER, Connection
+from tenure._internal.rpc.login import TokenConnection
 from tenure._internal.rpc.pool import Pool
 from tenure._internal.rpc.process import now_ns
+from tenure._internal.rpc.remote_call import new_call
 from tenure._internal.rpc.runtime import SLICE_S
-from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.session import NS_PER_MS, retryable
 from tenure._internal.rpc.slots import Lane, Slot
 from tenure.errors import TenureError
 from tenure.results import Change, ListAgain
@@ -119,11 +119,11 @@ class Watch(AsyncIterator[Told]):
         """The first message comes at once."""
         request = replace(self._request, resume=self._dealt)
         deadline_ns = now_ns() + self._length_ms * NS_PER_MS
-        return await Call(self._line, request, deadline_ns, _changes).run()
+        return await new_call(self._line, request, deadline_ns, _changes).run()
 
     async def _listen(self, connection: Connection) -> Changes | None:
         try:
-            while (message := connection.reader.next()) is None:
+            while (reply := connection.next_reply()) is None:
                 if connection.reader.is_ended:
                     raise BrokenReply("the connection ended")
                 connection.reader.forget()
@@ -131,11 +131,12 @@ class Watch(AsyncIterator[Told]):
                     await self._line.look_after()
                     return None
                 self._line.hear()
-            reply = parse_reply(message)
             if reply.number == PROBE_NUMBER:
                 return None
             if reply.error is None:
                 return _changes(decode_result(self._request, reply.result, 0))
+            if isinstance(connection, TokenConnection) and retryable(reply.error):
+                raise BrokenReply("another node or another token may do")
         except BrokenReply:
             self._line.close()
             return None
@@ -146,8 +147,11 @@ class _Line:
     """Makes connections for the call that begins a stream, and keeps the one that it leaves: no
     other call can have it."""
 
+    lane: Lane | None = None
+
     def __init__(self, pool: Pool) -> None:
-        self.runtime = pool.runtime
+        self.runtime, self.remote = pool.runtime, pool.remote
+        self.sharing, self.undoing = pool.sharing, pool.undoing
         self._pool = pool
         self._heard_ns = 0
         self._asked_ns = 0  # since when the node has not said whether it is there; 0: not asked
@@ -157,9 +161,13 @@ class _Line:
         """There is none yet."""
         return None
 
-    def connect(self) -> Connection | TenureError:
+    def lacks_spare(self) -> bool:
+        """A stream brings no grant."""
+        return False
+
+    async def connect(self, deadline_ns: int) -> Connection | TenureError:
         """As the pool does."""
-        return self._pool.connect()
+        return await self._pool.connect(deadline_ns)
 
     def slot(self, lane: Lane) -> Slot:
         """As the pool does."""
@@ -179,6 +187,8 @@ class _Line:
         """Where nothing happens and where the node is stopped or hangs, the stream looks the same.
         So it is asked whether it is there, and the stream ends if it does not say so."""
         at_ns = now_ns()
+        if self.remote is not None:
+            return  # A remote connection does that by itself.
         if self._asked_ns != 0:
             if at_ns - self._asked_ns >= _PATIENCE_NS:
                 self.close()

@@ -1,0 +1,153 @@
+"""The channels of a remote client: docs/protocol.md, section 3.1.
+
+Every write names a channel. When a write's outcome is unknown its channel is retired, and a worker
+closes it in the cluster. It does so at once, since a node that still has the write may submit it
+while the program makes no further call.
+"""
+
+from __future__ import annotations
+
+import os
+import weakref
+from functools import partial
+from typing import Awaitable, Callable, NamedTuple
+
+from tenure._internal.protocol.protocol import Request, encode_request
+from tenure._internal.protocol.reader import BrokenReply
+from tenure._internal.rpc.connection import Connection
+from tenure._internal.rpc.process import now_ns, process_stamp
+from tenure._internal.rpc.runtime import Latch, Runtime, try_spawn
+from tenure._internal.rpc.session import NS_PER_MS, PAUSE_NS_MIN, not_connected, retryable
+from tenure.errors import TenureError, UnavailableError, UnknownError
+
+_CLOSING_NS = 60_000 * NS_PER_MS  # How long a worker tries. The next call starts another.
+_PAUSE_NS_MAX = 100 * NS_PER_MS  # Calls wait for the close, so it is retried sooner than they are.
+_BATCH_MAX = 256  # of closes in flight
+
+Connect = Callable[[Runtime, int], Awaitable["Connection | TenureError"]]
+
+
+class Channel(NamedTuple):
+    """A random number, and the cluster's clock when it was drawn."""
+
+    number: int
+    clock_ms: int
+
+    def parameters(self) -> dict[str, object]:
+        """How a request names it."""
+        return {"!channel": self.number, "channel_ms": self.clock_ms}
+
+
+class Channels:
+    """The channels of one client in one process. Threads and event loops share them."""
+
+    def __init__(self) -> None:
+        self.stamp = process_stamp()
+        self.clock_ms = 0
+        """The cluster's clock in the latest reply."""
+        self.unclosed: set[Channel] = set()
+        self._current: dict[None, Channel] = {}  # Of two threads that draw, ``setdefault`` picks.
+        self._error: TenureError | None = None  # of the last attempt to close
+        # Each event loop has its own worker, since another loop may have stopped.
+        self._workers: weakref.WeakValueDictionary[object, Latch] = weakref.WeakValueDictionary()
+
+    def draw(self) -> Channel:
+        """A new channel."""
+        return Channel(int.from_bytes(os.urandom(8), "big") or 1, self.clock_ms)
+
+    def current(self) -> Channel:
+        """The channel of all writes that do not wait."""
+        return self._current.get(None) or self._current.setdefault(None, self.draw())
+
+    def retire(self, channel: Channel, runtime: Runtime, connect: Connect) -> None:
+        """Stops using the channel, and starts to close it."""
+        self.unclosed.add(channel)
+        if self._current.get(None) == channel:
+            self._current.pop(None, None)
+        self._start(runtime, connect)
+
+    async def wait_until_closed(
+        self, runtime: Runtime, connect: Connect, deadline_ns: int
+    ) -> TenureError | None:
+        """Waits for the channels that are retired by now. An error is never UNKNOWN."""
+        awaited = set(self.unclosed)
+        while not awaited.isdisjoint(self.unclosed):
+            ended = self._start(runtime, connect)
+            if ended is None:
+                await self._close(runtime, connect, deadline_ns)
+            is_late = ended is not None and not await ended.wait(deadline_ns)
+            if awaited.isdisjoint(self.unclosed):
+                break
+            if self._error is not None and not retryable(self._error):
+                return self._error
+            if is_late or now_ns() + _PAUSE_NS_MAX >= deadline_ns:
+                return UnavailableError(
+                    "nothing was done, since an earlier write must be ruled out first: "
+                    f"{self._error or 'the cluster has not answered yet'}",
+                    status="DEADLINE" if self._error is None else self._error.status,
+                )
+        return None
+
+    def _start(self, runtime: Runtime, connect: Connect) -> Latch | None:
+        """The latch of the caller's worker, or None if no worker can be started."""
+        ended = runtime.latch()
+        if ended.is_stranded:
+            return None
+        running = self._workers.get(runtime.scheduler())
+        if running is not None and not running.is_open:
+            return running
+        awaited = set(self.unclosed)
+
+        def on_end() -> None:
+            ended.open()
+            if self.unclosed and awaited.isdisjoint(self.unclosed):  # They were retired meanwhile.
+                self._start(runtime, connect)
+
+        work = partial(self._close, runtime, connect, now_ns() + _CLOSING_NS)
+        if not try_spawn(runtime, work, "tenure-channels", on_end):
+            return None
+        self._workers[runtime.scheduler()] = ended
+        return ended
+
+    async def _close(self, runtime: Runtime, connect: Connect, end_ns: int) -> None:
+        awaited, pause_ns = set(self.unclosed), PAUSE_NS_MIN
+        error: TenureError | None = None
+        while awaited := awaited & self.unclosed:
+            if error is not None:
+                if not retryable(error) or now_ns() + pause_ns >= end_ns:
+                    return
+                await runtime.sleep_until(now_ns() + pause_ns)
+                pause_ns = min(2 * pause_ns, _PAUSE_NS_MAX)
+            made = await connect(runtime, end_ns)
+            if isinstance(made, TenureError):
+                self._error = error = made
+                continue
+            try:
+                self._error = error = await self._close_on(made, list(awaited), end_ns)
+            finally:
+                made.close()
+        self._error = None
+
+    async def _close_on(
+        self, connection: Connection, channels: list[Channel], end_ns: int
+    ) -> TenureError | None:
+        asked = dict(enumerate(channels[:_BATCH_MAX], 1))
+        messages = b"".join(
+            encode_request(Request("close_channel"), number, None, channel.parameters())
+            for number, channel in asked.items()
+        )
+        if await connection.send(messages, end_ns) is not None:
+            return not_connected()
+        try:
+            while asked:
+                if (reply := connection.next_reply()) is None:
+                    if connection.reader.is_ended or not await connection.listen(end_ns):
+                        return not_connected()
+                elif reply.number in asked or reply.number == 0:
+                    if reply.error is not None or reply.number == 0:
+                        is_final = reply.error and not isinstance(reply.error, UnknownError)
+                        return reply.error if is_final else not_connected()
+                    self.unclosed.discard(asked.pop(reply.number))
+        except BrokenReply:
+            return not_connected()
+        return None

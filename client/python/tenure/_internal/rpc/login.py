@@ -1,0 +1,140 @@
+"""Token files, and connections that log in with ``hello`` and a token."""
+
+from __future__ import annotations
+
+import codecs
+import os
+import re
+import socket
+from dataclasses import dataclass, field
+
+from tenure._internal.protocol import rules
+from tenure._internal.protocol.protocol import (
+    PROTOCOL_VERSION,
+    Reply,
+    Request,
+    decode_result,
+    encode_request,
+)
+from tenure._internal.protocol.reader import BrokenReply
+from tenure._internal.rpc import answers
+from tenure._internal.rpc.connection import (
+    PROBE_NUMBER,
+    Connection,
+    lack_of_descriptors,
+    open_socket,
+    raise_if_foreign,
+)
+from tenure._internal.rpc.runtime import Runtime
+from tenure._internal.rpc.session import not_connected
+from tenure.errors import DeniedError, TenureError, UnavailableError
+from tenure.results import Fields
+
+_FILE_LEN_MAX = 64 * 1024
+_TOKEN = re.compile(rb"tenure_[0-9A-Fa-f]{64}")
+_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]*-----END CERTIFICATE-----")
+
+
+@dataclass(frozen=True)
+class Credentials:
+    """The content of a token file. ``root`` is PEM, and empty if the file has none."""
+
+    token: str = field(repr=False)
+    root: str = field(repr=False)
+
+
+class TokenFile:
+    """A file that may be replaced while the client runs. ``latest`` is what was read last."""
+
+    def __init__(self, path: str) -> None:
+        self.path = path
+        self.latest: Credentials | None = None
+
+    def read(self) -> Credentials | TenureError:
+        """Returns the latest credentials if the file is missing or incomplete, as it may be while
+        it is being replaced."""
+        found = self._parse()
+        if isinstance(found, Credentials) and found != self.latest:
+            self.latest = found
+        return self.latest or found
+
+    def _parse(self) -> Credentials | TenureError:
+        try:
+            with open(self.path, "rb") as file:
+                text = file.read(_FILE_LEN_MAX)
+        except OSError as error:
+            raise_if_foreign(error)
+            return lack_of_descriptors(error, "cannot read the token file") or self._invalid(
+                f"must be a file that this process can read ({error.strerror})"
+            )
+        line, _, rest = text.removeprefix(codecs.BOM_UTF8).lstrip().partition(b"\n")
+        if _TOKEN.fullmatch(line := line.strip()) is None:
+            return self._invalid("must begin with a token, as `tenure access token` writes it")
+        roots = _CERTIFICATE.findall(rest)
+        if len(roots) != rest.count(b"-----BEGIN"):
+            return self._invalid("must have nothing but whole certificates after its token")
+        return Credentials(line.decode(), b"\n".join(roots).decode())
+
+    def _invalid(self, rule: str) -> TenureError:
+        shown = _TOKEN.sub(b"(a token in place of a path)", os.fsencode(self.path))
+        return rules.invalid("token_file", rules.escape(shown), rule)
+
+
+class TokenConnection(Connection):
+    """A connection that keeps the token with which it logged in. It is outdated once the file is
+    known to have another."""
+
+    def __init__(
+        self, connected: socket.socket, runtime: Runtime, file: TokenFile, used: Credentials
+    ) -> None:
+        super().__init__(connected, runtime)
+        self._file = file
+        self._used = used
+
+    async def log_in(self, until_ns: int) -> Fields | TenureError:
+        """The answer to ``hello``. After an error the connection is of no use."""
+        request = Request("hello", version=PROTOCOL_VERSION)
+        names: dict[str, object] = {"!token": self._used.token}
+        error = await self.send(encode_request(request, PROBE_NUMBER, None, names), until_ns)
+        names.clear()  # Error trackers record the local variables of a traceback.
+        if error is not None:
+            return error
+        try:
+            while (reply := self.next_reply()) is None:
+                if self.reader.is_ended:
+                    return not_connected()
+                if not await self.listen(until_ns):
+                    return UnavailableError("no answer to hello", status="NOT_CONNECTED")
+            fields = reply.error or answers.fields(decode_result(request, reply.result, 0))
+        except BrokenReply:
+            return not_connected()
+        self.reader.clear()
+        return fields
+
+    def is_outdated(self) -> bool:
+        return self._file.latest is not self._used
+
+    def note(self, reply: Reply) -> None:
+        """A denial of a token that has been replaced becomes an error that the call retries."""
+        if isinstance(reply.error, DeniedError) and self._file.read() is not self._used:
+            reply.error = not_connected()
+
+
+async def log_in_locally(
+    path: bytes, file: TokenFile, runtime: Runtime, deadline_ns: int
+) -> Connection | TenureError:
+    """A connection to a unix socket that has logged in with the file's token."""
+    if isinstance(used := file.read(), TenureError):
+        return used
+    if isinstance(connected := open_socket(path), TenureError):
+        return connected
+    connection = TokenConnection(connected, runtime, file, used)
+    try:
+        hello = await connection.log_in(deadline_ns)
+    except BaseException:
+        connection.close()
+        raise
+    if isinstance(hello, TenureError):
+        connection.close()
+        return hello
+    return connection

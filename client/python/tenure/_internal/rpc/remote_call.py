@@ -1,0 +1,124 @@
+"""A call over the network port. It differs from a local one when its outcome is unknown, and when
+its caller leaves: no node holds the owner back, or takes a grant back."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import Callable, TypeVar
+
+from tenure._internal.protocol.protocol import Request, Result
+from tenure._internal.rpc import answers
+from tenure._internal.rpc.call import ACQUIRING, Call
+from tenure._internal.rpc.connection import Connection
+from tenure._internal.rpc.pool import Connections
+from tenure._internal.rpc.process import now_ns
+from tenure._internal.rpc.session import NS_PER_MS, PAUSE_NS_MIN
+from tenure.errors import TenureError, UnknownError
+from tenure.results import Item
+
+_UNDO_NS = 5000 * NS_PER_MS  # for finding out whether an abandoned wait was granted
+
+_RENEWALS = frozenset(("renew", "heartbeat", "renew_all"))
+_ABOUT_THE_NODE = frozenset(("hello", "status", "metrics", "members", "whoami", "watch"))
+
+_Answer = TypeVar("_Answer")
+
+
+def new_call(
+    pool: Connections, request: Request, deadline_ns: int, finish: Callable[[Result], _Answer]
+) -> Call[_Answer]:
+    """A call of the kind that the pool's node needs."""
+    if pool.remote is None:
+        return Call(pool, request, deadline_ns, finish)
+    return RemoteCall(pool, request, deadline_ns, finish)
+
+
+class RemoteCall(Call[_Answer]):
+    """Its connection encodes the request for each attempt, with the time left and the channel."""
+
+    _wait_end_ns = 0
+
+    def _prepare(self, request: Request) -> None:
+        self._attempt, self._message = request, b""
+
+    def _encode(self, connection: Connection) -> bytes:
+        return connection.encode(self._shorten(self._attempt), self._number, self._deadline_ns)
+
+    def _shorten(self, request: Request) -> Request:
+        """A wait that is sent again ends when the first would have."""
+        if not request.wait_ms:
+            return request
+        rest_ms = -((now_ns() - self._wait_end_ns) // NS_PER_MS)
+        return replace(request, wait_ms=max(min(request.wait_ms, rest_ms), 1))
+
+    async def _perform(self) -> TenureError | None:
+        request, remote, runtime = self._request, self._pool.remote, self._pool.runtime
+        if remote is None:
+            raise AssertionError("a remote call has a cluster")
+        self._wait_end_ns = now_ns() + (request.wait_ms or 0) * NS_PER_MS
+        is_urgent = request.method in _RENEWALS
+        must_wait = not (is_urgent or request.stale or request.method in _ABOUT_THE_NODE)
+        unknown: UnknownError | None = None
+        while True:
+            if must_wait and remote.channels.unclosed:
+                if error := await remote.wait_until_closed(runtime, self._deadline_ns):
+                    return unknown or error
+            if unknown is not None:
+                if not _is_repeatable(request) or now_ns() + PAUSE_NS_MIN >= self._deadline_ns:
+                    return unknown
+                await runtime.sleep_until(now_ns() + PAUSE_NS_MIN)
+                self._request = self._shorten(request)
+                self._prepare(self._request)
+            error = await super()._perform()
+            if error is None or request.read_only:
+                return error
+            if not isinstance(error, UnknownError):
+                return unknown or error  # The earlier attempt may have been done.
+            unknown = error
+
+    async def _abandon(self) -> None:
+        connection = self._connection
+        if connection is not None and connection.is_ours and self._is_asked:
+            if self._request.method in ACQUIRING:
+                self._connection = None
+                if not await self._undo_in_background(partial(self._follow, connection)):
+                    connection.close()
+                return
+        await super()._abandon()
+
+    async def _follow(self, connection: Connection) -> None:
+        """Reads the reply that the caller has not waited for, and releases what it grants."""
+        self._connection = connection
+        try:
+            if self._attempt.wait_ms or not self._is_sent:
+                connection.give_up(self._number)
+                if not await self._may_be_granted():
+                    return
+                self._deadline_ns = now_ns() + _UNDO_NS
+            connection.reader.rewind()
+            await self._receive(connection)
+            if self._connection is not None:
+                self._connection = None
+                self._pool.give(connection)
+        finally:
+            self._disconnect()
+        await self._release_late()
+
+    async def _may_be_granted(self) -> bool:
+        """The read waits until the request's channel is closed. So if the owner has none of the
+        keys, the request will never get one. Otherwise its reply tells whether they are new."""
+        request = self._request
+        keys = tuple(Item(item.key) for item in request.items)
+        read = Request("owner", request.namespace, None, keys)
+        call = RemoteCall(self._pool, read, now_ns() + _UNDO_NS, answers.leases)
+        await call.attempt()
+        leases = () if call._result is None else answers.leases(call._result)
+        return not leases or any(one is not None and one.owner == request.owner for one in leases)
+
+
+def _is_repeatable(request: Request) -> bool:
+    """True if doing the write twice takes nothing from a peer, and does not change its answer."""
+    if request.method == "claim":
+        return all(item.if_token is None for item in request.items)
+    return request.method in _RENEWALS or request.method in ("acquire", "withdraw")
