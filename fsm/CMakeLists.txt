@@ -42,6 +42,7 @@ tenure_library(fsm SOURCES
     operations.c
     origin_table.c
     owner_index.c
+    policy.c
     result.c
     semaphores.c
     snapshot.c

@@ -10,6 +10,7 @@
 #include <stddef.h>
 
 #include "fsm/base/utf8.h"
+#include "fsm/policy.h"
 
 /* Upper bound of the settings that limit the number of leases and of records of ended leases.
  * Memory runs out long before this bound is reached. */
@@ -309,6 +310,11 @@ static enum status cluster_op_validate(const struct op *op, uint32_t fields,
     }
     if ((fields & OP_FIELD_TARGET_SEQUENCE) != 0 && op->target_sequence == 0) {
         return refuse_u64("sequence", 0, RULE_AT_LEAST_1, out_violation);
+    }
+    struct policy_change change;
+    if ((fields & OP_FIELD_ACCESS) != 0 && !policy_change_decode(op->access, &change)) {
+        return refuse_u64("access", op->access.len, "must be one change of the policy",
+                          out_violation);
     }
     return (fields & OP_FIELD_FIRST_SETTINGS) != 0 ? bootstrap_validate(op, out_violation)
            : (fields & OP_FIELD_SETTINGS) != 0     ? configure_validate(op, out_violation)

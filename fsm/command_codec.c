@@ -367,6 +367,9 @@ static void encode_items(const struct op *op, bool bare, struct buf *out)
 
 static void encode_cluster_fields(const struct op *op, uint32_t fields, struct buf *out)
 {
+    if ((fields & OP_FIELD_ACCESS) != 0) {
+        mp_write_bin(out, op->access);
+    }
     if ((fields & OP_FIELD_INVITE) != 0) {
         mp_write_bin(out, op->invite);
     }
@@ -538,6 +541,9 @@ static void decode_permits(struct command_decoder *decoder, struct mp_reader *re
 static void decode_cluster_fields(struct mp_reader *reader, uint32_t fields, uint32_t format,
                                   struct op *out_op)
 {
+    if ((fields & OP_FIELD_ACCESS) != 0) {
+        out_op->access = mp_read_bin(reader);
+    }
     if ((fields & OP_FIELD_INVITE) != 0) {
         out_op->invite = mp_read_bin(reader);
     }

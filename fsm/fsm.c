@@ -77,6 +77,7 @@ void fsm_destroy(struct fsm *fsm)
     origin_table_deinit(&fsm->origins);
     invites_deinit(&fsm->invites);
     channels_deinit(&fsm->channels);
+    policy_deinit(&fsm->policy);
     changes_destroy(fsm->changes);
     changes_destroy(fsm->wakeups);
     buf_deinit(&fsm->result);
@@ -207,6 +208,7 @@ uint64_t fsm_digest(const struct fsm *fsm)
         /* From here on: format 4. */
         fsm->channels.floor_ms,
         fsm->channels.digest,
+        fsm->policy.digest,
         fsm->tickets.digest,
         settings->permits_per_key_max,
         settings->tickets_per_key_max,
@@ -371,6 +373,9 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
     case OP_KIND_ADMIT:
     case OP_KIND_REVOKE:
         fsm_apply_invite(fsm, op, out_result);
+        return;
+    case OP_KIND_ACCESS:
+        fsm_apply_access(fsm, op, out_result);
         return;
     case OP_KIND_CLOSE_CHANNEL:
         channels_close(&fsm->channels, op->channel, fsm->clock_ms);

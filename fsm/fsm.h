@@ -19,6 +19,7 @@
 
 struct fsm;
 struct invites;
+struct policy;
 
 /* Creates a state machine that is not bootstrapped yet: empty, with clock 0 and default
  * settings. */
@@ -66,6 +67,12 @@ bool fsm_bootstrapped(const struct fsm *fsm);
 /* Returns the invitations with which nodes may join. Expired ones are included until the next
  * invite, admit or revoke command removes them. Valid until the next fsm_apply. */
 const struct invites *fsm_invites(const struct fsm *fsm);
+
+/* Returns the access policy (policy.h). Valid until the next fsm_apply. */
+const struct policy *fsm_policy(const struct fsm *fsm);
+
+/* Removes all access tokens. Only for a state that no other replica has, as during a restore. */
+void fsm_drop_access_tokens(struct fsm *fsm);
 
 /* Returns the oldest format version that can hold this state. A release that does not know that
  * version can no longer run in this cluster. */

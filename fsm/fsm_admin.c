@@ -1,5 +1,5 @@
 /* The operations of nodes and administrators: open_origin, settle, bootstrap, restore, recover and
- * loss, and those on settings and invitations. */
+ * loss, and those on settings, invitations and the access policy. */
 #include "fsm/fsm_state.h"
 
 static bool settle_grants(struct fsm *fsm, const struct origin_outcome *outcome);
@@ -74,6 +74,24 @@ void fsm_apply_configure(struct fsm *fsm, const struct op *op)
         }
     }
     fsm_set_settings(fsm, &settings);
+}
+
+void fsm_apply_access(struct fsm *fsm, const struct op *op, struct result *out_result)
+{
+    struct policy_change change;
+    CHECK(policy_change_decode(op->access, &change));
+    out_result->status = policy_apply(&fsm->policy, &change, &out_result->count);
+    out_result->set_version = fsm->policy.version;
+}
+
+const struct policy *fsm_policy(const struct fsm *fsm)
+{
+    return &fsm->policy;
+}
+
+void fsm_drop_access_tokens(struct fsm *fsm)
+{
+    policy_drop_tokens(&fsm->policy);
 }
 
 void fsm_apply_invite(struct fsm *fsm, const struct op *op, struct result *out_result)

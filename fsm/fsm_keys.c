@@ -324,7 +324,10 @@ static bool permits_refuse(struct attempt *attempt)
 static bool limit_refuses(struct attempt *attempt)
 {
     struct fsm *fsm = attempt->fsm;
-    uint64_t per_namespace = fsm->settings.leases_per_namespace_max;
+    const struct policy_record *quota =
+        fsm->policy.count == 0 ? NULL
+                               : policy_find(&fsm->policy, POLICY_KIND_QUOTA, attempt->op->ns);
+    uint64_t per_namespace = quota != NULL ? quota->number : fsm->settings.leases_per_namespace_max;
     while (lease_table_count(&fsm->table) >= fsm->settings.leases_max) {
         if (!make_room(fsm, NULL)) {
             attempt->outcome->limit = LIMIT_KIND_LEASES;

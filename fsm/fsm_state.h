@@ -10,6 +10,7 @@
 #include "fsm/marks.h"
 #include "fsm/origin_table.h"
 #include "fsm/owner_index.h"
+#include "fsm/policy.h"
 #include "fsm/tickets.h"
 
 struct fsm {
@@ -49,6 +50,7 @@ struct fsm {
     struct ticket_table tickets;
     struct origin_table origins;
     struct channels channels;
+    struct policy policy;
     struct invites invites;
 
     /* The remaining fields are working memory, not replicated state. */
@@ -192,6 +194,7 @@ void fsm_apply_bootstrap(struct fsm *fsm, const struct op *op, struct result *ou
 void fsm_apply_loss(struct fsm *fsm, const struct op *op);
 void fsm_apply_restore(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_recover(struct fsm *fsm, const struct op *op, struct result *out_result);
+void fsm_apply_access(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_configure(struct fsm *fsm, const struct op *op);
 void fsm_apply_invite(struct fsm *fsm, const struct op *op, struct result *out_result);
 

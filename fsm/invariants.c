@@ -520,6 +520,9 @@ static const char *check_format(const struct fsm *fsm)
     if (!invites_consistent(&fsm->invites)) {
         return "the invitations are out of order";
     }
+    if (fsm->format < POLICY_FORMAT && fsm->policy.version > 0) {
+        return "the access policy is newer than the state's format";
+    }
     if (!channels_consistent(&fsm->channels, fsm->clock_ms)) {
         return "a closed channel is impossible";
     }

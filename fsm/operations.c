@@ -50,6 +50,8 @@ const struct op_spec op_specs[OP_KIND_LAST + 1] = {
                          FIELDS(TIMED | OP_FIELD_KEY | OP_FIELD_KEY_META | OP_FIELD_KEY_IDENTITY)},
     [OP_KIND_WITHDRAW] = {"withdraw", 4, true, OP_FORWARDER_ANY, OP_RESULT_COUNT,
                           FIELDS(OWNED | OP_FIELD_KEY)},
+    [OP_KIND_ACCESS] = {"access", 4, true, OP_FORWARDER_PERMANENT, OP_RESULT_SET,
+                        FIELDS(OP_FIELD_ACCESS)},
     [OP_KIND_CLOSE_CHANNEL] = {"close_channel", 4, true, OP_FORWARDER_ANY, OP_RESULT_NONE,
                                FIELDS(0)},
 };

@@ -147,7 +147,7 @@ size_t snapshot_len_estimate(const struct fsm *fsm)
     CHECK(memory >= structures);
     return SNAPSHOT_HEADER_LEN + HEAD_LEN_MAX + records * RECORD_LEN_MAX + (memory - structures) +
            snapshot_permits_len_max(fsm) + invites_len_max(&fsm->invites) +
-           channels_memory_len(&fsm->channels);
+           channels_memory_len(&fsm->channels) + RECORD_LEN_MAX + fsm->policy.bytes.len;
 }
 
 static void write_row(struct snapshot_writer *writer, const struct row *row)
@@ -264,6 +264,7 @@ static void write_head(const struct fsm *fsm, struct buf *out)
         [SNAPSHOT_SECTION_OUTCOMES] = fsm->origins.outcome_count,
         [SNAPSHOT_SECTION_INVITES] = fsm->invites.count,
         [SNAPSHOT_SECTION_CHANNELS] = fsm->channels.by_id.count,
+        [SNAPSHOT_SECTION_POLICY] = fsm->policy.version > 0 ? 1 : 0,
         [SNAPSHOT_SECTION_TICKETS] = fsm->tickets.due.count,
     };
     unsigned count = snapshot_section_count(fsm->format);
@@ -305,6 +306,10 @@ static void write_tail(const struct fsm *fsm, struct buf *out)
         invite_write(&fsm->invites.items[i], out);
     }
     channels_write(&fsm->channels, out);
+    if (fsm->policy.version > 0) {
+        mp_write_array(out, 1);
+        mp_write_bin(out, buf_slice(&fsm->policy.bytes));
+    }
 }
 
 static void write_origins(const struct fsm *fsm, struct buf *out)

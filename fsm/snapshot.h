@@ -23,6 +23,7 @@
  *                                                                       (origin, sequence)
  *   invitations  hash until_s uses [node ...]                           by hash; from format 2 on
  *   channels     id opened_ms closed_ms                                 by age; from format 4 on
+ *   policy       its bytes (policy.h)                                   at most one; from 4 on
  *
  * "#" counts the records of the named section from 0, "?" may be nil. Lists in the order of tokens,
  * queues and sums follow from the records. Loading validates every field, P1 and P5, and the

@@ -25,6 +25,7 @@ enum snapshot_section {
     SNAPSHOT_SECTION_INVITES,
     SNAPSHOT_SECTION_CHANNELS, /* this and the later ones: from format 4 on */
     SNAPSHOT_SECTION_TICKETS,  /* its records follow the tombstones */
+    SNAPSHOT_SECTION_POLICY,
     SNAPSHOT_SECTION_COUNT,
 };
 

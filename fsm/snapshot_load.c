@@ -69,6 +69,7 @@ static void load_origin(struct loader *loader, uint64_t number);
 static void load_outcome(struct loader *loader, uint64_t number);
 static void load_invites(struct loader *loader);
 static void load_channel(struct loader *loader, uint64_t number);
+static void load_policy(struct loader *loader, uint64_t number);
 static bool grants_fine(struct slice ns, struct slice grants, uint64_t count);
 static void link_leases(struct loader *loader);
 static uint64_t count_covered(const struct lease_namespace *ns, const struct owner *owner,
@@ -214,6 +215,7 @@ static void load_body(struct loader *loader)
     load_section(loader, SNAPSHOT_SECTION_OUTCOMES, load_outcome);
     load_invites(loader);
     load_section(loader, SNAPSHOT_SECTION_CHANNELS, load_channel);
+    load_section(loader, SNAPSHOT_SECTION_POLICY, load_policy);
     if (loader->why == NULL && !mp_done(&loader->reader)) {
         fail(loader, "there are extra bytes after the last record");
     }
@@ -246,6 +248,7 @@ static void load_section(struct loader *loader, enum snapshot_section section, l
         [SNAPSHOT_SECTION_ORIGINS] = 5,
         [SNAPSHOT_SECTION_OUTCOMES] = 10,
         [SNAPSHOT_SECTION_CHANNELS] = 3,
+        [SNAPSHOT_SECTION_POLICY] = 1,
         [SNAPSHOT_SECTION_TICKETS] = 8,
     };
     for (uint64_t i = 0; i < loader->counts[section] && loader->why == NULL; i++) {
@@ -552,6 +555,14 @@ static void load_outcome(struct loader *loader, uint64_t number)
         return;
     }
     origin_keep(&loader->fsm->origins, origin, &record);
+}
+
+static void load_policy(struct loader *loader, uint64_t number)
+{
+    if (number > 0 ||
+        policy_load(&loader->fsm->policy, mp_read_bin(&loader->reader)) != STATUS_OK) {
+        fail(loader, "the access policy is malformed");
+    }
 }
 
 static void load_channel(struct loader *loader, uint64_t number)

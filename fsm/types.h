@@ -210,6 +210,7 @@ enum op_kind {
     /* A claim of one key that does not overtake the waiters in a queue, and can join them. */
     OP_KIND_ACQUIRE = 19,
     OP_KIND_WITHDRAW = 20, /* removes the ticket that an acquire has left */
+    OP_KIND_ACCESS = 21,   /* an administrator changes the access policy */
     /* Ensures that no write of a remote client's channel is executed from now on. */
     OP_KIND_CLOSE_CHANNEL = 22,
 };
@@ -335,6 +336,7 @@ struct op {
     /* configure: bit i is set if setting number i is to change. The other fields of `settings` must
      * be 0, and those settings keep their values. */
     uint32_t settings_given;
+    struct slice access; /* access: an encoded struct policy_change */
 
     /* The remaining fields are for invite, admit and revoke. */
     /* Hash of the join token's secret; for revoke, only its first INVITE_ID_LEN bytes. */
@@ -458,6 +460,7 @@ struct result {
      * ended, even if they are removed later. For revoke and withdraw, 1 if the invitation or ticket
      * existed. */
     uint64_t count;
+    /* For access, the policy's version; `count` is then the number of records changed. */
     uint64_t set_version;
     /* For renew_all: true if the state machine does not know which leases the owner has lost since
      * the version that the caller gave, so that the caller must list its leases again. */

@@ -104,6 +104,7 @@ tenure_library(node-dispatch SOURCES
     dispatch/digest_vote.c
     dispatch/dispatch.c
     dispatch/forward_gate.c
+    dispatch/policy_sync.c
     dispatch/proposer.c
     dispatch/queue_reply.c
     dispatch/read_reply.c
@@ -152,6 +153,7 @@ tenure_library(node-cluster SOURCES
     LIBS node-formation
 )
 tenure_library(node-api SOURCES
+    api/access.c
     api/api.c
     api/api_peer.c
     api/api_socket.c
@@ -159,12 +161,15 @@ tenure_library(node-api SOURCES
     api/fields.c
     api/front_end.c
     api/listener.c
+    api/policy_text.c
     api/port.c
     api/service.c
+    api/service_access.c
     api/service_call.c
     api/service_task.c
     api/service_watch.c
     api/shared_owners.c
+    api/throttle.c
     api/validate.c
     LIBS node-dispatch node-os node-tls tenure-rpc
 )
@@ -175,6 +180,7 @@ tenure_library(node-http SOURCES
     api/http/http.c
     api/http/metric_help.c
     api/http/metrics.c
+    api/http/page_login.c
     api/http/probes.c
     api/http/request.c
     api/http/stream.c

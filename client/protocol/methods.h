@@ -38,6 +38,10 @@ enum proto_method {
     PROTO_METHOD_CLUSTER_REVOKE,
     PROTO_METHOD_CLUSTER_ROTATE_KEYS,
     PROTO_METHOD_CLUSTER_ROTATE_AUTHORITY,
+    PROTO_METHOD_ACCESS_CHANGE,
+    PROTO_METHOD_ACCESS_TOKEN,
+    PROTO_METHOD_ACCESS_SHOW,
+    PROTO_METHOD_WHOAMI,
     PROTO_METHOD_SNAPSHOT,
     PROTO_METHOD_WATCH,
     PROTO_METHOD_ACQUIRE,
@@ -152,6 +156,7 @@ enum proto_shape {
     PROTO_SHAPE_MEMBERS,
     PROTO_SHAPE_INVITES,
     PROTO_SHAPE_NAMESPACES,
+    PROTO_SHAPE_POLICY,
     /* The reply has one key's lease, and a page of the permits and tickets on that key. */
     PROTO_SHAPE_DESCRIPTION,
     PROTO_SHAPE_QUEUES, /* a table with a row for each key that has permits or tickets */
@@ -221,7 +226,8 @@ static inline bool proto_method_takes(enum proto_method method, enum proto_param
 /* True if the method acts on exactly one namespace, which has a default. A watch may cover all. */
 static inline bool proto_method_has_namespace(enum proto_method method)
 {
-    return proto_method_takes(method, PROTO_PARAM_NS) && method != PROTO_METHOD_WATCH;
+    return proto_method_takes(method, PROTO_PARAM_NS) && method != PROTO_METHOD_WATCH &&
+           method != PROTO_METHOD_ACCESS_CHANGE;
 }
 
 #endif

@@ -9,9 +9,9 @@
 /* The names of the entries in a reply's map; they are in the order in which the node writes them,
  * because the search for a name starts after the previous match. */
 static const char *const reply_names[REPLY_SLOT_NAMES] = {
-    "index",  "place",       "clock_ms",   "stale",      "waited_ms", "outcomes",
-    "count",  "set_version", "list_again", "departures", "leases",    "more",
-    "fields", "members",     "invites",    "namespaces", "queues",    "data",
+    "index",       "place",      "clock_ms",   "stale",  "waited_ms", "outcomes", "count",
+    "set_version", "list_again", "departures", "leases", "more",      "fields",   "members",
+    "invites",     "namespaces", "policy",     "queues", "data",
 };
 
 enum outcome_slot {
@@ -283,6 +283,7 @@ static bool result_read(struct proto_decoder *decoder, const msgpack_object *obj
     enum proto_shape shape = proto_method_spec(reply->method)->shape;
     enum reply_slot rows_slot = shape == PROTO_SHAPE_INVITES      ? REPLY_SLOT_INVITES
                                 : shape == PROTO_SHAPE_NAMESPACES ? REPLY_SLOT_NAMESPACES
+                                : shape == PROTO_SHAPE_POLICY     ? REPLY_SLOT_POLICY
                                 : shape == PROTO_SHAPE_QUEUES     ? REPLY_SLOT_QUEUES
                                                                   : REPLY_SLOT_MEMBERS;
     const msgpack_object_array *rows = slot_array(&slots, rows_slot);

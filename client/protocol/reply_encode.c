@@ -91,6 +91,7 @@ size_t proto_reply_len_max(const struct proto_request *request)
         return base + page * (row + KEY_LEN_MAX);
     case PROTO_SHAPE_REPORT:
     case PROTO_SHAPE_MEMBERS:
+    case PROTO_SHAPE_POLICY:
         return MESSAGE_LEN_MAX;
     case PROTO_SHAPE_INVITES:
         return base + INVITES_MAX * row;
@@ -126,6 +127,7 @@ bool proto_reply_requires(enum proto_method method, enum reply_slot slot)
         [PROTO_SHAPE_NAMESPACES] = SLOT(NAMESPACES),
         [PROTO_SHAPE_DESCRIPTION] = SLOT(LEASES),
         [PROTO_SHAPE_QUEUES] = SLOT(QUEUES),
+        [PROTO_SHAPE_POLICY] = SLOT(POLICY),
         [PROTO_SHAPE_PART] = SLOT(FIELDS) | SLOT(DATA),
         [PROTO_SHAPE_LIST_AGAIN] = SLOT(LIST_AGAIN),
     };
@@ -190,6 +192,8 @@ static void pack_result(struct proto_map *map, const struct proto_reply *reply)
         pack_rows(map, "invites", reply);
     } else if (proto_reply_requires(reply->method, REPLY_SLOT_NAMESPACES)) {
         pack_rows(map, "namespaces", reply);
+    } else if (proto_reply_requires(reply->method, REPLY_SLOT_POLICY)) {
+        pack_rows(map, "policy", reply);
     } else if (proto_reply_requires(reply->method, REPLY_SLOT_QUEUES)) {
         pack_rows(map, "queues", reply);
     } else if (reply->method == PROTO_METHOD_DESCRIBE) {

@@ -749,8 +749,9 @@ static enum status refuse_request(struct violation *violation, const char *field
 static void pack_op(struct proto_map *map, const struct proto_request *request)
 {
     const struct op *op = &request->op;
-    bool implied =
-        request->method != PROTO_METHOD_WATCH && slice_equal(op->ns, slice_text(NAMESPACE_DEFAULT));
+    bool implied = request->method != PROTO_METHOD_WATCH &&
+                   request->method != PROTO_METHOD_ACCESS_CHANGE &&
+                   slice_equal(op->ns, slice_text(NAMESPACE_DEFAULT));
     if (op->ns.base != NULL && !implied) {
         proto_map_text(map, "ns", op->ns);
     }

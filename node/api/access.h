@@ -19,6 +19,13 @@
 #define ACCESS_TOKEN_PREFIX "tenure_"
 #define ACCESS_TOKEN_LEN    (sizeof ACCESS_TOKEN_PREFIX - 1 + 64u)
 
+/* Returns true if a secret has the form of a token, and so is not meant as a password. */
+static inline bool access_is_token(struct slice secret)
+{
+    return secret.len == ACCESS_TOKEN_LEN &&
+           slice_starts_with(secret, slice_text(ACCESS_TOKEN_PREFIX));
+}
+
 struct access;
 
 struct access_config {
@@ -31,6 +38,9 @@ struct access_config {
 /* Borrows what `config` points to. Destroy the module after the front ends, and before the loop. */
 struct access *access_create(const struct access_config *config);
 void access_destroy(struct access *access);
+
+/* Acts on a change of the policy. Call it in every turn of the loop, before dispatch_turn(). */
+void access_turn(struct access *access, uint64_t now_ns);
 
 /* Initializes a caller without a token, and takes its address from the connected socket `fd`. */
 void access_caller_init(struct caller *caller, enum caller_kind kind, int fd);
@@ -71,28 +81,23 @@ const char *access_check(struct access *access, const struct caller *caller,
 /* Like access_check(), for a watch of the namespace `ns`, or of all if that is absent. */
 const char *access_check_watch(struct access *access, const struct caller *caller, struct slice ns);
 
-/* Returns true if the caller may see the namespace's name and leases. Counts and logs nothing. */
+/* Returns true if the caller may see the name and the leases of the namespace `ns`, or of all
+ * namespaces if that is absent. Counts and logs nothing. */
 bool access_may_read(const struct access *access, const struct caller *caller, struct slice ns);
 
-/* Room for the rows of a `namespaces` reply, and for the name at which the next page starts. */
-struct access_page {
-    struct proto_field fields[PROTO_NAMESPACES_MAX * 8];
-    uint8_t after[NAMESPACE_LEN_MAX];
-};
+/* Returns true if the request needs a rule, but this node has just started and has not had the
+ * policy from a leader yet. Its own copy may be out of date, so access_check() must wait. */
+bool access_awaits_policy(const struct access *access, const struct caller *caller,
+                          const struct proto_request *request);
 
-/* Removes from a successful `namespaces` reply the rows that the caller may not read; the reply
- * then points into `page`. Returns false if no row is left although more follow. The front end must
- * then submit `request` again, whose `after` now points into `page`. */
-NODISCARD bool access_filter_namespaces(const struct access *access, const struct caller *caller,
-                                        struct access_page *page, struct proto_request *request,
-                                        struct proto_reply *reply);
-
-/* Appends the fields of a `whoami` reply. */
-void access_describe_caller(const struct access *access, const struct caller *caller,
-                            struct fields *out_fields);
+/* Like dispatch_submit(), for a call whose `caller` and `role` are set. While
+ * access_awaits_policy(), holds the call back, and checks it when the policy has come. Ends a call
+ * that waits for a key with DENIED once the policy no longer allows it. */
+NODISCARD enum status access_submit(struct access *access, struct dispatch_call *call,
+                                    uint64_t now_ns);
 
 /* Embedded in a front end's struct. `on_change` is called after each change of the policy, from
- * inside dispatch_turn(), and may remove its own listener. */
+ * inside access_turn(), and may remove its own listener. */
 struct access_listener {
     void (*on_change)(struct access_listener *listener);
     struct list link; /* private */

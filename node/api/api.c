@@ -22,6 +22,7 @@
 #include "client/rpc/time_namespace.h"
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
+#include "node/api/access.h"
 #include "node/api/api_peer.h"
 #include "node/api/port.h"
 
@@ -348,8 +349,9 @@ void api_flush(struct api *api)
         }
         seal_replies(conn);
         port_flush(&conn->client);
-        if (conn->login_stage != LOGIN_STAGE_DONE) {
-            port_client_close(&conn->client); /* its one message was answered without a login */
+        if (conn->login_stage != LOGIN_STAGE_DONE ||
+            (conn->peer.refused && list_empty(&conn->calls))) {
+            port_client_close(&conn->client); /* it has its answer, and has not logged in */
         }
     }
     retry_held(api);
@@ -426,6 +428,9 @@ static bool on_network_open(void *ctx, struct port_client *client)
     init_conn(ctx, conn);
     conn->peer = (struct api_peer){.uid = UINT32_MAX, .gid = UINT32_MAX, .remote = true};
     conn->login_stage = LOGIN_STAGE_NEW;
+    uv_os_fd_t fd = -1;
+    (void)uv_fileno((const uv_handle_t *)conn_stream(client->conn), &fd);
+    access_caller_init(&conn->peer.caller, CALLER_NETWORK, fd);
     return true;
 }
 

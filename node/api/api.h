@@ -22,6 +22,7 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/list.h"
 #include "fsm/base/status.h"
+#include "node/api/caller.h"
 #include "node/os/log.h"
 #include "node/os/loop.h"
 
@@ -56,6 +57,14 @@ struct api_peer {
     /* True for a client of the network port. It has no user, no process and no shared clock. */
     bool remote;
 
+    /* Who the client is to access control. The service fills it in at the first message, unless the
+     * client is remote. */
+    struct caller caller;
+
+    /* Set by the service when a login has failed. It then ignores all further messages, and the
+     * connection is closed once its calls are answered. */
+    bool refused;
+
     /* How far the client's CLOCK_BOOTTIME is ahead of this node's, used to convert the client's
      * deadlines. The clocks differ if the processes are in different Linux time namespaces
      * (client/rpc/time_namespace.h). A client whose process this node cannot see is assumed to be
@@ -86,7 +95,7 @@ struct api_callbacks {
 
     /* Called for each complete message. `message` is valid only during the callback. To reply, now
      * or later, the callee first registers a call with api_call_begin(). */
-    void (*on_message)(void *ctx, struct api_conn *conn, const struct api_peer *peer,
+    void (*on_message)(void *ctx, struct api_conn *conn, struct api_peer *peer,
                        struct slice message);
 
     /* Called when the connection of an unanswered call has closed. call->conn is already NULL. */

@@ -1,11 +1,23 @@
-/* A password never grants administrator rights. One rule is not checked here: that native clients
- * cannot acquire leases in the namespaces of the Redis port. It depends on the replicated state, so
- * the state machine enforces it. */
+/* Neither a password nor a token ever makes an administrator. One rule is not checked here: that
+ * native clients cannot acquire leases in the namespaces of the Redis port. It depends on the lease
+ * table, so the state machine enforces it. */
 #include "node/api/authorize.h"
 
 #include "fsm/command.h"
 
+#define SOCKET_CALLERS (CALLER_ADMIN | CALLER_EPHEMERAL_ADMIN | CALLER_LOCAL)
+
+/* The state of a search through the rules of a caller's principals. */
+struct rule_search {
+    const struct policy *policy;
+    const struct need *need;
+    struct ruling ruling;
+};
+
 static bool is_lock_request(const struct proto_request *request);
+static bool has_rule(void *ctx, struct slice principal);
+static bool visit_bindings(const struct policy *policy, const struct policy_record *probe,
+                           bool (*cb)(void *ctx, struct slice principal), void *ctx);
 
 const char *authorize(enum caller_kind caller, const struct proto_request *request)
 {
@@ -16,14 +28,110 @@ const char *authorize(enum caller_kind caller, const struct proto_request *reque
     if (proto_method_admin(request->method)) {
         return caller == CALLER_EPHEMERAL_ADMIN
                    ? "an ephemeral node takes no administrative requests: ask a voter"
-                   : "only for root and the node's own user";
+               : caller == CALLER_LOCAL ? "only for root and the node's own user"
+                                        : "only for root and the node's own user, at its socket";
     }
     return caller == CALLER_REDIS ? "the Redis port offers single locks in its own namespaces only"
                                   : "the HTTP port changes nothing";
+}
+
+struct need authorize_need(const struct proto_request *request)
+{
+    const struct op *op = &request->op;
+    struct need need = {.role = proto_method_spec(request->method)->role, .ns = op->ns};
+    if (op->destroy && need.role == ACCESS_ROLE_LOCK) {
+        need.role = ACCESS_ROLE_TAKE;
+    }
+    if (request->method == PROTO_METHOD_WATCH && op->ns.base == NULL) {
+        need.role = ACCESS_ROLE_ANYONE; /* its changes are filtered */
+    }
+    if (op->kind != 0 && !op->redis) {
+        need.owner = op->owner; /* the Redis port's owners are the values of locks */
+    }
+    return need;
+}
+
+struct ruling authorize_rules(const struct policy *policy, const struct caller *caller,
+                              const struct need *need)
+{
+    struct rule_search search = {.policy = policy, .need = need};
+    bool needs_token = (caller->kind & (CALLER_NETWORK | CALLER_HTTP_TOKEN)) != 0;
+    /* Without rules a purge is the administrator's alone, so it needs one in every mode. */
+    bool is_held = caller->has_token || needs_token || policy->mode == POLICY_MODE_ENFORCE ||
+                   need->role == ACCESS_ROLE_MANAGE;
+    CHECK(!caller->has_token || (caller->kind & (CALLER_ADMIN | CALLER_EPHEMERAL_ADMIN)) == 0);
+    if (caller->kind == CALLER_ADMIN || (!is_held && policy->mode == POLICY_MODE_OFF) ||
+        authorize_principals(policy, caller, has_rule, &search)) {
+        search.ruling.kind = RULING_KIND_ALLOWED;
+    } else if ((caller->has_token || needs_token) && search.ruling.principal.base == NULL) {
+        search.ruling.kind = RULING_KIND_BAD_TOKEN;
+    } else if (need->role > ACCESS_ROLE_MANAGE) {
+        search.ruling.kind = RULING_KIND_ALLOWED; /* the caller's kind alone decides */
+    } else {
+        search.ruling.kind = is_held ? RULING_KIND_LACKS_ROLE : RULING_KIND_UNRULED;
+    }
+    return search.ruling;
+}
+
+bool authorize_principals(const struct policy *policy, const struct caller *caller,
+                          bool (*cb)(void *ctx, struct slice principal), void *ctx)
+{
+    if (caller->has_token) {
+        const struct policy_record *token = policy_find(
+            policy, POLICY_KIND_TOKEN, slice_from(caller->token_hash, sizeof caller->token_hash));
+        return token != NULL && cb(ctx, token->principal);
+    }
+    if (caller->kind == CALLER_REDIS || caller->kind == CALLER_HTTP) {
+        return cb(ctx, slice_text(caller->kind == CALLER_REDIS ? "redis" : "http"));
+    }
+    const struct policy_record uid = {.kind = POLICY_KIND_UID, .number = caller->uid};
+    const struct policy_record gid = {.kind = POLICY_KIND_GID, .number = caller->gid};
+    /* The gid of a user without a mapping in this user namespace means nothing either. */
+    return (caller->kind & SOCKET_CALLERS) != 0 && caller->uid != UINT32_MAX &&
+           (visit_bindings(policy, &uid, cb, ctx) || visit_bindings(policy, &gid, cb, ctx));
 }
 
 static bool is_lock_request(const struct proto_request *request)
 {
     return request->op.redis && redis_namespace(request->op.ns) &&
            (request->op.key_count == 1 || !proto_method_takes(request->method, PROTO_PARAM_KEY));
+}
+
+/* Returns true if a rule of the principal meets the search's need. */
+static bool has_rule(void *ctx, struct slice principal)
+{
+    struct rule_search *search = ctx;
+    const struct need *need = search->need;
+    if (search->ruling.principal.base == NULL) {
+        search->ruling.principal = principal;
+    }
+    const struct policy_record probe = {.kind = POLICY_KIND_RULE, .principal = principal};
+    for (const struct policy_record *rule = policy_seek(search->policy, &probe);
+         rule != policy_end(search->policy) && rule->kind == POLICY_KIND_RULE &&
+         slice_equal(rule->principal, principal);
+         rule++) {
+        if (rule->number < need->role || !policy_rule_covers(rule, need->ns)) {
+            continue;
+        }
+        search->ruling.principal = principal;
+        if (need->owner.base == NULL || slice_starts_with(need->owner, rule->owner_prefix)) {
+            return true;
+        }
+        search->ruling.owner_prefix = rule->owner_prefix;
+    }
+    return false;
+}
+
+static bool visit_bindings(const struct policy *policy, const struct policy_record *probe,
+                           bool (*cb)(void *ctx, struct slice principal), void *ctx)
+{
+    for (const struct policy_record *record = policy_seek(policy, probe);
+         record != policy_end(policy) && record->kind == probe->kind &&
+         record->number == probe->number;
+         record++) {
+        if (cb(ctx, record->principal)) {
+            return true;
+        }
+    }
+    return false;
 }

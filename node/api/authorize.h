@@ -1,12 +1,48 @@
-/* Decides which kinds of caller may make which requests. Every front end applies this check before
- * it processes a request; authenticating the caller is the front end's job. Pure. */
+/* Decides whether a caller may make a request: first by the caller's kind, and then by the rules of
+ * the access policy. Authenticating the caller is the front end's job. Pure. */
 #ifndef NODE_API_AUTHORIZE_H_
 #define NODE_API_AUTHORIZE_H_
 
 #include "client/protocol/protocol.h"
+#include "fsm/policy.h"
+#include "node/api/caller.h"
 
-/* Returns NULL if this kind of caller may make the request, and otherwise a static string with the
- * reason. */
+#define AUTHORIZE_DETAIL_TOKEN "the token is wrong or was revoked"
+
+/* Returns NULL if this kind of caller may make the request at all, and otherwise a static string
+ * with the reason. */
 const char *authorize(enum caller_kind caller, const struct proto_request *request);
+
+/* What a request needs from the rules. */
+struct need {
+    enum access_role role;
+    struct slice ns;    /* absent: all namespaces */
+    struct slice owner; /* the owner of a write, to which a rule's prefix applies; or absent */
+};
+
+struct need authorize_need(const struct proto_request *request);
+
+enum ruling_kind {
+    RULING_KIND_ALLOWED,
+    RULING_KIND_UNRULED, /* no rule allows it, but the mode is not `enforce` */
+    RULING_KIND_LACKS_ROLE,
+    RULING_KIND_BAD_TOKEN, /* the caller's token is not in the policy, or it needs one */
+};
+
+struct ruling {
+    enum ruling_kind kind;
+    struct slice principal; /* the caller's principal, or one of them; absent if it has none */
+    /* The prefix of a rule that would allow the request for another owner, or absent. */
+    struct slice owner_prefix;
+};
+
+/* Applies the policy. The result points into it. */
+struct ruling authorize_rules(const struct policy *policy, const struct caller *caller,
+                              const struct need *need);
+
+/* Calls `cb` with the name of each of the caller's principals, until it returns true. Returns true
+ * if it did. A name may come twice. */
+bool authorize_principals(const struct policy *policy, const struct caller *caller,
+                          bool (*cb)(void *ctx, struct slice principal), void *ctx);
 
 #endif

@@ -9,7 +9,7 @@
 #include "client/protocol/protocol.h"
 #include "fsm/base/histogram.h"
 
-#define FIELDS_MAX 16384u
+#define FIELDS_MAX 32768u
 
 struct field_histogram {
     const char *name; /* the metric's name; a static string */

@@ -4,11 +4,18 @@
 #include "node/api/authorize.h"
 #include "node/api/validate.h"
 
-enum status front_end_submit(const struct front_end *front_end, enum caller_kind caller,
+enum status front_end_submit(const struct front_end *front_end, const struct caller *caller,
                              struct dispatch_call *call, uint64_t now_ns,
                              struct front_end_refusal *out_refusal)
 {
-    out_refusal->detail = authorize(caller, call->request);
+    bool awaits = access_awaits_policy(front_end->access, caller, call->request);
+    if (awaits && call->request->method == PROTO_METHOD_WATCH) {
+        return STATUS_NO_LEADER;
+    }
+    call->caller = caller;
+    out_refusal->detail = awaits
+                              ? authorize(caller->kind, call->request)
+                              : access_check(front_end->access, caller, call->request, call->role);
     if (out_refusal->detail != NULL) {
         return STATUS_DENIED;
     }
@@ -21,11 +28,11 @@ enum status front_end_submit(const struct front_end *front_end, enum caller_kind
         return st;
     }
     st = call->deadline_ns <= now_ns ? STATUS_DEADLINE
-                                     : dispatch_submit(front_end->dispatch, call, now_ns);
+                                     : access_submit(front_end->access, call, now_ns);
     if (st == STATUS_HINDERED && !call->request->op.redis) {
         out_refusal->detail = "a voter or standby has not reported its format version yet";
     }
-    if (status_api_error(st) == API_ERROR_UNAVAILABLE && caller != CALLER_HTTP) {
+    if (status_api_error(st) == API_ERROR_UNAVAILABLE && caller->kind != CALLER_HTTP) {
         dispatch_count_unavailable(front_end->dispatch);
     }
     return st;

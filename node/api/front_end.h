@@ -3,11 +3,11 @@
 #ifndef NODE_API_FRONT_END_H_
 #define NODE_API_FRONT_END_H_
 
-#include "node/dispatch/dispatch.h"
+#include "node/api/access.h"
 
 /* Details of why front_end_submit() refused a request, in addition to the status. */
 struct front_end_refusal {
-    const char *detail; /* a static string that explains the refusal, or NULL */
+    const char *detail; /* why, or NULL; valid until the next request */
 
     /* The invalid field of the request and the rule that it breaks. `violation.field` is NULL
      * unless validation failed. */
@@ -16,6 +16,7 @@ struct front_end_refusal {
 
 struct front_end {
     struct dispatch *dispatch;
+    struct access *access;
 
     /* Optional. Called after authorization to fill in the parts of a request that the node
      * supplies, such as the current time. Any status other than OK refuses the request. */
@@ -32,9 +33,9 @@ struct front_end {
  * the request, and submits it to the dispatcher for execution. Returns OK if the dispatcher or
  * front_end->intercept has taken the call. Otherwise nothing was executed, and the status is
  * DENIED, INVALID, DEADLINE, or an error of front_end->complete or dispatch_submit(). The caller
- * must zero *out_refusal first. */
-NODISCARD enum status front_end_submit(const struct front_end *front_end, enum caller_kind caller,
-                                       struct dispatch_call *call, uint64_t now_ns,
-                                       struct front_end_refusal *out_refusal);
+ * must zero *out_refusal first, and keep `caller` until the call is over. */
+NODISCARD enum status front_end_submit(const struct front_end *front_end,
+                                       const struct caller *caller, struct dispatch_call *call,
+                                       uint64_t now_ns, struct front_end_refusal *out_refusal);
 
 #endif

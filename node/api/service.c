@@ -9,7 +9,6 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/command.h"
-#include "node/api/front_end.h"
 #include "node/api/service_internal.h"
 
 #define REPLY_LEN_MAX (MESSAGE_LEN_MAX + 64u * 1024u)
@@ -32,15 +31,16 @@ _Static_assert(INVITES_MAX == 64, "the detail above says how many");
 #define RULE_WAIT_LEN "must be 0 in a message of more than 4096 bytes"
 _Static_assert(API_SMALL_LEN == 4096, "the rule above says so");
 
-static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *peer,
+static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
                        struct slice message);
 static void on_call_lost(void *ctx, struct api_call *api_call);
 static void on_written(void *ctx, struct api_call *api_call, bool wholly);
 static void on_taken(void *ctx, struct api_conn *conn);
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply);
+static void submit_again(struct service_call *call);
 static void answer_invited(struct service_call *call, struct proto_reply *reply);
 static void answer_too_new(struct service_call *call);
-static void handle(struct service_call *call, const struct api_peer *peer);
+static void handle(struct service_call *call);
 static enum status complete_request(struct dispatch_call *dispatch_call,
                                     struct front_end_refusal *out_refusal);
 static bool intercept_request(struct dispatch_call *dispatch_call);
@@ -57,6 +57,9 @@ struct service *service_create(const struct service_config *config)
     buf_init(&service->reply, REPLY_LEN_MAX);
     list_init(&service->pool);
     list_init(&service->subscriptions);
+    buf_init(&service->detail, MESSAGE_LEN_MAX);
+    service->listener.on_change = subscriptions_on_policy;
+    access_listen(config->node.access, &service->listener);
     shared_owners_init(&service->owners);
     return service;
 }
@@ -85,6 +88,8 @@ void service_destroy(struct service *service)
         free(CONTAINER_OF(link, struct service_call, free_link));
     }
     proto_decoder_destroy(service->decoder);
+    access_unlisten(&service->listener);
+    buf_deinit(&service->detail);
     buf_deinit(&service->reply);
     shared_owners_deinit(&service->owners);
     free(service);
@@ -128,11 +133,15 @@ static enum status decode_request(struct service_call *call, const struct api_pe
     return st;
 }
 
-static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *peer,
+static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
                        struct slice message)
 {
     struct service *service = ctx;
+    if (peer->refused) {
+        return;
+    }
     struct service_call *call = call_take(service);
+    call_identify(call, peer);
     service->stats.calls++;
     struct slice retained = call_keep_message(call, message);
     struct violation violation = {0};
@@ -151,8 +160,7 @@ static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *
         call_answer_error(call, st, NULL, &violation);
         return;
     }
-    if (peer->remote) {
-        call_answer_error(call, STATUS_DENIED, "the network port needs a token", NULL);
+    if (call->request.token.base != NULL && !call_log_in(call)) {
         return;
     }
     struct op *op = &call->request.op;
@@ -162,7 +170,7 @@ static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *
     /* A call that waits for a lease is not counted, since it would hold the memory budget for long.
      * Such calls are small, and there are at most WAITERS_MAX. */
     api_call_keep(service->api, &call->api, call->request.wait_ms > 0 ? 0 : len);
-    handle(call, peer);
+    handle(call);
 }
 
 /* Abandons and frees a call whose connection closed before it was answered. */
@@ -182,6 +190,8 @@ static void on_call_lost(void *ctx, struct api_call *api_call)
                          loop_now_ns(service->config.loop));
     } else if (call->subscription != NULL) {
         subscription_end(call);
+    } else if (call->login.status != STATUS_OK) {
+        access_login_cancel(&call->login);
     } else {
         CHECK(call->task != NULL);
         call->task->call = NULL;
@@ -221,11 +231,9 @@ static void on_taken(void *ctx, struct api_conn *conn)
     }
 }
 
-static void handle(struct service_call *call, const struct api_peer *peer)
+static void handle(struct service_call *call)
 {
     struct service *service = call->service;
-    bool admin = peer->uid == 0 || peer->uid == service->config.admin_uid;
-    enum caller_kind admin_kind = service->config.ephemeral ? CALLER_EPHEMERAL_ADMIN : CALLER_ADMIN;
     uint64_t now_ns = call->request.wait_ms > 0 ? loop_refresh_ns(service->config.loop)
                                                 : loop_now_ns(service->config.loop);
     call->submitted_ns = now_ns;
@@ -235,18 +243,17 @@ static void handle(struct service_call *call, const struct api_peer *peer)
         .on_done = on_done,
         .ctx = call,
     };
-    call->pid = peer->pid;
-    const struct front_end front_end = {service->config.dispatch, complete_request,
-                                        intercept_request};
+    const struct front_end front_end = {service->config.dispatch, service->config.node.access,
+                                        complete_request, intercept_request};
     struct front_end_refusal refusal = {0};
-    enum status st = front_end_submit(&front_end, admin ? admin_kind : CALLER_LOCAL,
-                                      &call->dispatch, now_ns, &refusal);
+    enum status st =
+        front_end_submit(&front_end, &call->peer->caller, &call->dispatch, now_ns, &refusal);
     if (st == STATUS_OK) {
         return;
     }
     call->dispatched = false;
     service->stats.denied += st == STATUS_DENIED ? 1 : 0;
-    if (st == STATUS_INCOMPATIBLE) {
+    if (st == STATUS_INCOMPATIBLE && refusal.detail == NULL) {
         answer_too_new(call);
     } else {
         call_answer_error(call, st, refusal.detail, &refusal.violation);
@@ -262,7 +269,7 @@ static bool intercept_request(struct dispatch_call *dispatch_call)
     switch (proto_method_spec(call->request.method)->handler) {
     case PROTO_HANDLER_WRITE:
         if (op->owner.len > 0) {
-            shared_owners_see(&call->service->owners, op->ns, op->owner, call->pid,
+            shared_owners_see(&call->service->owners, op->ns, op->owner, call->peer->pid,
                               call->submitted_ns);
         }
         break;
@@ -294,18 +301,22 @@ static bool intercept_request(struct dispatch_call *dispatch_call)
 
 /* Completes a request that creates or revokes an invitation (a permission for nodes to join the
  * cluster) with what the client does not send: the current time, the defaults, and the hash of the
- * new secret or the id of the invitation to revoke. Other requests are unchanged. */
+ * new secret or the id of the invitation to revoke. Also completes a change of the access policy.
+ */
 static enum status complete_request(struct dispatch_call *dispatch_call,
                                     struct front_end_refusal *out_refusal)
 {
     struct service_call *call = dispatch_call->ctx;
     const struct service_node *node = &call->service->config.node;
     struct op *op = &call->request.op;
+    if (op->kind == OP_KIND_ACCESS) {
+        return call_complete_access(call, out_refusal);
+    }
     if (op->kind == OP_KIND_REVOKE) {
         for (unsigned i = 0; i < INVITE_ID_LEN; i++) {
-            call->invite[i] = (uint8_t)(call->request.invite_id >> (56 - 8 * i));
+            call->hash[i] = (uint8_t)(call->request.invite_id >> (56 - 8 * i));
         }
-        op->invite = slice_from(call->invite, INVITE_ID_LEN);
+        op->invite = slice_from(call->hash, INVITE_ID_LEN);
         op->now_s = node->wall_s(node->ctx);
         return STATUS_OK;
     }
@@ -327,9 +338,9 @@ static enum status complete_request(struct dispatch_call *dispatch_call,
         op->uses = op->uses == 0 ? INVITE_USES_DEFAULT : op->uses;
         op->until_s = op->now_s + ttl_ms / MS_PER_S;
     }
-    op->invite = slice_from(call->invite, INVITE_HASH_LEN);
-    buf_init(&call->join_token, JOIN_TOKEN_LEN_MAX);
-    return node->join_token(node->ctx, op->ephemeral, call->invite, &call->join_token,
+    op->invite = slice_from(call->hash, INVITE_HASH_LEN);
+    buf_init(&call->secret, JOIN_TOKEN_LEN_MAX);
+    return node->join_token(node->ctx, op->ephemeral, call->hash, &call->secret,
                             &out_refusal->detail);
 }
 
@@ -351,6 +362,12 @@ static void on_done(struct dispatch_call *dispatch_call, const struct proto_repl
     full.method = call->request.method;
     if (full.status == STATUS_INCOMPATIBLE) {
         answer_too_new(call);
+    } else if (call->request.op.kind == OP_KIND_ACCESS) {
+        call_answer_access(call, &full);
+    } else if (full.method == PROTO_METHOD_NAMESPACES && full.status == STATUS_OK) {
+        if (!call_answer_namespaces(call, &full)) {
+            submit_again(call);
+        }
     } else if (full.method != PROTO_METHOD_CLUSTER_INVITE) {
         call_answer(call, &full);
     } else if (full.status == STATUS_OK) {
@@ -361,17 +378,26 @@ static void on_done(struct dispatch_call *dispatch_call, const struct proto_repl
     }
 }
 
+/* Submits a read again whose request has changed, within the deadline that it had. */
+static void submit_again(struct service_call *call)
+{
+    const struct service_config *config = &call->service->config;
+    dispatch_delivered(config->dispatch, &call->dispatch, true, loop_now_ns(config->loop));
+    call->request.deadline_ns = call->dispatch.deadline_ns;
+    handle(call);
+}
+
 static void answer_invited(struct service_call *call, struct proto_reply *reply)
 {
     struct fields fields;
     fields_init(&fields);
     uint64_t id = 0;
     for (unsigned i = 0; i < INVITE_ID_LEN; i++) {
-        id = id << 8 | call->invite[i];
+        id = id << 8 | call->hash[i];
     }
-    buf_append_u8(&call->join_token, 0);
-    CHECK(!buf_overflown(&call->join_token));
-    fields_add_text(&fields, "join_token", (const char *)call->join_token.base);
+    buf_append_u8(&call->secret, 0);
+    CHECK(!buf_overflown(&call->secret));
+    fields_add_text(&fields, "join_token", (const char *)call->secret.base);
     fields_add_id(&fields, "invite_id", id);
     fields_add_u64(&fields, "until_s", call->request.op.until_s);
     fields_add_u64(&fields, "uses", call->request.op.uses);
@@ -404,12 +430,17 @@ static void answer_too_new(struct service_call *call)
 
 static void ask_node(struct service_call *call)
 {
+    if (proto_method_spec(call->request.method)->shape == PROTO_SHAPE_POLICY) {
+        call_answer_policy(call);
+        return;
+    }
     const struct service_node *node = &call->service->config.node;
     struct fields fields;
     fields_init(&fields);
     struct proto_reply reply = {.id = call->request.id, .method = call->request.method};
     if (call->request.method == PROTO_METHOD_STATUS) {
         node->status(node->ctx, &fields);
+        call_hide_owner(call, &fields);
     } else if (call->request.method == PROTO_METHOD_METRICS) {
         node->metrics(node->ctx, &fields);
     } else if (call->request.method == PROTO_METHOD_MEMBERS) {

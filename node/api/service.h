@@ -7,6 +7,7 @@
 #ifndef NODE_API_SERVICE_H_
 #define NODE_API_SERVICE_H_
 
+#include "node/api/access.h"
 #include "node/api/api.h"
 #include "node/api/fields.h"
 #include "node/dispatch/dispatch.h"
@@ -38,6 +39,7 @@ struct service_part {
  * changes and key rotation. */
 struct service_node {
     void *ctx;
+    struct access *access;
     void (*status)(void *ctx, struct fields *out_fields);
     void (*metrics)(void *ctx, struct fields *out_fields);
 
@@ -61,6 +63,10 @@ struct service_node {
      * cluster yet. */
     enum status (*join_token)(void *ctx, bool ephemeral, uint8_t out_hash[INVITE_HASH_LEN],
                               struct buf *out_text, const char **out_detail);
+
+    /* Appends the root certificate for a token file, in PEM. Returns NO_TLS if the cluster has
+     * none. With any other error, *out_detail is a static string with the reason. */
+    enum status (*write_root)(void *ctx, struct buf *out_pem, const char **out_detail);
 
     /* Starts to rotate the gossip key. If it returns OK, `cb` is called once, later, when every
      * member has the new key. Otherwise *out_detail is a static string with the reason. */
@@ -90,6 +96,7 @@ struct service_node {
 
 struct service_config {
     struct loop *loop;
+    struct log *log;
     struct dispatch *dispatch;
     struct service_node node;
     uint32_t admin_uid; /* the uid that is an administrator in addition to root */

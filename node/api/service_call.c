@@ -81,7 +81,8 @@ void call_forget_request(struct service_call *call)
     free(call->message_long);
     free(call->keys);
     free(call->permits);
-    buf_deinit(&call->join_token);
+    buf_deinit(&call->secret);
+    buf_deinit(&call->access_change);
     call->message_long = NULL;
     call->keys = NULL;
     call->permits = NULL;

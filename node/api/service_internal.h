@@ -12,6 +12,7 @@
 
 #include "fsm/base/buf.h"
 #include "fsm/base/list.h"
+#include "node/api/front_end.h"
 #include "node/api/service.h"
 #include "node/api/shared_owners.h"
 
@@ -40,6 +41,8 @@ struct subscription {
     struct dispatch_watch watch;
     struct service_call *call;
     struct list link; /* in the service's list of all subscriptions */
+    uint8_t ns[NAMESPACE_LEN_MAX];
+    size_t ns_len; /* 0 for a watch of all namespaces */
 };
 
 struct service_call {
@@ -49,7 +52,6 @@ struct service_call {
     struct list free_link;
     struct proto_request request;
     enum call_state state;
-    int32_t pid; /* process id of the client */
     uint64_t submitted_ns;
 
     /* True if the client asked for a new snapshot. A read is executed first, to learn the log index
@@ -76,13 +78,18 @@ struct service_call {
 
     size_t sent_len;
 
-    /* For a cluster_invite request, the hash of the new join token's secret. For cluster_revoke,
-     * the id of the invitation (the permission to join) to revoke. */
-    uint8_t invite[INVITE_HASH_LEN];
+    struct api_peer *peer; /* borrowed; the client, as long as its connection is open */
+    struct login login;    /* of a `hello` with a token */
 
-    /* For a cluster_invite request: the join token to send to the client once the cluster has
-     * committed the invitation. */
-    struct buf join_token;
+    /* For cluster_invite and access_token, the hash of the new secret. For cluster_revoke, the id
+     * of the invitation (the permission to join) to revoke. */
+    uint8_t hash[INVITE_HASH_LEN];
+
+    /* For cluster_invite and access_token: the join token or token file to send to the client once
+     * the cluster has committed its hash. */
+    struct buf secret;
+
+    struct buf access_change; /* for a change of the access policy, its encoded form */
 
     /* A heap copy of the request's bytes, which the call owns; NULL if they fit in the inline array
      * `message`. */
@@ -95,6 +102,7 @@ struct service_call {
 
     struct key_item key;
     uint8_t message[MESSAGE_INLINE_LEN];
+    uint8_t after[NAMESPACE_LEN_MAX]; /* where a `namespaces` call goes on behind hidden rows */
 };
 
 struct service {
@@ -102,6 +110,7 @@ struct service {
     struct api *api;
     struct proto_decoder *decoder;
     struct buf reply;
+    struct buf detail; /* the text of an error that names members */
     struct list pool;
     uint32_t pool_count;
 
@@ -109,6 +118,7 @@ struct service {
     uint32_t tasks;
 
     struct list subscriptions;
+    struct access_listener listener; /* ends the subscriptions whose right is revoked */
     struct shared_owners owners;
     struct service_stats stats;
 };
@@ -125,7 +135,7 @@ struct slice call_keep_message(struct service_call *call, struct slice message);
  * for the next message. Returns the number of bytes allocated outside the call's struct. */
 size_t call_keep_keys(struct service_call *call);
 
-/* Frees the heap memory of the call's request (long message, keys, join token) once the request is
+/* Frees the heap memory of the call's request (long message, keys, secret) once the request is
  * no longer needed. */
 void call_forget_request(struct service_call *call);
 
@@ -138,7 +148,34 @@ void call_answer_error(struct service_call *call, enum status status, const char
 /* Answers the call with `fields`, and then frees them. */
 void call_answer_fields(struct service_call *call, struct fields *fields);
 
+/* --- service_access.c */
+
+/* Makes `peer` the call's client, and finds out what kind of caller it is. */
+void call_identify(struct service_call *call, struct api_peer *peer);
+
+/* Checks the token of a `hello`. Returns true if it is valid; otherwise the call is answered, now
+ * or later. */
+bool call_log_in(struct service_call *call);
+
+/* Turns the parameters of access_change or access_token into the operation to propose. */
+NODISCARD enum status call_complete_access(struct service_call *call,
+                                           struct front_end_refusal *out_refusal);
+void call_answer_access(struct service_call *call, struct proto_reply *reply);
+
+/* Answers access_show or whoami. */
+void call_answer_policy(struct service_call *call);
+
+/* Empties the one field of a status that names an owner, unless the caller may read everything. */
+void call_hide_owner(const struct service_call *call, struct fields *status);
+
+/* Answers with the rows of a successful `namespaces` reply that the caller may read. If there are
+ * none but more follow, the client could not ask for the next page. Then this returns false, and
+ * the request asks for that page. */
+NODISCARD bool call_answer_namespaces(struct service_call *call, struct proto_reply *reply);
+
 /* --- service_watch.c */
+
+void subscriptions_on_policy(struct access_listener *listener);
 
 void call_watch(struct service_call *call);
 

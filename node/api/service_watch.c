@@ -34,10 +34,36 @@ void call_watch(struct service_call *call)
         return;
     }
     call->subscription = subscription;
+    subscription->ns_len = call->request.op.ns.len;
+    if (subscription->ns_len > 0) {
+        memcpy(subscription->ns, call->request.op.ns.base, subscription->ns_len);
+    }
     call_forget_request(call); /* the stream may last indefinitely, and needs only the id */
     api_call_keep(service->api, &call->api, sizeof *call);
     list_init(&subscription->link);
     list_append(&service->subscriptions, &subscription->link);
+}
+
+void subscriptions_on_policy(struct access_listener *listener)
+{
+    struct service *service = CONTAINER_OF(listener, struct service, listener);
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &service->subscriptions)
+    {
+        struct subscription *subscription = CONTAINER_OF(link, struct subscription, link);
+        struct service_call *call = subscription->call;
+        struct slice ns =
+            slice_from(subscription->ns_len > 0 ? subscription->ns : NULL, subscription->ns_len);
+        const char *why =
+            call->state == CALL_STATE_ASKED
+                ? access_check_watch(service->config.node.access, &call->peer->caller, ns)
+                : NULL;
+        if (why != NULL) {
+            dispatch_unwatch(service->config.dispatch, &subscription->watch);
+            call_answer_error(call, STATUS_DENIED, why, NULL);
+        }
+    }
 }
 
 struct subscription *subscription_of(struct service *service, const struct api_conn *conn)
@@ -68,14 +94,27 @@ static size_t on_changes(struct dispatch_watch *dispatch_watch, const struct wat
     struct service *service = subscription->call->service;
     uint8_t resume[WATCH_POSITION_LEN];
     watch_position_write(&part->position, resume);
+    struct change *shown = NULL;
+    uint32_t count = part->change_count;
+    const struct caller *caller = &subscription->call->peer->caller;
+    if (!access_may_read(service->config.node.access, caller, (struct slice){0})) {
+        shown = xcalloc(part->change_count + 1, sizeof *shown);
+        count = 0;
+        for (uint32_t i = 0; i < part->change_count; i++) {
+            if (access_may_read(service->config.node.access, caller, part->changes[i].ns)) {
+                shown[count++] = part->changes[i];
+            }
+        }
+    }
     const struct proto_changes changes = {
         .id = subscription->call->request.id,
         .resume = slice_from(resume, sizeof resume),
-        .changes = part->changes,
-        .change_count = part->change_count,
+        .changes = shown != NULL ? shown : part->changes,
+        .change_count = count,
     };
     buf_clear(&service->reply);
     proto_encode_changes(&changes, &service->reply);
+    free(shown);
     CHECK(!buf_overflown(&service->reply));
     struct service_call *message = call_take(service);
     message->state = CALL_STATE_REPLYING;

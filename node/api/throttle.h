@@ -7,6 +7,7 @@
 #ifndef NODE_API_THROTTLE_H_
 #define NODE_API_THROTTLE_H_
 
+#include "fsm/base/hash.h"
 #include "fsm/base/list.h"
 #include "fsm/base/slice.h"
 #include "fsm/base/units.h"
@@ -25,8 +26,8 @@ struct throttle_wait {
     struct list link; /* private */
 };
 
-/* `seed` must be secret, so that nobody can choose a source that shares another's queue. */
-struct throttle *throttle_create(struct loop *loop, uint64_t seed);
+/* `key` must be secret, so that nobody can choose a source that shares another's queue. */
+struct throttle *throttle_create(struct loop *loop, const struct hash_key *key);
 
 /* No attempt may be waiting. */
 void throttle_destroy(struct throttle *throttle);

@@ -3,9 +3,12 @@
 #define NODE_DISPATCH_CALL_H_
 
 #include "client/protocol/protocol.h"
+#include "fsm/base/list.h"
 #include "fsm/command.h"
 #include "node/router/waiters.h"
 #include "node/router/watchers.h"
+
+struct caller;
 
 /* One request of a client, as submitted to the dispatcher. Embedded in the caller's own struct,
  * which must live until dispatch_delivered() has returned. */
@@ -24,6 +27,14 @@ struct dispatch_call {
      * and what it points to are valid only during the callback. */
     void (*on_done)(struct dispatch_call *call, const struct proto_reply *reply);
     void *ctx;
+
+    /* For access control (node/api/access.h), which may hold a call back, or end its wait: who
+     * asks, a role that the request needs beside its method's or 0, and a link in a list of such
+     * calls. dispatch_delivered() and dispatch_abandon() unlink the call. If it was ever linked,
+     * they accept it although the dispatcher does not have it. */
+    const struct caller *caller;
+    enum access_role role;
+    struct list access_link;
 
     void *internal; /* private to the dispatcher */
 };

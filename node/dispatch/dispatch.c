@@ -13,6 +13,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/rng.h"
+#include "node/dispatch/policy_sync.h"
 #include "node/dispatch/proposer.h"
 #include "node/dispatch/reader.h"
 #include "node/membership/autopilot.h"
@@ -39,6 +40,7 @@ struct dispatch {
     struct health_monitor *monitor;
     struct reconfig *reconfig;
     struct consistency *consistency;
+    struct policy_sync *policy;
     struct proposer *proposer;
     struct watch_hub *hub;
     struct change_feed *feed;
@@ -49,6 +51,7 @@ struct dispatch {
     bool applied;
     /* The last turn of the event loop left work, so the next one is due at once. */
     bool unfinished;
+    bool closing; /* dispatch_drain() was called */
     uint64_t probe_at_ns;
     void (*drain_cb)(void *ctx);
     void *drain_ctx;
@@ -56,6 +59,8 @@ struct dispatch {
 };
 
 static void create_membership(struct dispatch *dispatch, const struct dispatch_config *config);
+static enum status refusal_of_calls(const struct dispatch *dispatch);
+static struct request *take_request(struct dispatch_call *call);
 static void refresh_view(void *ctx);
 static bool carry_out(struct dispatch *dispatch);
 static void pass_on_wakeups(struct dispatch *dispatch, uint64_t index);
@@ -85,6 +90,7 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
         .stats = &dispatch->stats,
     };
     dispatch->consistency = consistency_create(&deps);
+    dispatch->policy = policy_sync_create(&deps);
     /* Start in the lower half of the range: the number only grows, and must not wrap. */
     dispatch->proposer = proposer_create(&deps, rng_next(&rng) / 2);
     dispatch->hub = watch_hub_create(&deps, dispatch->consistency);
@@ -109,18 +115,9 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
 {
     view_advance(dispatch->view, now_ns);
     view_sync(dispatch->view);
-    switch (view_replica(dispatch->view)->state) {
-    case REPLICA_STATE_EMPTY:
-        return STATUS_UNINITIALISED;
-    case REPLICA_STATE_RUNNING:
-        break;
-    case REPLICA_STATE_FAILED:
-    case REPLICA_STATE_CLOSED:
-        return STATUS_CLOSING;
-    }
-    if (!consistency_is_ok(dispatch->consistency) ||
-        proposer_fence(dispatch->proposer) == STATUS_QUARANTINED) {
-        return STATUS_QUARANTINED;
+    enum status st = refusal_of_calls(dispatch);
+    if (st != STATUS_OK) {
+        return st;
     }
     uint32_t format = dispatch_request_format(call->request);
     if (format > view_command_format(dispatch->view)) {
@@ -129,8 +126,7 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
     /* A watching client must learn of a takeover at once, even during its own large renewals. */
     router_cut_finely(dispatch->router, watch_hub_expects_takeovers(dispatch->hub));
     struct request *request = NULL;
-    enum status st =
-        router_submit(dispatch->router, call->request, call->deadline_ns, call, &request);
+    st = router_submit(dispatch->router, call->request, call->deadline_ns, call, &request);
     if (st == STATUS_OK) {
         if (call->request->wait_ms > 0) {
             router_await(dispatch->router, request, view_now_ns(dispatch->view));
@@ -150,19 +146,45 @@ void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, b
                         uint64_t now_ns)
 {
     view_advance(dispatch->view, now_ns);
-    CHECK(call->internal != NULL);
-    struct request *request = call->internal;
-    call->internal = NULL;
-    router_delivered(dispatch->router, request, wholly, view_now_ns(dispatch->view));
+    struct request *request = take_request(call);
+    if (request != NULL) {
+        router_delivered(dispatch->router, request, wholly, view_now_ns(dispatch->view));
+    }
 }
 
 void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns)
 {
     view_advance(dispatch->view, now_ns);
-    CHECK(call->internal != NULL);
-    struct request *request = call->internal;
-    call->internal = NULL;
-    router_abandon(dispatch->router, request, view_now_ns(dispatch->view));
+    struct request *request = take_request(call);
+    if (request != NULL) {
+        router_abandon(dispatch->router, request, view_now_ns(dispatch->view));
+    }
+}
+
+bool dispatch_is_waiting(const struct dispatch_call *call)
+{
+    const struct request *request = call->internal;
+    return request != NULL && request->state == REQUEST_STATE_WAITING;
+}
+
+const struct policy *dispatch_policy(const struct dispatch *dispatch)
+{
+    return policy_sync_policy(dispatch->policy);
+}
+
+bool dispatch_awaits_policy(const struct dispatch *dispatch, bool stale)
+{
+    if (policy_sync_is_confirmed(dispatch->policy)) {
+        return false;
+    }
+    view_sync(dispatch->view);
+    return refusal_of_calls(dispatch) == STATUS_OK && !dispatch->closing &&
+           !(stale && view_route(dispatch->view)->has_table);
+}
+
+void dispatch_members_without_policy(const struct dispatch *dispatch, struct buf *out)
+{
+    view_name_older_members(dispatch->view, POLICY_FORMAT, out);
 }
 
 enum status dispatch_watch(struct dispatch *dispatch, struct dispatch_watch *watch,
@@ -206,7 +228,9 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
         reader_receive_query(dispatch->reader, peer_id, payload);
         return;
     case FRAME_TYPE_QUERY_REPLY:
-        reader_receive_query_reply(dispatch->reader, payload);
+        if (!policy_sync_receive(dispatch->policy, payload)) {
+            reader_receive_query_reply(dispatch->reader, payload);
+        }
         return;
     case FRAME_TYPE_LEADER:
         receive_leader(dispatch, peer_id, payload);
@@ -252,6 +276,7 @@ void dispatch_peer_up(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_
     replica_link_up(dispatch->replica, peer_id);
     autopilot_wake(dispatch->autopilot);
     consistency_peer_up(dispatch->consistency, peer_id);
+    policy_sync_peer_up(dispatch->policy, peer_id);
     role_notice_peer_up(dispatch->notice, peer_id);
 }
 
@@ -330,6 +355,7 @@ void dispatch_on_view(struct dispatch *dispatch)
 void dispatch_on_applied(struct dispatch *dispatch, uint64_t index, const struct changes *changes)
 {
     consistency_applied(dispatch->consistency, index, changes == NULL);
+    policy_sync_applied(dispatch->policy);
     struct waiters *waiters = router_waiters(dispatch->router);
     if (changes == NULL) {
         waiters_changed_all(waiters, index);
@@ -372,6 +398,8 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
         dispatch->stats.connectivity_transfers++;
         dispatch->unfinished = true;
     }
+    /* Access control acts on a new policy before the next turn of the dispatcher. */
+    dispatch->unfinished = policy_sync_turn(dispatch->policy) || dispatch->unfinished;
     change_feed_turn(dispatch->feed);
     if (watch_hub_turn(dispatch->hub)) {
         dispatch->unfinished = true;
@@ -385,6 +413,7 @@ uint64_t dispatch_next_timer_ns(const struct dispatch *dispatch)
         min_u64(router_next_timer_ns(dispatch->router), replica_next_timer_ns(dispatch->replica));
     next_ns = min_u64(next_ns, role_notice_next_timer_ns(dispatch->notice));
     next_ns = min_u64(next_ns, dispatch->drain_deadline_ns);
+    next_ns = min_u64(next_ns, policy_sync_next_timer_ns(dispatch->policy));
     next_ns = min_u64(next_ns, consistency_next_timer_ns(dispatch->consistency));
     next_ns = min_u64(next_ns, autopilot_next_timer_ns(dispatch->autopilot));
     next_ns = min_u64(next_ns, change_feed_next_timer_ns(dispatch->feed));
@@ -478,6 +507,7 @@ void dispatch_drain(struct dispatch *dispatch, uint64_t deadline_ns, void (*cb)(
 {
     CHECK(dispatch->drain_cb == NULL && cb != NULL);
     router_close(dispatch->router);
+    dispatch->closing = true;
     dispatch->drain_cb = cb;
     dispatch->drain_ctx = ctx;
     dispatch->drain_deadline_ns = deadline_ns;
@@ -493,6 +523,7 @@ void dispatch_destroy(struct dispatch *dispatch)
     change_feed_destroy(dispatch->feed);
     watch_hub_destroy(dispatch->hub);
     proposer_destroy(dispatch->proposer);
+    policy_sync_destroy(dispatch->policy);
     consistency_destroy(dispatch->consistency);
     reconfig_destroy(dispatch->reconfig);
     health_monitor_destroy(dispatch->monitor);
@@ -530,6 +561,37 @@ static void create_membership(struct dispatch *dispatch, const struct dispatch_c
         .autopilot = dispatch->autopilot,
         .monitor = dispatch->monitor,
     });
+}
+
+/* Returns the status with which this node now refuses every call, or OK. */
+static enum status refusal_of_calls(const struct dispatch *dispatch)
+{
+    switch (view_replica(dispatch->view)->state) {
+    case REPLICA_STATE_EMPTY:
+        return STATUS_UNINITIALISED;
+    case REPLICA_STATE_RUNNING:
+        break;
+    case REPLICA_STATE_FAILED:
+    case REPLICA_STATE_CLOSED:
+        return STATUS_CLOSING;
+    }
+    bool trusted = consistency_is_ok(dispatch->consistency) &&
+                   proposer_fence(dispatch->proposer) != STATUS_QUARANTINED;
+    return trusted ? STATUS_OK : STATUS_QUARANTINED;
+}
+
+/* Detaches a call that is over from the router's request, and returns that. Returns NULL for a call
+ * that access control has held back or has ended. */
+static struct request *take_request(struct dispatch_call *call)
+{
+    struct request *request = call->internal;
+    call->internal = NULL;
+    if (call->access_link.next != NULL) {
+        list_remove(&call->access_link);
+    } else {
+        CHECK(request != NULL);
+    }
+    return request;
 }
 
 /* Refreshes the cached view of the cluster (view.h): reloads the replica's state, and tells the

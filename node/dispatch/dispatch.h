@@ -21,6 +21,7 @@
 
 struct digest_vote;
 struct dispatch;
+struct policy;
 struct replica;
 struct swim;
 
@@ -66,6 +67,22 @@ void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, b
  * may have been granted a lease, the router takes that grant back, unless the owner held the key
  * before. */
 void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns);
+
+/* Returns true if the call was refused its key and waits, with no submission under way. Abandoning
+ * it now leaves nothing done. */
+bool dispatch_is_waiting(const struct dispatch_call *call);
+
+/* Returns this node's copy of the access policy. The pointer stays valid, but any other call of the
+ * dispatcher may change its target. */
+const struct policy *dispatch_policy(const struct dispatch *dispatch);
+
+/* Returns true if no leader has confirmed that copy since this process started, and
+ * dispatch_submit() would let a call wait for one. A `stale` read of this node's table would not.
+ */
+bool dispatch_awaits_policy(const struct dispatch *dispatch, bool stale);
+
+/* Appends the names of the members whose release knows no access policy, separated by commas. */
+void dispatch_members_without_policy(const struct dispatch *dispatch, struct buf *out);
 
 /* Starts a watch stream for `asked`, a valid `watch` request, whose names are copied. Fails with
  * OVERLOADED, CLOSING, UNINITIALISED or QUARANTINED. Fails with NO_LEADER on a node without a lease

@@ -186,6 +186,9 @@ static enum status validate_command(struct forward_gate *gate, uint64_t peer_id,
     if (op_format(&command.op) > self->format) {
         return format_refusal(op_format(&command.op), command.op.redis, self->unreported);
     }
+    if (self->lease_refusal != STATUS_OK && command.op.ns.base != NULL) {
+        return self->lease_refusal;
+    }
     enum op_forwarder allowed = op_spec(command.op.kind)->forwarder;
     bool permitted = allowed == OP_FORWARDER_ANY ||
                      (allowed == OP_FORWARDER_PERMANENT && !node_id_is_ephemeral(peer_id));

@@ -45,6 +45,8 @@ struct forward_gate_self {
     /* A member has not yet reported which log formats it understands, so newer commands may be
      * allowed soon. */
     bool unreported;
+    /* The status with which to refuse this peer's commands on leases, or OK. */
+    enum status lease_refusal;
 };
 
 enum forward_verdict {

@@ -6,6 +6,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/command_codec.h"
+#include "node/dispatch/policy_sync.h"
 
 #define POOL_MAX 4096u /* most freed proposals kept for reuse */
 
@@ -153,6 +154,7 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
         .term = view_replica(proposer->deps.view)->term,
         .format = view_command_format(proposer->deps.view),
         .unreported = view_format(proposer->deps.view) == 0,
+        .lease_refusal = policy_sync_admits(&proposer->deps, peer_id),
     };
     enum status st = STATUS_OK;
     switch (forward_gate_validate(proposer->deps.gate, peer_id, &frame, &self,

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "node/dispatch/policy_sync.h"
 #include "node/dispatch/proposer.h"
 #include "node/dispatch/read_reply.h"
 
@@ -394,6 +395,7 @@ static enum status query_start(struct reader *reader, uint64_t peer_id,
                                const struct frame_query *frame)
 {
     enum status st = leads(reader, frame->term);
+    st = st == STATUS_OK ? policy_sync_admits(&reader->deps, peer_id) : st;
     if (st != STATUS_OK) {
         return st;
     }

@@ -140,6 +140,29 @@ uint32_t view_command_format(const struct view *view)
     return (uint32_t)max_u64(view->format, fsm != NULL ? fsm_format(fsm) : FORMAT_FIRST);
 }
 
+uint32_t view_peer_format(const struct view *view, uint64_t peer_id)
+{
+    if (view->swim == NULL) {
+        return FORMAT_VERSION;
+    }
+    const struct swim_member *peer = swim_find(view->swim, peer_id);
+    return peer != NULL ? peer->about.format_max : 0;
+}
+
+void view_name_older_members(const struct view *view, uint32_t format, struct buf *out)
+{
+    const char *separator = "";
+    for (uint32_t i = 0; view->swim != NULL && i < swim_count(view->swim); i++) {
+        const struct swim_member *member = swim_at(view->swim, i);
+        if (member->state != MEMBER_STATE_DEAD && member->about.format_max != 0 &&
+            member->about.format_max < format) {
+            buf_append(out, separator, strlen(separator));
+            buf_append(out, member->about.name, strlen(member->about.name));
+            separator = ", ";
+        }
+    }
+}
+
 void view_send_leader(struct view *view, uint64_t peer_id)
 {
     struct frame_leader frame = {0};

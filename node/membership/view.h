@@ -75,6 +75,14 @@ void view_set_gossip(struct view *view, const struct swim *swim);
  * a node without the log, returns the newest that the leader knows. */
 uint32_t view_command_format(const struct view *view);
 
+/* Returns the newest format that the peer's release knows, or 0 if it has not reported that.
+ * Without gossip, all peers count as running this release. */
+uint32_t view_peer_format(const struct view *view, uint64_t peer_id);
+
+/* Appends the names of the live nodes that have reported an older format than `format`, separated
+ * by commas. */
+void view_name_older_members(const struct view *view, uint32_t format, struct buf *out);
+
 /* Tells the peer which node leads (a LEADER frame), unless no leader is known or the peer is the
  * leader. */
 void view_send_leader(struct view *view, uint64_t peer_id);

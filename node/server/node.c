@@ -51,6 +51,7 @@ struct node {
     struct cluster *cluster;
     struct backup *backup;
     struct status_log *status_log;
+    struct access *access;
     struct api *api;
     struct api_port *api_port; /* NULL: there is no network port */
     struct service *service;
@@ -254,6 +255,12 @@ static enum node_exit open_all(struct node *node)
         .seed = node->context.start_ns,
         .clock_ns = on_now,
         .clock_ctx = node,
+    });
+    node->access = access_create(&(struct access_config){
+        .loop = node->context.loop,
+        .log = node->context.log,
+        .dispatch = node->context.dispatch,
+        .ephemeral = node->context.config.ephemeral,
     });
     status_log_view(node->status_log);
     cluster_attach(node->cluster);
@@ -507,6 +514,7 @@ static enum node_exit open_api(struct node *node)
 {
     node->service = service_create(&(struct service_config){
         .loop = node->context.loop,
+        .log = node->context.log,
         .dispatch = node->context.dispatch,
         .node = service_node_of(node),
         .admin_uid = (uint32_t)geteuid(),
@@ -578,6 +586,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
         return;
     }
     context_report_stall(&node->context);
+    access_turn(node->access, now_ns);
     dispatch_turn(node->context.dispatch, now_ns);
     status_log_consistency(node->status_log);
     cluster_turn(node->cluster);
@@ -766,6 +775,7 @@ static void on_part_closed(void *ctx)
     }
     api_port_destroy(node->api_port);
     if (node->context.dispatch != NULL) {
+        access_destroy(node->access);
         dispatch_destroy(node->context.dispatch);
     }
     if (node->context.replica != NULL) {
@@ -861,12 +871,14 @@ static void on_status(void *ctx, struct fields *out_fields)
 {
     struct status_sources sources = sources_of(ctx);
     status_report(&sources, out_fields);
+    access_add_status(((struct node *)ctx)->access, out_fields);
 }
 
 static void on_metrics(void *ctx, struct fields *out_fields)
 {
     struct status_sources sources = sources_of(ctx);
     status_report_metrics(&sources, out_fields);
+    access_add_metrics(((struct node *)ctx)->access, out_fields);
 }
 
 static void on_members(void *ctx, struct fields *out_fields, uint32_t *out_row_len)
@@ -893,6 +905,12 @@ static enum status on_join_token(void *ctx, bool ephemeral, uint8_t out_hash[INV
 {
     struct node *node = ctx;
     return seeds_issue_token(node->cluster->seeds, ephemeral, out_hash, out_text, out_detail);
+}
+
+static enum status on_write_root(void *ctx, struct buf *out_pem, const char **out_detail)
+{
+    struct node *node = ctx;
+    return keyring_write_root(node->cluster->keyring, out_pem, out_detail);
 }
 
 static enum status on_rotate_keys(void *ctx, const char **out_detail, service_later_cb cb,
@@ -933,12 +951,14 @@ static struct service_node service_node_of(struct node *node)
 {
     return (struct service_node){
         .ctx = node,
+        .access = node->access,
         .status = on_status,
         .metrics = on_metrics,
         .members = on_members,
         .hello = on_hello,
         .cluster_init = on_cluster_init,
         .join_token = on_join_token,
+        .write_root = on_write_root,
         .rotate_keys = on_rotate_keys,
         .rotate_ca = on_rotate_ca,
         .wall_s = on_wall_s,

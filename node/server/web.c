@@ -30,6 +30,7 @@ enum status web_open(struct context *context, const struct service_node *node,
                      uint32_t descriptors_max, char out_why[HTTP_WHY_LEN], struct web **out_web)
 {
     struct http_config config = http_config_of(&context->config, descriptors_max);
+    config.access = node->access;
     struct http *http = NULL;
     enum status st = http_open(context->loop, &config, out_why, &http);
     if (st != STATUS_OK) {

@@ -708,6 +708,9 @@ enum status recovery_restore(const char *dir, struct slice snapshot,
     if (status == STATUS_OK) {
         status = change(fsm, fsm_index(fsm) + 1, &op, out_detail);
     }
+    if (!options->keep_access_tokens) {
+        fsm_drop_access_tokens(fsm);
+    }
     if (status == STATUS_OK) {
         status = restore(dir, fsm, &identity, out_detail);
     }

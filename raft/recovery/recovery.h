@@ -47,6 +47,9 @@ struct recovery_found {
 
 struct recovery_options {
     uint64_t token_floor;
+    /* A restore drops the access tokens unless this is set, since an old snapshot may hold revoked
+     * ones. */
+    bool keep_access_tokens;
     /* Fresh random bytes for the new generation and, in a restore, for the cluster id and the node
      * id. */
     uint8_t random[40];

@@ -48,6 +48,13 @@ static void answer(struct resp_session *session, struct rng *dice)
     resp_session_answer(session, &reply);
 }
 
+/* Every other login has to wait first. */
+static enum status log_in(struct resp_caller *caller, const struct resp_login *login)
+{
+    caller->id ^= 2;
+    return (caller->id & 2) != 0 ? STATUS_BUSY : login->matches ? STATUS_OK : STATUS_DENIED;
+}
+
 static void play(struct slice input, size_t piece_len, struct buf *out)
 {
     static const struct password password = {.len = 2, .bytes = "pw"};
@@ -56,6 +63,7 @@ static void play(struct slice input, size_t piece_len, struct buf *out)
     shared->password = input.base[0] == 'p' ? &password : NULL;
     shared->version = "0";
     shared->is_serving = is_serving;
+    shared->log_in = log_in;
     shared->serving_ctx = &input;
     shared->table.peek = on_peek;
     rng_init(&shared->table.rng, 1);

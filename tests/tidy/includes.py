@@ -60,8 +60,8 @@ FACES = [
     (r"raft/.*", r""),
     (r"client/rpc/(process|time_namespace)\.h", r"node/api/.*"),
     (r"client/rpc/.*", r"node/tenure_node\.c|node/api/inproc\.[ch]"),
-    (r"fsm/(base/\w+|types)\.h", r".*"),
-    (r"fsm/(command|operations|result|changes)\.h", r"(raft|node)/.*"),
+    (r"fsm/(base/\w+|types|access_role)\.h", r".*"),
+    (r"fsm/(command|operations|policy|result|changes)\.h", r"(raft|node)/.*"),
     (r"fsm/.*", r"raft/.*|node/(server|cluster|dispatch|membership)/.*"),
 ]
 
@@ -83,7 +83,7 @@ LIBRARIES = [
 PURE = (r"(node/router/\w+|node/config/config\w*|node/os/(address|endpoint)"
         r"|node/net/(transport|peer_frame)|node/net/link/(link_frame|targets|twin)"
         r"|node/net/gossip/(swim\w*|packet|seal)|node/api/(validate|shared_owners)"
-        r"|node/api/(authorize|resp/wire|resp/scan)"
+        r"|node/api/(authorize|caller|resp/wire|resp/scan)"
         r"|node/cluster/formation/(muster|charter)"
         r"|node/membership/(roles|members|health|reconfig_plan)"
         r"|node/dispatch/(digest_vote|forward_gate|read_reply)"

@@ -34,8 +34,8 @@ struct dashboard *dashboard_create(struct http *http, struct loop *loop, struct 
         xcalloc(1, sizeof *dashboard + file_count * sizeof dashboard->files[0]);
     dashboard->dispatch = dispatch;
     dashboard->node = *node;
-    dashboard->searches = lease_searches_create(loop, dispatch);
-    dashboard->feed = event_feed_create(loop, dispatch);
+    dashboard->searches = lease_searches_create(loop, dispatch, node->access);
+    dashboard->feed = event_feed_create(loop, dispatch, node->access);
     for (size_t i = 0; i < file_count; i++) {
         dashboard->files[i] = (struct http_reply){200, files[i].type, files[i].bytes};
         http_add_route(http, &(struct http_route){.path = files[i].path,

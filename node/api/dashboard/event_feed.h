@@ -3,7 +3,8 @@
  * All streams share one watch, which exists while at least one stream is open. They get at most one
  * message every EVENT_FEED_PERIOD_MS. A message counts every change, but lists only the first
  * EVENT_FEED_SHOWN_MAX of each kind, so that a flood of grants is cheap and does not hide a
- * takeover. The HTTP server ends a stream that is read too slowly.
+ * takeover. The HTTP server ends a stream that is read too slowly. A stream has only the namespaces
+ * that its caller may read, and ends when its token is revoked.
  *
  *   event: changes   {"changes": [...], "counts": {kind: count}}
  *   event: state     {"live": flag, "why": text}; first on a stream, and whenever the watch ends or
@@ -19,7 +20,8 @@
 
 struct event_feed;
 
-struct event_feed *event_feed_create(struct loop *loop, struct dispatch *dispatch);
+struct event_feed *event_feed_create(struct loop *loop, struct dispatch *dispatch,
+                                     struct access *access);
 
 /* Frees the feed. Aborts if a browser's event stream is still open, so call it after
  * http_close(). */

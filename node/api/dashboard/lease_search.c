@@ -25,6 +25,7 @@
 struct lease_searches {
     struct loop *loop;
     struct dispatch *dispatch;
+    struct access *access;
     unsigned count;
 };
 
@@ -68,6 +69,7 @@ struct search {
 static const char *read_query(struct search *search, const struct http_request *request);
 static const char *read_cursor(struct search *search, const struct http_request *request);
 static void on_step(void *ctx, uint64_t now_ns);
+static bool may_read_namespace(const struct search *search);
 static void on_reply(struct dispatch_call *call, const struct proto_reply *reply);
 static void take_names(struct search *search, const struct proto_reply *reply);
 static void take_leases(struct search *search, const struct proto_reply *reply);
@@ -77,10 +79,11 @@ static void search_answer(struct search *search, bool has_more);
 static void search_fail(struct search *search, enum status status);
 static void search_destroy(void *ctx);
 
-struct lease_searches *lease_searches_create(struct loop *loop, struct dispatch *dispatch)
+struct lease_searches *lease_searches_create(struct loop *loop, struct dispatch *dispatch,
+                                             struct access *access)
 {
     struct lease_searches *searches = xmalloc(sizeof *searches);
-    *searches = (struct lease_searches){.loop = loop, .dispatch = dispatch};
+    *searches = (struct lease_searches){.loop = loop, .dispatch = dispatch, .access = access};
     return searches;
 }
 
@@ -167,14 +170,17 @@ static const char *read_cursor(struct search *search, const struct http_request 
 static void on_step(void *ctx, uint64_t now_ns)
 {
     struct search *search = ctx;
-    if (!search->ns_has_more && search->name_idx < search->name_count) {
+    search->ns_has_more = search->ns_has_more && may_read_namespace(search);
+    while (!search->ns_has_more && search->name_idx < search->name_count) {
         search->ns = search->names[search->name_idx++];
         search->after_len = 0;
-        search->ns_has_more = true;
+        search->ns_has_more = may_read_namespace(search);
     }
     bool has_more = search->ns_has_more || search->names_have_more;
     size_t missing = search->limit - json_array_size(search->found);
-    if (!has_more || missing == 0 || search->steps++ == STEPS_MAX) {
+    /* The answer names the namespace in which to go on, so it must be one that the caller sees. */
+    if (!has_more ||
+        ((missing == 0 || search->steps++ >= STEPS_MAX) && may_read_namespace(search))) {
         search_answer(search, has_more);
         return;
     }
@@ -198,13 +204,20 @@ static void on_step(void *ctx, uint64_t now_ns)
         .on_done = on_reply,
         .ctx = search,
     };
-    const struct front_end front_end = {.dispatch = search->searches->dispatch};
-    enum status st = front_end_submit(&front_end, CALLER_HTTP, &search->call, now_ns,
-                                      &(struct front_end_refusal){0});
+    const struct front_end front_end = {.dispatch = search->searches->dispatch,
+                                        .access = search->searches->access};
+    enum status st = front_end_submit(&front_end, http_caller(search->request), &search->call,
+                                      now_ns, &(struct front_end_refusal){0});
     search->calling = st == STATUS_OK;
     if (st != STATUS_OK) {
         search_fail(search, st);
     }
+}
+
+static bool may_read_namespace(const struct search *search)
+{
+    return access_may_read(search->searches->access, http_caller(search->request),
+                           slice_from(search->ns.bytes, search->ns.len));
 }
 
 static void on_reply(struct dispatch_call *call, const struct proto_reply *reply)

@@ -12,7 +12,8 @@
  *
  *   {"leases": [...], "examined": count, "next": {"ns": ..., "after": ...} or null at the end}
  *
- * A search uses stale reads, so a node with a lease table answers even while there is no leader. */
+ * A search leaves out the namespaces that the caller may not read. It uses stale reads, so a node
+ * with a lease table answers even while there is no leader. */
 #ifndef NODE_API_DASHBOARD_LEASE_SEARCH_H_
 #define NODE_API_DASHBOARD_LEASE_SEARCH_H_
 
@@ -26,7 +27,8 @@
 
 struct lease_searches;
 
-struct lease_searches *lease_searches_create(struct loop *loop, struct dispatch *dispatch);
+struct lease_searches *lease_searches_create(struct loop *loop, struct dispatch *dispatch,
+                                             struct access *access);
 
 /* Frees `searches`. Aborts if a search is still running, so call it after http_close(). */
 void lease_searches_destroy(struct lease_searches *searches);

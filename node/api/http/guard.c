@@ -8,15 +8,34 @@
 
 #include "node/os/endpoint.h"
 
-#define SCHEME       "Basic "
-#define SCHEME_LEN   (sizeof SCHEME - 1)
-#define USER_LEN_MAX 256u
+#define SCHEME     "Basic "
+#define SCHEME_LEN (sizeof SCHEME - 1)
 
 static bool is_origin_of(struct slice origin, const char *scheme, struct slice host);
 static bool is_own_host(const struct http_guard *guard, struct slice host);
 static bool is_listed(const char *hosts, const char *name);
 static size_t len_without_root(const char *name, size_t len);
 static bool knows_password(const struct http_guard *guard, struct slice authorization);
+
+void guard_read_basic(struct slice authorization, struct guard_basic *out_basic)
+{
+    const char *text = (const char *)authorization.base;
+    uint8_t *pair = out_basic->bytes;
+    size_t len = 0;
+    out_basic->name = slice_from(pair, 0);
+    out_basic->secret = slice_from(pair, 0);
+    if (authorization.len <= SCHEME_LEN || strncasecmp(text, SCHEME, SCHEME_LEN) != 0 ||
+        sodium_base642bin(pair, sizeof out_basic->bytes, text + SCHEME_LEN,
+                          authorization.len - SCHEME_LEN, " ", &len, NULL,
+                          sodium_base64_VARIANT_ORIGINAL) != 0) {
+        return;
+    }
+    const uint8_t *colon = memchr(pair, ':', len);
+    if (colon != NULL) {
+        out_basic->name.len = (size_t)(colon - pair);
+        out_basic->secret = slice_from(colon + 1, len - out_basic->name.len - 1);
+    }
+}
 
 enum guard_verdict guard_validate(const struct http_guard *guard, struct slice host,
                                   struct slice authorization)
@@ -96,19 +115,9 @@ static size_t len_without_root(const char *name, size_t len)
 
 static bool knows_password(const struct http_guard *guard, struct slice authorization)
 {
-    const char *text = (const char *)authorization.base;
-    if (authorization.len <= SCHEME_LEN || strncasecmp(text, SCHEME, SCHEME_LEN) != 0) {
-        return false;
-    }
-    uint8_t pair[USER_LEN_MAX + 1 + PASSWORD_LEN_MAX];
-    size_t len = 0;
-    bool knows = false;
-    if (sodium_base642bin(pair, sizeof pair, text + SCHEME_LEN, authorization.len - SCHEME_LEN, " ",
-                          &len, NULL, sodium_base64_VARIANT_ORIGINAL) == 0) {
-        const uint8_t *colon = memchr(pair, ':', len);
-        size_t from = colon == NULL ? len : (size_t)(colon - pair) + 1;
-        knows = password_matches(&guard->password, slice_from(pair + from, len - from));
-    }
-    explicit_bzero(pair, sizeof pair);
+    struct guard_basic basic;
+    guard_read_basic(authorization, &basic);
+    bool knows = password_matches(&guard->password, basic.secret);
+    explicit_bzero(&basic, sizeof basic);
     return knows;
 }

@@ -22,6 +22,19 @@ enum guard_verdict {
     GUARD_VERDICT_WRONG_PASSWORD,  /* the request's password is wrong or missing */
 };
 
+#define GUARD_USER_LEN_MAX 256u
+
+/* The name and secret of HTTP Basic authentication. The slices point into `bytes`. */
+struct guard_basic {
+    struct slice name;
+    struct slice secret;
+    uint8_t bytes[GUARD_USER_LEN_MAX + 1 + PASSWORD_LEN_MAX];
+};
+
+/* Decodes the value of an Authorization header. Name and secret are empty if it is of another kind,
+ * or malformed. */
+void guard_read_basic(struct slice authorization, struct guard_basic *out_basic);
+
 /* Decides whether a request may see a protected page. `host` and `authorization` are the values of
  * its Host and Authorization headers, empty if a header is absent. */
 enum guard_verdict guard_validate(const struct http_guard *guard, struct slice host,

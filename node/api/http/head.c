@@ -26,7 +26,6 @@ static enum MHD_Result on_header(void *ctx, enum MHD_ValueKind kind, const char 
 static bool is_host(struct slice text);
 static struct slice without_trailing_blanks(const char *value);
 static const struct http_route *find_route(const struct http *http, const char *path);
-static bool passes_page_guard(struct http_request *request, struct slice host);
 static struct slice header_or_empty(const struct http_request *request, const char *name);
 
 bool head_check(struct http_request *request, const char *target, const char *version)
@@ -48,7 +47,8 @@ bool head_passes_guard(struct http_request *request)
     struct slice host =
         request->target_host.len > 0 ? request->target_host : header_or_empty(request, "Host");
     if (!request->is_api) {
-        return request->route->is_public || passes_page_guard(request, host);
+        return request->route->is_public ||
+               page_login_passes(request, host, header_or_empty(request, "Authorization"));
     }
     if (!guard_is_other_site(&request->http->guard, host, header_or_empty(request, "Origin"),
                              header_or_empty(request, "Sec-Fetch-Site"))) {
@@ -184,34 +184,6 @@ static const struct http_route *find_route(const struct http *http, const char *
         }
     }
     return NULL;
-}
-
-/* Returns true if the request may see its page, judged by its Host header and password. Otherwise
- * answers the request with 401 or 403, and returns false. */
-static bool passes_page_guard(struct http_request *request, struct slice host)
-{
-    switch (
-        guard_validate(&request->http->guard, host, header_or_empty(request, "Authorization"))) {
-    case GUARD_VERDICT_ALLOWED:
-        return true;
-    case GUARD_VERDICT_FOREIGN_HOST:
-        http_reply_text(request, MHD_HTTP_FORBIDDEN,
-                        "This node does not know the host name in the address. Use its IP "
-                        "address, or add the name to --http-hosts.");
-        break;
-    case GUARD_VERDICT_NO_PASSWORD_SET:
-        http_reply_text(request, MHD_HTTP_FORBIDDEN,
-                        "This page shows keys and owners, so beyond loopback it needs a password. "
-                        "Start the node with --http-password-file FILE.");
-        break;
-    case GUARD_VERDICT_WRONG_PASSWORD:
-        http_reply_header(request, "WWW-Authenticate", "Basic realm=\"Tenure\", charset=\"UTF-8\"");
-        http_reply_text(request, MHD_HTTP_UNAUTHORIZED,
-                        "Enter the password from --http-password-file, with any user name.");
-        break;
-    }
-    request->http->stats.denied++;
-    return false;
 }
 
 static struct slice header_or_empty(const struct http_request *request, const char *name)

@@ -53,6 +53,7 @@ enum status http_open(struct loop *loop, const struct http_config *config,
     http->descriptors_max = config->descriptors_max;
     http->connections_max = (uint32_t)min_u64(config->descriptors_max, HTTP_CONNECTIONS_MAX);
     http->accept_ns = UINT64_MAX;
+    http->access = config->access;
     http->request_ns = ms_to_ns(config->request_ms > 0 ? config->request_ms : HTTP_REQUEST_MS);
     list_init(&http->timed);
     list_init(&http->streams);

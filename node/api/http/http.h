@@ -42,6 +42,8 @@
 
 #define HTTP_TYPE_TEXT "text/plain; charset=utf-8"
 
+struct access;
+struct caller;
 struct http;
 struct http_request;
 struct server_tls;
@@ -52,6 +54,8 @@ struct http_config {
     const char *hosts;        /* allowed host names, comma-separated; borrowed until http_close() */
     uint32_t descriptors_max; /* how many file descriptors the connections may use */
     uint32_t request_ms;      /* timeout for each phase of a request; 0: HTTP_REQUEST_MS */
+    /* Borrowed. Checks tokens, and slows down wrong passwords; if it is NULL, neither happens. */
+    struct access *access;
 };
 
 struct http_route {
@@ -149,6 +153,9 @@ int http_client_fd(const struct http_request *request);
 
 /* Returns true if the request came through TLS, or the server listens on loopback only. */
 bool http_is_private(const struct http_request *request);
+
+/* Returns who asks for a page that is not public. It is valid as long as the request. */
+const struct caller *http_caller(const struct http_request *request);
 
 /* Returns the value of a request header, or NULL. It is valid as long as the request. */
 const char *http_header(const struct http_request *request, const char *name);

@@ -16,6 +16,7 @@
 
 #include "fsm/base/buf.h"
 #include "fsm/base/list.h"
+#include "node/api/access.h"
 #include "node/api/http/guard.h"
 #include "node/api/http/http.h"
 #include "node/os/address.h"
@@ -79,6 +80,10 @@ struct http_request {
     struct slice target_host;       /* host and port of an absolute request URL; otherwise empty */
     const struct http_route *route; /* NULL if no route matches the request's path */
 
+    struct caller caller; /* who asks for a page that shows names */
+    struct login login;
+    bool gave_password; /* the connection's last such request had the right password */
+
     /* The callbacks of the handler that deferred its reply or opened a stream; otherwise zeroed. */
     struct http_callbacks callbacks;
 
@@ -113,6 +118,7 @@ struct http {
     void *tls_ctx;
     char address[ADDRESS_TEXT_LEN];
     struct http_guard guard;
+    struct access *access;
     uint32_t descriptors_max;
     uint32_t connections_max; /* may shrink with the first client that speaks TLS */
     uint32_t held_count;
@@ -230,6 +236,13 @@ void request_drop(struct http_request *request);
 /* Takes the request away from a handler that deferred its reply or opened a stream, and tells the
  * handler by calling its on_gone callback. Does nothing if no handler holds the request. */
 void request_take_back(struct http_request *request);
+
+/* --- page_login.c */
+
+/* Returns true if the request may see its page now. Otherwise it is answered with an error, or
+ * routed later, once its login has had its turn. The last arguments are the values of its Host and
+ * Authorization headers. */
+bool page_login_passes(struct http_request *request, struct slice host, struct slice authorization);
 
 /* --- stream.c */
 

@@ -7,6 +7,8 @@
  * is gone. The connection closes when these commands are answered. */
 #include "node/api/resp/client.h"
 
+#include <uv.h>
+
 #include "node/api/front_end.h"
 #include "node/api/resp/session.h"
 
@@ -14,6 +16,9 @@ struct client {
     struct port_client base;
     struct resp_clients *clients;
     struct list dirty_link;
+    struct caller caller;
+    struct login login;
+    bool has_verdict; /* the login had to wait, and the session has not fetched its verdict yet */
     struct dispatch_call call;
     uint64_t submitted_ns; /* when the current request went to the dispatcher */
 
@@ -38,7 +43,9 @@ static void on_refused(void *ctx);
 static void on_listening(void *ctx);
 static size_t on_bytes(struct port_client *base, struct slice bytes);
 static void advance(struct client *client);
-static enum status submit_request(struct client *client, uint64_t now_ns);
+static enum status log_in(struct resp_caller *session_caller, const struct resp_login *given);
+static void on_login(struct login *login);
+static enum status submit_request(struct client *client, uint64_t now_ns, const char **out_detail);
 static void on_done(struct dispatch_call *call, const struct proto_reply *reply);
 static void bound_input(struct client *client);
 static void flush_client(struct client *client);
@@ -64,6 +71,7 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
         .on_listening = on_listening,
     };
     list_init(&clients->dirty);
+    clients->shared->log_in = log_in;
     clients->port = port_open(&(struct port_config){
         .loop = clients->config->loop,
         .log = clients->config->log,
@@ -113,6 +121,10 @@ static bool on_open(void *ctx, struct port_client *base)
     struct client *client = CONTAINER_OF(base, struct client, base);
     client->clients = clients;
     list_init(&client->dirty_link);
+    uv_os_fd_t fd = -1;
+    (void)uv_fileno((const uv_handle_t *)conn_stream(base->conn), &fd);
+    access_caller_init(&client->caller, CALLER_REDIS, fd);
+    client->login.on_done = on_login;
     resp_session_init(&client->session, clients->shared, port_stats(clients->port)->accepted + 1);
     return true;
 }
@@ -151,11 +163,14 @@ static void advance(struct client *client)
     uint64_t now_ns = loop_now_ns(client->clients->config->loop);
     struct resp_session *session = &client->session;
     while ((client->next = resp_session_run(session, now_ns)) == RESP_NEXT_ASK) {
-        enum status st = submit_request(client, now_ns);
+        const char *detail = NULL;
+        enum status st = submit_request(client, now_ns, &detail);
         if (st == STATUS_OK) {
             break;
         }
-        resp_session_answer(session, &(struct proto_reply){.status = st});
+        resp_session_answer(
+            session, &(struct proto_reply){.status = st,
+                                           .detail = slice_text(detail != NULL ? detail : "")});
     }
     client->base.input_ended = client->base.input_ended || client->next == RESP_NEXT_END;
     if (session->caller.writer.bytes.len > 0 || client->base.input_ended) {
@@ -163,7 +178,34 @@ static void advance(struct client *client)
     }
 }
 
-static enum status submit_request(struct client *client, uint64_t now_ns)
+static enum status log_in(struct resp_caller *session_caller, const struct resp_login *given)
+{
+    struct client *client = CONTAINER_OF(session_caller, struct client, session.caller);
+    struct access *access = client->clients->config->node.access;
+    bool is_token = given->token.base != NULL;
+    if (!client->has_verdict &&
+        !(is_token
+              ? access_login(access, &client->login, &client->caller, given->name, given->token)
+              : access_login_password(access, &client->login, &client->caller, given->matches))) {
+        return STATUS_BUSY;
+    }
+    client->has_verdict = false;
+    if (client->login.status == STATUS_OK && !is_token) {
+        client->caller.has_token = false;
+    }
+    return client->login.status;
+}
+
+static void on_login(struct login *login)
+{
+    struct client *client = CONTAINER_OF(login, struct client, login);
+    client->has_verdict = true;
+    advance(client);
+    bound_input(client);
+    loop_turn_again(client->clients->config->loop);
+}
+
+static enum status submit_request(struct client *client, uint64_t now_ns, const char **out_detail)
 {
     client->submitted_ns = now_ns;
     client->call = (struct dispatch_call){
@@ -171,10 +213,13 @@ static enum status submit_request(struct client *client, uint64_t now_ns)
         .deadline_ns = client->session.deadline_ns,
         .on_done = on_done,
         .ctx = client,
+        .role = resp_task_role(&client->session.task),
     };
-    const struct front_end front_end = {.dispatch = client->clients->config->dispatch};
+    const struct front_end front_end = {.dispatch = client->clients->config->dispatch,
+                                        .access = client->clients->config->node.access};
     struct front_end_refusal refusal = {0};
-    enum status st = front_end_submit(&front_end, CALLER_REDIS, &client->call, now_ns, &refusal);
+    enum status st = front_end_submit(&front_end, &client->caller, &client->call, now_ns, &refusal);
+    *out_detail = refusal.detail;
     /* The session has validated its input, and would mistake INVALID for an answer of the state
      * machine. */
     return refusal.violation.field != NULL ? STATUS_DENIED : st;
@@ -296,6 +341,7 @@ static void on_closing(struct port_client *base)
         dispatch_abandon(config->dispatch, &client->call, loop_now_ns(config->loop));
         loop_turn_again(config->loop); /* so that the dispatcher settles the abandoned call */
     }
+    access_login_cancel(&client->login);
     client->next = RESP_NEXT_END;
     list_remove(&client->dirty_link);
 }

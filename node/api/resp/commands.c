@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 
+#include "node/api/access.h"
 #include "node/net/tls/digest.h"
 
 /* The Redis version that the port reports, by which clients choose their commands. It is the oldest
@@ -265,7 +266,8 @@ static bool run_hello(const struct command_run *run)
 
 static bool run_auth(const struct command_run *run)
 {
-    if (run->count == 1 && run->caller->shared->password == NULL) {
+    if (run->count == 1 && run->caller->shared->password == NULL &&
+        !access_is_token(run->args[0])) {
         return refuse_with(run, "ERR AUTH <password> called without any password configured for "
                                 "the default user. Are you sure your configuration is correct?");
     }
@@ -450,18 +452,30 @@ static bool read_ttl(const struct command_run *run, struct slice arg, uint64_t u
     return true;
 }
 
-/* Authenticates the connection; the only user is `default`. On failure writes an error reply and
- * returns false, and the connection keeps its previous state. */
+/* Authenticates the connection, as `default` by the port's password, or by a token. Many clients
+ * take no user's name, so a token may also stand in place of the password. On failure writes an
+ * error reply and returns false, and the connection keeps its previous state. */
 static bool authenticate(const struct command_run *run, struct slice user, struct slice password)
 {
     struct resp_shared *shared = run->caller->shared;
-    bool matches = shared->password == NULL || password_matches(shared->password, password);
-    if (!matches || !slice_equal(user, slice_text("default"))) {
+    bool is_default = slice_equal(user, slice_text("default"));
+    bool matches = shared->password != NULL && password_matches(shared->password, password);
+    struct resp_login login = {.matches = is_default && (matches || shared->password == NULL)};
+    if (access_is_token(password) && !(is_default && matches)) {
+        login.name = is_default ? (struct slice){0} : user;
+        login.token = password;
+    }
+    enum status st = shared->log_in(run->caller, &login);
+    run->caller->awaits_login = st == STATUS_BUSY;
+    if (st == STATUS_DENIED) {
         shared->stats.auth_failures++;
         return refuse_with(run, "WRONGPASS invalid username-password pair or user is disabled.");
     }
-    run->caller->authenticated = true;
-    return true;
+    if (st != STATUS_OK && st != STATUS_BUSY) {
+        return refuse_with(run, "TRYAGAIN this node knows neither the token nor a leader");
+    }
+    run->caller->authenticated = run->caller->authenticated || st == STATUS_OK;
+    return st == STATUS_OK;
 }
 
 static bool is_plain_word(struct slice name)

@@ -16,12 +16,26 @@ struct resp_stats {
     struct histogram durations; /* latency of requests to the dispatcher */
 };
 
+struct resp_caller;
+
+/* The name and secret of an AUTH command. */
+struct resp_login {
+    struct slice name;  /* absent for the user `default` */
+    struct slice token; /* absent if the secret is meant as the port's password */
+    bool matches; /* the user is `default`, and the secret is that password or there is none */
+};
+
 /* The state that all connections of a Redis port share. */
 struct resp_shared {
     const struct password *password; /* borrowed; NULL if the port requires no password */
     const char *version;             /* Tenure's version; a static string */
     bool (*is_serving)(void *ctx);   /* returns true if this node can serve locks now */
     void *serving_ctx;
+
+    /* Decides a login: OK, DENIED or NO_LEADER. Returns BUSY if the verdict has to wait; the same
+     * command is then run again when it is there. */
+    enum status (*log_in)(struct resp_caller *caller, const struct resp_login *login);
+
     struct resp_scripts scripts;
     struct resp_stats stats;
     struct resp_table table;
@@ -34,6 +48,7 @@ struct resp_caller {
     uint64_t id;
     uint32_t database;
     bool authenticated;
+    bool awaits_login; /* the last command did nothing, because log_in() returned BUSY */
 
     /* True after the client has sent MULTI. Transactions are not supported, so every command is
      * refused until EXEC or DISCARD. */

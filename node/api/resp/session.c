@@ -49,6 +49,10 @@ enum resp_next resp_session_run(struct resp_session *session, uint64_t now_ns)
             session->stalled = false;
             return RESP_NEXT_READ;
         }
+        if (session->caller.awaits_login) {
+            session->caller.awaits_login = false;
+            return RESP_NEXT_LOGIN;
+        }
         if (resp_session_input_len(session) == 0) {
             empty_buffer(&session->input);
             session->input_at = 0;
@@ -110,6 +114,12 @@ static bool run_next_command(struct resp_session *session, uint64_t now_ns)
     session->asking =
         resp_command_run(caller, &command, &action) &&
         resp_task_begin(&session->task, &caller->shared->table, &action, &caller->writer);
+    if (caller->awaits_login) {
+        session->input_at -= command.len;
+        session->command_count--;
+        caller->shared->stats.commands--;
+        return true;
+    }
     count_error(session, reply_at);
     if (!caller->authenticated && session->command_count >= RESP_UNAUTHENTICATED_COMMANDS_MAX) {
         session->fault = "too many commands without the password";

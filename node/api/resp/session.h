@@ -26,6 +26,7 @@ enum resp_next {
      * deadline_ns, and pass the reply to resp_session_answer(). */
     RESP_NEXT_ASK,
 
+    RESP_NEXT_LOGIN, /* a login has to wait: run again when its verdict is there */
     RESP_NEXT_WRITE, /* the output buffer is full: write it before running again */
     RESP_NEXT_END,   /* write the remaining output, then close the connection */
 };

@@ -125,6 +125,14 @@ bool resp_task_step(struct resp_task *task, struct resp_table *table,
                  : step_write(task, &reply->outcomes[0].outcome, writer);
 }
 
+enum access_role resp_task_role(const struct resp_task *task)
+{
+    enum resp_verb verb = task->action.verb;
+    return verb == RESP_VERB_DEL || is_deerflow(verb) ? ACCESS_ROLE_TAKE
+           : is_acquiring(verb)                       ? ACCESS_ROLE_LOCK /* it may only read */
+                                                      : 0;
+}
+
 static bool begin_scan(struct resp_task *task, const struct resp_table *table,
                        struct resp_writer *writer)
 {
@@ -372,7 +380,8 @@ static void put_failure(const struct proto_reply *reply, struct resp_writer *wri
     } else if (reply->status == STATUS_INVALID) {
         resp_put_error(writer, "INVALID an extension must leave the lock at most 24 h");
     } else if (reply->status == STATUS_DENIED) {
-        resp_put_error(writer, "NOPERM %s", text);
+        struct slice why = reply->detail.len > 0 ? reply->detail : slice_text(text);
+        resp_put_error(writer, "NOPERM %.*s", (int)why.len, (const char *)why.base);
     } else if (status_class(reply->status) == STATUS_CLASS_NOT_DONE) {
         resp_put_error(writer, "TRYAGAIN %s", text);
     } else {

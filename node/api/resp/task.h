@@ -112,4 +112,8 @@ bool resp_task_begin(struct resp_task *task, struct resp_table *table,
 bool resp_task_step(struct resp_task *task, struct resp_table *table,
                     const struct proto_reply *reply, struct resp_writer *writer);
 
+/* Returns the role that the command needs beyond that of its request's method, or 0. DEL and
+ * DeerFlow's scripts end other clients' locks. */
+enum access_role resp_task_role(const struct resp_task *task);
+
 #endif

@@ -21,6 +21,7 @@
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "fsm/invites.h"
+#include "fsm/policy.h"
 
 #define CALLERS_MAX 64u
 
@@ -300,7 +301,8 @@ static void step(struct rotation *rotation, const struct replica_view *view,
     } else {
         if (credentials->ca_rotation == CREDENTIALS_ROTATION_KNOWN) {
             const struct fsm *fsm = replica_fsm(rotation->context->replica);
-            credentials_keep_anchor(credentials, invites_have_ephemeral(fsm_invites(fsm)));
+            credentials_keep_anchor(credentials, invites_have_ephemeral(fsm_invites(fsm)) ||
+                                                     policy_has_tokens(fsm_policy(fsm)));
         }
         credentials_rotate_ca(credentials, view->identity.id, keyring_now_s(rotation->keyring),
                               view->term);

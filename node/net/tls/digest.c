@@ -19,12 +19,17 @@ void digest_sha1_hex(struct slice bytes, char out_hex[DIGEST_SHA1_HEX_LEN])
     write_hex(slice_from(sum, sizeof sum), out_hex);
 }
 
-void digest_sha256_hex(struct slice bytes, char out_hex[DIGEST_SHA256_HEX_LEN])
+void digest_sha256(struct slice bytes, uint8_t out_sum[DIGEST_SHA256_LEN])
 {
     SHA256_CTX state;
-    uint8_t sum[SHA256_DIGEST_LENGTH];
     CHECK(SHA256_Init(&state) == 1 && SHA256_Update(&state, bytes.base, bytes.len) == 1 &&
-          SHA256_Final(sum, &state) == 1);
+          SHA256_Final(out_sum, &state) == 1);
+}
+
+void digest_sha256_hex(struct slice bytes, char out_hex[DIGEST_SHA256_HEX_LEN])
+{
+    uint8_t sum[DIGEST_SHA256_LEN];
+    digest_sha256(bytes, sum);
     write_hex(slice_from(sum, sizeof sum), out_hex);
 }
 

@@ -32,7 +32,7 @@ static void reply(struct api_bed *bed, struct bed_call *call)
     free(bytes);
 }
 
-static void on_message(void *ctx, struct api_conn *conn, const struct api_peer *peer,
+static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
                        struct slice message)
 {
     struct api_bed *bed = ctx;

@@ -20,7 +20,8 @@ static void test_authorize__only_administrators_administer(void **state)
     for (enum proto_method method = PROTO_METHOD_HELLO; method <= PROTO_METHOD_LAST; method++) {
         bool common = !proto_method_admin(method);
         assert_true(may(CALLER_ADMIN, method, "default"));
-        assert_int_equal(may(CALLER_LOCAL, method, "default"), common);
+        assert_int_equal(may(CALLER_LOCAL, method, "default"),
+                         common || method == PROTO_METHOD_PURGE);
         assert_int_equal(may(CALLER_EPHEMERAL_ADMIN, method, "default"),
                          common || method == PROTO_METHOD_CLUSTER_LEAVE);
         assert_true(common || !may(CALLER_REDIS, method, "redis:0"));

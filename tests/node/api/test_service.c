@@ -12,10 +12,14 @@
 
 #include "client/protocol/protocol.h"
 #include "tests/node/api/api_bed.h"
+#include "tests/sim/sim.h"
 
 /* The bed gives folder and sockets; the API's owner is a service instead of the bed. */
 static struct api_bed bed;
 static struct service *service;
+static struct access *control;
+static struct log *quiet;
+static struct sim *sim; /* its node has the policy */
 static struct proto_decoder *decoder;
 static struct buf in;
 
@@ -120,9 +124,16 @@ static int setup(void **state)
     task = NULL;
     decoder = proto_decoder_create();
     buf_init(&in, 65536);
+    sim = sim_create(&(struct sim_config){.seed = 11, .nodes = 1, .clients = 1, .keys = 1});
+    int leader = sim_leader(sim);
+    assert_true(leader >= 0);
+    quiet = log_create(&(struct log_config){.level = LOG_LEVEL_ERROR});
+    control = access_create(&(struct access_config){
+        .loop = bed.loop, .log = quiet, .dispatch = sim->nodes[leader].dispatch});
     service = service_create(&(struct service_config){
         .loop = bed.loop,
-        .node = {.reconfigure = on_order,
+        .node = {.access = control,
+                 .reconfigure = on_order,
                  .cluster_init = on_cluster_init,
                  .hello = on_hello,
                  .join_token = on_join_token,
@@ -145,6 +156,9 @@ static int teardown(void **state)
         end_task(STATUS_CLOSING); /* a replica that closes ends what it was asked for */
     }
     service_destroy(service);
+    access_destroy(control);
+    log_destroy(quiet);
+    sim_destroy(sim);
     bed_close(&bed);
     proto_decoder_destroy(decoder);
     buf_deinit(&in);

@@ -17,6 +17,8 @@
 /* The bed gives folder and sockets; the API's owner is a service instead of the bed. */
 static struct api_bed bed;
 static struct service *service;
+static struct access *control;
+static struct log *quiet;
 static struct sim *sim;
 
 static int setup(void **state)
@@ -28,9 +30,14 @@ static int setup(void **state)
     assert_string_equal(sim->failure, "");
     int leader = sim_leader(sim);
     assert_true(leader >= 0);
+    quiet = log_create(&(struct log_config){.level = LOG_LEVEL_ERROR});
+    control = access_create(&(struct access_config){
+        .loop = bed.loop, .log = quiet, .dispatch = sim->nodes[leader].dispatch});
     service = service_create(&(struct service_config){
         .loop = bed.loop,
         .dispatch = sim->nodes[leader].dispatch,
+        .node = {.access = control},
+        .admin_uid = (uint32_t)geteuid(),
     });
     struct api_callbacks callbacks = service_api_callbacks(service);
     struct api_config config = {.path = bed.path, .mode = 0600, .gid = -1};
@@ -44,6 +51,8 @@ static int teardown(void **state)
     (void)state;
     bed_close_api(&bed);
     service_destroy(service);
+    access_destroy(control);
+    log_destroy(quiet);
     sim_destroy(sim);
     bed_close(&bed);
     return 0;

@@ -39,6 +39,12 @@ static bool is_serving(void *ctx)
     return true;
 }
 
+static enum status log_in(struct resp_caller *caller, const struct resp_login *login)
+{
+    (void)caller;
+    return login->matches ? STATUS_OK : STATUS_DENIED;
+}
+
 static int set_up(void **state)
 {
     struct bed *bed = calloc(1, sizeof *bed);
@@ -46,6 +52,7 @@ static int set_up(void **state)
     bed->shared.table.peek = on_peek;
     bed->shared.table.ctx = bed;
     bed->shared.is_serving = is_serving;
+    bed->shared.log_in = log_in;
     rng_init(&bed->shared.table.rng, 1);
     resp_session_init(&bed->session, &bed->shared, 1);
     *state = bed;

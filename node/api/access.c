@@ -1,0 +1,442 @@
+/* A valid token is never delayed: nobody can guess 256 bits, so only the answer to a wrong one is.
+ * Tokens and passwords have separate queues, so a program that keeps trying a revoked token does
+ * not hold up the passwords of its host. */
+#include "node/api/access.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/random.h>
+#include <sys/socket.h>
+
+#include "fsm/base/alloc.h"
+#include "fsm/command.h"
+#include "node/api/authorize.h"
+#include "node/net/tls/digest.h"
+
+#define HELD_MAX   16384u /* calls that wait for the policy; as many as may wait for a leader */
+#define DETAIL_LEN 512u
+
+#define DETAIL_NO_TOKEN "this port needs a token: send it with hello"
+#define DETAIL_UNSURE   "this node does not know the token, but may have missed it"
+
+#define TEXT_OF(slice) (int)(slice).len, (const char *)(slice).base
+
+_Static_assert(CALLER_HASH_LEN == POLICY_HASH_LEN && POLICY_HASH_LEN == DIGEST_SHA256_LEN,
+               "a token is known by its SHA-256");
+
+struct access {
+    struct access_config config;
+    const struct policy *policy; /* the dispatcher's copy */
+    uint64_t seen_digest;        /* of the policy on which access_turn() last acted */
+    struct throttle *throttle;
+    struct list listeners;
+
+    /* Lists of struct dispatch_call. */
+    struct list held;              /* not submitted, because the policy is not confirmed yet */
+    struct list waits;             /* submitted with wait_ms, and allowed by the current policy */
+    struct list suspects;          /* the same, but not yet checked against the current policy */
+    uint32_t held_count;           /* at least the length of `held` */
+    struct loop_timer *held_timer; /* wakes the loop at the first deadline of a held call */
+
+    uint64_t denied;
+    uint64_t audited;
+    uint64_t logins_failed;
+    char detail[DETAIL_LEN];
+};
+
+static bool admit_login(struct access *access, struct login *login, const struct caller *caller,
+                        char secret_kind);
+static void on_login_turn(struct throttle_wait *wait);
+static const char *check_need(struct access *access, const struct caller *caller,
+                              enum proto_method method, const struct need *need);
+static const char *explain(struct access *access, const struct caller *caller,
+                           const struct need *need, const struct ruling *ruling);
+static struct need need_of(const struct proto_request *request, enum access_role role);
+static enum status submit_checked(struct access *access, struct dispatch_call *call,
+                                  uint64_t now_ns);
+static void release_held(struct access *access, uint64_t now_ns);
+static void check_suspects(struct access *access, uint64_t now_ns);
+static void fail_call(struct dispatch_call *call, enum status status, const char *detail);
+static void move_all(struct list *from, struct list *to);
+static void on_held_timer(void *ctx, uint64_t now_ns);
+
+struct access *access_create(const struct access_config *config)
+{
+    struct access *access = xcalloc(1, sizeof *access);
+    struct hash_key key;
+    CHECK(getrandom(&key, sizeof key, 0) == (ssize_t)sizeof key);
+    access->config = *config;
+    access->policy = dispatch_policy(config->dispatch);
+    access->throttle = throttle_create(config->loop, &key);
+    access->held_timer = loop_timer_create(config->loop, on_held_timer, NULL);
+    list_init(&access->listeners);
+    list_init(&access->held);
+    list_init(&access->waits);
+    list_init(&access->suspects);
+    return access;
+}
+
+void access_destroy(struct access *access)
+{
+    CHECK(list_empty(&access->listeners) && list_empty(&access->held) &&
+          list_empty(&access->waits) && list_empty(&access->suspects));
+    loop_timer_destroy(access->held_timer);
+    throttle_destroy(access->throttle);
+    free(access);
+}
+
+void access_turn(struct access *access, uint64_t now_ns)
+{
+    if (access->seen_digest != access->policy->digest) {
+        access->seen_digest = access->policy->digest;
+        LOG_EVENT(access->config.log, LOG_LEVEL_INFO, "access_policy",
+                  log_u64("version", access->policy->version),
+                  log_text("mode", policy_mode_name(access->policy->mode)));
+        move_all(&access->waits, &access->suspects);
+        struct list listeners;
+        list_init(&listeners);
+        move_all(&access->listeners, &listeners);
+        for (struct list *link; (link = list_pop(&listeners)) != NULL;) {
+            struct access_listener *listener = CONTAINER_OF(link, struct access_listener, link);
+            list_append(&access->listeners, link);
+            listener->on_change(listener);
+        }
+    }
+    if (access->held_count > 0) {
+        release_held(access, now_ns);
+    }
+    if (!list_empty(&access->suspects)) {
+        check_suspects(access, now_ns);
+    }
+}
+
+void access_caller_init(struct caller *caller, enum caller_kind kind, int fd)
+{
+    *caller = (struct caller){.kind = kind, .uid = UINT32_MAX, .gid = UINT32_MAX};
+    union {
+        struct sockaddr any;
+        struct sockaddr_in v4;
+        struct sockaddr_in6 v6;
+    } peer = {.v6 = {0}};
+    socklen_t len = sizeof peer;
+    struct ucred cred;
+    socklen_t cred_len = sizeof cred;
+    if (getpeername(fd, &peer.any, &len) != 0) {
+        return;
+    }
+    if (peer.any.sa_family == AF_INET) {
+        (void)inet_ntop(AF_INET, &peer.v4.sin_addr, caller->address, sizeof caller->address);
+    } else if (peer.any.sa_family == AF_INET6 && IN6_IS_ADDR_V4MAPPED(&peer.v6.sin6_addr)) {
+        (void)inet_ntop(AF_INET, &peer.v6.sin6_addr.s6_addr[12], caller->address,
+                        sizeof caller->address);
+    } else if (peer.any.sa_family == AF_INET6) {
+        (void)inet_ntop(AF_INET6, &peer.v6.sin6_addr, caller->address, sizeof caller->address);
+    } else if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &cred, &cred_len) == 0) {
+        (void)snprintf(caller->address, sizeof caller->address, "uid %u", (unsigned)cred.uid);
+    }
+}
+
+bool access_login(struct access *access, struct login *login, struct caller *caller,
+                  struct slice name, struct slice token)
+{
+    uint8_t hash[POLICY_HASH_LEN];
+    digest_sha256(token, hash);
+    const struct policy_record *found =
+        policy_find(access->policy, POLICY_KIND_TOKEN, slice_from(hash, sizeof hash));
+    if (found != NULL && (name.base == NULL || slice_equal(name, found->principal))) {
+        if (caller->kind == CALLER_ADMIN || caller->kind == CALLER_EPHEMERAL_ADMIN) {
+            caller->kind = CALLER_LOCAL;
+        }
+        caller->has_token = true;
+        memcpy(caller->token_hash, hash, sizeof hash);
+        login->status = STATUS_OK;
+        login->detail = NULL;
+        return true;
+    }
+    struct dispatch_view view;
+    dispatch_view(access->config.dispatch, &view);
+    bool is_unsure =
+        found == NULL && access_is_token(token) &&
+        (view.leader_id == 0 || dispatch_awaits_policy(access->config.dispatch, false));
+    login->status = is_unsure ? STATUS_NO_LEADER : STATUS_DENIED;
+    login->detail = is_unsure ? DETAIL_UNSURE : AUTHORIZE_DETAIL_TOKEN;
+    return admit_login(access, login, caller, 't');
+}
+
+bool access_login_password(struct access *access, struct login *login, const struct caller *caller,
+                           bool matches)
+{
+    login->status = matches ? STATUS_OK : STATUS_DENIED;
+    login->detail = matches ? NULL : "the password is wrong";
+    return admit_login(access, login, caller, 'p');
+}
+
+void access_login_cancel(struct login *login)
+{
+    throttle_cancel(&login->wait);
+}
+
+const char *access_check(struct access *access, const struct caller *caller,
+                         const struct proto_request *request, enum access_role role)
+{
+    const char *why = authorize(caller->kind, request);
+    struct need need = need_of(request, role);
+    if (why == NULL && need.role == ACCESS_ROLE_MANAGE && access->config.ephemeral) {
+        why = authorize(CALLER_EPHEMERAL_ADMIN, request);
+    }
+    return why != NULL ? why : check_need(access, caller, request->method, &need);
+}
+
+const char *access_check_watch(struct access *access, const struct caller *caller, struct slice ns)
+{
+    const struct proto_request watch = {.method = PROTO_METHOD_WATCH, .op = {.ns = ns}};
+    return access_check(access, caller, &watch, 0);
+}
+
+bool access_may_read(const struct access *access, const struct caller *caller, struct slice ns)
+{
+    const struct need need = {.role = ACCESS_ROLE_READ, .ns = ns};
+    return authorize_rules(access->policy, caller, &need).kind <= RULING_KIND_UNRULED;
+}
+
+bool access_awaits_policy(const struct access *access, const struct caller *caller,
+                          const struct proto_request *request)
+{
+    return caller->kind != CALLER_ADMIN &&
+           proto_method_spec(request->method)->role <= ACCESS_ROLE_MANAGE &&
+           dispatch_awaits_policy(access->config.dispatch, request->stale);
+}
+
+enum status access_submit(struct access *access, struct dispatch_call *call, uint64_t now_ns)
+{
+    if (!access_awaits_policy(access, call->caller, call->request)) {
+        return submit_checked(access, call, now_ns);
+    }
+    if (access->held_count >= HELD_MAX) {
+        return STATUS_OVERLOADED;
+    }
+    access->held_count++;
+    list_init(&call->access_link);
+    list_append(&access->held, &call->access_link);
+    loop_turn_again(access->config.loop); /* so that access_turn() sets the timer */
+    return STATUS_OK;
+}
+
+void access_listen(struct access *access, struct access_listener *listener)
+{
+    list_init(&listener->link);
+    list_append(&access->listeners, &listener->link);
+}
+
+void access_unlisten(struct access_listener *listener)
+{
+    list_remove(&listener->link);
+}
+
+void access_add_status(const struct access *access, struct fields *out_fields)
+{
+    if (access->policy->version > 0) {
+        fields_add_text(out_fields, "access_mode", policy_mode_name(access->policy->mode));
+        fields_add_u64(out_fields, "access_version", access->policy->version);
+    }
+}
+
+void access_add_metrics(const struct access *access, struct fields *out_fields)
+{
+    fields_add_u64(out_fields, "tenure_access_policy_version", access->policy->version);
+    fields_add_u64(out_fields, "tenure_access_denied_total", access->denied);
+    fields_add_u64(out_fields, "tenure_access_audited_total", access->audited);
+    fields_add_u64(out_fields, "tenure_access_logins_failed_total", access->logins_failed);
+}
+
+/* Counts and logs a failed attempt, and returns true if the attempt may be answered at once. */
+static bool admit_login(struct access *access, struct login *login, const struct caller *caller,
+                        char secret_kind)
+{
+    login->wait.on_turn = on_login_turn;
+    login->wait.fails = login->status != STATUS_OK;
+    if (login->status == STATUS_DENIED) {
+        access->logins_failed++;
+        LOG_EVENT(access->config.log, LOG_LEVEL_WARN, "login_failed",
+                  log_text("address", caller->address), log_text("why", login->detail));
+    }
+    uint8_t source[1 + CALLER_ADDRESS_LEN] = {(uint8_t)secret_kind};
+    struct in6_addr v6;
+    if (inet_pton(AF_INET6, caller->address, &v6) == 1) {
+        memcpy(source + 1, &v6, sizeof v6 / 2); /* one host usually has a whole /64 */
+    } else {
+        memcpy(source + 1, caller->address, strlen(caller->address));
+    }
+    return throttle_admit(access->throttle, slice_from(source, sizeof source), &login->wait);
+}
+
+static void on_login_turn(struct throttle_wait *wait)
+{
+    struct login *login = CONTAINER_OF(wait, struct login, wait);
+    login->on_done(login);
+}
+
+/* Applies the rules. Returns NULL if the request is to be served, and otherwise the reason. */
+static const char *check_need(struct access *access, const struct caller *caller,
+                              enum proto_method method, const struct need *need)
+{
+    struct ruling ruling = authorize_rules(access->policy, caller, need);
+    bool is_noted = method == PROTO_METHOD_PURGE ||
+                    (method == PROTO_METHOD_TAKE && ruling.principal.base != NULL);
+    if (ruling.kind == RULING_KIND_ALLOWED && !is_noted) {
+        return NULL;
+    }
+    const char *why =
+        ruling.kind == RULING_KIND_ALLOWED ? "" : explain(access, caller, need, &ruling);
+    bool is_denied = ruling.kind > RULING_KIND_UNRULED;
+    access->denied += is_denied ? 1 : 0;
+    access->audited += ruling.kind == RULING_KIND_UNRULED ? 1 : 0;
+    const struct log_field fields[] = {
+        log_text("method", proto_method_name(method)),
+        log_bytes("principal", ruling.principal),
+        log_text("address", caller->address),
+        log_bytes("namespace", need->ns),
+        log_bytes("owner", need->owner),
+        log_text("why", why),
+    };
+    unsigned count = sizeof fields / sizeof fields[0];
+    if (ruling.kind != RULING_KIND_ALLOWED) {
+        log_write(access->config.log, LOG_LEVEL_WARN, is_denied ? "access_denied" : "access_audit",
+                  fields, count);
+    } else if (method == PROTO_METHOD_PURGE) {
+        log_write(access->config.log, LOG_LEVEL_INFO, "access_purge", fields, count - 2);
+    } else {
+        log_write(access->config.log, LOG_LEVEL_DEBUG, "access_take", fields, count - 1);
+    }
+    return is_denied ? why : NULL;
+}
+
+/* Says in words why no rule allows a request. The text is valid until the next call. */
+static const char *explain(struct access *access, const struct caller *caller,
+                           const struct need *need, const struct ruling *ruling)
+{
+    if (ruling->kind == RULING_KIND_BAD_TOKEN) {
+        return caller->has_token ? AUTHORIZE_DETAIL_TOKEN : DETAIL_NO_TOKEN;
+    }
+    if (access->policy->version == 0) {
+        return "only for root and the node's own user"; /* a purge in a cluster without rules */
+    }
+    char who[96];
+    if (ruling->principal.base != NULL) {
+        (void)snprintf(who, sizeof who, "principal %.*s", TEXT_OF(ruling->principal));
+    } else {
+        (void)snprintf(who, sizeof who, "%s", caller->address);
+    }
+    /* The request has not been validated yet. */
+    struct violation violation;
+    struct slice ns =
+        namespace_validate(need->ns, &violation) == STATUS_OK ? need->ns : slice_text("(invalid)");
+    if (ruling->owner_prefix.base != NULL) {
+        (void)snprintf(access->detail, sizeof access->detail,
+                       "%s may write in namespace %.*s only as an owner that begins with \"%.*s\"",
+                       who, TEXT_OF(ns), TEXT_OF(ruling->owner_prefix));
+    } else {
+        (void)snprintf(access->detail, sizeof access->detail,
+                       "%s lacks the role %s in namespace %.*s", who, policy_role_name(need->role),
+                       TEXT_OF(ns));
+    }
+    return access->detail;
+}
+
+static struct need need_of(const struct proto_request *request, enum access_role role)
+{
+    struct need need = authorize_need(request);
+    need.role = role > need.role ? role : need.role;
+    return need;
+}
+
+static enum status submit_checked(struct access *access, struct dispatch_call *call,
+                                  uint64_t now_ns)
+{
+    enum status st = dispatch_submit(access->config.dispatch, call, now_ns);
+    if (st == STATUS_OK && call->request->wait_ms > 0 && call->caller->kind != CALLER_ADMIN) {
+        list_init(&call->access_link);
+        list_append(&access->waits, &call->access_link);
+    }
+    return st;
+}
+
+/* Checks and submits the held calls if the policy has come, and otherwise ends those whose deadline
+ * has passed. */
+static void release_held(struct access *access, uint64_t now_ns)
+{
+    struct list calls;
+    list_init(&calls);
+    move_all(&access->held, &calls);
+    access->held_count = 0;
+    uint64_t wake_ns = UINT64_MAX;
+    for (struct list *link; (link = list_pop(&calls)) != NULL;) {
+        struct dispatch_call *call = CONTAINER_OF(link, struct dispatch_call, access_link);
+        if (call->deadline_ns <= now_ns) {
+            dispatch_count_unavailable(access->config.dispatch);
+            fail_call(call, STATUS_NO_LEADER, NULL);
+        } else if (access_awaits_policy(access, call->caller, call->request)) {
+            list_append(&access->held, link);
+            access->held_count++;
+            wake_ns = min_u64(wake_ns, call->deadline_ns);
+        } else {
+            const char *why = access_check(access, call->caller, call->request, call->role);
+            enum status st = why != NULL ? STATUS_DENIED : submit_checked(access, call, now_ns);
+            if (st != STATUS_OK) {
+                fail_call(call, st, why);
+            }
+        }
+    }
+    loop_timer_set(access->held_timer, wake_ns);
+}
+
+/* Ends the waits that the policy no longer allows. A call with a submission under way may be
+ * granted, so it stays a suspect until it is answered or waits again. */
+static void check_suspects(struct access *access, uint64_t now_ns)
+{
+    struct list calls;
+    list_init(&calls);
+    move_all(&access->suspects, &calls);
+    for (struct list *link; (link = list_pop(&calls)) != NULL;) {
+        struct dispatch_call *call = CONTAINER_OF(link, struct dispatch_call, access_link);
+        if (!dispatch_is_waiting(call)) {
+            list_append(&access->suspects, link);
+            continue;
+        }
+        struct need need = need_of(call->request, call->role);
+        if (authorize_rules(access->policy, call->caller, &need).kind <= RULING_KIND_UNRULED) {
+            list_append(&access->waits, link);
+            continue;
+        }
+        const char *why = check_need(access, call->caller, call->request->method, &need);
+        dispatch_abandon(access->config.dispatch, call, now_ns);
+        fail_call(call, STATUS_DENIED, why);
+    }
+}
+
+/* Answers a call that the dispatcher does not have. */
+static void fail_call(struct dispatch_call *call, enum status status, const char *detail)
+{
+    const struct proto_reply reply = {
+        .id = call->request->id,
+        .method = call->request->method,
+        .status = status,
+        .detail = detail != NULL ? slice_text(detail) : (struct slice){0},
+    };
+    call->on_done(call, &reply);
+}
+
+static void move_all(struct list *from, struct list *to)
+{
+    for (struct list *link; (link = list_pop(from)) != NULL;) {
+        list_append(to, link);
+    }
+}
+
+/* Does nothing: the timer only wakes the loop, whose turn ends with access_turn(). */
+static void on_held_timer(void *ctx, uint64_t now_ns)
+{
+    (void)ctx;
+    (void)now_ns;
+}

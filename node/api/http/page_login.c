@@ -1,0 +1,95 @@
+/* Lets a request through to a page that shows names, once its Host header and its password or token
+ * are accepted. A connection that has given the password is not slowed down by other clients'
+ * guesses. */
+#include <string.h>
+
+#include "node/api/http/http_internal.h"
+
+static void on_login(struct login *login);
+static void on_gone(void *ctx);
+static bool conclude(struct http_request *request);
+static void refuse_page(struct http_request *request, enum guard_verdict verdict);
+
+const struct caller *http_caller(const struct http_request *request)
+{
+    return &request->caller;
+}
+
+bool page_login_passes(struct http_request *request, struct slice host, struct slice authorization)
+{
+    struct http *http = request->http;
+    enum guard_verdict verdict = guard_validate(&http->guard, host, authorization);
+    if (verdict == GUARD_VERDICT_FOREIGN_HOST || verdict == GUARD_VERDICT_NO_PASSWORD_SET ||
+        (verdict == GUARD_VERDICT_WRONG_PASSWORD && authorization.len == 0)) {
+        refuse_page(request, verdict);
+        return false;
+    }
+    access_caller_init(&request->caller, CALLER_HTTP, request->client_fd);
+    bool matches = verdict == GUARD_VERDICT_ALLOWED;
+    bool has_password = http->guard.password.len > 0;
+    request->login =
+        (struct login){.on_done = on_login, .status = matches ? STATUS_OK : STATUS_DENIED};
+    struct guard_basic basic;
+    guard_read_basic(authorization, &basic);
+    bool decided = true;
+    if (http->access != NULL && access_is_token(basic.secret) && !(has_password && matches)) {
+        decided = access_login(http->access, &request->login, &request->caller,
+                               basic.name.len > 0 ? basic.name : (struct slice){0}, basic.secret);
+    } else if (http->access != NULL && has_password && !(matches && request->gave_password)) {
+        decided = access_login_password(http->access, &request->login, &request->caller, matches);
+    }
+    explicit_bzero(&basic, sizeof basic);
+    if (!decided) {
+        http_defer(request, &(struct http_callbacks){.ctx = request, .on_gone = on_gone});
+    }
+    return decided && conclude(request);
+}
+
+static void on_login(struct login *login)
+{
+    struct http_request *request = CONTAINER_OF(login, struct http_request, login);
+    if (request->state == REQUEST_STATE_DROPPED) {
+        return;
+    }
+    request->callbacks = (struct http_callbacks){0};
+    if (conclude(request)) {
+        request->route->on_request(request->route->ctx, request);
+    }
+}
+
+static void on_gone(void *ctx)
+{
+    struct http_request *request = ctx;
+    access_login_cancel(&request->login);
+}
+
+/* Returns true if the request's login has succeeded, and otherwise answers the request. */
+static bool conclude(struct http_request *request)
+{
+    enum status st = request->login.status;
+    request->gave_password = st == STATUS_OK && !request->caller.has_token;
+    if (st == STATUS_DENIED) {
+        refuse_page(request, GUARD_VERDICT_WRONG_PASSWORD);
+    } else if (st != STATUS_OK) {
+        http_reply_text(request, MHD_HTTP_SERVICE_UNAVAILABLE, request->login.detail);
+    }
+    return st == STATUS_OK;
+}
+
+static void refuse_page(struct http_request *request, enum guard_verdict verdict)
+{
+    request->http->stats.denied++;
+    if (verdict == GUARD_VERDICT_FOREIGN_HOST) {
+        http_reply_text(request, MHD_HTTP_FORBIDDEN,
+                        "This node does not know the host name in the address. Use its IP "
+                        "address, or add the name to --http-hosts.");
+    } else if (verdict == GUARD_VERDICT_NO_PASSWORD_SET) {
+        http_reply_text(request, MHD_HTTP_FORBIDDEN,
+                        "This page shows keys and owners, so beyond loopback it needs a password. "
+                        "Start the node with --http-password-file FILE.");
+    } else {
+        http_reply_header(request, "WWW-Authenticate", "Basic realm=\"Tenure\", charset=\"UTF-8\"");
+        http_reply_text(request, MHD_HTTP_UNAUTHORIZED,
+                        "Enter the password from --http-password-file, with any user name.");
+    }
+}

@@ -1,0 +1,183 @@
+/* The policy travels as a QUERY_REPLY to no query, because older releases ignore that, but close a
+ * link on an unknown type of frame. Its bytes are the cluster's generation and the encoded policy.
+ * A recovery may lose changes, so a later generation wins over a higher version. */
+#include "node/dispatch/policy_sync.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/alloc.h"
+#include "fsm/base/bytes.h"
+#include "fsm/fsm.h"
+#include "node/net/peer_frame.h"
+
+#define TICKET         0u /* no query has this ticket */
+#define GENERATION_LEN 8u
+#define RESEND_NS      (200 * NS_PER_MS) /* after a link's queue was full */
+
+struct policy_sync {
+    struct dispatch_deps deps;
+    struct policy policy;
+    uint64_t generation; /* of the cluster from which `policy` came */
+    bool confirmed;
+    bool changed;        /* since the last turn */
+    uint64_t led_term;   /* the last term in which this node led */
+    uint64_t send_at_ns; /* when to send the policy to all peers; UINT64_MAX: never */
+};
+
+static bool is_newer(const struct policy_sync *sync, uint64_t generation, uint64_t version);
+static void adopt(struct policy_sync *sync, uint64_t generation, struct slice bytes);
+static void confirm(struct policy_sync *sync);
+static void encode_frame(struct policy_sync *sync);
+static void send_frame(struct policy_sync *sync, uint64_t peer_id);
+static bool leads(const struct policy_sync *sync);
+
+struct policy_sync *policy_sync_create(const struct dispatch_deps *deps)
+{
+    struct policy_sync *sync = xcalloc(1, sizeof *sync);
+    sync->deps = *deps;
+    sync->send_at_ns = UINT64_MAX;
+    policy_sync_applied(sync);
+    return sync;
+}
+
+void policy_sync_destroy(struct policy_sync *sync)
+{
+    policy_deinit(&sync->policy);
+    free(sync);
+}
+
+const struct policy *policy_sync_policy(const struct policy_sync *sync)
+{
+    return &sync->policy;
+}
+
+bool policy_sync_is_confirmed(const struct policy_sync *sync)
+{
+    return sync->confirmed;
+}
+
+enum status policy_sync_admits(const struct dispatch_deps *deps, uint64_t peer_id)
+{
+    const struct fsm *fsm = replica_fsm(deps->replica);
+    if (fsm == NULL || fsm_policy(fsm)->mode != POLICY_MODE_ENFORCE) {
+        return STATUS_OK;
+    }
+    uint32_t format = view_peer_format(deps->view, peer_id);
+    return format >= POLICY_FORMAT ? STATUS_OK : format == 0 ? STATUS_HINDERED : STATUS_DENIED;
+}
+
+void policy_sync_applied(struct policy_sync *sync)
+{
+    const struct fsm *fsm = replica_fsm(sync->deps.replica);
+    if (fsm != NULL && is_newer(sync, fsm_identity(fsm)->generation, fsm_policy(fsm)->version)) {
+        adopt(sync, fsm_identity(fsm)->generation, buf_slice(&fsm_policy(fsm)->bytes));
+    }
+}
+
+bool policy_sync_receive(struct policy_sync *sync, struct slice payload)
+{
+    struct frame_query_reply frame;
+    if (frame_query_reply_decode(payload, &frame) != STATUS_OK || frame.ticket != TICKET) {
+        return false;
+    }
+    if (frame.reply.len < GENERATION_LEN) {
+        return true;
+    }
+    uint64_t generation = bytes_load_u64(frame.reply.base);
+    struct slice bytes =
+        slice_from(frame.reply.base + GENERATION_LEN, frame.reply.len - GENERATION_LEN);
+    struct policy sent = {0};
+    if (bytes.len == 0 || policy_load(&sent, bytes) == STATUS_OK) {
+        if (is_newer(sync, generation, sent.version)) {
+            adopt(sync, generation, bytes);
+        }
+        confirm(sync);
+    }
+    policy_deinit(&sent);
+    return true;
+}
+
+void policy_sync_peer_up(struct policy_sync *sync, uint64_t peer_id)
+{
+    if (leads(sync)) {
+        encode_frame(sync);
+        send_frame(sync, peer_id);
+    }
+}
+
+bool policy_sync_turn(struct policy_sync *sync)
+{
+    const struct route *route = view_route(sync->deps.view);
+    if (leads(sync) && sync->led_term != view_replica(sync->deps.view)->term) {
+        sync->led_term = view_replica(sync->deps.view)->term;
+        sync->send_at_ns = 0;
+        confirm(sync);
+    } else if (!sync->confirmed && route->kind == ROUTE_KIND_PEER) {
+        uint32_t format = view_peer_format(sync->deps.view, route->peer_id);
+        if (format != 0 && format < POLICY_FORMAT) {
+            confirm(sync);
+        }
+    }
+    if (view_now_ns(sync->deps.view) >= sync->send_at_ns) {
+        sync->send_at_ns = UINT64_MAX;
+        if (leads(sync)) {
+            encode_frame(sync);
+            for (uint32_t i = 0; i < outbox_peer_count(sync->deps.outbox); i++) {
+                send_frame(sync, outbox_peer(sync->deps.outbox, i));
+            }
+        }
+    }
+    bool changed = sync->changed;
+    sync->changed = false;
+    return changed;
+}
+
+uint64_t policy_sync_next_timer_ns(const struct policy_sync *sync)
+{
+    return sync->send_at_ns;
+}
+
+static bool is_newer(const struct policy_sync *sync, uint64_t generation, uint64_t version)
+{
+    return generation != sync->generation ? generation > sync->generation
+                                          : version > sync->policy.version;
+}
+
+/* Replaces the copy by `bytes`, which are a valid policy, or empty if the cluster has none. */
+static void adopt(struct policy_sync *sync, uint64_t generation, struct slice bytes)
+{
+    policy_deinit(&sync->policy);
+    CHECK(bytes.len == 0 || policy_load(&sync->policy, bytes) == STATUS_OK);
+    sync->generation = generation;
+    sync->changed = true;
+    sync->send_at_ns = view_now_ns(sync->deps.view);
+}
+
+static void confirm(struct policy_sync *sync)
+{
+    sync->changed = sync->changed || !sync->confirmed;
+    sync->confirmed = true;
+}
+
+static void encode_frame(struct policy_sync *sync)
+{
+    struct buf *message = outbox_message(sync->deps.outbox);
+    buf_append_u64(message, sync->generation);
+    buf_append(message, sync->policy.bytes.base, sync->policy.bytes.len);
+    const struct frame_query_reply frame = {.ticket = TICKET, .reply = buf_slice(message)};
+    frame_query_reply_encode(&frame, outbox_frame(sync->deps.outbox));
+}
+
+static void send_frame(struct policy_sync *sync, uint64_t peer_id)
+{
+    if (!outbox_send(sync->deps.outbox, peer_id, FRAME_TYPE_QUERY_REPLY, false)) {
+        sync->send_at_ns = min_u64(sync->send_at_ns, view_now_ns(sync->deps.view) + RESEND_NS);
+    }
+}
+
+/* A leader that hands over still counts, since it may yet apply a change. */
+static bool leads(const struct policy_sync *sync)
+{
+    const struct replica_view *replica = view_replica(sync->deps.view);
+    return replica->leader && replica->serving;
+}

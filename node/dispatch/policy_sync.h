@@ -1,0 +1,41 @@
+/* Keeps this node's copy of the access policy (fsm/policy.h) current.
+ *
+ * The leader sends its policy to every linked peer: when it begins to lead, when a link comes up,
+ * and after each change. So a spare has one too, and a revocation reaches a follower that lags. A
+ * node uses the newer of what it was sent and what its own table has, and keeps that when it is cut
+ * off. */
+#ifndef NODE_DISPATCH_POLICY_SYNC_H_
+#define NODE_DISPATCH_POLICY_SYNC_H_
+
+#include "fsm/policy.h"
+#include "node/dispatch/deps.h"
+
+struct policy_sync;
+
+struct policy_sync *policy_sync_create(const struct dispatch_deps *deps);
+void policy_sync_destroy(struct policy_sync *sync);
+
+/* Returns the copy. The pointer stays valid, and each policy_sync_*() call may change its target.
+ */
+const struct policy *policy_sync_policy(const struct policy_sync *sync);
+
+/* Returns true once this process has had the policy from a leader, has led, or has met a leader
+ * whose release knows no policy. Until then its table may hold one that was replaced long ago. */
+bool policy_sync_is_confirmed(const struct policy_sync *sync);
+
+/* Returns the status with which the leader refuses a peer's requests about leases, or OK. An older
+ * release checks no rules, so under `enforce` its clients must get nothing. */
+enum status policy_sync_admits(const struct dispatch_deps *deps, uint64_t peer_id);
+
+/* Takes the table's policy if that is newer than the copy. Call it after applying an entry. */
+void policy_sync_applied(struct policy_sync *sync);
+
+/* Returns true if the payload of this QUERY_REPLY frame was a policy, and is dealt with. */
+bool policy_sync_receive(struct policy_sync *sync, struct slice payload);
+void policy_sync_peer_up(struct policy_sync *sync, uint64_t peer_id);
+
+/* Sends what is due. Returns true if the copy has changed or was confirmed since the last turn. */
+bool policy_sync_turn(struct policy_sync *sync);
+uint64_t policy_sync_next_timer_ns(const struct policy_sync *sync);
+
+#endif
