@@ -29,3 +29,14 @@ tenure_test(test_key_order LIBS fsm)
 tenure_test(test_origin_table LIBS fsm)
 tenure_test(test_lease_table LIBS fsm)
 tenure_test(test_invariants SOURCES driver.c LIBS fsm)
+tenure_test(test_tally LIBS fsm)
+tenure_test(test_fsm_permits SOURCES driver.c LIBS fsm)
+tenure_test(test_fsm_queue SOURCES driver.c LIBS fsm)
+
+# This one counts the calls of functions in a copy of the state machine. Snapshots are left out.
+get_target_property(counted_sources fsm SOURCES)
+list(FILTER counted_sources EXCLUDE REGEX "^(snapshot|invariants)")
+list(TRANSFORM counted_sources PREPEND ${PROJECT_SOURCE_DIR}/fsm/)
+tenure_test(test_handover_cost
+    SOURCES driver.c ${counted_sources} ${PROJECT_SOURCE_DIR}/fsm/base/tree.c LIBS fsm)
+target_compile_options(test_handover_cost PRIVATE -finstrument-functions)

@@ -25,6 +25,13 @@ static const struct key_item two_keys_guarded[] = {
     {.key = TEXT("a"), .has_if_token = true, .if_token = 0},
     {.key = TEXT("b")},
 };
+static const struct permit permits[] = {
+    {.key = TEXT("user/alice"), .weight = 2, .limit = 3},
+    {.key = TEXT("all"), .weight = 4294967295},
+    {.key = TEXT("index"), .weight = 1, .exclusive = true},
+};
+#define PERMITS .permits = permits, .permit_count = COUNT(permits)
+#define ONE_KEY CALLER, .keys = one_key, .key_count = 1
 
 #define IDENTITY \
     .identity = {.id = {0xa0, 0xa1, 0xa2, 0xa3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 0xaf}, \
@@ -160,6 +167,15 @@ static const struct sample_command commands[] = {
                        .ephemeral = true,
                        .invite = TEXT(SECRET_HASH),
                        .now_s = 1800000000}}},
+    {"take_permits", {NUMBERED, .op = {.kind = OP_KIND_TAKE, ONE_KEY, .ttl_ms = 90000, PERMITS}}},
+    {"acquire", {NUMBERED, .op = {.kind = OP_KIND_ACQUIRE, ONE_KEY, .ttl_ms = 90000}}},
+    {"acquire_ticket_permits",
+     {NUMBERED, .op = {.kind = OP_KIND_ACQUIRE, ONE_KEY, .ttl_ms = 10, .ticket = true, PERMITS}}},
+    {"withdraw", {NUMBERED, .op = {.kind = OP_KIND_WITHDRAW, ONE_KEY}}},
+    {"configure_tickets",
+     {NUMBERED, .op = {.kind = OP_KIND_CONFIGURE,
+                       .settings_given = 0x2001,
+                       .settings = {.leases_max = 1000, .tickets_max = 500}}}},
 };
 
 #define HOLDER \
@@ -195,6 +211,12 @@ static const struct outcome every_outcome[] = {
     {.kind = OUTCOME_KIND_UNAVAILABLE, .limit = LIMIT_KIND_LEASES},
     {.kind = OUTCOME_KIND_UNAVAILABLE, .limit = LIMIT_KIND_LEASES_PER_NAMESPACE},
     {.kind = OUTCOME_KIND_UNKNOWN},
+};
+#define BLOCKED .blocked = {.key = TEXT("all"), .used = 99, .limit = PERMIT_ALL, .waiting = 7}
+static const struct outcome without_room[] = {
+    {.kind = OUTCOME_KIND_FULL, BLOCKED},
+    {.kind = OUTCOME_KIND_FULL, BLOCKED, .queued = true},
+    {.kind = OUTCOME_KIND_UNAVAILABLE, .limit = LIMIT_KIND_TICKETS},
 };
 static const struct departure departures[] = {
     {.key = TEXT("a"), .token = 900, .reason = END_REASON_RELEASED},
@@ -238,6 +260,13 @@ static const struct sample_result results[] = {
     {"admit_denied", {AT, .status = STATUS_DENIED, .kind = OP_KIND_ADMIT}},
     {"revoke", {AT, .kind = OP_KIND_REVOKE, .count = 1}},
     {"loss", {AT, .kind = OP_KIND_LOSS}},
+    {"take_full", {AT, .kind = OP_KIND_TAKE, .outcomes = without_room, .outcome_count = 1}},
+    {"acquire_granted", {AT, .kind = OP_KIND_ACQUIRE, .outcomes = granted, .outcome_count = 1}},
+    {"acquire_queued",
+     {AT, .kind = OP_KIND_ACQUIRE, .outcomes = without_room + 1, .outcome_count = 1}},
+    {"acquire_limit",
+     {AT, .kind = OP_KIND_ACQUIRE, .outcomes = without_room + 2, .outcome_count = 1}},
+    {"withdraw", {AT, .kind = OP_KIND_WITHDRAW, .count = 1}},
     {"void", {AT, .status = STATUS_VOID, .kind = OP_KIND_TAKE}},
     {"forgotten", {AT, .status = STATUS_FORGOTTEN, .kind = OP_KIND_CLAIM}},
     {"origin_unknown", {AT, .status = STATUS_ORIGIN_UNKNOWN, .kind = OP_KIND_RENEW_ALL}},

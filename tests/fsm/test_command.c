@@ -354,6 +354,9 @@ static void test_command__settings_have_ranges(void **state)
         {"voters_wanted", offsetof(struct settings, voters_wanted), 1, 5},
         {"standbys_wanted", offsetof(struct settings, standbys_wanted), 0, 8},
         {"replace_after_ms", offsetof(struct settings, replace_after_ms), 1000, 86400000},
+        {"permits_per_key_max", offsetof(struct settings, permits_per_key_max), 1, 50000},
+        {"tickets_per_key_max", offsetof(struct settings, tickets_per_key_max), 1, 50000},
+        {"tickets_max", offsetof(struct settings, tickets_max), 1, 1000000},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct settings settings = fine;
@@ -424,7 +427,7 @@ static void test_command__configure_says_what_it_changes(void **state)
     struct op op = {.kind = OP_KIND_CONFIGURE};
     assert_refused(&op, "settings", "0", "must name what to change");
     op.settings_given = 1u << SETTINGS_COUNT;
-    assert_refused(&op, "settings", "2048", "must name what to change");
+    assert_refused(&op, "settings", "16384", "must name what to change");
     op.settings_given = standbys; /* 0 of them is fine, and the others are not looked at */
     assert_ok(&op);
     op.settings.standbys_wanted = 9;
@@ -485,8 +488,8 @@ static void test_command__invitations_have_a_hash_an_end_and_uses(void **state)
 static void test_command__an_unknown_kind_is_refused(void **state)
 {
     (void)state;
-    struct op op = {.kind = (enum op_kind)(OP_KIND_LOSS + 1)};
-    assert_refused(&op, "operation", "19", "must be one of the known operations");
+    struct op op = {.kind = (enum op_kind)31};
+    assert_refused(&op, "operation", "31", "must be one of the known operations");
     op.kind = (enum op_kind)0;
     assert_refused(&op, "operation", "0", "must be one of the known operations");
 }
@@ -503,7 +506,9 @@ static void test_command__kinds_have_names_and_know_who_is_numbered(void **state
         assert_int_equal(op_kind_format((uint64_t)kind), of_cluster ? 2 : 1);
     }
     assert_int_equal(op_kind_format(0), 0);
-    assert_int_equal(op_kind_format(OP_KIND_LOSS + 1), 0);
+    assert_int_equal(op_kind_format(OP_KIND_LAST + 1), 0);
+    assert_int_equal(op_kind_format(OP_KIND_ACQUIRE), 4);
+    assert_int_equal(op_kind_format(OP_KIND_WITHDRAW), 4);
 }
 
 int main(void)

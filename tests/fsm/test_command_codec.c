@@ -39,6 +39,14 @@ static void assert_op_equal(const struct op *a, const struct op *b)
     assert_int_equal(a->now_s, b->now_s);
     assert_int_equal(a->until_s, b->until_s);
     assert_int_equal(a->uses, b->uses);
+    assert_int_equal(a->ticket, b->ticket);
+    assert_int_equal(a->permit_count, b->permit_count);
+    for (uint32_t i = 0; i < a->permit_count; i++) {
+        assert_slice_equal(a->permits[i].key, b->permits[i].key);
+        assert_int_equal(a->permits[i].weight, b->permits[i].weight);
+        assert_int_equal(a->permits[i].limit, b->permits[i].limit);
+        assert_int_equal(a->permits[i].exclusive, b->permits[i].exclusive);
+    }
     assert_int_equal(a->key_count, b->key_count);
     for (uint32_t i = 0; i < a->key_count; i++) {
         assert_slice_equal(a->keys[i].key, b->keys[i].key);
@@ -71,6 +79,27 @@ static void test_command_codec__every_sample_survives_a_round_trip(void **state)
         struct command command;
         assert_int_equal(command_decode(decoder, buf_slice(&bytes), &command), STATUS_OK);
         assert_command_equal(&command, &samples[i].command);
+    }
+    buf_deinit(&bytes);
+    command_decoder_destroy(decoder);
+}
+
+/* The leader chooses an entry's format by the kind byte alone, so that byte must not lie. */
+static void test_command_codec__the_kind_byte_tells_the_format(void **state)
+{
+    (void)state;
+    struct command_decoder *decoder = command_decoder_create();
+    struct buf bytes;
+    buf_init(&bytes, ENTRY_LEN_MAX);
+    size_t count = 0;
+    const struct sample_command *samples = sample_commands(&count);
+    for (size_t i = 0; i < count; i++) {
+        buf_clear(&bytes);
+        command_encode(&samples[i].command, &bytes);
+        assert_int_equal(command_format(buf_slice(&bytes)), op_format(&samples[i].command.op));
+        bytes.base[1] ^= 0x20; /* the mark of format 4 */
+        struct command command;
+        assert_int_equal(command_decode(decoder, buf_slice(&bytes), &command), STATUS_MALFORMED);
     }
     buf_deinit(&bytes);
     command_decoder_destroy(decoder);
@@ -303,6 +332,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_command_codec__every_sample_survives_a_round_trip),
+        cmocka_unit_test(test_command_codec__the_kind_byte_tells_the_format),
         cmocka_unit_test(test_command_codec__the_most_keys_survive_a_round_trip),
         cmocka_unit_test(test_command_codec__an_entry_keeps_all_commands_in_order),
         cmocka_unit_test(test_command_codec__an_empty_entry_only_moves_the_clock),

@@ -131,7 +131,7 @@ static void test_life__digest_and_snapshot_cover_every_setting(void **state)
         struct settings changed = fine;
         uint64_t *fields = (uint64_t *)(void *)&changed;
         fields[i] = i == offsetof(struct settings, voters_wanted) / sizeof(uint64_t) ? 5
-                    : i + 1 == count                                                 ? 7000
+                    : i + 1 >= FORMAT_2_SETTINGS_COUNT                               ? 7000
                                                                                      : 7;
         assert_true(digest_with(&changed) != digest_with(&fine));
     }

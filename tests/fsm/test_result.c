@@ -22,6 +22,11 @@ static void assert_outcome_equal(const struct outcome *a, const struct outcome *
     assert_int_equal(a->holder.ms_left, b->holder.ms_left);
     assert_int_equal(a->grace_ms_left, b->grace_ms_left);
     assert_int_equal(a->limit, b->limit);
+    assert_int_equal(a->queued, b->queued);
+    assert_true(slice_equal(a->blocked.key, b->blocked.key));
+    assert_int_equal(a->blocked.used, b->blocked.used);
+    assert_int_equal(a->blocked.limit, b->blocked.limit);
+    assert_int_equal(a->blocked.waiting, b->blocked.waiting);
 }
 
 static void assert_result_equal(const struct result *a, const struct result *b)
@@ -162,12 +167,12 @@ static void test_result__malformed_bytes_are_refused(void **state)
     assert_int_equal(decode_bytes(fine, sizeof fine), STATUS_OK);
     static const uint8_t status_8[] = {0x95, 8, 5, 1, 0, 1};
     assert_int_equal(decode_bytes(status_8, sizeof status_8), STATUS_OK);
-    static const uint8_t status_9[] = {0x95, 9, 5, 1, 0, 1};
-    assert_int_equal(decode_bytes(status_9, sizeof status_9), STATUS_MALFORMED);
-    static const uint8_t kind_19[] = {0x95, 1, 19, 1, 0, 1};
-    assert_int_equal(decode_bytes(kind_19, sizeof kind_19), STATUS_MALFORMED);
-    static const uint8_t outcome_15[] = {0x96, 0, 5, 1, 0, 1, 0x91, 0x91, 15};
-    assert_int_equal(decode_bytes(outcome_15, sizeof outcome_15), STATUS_MALFORMED);
+    static const uint8_t status_20[] = {0x95, 20, 5, 1, 0, 1};
+    assert_int_equal(decode_bytes(status_20, sizeof status_20), STATUS_MALFORMED);
+    static const uint8_t kind_31[] = {0x95, 1, 31, 1, 0, 1};
+    assert_int_equal(decode_bytes(kind_31, sizeof kind_31), STATUS_MALFORMED);
+    static const uint8_t outcome_16[] = {0x96, 0, 5, 1, 0, 1, 0x91, 0x91, 16};
+    assert_int_equal(decode_bytes(outcome_16, sizeof outcome_16), STATUS_MALFORMED);
     static const uint8_t outcome_long[] = {0x96, 0, 5, 1, 0, 1, 0x91, 0x92, 9, 0};
     assert_int_equal(decode_bytes(outcome_long, sizeof outcome_long), STATUS_MALFORMED);
     static const uint8_t body_with_error[] = {0x96, 1, 5, 1, 0, 1, 0x90};
@@ -178,8 +183,12 @@ static void test_result__malformed_bytes_are_refused(void **state)
     static const uint8_t owner_empty[] = {0x96, 0, 1, 1, 0, 1, 0x91, 0x92, 2,
                                           0x94, 0xc4, 0, 1, 1, 1};
     assert_int_equal(decode_bytes(owner_empty, sizeof owner_empty), STATUS_MALFORMED);
-    static const uint8_t limit_3[] = {0x96, 0, 1, 1, 0, 1, 0x91, 0x92, 13, 3};
-    assert_int_equal(decode_bytes(limit_3, sizeof limit_3), STATUS_MALFORMED);
+    static const uint8_t limit_6[] = {0x96, 0, 1, 1, 0, 1, 0x91, 0x92, 13, 6};
+    assert_int_equal(decode_bytes(limit_6, sizeof limit_6), STATUS_MALFORMED);
+    static const uint8_t blocked_nowhere[] = {0x96, 0, 1, 1, 0, 1, 0x91, 0x95, 15, 0xc4, 0, 1, 1, 0};
+    assert_int_equal(decode_bytes(blocked_nowhere, sizeof blocked_nowhere), STATUS_MALFORMED);
+    static const uint8_t acquired_nothing[] = {0x97, 0, 19, 1, 0, 1, 0x90, 0xc3};
+    assert_int_equal(decode_bytes(acquired_nothing, sizeof acquired_nothing), STATUS_MALFORMED);
     static const uint8_t reason_9[] = {0x99, 0, 6, 1, 0, 1, 0, 0, 0xc2, 0x91,
                                        0x93, 0xc4, 1, 'k', 1, 9};
     assert_int_equal(decode_bytes(reason_9, sizeof reason_9), STATUS_MALFORMED);
@@ -194,7 +203,7 @@ static void test_result__words_of_the_protocol(void **state)
     (void)state;
     static const char *const outcomes[] = {
         "GRANTED", "HELD", "TEARDOWN", "GRACE", "RENEWED", "LAPSED", "LOST", "REESTABLISHED",
-        "RELEASED", "NOT_OWNER", "STALE", "MISMATCH", "UNAVAILABLE", "UNKNOWN"};
+        "RELEASED", "NOT_OWNER", "STALE", "MISMATCH", "UNAVAILABLE", "UNKNOWN", "FULL"};
     for (size_t i = 0; i < sizeof outcomes / sizeof outcomes[0]; i++) {
         enum outcome_kind kind;
         assert_string_equal(outcome_kind_name((enum outcome_kind)(i + 1)), outcomes[i]);

@@ -14,7 +14,7 @@
 #include "fsm/fsm_state.h"
 #include "fsm/invariants.h"
 #include "fsm/snapshot.h"
-#include "tests/fsm/driver.h"
+#include "tests/fsm/permit_verbs.h"
 #include "tests/golden/golden.h"
 
 #define HEADER_LEN 24u
@@ -74,6 +74,20 @@ static struct driver *invited_ephemeral(void)
         .kind = OP_KIND_INVITE, .ephemeral = true, .invite = slice_from(hash, sizeof hash)};
     assert_int_equal(driver_run(driver, &op).status, STATUS_OK);
     assert_int_equal(fsm_format(driver->fsm), 3);
+    return driver;
+}
+
+/* Permits and tickets, which need the fourth format. */
+static struct driver *queued(void)
+{
+    struct driver *driver = driver_create(NULL);
+    driver->clock_ms = 3;
+    (void)CLAIM(driver, PRIVATE("a"), .meta = slice_text("meta"),
+                WITH(PERMIT("pool", 2, 3), EXCLUSIVE("lock")));
+    (void)CLAIM(driver, PRIVATE("b"), WITH(PERMIT("pool", 1, 0)));
+    (void)WAIT(driver, .owner = "c", .key = "lock");
+    driver->confirmed = driver->sequence;
+    (void)WAIT(driver, PRIVATE("d"), WITH(PERMIT("d1", 1, 1), EXCLUSIVE("lock"), PERMIT("d2", 1, 0)));
     return driver;
 }
 
@@ -210,10 +224,8 @@ static void reseal(struct buf *bytes)
 }
 
 /* What is loaded in spite of damage is sound: nothing crashes, nothing breaks an invariant. */
-static void test_snapshot__nothing_is_trusted_even_with_a_fitting_checksum(void **state)
+static void damage_and_reseal(struct driver *driver)
 {
-    (void)state;
-    struct driver *driver = full();
     struct buf bytes;
     encode(driver, &bytes);
     unsigned refused = 0;
@@ -241,6 +253,13 @@ static void test_snapshot__nothing_is_trusted_even_with_a_fitting_checksum(void 
     assert_true(refused > tries / 3);
     buf_deinit(&bytes);
     driver_destroy(driver);
+}
+
+static void test_snapshot__nothing_is_trusted_even_with_a_fitting_checksum(void **state)
+{
+    (void)state;
+    damage_and_reseal(full());
+    damage_and_reseal(queued());
 }
 
 /* Replaces the first occurrence of some bytes behind the header. */
@@ -340,11 +359,13 @@ static void test_snapshot__has_its_bytes_and_its_digest(void **state)
 {
     (void)state;
     struct golden *golden = golden_open("snapshots.hex");
-    struct driver *drivers[] = {driver_create(NULL), full(), invited(), invited_ephemeral()};
+    struct driver *drivers[] = {driver_create(NULL), full(), invited(), invited_ephemeral(),
+                                queued()};
     static const char *const names[][2] = {{"born", "born_digest"},
                                            {"full", "full_digest"},
                                            {"invited", "invited_digest"},
-                                           {"ephemeral", "ephemeral_digest"}};
+                                           {"ephemeral", "ephemeral_digest"},
+                                           {"queued", "queued_digest"}};
     bool fine = true;
     for (size_t i = 0; i < sizeof drivers / sizeof drivers[0]; i++) {
         struct buf bytes;

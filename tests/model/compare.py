@@ -15,7 +15,8 @@ import subprocess
 import sys
 import time
 
-from model import DEL, OWN, REDIS, TTL_MAX, Difference, Model
+from model import DEL, OWN, REDIS, TTL_MAX, Difference
+from queues import LIMITS, QueueModel
 
 EPISODE_COMMANDS = 5000
 TRACE_ENTRIES = 12
@@ -75,7 +76,7 @@ class Episode:
         self.driver = driver
         self.rng = rng = random.Random(seed)
         self.settings = settings_for(rng)
-        self.model = Model(self.settings)
+        self.model = QueueModel(self.settings)
         self.namespaces = ["default", "b", "c", "d"][:rng.choice([1, 2, 2, 4])]
         # The Redis port begins when native leases are in its namespaces already; redis:16 is none.
         self.namespaces += rng.choice([[], ["redis%3a0"], ["redis%3a15", "redis%3a16"]])
@@ -89,6 +90,9 @@ class Episode:
         self.stamp = rng.choice([0, 1000, 10 ** 12])
         self.marking = rng.choice([1, 1, 10])  # weight of what ends many leases at once
         self.rarity = rng.choice([0.0005, 0.004, 0.03])  # of what only administrators do
+        self.queueing = rng.choice([0, 0.3, 0.9, 0.9])  # how many grants have permits or tickets
+        self.pools = self.keys[:2] + ["s0", "s1", "s2"][:rng.choice([1, 3])]  # keys for permits
+        self.usual_permits = {}  # by key: what it mostly asks for, so that tickets are continued
         self.index = 0
         self.commands = 0
         self.generation = self.cluster = 1
@@ -174,7 +178,31 @@ class Episode:
             count = rng.randint(1, len(self.keys))
         cmd["items"] = [self.item(ns, key, guardable, writes)
                         for key in rng.sample(self.keys, count)]
+        if count == 1 and ns not in REDIS and rng.random() < self.queueing:
+            self.add_queueing(cmd, writes)
         return cmd
+
+    def add_queueing(self, cmd, grants):
+        """Turns the command into an acquire or a withdraw, or gives it permits."""
+        rng, key = self.rng, cmd["items"][0]["k"]
+        waiting = list(self.model.tickets.values())
+        if cmd["kind"] == "heartbeat" and rng.random() < 0.4:
+            cmd.update(kind="withdraw", items=[{"k": key}])
+            del cmd["ttl"]
+        elif waiting and rng.random() < 0.2:
+            cmd.clear()
+            cmd.update(rng.choice(waiting).cmd, ticket=rng.random() < 0.9)
+        elif grants:
+            if not cmd.keys() & {"destroy", "grace", "reestablish"} and rng.random() < 0.7:
+                cmd.update(kind="acquire", ticket=rng.random() < 0.7)
+            if key not in self.usual_permits or rng.random() < 0.1:
+                pools = [pool for pool in self.pools if pool != key]
+                self.usual_permits[key] = [(pool, rng.choice([1, 1, 1, 2, 3, None]))
+                                           for pool in rng.sample(pools, rng.randint(0, 2))]
+            if self.usual_permits[key] and rng.random() < 0.9:
+                cmd["permits"] = [
+                    (pool, weight, rng.choice([0, weight, 3, 3, 3, 5]), 0) if weight else
+                    (pool, 1, 0, 1) for pool, weight in self.usual_permits[key]]
 
     def number(self, sender, cmd):
         """Gives the command a number: the next, one left out, one used already, a forgotten one."""
@@ -233,6 +261,8 @@ class Episode:
             fresh = settings_for(rng)
             fresh["standbys_wanted"] = rng.choice([0, 2, 8])
             fresh["replace_after_ms"] = rng.choice([1000, 60000, 86400000])
+            if self.queueing:
+                fresh.update({name: rng.choice([1, 2, 4, 100]) for name in LIMITS})
             names = rng.sample(sorted(fresh), rng.choice([1, 1, 2, len(fresh)]))
             return self.number(sender, {"kind": kind,
                                         "settings": {name: fresh[name] for name in names}})
@@ -257,13 +287,14 @@ class Episode:
                      "node", "nonce", "floor", "id", "generation", "hash", "now", "until", "uses"):
             if name in cmd:
                 words.append(f"{name}={cmd[name]}")
-        for name in ("destroy", "reestablish", "redis", "add"):
+        for name in ("destroy", "reestablish", "redis", "add", "ticket"):
             if cmd.get(name):
                 words.append(f"{name}=1")
         for name, value in cmd.get("settings", {}).items():
             words.append(f"{name}={value}")
         for item in cmd.get("items", ()):
             words.extend(f"{name}={value}" for name, value in item.items())
+        words += ["p=" + ",".join(map(str, permit)) for permit in cmd.get("permits", ())]
         return " ".join(words)
 
     # --- playing --------------------------------------------------------------------------------
@@ -282,6 +313,9 @@ class Episode:
         answers = answer.split("|") if answer else []
         self.model.apply(self.index, self.stamp, commands, answers)
         self.commands += len(commands)
+        if self.queueing:
+            stored_tickets, *wakeups = self.ask("wakeups").split("|")
+            self.model.check_wakeups(wakeups, int(stored_tickets))
         if self.rng.random() < 0.3:
             self.compare_changes()
         return answers
@@ -314,6 +348,7 @@ class Episode:
         model = self.model
         retention = model.settings["tombstone_retention_ms"]
         edges = [lease.expiry for lease in model.leases.values()]
+        edges += [ticket.expiry for ticket in model.tickets.values()]
         edges += [tomb.ended + retention for tomb in model.tombs.values()]
         edges += [purged + retention for purged in model.purged_at.values()]
         edges += [origin.last + model.settings["origin_retention_ms"]
@@ -358,8 +393,35 @@ class Episode:
                 self.dump()
             if rng.random() < 0.004:
                 self.ask("snap")
+            if self.model.tickets and rng.random() < 0.005:
+                self.drain()
         self.ask("snap")
         self.dump()
+
+    def drain(self):
+        """Q5: while holders leave and only woken waiters ask, with the clock standing still, every
+        ticket is granted."""
+        sender, model = self.senders[0], self.model
+        self.open_origin(sender)
+
+        def send(cmd):
+            sender.next += 1
+            return self.apply([{**cmd, "o": sender.origin, "s": sender.next, "c": sender.next - 1}])
+
+        before = dict(model.settings)
+        ample = {**LIMITS, "leases_max": 100, "leases_per_namespace_max": 0, "removal_slice": 1000}
+        send({"kind": "configure", "settings": ample})
+        waiting = set(model.tickets)
+        for _ in range(10 * len(waiting)):
+            for (ns, key), lease in list(model.leases.items()):
+                send({"kind": "release", "ns": ns, "owner": lease.owner, "items": [{"k": key}]})
+            for where, ticket in list(model.tickets.items()):
+                if ticket.woken and " GRANTED," in send({**ticket.cmd, "ticket": True})[0]:
+                    waiting.remove(where)
+        if waiting:
+            raise Difference(f"Q5: {sorted(waiting)} are never granted")
+        send({"kind": "configure", "settings": {name: before[name] for name in ample}})
+        sender.next += 1
 
     def same(self, what, expected, got):
         if expected != got:
@@ -371,6 +433,9 @@ class Episode:
         now = model.clock + rng.choice([0, 0, 5, 100])
         self.same(f"owner {ns} {key} {now}", model.read_owner(ns, key, now),
                   self.ask(f"owner {ns} {key} {now}"))
+        pool = rng.choice([key, *self.pools])
+        self.same(f"describe {ns} {pool} {now}", model.read_describe(ns, pool, now),
+                  self.ask(f"describe {ns} {pool} {now}"))
         wanted = {}
         if rng.random() < 0.3:
             wanted["owner"] = rng.choice(self.owners)
@@ -409,8 +474,8 @@ class Episode:
         if int(info[2]) < model.last_token:
             raise Difference(f"token counter {info[2]} is below {model.last_token}")
         self.same("born", "1", info[5])
-        if (model.leases or model.tombs) and info[4] != "1":
-            raise Difference("not timed although a lease or a tombstone exists")
+        if (model.leases or model.tombs or model.tickets) and info[4] != "1":
+            raise Difference("not timed although a lease, a ticket or a tombstone exists")
         for name, place, count in (
                 ("leases own", 6, sum(lease.state == OWN for lease in model.leases.values())),
                 ("leases del", 7, sum(lease.state == DEL for lease in model.leases.values())),

@@ -23,6 +23,7 @@ struct driver {
     struct buf body;  /* commands of the entry being made */
     struct buf entry; /* its bytes */
     struct key_item items[KEYS_MAX + 1];
+    struct permit permits[PERMITS_MAX + 1];
     bool first; /* nothing has been printed on this line yet */
 };
 
@@ -86,7 +87,7 @@ static uint64_t number(const char *text)
 
 static enum op_kind kind_of(const char *name)
 {
-    for (int kind = OP_KIND_TAKE; kind <= OP_KIND_LOSS; kind++) {
+    for (int kind = OP_KIND_TAKE; kind <= OP_KIND_WITHDRAW; kind++) {
         if (strcmp(op_spec((enum op_kind)kind)->name, name) == 0) {
             return (enum op_kind)kind;
         }
@@ -135,6 +136,20 @@ static bool read_item_field(struct driver *driver, struct command *command, cons
         return false;
     }
     return true;
+}
+
+/* "KEY,WEIGHT,LIMIT,EXCLUSIVE" */
+static void read_permit(struct driver *driver, struct op *op, char *value)
+{
+    if (op->permit_count > PERMITS_MAX) {
+        fatal("too many permits", "");
+    }
+    struct permit *permit = &driver->permits[op->permit_count++];
+    permit->key = unescape(next_word(&value, ','));
+    permit->weight = number(next_word(&value, ','));
+    permit->limit = number(next_word(&value, ','));
+    permit->exclusive = number(next_word(&value, ',')) != 0;
+    op->permits = driver->permits;
 }
 
 static void read_cluster_id(struct op *op, char *value)
@@ -196,6 +211,10 @@ static void read_field(struct driver *driver, struct command *command, const cha
         op->redis = number(value) != 0;
     } else if (strcmp(name, "add") == 0) {
         op->add = number(value) != 0;
+    } else if (strcmp(name, "ticket") == 0) {
+        op->ticket = number(value) != 0;
+    } else if (strcmp(name, "p") == 0) {
+        read_permit(driver, op, value);
     } else if (strcmp(name, "hash") == 0) {
         op->invite = unescape(value);
     } else if (strcmp(name, "id") == 0) {
@@ -289,6 +308,12 @@ static void put_outcome(const struct outcome *outcome)
     case OUTCOME_KIND_UNAVAILABLE:
         printf(",%s", limit_kind_name(outcome->limit));
         return;
+    case OUTCOME_KIND_FULL:
+        (void)putchar(',');
+        put_escaped(outcome->blocked.key);
+        printf(",%" PRIu64 ",%" PRIu64 ",%" PRIu64, outcome->blocked.used, outcome->blocked.limit,
+               outcome->blocked.waiting);
+        return;
     case OUTCOME_KIND_LAPSED:
     case OUTCOME_KIND_RELEASED:
     case OUTCOME_KIND_UNKNOWN:
@@ -298,17 +323,15 @@ static void put_outcome(const struct outcome *outcome)
 
 static void put_result_body(const struct result *result)
 {
-    switch (result->kind) {
-    case OP_KIND_TAKE:
-    case OP_KIND_CLAIM:
-    case OP_KIND_RENEW:
-    case OP_KIND_HEARTBEAT:
-    case OP_KIND_RELEASE:
+    switch (op_spec(result->kind)->result) {
+    case OP_RESULT_OUTCOMES:
+    case OP_RESULT_ACQUIRED:
         for (uint32_t i = 0; i < result->outcome_count; i++) {
             put_outcome(&result->outcomes[i]);
+            printf("%s", result->outcomes[i].queued ? ",queued" : "");
         }
         return;
-    case OP_KIND_RENEW_ALL:
+    case OP_RESULT_SET:
         printf(" %" PRIu64 " %" PRIu64 " %d", result->count, result->set_version,
                result->list_again);
         for (uint32_t i = 0; i < result->departure_count; i++) {
@@ -318,24 +341,16 @@ static void put_result_body(const struct result *result)
                    end_reason_name(result->departures[i].reason));
         }
         return;
-    case OP_KIND_RELEASE_ALL:
-    case OP_KIND_PURGE:
-    case OP_KIND_REVOKE:
+    case OP_RESULT_COUNT:
         printf(" %" PRIu64, result->count);
         return;
-    case OP_KIND_OPEN_ORIGIN:
+    case OP_RESULT_ORIGIN:
         printf(" %" PRIu64, result->origin);
         return;
-    case OP_KIND_SETTLE:
+    case OP_RESULT_SETTLED:
         printf(" %d %d", result->settled_applied, result->settled_ended);
         return;
-    case OP_KIND_BOOTSTRAP:
-    case OP_KIND_CONFIGURE:
-    case OP_KIND_RESTORE:
-    case OP_KIND_RECOVER:
-    case OP_KIND_INVITE:
-    case OP_KIND_ADMIT:
-    case OP_KIND_LOSS:
+    case OP_RESULT_NONE:
         return;
     }
 }
@@ -540,6 +555,53 @@ static void serve_changes(const struct driver *driver)
     }
 }
 
+static bool on_share(void *ctx, const struct share_view *view)
+{
+    (void)ctx;
+    (void)putchar('|');
+    put_escaped(view->key);
+    (void)putchar(' ');
+    put_escaped(view->owner);
+    printf(" %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " ", view->weight,
+           view->limit, view->since_ms, view->expiry_ms, view->token);
+    put_optional(view->blocked_key);
+    return true;
+}
+
+/* describe NS KEY NOW: "used holders waiting KEY,WEIGHT..." and the key's permits and tickets. */
+static void serve_describe(const struct driver *driver, char *rest)
+{
+    struct share_filter filter = {.ns = unescape(next_word(&rest, ' '))};
+    filter.key = unescape(next_word(&rest, ' '));
+    uint64_t now_ms = number(next_word(&rest, ' '));
+    struct key_view view;
+    fsm_query_describe(driver->fsm, filter.ns, filter.key, now_ms, &view);
+    printf("%" PRIu64 " %" PRIu64 " %" PRIu64, view.used, view.holders, view.waiting);
+    for (uint32_t i = 0; i < view.permit_count; i++) {
+        (void)putchar(' ');
+        put_escaped(view.permits[i].key);
+        printf(",%" PRIu64, view.permits[i].exclusive ? (uint64_t)PERMIT_ALL : view.permits[i].weight);
+    }
+    fsm_query_shares(driver->fsm, &filter, now_ms, on_share, NULL);
+}
+
+/* wakeups: the number of stored tickets, and "NS KEY [OWNER]" of each wake-up of the last entry. */
+static void serve_wakeups(const struct driver *driver)
+{
+    struct fsm_stats stats;
+    fsm_stats(driver->fsm, &stats);
+    printf("%" PRIu64, stats.tickets);
+    for (uint32_t i = 0; i < fsm_wakeup_count(driver->fsm); i++) {
+        struct wakeup wakeup = fsm_wakeup(driver->fsm, i);
+        (void)putchar('|');
+        put_escaped(wakeup.ns);
+        (void)putchar(' ');
+        put_escaped(wakeup.key);
+        printf("%s", wakeup.owner.base != NULL ? " " : "");
+        put_escaped(wakeup.owner);
+    }
+}
+
 /* snap: through bytes and back; digests and bytes must be equal and every invariant must hold. The
  * driver goes on with the copy. */
 static void serve_snap(struct driver *driver)
@@ -605,6 +667,10 @@ static void serve(struct driver *driver, char *line)
         serve_settings(driver);
     } else if (strcmp(word, "changes") == 0) {
         serve_changes(driver);
+    } else if (strcmp(word, "describe") == 0) {
+        serve_describe(driver, rest);
+    } else if (strcmp(word, "wakeups") == 0) {
+        serve_wakeups(driver);
     } else if (strcmp(word, "digest") == 0) {
         printf("%016" PRIx64, fsm_digest(driver->fsm));
     } else if (strcmp(word, "snap") == 0) {

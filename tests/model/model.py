@@ -17,13 +17,14 @@ class Lease:
     """A stored lease. It may have ended already: due, or under a mark, and not removed yet."""
 
     __slots__ = ("where", "owner", "state", "ttl", "expiry", "token", "since", "meta", "identity",
-                 "written", "marked", "cover", "traceless")
+                 "written", "marked", "cover", "traceless", "permits")
 
     def __init__(self, where, owner, state):
         self.where = where
         self.owner = owner
         self.state = state
         self.meta = self.identity = None
+        self.permits = {}  # by key, in the order of the request; see queues.py
         self.traceless = False  # granted through the Redis port: nothing remembers its end
         self.marked = None  # (reason, time) of the mark that ended it
         self.cover = None  # number of the mark that removes it; it may have been due before
@@ -304,8 +305,16 @@ class Model:
                 return got if got[12:] in beyond else "UNAVAILABLE," + sorted(beyond)[0]
             self.bury(ended[0])
 
+    def no_room(self, cmd, item, lease):
+        """The outcome if permits or tickets refuse what the table would grant, else None."""
+        raise NotImplementedError
+
+    def granted(self, cmd, item):
+        """Gives the lease that was just granted its permits."""
+        raise NotImplementedError
+
     def grant_absent(self, cmd, item, state, got):
-        refusal = self.refused_by_limit(cmd["ns"], got)
+        refusal = self.no_room(cmd, item, None) or self.refused_by_limit(cmd["ns"], got)
         if refusal:
             return refusal
         where = (cmd["ns"], item["k"])
@@ -343,6 +352,8 @@ class Model:
             return "TEARDOWN," + self.holder(lease)
         if self.differs(cmd, lease, item):
             return "MISMATCH," + self.holder(lease)
+        if refusal := self.no_room(cmd, item, lease):
+            return refusal
         if lease.owner == cmd["owner"]:
             return self.grant_held(cmd, item, lease, got)
         previous = self.holder(lease)
@@ -380,6 +391,8 @@ class Model:
             return "STALE," + self.holder(lease)
         if self.differs(cmd, lease, item):
             return "MISMATCH," + self.holder(lease)
+        if refusal := self.no_room(cmd, item, lease):
+            return refusal
         if lease.state == DEL:
             self.write(lease, cmd["ttl"], item)
             return f"GRANTED,{lease.token},{lease.expiry},1"
@@ -405,7 +418,7 @@ class Model:
                 return "LAPSED"
             if guard is not None and self.let_go(where, cmd["owner"], guard):
                 return "LAPSED"
-            refusal = self.refused_by_limit(cmd["ns"], got)
+            refusal = self.no_room(cmd, item, None) or self.refused_by_limit(cmd["ns"], got)
             if refusal:
                 return refusal
             fields = got.split(",")
@@ -604,6 +617,8 @@ class Model:
         if len(got) != len(items):
             got = [""] * len(items)
         outcomes = [handler(cmd, item, text) for item, text in zip(items, got)]
+        if outcomes[0].startswith(("GRANTED", "REESTABLISHED")):
+            self.granted(cmd, items[0])
         return self.head("INVALID", kind) if "INVALID" in outcomes else " ".join([head, *outcomes])
 
     def settle(self, cmd):

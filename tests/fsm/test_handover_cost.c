@@ -1,0 +1,96 @@
+/* The work of one handover, with few and with many waiters and holders. This program has its own
+ * copy of the state machine, compiled so that every call of a function is counted. That count is the
+ * same on a busy machine as on an idle one. */
+#include <inttypes.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <cmocka.h>
+
+#include "tests/fsm/permit_verbs.h"
+
+#define HANDOVERS 100u
+
+static uint64_t calls;
+
+/* NOLINTBEGIN(*-reserved-identifier,cert-dcl*,readability-identifier-naming): the compiler's names */
+void __cyg_profile_func_enter(void *function, void *site);
+void __cyg_profile_func_exit(void *function, void *site);
+
+__attribute__((no_instrument_function)) void __cyg_profile_func_enter(void *function, void *site)
+{
+    (void)function;
+    (void)site;
+    calls++;
+}
+
+__attribute__((no_instrument_function)) void __cyg_profile_func_exit(void *function, void *site)
+{
+    (void)function;
+    (void)site;
+}
+/* NOLINTEND(*-reserved-identifier,cert-dcl*,readability-identifier-naming) */
+
+/* Caller number `idx` acquires or releases. Without `slots` it wants one lock. Otherwise it wants
+ * one of that many slots, and first a permit on a key that always has room. */
+static struct outcome ask(struct driver *driver, enum op_kind kind, unsigned idx, unsigned slots)
+{
+    char name[16];
+    (void)snprintf(name, sizeof name, "c%05u", idx);
+    const struct permit permits[] = {PERMIT("tenant", 1, 1000000), PERMIT("pool", 1, slots)};
+    struct ask asked = {.owner = name, .key = slots > 0 ? name : "lock"};
+    asked.ticket = kind == OP_KIND_ACQUIRE;
+    asked.permits = permits;
+    asked.permit_count = asked.ticket && slots > 0 ? 2 : 0;
+    driver->confirmed = driver->sequence;
+    return driver_ask(driver, kind, &asked);
+}
+
+/* Returns the calls of one handover: a release, the woken waiter's grant, and a new waiter. */
+static uint64_t cost(unsigned slots, unsigned waiters)
+{
+    struct driver *driver = driver_create(NULL);
+    driver->unchecked = true;
+    unsigned holders = slots > 0 ? slots : 1;
+    for (unsigned i = 0; i < holders + waiters; i++) {
+        assert_int_equal(ask(driver, OP_KIND_ACQUIRE, i, slots).queued, i >= holders);
+    }
+    calls = 0;
+    for (unsigned i = 0; i < HANDOVERS; i++) {
+        assert_kind(ask(driver, OP_KIND_RELEASE, i, slots), RELEASED);
+        assert_int_equal(fsm_wakeup_count(driver->fsm), 1);
+        assert_kind(ask(driver, OP_KIND_ACQUIRE, holders + i, slots), GRANTED);
+        assert_true(ask(driver, OP_KIND_ACQUIRE, holders + waiters + i, slots).queued);
+    }
+    uint64_t each = calls / HANDOVERS;
+    print_message("%u holders, %u waiters: %" PRIu64 " calls\n", holders, waiters, each);
+    assert_true(each > 1000);
+    driver_destroy(driver);
+    return each;
+}
+
+static void test_handover__of_a_lock_costs_the_same_with_many_waiters(void **state)
+{
+    (void)state;
+    uint64_t few = cost(0, 100);
+    assert_true(cost(0, 1000) <= few * 13 / 10);
+    assert_true(cost(0, 10000) <= few * 16 / 10);
+}
+
+static void test_handover__of_a_slot_costs_the_same_with_many_waiters_or_holders(void **state)
+{
+    (void)state;
+    uint64_t few = cost(100, 100);
+    assert_true(cost(100, 1000) <= few * 13 / 10);
+    assert_true(cost(1000, 100) <= few * 13 / 10);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_handover__of_a_lock_costs_the_same_with_many_waiters),
+        cmocka_unit_test(test_handover__of_a_slot_costs_the_same_with_many_waiters_or_holders),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
