@@ -55,6 +55,7 @@ tenure_library(tenure-findings
     LIBS fsm-base)
 tenure_program(tenure SOURCES
     cli/acquire_lock.c
+    cli/commands/access.c
     cli/commands/bulk.c
     cli/commands/cluster.c
     cli/command_table.c

@@ -12,7 +12,7 @@ _tenure_words()
             heartbeat release hold elect teardown renew-all \
             release-all purge owner describe leader list \
             count namespaces watch status doctor members \
-            metrics cluster snapshot help --version ;;
+            metrics cluster access snapshot help --version ;;
         'take') echo --owner= --ttl= --wait= --permit= --meta= \
             --identity= --namespace= ;;
         'claim') echo --owner= --ttl= --wait= --permit= --destroy \
@@ -65,10 +65,22 @@ _tenure_words()
         'cluster rotate-authority') echo ;;
         'cluster recover') echo --data=DIR --token-floor= --dry-run --force --yes-i-know ;;
         'cluster dev') echo --dir=DIR --no-tls --redis --stop ;;
+        'access' | 'help access') echo grant revoke bind unbind token \
+            remove mode quota show whoami ;;
+        'access grant') echo --owner-prefix= ;;
+        'access revoke') echo ;;
+        'access bind') echo --uid= --gid= ;;
+        'access unbind') echo --uid= --gid= ;;
+        'access token') echo FILE --revoke= ;;
+        'access remove') echo ;;
+        'access mode') echo ;;
+        'access quota') echo --leases= --remove ;;
+        'access show') echo ;;
+        'access whoami') echo ;;
         'snapshot' | 'help snapshot') echo save inspect restore ;;
         'snapshot save') echo FILE ;;
         'snapshot inspect') echo FILE ;;
-        'snapshot restore') echo FILE --data=DIR --token-floor= ;;
+        'snapshot restore') echo FILE --data=DIR --token-floor= --keep-access-tokens ;;
         # END generated
         *) return 1 ;;
     esac

@@ -1,6 +1,6 @@
 /* The administrative calls of libtenure, which act on the cluster or on whole namespaces. Only root
- * and the node's own user may make them. Other users get DENIED, except from tenure_members() and
- * tenure_cluster_settings(). */
+ * and the node's own user may make them. Other users get DENIED, except from tenure_members(),
+ * tenure_cluster_settings() and tenure_whoami(), and from tenure_purge() if a rule allows it. */
 #ifndef CLIENT_TENURE_ADMIN_H_
 #define CLIENT_TENURE_ADMIN_H_
 
@@ -153,6 +153,45 @@ TENURE_API enum tenure_error tenure_cluster_rotate_authority(struct tenure_clien
                                                              const struct tenure_cluster_call *call,
                                                              struct tenure_reply **out_reply,
                                                              struct tenure_failure *out_failure);
+
+/* The arguments of a call about the access policy. A field that is 0 or NULL counts as not given.
+ * docs/protocol.md 2.5 says which fields each action takes. */
+struct tenure_access_call {
+    uint64_t deadline_ms; /* timeout of the call; 0 means the client's default */
+    /* "grant", "revoke", "bind_uid", "bind_gid", "unbind_uid", "unbind_gid", "remove",
+     * "revoke_token", "mode" or "quota". */
+    const char *action;
+    const char *principal;
+    const char *ns;           /* a namespace; that of a rule may end with `*` */
+    const char *value;        /* a role, a mode, a token's id, or a number in decimal */
+    const char *owner_prefix; /* grant: the owner of each write must begin with this */
+};
+
+/* Makes one change of the access policy. The reply's fields are the policy's `version`, and
+ * `count`, which is 0 if there was nothing to change. */
+TENURE_API enum tenure_error tenure_access_change(struct tenure_client *client,
+                                                  const struct tenure_access_call *call,
+                                                  struct tenure_reply **out_reply,
+                                                  struct tenure_failure *out_failure);
+
+/* Makes a token for `principal`. The reply's field `token_file` is the text of its file, a secret
+ * that cannot be retrieved again, and `token_id` names it. */
+TENURE_API enum tenure_error tenure_access_token(struct tenure_client *client,
+                                                 const struct tenure_access_call *call,
+                                                 struct tenure_reply **out_reply,
+                                                 struct tenure_failure *out_failure);
+
+/* Lists the access policy, as one row of `row_len` fields for each record. `call` may be NULL. */
+TENURE_API enum tenure_error tenure_access_show(struct tenure_client *client,
+                                                const struct tenure_access_call *call,
+                                                struct tenure_reply **out_reply,
+                                                struct tenure_failure *out_failure);
+
+/* Like tenure_access_show(), but for any caller, and only with its own credentials and rules. */
+TENURE_API enum tenure_error tenure_whoami(struct tenure_client *client,
+                                           const struct tenure_access_call *call,
+                                           struct tenure_reply **out_reply,
+                                           struct tenure_failure *out_failure);
 
 /* Lists the cluster's members, as one row of `row_len` fields each. */
 TENURE_CALL(members);

@@ -56,6 +56,11 @@ struct options {
     const char *ca_cert;
     /* The path of the private key of an existing CA, for `cluster init`. */
     const char *ca_key;
+    const char *owner_prefix;
+    const char *uid;
+    const char *gid;
+    const char *revoke; /* the value of --revoke: the id of an access token */
+    const char *leases;
     uint64_t ttl_ms;
     uint64_t deadline_ms;
     uint64_t wait_ms;
@@ -98,6 +103,8 @@ struct options {
     bool dry_run;
     bool yes_i_know;
     bool yes;
+    bool remove;
+    bool keep_access_tokens;
     bool all;
     bool from_stdin;
     bool help;
@@ -169,9 +176,14 @@ typedef enum tenure_error (*lease_verb)(struct tenure_client *client,
 /* The command accepts --limit, --weight, --shared and --fair: the ways of `hold` to share a key. */
 #define OPTION_GROUP_SHARE (1ull << 29)
 /* The command accepts a --wait of any length, in a fair queue. */
-#define OPTION_GROUP_QUEUE  (1ull << 30)
-#define OPTION_GROUP_FOLLOW (1ull << 31)
-#define OPTION_GROUP_PREFIX (1ull << 32)
+#define OPTION_GROUP_QUEUE   (1ull << 30)
+#define OPTION_GROUP_FOLLOW  (1ull << 31)
+#define OPTION_GROUP_PREFIX  (1ull << 32)
+#define OPTION_GROUP_GRANT   (1ull << 40)
+#define OPTION_GROUP_BIND    (1ull << 41)
+#define OPTION_GROUP_TOKEN   (1ull << 42)
+#define OPTION_GROUP_QUOTA   (1ull << 43)
+#define OPTION_GROUP_RESTORE (1ull << 44)
 
 /* Parses `argv`, without the command's name, into cli->options. On a usage error, prints it and
  * returns false. */
@@ -251,7 +263,7 @@ enum exit_code exit_code_of_outcome(enum tenure_outcome_kind kind);
 
 /* Prints "tenure: WHAT: VALUE" to standard error; `value` may be NULL. Both are escaped as by
  * print_text(), except that backslashes are not doubled. This function, usage_error() and
- * report_failure() omit join tokens and PEM blocks, which are secrets. */
+ * report_failure() omit tokens and PEM blocks, which are secrets. */
 void complain(const char *what, const char *value);
 
 /* Prints a usage error as complain() does and, with --json, also to standard output. Returns
@@ -341,6 +353,16 @@ enum exit_code command_cluster_rotate_keys(struct cli *cli);
 enum exit_code command_cluster_rotate_authority(struct cli *cli);
 enum exit_code command_cluster_dev(struct cli *cli);
 enum exit_code command_cluster_recover(struct cli *cli);
+enum exit_code command_access_grant(struct cli *cli);
+enum exit_code command_access_revoke(struct cli *cli);
+enum exit_code command_access_bind(struct cli *cli);
+enum exit_code command_access_unbind(struct cli *cli);
+enum exit_code command_access_remove(struct cli *cli);
+enum exit_code command_access_token(struct cli *cli);
+enum exit_code command_access_mode(struct cli *cli);
+enum exit_code command_access_quota(struct cli *cli);
+enum exit_code command_access_show(struct cli *cli);
+enum exit_code command_access_whoami(struct cli *cli);
 enum exit_code command_snapshot_save(struct cli *cli);
 enum exit_code command_snapshot_inspect(struct cli *cli);
 enum exit_code command_snapshot_restore(struct cli *cli);

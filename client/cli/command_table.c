@@ -19,6 +19,7 @@
     "That of CMD; 128+N after signal N, 126 cannot be run, 127 not found\n"                        \
     "121 key not acquired, 125 lease lost and CMD stopped\n"                                       \
     "122 invalid usage, 123 unavailable, 124 unknown"
+#define EXITS_REMOVAL "0 done, 1 there was nothing to remove" ERRORS
 #define EXITS_OFFLINE                                                                              \
     "0 done, 2 invalid usage, 3 refused (missing, damaged or in use)\n"                            \
     "4 failed (such as a full disk), 8 tenured could not be run"
@@ -164,7 +165,8 @@ const struct cli_command command_table[] = {
         .groups = OPTION_GROUP_NAMESPACE | OPTION_GROUP_RECONFIG | OPTION_GROUP_CONFIRM,
         .run = command_purge,
         .summary = "End every lease and teardown marker of a namespace",
-        .description = "Asks first if standard input and output are a terminal." ADMIN,
+        .description = "Asks first if standard input and output are a terminal. Needs root, the "
+                       "node's own user, or the role manage.",
         .example = "tenure purge --namespace staging --dry-run",
         .exit_codes = "0 done, 1 not confirmed" ERRORS,
     },
@@ -413,6 +415,108 @@ const struct cli_command command_table[] = {
         .example = "tenure cluster dev 3\ntenure cluster dev --stop",
     },
     {
+        .name = "access",
+        .summary = "Manage tokens, and who may do what in which namespace",
+        .example = "tenure access grant gateways take 'deerflow:*'\ntenure access token gateways "
+                   "gateways.token\ntenure access show",
+    },
+    {
+        .name = "access grant",
+        .arguments = "NAME ROLE NAMESPACE",
+        .groups = OPTION_GROUP_GRANT,
+        .run = command_access_grant,
+        .summary = "Give a principal a role in a namespace",
+        .description = "ROLE is read, lock, take or manage; each includes those before it. A "
+                       "NAMESPACE that ends with * is a prefix. It replaces an earlier rule for "
+                       "the same NAME and NAMESPACE." ADMIN,
+        .example = "tenure access grant gateways take 'deerflow:*'",
+    },
+    {
+        .name = "access revoke",
+        .arguments = "NAME NAMESPACE",
+        .run = command_access_revoke,
+        .summary = "Remove a rule",
+        .description = "It applies to open connections too. Leases run out by their TTL." ADMIN,
+        .example = "tenure access revoke gateways 'deerflow:*'",
+        .exit_codes = EXITS_REMOVAL,
+    },
+    {
+        .name = "access bind",
+        .arguments = "NAME",
+        .groups = OPTION_GROUP_BIND,
+        .run = command_access_bind,
+        .summary = "Make a user or group a principal at the sockets",
+        .description = "An id means the same principal on every host." ADMIN,
+        .example = "tenure access bind gateways --uid 1000",
+    },
+    {
+        .name = "access unbind",
+        .arguments = "NAME",
+        .groups = OPTION_GROUP_BIND,
+        .run = command_access_unbind,
+        .summary = "Undo `tenure access bind`",
+        .description = "The principal keeps its rules." ADMIN,
+        .example = "tenure access unbind gateways --uid 1000",
+        .exit_codes = EXITS_REMOVAL,
+    },
+    {
+        .name = "access token",
+        .arguments = "NAME [FILE]",
+        .groups = OPTION_GROUP_TOKEN,
+        .run = command_access_token,
+        .summary = "Make or revoke a token",
+        .description = "Writes the token and the cluster's root certificate to FILE, with mode "
+                       "0600, or to standard output. The token is a secret and cannot be shown "
+                       "again. A principal may have four." ADMIN,
+        .example = "tenure access token gateways gateways.token\ntenure access token --revoke "
+                   "5f0c2a9e41d7b386",
+        .exit_codes = EXITS_REMOVAL,
+    },
+    {
+        .name = "access remove",
+        .arguments = "NAME",
+        .run = command_access_remove,
+        .summary = "Remove a principal",
+        .description = "Removes its rules, tokens and bindings." ADMIN,
+        .example = "tenure access remove gateways",
+        .exit_codes = EXITS_REMOVAL,
+    },
+    {
+        .name = "access mode",
+        .arguments = "off|audit|enforce",
+        .run = command_access_mode,
+        .summary = "Say whether rules apply to callers without a token",
+        .description = "A request that no rule allows is served (off), served and logged (audit), "
+                       "or denied (enforce). Callers with a token are always held to the rules, "
+                       "and the administrator never is." ADMIN,
+        .example = "tenure access mode audit",
+    },
+    {
+        .name = "access quota",
+        .arguments = "NAMESPACE",
+        .groups = OPTION_GROUP_QUOTA,
+        .run = command_access_quota,
+        .summary = "Limit the leases of one namespace",
+        .description = "Overrides the setting leases_per_namespace_max there. A lower quota ends "
+                       "no lease." ADMIN,
+        .example = "tenure access quota staging --leases 1000",
+        .exit_codes = EXITS_REMOVAL,
+    },
+    {
+        .name = "access show",
+        .run = command_access_show,
+        .summary = "List the rules, tokens, bindings and quotas",
+        .description = "A token is shown only by its id." ADMIN,
+        .example = "tenure access show",
+    },
+    {
+        .name = "access whoami",
+        .run = command_access_whoami,
+        .summary = "Show the caller's own principals and rules",
+        .description = "Anyone may ask.",
+        .example = "tenure access whoami",
+    },
+    {
         .name = "snapshot",
         .summary = "Back up and restore the lease table",
         .example = "tenure snapshot save backup.snap\ntenure snapshot inspect backup.snap",
@@ -438,7 +542,7 @@ const struct cli_command command_table[] = {
     {
         .name = "snapshot restore",
         .arguments = "FILE",
-        .groups = OPTION_GROUP_DATA | OPTION_GROUP_FLOOR,
+        .groups = OPTION_GROUP_DATA | OPTION_GROUP_FLOOR | OPTION_GROUP_RESTORE,
         .run = command_snapshot_restore,
         .summary = "Create a new cluster from a snapshot",
         .description = "Writes a cluster of one into an empty data directory. Every lease in the "

@@ -13,9 +13,10 @@
  * as jq and JavaScript, would round larger ones. */
 #define JSON_EXACT_MAX (1ull << 53)
 
-#define JOIN_TOKEN_PREFIX "tenure-join-"
-#define PEM_PREFIX        "-----BEGIN"
-#define SECRET_OMITTED    "(secret omitted)"
+#define JOIN_TOKEN_PREFIX   "tenure-join-"
+#define ACCESS_TOKEN_PREFIX "tenure_"
+#define PEM_PREFIX          "-----BEGIN"
+#define SECRET_OMITTED      "(secret omitted)"
 
 static void print_complaint(const char *what, const char *value);
 static bool complain_of_duration(const struct cli *cli, const struct tenure_failure *failure);
@@ -355,6 +356,13 @@ static size_t len_before_secret(const char *text)
         const char *found = strcasestr(text, prefixes[i]);
         size_t retained = found == NULL ? len : (size_t)(found - text) + strlen(prefixes[i]);
         len = retained < len ? retained : len;
+    }
+    /* The names of variables and functions begin like an access token, but have no such digits. */
+    for (const char *at = text; (at = strstr(at, ACCESS_TOKEN_PREFIX)) != NULL;) {
+        at += strlen(ACCESS_TOKEN_PREFIX);
+        if (strspn(at, "0123456789abcdef") >= 8) {
+            return min_u64(len, (size_t)(at - text));
+        }
     }
     return len;
 }

@@ -61,6 +61,10 @@ static enum tenure_error cluster_call(struct tenure_client *client, enum proto_m
                                       const struct tenure_cluster_call *call,
                                       struct tenure_reply **out_reply,
                                       struct tenure_failure *out_failure);
+static enum tenure_error access_call(struct tenure_client *client, enum proto_method method,
+                                     const struct tenure_access_call *call,
+                                     struct tenure_reply **out_reply,
+                                     struct tenure_failure *out_failure);
 static struct proto_request request_of(struct tenure_client *client, enum proto_method method,
                                        const struct tenure_call *call);
 static struct key_item item_of(const struct tenure_item *item);
@@ -279,6 +283,19 @@ enum tenure_error tenure_cluster_invite_ephemeral(struct tenure_client *client,
     return run(client, &request, end, out_reply, out_failure);
 }
 
+#define ACCESS_CALL(name, METHOD)                                                                  \
+    enum tenure_error tenure_##name(                                                               \
+        struct tenure_client *client, const struct tenure_access_call *call,                       \
+        struct tenure_reply **out_reply, struct tenure_failure *out_failure)                       \
+    {                                                                                              \
+        return access_call(client, PROTO_METHOD_##METHOD, call, out_reply, out_failure);           \
+    }
+
+ACCESS_CALL(access_change, ACCESS_CHANGE)
+ACCESS_CALL(access_token, ACCESS_TOKEN)
+ACCESS_CALL(access_show, ACCESS_SHOW)
+ACCESS_CALL(whoami, WHOAMI)
+
 enum tenure_error tenure_snapshot(struct tenure_client *client,
                                   const struct tenure_cluster_call *call,
                                   struct tenure_reply **out_reply,
@@ -354,6 +371,24 @@ static enum tenure_error cluster_call(struct tenure_client *client, enum proto_m
         request.op.settings_given |= 1u << idx;
         *settings_at(&request.op.settings, idx) = setting->value;
     }
+    const struct call_end end = {.deadline_ms = given->deadline_ms};
+    return run(client, &request, end, out_reply, out_failure);
+}
+
+static enum tenure_error access_call(struct tenure_client *client, enum proto_method method,
+                                     const struct tenure_access_call *call,
+                                     struct tenure_reply **out_reply,
+                                     struct tenure_failure *out_failure)
+{
+    static const struct tenure_access_call nothing;
+    const struct tenure_access_call *given = call == NULL ? &nothing : call;
+    struct proto_request request = {
+        .method = method,
+        .op = {.ns = optional_text(given->ns), .owner = optional_text(given->owner_prefix)},
+        .action = optional_text(given->action),
+        .principal = optional_text(given->principal),
+        .value = optional_text(given->value),
+    };
     const struct call_end end = {.deadline_ms = given->deadline_ms};
     return run(client, &request, end, out_reply, out_failure);
 }

@@ -33,7 +33,7 @@ static const char synopsis[] =
     "  tenured [--config FILE] [OPTION]...\n"
     "  tenured --inspect PATH [--json]\n"
     "  tenured --recover DIR --dry-run|--yes-i-know [--force] [--token-floor N] [--json]\n"
-    "  tenured --restore FILE [--data DIR] [--token-floor N] [--json]\n";
+    "  tenured --restore FILE [--data DIR] [--token-floor N] [--keep-access-tokens] [--json]\n";
 
 static const char description[] =
     "Runs one node of a Tenure cluster. The node replicates the lease table with the other nodes "
@@ -67,6 +67,8 @@ static const struct item offline_options[] = {
                        "as `tenure snapshot restore`."},
     {"--token-floor N", "Issue fencing tokens above N after a recovery or restore. By default the "
                         "floor comes from the wall clock."},
+    {"--keep-access-tokens", "Keep the access tokens of a restored snapshot. By default they are "
+                             "dropped, since some may have been revoked since."},
     {"--json", "Print the result as JSON."},
     {NULL, NULL},
 };

@@ -73,6 +73,7 @@ enum word {
     WORD_DRY_RUN,
     WORD_CONFIRM,
     WORD_FORCE,
+    WORD_KEEP_ACCESS_TOKENS,
     WORD_JSON,
     WORD_COUNT,
 };
@@ -94,6 +95,7 @@ static const struct {
     [WORD_DRY_RUN] = {"--dry-run", true, WITH(WORD_RECOVER)},
     [WORD_CONFIRM] = {"--yes-i-know", true, WITH(WORD_RECOVER)},
     [WORD_FORCE] = {"--force", true, WITH(WORD_RECOVER)},
+    [WORD_KEEP_ACCESS_TOKENS] = {"--keep-access-tokens", true, WITH(WORD_RESTORE)},
     [WORD_JSON] = {"--json", true, WITH(WORD_INSPECT) | WITH(WORD_RECOVER) | WITH(WORD_RESTORE)},
 };
 
@@ -499,6 +501,7 @@ static enum status options_draw(const struct asked *asked, struct recovery_optio
     bool by_hand = asked->values[WORD_TOKEN_FLOOR] != NULL;
     *out_options = (struct recovery_options){
         .token_floor = by_hand ? asked->token_floor : token_floor_now(),
+        .keep_access_tokens = asked->values[WORD_KEEP_ACCESS_TOKENS] != NULL,
     };
     if (!by_hand && out_options->token_floor == 0) {
         (void)snprintf(detail->text, sizeof detail->text, "%s", TOKEN_FLOOR_REFUSED);

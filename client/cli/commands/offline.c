@@ -65,6 +65,9 @@ enum exit_code command_snapshot_restore(struct cli *cli)
     add(&line, cli->options.args[0]);
     add(&line, "--data");
     add(&line, cli->options.data == NULL ? DATA_DEFAULT : cli->options.data);
+    if (cli->options.keep_access_tokens) {
+        add(&line, "--keep-access-tokens");
+    }
     add_common(&line, &cli->options);
     return become(&line);
 }
