@@ -81,10 +81,12 @@ class Lock:
     def release(self) -> None:
         run(self._core._release(caller_stack()))
 
+    def locked(self) -> bool:
+        """Asks the node whether anybody has the key, or whether a semaphore is full."""
+        return run(self._core.locked())
+
     acquire.__doc__ = core.Lock.acquire.__doc__
     release.__doc__ = core.Lock.release.__doc__
-
-    locked = blocking(core.Lock.locked)
 
     def __call__(self, function: Callable[_P, _T]) -> Callable[_P, _T]:
         """Decorates a function, so that each call of it holds the lock."""

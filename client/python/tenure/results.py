@@ -253,20 +253,24 @@ class PermitHolder:
 
     key: str
     owner: str
+    state: State
     token: int
     weight: int
     exclusive: bool
+    limit: int | None
     since_ms: int
     ms_left: int
 
 
 @dataclass(frozen=True)
 class Waiter:
-    """A ticket in the queue of the described key. ``key`` is that of the lease that it asks for."""
+    """A ticket in the queue of the described key. ``key`` is that of the lease that it asks for,
+    and ``blocked_key`` the key that has last refused it."""
 
     key: str
     owner: str
     ticket: int
+    blocked_key: str
     weight: int
     exclusive: bool
     limit: int | None
@@ -280,7 +284,7 @@ class Description:
 
     Attributes:
         lease: on the key itself, or None.
-        permits: those that this lease carries. Their limits are not stored.
+        permits: those that this lease carries.
         used: the sum of the weights of the permits on the key; may be ``WHOLE_KEY``.
         waiting: the number of tickets in its queue.
         holders, waiters: those permits and tickets, oldest first.
@@ -298,12 +302,15 @@ class Description:
 
 @dataclass(frozen=True)
 class QueueCount:
-    """One row of ``queues``: a key's ``used``, and how many permits and tickets it has."""
+    """One row of ``queues``: a key's ``used``, how many permits and tickets it has, the smallest
+    limit that they name, and since when the oldest of them exists."""
 
     key: str
     used: int
     holders: int
     waiting: int
+    limit: int
+    since_ms: int
 
 
 class ChangeKind(str, enum.Enum):

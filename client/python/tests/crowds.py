@@ -57,6 +57,23 @@ async def tasks():
     assert tokens == sorted(tokens) and len(set(tokens)) == 2 * CALLERS
 
 
+async def tickets():
+    """More wait for a semaphore than can wait at the node. The others poll, and keep a ticket."""
+    async def enter():
+        async with client.semaphore("pool", limit=2, ttl_ms=LONG_MS) as lease:
+            order.append(lease.owner)
+
+    client, order = new_client(), []
+    async with client.semaphore("pool", limit=2, weight=2, ttl_ms=TTL_MS) as lease:
+        crowd = asyncio.gather(*(enter() for _ in range(CALLERS)))
+        await asyncio.sleep(TTL_MS / 1000)
+        while (await client.describe("pool")).waiting < CALLERS:
+            await asyncio.sleep(0.05)
+        assert lease.holds() and not order
+    await crowd
+    assert len(order) == CALLERS and await client.queues() == []
+
+
 async def other_files():
     """The program itself takes every descriptor as soon as it is free, and makes calls."""
     async def take_descriptors():

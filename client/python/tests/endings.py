@@ -25,6 +25,8 @@ def blocks():
         lock = client.lock("acquired", ttl_ms=TTL_MS)
         with (
             client.lock("lock", ttl_ms=TTL_MS),
+            client.semaphore("semaphore", limit=2, ttl_ms=TTL_MS),
+            client.election("elected").campaign(ttl_ms=TTL_MS),
             client.teardown("teardown", ttl_ms=TTL_MS),
             keeper.reserve("reserved"),
             keeper.reserve("promoted").promote(ttl_ms=TTL_MS),
@@ -34,7 +36,7 @@ def blocks():
             lock.acquire()
             try:
                 for _ in client.leases(limit=1):
-                    assert client.count().count == 5
+                    assert client.count().count == 7
                     print("inside", flush=True)
                     yield
                     return
@@ -49,6 +51,8 @@ async def async_blocks():
         lock = client.lock("acquired", ttl_ms=TTL_MS)
         async with (
             client.lock("lock", ttl_ms=TTL_MS),
+            client.semaphore("semaphore", limit=2, ttl_ms=TTL_MS),
+            client.election("elected").campaign(ttl_ms=TTL_MS),
             client.teardown("teardown", ttl_ms=TTL_MS),
             await keeper.reserve("reserved"),
             (await keeper.reserve("promoted")).promote(ttl_ms=TTL_MS),
@@ -57,7 +61,7 @@ async def async_blocks():
             await anext(watch)
             await lock.acquire()
             try:
-                assert (await client.count()).count == 5
+                assert (await client.count()).count == 7
                 print("inside", flush=True)
                 yield
             finally:
@@ -74,7 +78,7 @@ def leave_in_child():
         sys.exit(0)
     assert os.waitpid(child, 0)[1] == 0
     with tenure.Client(SOCKET, namespace=SPACE) as client:
-        assert client.count().count == 5
+        assert client.count().count == 7
 
 
 # --- the blocking client ---
@@ -271,6 +275,7 @@ def hold_in_a_pending_task(loop):
             assert await keeper.claim("kept", ttl_ms=TTL_MS)
             async with (
                 client.lock("lock", ttl_ms=TTL_MS),
+                client.semaphore("semaphore", limit=2, ttl_ms=TTL_MS),
                 client.teardown("teardown", ttl_ms=TTL_MS),
                 await keeper.reserve("reserved"),
                 (await keeper.reserve("promoted")).promote(ttl_ms=TTL_MS),

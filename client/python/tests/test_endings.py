@@ -18,7 +18,7 @@ from test_aio import until
 
 PROGRAM = Path(__file__).with_name("endings.py")
 RELEASED = {"kept"}
-NEVER_LEFT = {"kept", "lock", "acquired", "teardown", "promoted"}
+NEVER_LEFT = {"kept", "lock", "semaphore", "elected", "acquired", "teardown", "promoted"}
 
 # The ending, its exit code, the last line on stderr, and the keys that stay.
 ENDINGS = [
@@ -61,7 +61,8 @@ def test_a_program_ends_inside_every_block(client, node, environment, ending, co
     )
     assert (done.returncode, done.stdout) == (code, "inside\n"), done.stderr
     assert done.stderr.splitlines()[-1:] == ([error] if error else []), done.stderr
-    assert {lease.key for lease in client.leases()} - {"kept"} == left - {"kept"}
+    keys = {lease.key for lease in client.leases() if lease.key != lease.owner}
+    assert keys.union(row.key for row in client.queues()) - {"kept"} == left - {"kept"}
     assert ending.startswith("collected_on") or client.owner("kept") is not None
 
 

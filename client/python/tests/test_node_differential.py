@@ -17,6 +17,7 @@ import pytest
 from nodes import Map, Wire, running
 
 COMMANDS = 2100
+QUEUE_ROUNDS = int(os.environ.get("TENURE_ROUNDS", "12"))
 SEED = int(os.environ.get("TENURE_SEED", "20260517"))
 OWNERS = ("gw-1:a", "gw-2:b", "gw-3:ü")
 KEYS = tuple(f"{folder}/{number}" for folder in ("a", "b") for number in range(6))
@@ -99,10 +100,12 @@ class Side:
             if name == "departures":  # in no order that is promised
                 value = sorted(value, key=lambda one: (one["key"], one["token"]))
             return [self.normal(inner, times) for inner in value]
+        if name == "resume":
+            return "resume"
         if name in ("ms_left", "grace_ms_left"):
             times.append(value)
             return "ms"
-        if name == "token":
+        if name in ("token", "ticket"):
             return self.tokens.see(value)
         if name == "set_version":
             return self.versions.see(value)
@@ -290,6 +293,65 @@ class Author:
         return attached
 
 
+class QueueAuthor(Author):
+    """Makes up commands with permits and tickets, on so few keys that they meet. Each round has a
+    namespace of its own, and is over long before a ticket's 10 s."""
+
+    def command(self) -> Command:
+        weights = {
+            self.acquire: 30, self.withdraw: 6, self.take: 5, self.claim: 5, self.renew: 6,
+            self.release: 30, self.release_all: 2, self.describe: 14, self.queues: 3,
+        }
+        [write] = self.rng.choices(list(weights), list(weights.values()))
+        method, parameters = write()
+        if "ttl_ms" in parameters and self.rng.random() < 0.7:
+            keys = [key for key in KEYS[3:8] if key != parameters["key"]]
+            count = self.rng.choice((1, 1, 2, 3))
+            parameters["!permits"] = [self.permit(key) for key in self.rng.sample(keys, count)]
+        if method == "acquire" and self.rng.random() < 0.5:  # as its ticket has them
+            name = (parameters["key"], parameters["owner"])
+            parameters = self.asked.setdefault(name, parameters)
+        if self.rng.random() < 0.08:
+            parameters = {**parameters, **self.wrong(parameters.get("key", "a"))}
+        return method, {"ns": self.namespace, **parameters}
+
+    def begin_round(self, number: int) -> None:
+        self.namespace = f"round-{number}"
+        self.asked: dict[tuple[str, str], Map] = {}
+
+    def acquire(self) -> Command:
+        waiting = {"wait_ms": 1, "stay": True} if self.rng.random() < 0.6 else {}
+        return "acquire", {**self.take()[1], **waiting}
+
+    def withdraw(self) -> Command:
+        return "withdraw", {**self.caller(), "key": self.key()}
+
+    def describe(self) -> Command:
+        return "describe", {"key": self.rng.choice(KEYS[3:8]), "limit": self.rng.choice((1, 9))}
+
+    def queues(self) -> Command:
+        wanted = {"prefix": self.rng.choice(("", "a/", "b")), "limit": self.rng.choice((1, 9))}
+        return "queues", {**wanted, "after": self.rng.choice(("", "a/4"))}
+
+    def key(self) -> str:
+        return self.rng.choice(KEYS[:5])
+
+    def permit(self, key: str) -> Map:
+        counted = {"weight": self.rng.randint(1, 2), "limit": self.rng.randint(2, 4)}
+        return {"key": key, **self.rng.choice(({}, {"exclusive": True}, counted, counted))}
+
+    def wrong(self, key: str) -> Map:
+        permits: list[Any] = [
+            [], "a", ["a"], [{}], [{"key": "x"}] * 2, [{"key": "x"}] * 9, [{"key": key}],
+            *([{"key": "x", **more}] for more in (
+                {"weight": 0}, {"weight": 2**32}, {"weight": "1"}, {"limit": 0}, {"limit": 2**32},
+                {"weight": 2, "limit": 1}, {"exclusive": True, "limit": 1}, {"limt": 1},
+                {"exclusive": True, "weight": 2}, {"exclusive": 1})),
+        ]
+        others = [{"stay": True}, {"ns": "redis:3"}, {"from": b"x"}, {"destroy": True}]
+        return self.rng.choice([*others, *({"!permits": one} for one in permits)])
+
+
 class Match:
     """Both sides, and what was said to them."""
 
@@ -360,3 +422,19 @@ def test_random_commands_are_answered_alike(match: Match) -> None:
         *("RELEASED", "NOT_OWNER", "STALE", "MISMATCH", "INVALID", "INCOMPATIBLE"),
     } - set(outcomes)
     assert not missing, f"never seen: {missing}"
+
+
+def test_random_permits_and_tickets_are_answered_alike(match: Match) -> None:
+    author, seen = QueueAuthor(SEED), set()
+    for number in range(QUEUE_ROUNDS):
+        author.begin_round(number)
+        for _ in range(50):
+            author.tokens_seen = len(match.sides[0].tokens.numbers)
+            reply = match.play(author.command())
+            for outcome in reply.get("outcomes", []):
+                seen.add(outcome["outcome"])
+                seen.add("behind a ticket" if outcome.get("blocked", {}).get("waiting") else "")
+            seen.update(name for name in ("error", "holders", "waiters", "more") if reply.get(name))
+        match.watch()
+    assert seen >= {"GRANTED", "HELD", "FULL", "LOST", "REESTABLISHED", "behind a ticket", "error",
+                    "holders", "waiters", "more"}

@@ -15,6 +15,8 @@ from conftest import ROOT
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import (
     Changes,
+    DescriptionPage,
+    QueuePage,
     Request,
     SnapshotPart,
     decode_result,
@@ -31,10 +33,13 @@ from tenure._internal.protocol.reader import (
 )
 from tenure.errors import ERRORS_BY_CODE, IncompatibleError, InvalidError, UnknownError
 from tenure.results import (
+    WHOLE_KEY,
+    Blocked,
     Change,
     ChangeKind,
     Count,
     Departure,
+    Description,
     Fields,
     Holder,
     Item,
@@ -42,10 +47,14 @@ from tenure.results import (
     Lease,
     Outcome,
     Page,
+    Permit,
+    PermitHolder,
     Position,
+    QueueCount,
     Reason,
     RenewAll,
     State,
+    Waiter,
 )
 
 LONG_TEXT = (
@@ -55,6 +64,9 @@ LONG_TEXT = (
 )
 ONE = (Item("sbx-1"),)
 U64_MAX = 2**64 - 1
+PERMITS = (
+    Permit("user/alice", limit=3), Permit("memory", weight=512), Permit("index", exclusive=True)
+)
 
 
 def golden(name: str) -> dict[str, bytes]:
@@ -149,6 +161,17 @@ REQUESTS = {
     "cluster_init_own_authority": (
         25, None, Request("cluster_init", ca_cert="certificate", ca_key="key")
     ),
+    "acquire": (
+        40,
+        None,
+        Request(
+            "acquire", owner="host:1", ttl_ms=30000, wait_ms=4000, stay=True, items=ONE,
+            permits=PERMITS,
+        ),
+    ),
+    "withdraw": (41, None, Request("withdraw", owner="host:1", items=ONE)),
+    "describe": (42, None, Request("describe", items=ONE, resume=b"8 bytes.", limit=2)),
+    "queues": (43, None, Request("queues", prefix="user/", after="user/a")),
     "take_waiting": (
         26, None, Request("take", owner="host:1", ttl_ms=30000, wait_ms=5000, items=ONE)
     ),
@@ -286,6 +309,35 @@ REPLIES = {
         26,
         Request("take", ttl_ms=30000, items=(Item("k"),)),
         (leased(Kind.GRANTED, 1, 30000, waited_ms=700, deadline_ns=DEADLINE_NS + 700_000_000),),
+    ),
+    "acquire_full": (
+        40,
+        Request("acquire", items=(Item("k"),)),
+        (Outcome("k", Kind.FULL, AT, blocked=Blocked("user/alice", 3, 3, 1)),),
+    ),
+    "withdraw": (41, Request("withdraw"), Count(1, False, Position(5, 2, 0))),
+    "describe": (
+        42,
+        Request("describe"),
+        DescriptionPage(
+            Description(
+                None, (), 2, 5,
+                (PermitHolder("sbx-2", "host:1", State.OWN, 77, 2, False, 3, 400, 30000),),
+                (Waiter("sbx-1", "host:2", 78, "sbx-1", 1, True, None, 900, 9900),),
+                False, LEASE_A.position,
+            ),
+            b"8 bytes!",
+        ),
+    ),
+    "describe_lease": (
+        42,
+        Request("describe"),
+        DescriptionPage(
+            Description(LEASE_A, PERMITS, WHOLE_KEY, 0, (), (), False, LEASE_A.position), None
+        ),
+    ),
+    "queues": (
+        43, Request("queues"), QueuePage((QueueCount("user/alice", 3, 2, 1, 3, 400),), False)
     ),
     "watch": (27, Request("watch"), Changes((), None)),
     "changes": (
@@ -525,7 +577,7 @@ def test_incompatible_names_both_versions() -> None:
 def words_of_the_node() -> dict[str, str]:
     """Every rule that stands in C, by its name."""
     words = {}
-    for name in ("fsm/types.h", "client/protocol/protocol.h", "client/protocol/request.c",
+    for name in ("client/protocol/protocol.h", "fsm/types.h", "client/protocol/request.c",
                  "client/rpc/client.c"):
         with open(os.path.join(ROOT, name), encoding="utf-8") as file:
             found = re.findall(r'#define (?:PROTO_)?(RULE_\w+)[\s\\]+"([^"]+)"', file.read())

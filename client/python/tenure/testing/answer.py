@@ -5,11 +5,12 @@ Pure; docs/protocol.md, section 2.2.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from tenure.errors import TenureError
 from tenure.results import State
+from tenure.testing import describing
 from tenure.testing.request import KEY_METHODS, Request
 from tenure.testing.table import (
     PLACE_END,
@@ -43,6 +44,9 @@ def carry_out(table: LeaseTable, request: Request) -> Answer:
         body = _renew_all(table, request)
     elif request.method == "release_all":
         body = {"count": table.release_all(request.namespace, request.owner or b"")}
+    elif request.method == "withdraw":
+        key = request.items[0].key
+        body = {"count": table.withdraw(request.namespace, key, request.owner or b"")}
     elif request.method == "purge":
         body = {"count": table.purge(request.namespace)}
     else:
@@ -77,6 +81,8 @@ def _decide(table: LeaseTable, request: Request) -> Answer:
         request.owner or b"",
         request.ttl_ms,
         request.grace_ms if request.adopt else None,
+        tuple(permit.need() for permit in request.permits),
+        waits=request.wait_ms > 0,
     )
     decisions = table.decide(ask, request.items)
     outcomes = [_outcome_map(decision, table.clock_ms) for decision in decisions]
@@ -108,6 +114,8 @@ def _outcome_map(decision: Decision, clock_ms: int) -> dict[str, Any]:
         }
     if decision.grace_ms_left is not None:
         outcome["grace_ms_left"] = decision.grace_ms_left
+    if decision.blocked is not None:
+        outcome["blocked"] = {**asdict(decision.blocked), "key": decision.blocked.key.decode()}
     if decision.limit is not None:
         outcome["limit"] = decision.limit
     return outcome
@@ -142,6 +150,8 @@ def _read(table: LeaseTable, request: Request) -> dict[str, Any]:
         body["namespaces"] = [_namespace_map(table, name) for name in names[:NAMESPACES_MAX]]
         if len(names) > NAMESPACES_MAX:
             body["more"] = True
+    elif request.method == "queues":
+        body.update(describing.queue_page(table, request))
     elif request.method == "list":
         leases, more = table.page(wanted, request.limit)
         body["leases"] = [_lease_map(lease, table.clock_ms) for lease in leases]
@@ -152,6 +162,8 @@ def _read(table: LeaseTable, request: Request) -> dict[str, Any]:
         body["leases"] = [
             None if lease is None else _lease_map(lease, table.clock_ms) for lease in held
         ]
+    if request.method == "describe":
+        body.update(describing.description(table, request))
     return body
 
 

@@ -281,7 +281,7 @@ class MemoryNode:
     def _shut(self, woken: socket.socket) -> None:
         assert self._selector is not None and self._listener is not None
         error = UnavailableError("shutting down", status="CLOSING")
-        for waiter in self._waiters.end():
+        for waiter in self._waiters.end(self._table):
             self._put(waiter.caller, [1, waiter.request.id, answer.error_map(error), None], [])
             self._attend(waiter.caller, 0)
         for connection in list(self._connections):
@@ -369,7 +369,7 @@ class MemoryNode:
     def _close(self, connection: _Connection) -> None:
         assert self._selector is not None
         self._connections.discard(connection)
-        self._waiters.leave(connection)
+        self._waiters.leave(connection, self._table)
         self._selector.unregister(connection.socket)
         connection.socket.close()
         self._tick()

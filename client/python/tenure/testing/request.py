@@ -16,7 +16,8 @@ import msgpack  # type: ignore
 from tenure._internal.protocol import rules
 from tenure._internal.rpc.process import clock_offset_ns
 from tenure.errors import IncompatibleError, InvalidError
-from tenure.results import State
+from tenure.results import WHOLE_KEY, State
+from tenure.testing.queues import Need
 from tenure.testing.table import KeyItem
 
 MESSAGE_LEN_MAX = 8 * 1024 * 1024
@@ -25,6 +26,7 @@ ELEMENTS_MAX = 16 * rules.KEYS_MAX  # of one container; room for what a newer cl
 NAMES_MAX = 64
 TOKEN_FLOOR_MAX = 1 << 62
 RESUME_LEN = 40
+SHARES_RESUME_LEN = 8
 DEADLINE_MS_DEFAULT = 5000
 
 RULE_ONE_KEY = "must be exactly one key"
@@ -47,22 +49,24 @@ RULE_NODE_ID = RULE_HEIR + ", and not the leader"
 RULE_MEMBER = "must be a member of this cluster"
 RULE_LEADER = "must not be the leader: transfer leadership first"
 RULE_WATCH = "must be the only watch on its connection"
+RULE_PERMIT_MAPS = "must be 1..8 maps of key, weight, limit and exclusive"
+RULE_NOT_REDIS = "must not be one of redis:0..redis:15, which have no permits or queues"
 RULE_TOKEN_FLOOR = "must be 0..2^62"
 
-_WRITES = frozenset(
-    ("take", "claim", "renew", "heartbeat", "release", "renew_all", "release_all", "purge")
-)
+_WAITING = frozenset(("take", "claim", "acquire"))
+KEY_METHODS = _WAITING | {"renew", "heartbeat", "release"}
+_WRITES = KEY_METHODS | {"withdraw", "renew_all", "release_all", "purge"}
 _LISTS = frozenset(("list", "count"))
-_READS = _LISTS | {"owner"}
+_READS = _LISTS | {"owner", "describe", "queues"}
 ORDERS = frozenset(("cluster_transfer", "cluster_remove", "cluster_replace", "cluster_leave"))
 OTHER_METHODS = ORDERS | {"hello", "status", "members", "metrics", "cluster_init"}
 _WATCH = frozenset(("watch",))
 _NAMESPACES = frozenset(("namespaces",))
 METHODS = _WRITES | _READS | _WATCH | _NAMESPACES | OTHER_METHODS
 ADMINISTRATOR_METHODS = ORDERS | {"purge", "cluster_init"}
-KEY_METHODS = frozenset(("take", "claim", "renew", "heartbeat", "release"))
 
 _NAMESPACE = re.compile(rb"[a-z0-9._:-]{1,64}")
+_REDIS_NAMESPACE = re.compile(rb"redis:([0-9]|1[0-5])")
 _CONTROL = re.compile("[\x00-\x1f\x7f-\x9f]")
 _REPLY_BASE_LEN = 512
 _REPLY_LEASE_LEN = 192 + 64 + 255 + 1024 + 32
@@ -74,6 +78,20 @@ class Malformed(Exception):
 
 class Pairs(tuple[tuple[Any, Any], ...]):
     """A MessagePack map as it came: in order, with names that stand twice."""
+
+
+@dataclass(frozen=True)
+class AskedPermit:
+    """One element of ``!permits`` as it came. A limit of 0 is none."""
+
+    key: bytes = b""
+    weight: int = 1
+    limit: int = 0
+    exclusive: bool = False
+
+    def need(self) -> Need:
+        """What it asks of its key."""
+        return Need(self.key, WHOLE_KEY if self.exclusive else self.weight, self.limit or WHOLE_KEY)
 
 
 @dataclass
@@ -91,6 +109,8 @@ class Request:
     adopt: bool = False
     grace_ms: int = 0
     wait_ms: int = 0
+    stay: bool = False
+    permits: list[AskedPermit] = field(default_factory=list)
     reestablish: bool = False
     set_version: int | None = None
     stale: bool = False
@@ -158,6 +178,7 @@ def _read_short(value: Any) -> bytes:
 
 _u64 = _read_whole(0, rules.U64_MAX)
 _FLAG = _Kind(rules.RULE_BOOL, _read_flag)
+_SHORT = _Kind(rules.RULE_PREFIX, _read_short)
 _U64 = _Kind(rules.RULE_U64, _u64)
 
 _REQUEST_PARAMETERS: dict[bytes, _Parameter] = {
@@ -174,18 +195,20 @@ _REQUEST_PARAMETERS: dict[bytes, _Parameter] = {
     b"destroy": _Parameter(_FLAG, _WRITES, "destroy"),
     b"adopt": _Parameter(_FLAG, _WRITES, "adopt"),
     b"grace_ms": _Parameter(_Kind(rules.RULE_GRACE_MS, _u64), _WRITES, "grace_ms"),
-    b"wait_ms": _Parameter(
-        _Kind(rules.RULE_WAIT_MS, _u64), frozenset(("take", "claim")), "wait_ms"
-    ),
+    b"wait_ms": _Parameter(_Kind(rules.RULE_WAIT_MS, _u64), _WAITING, "wait_ms"),
+    b"stay": _Parameter(_FLAG, frozenset(("acquire",)), "stay"),
+    b"!permits": _Parameter(_Kind(RULE_PERMIT_MAPS, _read_bytes), _WRITES, "permits"),
     b"reestablish": _Parameter(_FLAG, _WRITES, "reestablish"),
     b"set_version": _Parameter(_U64, _WRITES, "set_version"),
     b"stale": _Parameter(_FLAG, _READS | _NAMESPACES, "stale"),
-    b"prefix": _Parameter(_Kind(rules.RULE_PREFIX, _read_short), _LISTS | _WATCH, "prefix"),
-    b"from": _Parameter(_Kind(rules.RULE_FROM, _read_bytes), _WATCH, "from"),
-    b"after": _Parameter(_Kind(rules.RULE_PREFIX, _read_short), _NAMESPACES | {"list"}, "after"),
+    b"prefix": _Parameter(_SHORT, _LISTS | _WATCH | {"queues"}, "prefix"),
+    b"from": _Parameter(_Kind(rules.RULE_FROM, _read_bytes), _WATCH | {"describe"}, "from"),
+    b"after": _Parameter(_SHORT, _NAMESPACES | {"list", "queues"}, "after"),
     b"state": _Parameter(_Kind(rules.RULE_STATE, _read_state), _LISTS, "state"),
     b"limit": _Parameter(
-        _Kind(rules.RULE_LIMIT, _read_whole(1, rules.LIST_PAGE_MAX)), frozenset(("list",)), "limit"
+        _Kind(rules.RULE_LIMIT, _read_whole(1, rules.LIST_PAGE_MAX)),
+        frozenset(("list", "describe", "queues")),
+        "limit",
     ),
     b"token_floor": _Parameter(_U64, frozenset(("cluster_init",)), "token_floor"),
     b"voters": _Parameter(_U64, frozenset(("cluster_init",)), "voters"),
@@ -195,10 +218,16 @@ _REQUEST_PARAMETERS: dict[bytes, _Parameter] = {
 }
 _KEYS = _Parameter(_Kind(rules.RULE_KEYS, _read_bytes), _WRITES | {"owner"}, "keys")
 _ITEM_PARAMETERS: dict[bytes, _Parameter] = {
-    b"key": _Parameter(_Kind(rules.RULE_KEY, _read_bytes), _WRITES | {"owner"}, "key"),
+    b"key": _Parameter(_Kind(rules.RULE_KEY, _read_bytes), _WRITES | {"owner", "describe"}, "key"),
     b"if_token": _Parameter(_U64, _WRITES, "if_token"),
     b"meta": _Parameter(_Kind(rules.RULE_META, _read_bytes), _WRITES, "meta"),
     b"identity": _Parameter(_Kind(rules.RULE_IDENTITY, _read_bytes), _WRITES, "identity"),
+}
+_PERMIT_PARAMETERS: dict[bytes, _Parameter] = {
+    b"key": _ITEM_PARAMETERS[b"key"],
+    b"weight": _Parameter(_Kind(rules.RULE_WEIGHT, _u64), _WRITES, "weight"),
+    b"limit": _Parameter(_Kind(rules.RULE_WEIGHT, _u64), _WRITES, "limit"),
+    b"exclusive": _Parameter(_FLAG, _WRITES, "exclusive"),
 }
 
 
@@ -296,6 +325,8 @@ def _read_parameters(request: Request, given: Any) -> set[bytes]:
         _here(parameter, request.method, value)
         if parameter is _KEYS:
             request.items = _read_keys(request.method, value)
+        elif name == b"!permits":
+            request.permits = _read_permits(value)
         elif name in _ITEM_PARAMETERS:
             single[parameter.field] = _read_value(parameter, value)
         elif name == b"from":
@@ -366,6 +397,30 @@ def _read_item(method: str, given: Any) -> KeyItem:
     return KeyItem(**values)
 
 
+def _read_permits(given: Any) -> list[AskedPermit]:
+    if not isinstance(given, list):
+        raise _unfit("permits", given, RULE_PERMIT_MAPS)
+    if not 1 <= len(given) <= rules.PERMITS_MAX:
+        raise invalid("permits", str(len(given)), rules.RULE_PERMITS if given else RULE_PERMIT_MAPS)
+    return [_read_permit(one) for one in given]
+
+
+def _read_permit(given: Any) -> AskedPermit:
+    """An unknown name is refused, because a misspelt limit would admit everybody."""
+    if not isinstance(given, Pairs) or len(given) > NAMES_MAX:
+        raise _unfit("permits", given, RULE_PERMIT_MAPS)
+    seen: set[bytes] = set()
+    values: dict[str, Any] = {}
+    for name, value in given:
+        if not isinstance(name, bytes) or name not in _PERMIT_PARAMETERS:
+            raise _unfit("permits", name, RULE_PERMIT_MAPS)
+        _once(name, _PERMIT_PARAMETERS[name], seen)
+        values[name.decode()] = _read_value(_PERMIT_PARAMETERS[name], value)
+    if values.get("limit") == 0:
+        raise invalid("limit", "0", rules.RULE_WEIGHT)
+    return AskedPermit(**values)
+
+
 def _join(request: Request, single: dict[str, Any], has_keys: bool) -> None:
     """``key`` and what stands beside it becomes the only one of the keys."""
     if "key" in single:
@@ -396,21 +451,53 @@ def judge(request: Request, retention_ms: int) -> None:
 
 def _judge_write(request: Request) -> None:
     method = request.method
+    if request.permits:
+        _judge_permits(request)
     _judge_namespace(request.namespace)
+    if method == "acquire":
+        _judge_not_redis(request.namespace)
     if method != "purge":
         _judge_text("owner", request.owner or b"", 255, rules.RULE_OWNER)
     elif request.owner is not None:
         raise invalid("owner", request.owner, RULE_NOT_HERE)
-    if method not in ("release", "release_all", "purge"):
+    if method not in ("release", "withdraw", "release_all", "purge"):
         if not 10 <= request.ttl_ms <= 86_400_000:
             raise invalid("ttl_ms", str(request.ttl_ms), rules.RULE_TTL_MS)
     elif request.ttl_ms != 0:
         raise invalid("ttl_ms", str(request.ttl_ms), RULE_NOT_HERE)
     _judge_flags(request)
-    if method in KEY_METHODS:
+    if method in KEY_METHODS or method == "withdraw":
         _judge_items(request)
     elif request.items:
         raise invalid("keys", str(len(request.items)), RULE_NOT_HERE)
+
+
+def _judge_permits(request: Request) -> None:
+    can_grant = request.method in _WAITING or (request.method == "renew" and request.reestablish)
+    if not can_grant or len(request.items) != 1:
+        raise invalid("permits", str(len(request.permits)), rules.RULE_PERMITS_WHERE)
+    _judge_not_redis(request.namespace)
+    for index, permit in enumerate(request.permits):
+        weight, limit = permit.weight, permit.limit
+        for name, value, is_wrong, rule in (
+            ("weight", weight, permit.exclusive and weight != 1, rules.RULE_EXCLUSIVE),
+            ("limit", limit, permit.exclusive and limit != 0, rules.RULE_EXCLUSIVE),
+            ("weight", weight, not 1 <= weight <= rules.U32_MAX, rules.RULE_WEIGHT),
+            ("limit", limit, limit > rules.U32_MAX, rules.RULE_WEIGHT),
+            ("weight", weight, 0 < limit < weight, rules.RULE_WEIGHT_FITS),
+        ):
+            if is_wrong:
+                raise invalid(name, str(value), rule)
+        _judge_text("key", permit.key, 512, rules.RULE_KEY)
+        if permit.key == request.items[0].key:
+            raise invalid("key", permit.key, rules.RULE_PERMIT_OWN_KEY)
+        if any(earlier.key == permit.key for earlier in request.permits[:index]):
+            raise invalid("key", permit.key, rules.RULE_PERMIT_TWICE)
+
+
+def _judge_not_redis(namespace: bytes) -> None:
+    if _REDIS_NAMESPACE.fullmatch(namespace):
+        raise invalid("namespace", namespace, RULE_NOT_REDIS)
 
 
 def _judge_flags(request: Request) -> None:
@@ -436,12 +523,12 @@ def _judge_wait(request: Request) -> None:
 
 def _judge_items(request: Request) -> None:
     method, count = request.method, len(request.items)
-    if method in ("take", "heartbeat") and count != 1:
+    if method in ("take", "acquire", "withdraw", "heartbeat") and count != 1:
         raise invalid("keys", str(count), RULE_ONE_KEY)
     if not 1 <= count <= rules.KEYS_MAX:
         raise invalid("keys", str(count), rules.RULE_KEYS)
     guard = method in ("renew", "heartbeat", "release") or request.destroy
-    attachments = method in ("take", "claim") or request.reestablish
+    attachments = method in _WAITING or request.reestablish
     for item in request.items:
         _judge_text("key", item.key, 512, rules.RULE_KEY)
         if item.if_token is not None and not guard:
@@ -459,7 +546,11 @@ def _judge_bytes(name: str, value: bytes | None, len_max: int, rule: str | None)
 
 def _judge_read(request: Request) -> None:
     _judge_namespace(request.namespace)
-    if request.resume is not None and len(request.resume) != RESUME_LEN:
+    is_description = request.method == "describe"
+    if is_description and not request.items:
+        raise invalid("keys", "0", RULE_ONE_KEY)
+    resume_len = SHARES_RESUME_LEN if is_description else RESUME_LEN
+    if request.resume is not None and len(request.resume) != resume_len:
         raise invalid("from", request.resume, rules.RULE_FROM)
     if request.owner is not None:
         _judge_text("owner", request.owner, 255, rules.RULE_OWNER)

@@ -18,6 +18,7 @@ from typing import TypeVar
 
 from tenure.duration import to_ms
 from tenure.results import DONE, ChangeKind, Kind, Reason, State
+from tenure.testing.queues import Blocked, Need, Queues, Ticket
 
 _Name = TypeVar("_Name")
 
@@ -35,6 +36,7 @@ class Limits:
         tombstones_max: ends that are remembered; beyond it the oldest is forgotten.
         tombstone_retention_ms: for how long, and the longest grace.
         departures_max: per owner, for ``renew_all``; beyond it the oldest is forgotten.
+        permits_per_key_max, tickets_per_key_max, tickets_max: beyond them UNAVAILABLE.
     """
 
     leases_max: int = 1_000_000
@@ -42,6 +44,9 @@ class Limits:
     tombstones_max: int = 1_000_000
     tombstone_retention_ms: int = 600_000
     departures_max: int = 1024
+    permits_per_key_max: int = 10_000
+    tickets_per_key_max: int = 10_000
+    tickets_max: int = 100_000
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "tombstone_retention_ms", to_ms(self.tombstone_retention_ms))
@@ -62,6 +67,7 @@ class Verb(enum.Enum):
 
     TAKE = "take"
     CLAIM = "claim"
+    ACQUIRE = "acquire"
     DESTROY = "claim destroy"
     RENEW = "renew"
     REESTABLISH = "renew reestablish"
@@ -71,13 +77,16 @@ class Verb(enum.Enum):
 
 @dataclass(frozen=True)
 class Ask:
-    """What one owner asks about keys. ``grace_ms`` not None: adopt; ``ttl_ms`` 0: release."""
+    """What one owner asks about keys. ``grace_ms`` not None: adopt; ``ttl_ms`` 0: release;
+    ``waits``: a refused acquire leaves a ticket."""
 
     verb: Verb
     namespace: bytes
     owner: bytes
     ttl_ms: int = 0
     grace_ms: int | None = None
+    permits: tuple[Need, ...] = ()
+    waits: bool = False
 
 
 @dataclass(eq=False)
@@ -102,7 +111,7 @@ class Decision:
     """What became of one key.
 
     Attributes:
-        kind, token, held_before, grace_ms_left, limit: as in ``tenure.Outcome``.
+        kind, token, held_before, grace_ms_left, limit, blocked: as in ``tenure.Outcome``.
         expiry_ms: of the lease that was granted or renewed, in cluster time.
         holder: a copy of the lease that is in the way or was taken over.
         grant: what is to be settled if nobody hears of it; None where nothing is.
@@ -116,6 +125,7 @@ class Decision:
     grace_ms_left: int | None = None
     limit: str | None = None
     grant: Grant | None = None
+    blocked: Blocked | None = None
 
     @property
     def ok(self) -> bool:
@@ -221,6 +231,7 @@ class _Standing(enum.IntEnum):
 _DECISIONS: dict[Verb, tuple[Kind, Kind, Kind, Kind, Kind]] = {
     Verb.TAKE: (Kind.GRANTED, Kind.GRANTED, Kind.GRANTED, Kind.TEARDOWN, Kind.TEARDOWN),
     Verb.CLAIM: (Kind.GRANTED, Kind.GRANTED, Kind.HELD, Kind.TEARDOWN, Kind.HELD),
+    Verb.ACQUIRE: (Kind.GRANTED, Kind.GRANTED, Kind.HELD, Kind.TEARDOWN, Kind.HELD),
     Verb.DESTROY: (Kind.GRANTED, Kind.GRANTED, Kind.HELD, Kind.GRANTED, Kind.HELD),
     Verb.RENEW: (Kind.LAPSED, Kind.RENEWED, Kind.LOST, Kind.LOST, Kind.LOST),
     Verb.REESTABLISH: (Kind.REESTABLISHED, Kind.RENEWED, Kind.LOST, Kind.LOST, Kind.LOST),
@@ -260,6 +271,7 @@ class LeaseTable:
         limits: see there.
         changes: how many there were.
         on_change: is told each of them.
+        queues: the permits and tickets.
     """
 
     def __init__(self, *, limits: Limits | None = None, token_floor: int = 0) -> None:
@@ -270,6 +282,7 @@ class LeaseTable:
         self.lease_count = 0
         self.changes = 0
         self.on_change: Callable[[Changed], object] | None = None
+        self.queues = Queues()
         self._spaces: dict[bytes, _Space] = {}
         self._owners: dict[tuple[bytes, bytes], _OwnerSet] = {}
         self._idle_since: dict[tuple[bytes, bytes], int] = {}  # in the order of time
@@ -292,6 +305,7 @@ class LeaseTable:
             if lease is not None and lease.expiry_ms == expiry_ms:
                 self.index += 1
                 self._end(lease, Reason.EXPIRED, expiry_ms)
+        self.queues.advance(self.clock_ms)
         self._forget_by_age()
 
     def _forget_by_age(self) -> None:
@@ -322,6 +336,8 @@ class LeaseTable:
     def decide(self, ask: Ask, items: Sequence[KeyItem]) -> list[Decision]:
         """Each key by itself, in order; one that is named twice is done once, as first named."""
         self.index += 1
+        if ask.verb is Verb.ACQUIRE:
+            return [self._acquire(ask, items[0])]
         done: dict[bytes, Decision] = {}
         for item in items:
             if item.key not in done:
@@ -346,6 +362,11 @@ class LeaseTable:
             return SetRenewed(len(owned.own), version, (), True)
         left = tuple(one for one in owned.departures if one.version > set_version)
         return SetRenewed(len(owned.own), version, left, False)
+
+    def withdraw(self, namespace: bytes, key: bytes, owner: bytes) -> int:
+        """Ends the owner's ticket for the key; 1 if there was one."""
+        self.index += 1
+        return int(self.queues.withdraw((namespace, key, owner)))
 
     def release_all(self, namespace: bytes, owner: bytes) -> int:
         """Ends what the owner has in state ``own``; how many that were."""
@@ -434,10 +455,13 @@ class LeaseTable:
 
     # --- the decision table ---------------------------------------------------------------------
 
-    def _decide_key(self, ask: Ask, item: KeyItem) -> Decision:
+    def _decide_key(self, ask: Ask, item: KeyItem, ticket: int = 0) -> Decision:
+        """The tickets with a smaller number than ``ticket`` come first."""
         lease = self._find(ask.namespace, item.key)
         kind = _DECISIONS[ask.verb][_standing(lease, ask.owner)]
         refusal = self._refusal(ask, item, lease, kind)
+        if refusal is None and kind in (Kind.GRANTED, Kind.REESTABLISHED):
+            refusal = self._lack_of_room(ask, item.key, lease is None, ticket)
         if refusal is not None:
             return refusal
         if kind is Kind.RELEASED:
@@ -467,8 +491,7 @@ class LeaseTable:
         if lease is not None:
             mismatch = kind is Kind.GRANTED and _identity_differs(lease, item)
             return _refuse(Kind.MISMATCH, lease) if mismatch else None
-        grace = self._grace(ask, item.key)
-        return self._limit(ask.namespace) if grace is None else grace
+        return self._grace(ask, item.key)
 
     def _is_gone_for_good(self, ask: Ask, key: bytes, if_token: int) -> bool:
         """Whether the guard of an absent key forbids to begin it anew."""
@@ -504,6 +527,66 @@ class LeaseTable:
             return Decision(Kind.UNAVAILABLE, limit="leases_per_namespace")
         return None
 
+    # --- permits and tickets --------------------------------------------------------------------
+
+    def _lack_of_room(self, ask: Ask, key: bytes, is_new: bool, ticket: int) -> Decision | None:
+        namespace, queues = ask.namespace, self.queues
+        if is_new and (oldest := next(iter(queues.holders(namespace, key)), None)) is not None:
+            kind = Kind.LOST if ask.verb is Verb.REESTABLISH else Kind.HELD
+            return _refuse(kind, self._find(namespace, oldest))
+        own_key = (Need(key),) if is_new and ask.verb is Verb.ACQUIRE else ()
+        for need in own_key + ask.permits:
+            has_lease = self._find(namespace, need.key) is not None
+            if (blocked := queues.blocked((namespace, key), need, has_lease, ticket)) is not None:
+                return Decision(Kind.FULL, blocked=blocked)
+        for need in ask.permits:
+            holders = queues.holders(namespace, need.key)
+            if key not in holders and len(holders) >= self.limits.permits_per_key_max:
+                return Decision(Kind.UNAVAILABLE, limit="permits_per_key")
+        return self._limit(namespace) if is_new else None
+
+    def _acquire(self, ask: Ask, item: KeyItem) -> Decision:
+        """A claim that respects tickets, and keeps the caller's in step with its outcome."""
+        name = (ask.namespace, item.key, ask.owner)
+        ticket = self.queues.continued(name, ask.permits)
+        decision = self._decide_key(ask, item, self.token + 1 if ticket is None else ticket.number)
+        lease = self._find(ask.namespace, item.key)
+        is_own = lease is not None and lease.owner == ask.owner
+        if ask.waits and decision.kind in (Kind.HELD, Kind.FULL) and not is_own:
+            needs = (Need(item.key), *ask.permits)
+            last_key = item.key if decision.blocked is None else decision.blocked.key
+            places = needs[: [need.key for need in needs].index(last_key) + 1]
+            if (limit := self._ticket_limit(ask.namespace, ticket, places)) is None:
+                ticket = ticket or Ticket(name, self._draw(), self.clock_ms, ask.permits)
+                self.queues.write(ticket, places, ask.ttl_ms, self.clock_ms)
+                return decision
+            decision = Decision(Kind.UNAVAILABLE, limit=limit)
+        if ask.waits or decision.ok:
+            self.queues.withdraw(name)
+        return decision
+
+    def _ticket_limit(
+        self, namespace: bytes, ticket: Ticket | None, places: tuple[Need, ...]
+    ) -> str | None:
+        if ticket is None and len(self.queues.tickets) >= self.limits.tickets_max:
+            return "tickets"
+        for place in places:
+            queue = self.queues.queue(namespace, place.key)
+            if ticket not in queue and len(queue) >= self.limits.tickets_per_key_max:
+                return "tickets_per_key"
+        return None
+
+    def _grant_permits(self, lease: HeldLease, needs: tuple[Need, ...]) -> None:
+        """A new permit rewrites its key's tombstone, as if the lease had held and released that
+        key. Its last holder then cannot re-establish it under a guard."""
+        held = self.queues.permits_of(lease.namespace, lease.key)
+        for name in ((lease.namespace, need.key) for need in needs if need.key not in held):
+            if (old := self._tombstones.get(name)) is not None:
+                self._tombstones[name] = _Tombstone(
+                    lease.owner, State.OWN, lease.token, Reason.RELEASED, old.ended_ms
+                )
+        self.queues.replace((lease.namespace, lease.key), needs, lease.token, self.clock_ms)
+
     # --- beginning, changing hands, ending ------------------------------------------------------
 
     def _grant(
@@ -515,6 +598,8 @@ class LeaseTable:
             lease = self._begin(ask, item)
         else:
             self._regrant(ask, item, lease)
+        if ask.permits:
+            self._grant_permits(lease, ask.permits)
         decision = Decision(
             kind,
             token=lease.token,
@@ -596,6 +681,7 @@ class LeaseTable:
         if lease.state is State.OWN:
             self._depart(lease, reason)
         self._unlink(lease)
+        self.queues.replace((lease.namespace, lease.key), (), 0, 0)
         space = self._spaces[lease.namespace]
         del space.leases[lease.key]
         del space.keys[bisect_left(space.keys, lease.key)]

@@ -1,4 +1,4 @@
-"""Who waits for a key at a node in memory: refused takes and claims that carry ``wait_ms``.
+"""Who waits for a key at a node in memory: refused requests that carry ``wait_ms``.
 
 Pure. They are asked again, in the order in which they came, when leases have changed or the grace
 that the refusal named is over; a refusal is the answer only when their time is.
@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from tenure.testing.answer import Answer, carry_out
+from tenure.testing.queues import Ticket
 from tenure.testing.request import DEADLINE_MS_DEFAULT, Request
 from tenure.testing.table import LeaseTable
 
@@ -30,21 +31,36 @@ class Waiter(Generic[_Caller]):
     answer: Answer
     changes_seen: int = 0  # by the table, when that was given
     again_ms: int | None = None  # when its grace is over, in cluster time
+    ticket: Ticket | None = None  # of an acquire
 
     def has_a_chance(self, table: LeaseTable) -> bool:
         """Something is not as it was when it was refused."""
         is_over = self.again_ms is not None and self.again_ms <= table.clock_ms
-        return is_over or self.changes_seen != table.changes
+        return is_over or self.changes_seen != table.changes + table.queues.changes
 
     def hear(self, answer: Answer, table: LeaseTable) -> bool:
         """What the table has just answered. True: a refusal, which is waited out."""
         self.answer = answer
         [outcome] = answer.result["outcomes"]
-        self.changes_seen = table.changes
+        self.changes_seen = table.changes + table.queues.changes
         self.again_ms = None
+        request = self.request
+        if request.method == "acquire":
+            name = (request.namespace, request.items[0].key, request.owner or b"")
+            self.ticket = table.queues.tickets.get(name)
+            if self.ticket is not None:
+                self.ticket.is_awaited = True
+            return self.ticket is not None
         if outcome["outcome"] == "GRACE":
             self.again_ms = table.clock_ms + outcome["grace_ms_left"]
         return outcome["outcome"] in _REFUSALS
+
+    def give_up(self, table: LeaseTable, keeps_ticket: bool) -> None:
+        """The wait has ended without a grant."""
+        if self.ticket is not None:
+            self.ticket.is_awaited = False
+            if not keeps_ticket:
+                table.withdraw(*self.ticket.name)
 
 
 class Waiters(Generic[_Caller]):
@@ -70,13 +86,18 @@ class Waiters(Generic[_Caller]):
             self._waiters.append(waiter)
         return is_refused
 
-    def leave(self, caller: _Caller) -> None:
+    def leave(self, caller: _Caller, table: LeaseTable) -> None:
         """Whoever is gone waits no more."""
+        for waiter in self._waiters:
+            if waiter.caller is caller:
+                waiter.give_up(table, keeps_ticket=False)
         self._waiters = [one for one in self._waiters if one.caller is not caller]
 
-    def end(self) -> list[Waiter[_Caller]]:
+    def end(self, table: LeaseTable) -> list[Waiter[_Caller]]:
         """All of them, who wait no more."""
         waiters, self._waiters = self._waiters, []
+        for waiter in waiters:
+            waiter.give_up(table, waiter.request.stay)
         return waiters
 
     def serve(self, table: LeaseTable, now_ns: int, *, can_ask: bool) -> list[Waiter[_Caller]]:
@@ -92,6 +113,8 @@ class Waiters(Generic[_Caller]):
                 final.append(waiter)
         over = [one for one in self._waiters if one.until_ns <= now_ns]
         self._waiters = [one for one in self._waiters if one.until_ns > now_ns]
+        for waiter in over:
+            waiter.give_up(table, waiter.request.stay)
         return final + over
 
     def _next(self, table: LeaseTable) -> Waiter[_Caller] | None:

@@ -51,9 +51,9 @@ def _check_permit(permit: object) -> None:
 
 
 def encode_permit(permit: Permit) -> dict[str, object]:
-    """One element of ``!permits``. Defaults are left out."""
+    """One element of ``!permits``."""
     names: dict[str, object] = {"key": permit.key}
-    if permit.weight != 1:
+    if not permit.exclusive:
         names["weight"] = permit.weight
     if permit.limit is not None:
         names["limit"] = permit.limit

@@ -247,12 +247,12 @@ class Request:
         else:
             self._check_selection()
             self._check_administration()
-        if self.permits or self.stay is not False:
-            self._check_queueing()
+        if self.stay is not False:
+            rules.check_flag("stay", self.stay)
+        if self.permits:
+            self._check_permits()
 
-    def _check_queueing(self) -> None:
-        if rules.check_flag("stay", self.stay) and not self.wait_ms:
-            raise rules.invalid("stay", "true", _RULE_STAY)
+    def _check_permits(self) -> None:
         if self.method == "renew" and not self.reestablish:
             raise rules.invalid("permits", str(len(self.permits)), rules.RULE_PERMITS_WHERE)
         check_permits(self.permits, self.items[0].key)
@@ -306,7 +306,6 @@ class Request:
 
 _TIMED = frozenset(("take", "claim", "acquire", "renew", "heartbeat", "renew_all"))
 _GUARDED = frozenset(("renew", "heartbeat", "release"))
-_RULE_STAY = "goes with wait_ms only"
 _CHECKING = frozenset((__name__, "enum"))
 
 
@@ -380,6 +379,8 @@ def _names_of(request: Request) -> dict[str, object]:
         names.update(_names_of_item(request.items[0]))
     elif request.items:
         names["keys"] = [_packed_item(item) for item in request.items]
+    if request.permits:
+        names["!permits"] = [encode_permit(permit) for permit in request.permits]
     if request.ttl_ms is not None:
         names["ttl_ms"] = request.ttl_ms
     if request.destroy:
@@ -393,12 +394,10 @@ def _names_of(request: Request) -> dict[str, object]:
         names["set_version"] = request.set_version
     if request.stale:
         names["stale"] = True
-    if request.wait_ms is not None:
-        names["wait_ms"] = request.wait_ms
     if request.stay:
         names["stay"] = True
-    if request.permits:
-        names["!permits"] = [encode_permit(permit) for permit in request.permits]
+    if request.wait_ms is not None:
+        names["wait_ms"] = request.wait_ms
     if request.method not in _BY_KEY or request.method == "describe":
         names.update(_names_of_keyless(request))
     if request.version is not None:
@@ -421,6 +420,8 @@ def _names_of_keyless(request: Request) -> dict[str, object]:
             names[name] = value
     if request.resume is not None:
         names["from"] = request.resume
+        if request.limit is not None:  # The C client writes its numbers last.
+            names["limit"] = names.pop("limit")
     return names
 
 
@@ -742,17 +743,25 @@ def _description_page(names: Wire, position: Position) -> DescriptionPage:
 
 
 def _permit(names: Wire) -> Permit:
-    weight = _number_or(names, b"weight", 1)
-    return Permit(_text(names, b"key"), weight=weight, exclusive=_flag(names, b"exclusive"))
+    return Permit(_text(names, b"key"), **_amounts(names))
+
+
+def _amounts(names: Wire) -> dict[str, Any]:
+    """The fields that a permit, its holder and a waiter have in common."""
+    return {
+        "weight": _number_or(names, b"weight", 1),
+        "exclusive": _flag(names, b"exclusive"),
+        "limit": _number(names, b"limit") if b"limit" in names else None,
+    }
 
 
 def _permit_holder(names: Wire) -> PermitHolder:
     return PermitHolder(
         key=_text(names, b"key"),
         owner=_text(names, b"owner"),
+        state=_word(names, b"state", _STATES),
         token=_number(names, b"token"),
-        weight=_number_or(names, b"weight", 1),
-        exclusive=_flag(names, b"exclusive"),
+        **_amounts(names),
         since_ms=_number(names, b"since_ms"),
         ms_left=_number(names, b"ms_left"),
     )
@@ -763,16 +772,15 @@ def _waiter(names: Wire) -> Waiter:
         key=_text(names, b"key"),
         owner=_text(names, b"owner"),
         ticket=_number(names, b"ticket"),
-        weight=_number_or(names, b"weight", 1),
-        exclusive=_flag(names, b"exclusive"),
-        limit=_number(names, b"limit") if b"limit" in names else None,
+        blocked_key=_text(names, b"blocked_key"),
+        **_amounts(names),
         since_ms=_number(names, b"since_ms"),
         ms_left=_number(names, b"ms_left"),
     )
 
 
 def _queue_page(names: Wire) -> QueuePage:
-    counts = (b"used", b"holders", b"waiting")
+    counts = (b"used", b"holders", b"waiting", b"limit", b"since_ms")
     rows = tuple(
         QueueCount(_text(row, b"key"), *(_number(row, name) for name in counts))
         for row in map(_wire_map, _array(names, b"queues"))
