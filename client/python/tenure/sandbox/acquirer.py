@@ -30,8 +30,10 @@ from tenure.sandbox.errors import (
     IdentityError,
     NotReadyError,
 )
+from tenure.sandbox.eviction import Evictor
 from tenure.sandbox.health import HealthChecker
 from tenure.sandbox.planner import Plan, Planner
+from tenure.sandbox.quota import Quota
 from tenure.sandbox.registry import NS_PER_MS, AsyncSandbox, Entry, Registry
 from tenure.sandbox.stopper import Stopper
 from tenure.sandbox.turn import Connection, TurnLease
@@ -40,6 +42,7 @@ Connect = Callable[[Instance], AsyncContextManager[Any]]
 
 _PAUSE_S_MIN = 0.005
 _PAUSE_S_MAX = 0.25
+_SLOT_WAIT_MS = 500  # between two searches for a sandbox that has become warm
 _log = logging.getLogger("tenure.sandbox")
 
 
@@ -54,6 +57,7 @@ class _Request:
     is_cancelled: bool = False
     pause_s: float = _PAUSE_S_MIN
     created: Entry | None = None  # not yet ready: it is stopped if the acquire fails
+    has_empty_slot: bool = False  # it was admitted, and its sandbox certainly does not exist
 
     @property
     def id(self) -> str:
@@ -67,6 +71,8 @@ class Acquirer:
     _registry: Registry
     _planner: Planner
     _health: HealthChecker
+    _quota: Quota
+    _evictor: Evictor
     _stopper: Stopper
     _backend: BoundedBackend
     _config: Config
@@ -188,6 +194,8 @@ class Acquirer:
             self._registry.forget(entry)
             await self._registry.end_turns(entry)
         if found is None:
+            if self._quota.is_on:
+                await self._admit(request)
             await self._make_room(request)
             if not self._registry.keeper.holds(request.id) and await self._take(request) is None:
                 return None
@@ -199,6 +207,8 @@ class Acquirer:
         elif found.identity is None or not entry.fits(request.plan.spec):
             await self._replace(request, entry)
         else:
+            if self._quota.is_on and entry.user is None:
+                await self._quota.count(entry, request.plan.user)
             return entry
         return None
 
@@ -226,6 +236,7 @@ class Acquirer:
         self._check_wanted(request)
         plan, request.step = request.plan, "the backend to create it"
         self._creating += 1
+        request.has_empty_slot = False
         try:
             instance = await self._backend.create(
                 plan.id, plan.identity, user=plan.user, thread=plan.thread, spec=plan.spec
@@ -234,6 +245,7 @@ class Acquirer:
             with contextlib.suppress(BackendError):  # it may exist all the same
                 if (partial := await self._backend.find(request.id)) is not None:
                     request.created = self._register(request, partial)
+                request.has_empty_slot = partial is None
             await self._planner.negotiate()  # it may have refused a contract that is outdated
             raise
         finally:
@@ -245,9 +257,29 @@ class Acquirer:
             )
         if instance.incarnation in recorded:
             await self._stopper.clear_stale_record(instance)
-        entry.spec_digest = plan.spec.digest
+        entry.spec_digest, entry.user = plan.spec.digest, plan.user
         _log.info("created sandbox %s", request.id)
         return entry
+
+    async def _admit(self, request: _Request) -> None:
+        """Waits in line for a slot within the limits of the user and the fleet."""
+        request.step, user, wait_ms = "user_capacity or fleet_capacity", request.plan.user, 1
+        request.has_empty_slot = True  # also if the answer is lost
+        try:
+            while not (outcome := await self._quota.ask(request.id, user, wait_ms)):
+                self._check_wanted(request)
+                if (blocked := outcome.blocked) is None:
+                    raise BusyError(f"another program holds the key {outcome.key}")
+                # Below the limit, the room is only waiting for older tickets to take it.
+                if blocked.used >= blocked.limit and await self._evictor.evict(blocked.key):
+                    wait_ms = 1
+                elif (left_ms := (request.deadline_ns - now_ns()) // NS_PER_MS) > 0:
+                    wait_ms = min(left_ms, _SLOT_WAIT_MS)
+                else:
+                    raise self._quota.refusal(blocked, user)
+        except Exception:
+            await self._quota.withdraw(request.id)
+            raise
 
     async def _make_room(self, request: _Request) -> None:
         registry, capacity = self._registry, self._config.capacity
@@ -260,7 +292,8 @@ class Acquirer:
             if now_ns() >= request.deadline_ns:
                 raise CapacityError(
                     f"all {capacity} sandboxes of this gateway are in use; release one, or raise "
-                    f"capacity or acquire_timeout_ms ({self._config.acquire_timeout_ms})"
+                    f"capacity or acquire_timeout_ms ({self._config.acquire_timeout_ms})",
+                    detail="capacity",
                 )
             await self._pause(request)
 
@@ -306,6 +339,9 @@ class Acquirer:
         created, request.created, keeper = request.created, None, self._registry.keeper
         if created is not None:
             await self._stopper.try_stop(created, lambda _: True)
+        if request.has_empty_slot and request.id not in self._registry.entries:
+            request.has_empty_slot = False
+            await self._quota.release_unused(request.id)
         if request.id not in self._registry.entries and keeper.holds(request.id):
             with contextlib.suppress(TenureError):  # its TTL ends it
                 await keeper.release(request.id)

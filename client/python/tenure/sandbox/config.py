@@ -14,6 +14,7 @@ DAY_MS = 86_400_000
 Version = str | int | None
 
 _TTL_MS_DEFAULT = 30_000
+_LIMIT_MAX = 2**32 - 1  # of a permit
 _OPTIONAL = ("idle_timeout_ms", "turn_timeout_ms", "total_timeout_ms")
 _FOLLOWS: Any = object()  # the default of a field that follows another field
 
@@ -31,6 +32,8 @@ class Config:
         idle_timeout_ms: a warm sandbox is stopped after so long. None: never.
         turn_timeout_ms: a turn is released after so long without ``touch``. None: never.
         capacity: this gateway creates no sandbox while it owns so many. None: no limit.
+        fleet_capacity: the same for the sandboxes of all gateways of the namespace.
+        user_capacity: the same for the sandboxes of one user, on all gateways.
         acquire_timeout_ms: how long an acquire waits for a teardown to end or for capacity.
         ready_timeout_ms: how long a sandbox may take to become ready.
         backend_timeout_ms: for each call of the backend.
@@ -45,6 +48,8 @@ class Config:
     idle_timeout_ms: int | None = 600_000
     turn_timeout_ms: int | None = None
     capacity: int | None = None
+    fleet_capacity: int | None = None
+    user_capacity: int | None = None
     acquire_timeout_ms: int = 60_000
     ready_timeout_ms: int = 60_000
     backend_timeout_ms: int = 120_000
@@ -61,6 +66,8 @@ class Config:
         idle_timeout_ms: Duration | None = idle_timeout_ms,
         turn_timeout_ms: Duration | None = None,
         capacity: int | None = None,
+        fleet_capacity: int | None = None,
+        user_capacity: int | None = None,
         acquire_timeout_ms: Duration = acquire_timeout_ms,
         ready_timeout_ms: Duration = ready_timeout_ms,
         backend_timeout_ms: Duration = backend_timeout_ms,
@@ -75,6 +82,8 @@ class Config:
             idle_timeout_ms=idle_timeout_ms,
             turn_timeout_ms=turn_timeout_ms,
             capacity=capacity,
+            fleet_capacity=fleet_capacity,
+            user_capacity=user_capacity,
             acquire_timeout_ms=acquire_timeout_ms,
             ready_timeout_ms=ready_timeout_ms,
             backend_timeout_ms=backend_timeout_ms,
@@ -100,6 +109,10 @@ class Config:
             raise invalid("grace_ms", self.grace_ms, f"must be at least ttl_ms ({self.ttl_ms})")
         if self.capacity is not None and not (_is_integer(self.capacity) and self.capacity >= 1):
             raise invalid("capacity", self.capacity, "must be an integer of at least 1, or None")
+        for name in ("fleet_capacity", "user_capacity"):
+            count = values[name]
+            if count is not None and not (_is_integer(count) and 1 <= count <= _LIMIT_MAX):
+                raise invalid(name, count, f"must be an integer in 1..{_LIMIT_MAX}, or None")
         if not callable(self.version):
             version_text(self.version)
 

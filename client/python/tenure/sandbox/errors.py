@@ -20,7 +20,8 @@ class BusyError(SandboxError):
 
 
 class CapacityError(SandboxError):
-    """Every sandbox of this gateway was in use until the acquire timed out."""
+    """A limit was reached until the acquire timed out. ``detail`` names it: ``capacity``,
+    ``user_capacity`` or ``fleet_capacity``."""
 
 
 class ClosedError(SandboxError):

@@ -22,8 +22,10 @@ from tenure.sandbox.backend import (
 )
 from tenure.sandbox.config import Config, invalid, milliseconds
 from tenure.sandbox.errors import BackendError, ClosedError
+from tenure.sandbox.eviction import Evictor
 from tenure.sandbox.health import HealthChecker
 from tenure.sandbox.planner import Planner, SpecFunction
+from tenure.sandbox.quota import Quota
 from tenure.sandbox.reaper import STOPS_MAX, Reaper
 from tenure.sandbox.registry import AsyncSandbox, Registry
 from tenure.sandbox.stopper import Stopper
@@ -94,14 +96,19 @@ class AsyncPool:
             return
         client, backend, config = self._client, self._backend, self._config
         self._registry = registry = Registry(aio.Keeper(client))
-        self._stopper = stopper = Stopper(client, registry, backend, config.ttl_ms)
+        quota = Quota(client, registry, config)
+        self._stopper = stopper = Stopper(client, registry, quota, backend, config.ttl_ms)
         self._planner = planner = Planner(registry, backend, config, self._spec)
         health, connect = HealthChecker(client, registry, backend), self._connect
-        self._acquirer = Acquirer(registry, planner, health, stopper, backend, config, connect)
-        self._reaper = Reaper(client, registry, stopper, planner, backend, config)
+        evictor = Evictor(client, registry, quota, stopper, backend, config.ttl_ms)
+        self._acquirer = Acquirer(
+            registry, planner, health, quota, evictor, stopper, backend, config, connect
+        )
+        self._reaper = Reaper(client, registry, quota, stopper, planner, backend, config)
         self._timers = [
             asyncio.create_task(self._reaper.reconcile_forever()),
             asyncio.create_task(self._reaper.reap_forever()),
+            asyncio.create_task(quota.renew_forever()),
         ]
 
     async def acquire(self, user: str, thread: str | None = None) -> AsyncSandbox:

@@ -16,6 +16,7 @@ from tenure import Item, TenureError, aio, now_ns
 from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend, Health, Instance
 from tenure.sandbox.config import Config
 from tenure.sandbox.planner import Planner
+from tenure.sandbox.quota import Quota
 from tenure.sandbox.registry import NS_PER_MS, Entry, Registry
 from tenure.sandbox.stopper import Stopper
 
@@ -32,6 +33,7 @@ class Reaper:
         self,
         client: aio.Client,
         registry: Registry,
+        quota: Quota,
         stopper: Stopper,
         planner: Planner,
         backend: BoundedBackend,
@@ -40,6 +42,7 @@ class Reaper:
         self._client = client
         self._registry = registry
         self._keeper = registry.keeper
+        self._quota = quota
         self._stopper = stopper
         self._planner = planner
         self._backend = backend
@@ -89,6 +92,7 @@ class Reaper:
             if (entry.instance.id, entry.instance.incarnation) not in alive
         ]
         await asyncio.gather(*map(self._confirm_death, missing))
+        await self._quota.renew()
         return min(grace_ends_ns, default=None)
 
     async def reap(self) -> None:
@@ -115,6 +119,7 @@ class Reaper:
             if found is None or not entry.is_for(found):
                 async with registry.locked(entry.instance.id):
                     registry.forget(entry)
+                    await self._quota.release_unused(entry.instance.id)
                     await self._keeper.release(entry.instance.id)
             elif found.health is Health.DEAD:
                 entry.instance, entry.is_garbage = found, True

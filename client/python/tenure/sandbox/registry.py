@@ -32,6 +32,7 @@ class Entry:
         is_garbage: it will not be used again, so it need not wait for the idle timeout.
         is_orphan: it was adopted, and has had no turn here since.
         spec_digest: of the specification that this gateway created it with.
+        user: for whom this gateway has counted it; None if it has not, or does not know the user.
     """
 
     instance: Instance
@@ -39,6 +40,7 @@ class Entry:
     is_garbage: bool = False
     is_orphan: bool = False
     spec_digest: str | None = None
+    user: str | None = None
     used_ns: int = field(default_factory=now_ns)
     turns: list[AsyncSandbox] = field(default_factory=list)
 

@@ -24,6 +24,7 @@ from tenure.sandbox.backend import NO_INCARNATION, BoundedBackend, Health, Insta
 from tenure.sandbox.config import DAY_MS
 from tenure.sandbox.errors import BackendError
 from tenure.sandbox.health import RECORD_OWNER, ready_key
+from tenure.sandbox.quota import Quota
 from tenure.sandbox.registry import Entry, Registry
 from tenure.sandbox.turn import has_turns_elsewhere
 
@@ -34,10 +35,16 @@ class Stopper:
     """Stops sandboxes, and knows which ones any gateway has begun to stop."""
 
     def __init__(
-        self, client: aio.Client, registry: Registry, backend: BoundedBackend, ttl_ms: int
+        self,
+        client: aio.Client,
+        registry: Registry,
+        quota: Quota,
+        backend: BoundedBackend,
+        ttl_ms: int,
     ) -> None:
         self._client = client
         self._registry = registry
+        self._quota = quota
         self._backend = backend
         self._ttl_ms = ttl_ms
 
@@ -107,6 +114,8 @@ class Stopper:
         await self._backend.stop(entry.instance)
         _log.info("stopped sandbox %s", entry.instance.id)
         self._registry.forget(entry)
+        if teardown.holds():  # else the slot may be that of a successor
+            await self._quota.release(entry.instance.id)
         with contextlib.suppress(TenureError):  # a leftover record is harmless, and expires
             await self._release_records(entry.instance)
         return True

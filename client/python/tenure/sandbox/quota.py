@@ -1,0 +1,136 @@
+"""Counts the sandboxes of all gateways, for ``fleet_capacity`` and ``user_capacity``.
+
+Each sandbox has a *slot*: the lease ``slot/ID``, with a permit on ``quota/user/USER`` and one on
+``quota/fleet``. It is acquired within the limits before the create, and released after the stop.
+
+The permits are not on the sandbox's own lease, because that lease ends while the sandbox still
+runs: when a gateway dies, when a stop fails, and when a sandbox is left to another gateway. All
+gateways share the slots' owner, so any of them can renew one, and its TTL outlasts an adoption.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+
+from tenure import Blocked, Kind, Outcome, Permit, TenureError, aio
+from tenure.sandbox.config import DAY_MS, Config
+from tenure.sandbox.errors import CapacityError
+from tenure.sandbox.health import RECORD_OWNER
+from tenure.sandbox.layout import user_key
+from tenure.sandbox.registry import Entry, Registry
+from tenure.sandbox.turn import has_turns_elsewhere
+
+SLOT_PREFIX = "slot/"
+_FLEET_KEY = "quota/fleet"
+_BATCH_COUNT = 1000  # keys in one call
+_log = logging.getLogger("tenure.sandbox")
+
+
+class Quota:
+    """The slots. A pool that has neither limit makes no call here."""
+
+    def __init__(self, client: aio.Client, registry: Registry, config: Config) -> None:
+        self._client = client
+        self._registry = registry
+        self._config = config
+        # Adoption takes up to TTL + grace + one interval. The second TTL covers the renewals just
+        # before and after it.
+        ttl_ms = 2 * config.ttl_ms + config.grace_ms + config.reconcile_interval_ms
+        self._ttl_ms = min(ttl_ms, DAY_MS)
+        self.is_on = config.fleet_capacity is not None or config.user_capacity is not None
+
+    async def ask(self, sandbox_id: str, user: str, wait_ms: int) -> Outcome:
+        """Asks for the slot of a new sandbox. A refusal keeps its place until ``withdraw``.
+
+        The user's permit comes first, so that a user at her own limit holds up nobody else.
+        """
+        permits = [
+            Permit(_key_of(user), limit=self._config.user_capacity),
+            Permit(_FLEET_KEY, limit=self._config.fleet_capacity),
+        ]
+        return await self._client.acquire(
+            SLOT_PREFIX + sandbox_id,
+            ttl_ms=self._ttl_ms,
+            wait_ms=wait_ms,
+            permits=permits,
+            stay=True,
+            owner=RECORD_OWNER,
+        )
+
+    async def withdraw(self, sandbox_id: str) -> None:
+        with contextlib.suppress(TenureError):  # the ticket's TTL ends it
+            await self._client.withdraw(SLOT_PREFIX + sandbox_id, owner=RECORD_OWNER)
+
+    def refusal(self, blocked: Blocked, user: str) -> CapacityError:
+        """The error that names the limit which was reached."""
+        is_fleet = blocked.key == _FLEET_KEY
+        setting = "fleet_capacity" if is_fleet else "user_capacity"
+        whose = "the fleet" if is_fleet else f"the user {user[:200]!r}"
+        source = "" if blocked.limit == getattr(self._config, setting) else "another gateway's "
+        return CapacityError(
+            f"{whose} has {blocked.used} sandboxes, and {blocked.waiting} earlier acquires wait, "
+            f"with {source}{setting} at {blocked.limit}; release one, or raise {setting} or "
+            f"acquire_timeout_ms ({self._config.acquire_timeout_ms})",
+            detail=setting,
+        )
+
+    async def count(self, entry: Entry, user: str | None) -> int | None:
+        """Gives a sandbox that exists a slot, whatever the limits say. Returns the slot's token."""
+        keys = [_FLEET_KEY] if user is None else [_key_of(user), _FLEET_KEY]
+        outcome = await self._client.claim(
+            SLOT_PREFIX + entry.instance.id,
+            ttl_ms=self._ttl_ms,
+            permits=[Permit(key) for key in keys],
+            owner=RECORD_OWNER,
+        )
+        entry.user = user
+        return outcome.token
+
+    async def release(self, sandbox_id: str, token: int | None = None) -> None:
+        """Frees the slot of a sandbox that has been stopped."""
+        if self.is_on:
+            with contextlib.suppress(TenureError):  # nobody renews it, so its TTL ends it
+                key = SLOT_PREFIX + sandbox_id
+                await self._client.release(key, if_token=token, owner=RECORD_OWNER)
+
+    async def release_unused(self, sandbox_id: str) -> None:
+        """Frees the slot of a sandbox that does not exist, unless another gateway is about to
+        create it. That gateway either has its turn already, or will change the slot's token."""
+        if self.is_on:
+            with contextlib.suppress(TenureError):
+                slot = await self._client.owner(SLOT_PREFIX + sandbox_id)
+                if slot is not None and not await has_turns_elsewhere(self._client, sandbox_id):
+                    await self.release(sandbox_id, slot.token)
+
+    async def renew_forever(self) -> None:
+        """Has its own timer, so that a backend that hangs lapses no slot."""
+        while self.is_on:
+            await asyncio.sleep(self._config.ttl_ms / 3 / 1000)
+            try:
+                await self.renew()
+            except TenureError as error:
+                _log.warning("cannot renew the slots of the sandboxes: %s", error)
+
+    async def renew(self) -> None:
+        """Renews the slots of the sandboxes that this gateway knows or is creating. One that it
+        owns and that has no slot is counted from now on."""
+        registry = self._registry
+        ids = list({*registry.entries, *registry.queues, *registry.stopping} if self.is_on else ())
+        lapsed = []
+        for start in range(0, len(ids), _BATCH_COUNT):
+            keys = [SLOT_PREFIX + one for one in ids[start:start + _BATCH_COUNT]]
+            outcomes = await self._client.renew_many(keys, ttl_ms=self._ttl_ms, owner=RECORD_OWNER)
+            lapsed += [one.key for one in outcomes if one.kind is Kind.LAPSED]
+        for key in lapsed:
+            sandbox_id = key.removeprefix(SLOT_PREFIX)
+            entry = registry.entries.get(sandbox_id)
+            if entry is not None and registry.owns(entry) and not registry.is_busy(sandbox_id):
+                token = await self.count(entry, entry.user)
+                if sandbox_id not in registry.entries and not registry.is_busy(sandbox_id):
+                    await self.release(sandbox_id, token)  # it was stopped during the claim
+
+
+def _key_of(user: str) -> str:
+    return f"quota/user/{user_key(user)}"
