@@ -28,7 +28,7 @@ import redis_port  # noqa: E402
 NEEDED_FOLDERS = ("backend", "docker", "scripts")
 NEEDED_MODULES = ("pytest", "pydantic", "httpx", "anyio", "requests", "yaml", "dotenv",
                   "packaging", "msgpack")
-SUITES = ("store", "provider", "extra", "sequences")
+SUITES = ("store", "provider", "ledger", "extra", "sequences")
 SUITES_OVER_REDIS = ("store", "sequences")
 SUITES_UNDER_KILLS = ("store", "provider", "sequences")
 
@@ -272,6 +272,10 @@ class Runner:
                                 str(HERE / "test_injection.py"),
                                 str(CLIENT / "tests" / "test_store_contract.py"),
                                 str(CLIENT / "tests" / "test_deerflow.py"))
+        if suite == "ledger":
+            return self._pytest(suite, self.tree / "backend", "-p", "tenure_for_ledger",
+                                str(self.tests / "test_e2b_capacity_store_redis.py"),
+                                *self.options.for_pytest)
         names = ["test_sandbox_ownership_store"] if suite == "store" else [
             "test_sandbox_orphan_reconciliation", "test_aio_sandbox_provider",
             "test_warm_pool_lifecycle"]

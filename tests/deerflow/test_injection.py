@@ -16,6 +16,7 @@ from deerflow.community.aio_sandbox import ownership
 from deerflow.config.sandbox_config import SandboxConfig, SandboxOwnershipConfig
 
 import tenure.deerflow as plugin
+from tenure.testing import MemoryNode
 
 SOCKET = os.environ["TENURE_TEST_SOCKETS"].split(",")[0]
 URL = f"tenure+unix://{SOCKET}"
@@ -127,6 +128,33 @@ def test_gateway_boots_where_its_store_can_be_built_or_none_is_needed(monkeypatc
 def test_missing_socket_is_a_warning_at_boot(monkeypatch, tmp_path, caplog):
     assert boot(monkeypatch, section(redis_url=f"tenure+unix://{tmp_path}/none.sock")) == []
     assert f"no socket at {tmp_path}/none.sock" in caplog.text
+
+
+E2B = "deerflow.community.e2b_sandbox"
+
+
+def test_factory_of_the_e2b_ledger_gives_ours_and_refuses_other_urls():
+    plugin.install()
+    for name in [name for name in sys.modules if name.startswith(f"{E2B}.capacity")]:
+        del sys.modules[name]
+    capacity, config = importlib.import_module(f"{E2B}.capacity"), section()
+    ledger = capacity.make_e2b_capacity_store(config, hard_limit=1)
+    assert ledger.key == f"{config.key_prefix}e2b-capacity"
+    assert ledger.reserve("token") is capacity.ReserveStatus.NOT_READY
+    with pytest.raises(ValueError, match="tenure"):
+        capacity.make_e2b_capacity_store(section(redis_url="redis://unused/0"), hard_limit=1)
+
+
+def test_e2b_gateway_boots_only_where_its_ledger_can_be_kept(monkeypatch):
+    use = f"{E2B}:E2BSandboxProvider"
+    assert boot(monkeypatch, section(), use) == []
+    with MemoryNode() as old, monkeypatch.context() as patch:
+        patch.setattr("tenure.testing.request.METHODS", frozenset(("hello",)))
+        config = section(redis_url=f"tenure+unix://{old.socket_path}")
+        assert "upgrade all Tenure nodes" in str(boot(monkeypatch, config, use))
+        assert boot(monkeypatch, config) == []
+    monkeypatch.setitem(sys.modules, f"{E2B}.capacity.redis", type(sys)("of another shape"))
+    assert "Tenure does not know" in str(boot(monkeypatch, section(), use))
 
 
 def provider_of(config, monkeypatch):

@@ -7,6 +7,7 @@ of ours under that name, which builds a `RaftOwnershipStore` for URLs of the for
     tenure+unix:///run/tenure/api.sock
 
 and refuses every other URL, so that a gateway that was moved cannot fall back to Redis unnoticed.
+The E2B provider's capacity ledger gets the same URL, and is replaced in the same way.
 In config.yaml that is (docs/deerflow.md has the whole story)::
 
     plugins:
@@ -26,6 +27,7 @@ its own; DeerFlow's factory, however, is never given such a store but gets an Im
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import importlib.machinery
 import importlib.util
@@ -39,7 +41,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
-from tenure.errors import InvalidError
+from tenure._deerflow_hook import on_import
+from tenure._deerflow_ledger import OWNER, CapacityLedger, namespace_of
+from tenure.client import Client
+from tenure.errors import IncompatibleError, InvalidError, TenureError
 
 if TYPE_CHECKING:
     from tenure._deerflow_shape import OwnershipBackendError, RenewOutcome, SandboxOwnershipStore
@@ -64,7 +69,10 @@ _FROM_STORE = frozenset(
     ("OwnershipBackendError", "RaftOwnershipStore", "RenewOutcome", "SandboxOwnershipStore")
 )
 _PACKAGE = "deerflow.community.aio_sandbox.ownership"
-_PROVIDERS = ("deerflow.community.aio_sandbox", "deerflow.community.e2b_sandbox")
+_E2B = "deerflow.community.e2b_sandbox"
+_PROVIDERS = ("deerflow.community.aio_sandbox", _E2B)
+_LEDGER_MODULE = f"{_E2B}.capacity.redis"
+_LEDGER_NAMES = ("RedisE2BCapacityStore", "ReserveStatus", "CapacityBackendError")
 _REDIS_MODULE = f"{_PACKAGE}.redis"
 _ORIGINAL_MODULE = f"{_PACKAGE}._redis_beside_tenure"
 
@@ -276,9 +284,79 @@ def _new_store(
     )
 
 
-def _configured_store() -> tuple[str, float, str] | None:
+# --- The class in the place of DeerFlow's E2B ledger ----------------------------------------------
+
+
+def _replace_ledger(module: Any) -> None:
+    """Leaves a module of another shape alone: ``_check_ledger`` then refuses the boot."""
+    if not all(hasattr(module, name) for name in _LEDGER_NAMES) or hasattr(module, "_on_tenure"):
+        return
+    original = module.RedisE2BCapacityStore
+
+    class RedisE2BCapacityStore:
+        """Has the constructor of DeerFlow's class; gives a ledger of the kind of the URL."""
+
+        def __new__(cls, *, redis_url: str, hard_limit: int, key_prefix: str = KEY_PREFIX) -> Any:
+            ours = parse_url(redis_url)
+            if ours is not None:
+                ledger = _new_ledger(module, ours, hard_limit, key_prefix)
+                logger.info("E2B capacity is in Tenure: namespace %s", namespace_of(key_prefix))
+                return ledger
+            if isinstance(shim := sys.modules.get(_REDIS_MODULE), _Shim):
+                shim.check_other_url(redis_url)
+            return original(redis_url=redis_url, hard_limit=hard_limit, key_prefix=key_prefix)
+
+    module._on_tenure = True
+    for holder in (module, sys.modules.get(module.__package__)):
+        if getattr(holder, "RedisE2BCapacityStore", None) is original:
+            setattr(holder, "RedisE2BCapacityStore", RedisE2BCapacityStore)
+
+
+def _new_ledger(module: Any, url: StoreUrl, hard_limit: int, key_prefix: str) -> CapacityLedger:
+    options = {} if url.deadline_ms is None else {"deadline_ms": url.deadline_ms}
+    return CapacityLedger(
+        Client(url.socket_path, namespace=namespace_of(key_prefix), owner=OWNER, **options),
+        hard_limit=hard_limit,
+        key_prefix=key_prefix,
+        status=module.ReserveStatus,
+        error=module.CapacityBackendError,
+    )
+
+
+def _check_ledger(url: StoreUrl, key_prefix: str) -> None:
+    """Raises IncompatibleError if the E2B provider could never get a slot. A node that does not
+    answer is no reason to refuse the boot, since it may start after the gateway."""
+    try:
+        module = importlib.import_module(_LEDGER_MODULE)
+    except ModuleNotFoundError as error:
+        if error.name == f"{_E2B}.capacity":  # This version of DeerFlow has no ledger.
+            return
+        if error.name != _LEDGER_MODULE:
+            raise
+        module = None
+    if not hasattr(module, "_on_tenure"):
+        raise IncompatibleError(
+            "the E2B provider of this version of DeerFlow has a capacity ledger that Tenure does "
+            "not know; upgrade the package tenure, or keep this deployment on Redis"
+        )
+    try:
+        with contextlib.closing(_new_ledger(module, url, 1, key_prefix)) as ledger:
+            ledger.check_cluster()
+    except IncompatibleError as error:
+        raise IncompatibleError(
+            f"the E2B provider's capacity ledger needs permits; upgrade all Tenure nodes: {error}"
+        ) from error
+    except TenureError as error:
+        logger.warning("cannot check that the cluster can keep the E2B ledger: %s", error)
+
+
+# --- Checks at boot, and the entry points ---------------------------------------------------------
+
+
+def _configured_store() -> tuple[str, float, str, bool] | None:
     """URL, TTL in seconds and key prefix of the store that this gateway will build, as DeerFlow
-    resolves them. None: it builds no shared store, or this process has no configuration."""
+    resolves them, and whether its provider is E2B's. None: it builds no shared store, or this
+    process has no configuration."""
     configuration = sys.modules.get("deerflow.config.app_config")
     if configuration is None:
         return None
@@ -296,7 +374,8 @@ def _configured_store() -> tuple[str, float, str] | None:
     if section.type != "redis":
         return None
     url = factory.resolve_ownership_redis_url(section)
-    return url, factory.compute_lease_ttl(section), section.key_prefix
+    is_e2b = config.sandbox.use.startswith(_E2B)
+    return url, factory.compute_lease_ttl(section), section.key_prefix, is_e2b
 
 
 def _check_configuration() -> None:
@@ -312,7 +391,7 @@ def _check_configuration() -> None:
         return
     if configured is None:
         return
-    url, ttl_seconds, key_prefix = configured
+    url, ttl_seconds, key_prefix, is_e2b = configured
     ours = parse_url(url)
     if ours is None:
         sys.modules[_REDIS_MODULE].check_other_url(url)
@@ -324,10 +403,12 @@ def _check_configuration() -> None:
             "start tenured, or correct redis_url",
             ours.socket_path,
         )
+    elif is_e2b:
+        _check_ledger(ours, key_prefix)
 
 
 def install(*, allow_other_urls: bool | None = None) -> None:
-    """Makes DeerFlow's factory build Tenure's store; to be called before the first provider.
+    """Makes DeerFlow's factory build Tenure's store and E2B ledger; call it before any provider.
 
     Does nothing else, so it may run in any process of a gateway, and any number of times: the last
     call counts. The gateway calls it through `install_extension`; scripts, the terminal program and
@@ -345,6 +426,7 @@ def install(*, allow_other_urls: bool | None = None) -> None:
         shim = _Shim()
     shim.other_urls = allow_other_urls
     sys.modules[_REDIS_MODULE] = shim
+    on_import(_LEDGER_MODULE, _replace_ledger)
 
 
 def install_extension(registry: object, config: Mapping[str, object] | None) -> None:
@@ -357,6 +439,7 @@ def install_extension(registry: object, config: Mapping[str, object] | None) -> 
         InvalidError: an unknown name, a value that is no flag, or a URL, TTL or key prefix in
             ``sandbox.ownership`` that the store would refuse. With ``required: true`` the gateway
             then does not start.
+        IncompatibleError: the provider is E2B's, and its ledger cannot be kept in this cluster.
     """
     del registry
     allow_other_urls = None
