@@ -149,7 +149,7 @@ enum status change_feed_serve(struct change_feed *feed, uint64_t peer_id,
     if (!seamless && fsm_format(fsm) >= op_kind_format(OP_KIND_ACQUIRE)) {
         struct buf *message = outbox_message(feed->deps.outbox);
         wakeup_frame_begin(fsm_index(fsm), message);
-        feeding->lost = !answer(feeding, WAKEUP_FRAME_TICKET, message);
+        feeding->lost = !answer(feeding, FRAME_NOTICE_TICKET_WAKEUPS, message);
     }
     return STATUS_OK;
 }
@@ -175,7 +175,7 @@ void change_feed_send_wakeups(struct change_feed *feed, const struct fsm *fsm)
     LIST_FOR_EACH(link, after, &feed->feedings)
     {
         struct feeding *feeding = CONTAINER_OF(link, struct feeding, link);
-        feeding->lost = feeding->lost || !answer(feeding, WAKEUP_FRAME_TICKET, message);
+        feeding->lost = feeding->lost || !answer(feeding, FRAME_NOTICE_TICKET_WAKEUPS, message);
     }
 }
 
@@ -288,13 +288,13 @@ uint64_t change_feed_next_timer_ns(const struct change_feed *feed)
 bool change_feed_expects(const struct change_feed *feed, const struct frame_query_reply *frame)
 {
     return feed->source.remote &&
-           (frame->ticket == feed->ticket || frame->ticket == WAKEUP_FRAME_TICKET);
+           (frame->ticket == feed->ticket || frame->ticket == FRAME_NOTICE_TICKET_WAKEUPS);
 }
 
 void change_feed_receive(struct change_feed *feed, const struct frame_query_reply *frame)
 {
     CHECK(change_feed_expects(feed, frame));
-    if (frame->ticket == WAKEUP_FRAME_TICKET) {
+    if (frame->ticket == FRAME_NOTICE_TICKET_WAKEUPS) {
         receive_wakeups(feed, frame->reply);
         return;
     }

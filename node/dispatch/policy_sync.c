@@ -10,7 +10,6 @@
 #include "fsm/fsm.h"
 #include "node/net/peer_frame.h"
 
-#define TICKET         0u /* no query has this ticket */
 #define GENERATION_LEN 8u
 #define RESEND_NS      (200 * NS_PER_MS) /* after a link's queue was full */
 
@@ -77,7 +76,8 @@ void policy_sync_applied(struct policy_sync *sync)
 bool policy_sync_receive(struct policy_sync *sync, struct slice payload)
 {
     struct frame_query_reply frame;
-    if (frame_query_reply_decode(payload, &frame) != STATUS_OK || frame.ticket != TICKET) {
+    if (frame_query_reply_decode(payload, &frame) != STATUS_OK ||
+        frame.ticket != FRAME_NOTICE_TICKET_POLICY) {
         return false;
     }
     if (frame.reply.len < GENERATION_LEN) {
@@ -164,7 +164,8 @@ static void encode_frame(struct policy_sync *sync)
     struct buf *message = outbox_message(sync->deps.outbox);
     buf_append_u64(message, sync->generation);
     buf_append(message, sync->policy.bytes.base, sync->policy.bytes.len);
-    const struct frame_query_reply frame = {.ticket = TICKET, .reply = buf_slice(message)};
+    const struct frame_query_reply frame = {.ticket = FRAME_NOTICE_TICKET_POLICY,
+                                            .reply = buf_slice(message)};
     frame_query_reply_encode(&frame, outbox_frame(sync->deps.outbox));
 }
 

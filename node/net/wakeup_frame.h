@@ -1,7 +1,7 @@
 /* The wake-ups of one log entry, as the leader sends them to a node without a table.
  *
- * They travel as the reply in a QUERY_REPLY frame with the ticket WAKEUP_FRAME_TICKET. No query has
- * that ticket, so an older release ignores the frame. The layout, in little-endian bytes, is:
+ * They travel as the reply in a QUERY_REPLY frame with FRAME_NOTICE_TICKET_WAKEUPS (peer_frame.h).
+ * The layout, in little-endian bytes, is:
  *
  *   index 8, then of each wake-up: namespace 1 + n, key 2 + n, owner 1 + n
  *
@@ -12,8 +12,6 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/byte_cursor.h"
 #include "fsm/types.h"
-
-#define WAKEUP_FRAME_TICKET 0u
 
 /* Append the index with which a frame begins, and one wake-up. */
 void wakeup_frame_begin(uint64_t index, struct buf *out);
