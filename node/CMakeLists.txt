@@ -188,6 +188,7 @@ tenure_library(node-http SOURCES
     LIBS node-api node-config PkgConfig::MICROHTTPD
 )
 add_subdirectory(api/dashboard)
+add_subdirectory(api/json)
 tenure_library(node-resp SOURCES
     api/resp/client.c
     api/resp/commands.c
@@ -212,7 +213,7 @@ tenure_library(node-server SOURCES
     server/status_members.c
     server/status_warnings.c
     server/web.c
-    LIBS node-api node-http node-dashboard node-resp node-cluster
+    LIBS node-api node-http node-dashboard node-json node-resp node-cluster
 )
 
 # A node inside another process: `node-embedded` is what tests link, `libtenure-node` the same code

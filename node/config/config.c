@@ -136,8 +136,8 @@ static const struct spec specs[] = {
      "must be a path of at most 1023 bytes without control characters", "FILE",
      "Key of that certificate, in PEM without a passphrase."},
     {"http", KIND_ADDRESS, AT(http), 0, CONFIG_ADDRESS_LEN_MAX, ADDRESS_RULE, "IP:PORT",
-     "Where to serve /livez, /readyz, /metrics and the dashboard, by convention on port 7421; port "
-     "0 picks a free one. If unset, there is no HTTP."},
+     "Where to serve /livez, /readyz, /metrics, the dashboard and the JSON API, by convention on "
+     "port 7421; port 0 picks a free one. If unset, there is no HTTP."},
     {"http_password_file", KIND_PATH, AT(http_password_file), 0, CONFIG_PATH_LEN_MAX,
      "must be a path of at most 1023 bytes without control characters", "FILE",
      "File with the password of the dashboard, which is refused beyond loopback without one. The "
@@ -145,6 +145,16 @@ static const struct spec specs[] = {
     {"http_hosts", KIND_HOSTS, AT(http_hosts), 0, CONFIG_HOSTS_LEN_MAX,
      "must be host names without ports, separated by commas, at most 1023 bytes", "NAME,...",
      "Host names under which browsers open the dashboard. IP addresses and localhost always work."},
+    {"http_tls_cert", KIND_PATH, AT(http_tls_cert), 0, CONFIG_PATH_LEN_MAX,
+     "must be a path of at most 1023 bytes without control characters", "FILE",
+     "Your own certificate chain for https:// on the HTTP port, in PEM. It and its key are read "
+     "again when they change. If unset, a voter or standby presents one from the cluster's root."},
+    {"http_tls_key", KIND_PATH, AT(http_tls_key), 0, CONFIG_PATH_LEN_MAX,
+     "must be a path of at most 1023 bytes without control characters", "FILE",
+     "Key of that certificate, in PEM without a passphrase."},
+    {"http_plaintext", KIND_SWITCH, AT(http_plaintext), 0, 1, "must be true or false", NULL,
+     "Serve the JSON API beyond loopback also without TLS, as behind a proxy that ends TLS. Tokens "
+     "then cross the network unencrypted."},
     {"redis", KIND_PATH, AT(redis), 0, CONFIG_SOCKET_LEN_MAX,
      ADDRESS_RULE ", or the path of a unix socket of at most 107 bytes", "IP:PORT|PATH",
      "Where to serve Redis lock clients, by convention on port 6379; port 0 picks a free one. A "

@@ -118,6 +118,9 @@ struct config {
     char http_password_file[CONFIG_PATH_LEN_MAX + 1];
 
     char http_hosts[CONFIG_HOSTS_LEN_MAX + 1]; /* host names for the dashboard, comma-separated */
+    char http_tls_cert[CONFIG_PATH_LEN_MAX + 1];
+    char http_tls_key[CONFIG_PATH_LEN_MAX + 1];
+    bool http_plaintext;
     char redis[CONFIG_SOCKET_LEN_MAX + 1]; /* the Redis port's IP:PORT or socket path; empty: off */
     char redis_password_file[CONFIG_PATH_LEN_MAX + 1];
     char redis_tls_cert[CONFIG_PATH_LEN_MAX + 1];

@@ -491,7 +491,7 @@ static enum node_exit open_web(struct node *node)
     char why[WHY_LEN] = "";
     struct service_node service_node = service_node_of(node);
     uint32_t descriptors_max = descriptors_take(&node->descriptors, HTTP_DESCRIPTORS_MAX);
-    enum status st = web_open(&node->context, &service_node, descriptors_max, why, &node->web);
+    enum status st = web_open(node->cluster, &service_node, descriptors_max, why, &node->web);
     return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse_start(node, "http_refused", st, why);
 }
 

@@ -1,14 +1,23 @@
 /* Wiring only: each route is a module of its own. */
 #include "node/server/web.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
 #include "node/api/dashboard/dashboard.h"
 #include "node/api/http/metrics.h"
 #include "node/api/http/probes.h"
+#include "node/api/json/json_api.h"
+#include "node/net/tls/server_tls.h"
+
+#define RENEW_NS NS_PER_S /* the least time between two looks at the certificate's files */
 
 struct web {
+    struct cluster *cluster;
+    struct server_tls *tls;
+    uint64_t renew_ns; /* the earliest time of the next look at the certificate's files */
+    struct json_api *json_api;
     struct http *http;
     struct service_node node;
     /* Serves the web dashboard. This struct owns it. */
@@ -18,26 +27,48 @@ struct web {
 };
 
 static struct http_config http_config_of(const struct config *config, uint32_t descriptors_max);
+static struct server_tls *load_tls(const struct config *config, char out_why[HTTP_WHY_LEN]);
+static struct server_tls *on_tls(void *ctx);
+static const struct root_leaf *on_leaf(void *ctx);
 static void on_http_closed(void *ctx);
 
 enum status web_check(const struct config *config, char out_why[HTTP_WHY_LEN])
 {
+    if (config->http[0] == '\0') {
+        return STATUS_OK;
+    }
+    struct server_tls *tls = load_tls(config, out_why);
     struct http_config http = http_config_of(config, 0);
-    return config->http[0] == '\0' ? STATUS_OK : http_check(&http, out_why);
+    enum status st = tls != NULL ? http_check(&http, out_why) : STATUS_INVALID;
+    server_tls_destroy(tls);
+    return st;
 }
 
-enum status web_open(struct context *context, const struct service_node *node,
+enum status web_open(struct cluster *cluster, const struct service_node *node,
                      uint32_t descriptors_max, char out_why[HTTP_WHY_LEN], struct web **out_web)
 {
+    struct context *context = cluster->context;
     struct http_config config = http_config_of(&context->config, descriptors_max);
     config.access = node->access;
     struct http *http = NULL;
-    enum status st = http_open(context->loop, &config, out_why, &http);
+    struct server_tls *tls = load_tls(&context->config, out_why);
+    enum status st =
+        tls != NULL ? http_open(context->loop, &config, out_why, &http) : STATUS_INVALID;
     if (st != STATUS_OK) {
+        server_tls_destroy(tls);
         return st;
     }
     struct web *web = xmalloc(sizeof *web);
-    *web = (struct web){.http = http, .node = *node};
+    *web = (struct web){.cluster = cluster, .tls = tls, .http = http, .node = *node};
+    server_tls_use_root(tls, on_leaf, web);
+    http_set_tls(http, on_tls, web);
+    const struct json_api_config json_config = {
+        .loop = context->loop,
+        .dispatch = context->dispatch,
+        .access = node->access,
+        .allows_plaintext = context->config.http_plaintext,
+    };
+    web->json_api = json_api_create(http, &json_config);
     probes_add_routes(http, &web->node);
     metrics_add_route(http, &web->node);
     web->dashboard = dashboard_create(http, context->loop, context->dispatch, node);
@@ -53,6 +84,7 @@ void web_close(struct web *web, void (*cb)(void *ctx), void *ctx)
     web->closed_ctx = ctx;
     http_close(web->http, on_http_closed, web);
     dashboard_destroy(web->dashboard);
+    json_api_destroy(web->json_api);
 }
 
 void web_add_status(const struct web *web, struct fields *out)
@@ -86,11 +118,50 @@ static struct http_config http_config_of(const struct config *config, uint32_t d
     };
 }
 
+/* Loads the operator's certificate, if there is one. Returns NULL on failure. */
+static struct server_tls *load_tls(const struct config *config, char out_why[HTTP_WHY_LEN])
+{
+    char why[SERVER_TLS_WHY_LEN] =
+        "your own certificate needs both --http-tls-cert and --http-tls-key";
+    bool is_pair = (config->http_tls_cert[0] == '\0') == (config->http_tls_key[0] == '\0');
+    struct server_tls *tls =
+        is_pair ? server_tls_create(config->http_tls_cert, config->http_tls_key, why) : NULL;
+    if (tls == NULL) {
+        (void)snprintf(out_why, HTTP_WHY_LEN, "http: %s", why);
+    }
+    return tls;
+}
+
+static struct server_tls *on_tls(void *ctx)
+{
+    struct web *web = ctx;
+    struct context *context = web->cluster->context;
+    if (loop_now_ns(context->loop) >= web->renew_ns) {
+        web->renew_ns = loop_now_ns(context->loop) + RENEW_NS;
+        char why[SERVER_TLS_WHY_LEN];
+        enum server_tls_renewal renewal = server_tls_renew(web->tls, why);
+        if (renewal == SERVER_TLS_RENEWAL_DONE) {
+            log_event(context->log, LOG_LEVEL_INFO, "http_certificate_renewed");
+        } else if (renewal == SERVER_TLS_RENEWAL_FAILED) {
+            LOG_EVENT(context->log, LOG_LEVEL_WARN, "http_certificate_retained",
+                      log_text("why", why));
+        }
+    }
+    return web->tls;
+}
+
+static const struct root_leaf *on_leaf(void *ctx)
+{
+    struct web *web = ctx;
+    return keyring_port_certificate(web->cluster->keyring);
+}
+
 static void on_http_closed(void *ctx)
 {
     struct web *web = ctx;
     void (*cb)(void *ctx) = web->on_closed;
     void *cb_ctx = web->closed_ctx;
+    server_tls_destroy(web->tls);
     free(web);
     cb(cb_ctx);
 }

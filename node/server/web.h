@@ -4,17 +4,17 @@
 
 #include "node/api/http/http.h"
 #include "node/api/service.h"
-#include "node/cluster/base/context.h"
+#include "node/cluster/cluster.h"
 
 struct web;
 
-/* Checks the HTTP address and the password file as web_open() would, and writes the reason for a
- * failure to `out_why`. Returns OK if the HTTP port is off. */
+/* Checks the HTTP address, the password file and the certificate as web_open() would, and writes
+ * the reason for a failure to `out_why`. Returns OK if the HTTP port is off. */
 NODISCARD enum status web_check(const struct config *config, char out_why[HTTP_WHY_LEN]);
 
 /* Opens the HTTP port and adds its routes. Call it only if --http is set, and after the dispatcher
  * has been created. On failure, writes the reason to `out_why`. */
-NODISCARD enum status web_open(struct context *context, const struct service_node *node,
+NODISCARD enum status web_open(struct cluster *cluster, const struct service_node *node,
                                uint32_t descriptors_max, char out_why[HTTP_WHY_LEN],
                                struct web **out_web);
 

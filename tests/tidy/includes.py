@@ -47,8 +47,10 @@ BELOW = {
     "node/api": ["node/dispatch", "node/net/tls", "client/rpc"],
     "node/api/http": ["node/api", "node/config"],
     "node/api/dashboard": ["node/api/http", "client/findings"],
+    "node/api/json": ["node/api/http"],
     "node/api/resp": ["node/api", "node/config"],
-    "node/server": ["node/api/resp", "node/api/dashboard", "node/cluster", "raft/recovery"],
+    "node/server": ["node/api/resp", "node/api/dashboard", "node/api/json", "node/cluster",
+                    "raft/recovery"],
     "node": ["node/server"],
 }
 
@@ -68,15 +70,16 @@ FACES = [
 # Third-party headers and the only files that may include them.
 LIBRARIES = [
     (r"msgpack(/.*)?\.h", r"fsm/\w*codec\.[ch]|fsm/(result|snapshot)\.c|client/protocol/\w+\.c"
-                          r"|node/net/gossip/packet\.c"),
+                          r"|node/net/gossip/packet\.c|node/api/json/json_(request|reply)\.c"),
     (r"raft(/.*)?\.h", r"raft/(?!replica/replica\.h).*"),
     (r"uv\.h", r"raft/(disk|fsck|guard|recovery)/.*|node/(?!dispatch/|membership/|router/).*"),
     (r"libconfig\.h", r"node/config/\w+\.c"),
     (r"openssl/.*", r"node/net/tls/(\w+\.c|certificate_internal\.h)|node/os/exit_hook\.c"),
-    (r"sodium\.h", r"node/net/gossip/seal\.c|node/net/tls/join_token\.c|client/rpc/derive\.c"
+    (r"sodium\.h", r"node/api/json/json_(request|reply)\.c|"
+                   r"node/net/gossip/seal\.c|node/net/tls/join_token\.c|client/rpc/derive\.c"
                    r"|node/config/password\.c|node/api/http/guard\.c"),
     (r"microhttpd\.h", r"node/api/http/http_internal\.h"),
-    (r"jansson\.h", r"client/cli/.*|node/api/dashboard/.*"),
+    (r"jansson\.h", r"client/cli/.*|node/api/(dashboard|json)/.*"),
 ]
 
 # Files that decide and do nothing else.

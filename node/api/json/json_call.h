@@ -1,0 +1,81 @@
+/* What json_api.c and json_stream.c share: the API, and one call of it.
+ *
+ * A call lives from the arrival of its HTTP request until it is answered, its stream ends, or its
+ * client is gone. All three end in json_call_free(), which cancels whatever is still under way. */
+#ifndef NODE_API_JSON_JSON_CALL_H_
+#define NODE_API_JSON_JSON_CALL_H_
+
+#include "node/api/json/json_api.h"
+
+struct json_api {
+    struct json_api_config config;
+    struct buf openapi;  /* the OpenAPI file; empty until it is first asked for */
+    size_t retained_len; /* the sum of the calls' retained_len */
+};
+
+/* The part of a call that only `watch` and `observe` use. */
+struct json_stream {
+    struct loop_timer *timer; /* owned; NULL until the stream starts */
+    struct dispatch_watch watch;
+    struct access_listener listener;
+    bool is_watching;
+    bool is_new;             /* the watch has sent nothing yet */
+    bool is_slow;            /* the watch has ended because the client did not read */
+    bool is_open;            /* the reply's head is sent, so an error has to be an event */
+    uint64_t leader_seen_ns; /* watch: when this node last had a leader */
+    uint64_t token_sent;     /* observe: the token of the lease in the last event; 0 for none */
+    bool is_outdated;        /* observe: the key has changed since the read under way began */
+};
+
+/* What the dispatcher knows of a call's request. */
+enum json_call_state {
+    JSON_CALL_STATE_IDLE,
+    JSON_CALL_STATE_ASKED,
+    JSON_CALL_STATE_ANSWERED, /* it waits to hear that the reply was delivered */
+};
+
+struct json_call {
+    struct json_api *api;
+    struct http_request *http; /* NULL once the server has taken the request back */
+    struct caller caller;
+    struct login login;
+    bool observes; /* the route is `observe`, and `request` is its read of the key's lease */
+
+    /* `request` points into both of these, which the call owns. */
+    struct buf message;
+    struct proto_decoder *decoder;
+    struct proto_request request;
+    uint64_t timeout_ms;
+    size_t retained_len; /* about how much memory the request takes; 0 for a small one */
+
+    struct dispatch_call dispatch;
+    enum json_call_state state;
+    struct json_stream stream;
+};
+
+/* --- json_api.c */
+
+/* Submits the call's request. If it is refused, ends the call. */
+void json_call_submit(struct json_call *call);
+
+/* Send a reply or an error, as the last event if a stream is open, and free the call. */
+void json_call_end(struct json_call *call, const struct proto_reply *reply);
+void json_call_fail(struct json_call *call, enum status status, const char *detail);
+
+/* The on_gone callback of a call's HTTP request; `ctx` is the call. */
+void json_call_free(void *ctx);
+
+/* --- json_stream.c */
+
+/* Starts the stream of a `watch` call that is authorized and valid, or ends the call. */
+void json_stream_watch(struct json_call *call);
+
+/* Takes the lease that an `observe` call has read. Fails if the key cannot be watched. */
+NODISCARD enum status json_stream_observe(struct json_call *call, const struct proto_reply *reply);
+
+/* Sends `json` as the last event of an open stream. */
+void json_stream_end(struct json_call *call, struct slice json);
+
+void json_stream_deinit(struct json_call *call);
+
+#endif
