@@ -280,7 +280,8 @@ class Player:
     def play_edges(self):
         for where, words in rows("invalid.txt"):
             op, name, value, field, kind = words[:5]
-            if kind in self.path.kinds:
+            carries = getattr(self.path, "carries", lambda *_: True)
+            if kind in self.path.kinds and carries(name, parse(value)):
                 self.check(where, f"{op} {name}={value}", self.invalid, op, name, parse(value),
                            field, " ".join(words[5:]))
         for where, words in rows("edges.txt"):

@@ -9,10 +9,12 @@ Each path does one operation on one key and says what came, in the same form:
 
 op is the name of an operation with its flags, e.g. "claim-adopt-destroy". Texts are bytes.
 """
+import base64
 import json
 import os
 import subprocess
 import time
+import types
 
 RETENTION_MS = 600000
 
@@ -206,8 +208,11 @@ class Socket:
         return {"error": error.code, "field": names.get("field"), "value": names.get("value"),
                 "rule": names.get("rule"), "text": error.text}
 
+    def lease(self, ns, key):
+        return self.api.retry(lambda: self.api.result("owner", ns=ns, key=key))["leases"][0]
+
     def owner(self, ns, key):
-        lease = self.api.retry(lambda: self.api.result("owner", ns=ns, key=key))["leases"][0]
+        lease = self.lease(ns, key)
         if lease is None:
             return None
         return {"owner": as_bytes(lease["owner"]), "state": lease["state"],
@@ -216,6 +221,47 @@ class Socket:
 
     def close(self):
         self.api.close()
+
+
+class Http(Socket):
+    """The JSON API of one node. `api` is an HttpApi, which checks each reply against the OpenAPI
+    file; here its JSON becomes what the socket would have said."""
+
+    @staticmethod
+    def carries(name, value):
+        """JSON has no text that is not UTF-8, no NaN and no integer beyond 2^63, and `if_token`
+        is a string there."""
+        if isinstance(value, bytes):
+            return value.decode(errors="replace").encode() == value
+        if name == "if_token":
+            return value == 7 and type(value) is int
+        return value == value and not (isinstance(value, int) and value >= 1 << 63)
+
+    def call(self, method, **names):
+        body = {name: str(value) if name == "if_token" else value for name, value in names.items()}
+        end_s = time.monotonic() + 20
+        while (reply := self.api.post(method, **body)).status == 503 and time.monotonic() < end_s:
+            time.sleep(0.01)
+        error = reply.json.get("error")
+        outcomes = {outcome["outcome"] for outcome in reply.json.get("outcomes", [])}
+        done = outcomes <= {"GRANTED", "RENEWED", "REESTABLISHED", "RELEASED"}
+        if reply.status != (400 if error else 200 if done else 409):
+            raise Broken(f"status {reply.status} for {reply.json}")
+        return types.SimpleNamespace(
+            error=error and types.SimpleNamespace(code=error["code"], names=error, text=str(error)),
+            result=json.loads(reply.body, object_hook=self.as_on_the_socket))
+
+    @staticmethod
+    def as_on_the_socket(names):
+        if "token" in names:
+            names["token"] = int(names["token"])
+        for name in "meta", "identity":
+            if f"{name}_base64" in names:
+                names[name] = base64.b64decode(names[f"{name}_base64"])
+        return names
+
+    def lease(self, ns, key):
+        return self.call("owner", ns=ns, key=key).result["leases"][0]
 
 
 def as_bytes(text):

@@ -1,0 +1,125 @@
+"""The programs in client/examples/http against a real node, through TLS: each locks, renews, stops
+its work after a loss, and takes part in an election."""
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+import time
+
+from harness import Cluster, Skip, check, check_time, wait_until
+from http_api import HTTP, port_of
+
+EXAMPLES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../client/examples/http")
+TTL_S = 5
+
+
+class Example:
+    """One running example, in a process group of its own."""
+
+    def __init__(self, cluster, command, environment):
+        self.path = os.path.join(cluster.folder, f"example-{time.monotonic_ns()}")
+        with open(self.path, "wb") as out:
+            self.process = subprocess.Popen(command, stdout=out, stderr=out, env=environment,
+                                            stdin=subprocess.DEVNULL, start_new_session=True)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, kind, *_):
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.process.pid, signal.SIGTERM)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.process.wait(10)
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait()
+        if kind:
+            print(f"    {self.process.args} said: {self.lines('')}")
+
+    def lines(self, start):
+        with open(self.path, encoding="utf-8") as out:
+            return [line.split() for line in out if line.startswith(start) and line[-1] == "\n"]
+
+    def token(self, number=1):
+        """The fencing token of its first work, or of a later one, once that has started."""
+        wait_until(lambda: len(self.lines("started")) >= number, "the work starts", 30)
+        return int(self.lines("started")[number - 1][1])
+
+    def works(self):
+        last = self.lines("st")[-1]  # the shell's work is a process, and says its id
+        return os.path.exists(f"/proc/{last[2]}") if len(last) > 2 else last[0] == "started"
+
+
+def play(cluster, command, work):
+    """`work(seconds)` gives the arguments for work that takes so long."""
+    node, token_file = cluster.nodes[0], cluster.token_file("app", "lock", "default")
+    names = "TENURE_TOKEN_FILE", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS", "CURL_CA_BUNDLE"
+    environment = {"PATH": os.environ["PATH"], "TENURE_HTTP": f"https://localhost:{port_of(node)}",
+                   **dict.fromkeys(names, token_file)}
+    with contextlib.ExitStack() as running, node.api() as api:
+        def start(*arguments):
+            return running.enter_context(Example(cluster, [*command, *arguments], environment))
+
+        first = start("lock", "job", *work(TTL_S + 1))
+        token = first.token()
+        second = start("lock", "job", *work(600))
+        observer = start("observe", "the leader")
+
+        def follows(*address):
+            wait_until(lambda: observer.lines("leader")[-1:] == [["leader", *address]],
+                       f"the observer sees {address}")
+
+        follows()
+        one = start("campaign", "the leader", "one:80", *work(600))
+        follows("one:80")
+        other = start("campaign", "the leader", "other:80", *work(600))
+        wait_until(lambda: api.result("describe", key="the leader")["waiting"], "a candidate waits")
+        one.token()
+        one.process.terminate()
+        one.process.wait(20)
+        lease = api.owner_of("the leader")
+        check(not one.works() and (not lease or lease["meta"] != b"one:80"), "a leader resigns")
+        follows("other:80")
+        term = other.token()
+        api.take("the leader", owner="preferred", ttl_ms=600000, meta=b"third:80")
+        follows("third:80")
+        wait_until(lambda: not other.works(), "a deposed leader stops")
+        api.one("release", "the leader", owner="preferred")
+        check(other.token(2) > term, "it campaigns again")
+        check(first.process.wait(30) == 0, "a lock is renewed beyond its TTL")
+        check(second.token() > token, "the waiter is next")
+        node.pause()
+        paused_s = time.monotonic()
+        wait_until(lambda: not second.works(), "the work stops without an answer")
+        check_time(time.monotonic() - paused_s < TTL_S, "the work stops before the lease ends")
+        node.resume()
+        check(second.process.wait(30) != 0, "a lost lock is a failure")
+
+
+def needs(*programs):
+    for program in programs:
+        if not shutil.which(program):
+            raise Skip(f"{program} is not installed: scripts/setup --all")
+
+
+def case_json_example_go(_rounds):
+    os.environ["PATH"] += ":/usr/local/go/bin:/usr/lib/go/bin"
+    needs("go")
+    with Cluster(1, options=HTTP) as cluster:
+        program = os.path.join(cluster.folder, "lock")
+        subprocess.run(["go", "build", "-o", program, "lock.go"], cwd=EXAMPLES, check=True)
+        play(cluster, [program], lambda seconds: [str(seconds)])
+
+
+def case_json_example_node(_rounds):
+    needs("node")
+    with Cluster(1, options=HTTP) as cluster:
+        play(cluster, ["node", os.path.join(EXAMPLES, "lock.mjs")], lambda seconds: [str(seconds)])
+
+
+def case_json_example_curl(_rounds):
+    needs("curl", "jq")
+    with Cluster(1, options=HTTP) as cluster:
+        play(cluster, [os.path.join(EXAMPLES, "lock.sh")],
+             lambda seconds: ["sh", "-c", f'echo started "$TENURE_TOKEN" $$; exec sleep {seconds}'])
