@@ -19,7 +19,7 @@ EXPIRY_DEADLINE_S = 10
 ABSENT = object()  # a parameter that is left out
 EXIT_CODES = {"GRANTED": 0, "RENEWED": 0, "REESTABLISHED": 0, "RELEASED": 0, "HELD": 1,
               "TEARDOWN": 1, "LOST": 1, "LAPSED": 1, "STALE": 1, "GRACE": 1, "MISMATCH": 1,
-              "NOT_OWNER": 1, "INVALID": 2}
+              "NOT_OWNER": 1, "FULL": 1, "INVALID": 2}
 GRACES = {"claim-adopt": 0, "claim-adopt-destroy": 0,
           "claim-grace": 500000, "claim-grace-destroy": 500000}
 
@@ -304,6 +304,10 @@ class Player:
         names = {name: tokens[value[1:]] if value.startswith("$") else
                  int(value) if value.isdigit() else value.encode()
                  for name, value in names.items()}
+        if "permit" in names:
+            names["permit"] = (key, names["permit"])
+        if "of" in names:
+            key += b"/" + names.pop("of")
         if words[0] == "lease":
             held = self.path.owner(b"default", key)
             if words[at + 1] == "none":

@@ -8,6 +8,7 @@ Each path does one operation on one key and says what came, in the same form:
     owner(ns, key) -> None or {"owner", "state", "token", "ttl_ms", "meta", "identity"}
 
 op is the name of an operation with its flags, e.g. "claim-adopt-destroy". Texts are bytes.
+The parameter `permit` is (key, limit).
 """
 import base64
 import json
@@ -22,6 +23,7 @@ RETENTION_MS = 600000
 OPERATIONS = {
     "take": ("take", ()),
     "claim": ("claim", ()),
+    "acquire": ("acquire", ()),
     "claim-destroy": ("claim", ("destroy",)),
     "claim-adopt": ("claim", ("adopt",)),
     "claim-grace": ("claim", ("adopt",)),
@@ -107,6 +109,9 @@ class StateMachine:
                 words.append(f"{letter}={escape(parameters[name])}")
         if "if_token" in parameters:
             words.append(f"t={parameters['if_token']}")
+        if "permit" in parameters:
+            pool, limit = parameters["permit"]
+            words.append(f"p={escape(pool)},1,{limit},0")
         return self.parse(self.apply(" ".join(words)))
 
     def parse(self, answer):
@@ -131,6 +136,8 @@ class StateMachine:
             holder = fields[4:]
         elif fields[0] == "GRACE":
             reply["grace_ms_left"] = int(fields[1])
+            holder = []
+        elif fields[0] == "FULL":
             holder = []
         if holder:
             reply["holder"] = {"owner": unescape(holder[0]), "state": holder[1],
@@ -179,6 +186,8 @@ class Socket:
         names = {"ns": ns, "owner": owner, **parameters, **{flag: True for flag in flags}}
         if method != "renew_all":
             names["key"] = key
+        if "permit" in names:
+            names["!permits"] = [dict(zip(("key", "limit"), names.pop("permit")))]
         reply = self.call(method, **names)
         if reply.error:
             return self.parse_error(reply.error)
@@ -295,6 +304,8 @@ class CommandLine:
         for name, value in parameters.items():
             if name in options:
                 arguments += [options[name][0], str(value).encode() + options[name][1]]
+            elif name == "permit":
+                arguments += [b"--permit", b"%s=%d" % value]
             else:
                 arguments += [b"--" + name.encode(), value]
         arguments += [b"--" + flag.encode() for flag in flags]
