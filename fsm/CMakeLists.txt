@@ -32,6 +32,7 @@ tenure_library(fsm SOURCES
     fsm_query.c
     fsm_queue.c
     fsm_sets.c
+    fsm_swap.c
     invariants.c
     invariants_permits.c
     invites.c

@@ -246,7 +246,7 @@ static bool op_can_grant(const struct op *op)
 static enum status redis_validate(const struct op *op, struct violation *out_violation)
 {
     if (op->kind != OP_KIND_TAKE && op->kind != OP_KIND_CLAIM && op->kind != OP_KIND_RENEW &&
-        op->kind != OP_KIND_RELEASE) {
+        op->kind != OP_KIND_RELEASE && op->kind != OP_KIND_SWAP) {
         return refuse_field("redis", slice_text("true"), RULE_NOT_HERE, out_violation);
     }
     if (!redis_namespace(op->ns)) {
@@ -257,6 +257,11 @@ static enum status redis_validate(const struct op *op, struct violation *out_vio
     }
     if (op->adopt) {
         return refuse_field("adopt", slice_text("true"), RULE_NOT_HERE, out_violation);
+    }
+    if (op->kind == OP_KIND_SWAP && !op->keys[0].has_if_token &&
+        (op->keys[0].meta.base == NULL || op->ttl_ms == 0)) {
+        return refuse_u64("ttl_ms", op->ttl_ms, "a new lease needs a value and a TTL",
+                          out_violation);
     }
     if (op->reestablish && op->keys[0].has_if_token) {
         return refuse_u64("if_token", op->keys[0].if_token, RULE_NOT_HERE, out_violation);
@@ -271,6 +276,9 @@ static enum status caller_op_validate(const struct op *op, uint32_t fields,
     enum status st = namespace_validate(op->ns, out_violation);
     if (st != STATUS_OK) {
         return st;
+    }
+    if (op->kind == OP_KIND_SWAP && !op->redis) {
+        return refuse_field("redis", slice_text("false"), "must be true for a swap", out_violation);
     }
     if (op->kind == OP_KIND_ACQUIRE && redis_namespace(op->ns)) {
         return refuse_field("namespace", op->ns, RULE_NOT_REDIS, out_violation);
@@ -288,7 +296,8 @@ static enum status caller_op_validate(const struct op *op, uint32_t fields,
             return refuse_u64("ttl_ms", op->ttl_ms, RULE_ADD_MS, out_violation);
         }
     } else if ((fields & OP_FIELD_TTL_MS) != 0) {
-        if (op->ttl_ms < TTL_MS_MIN || op->ttl_ms > TTL_MS_MAX) {
+        if ((op->ttl_ms < TTL_MS_MIN || op->ttl_ms > TTL_MS_MAX) &&
+            (op->kind != OP_KIND_SWAP || op->ttl_ms != 0)) {
             return refuse_u64("ttl_ms", op->ttl_ms, RULE_TTL_MS, out_violation);
         }
     } else if (op->ttl_ms != 0) {
@@ -362,9 +371,10 @@ static enum status keys_validate(const struct op *op, uint32_t fields,
         return refuse_u64("keys", op->key_count, RULE_KEYS, out_violation);
     }
     const struct item_shape items = {
-        .guard = op->kind == OP_KIND_RENEW || op->kind == OP_KIND_HEARTBEAT ||
-                 op->kind == OP_KIND_RELEASE || (op->kind == OP_KIND_CLAIM && op->destroy),
-        .attachments = op_can_grant(op),
+        .guard = op->kind == OP_KIND_RENEW || op->kind == OP_KIND_SWAP ||
+                 op->kind == OP_KIND_HEARTBEAT || op->kind == OP_KIND_RELEASE ||
+                 (op->kind == OP_KIND_CLAIM && op->destroy),
+        .attachments = op_can_grant(op) || op->kind == OP_KIND_SWAP,
     };
     for (uint32_t i = 0; i < op->key_count; i++) {
         enum status st = item_validate(&items, &op->keys[i], out_violation);

@@ -333,6 +333,9 @@ static void encode_caller_fields(const struct op *op, uint32_t fields, struct bu
     if ((fields & OP_FIELD_SET_VERSION) != 0) {
         mp_write_optional_u64(out, op->has_set_version, op->set_version);
     }
+    if ((fields & OP_FIELD_IF_EXPIRY_MS) != 0) {
+        mp_write_u64(out, op->if_expiry_ms);
+    }
     if ((fields & OP_FIELD_KEY) != 0) {
         mp_write_bin(out, op->keys[0].key);
     }
@@ -457,6 +460,9 @@ static void decode_caller_fields(struct command_decoder *decoder, struct mp_read
     }
     if ((fields & OP_FIELD_SET_VERSION) != 0) {
         out_op->set_version = mp_read_optional_u64(reader, &out_op->has_set_version);
+    }
+    if ((fields & OP_FIELD_IF_EXPIRY_MS) != 0) {
+        out_op->if_expiry_ms = mp_read_u64(reader);
     }
     if ((fields & OP_FIELD_KEY) != 0) {
         struct key_item *item = items_add(decoder, 1);

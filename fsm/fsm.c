@@ -342,6 +342,9 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
     case OP_KIND_RELEASE:
         fsm_apply_keys(fsm, op, 0, out_result);
         return;
+    case OP_KIND_SWAP:
+        fsm_apply_swap(fsm, op, out_result);
+        return;
     case OP_KIND_RENEW_ALL:
         fsm_apply_renew_all(fsm, op, out_result);
         return;

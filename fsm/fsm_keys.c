@@ -87,7 +87,6 @@ static bool make_room(struct fsm *fsm, struct lease_namespace *ns);
 static void carry_out(struct attempt *attempt, enum action action);
 static void extend(struct fsm *fsm, struct lease *lease, const struct op *op);
 static bool refuse_attempt(struct attempt *attempt, enum outcome_kind kind);
-static struct holder holder_of(const struct fsm *fsm, const struct lease *lease);
 static void answer_granted(struct attempt *attempt, const struct lease *lease, bool held_before);
 
 void fsm_apply_keys(struct fsm *fsm, const struct op *op, uint64_t number,
@@ -98,11 +97,7 @@ void fsm_apply_keys(struct fsm *fsm, const struct op *op, uint64_t number,
         out_result->status = STATUS_INVALID;
         return;
     }
-    if (op->key_count > fsm->outcome_cap) {
-        struct outcome *outcomes = xrealloc(fsm->outcomes, op->key_count * sizeof *outcomes);
-        fsm->outcomes = outcomes;
-        fsm->outcome_cap = op->key_count;
-    }
+    fsm_reserve_outcomes(fsm, op->key_count);
     struct attempt attempt = {.fsm = fsm, .op = op, .row = row_of(op), .number = number};
     uint64_t hashes[LEASE_PREFETCH_MAX];
     for (uint32_t i = 0; i < op->key_count; i++) {
@@ -312,7 +307,7 @@ static bool permits_refuse(struct attempt *attempt)
     const struct lease *holder =
         attempt->lease == NULL ? fsm_oldest_holder(attempt->fsm, ns, attempt->item->key) : NULL;
     if (holder != NULL) {
-        attempt->outcome->holder = holder_of(attempt->fsm, holder);
+        attempt->outcome->holder = fsm_holder_of(attempt->fsm, holder);
         return refuse_attempt(attempt, attempt->row == ROW_REESTABLISH ? OUTCOME_KIND_LOST
                                                                        : OUTCOME_KIND_HELD);
     }
@@ -374,7 +369,7 @@ static void carry_out(struct attempt *attempt, enum action action)
         break;
     case ACTION_REGRANT:
         if (attempt->key_state == KEY_STATE_OWN_PEER) {
-            outcome->holder = holder_of(fsm, lease);
+            outcome->holder = fsm_holder_of(fsm, lease);
         }
         fsm_lease_regrant(fsm, lease, op, attempt->item);
         answer_granted(attempt, lease, attempt->key_state != KEY_STATE_OWN_PEER);
@@ -422,14 +417,12 @@ static bool refuse_attempt(struct attempt *attempt, enum outcome_kind kind)
 {
     attempt->outcome->kind = kind;
     if (attempt->lease != NULL) {
-        attempt->outcome->holder = holder_of(attempt->fsm, attempt->lease);
+        attempt->outcome->holder = fsm_holder_of(attempt->fsm, attempt->lease);
     }
     return true;
 }
 
-/* Describes the lease's holder. The owner's name stays valid for the whole command, even if the
- * command ends that owner's last lease. */
-static struct holder holder_of(const struct fsm *fsm, const struct lease *lease)
+struct holder fsm_holder_of(const struct fsm *fsm, const struct lease *lease)
 {
     return (struct holder){
         .owner = owner_name(lease->owner),

@@ -2,6 +2,7 @@
 #ifndef FSM_FSM_STATE_H_
 #define FSM_FSM_STATE_H_
 
+#include "fsm/base/alloc.h"
 #include "fsm/base/buf.h"
 #include "fsm/channels.h"
 #include "fsm/fsm.h"
@@ -185,6 +186,7 @@ void fsm_record_change(struct fsm *fsm, enum change_kind kind, const struct leas
 /* The request leaves room for the tickets with a number less than `number`; 0 ignores all. */
 void fsm_apply_keys(struct fsm *fsm, const struct op *op, uint64_t number,
                     struct result *out_result);
+void fsm_apply_swap(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_renew_all(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_release_all(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_purge(struct fsm *fsm, const struct op *op, struct result *out_result);
@@ -234,6 +236,19 @@ bool fsm_remove_expired_ticket(struct fsm *fsm);
 
 /* Lists the wake-ups of the entry, and frees the semaphores that it has left empty. */
 void fsm_wake(struct fsm *fsm);
+
+/* Describes the lease's holder. The owner's name stays valid for the whole command, even if the
+ * command ends that owner's last lease. */
+struct holder fsm_holder_of(const struct fsm *fsm, const struct lease *lease);
+
+/* Makes room for `count` elements in fsm->outcomes. */
+static inline void fsm_reserve_outcomes(struct fsm *fsm, uint32_t count)
+{
+    if (count > fsm->outcome_cap) {
+        fsm->outcomes = xrealloc(fsm->outcomes, count * sizeof *fsm->outcomes);
+        fsm->outcome_cap = count;
+    }
+}
 
 /* --- fsm_query.c */
 

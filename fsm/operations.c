@@ -54,4 +54,7 @@ const struct op_spec op_specs[OP_KIND_LAST + 1] = {
                         FIELDS(OP_FIELD_ACCESS)},
     [OP_KIND_CLOSE_CHANNEL] = {"close_channel", 4, true, OP_FORWARDER_ANY, OP_RESULT_NONE,
                                FIELDS(0)},
+    [OP_KIND_SWAP] = {"swap", 4, true, OP_FORWARDER_ANY, OP_RESULT_OUTCOMES,
+                      FIELDS(TIMED | OP_FIELD_IF_EXPIRY_MS | OP_FIELD_KEY | OP_FIELD_KEY_IF_TOKEN |
+                             OP_FIELD_KEY_META | OP_FIELD_KEY_IDENTITY)},
 };

@@ -43,6 +43,7 @@ enum op_field {
     OP_FIELD_TOKEN_FLOOR = 1 << 24,
     OP_FIELD_FIRST_SETTINGS = 1 << 25, /* an array of the 9 settings that format 1 has */
     OP_FIELD_SETTINGS = 1 << 26,       /* an array of all settings; nil leaves one as it is */
+    OP_FIELD_IF_EXPIRY_MS = 1 << 27,   /* swap; it stands before the key */
     OP_FIELD_ACCESS = 1 << 29,         /* an encoded change of the access policy */
 };
 

@@ -213,8 +213,10 @@ enum op_kind {
     OP_KIND_ACCESS = 21,   /* an administrator changes the access policy */
     /* Ensures that no write of a remote client's channel is executed from now on. */
     OP_KIND_CLOSE_CHANNEL = 22,
+    /* Sets, renews or ends a lease of the Redis port if it has not changed since it was read. */
+    OP_KIND_SWAP = 23,
 };
-#define OP_KIND_LAST OP_KIND_CLOSE_CHANNEL
+#define OP_KIND_LAST OP_KIND_SWAP
 
 /* One key of an operation. */
 struct key_item {
@@ -301,6 +303,8 @@ struct op {
     /* For acquire: true if a refusal writes or extends the caller's ticket, its place in the queue.
      */
     bool ticket;
+    /* For swap: the expiry that the lease must have, beside the token in its key's `if_token`. */
+    uint64_t if_expiry_ms;
     /* True if the caller came through the network port or HTTP; see op_grant_is_revocable(). */
     bool remote;
     /* For an operation on leases, the channel that must still be open, if any. For close_channel,

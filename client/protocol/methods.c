@@ -66,6 +66,11 @@ const struct proto_method_spec proto_method_specs[PROTO_METHOD_LAST + 1] = {
     [PROTO_METHOD_CLOSE_CHANNEL] = {"close_channel", PROTO_HANDLER_WRITE, OP_KIND_CLOSE_CHANNEL,
                                     WRITERS & ~CALLER_HTTP_TOKEN, ALWAYS | CHANNEL,
                                     PROTO_SHAPE_NONE, 0, ACCESS_ROLE_ANYONE},
+    [PROTO_METHOD_SWAP] = {"swap", PROTO_HANDLER_WRITE, OP_KIND_SWAP, CALLER_REDIS, WRITE,
+                           PROTO_SHAPE_OUTCOMES,
+                           FAILURES | KIND(GRANTED) | KIND(RENEWED) | KIND(RELEASED) |
+                               KIND(LAPSED) | KIND(TEARDOWN),
+                           ACCESS_ROLE_LOCK},
     [PROTO_METHOD_OWNER] = {"owner", PROTO_HANDLER_READ, 0, READERS | CALLER_REDIS,
                             ALWAYS | PARAM(NS) | PARAM(KEY) | PARAM(KEYS) | PARAM(STALE),
                             PROTO_SHAPE_OWNERS, 0, ACCESS_ROLE_READ},

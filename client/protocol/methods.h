@@ -20,6 +20,7 @@ enum proto_method {
     PROTO_METHOD_RELEASE_ALL,
     PROTO_METHOD_PURGE,
     PROTO_METHOD_CLOSE_CHANNEL,
+    PROTO_METHOD_SWAP, /* only the Redis port uses it, inside the node */
     PROTO_METHOD_OWNER,
     PROTO_METHOD_LIST,
     PROTO_METHOD_COUNT,

@@ -64,6 +64,8 @@ def method_findings(constant, sources):
     entry = re.search(rf"`{name}`(\*?)", re.search(r"^Methods: [^.]*", sources["manual"], re.M)[0])
     if not row:
         yield f"{name}: no row in client/protocol/methods.c"
+    if row and row[1].strip() == "CALLER_REDIS":
+        return  # only the node itself can ask for it
     if not entry:
         yield f"{name}: no entry in the list of methods of docs/protocol.md"
     if row and entry and bool(entry[1]) == bool(re.search("READERS|WRITERS|CALLER_LOCAL", row[1])):

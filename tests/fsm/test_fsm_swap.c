@@ -1,0 +1,119 @@
+/* swap: the compare-and-set of the Redis port. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <cmocka.h>
+
+#include "tests/fsm/driver.h"
+
+static struct driver *driver;
+
+static int setup(void **state)
+{
+    (void)state;
+    driver = driver_create(NULL);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    fsm_destroy(driver_round_trip(driver));
+    driver_destroy(driver);
+    return 0;
+}
+
+/* `seen` is the outcome whose lease is expected, or all zero for none. `value` may be NULL. */
+static struct outcome swap(struct outcome seen, const char *value, uint64_t ttl_ms)
+{
+    struct key_item item = {
+        .key = slice_text("k"),
+        .has_if_token = seen.token != 0,
+        .if_token = seen.token,
+        .meta = value != NULL ? slice_text(value) : (struct slice){0},
+    };
+    struct op op = {.kind = OP_KIND_SWAP,
+                    .redis = true,
+                    .ns = slice_text("redis:0"),
+                    .owner = slice_text(value != NULL ? value : "unused"),
+                    .ttl_ms = ttl_ms,
+                    .if_expiry_ms = seen.expiry_ms,
+                    .keys = &item,
+                    .key_count = 1};
+    struct result result = driver_run(driver, &op);
+    assert_int_equal(result.status, STATUS_OK);
+    return result.outcomes[0];
+}
+
+static const struct outcome absent;
+
+static void test_fsm_swap__creates_renews_replaces_and_ends(void **state)
+{
+    (void)state;
+    struct outcome created = swap(absent, "a", 1000);
+    assert_int_equal(created.kind, OUTCOME_KIND_GRANTED);
+    assert_int_equal(fsm_format(driver->fsm), 4);
+    struct outcome renewed = swap(created, NULL, 2000);
+    assert_int_equal(renewed.kind, OUTCOME_KIND_RENEWED);
+    assert_int_equal(renewed.token, created.token);
+    assert_int_equal(renewed.expiry_ms, 2000);
+    driver_pass(driver, 1997);
+    struct outcome replaced = swap(renewed, "b", 0);
+    assert_int_equal(replaced.kind, OUTCOME_KIND_GRANTED);
+    assert_true(replaced.token > created.token);
+    assert_int_equal(replaced.expiry_ms, 2000);
+    assert_int_equal(swap(replaced, NULL, 0).kind, OUTCOME_KIND_RELEASED);
+    assert_int_equal(swap(absent, "c", 10).kind, OUTCOME_KIND_GRANTED);
+}
+
+static void test_fsm_swap__any_change_since_the_read_refuses_it(void **state)
+{
+    (void)state;
+    struct outcome first = swap(absent, "same", 1000);
+    assert_int_equal(swap(absent, "same", 1000).kind, OUTCOME_KIND_LAPSED);
+    assert_int_equal(swap(first, NULL, 0).kind, OUTCOME_KIND_RELEASED);
+    struct outcome second = swap(absent, "same", 1000);
+    assert_int_equal(second.expiry_ms, first.expiry_ms);
+    assert_int_equal(swap(first, NULL, 0).kind, OUTCOME_KIND_LAPSED);
+    struct outcome renewed = swap(second, NULL, 1001);
+    assert_int_equal(swap(second, NULL, 5000).kind, OUTCOME_KIND_LAPSED);
+    driver_pass(driver, 1002);
+    assert_int_equal(swap(renewed, NULL, 5000).kind, OUTCOME_KIND_LAPSED);
+}
+
+static void test_fsm_swap__a_teardown_marker_is_not_replaced(void **state)
+{
+    (void)state;
+    struct outcome marker =
+        CLAIM(driver, .ns = "redis:0", .key = "k", .owner = "gw", .destroy = true, .redis = true);
+    assert_int_equal(swap(marker, "other", 1000).kind, OUTCOME_KIND_TEARDOWN);
+    assert_int_equal(swap(swap(marker, NULL, 5000), NULL, 0).kind, OUTCOME_KIND_RELEASED);
+}
+
+static void test_fsm_swap__a_full_table_refuses_only_new_keys(void **state)
+{
+    (void)state;
+    struct outcome held = swap(absent, "a", 1000);
+    (void)CLAIM(driver, .key = "other", .owner = "gw");
+    struct settings settings = settings_default();
+    settings.leases_max = 1;
+    struct op configure = driver_configure(&settings);
+    assert_int_equal(driver_run(driver, &configure).status, STATUS_OK);
+    held = swap(held, "b", 1000);
+    assert_int_equal(held.kind, OUTCOME_KIND_GRANTED);
+    assert_int_equal(swap(held, NULL, 0).kind, OUTCOME_KIND_RELEASED);
+    assert_int_equal(swap(absent, "a", 1000).kind, OUTCOME_KIND_UNAVAILABLE);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(test_fsm_swap__##name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(creates_renews_replaces_and_ends),
+        TEST(any_change_since_the_read_refuses_it),
+        TEST(a_teardown_marker_is_not_replaced),
+        TEST(a_full_table_refuses_only_new_keys),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
