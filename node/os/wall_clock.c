@@ -6,11 +6,16 @@
 
 #include "fsm/base/units.h"
 
-uint64_t node_wall_s(void)
+uint64_t node_wall_ms(void)
 {
     struct timespec t;
     (void)clock_gettime(CLOCK_REALTIME, &t);
-    return t.tv_sec < 0 ? 0 : (uint64_t)t.tv_sec;
+    return t.tv_sec < 0 ? 0 : (uint64_t)t.tv_sec * MS_PER_S + (uint64_t)t.tv_nsec / NS_PER_MS;
+}
+
+uint64_t node_wall_s(void)
+{
+    return node_wall_ms() / MS_PER_S;
 }
 
 uint64_t node_wall_known_s(void)
@@ -21,11 +26,6 @@ uint64_t node_wall_known_s(void)
 
 uint64_t token_floor_now(void)
 {
-    struct timespec t;
-    (void)clock_gettime(CLOCK_REALTIME, &t);
-    uint64_t seconds = t.tv_sec < 0 ? 0 : (uint64_t)t.tv_sec;
-    if (seconds < TENURE_BUILD_UNIX_S) {
-        return 0;
-    }
-    return (seconds * MS_PER_S + (uint64_t)t.tv_nsec / NS_PER_MS) * 1024;
+    uint64_t now_ms = node_wall_ms();
+    return now_ms / MS_PER_S < TENURE_BUILD_UNIX_S ? 0 : now_ms * 1024;
 }

@@ -1,6 +1,6 @@
 /* The uses of the wall clock. It sets the first token of a new, restored or recovered cluster,
  * above any that an earlier cluster can have issued, and it decides when certificates and
- * invitations expire. No lease depends on it. */
+ * invitations expire. No lease depends on it, unless a Redis client names an absolute time. */
 #ifndef NODE_OS_WALL_CLOCK_H_
 #define NODE_OS_WALL_CLOCK_H_
 
@@ -14,7 +14,8 @@
  * and so must be wrong. */
 uint64_t token_floor_now(void);
 
-/* Returns the Unix time in seconds. */
+/* Return the Unix time, in milliseconds and in seconds. */
+uint64_t node_wall_ms(void);
 uint64_t node_wall_s(void);
 
 /* Returns the Unix time in seconds, or 0 for "unknown" if the clock is earlier than the build

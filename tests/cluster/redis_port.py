@@ -83,7 +83,7 @@ class Wire:
         kind, text = line[:1], line[1:-2].decode()
         if kind in b"+-":
             return Status(text) if kind == b"+" else Error(text)
-        if kind == b"_" or text == "-1" and kind == b"$":
+        if kind == b"_" or text == "-1" and kind in b"$*":
             return None
         if kind in b"$=":
             data = self.file.read(int(text) + 2)

@@ -22,6 +22,11 @@ static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
     return key.len % 2 == 0 ? ns : (struct slice){0};
 }
 
+static uint64_t unix_ms(void)
+{
+    return 1000000;
+}
+
 /* Any outcome, lease or failure, by dice that fall alike in both runs. */
 static void answer(struct resp_session *session, struct rng *dice)
 {
@@ -35,6 +40,8 @@ static void answer(struct resp_session *session, struct rng *dice)
     if (request->method == PROTO_METHOD_LIST || rng_chance(dice, 500)) {
         lease.key = slice_text("lock:[a]");
         lease.owner = slice_text("value");
+        lease.token = 1 + rng_below(dice, 2);
+        lease.expiry_ms = 1000;
         outcome.outcome.holder.owner = lease.owner;
     }
     const struct proto_reply reply = {
@@ -66,6 +73,7 @@ static void play(struct slice input, size_t piece_len, struct buf *out)
     shared->log_in = log_in;
     shared->serving_ctx = &input;
     shared->table.peek = on_peek;
+    shared->table.unix_ms = unix_ms;
     rng_init(&shared->table.rng, 1);
     struct rng dice;
     rng_init(&dice, input.len);

@@ -16,8 +16,8 @@
 
 #define USAGE_SET "SET key value NX PX milliseconds (or EX seconds)"
 #define OFFERED                                                                                    \
-    "this is Tenure, which offers locks only: " USAGE_SET ", GET, EXISTS, PTTL, TTL, DEL, SCAN, "  \
-    "TENURE.TOKEN, and the scripts of known lock clients"
+    "this is Tenure, which offers locks only: commands, transactions and scripts on one string "   \
+    "key with a TTL, such as " USAGE_SET
 
 _Static_assert(RESP_DIGEST_LEN == DIGEST_SHA1_HEX_LEN, "a script is known by its SHA-1");
 
@@ -26,6 +26,7 @@ struct command_run {
     struct resp_caller *caller;
     struct resp_writer *writer;
     const struct command_spec *spec;
+    const struct resp_command *command;
     const struct slice *args; /* the arguments after the command's name */
     uint32_t count;
     struct resp_action *action;
@@ -47,10 +48,20 @@ struct command_spec {
 
     enum resp_verb verb;
     bool before_auth;
+    bool within_multi; /* after MULTI it runs at once, and is not queued */
 };
 
 static bool run_set(const struct command_run *run);
 static bool run_keyed(const struct command_run *run);
+static bool run_string(const struct command_run *run);
+static bool run_setnx(const struct command_run *run);
+static bool run_watch(const struct command_run *run);
+static bool run_unwatch(const struct command_run *run);
+static bool run_multi(const struct command_run *run);
+static bool run_exec(const struct command_run *run);
+static bool run_discard(const struct command_run *run);
+static bool add_to_transaction(const struct command_run *run);
+static bool start_transaction(const struct command_run *run);
 static bool run_scan(const struct command_run *run);
 static bool run_evalsha(const struct command_run *run);
 static bool run_eval(const struct command_run *run);
@@ -72,23 +83,31 @@ static const struct resp_row *find_script(const struct command_run *run, struct 
 static bool read_ttl(const struct command_run *run, struct slice arg, uint64_t unit_ms);
 static bool authenticate(const struct command_run *run, struct slice user, struct slice password);
 static bool is_plain_word(struct slice name);
-static bool refuse_command(struct resp_caller *caller, struct slice name);
+static bool refuse_command(const struct command_run *run);
 static bool refuse_usage(const struct command_run *run);
 static bool refuse_with(const struct command_run *run, const char *error);
 
 #define ANY (RESP_ARGS_MAX - 1)
 
-/* The supported commands. Lookup is linear, so the most frequent come first. */
+/* The commands that need no transaction, or control one. string_key.c has the others. Lookup is
+ * linear, so the most frequent come first. */
 static const struct command_spec specs[] = {
     {"set", run_set, 2, ANY, .usage = USAGE_SET, .verb = RESP_VERB_SET_NX},
     {"evalsha", run_evalsha, 2, ANY, .usage = "EVALSHA sha1 1 key value ..."},
     {"get", run_keyed, 1, 1, .usage = "GET key", .verb = RESP_VERB_GET},
     {"eval", run_eval, 2, ANY, .usage = "EVAL script 1 key value ..."},
     {"del", run_keyed, 1, 1, .usage = "DEL key, with one key", .verb = RESP_VERB_DEL},
+    {"unlink", run_keyed, 1, 1, .usage = "UNLINK key, with one key", .verb = RESP_VERB_DEL},
     {"exists", run_keyed, 1, 1, .usage = "EXISTS key, with one key", .verb = RESP_VERB_EXISTS},
     {"pttl", run_keyed, 1, 1, .usage = "PTTL key", .verb = RESP_VERB_PTTL},
     {"ttl", run_keyed, 1, 1, .usage = "TTL key", .verb = RESP_VERB_TTL},
     {"tenure.token", run_keyed, 2, 2, .usage = "TENURE.TOKEN key value", .verb = RESP_VERB_TOKEN},
+    {"setnx", run_setnx, 2, 2, .usage = NULL},
+    {"watch", run_watch, 1, ANY, .verb = RESP_VERB_WATCH, .within_multi = true},
+    {"unwatch", run_unwatch, 0, 0, .usage = NULL},
+    {"multi", run_multi, 0, 0, .within_multi = true},
+    {"exec", run_exec, 0, 0, .within_multi = true},
+    {"discard", run_discard, 0, 0, .within_multi = true},
     {"scan", run_scan, 1, ANY, .usage = "SCAN cursor [MATCH pattern] [COUNT count]",
      .verb = RESP_VERB_SCAN},
     {"script", run_script, 2, ANY, .usage = "SCRIPT LOAD script, or SCRIPT EXISTS sha1 ..."},
@@ -96,7 +115,7 @@ static const struct command_spec specs[] = {
     {"echo", run_ping, 1, 1, .usage = NULL}, /* `redis-cli --pipe` waits for its reply. */
     {"hello", run_hello, 0, ANY, .before_auth = true},
     {"auth", run_auth, 1, 2, .before_auth = true},
-    {"quit", run_quit, 0, ANY, .before_auth = true},
+    {"quit", run_quit, 0, ANY, .before_auth = true, .within_multi = true},
     {"select", run_select, 1, 1, .usage = NULL},
     {"client", run_client, 1, ANY, .usage = NULL},
     {"info", run_info, 0, ANY, .usage = NULL},
@@ -112,6 +131,7 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
         .caller = caller,
         .writer = &caller->writer,
         .spec = spec,
+        .command = command,
         .args = command->args + 1,
         .count = command->count - 1,
         .action = out_action,
@@ -119,16 +139,33 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
     if (!caller->authenticated && (spec == NULL || !spec->before_auth)) {
         return refuse_with(&run, "NOAUTH Authentication required.");
     }
-    if (spec == NULL || (caller->in_multi && !spec->before_auth)) {
-        return refuse_command(caller, command->args[0]);
+    struct resp_transaction *transaction = caller->transaction;
+    if (transaction->in_multi && (spec == NULL || !spec->within_multi)) {
+        if (add_to_transaction(&run)) {
+            resp_put_status(run.writer, "QUEUED");
+        } else {
+            transaction->aborted = true;
+        }
+        return false;
+    }
+    if (spec == NULL) {
+        return run_string(&run);
     }
     if (run.count < spec->count_min || run.count > spec->count_max) {
+        /* Neither the commands after a refused MULTI nor an EXEC after a refused WATCH may run as
+         * if nothing had been asked. */
+        transaction->aborted = transaction->in_multi || spec->run == run_multi;
+        transaction->in_multi = transaction->aborted;
+        if (spec->run == run_watch && run.count > 0 && !transaction->in_multi) {
+            transaction->watch = RESP_WATCH_CHANGED;
+        }
         return refuse_usage(&run);
     }
     *out_action = (struct resp_action){.verb = spec->verb, .database = caller->database};
     return spec->run(&run);
 }
 
+/* Makes a plain SET NX with a TTL one claim. Any other SET is a transaction. */
 static bool run_set(const struct command_run *run)
 {
     bool if_absent = false;
@@ -142,16 +179,14 @@ static bool run_set(const struct command_run *run)
             ttl = &run->args[++i];
             unit_ms = in_ms ? 1 : MS_PER_S;
         } else {
-            return refuse_usage(run);
+            return run_string(run);
         }
     }
     if (!if_absent) {
-        return refuse_usage(run);
+        return run_string(run);
     }
     if (ttl == NULL) {
-        return refuse_with(run, "INVALID a lock needs a TTL of at most 24 h: give SET NX a PX or "
-                                "EX (redis-py: timeout=SECONDS; Laravel: Cache::lock(NAME, "
-                                "SECONDS))");
+        return refuse_with(run, RESP_ERROR_NO_TTL);
     }
     run->action->style = RESP_STYLE_STATUS;
     return read_ttl(run, *ttl, unit_ms) && run_keyed(run);
@@ -163,6 +198,109 @@ static bool run_keyed(const struct command_run *run)
 {
     run->action->key = run->args[0];
     run->action->value = run->count > 1 ? run->args[1] : (struct slice){0};
+    return true;
+}
+
+/* Runs a command of string_key.h as a transaction of its own. */
+static bool run_string(const struct command_run *run)
+{
+    return add_to_transaction(run) && start_transaction(run);
+}
+
+/* Refuses SETNX also while the key is held, so that its caller does not wait for it in vain. */
+static bool run_setnx(const struct command_run *run)
+{
+    return refuse_with(run, RESP_ERROR_NO_TTL);
+}
+
+static bool run_watch(const struct command_run *run)
+{
+    struct resp_caller *caller = run->caller;
+    if (caller->transaction->in_multi) {
+        return refuse_with(run, "ERR WATCH inside MULTI is not allowed");
+    }
+    for (uint32_t i = 0; i < run->count; i++) {
+        if (!resp_transaction_watch(caller->transaction, caller->database, run->args[i])) {
+            return refuse_with(run, "INVALID a connection may watch only one key at a time");
+        }
+    }
+    run->action->key = run->args[0];
+    return true;
+}
+
+static bool run_unwatch(const struct command_run *run)
+{
+    run->caller->transaction->watch = RESP_WATCH_NONE;
+    resp_put_status(run->writer, "OK");
+    return false;
+}
+
+static bool run_multi(const struct command_run *run)
+{
+    if (run->caller->transaction->in_multi) {
+        return refuse_with(run, "ERR MULTI calls can not be nested");
+    }
+    resp_transaction_multi(run->caller->transaction);
+    resp_put_status(run->writer, "OK");
+    return false;
+}
+
+static bool run_exec(const struct command_run *run)
+{
+    struct resp_transaction *transaction = run->caller->transaction;
+    if (!transaction->in_multi) {
+        return refuse_with(run, "ERR EXEC without MULTI");
+    }
+    if (transaction->aborted) {
+        resp_put_error(run->writer, "EXECABORT Transaction discarded because of previous errors.");
+    } else if (transaction->watch == RESP_WATCH_NONE || transaction->watch == RESP_WATCH_INTACT) {
+        return start_transaction(run);
+    } else {
+        resp_put_nil_array(run->writer);
+    }
+    resp_transaction_end(transaction);
+    return false;
+}
+
+static bool run_discard(const struct command_run *run)
+{
+    if (!run->caller->transaction->in_multi) {
+        return refuse_with(run, "ERR DISCARD without MULTI");
+    }
+    resp_transaction_end(run->caller->transaction);
+    resp_put_status(run->writer, "OK");
+    return false;
+}
+
+/* Queues the command in the connection's transaction. Returns false after writing an error. */
+static bool add_to_transaction(const struct command_run *run)
+{
+    struct slice name = run->command->args[0];
+    const struct string_command *spec = string_command_find(name);
+    if (spec == NULL) {
+        return refuse_command(run);
+    }
+    struct slice key = {0};
+    enum string_keys keys = string_command_key(spec, run->command, &key);
+    if (keys == STRING_KEYS_ARITY) {
+        resp_put_error(run->writer, "ERR wrong number of arguments for '%s' command",
+                       string_command_name(spec));
+        return false;
+    }
+    const char *error = keys == STRING_KEYS_SEVERAL
+                            ? "INVALID a command may name only one key, in at most 15 arguments"
+                            : resp_transaction_add(run->caller->transaction, run->caller->database,
+                                                   key, run->command);
+    return error == NULL || refuse_with(run, error);
+}
+
+/* Makes the queued commands the action. Always returns true, as run_keyed() does. */
+static bool start_transaction(const struct command_run *run)
+{
+    const struct resp_key *key = &run->caller->transaction->key;
+    *run->action = (struct resp_action){.verb = RESP_VERB_TRANSACTION,
+                                        .database = key->database,
+                                        .key = slice_from(key->name, key->len)};
     return true;
 }
 
@@ -445,8 +583,7 @@ static bool read_ttl(const struct command_run *run, struct slice arg, uint64_t u
     uint64_t number = 0;
     bool adds = run->action->verb == RESP_VERB_EXTEND;
     if (!resp_number(arg, &number) || number > TTL_MS_MAX / unit_ms || (number == 0 && !adds)) {
-        return refuse_with(run, "INVALID a lock's TTL must be a whole number, above 0 and at most "
-                                "24 h (86400 s, 86400000 ms)");
+        return refuse_with(run, RESP_ERROR_TTL);
     }
     run->action->ttl_ms = max_u64(number * unit_ms, adds ? 0 : TTL_MS_MIN);
     return true;
@@ -488,17 +625,15 @@ static bool is_plain_word(struct slice name)
     return true;
 }
 
-/* Writes the error for an unsupported command, and returns false. After MULTI, all commands up to
- * EXEC or DISCARD are refused too: clients send a whole transaction before they read, and no part
- * of it may run alone. */
-static bool refuse_command(struct resp_caller *caller, struct slice name)
+/* Writes the error for a command that is not offered, and returns false. It begins with Redis's own
+ * words, on which clients fall back to an older command. */
+static bool refuse_command(const struct command_run *run)
 {
-    if (caller->in_multi || resp_is(name, "multi")) {
-        caller->in_multi = !resp_is(name, "exec") && !resp_is(name, "discard");
-        resp_put_error(&caller->writer, "INVALID MULTI is not offered, and nothing runs up to its "
-                                        "EXEC or DISCARD; " OFFERED);
+    struct slice name = run->command->args[0];
+    if (run->spec != NULL) {
+        resp_put_error(run->writer, "INVALID '%s' is not offered after MULTI", run->spec->name);
     } else {
-        resp_put_error(&caller->writer, "INVALID '%.*s' is not offered; " OFFERED,
+        resp_put_error(run->writer, "ERR unknown command '%.*s'; " OFFERED,
                        (int)min_u64(name.len, NAME_SHOWN_MAX), (const char *)name.base);
     }
     return false;

@@ -49,11 +49,7 @@ struct resp_caller {
     uint32_t database;
     bool authenticated;
     bool awaits_login; /* the last command did nothing, because log_in() returned BUSY */
-
-    /* True after the client has sent MULTI. Transactions are not supported, so every command is
-     * refused until EXEC or DISCARD. */
-    bool in_multi;
-
+    struct resp_transaction *transaction; /* borrowed from the connection's task */
     bool quit;
 };
 

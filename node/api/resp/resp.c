@@ -13,6 +13,7 @@
 #include "node/api/resp/client.h"
 #include "node/config/options.h"
 #include "node/net/tls/server_tls.h"
+#include "node/os/wall_clock.h"
 
 #define BACKLOG 1024
 
@@ -91,6 +92,7 @@ enum status resp_open(const struct resp_config *config, char out_why[RESP_WHY_LE
     resp->shared.is_serving = is_serving;
     resp->shared.serving_ctx = resp;
     resp->shared.table.peek = config->peek;
+    resp->shared.table.unix_ms = node_wall_ms;
     resp->shared.table.ctx = config->ctx;
     rng_init(&resp->shared.table.rng, seed);
     resp->clients = (struct resp_clients){

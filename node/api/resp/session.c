@@ -12,12 +12,15 @@ void resp_session_init(struct resp_session *session, struct resp_shared *shared,
 {
     *session = (struct resp_session){
         .caller = {.shared = shared, .id = id, .authenticated = shared->password == NULL}};
+    resp_task_init(&session->task);
+    session->caller.transaction = &session->task.transaction;
     buf_init(&session->input, SIZE_MAX / 2);
     buf_init(&session->caller.writer.bytes, SIZE_MAX / 2);
 }
 
 void resp_session_deinit(struct resp_session *session)
 {
+    resp_task_deinit(&session->task);
     buf_deinit(&session->input);
     buf_deinit(&session->caller.writer.bytes);
 }

@@ -5,9 +5,6 @@
 
 #include "fsm/base/hash.h"
 #include "fsm/command.h"
-#include "node/net/tls/digest.h"
-
-#define HASHED_MARK '#'
 
 /* The length of `own:` (owned) and `del:` (being torn down), one of which DeerFlow's Lua scripts
  * put before a lock's value. */
@@ -21,10 +18,6 @@
 /* The limit on pattern-matching steps for one page of SCAN, which amounts to a few milliseconds. */
 #define MATCH_STEPS_MAX (2u * 1024u * 1024u)
 
-static const char *const namespaces[RESP_DATABASES] = {
-    "redis:0", "redis:1", "redis:2",  "redis:3",  "redis:4",  "redis:5",  "redis:6",  "redis:7",
-    "redis:8", "redis:9", "redis:10", "redis:11", "redis:12", "redis:13", "redis:14", "redis:15"};
-
 static const enum proto_method methods[] = {
     [RESP_VERB_GET] = PROTO_METHOD_OWNER,
     [RESP_VERB_EXISTS] = PROTO_METHOD_OWNER,
@@ -33,6 +26,8 @@ static const enum proto_method methods[] = {
     [RESP_VERB_TOKEN] = PROTO_METHOD_OWNER,
     [RESP_VERB_PTTL_IF_MINE] = PROTO_METHOD_OWNER,
     [RESP_VERB_SCAN] = PROTO_METHOD_LIST,
+    [RESP_VERB_WATCH] = PROTO_METHOD_OWNER,
+    [RESP_VERB_TRANSACTION] = PROTO_METHOD_OWNER,
     [RESP_VERB_DEL] = PROTO_METHOD_OWNER,
     [RESP_VERB_SET_NX] = PROTO_METHOD_CLAIM,
     [RESP_VERB_OBTAIN] = PROTO_METHOD_RENEW,
@@ -44,6 +39,16 @@ static const enum proto_method methods[] = {
     [RESP_VERB_DEERFLOW_DESTROY] = PROTO_METHOD_CLAIM,
 };
 
+static bool end_command(struct resp_task *task);
+static bool step(struct resp_task *task, struct resp_table *table, const struct proto_reply *reply,
+                 struct resp_writer *writer);
+static void observe(struct resp_task *task, const struct proto_reply *reply);
+static bool step_transaction(struct resp_task *task, struct resp_table *table,
+                             const struct proto_reply *reply, struct resp_writer *writer);
+static bool step_swap(struct resp_task *task, const struct outcome *outcome,
+                      struct resp_writer *writer);
+static bool put_draft(struct resp_task *task, struct resp_writer *writer);
+static const struct lease_view *lease_read(const struct proto_reply *reply);
 static bool begin_scan(struct resp_task *task, const struct resp_table *table,
                        struct resp_writer *writer);
 static bool seems_held(const struct resp_task *task, const struct resp_table *table);
@@ -61,35 +66,45 @@ static void put_page(const struct resp_action *action, struct resp_table *table,
 static void put_held(struct resp_task *task, struct slice holder, struct resp_writer *writer);
 static void put_styled(enum resp_style style, int64_t number, struct resp_writer *writer);
 static void put_failure(const struct proto_reply *reply, struct resp_writer *writer);
-static struct slice owner_of_value(struct resp_task *task);
-static struct slice value_of(const struct lease_view *lease);
 static struct slice keep_in(uint8_t *room, struct slice bytes);
 static uint64_t key_hash(const struct resp_task *task);
 static bool is_acquiring(enum resp_verb verb);
 static bool is_deerflow(enum resp_verb verb);
 
+void resp_task_init(struct resp_task *task)
+{
+    resp_transaction_init(&task->transaction);
+    resp_draft_init(&task->draft);
+}
+
+void resp_task_deinit(struct resp_task *task)
+{
+    resp_transaction_deinit(&task->transaction);
+    resp_draft_deinit(&task->draft);
+}
+
 bool resp_task_begin(struct resp_task *task, struct resp_table *table,
                      const struct resp_action *action, struct resp_writer *writer)
 {
-    CHECK(action->database < RESP_DATABASES);
     size_t state_len = is_deerflow(action->verb) ? STATE_LEN : 0;
-    struct violation violation;
-    if (action->verb != RESP_VERB_SCAN && key_validate(action->key, &violation) != STATUS_OK) {
-        resp_put_error(writer, "INVALID the key " RULE_KEY);
-        return false;
-    }
     if (state_len + action->value.len > META_LEN_MAX) {
         resp_put_error(writer, "INVALID the %s " RULE_META,
                        action->verb == RESP_VERB_SCAN ? "pattern" : "value");
         return false;
     }
     task->action = *action;
-    task->action.key = keep_in(task->key, action->key);
+    task->attempts = 0;
     task->action.value = keep_in(task->meta + state_len, action->value);
     memcpy(task->meta, action->verb == RESP_VERB_DEERFLOW_DESTROY ? "del:" : "own:", state_len);
     if (action->verb == RESP_VERB_SCAN) {
         return begin_scan(task, table, writer);
     }
+    if (action->verb == RESP_VERB_TRANSACTION && action->key.len == 0) {
+        resp_draft_begin(&task->draft, NULL, 0, table->unix_ms(), writer->resp3);
+        resp_transaction_run(&task->transaction, &task->draft.key, writer);
+        return end_command(task);
+    }
+    task->action.key = resp_key_name(action->key, task->key);
     if (methods[action->verb] == PROTO_METHOD_OWNER) {
         ask(task, PROTO_METHOD_OWNER);
         return true;
@@ -107,6 +122,23 @@ bool resp_task_begin(struct resp_task *task, struct resp_table *table,
 bool resp_task_step(struct resp_task *task, struct resp_table *table,
                     const struct proto_reply *reply, struct resp_writer *writer)
 {
+    return step(task, table, reply, writer) || end_command(task);
+}
+
+/* Frees what the command has used. Always returns false, so that a step can return its result. */
+static bool end_command(struct resp_task *task)
+{
+    if (task->action.verb == RESP_VERB_TRANSACTION) {
+        resp_transaction_end(&task->transaction);
+        resp_draft_deinit(&task->draft);
+    }
+    return false;
+}
+
+static bool step(struct resp_task *task, struct resp_table *table, const struct proto_reply *reply,
+                 struct resp_writer *writer)
+{
+    observe(task, reply);
     if (reply->status != STATUS_OK) {
         put_failure(reply, writer);
         return false;
@@ -121,6 +153,10 @@ bool resp_task_step(struct resp_task *task, struct resp_table *table,
         put_failure(&(struct proto_reply){.status = STATUS_INTERNAL}, writer);
         return false;
     }
+    if (task->action.verb == RESP_VERB_TRANSACTION) {
+        return reads ? step_transaction(task, table, reply, writer)
+                     : step_swap(task, &reply->outcomes[0].outcome, writer);
+    }
     return reads ? step_read(task, reply, writer)
                  : step_write(task, &reply->outcomes[0].outcome, writer);
 }
@@ -131,6 +167,73 @@ enum access_role resp_task_role(const struct resp_task *task)
     return verb == RESP_VERB_DEL || is_deerflow(verb) ? ACCESS_ROLE_TAKE
            : is_acquiring(verb)                       ? ACCESS_ROLE_LOCK /* it may only read */
                                                       : 0;
+}
+
+/* Shows the connection's watch what it has read, and what it may have written. */
+static void observe(struct resp_task *task, const struct proto_reply *reply)
+{
+    const struct resp_action *action = &task->action;
+    if (task->request.method == PROTO_METHOD_OWNER && reply->lease_count == 1) {
+        struct resp_version version = resp_version_of(lease_read(reply));
+        resp_transaction_observe(&task->transaction, action->database, action->key, &version);
+    } else if (reply->outcome_count == 1 && reply->outcomes[0].outcome.token != 0) {
+        resp_transaction_observe(&task->transaction, action->database, action->key, NULL);
+    }
+}
+
+/* Runs the transaction on the key that was read, and asks for its commit if it changed the key. */
+static bool step_transaction(struct resp_task *task, struct resp_table *table,
+                             const struct proto_reply *reply, struct resp_writer *writer)
+{
+    const struct resp_transaction *transaction = &task->transaction;
+    struct resp_draft *draft = &task->draft;
+    if (transaction->in_multi && transaction->watch == RESP_WATCH_CHANGED) {
+        resp_put_nil_array(writer);
+        return false;
+    }
+    resp_draft_begin(draft, lease_read(reply), reply->clock_ms, table->unix_ms(), writer->resp3);
+    resp_transaction_run(transaction, &draft->key, &draft->replies);
+    const char *refusal = resp_draft_refusal(draft);
+    if (refusal != NULL) {
+        resp_put_error(writer, "%s", refusal);
+        return false;
+    }
+    draft->identity = rng_next(&table->rng);
+    ask(task, PROTO_METHOD_SWAP);
+    return resp_draft_swap(draft, &task->request.op, &task->item) || put_draft(task, writer);
+}
+
+static bool step_swap(struct resp_task *task, const struct outcome *outcome,
+                      struct resp_writer *writer)
+{
+    if (outcome->kind == OUTCOME_KIND_TEARDOWN) {
+        resp_put_error(writer, "INVALID the key is DeerFlow's teardown marker, whose value stays");
+    } else if (outcome->kind != OUTCOME_KIND_LAPSED) {
+        return put_draft(task, writer);
+    } else if (++task->attempts == RESP_ATTEMPTS_MAX) {
+        resp_put_error(writer, "TRYAGAIN other clients keep changing the key; nothing was done");
+    } else {
+        ask(task, PROTO_METHOD_OWNER);
+        return true;
+    }
+    return false;
+}
+
+/* Writes the replies of a transaction that has taken effect. Always returns false. */
+static bool put_draft(struct resp_task *task, struct resp_writer *writer)
+{
+    const struct resp_draft *draft = &task->draft;
+    if (draft->key.written) {
+        resp_transaction_observe(&task->transaction, task->action.database, task->action.key, NULL);
+    }
+    buf_append(&writer->bytes, draft->replies.bytes.base, draft->replies.bytes.len);
+    return false;
+}
+
+/* Returns the lease in the reply to a read of one key, or NULL if the key has none. */
+static const struct lease_view *lease_read(const struct proto_reply *reply)
+{
+    return reply->leases[0].key.base != NULL ? &reply->leases[0] : NULL;
 }
 
 static bool begin_scan(struct resp_task *task, const struct resp_table *table,
@@ -181,7 +284,7 @@ static void ask(struct resp_task *task, enum proto_method method)
     struct op *op = &task->request.op;
     op->kind = proto_method_op(method);
     op->redis = true;
-    op->ns = slice_text(namespaces[task->action.database]);
+    op->ns = resp_namespace(task->action.database);
     if (method != PROTO_METHOD_LIST) {
         op->keys = &task->item;
         op->key_count = 1;
@@ -193,7 +296,7 @@ static void ask_write(struct resp_task *task)
     enum resp_verb verb = task->action.verb;
     ask(task, methods[verb]);
     struct op *op = &task->request.op;
-    op->owner = owner_of_value(task);
+    op->owner = resp_value_owner(task->action.value, task->owner);
     op->ttl_ms = task->action.ttl_ms;
     op->destroy = verb == RESP_VERB_DEERFLOW_DESTROY;
     op->reestablish = verb == RESP_VERB_OBTAIN;
@@ -220,7 +323,7 @@ static bool step_read(struct resp_task *task, const struct proto_reply *reply,
                       struct resp_writer *writer)
 {
     const struct resp_action *action = &task->action;
-    const struct lease_view *lease = reply->leases[0].key.base != NULL ? &reply->leases[0] : NULL;
+    const struct lease_view *lease = lease_read(reply);
     if (action->verb == RESP_VERB_DEL && lease != NULL) {
         ask_release_of(task, lease);
         return true;
@@ -230,11 +333,11 @@ static bool step_read(struct resp_task *task, const struct proto_reply *reply,
         return false;
     }
     if (lease == NULL ||
-        (action->verb == RESP_VERB_OBTAIN && slice_equal(value_of(lease), action->value))) {
+        (action->verb == RESP_VERB_OBTAIN && slice_equal(resp_lease_value(lease), action->value))) {
         ask_write(task);
         return true;
     }
-    put_held(task, value_of(lease), writer);
+    put_held(task, resp_lease_value(lease), writer);
     return false;
 }
 
@@ -290,21 +393,23 @@ static void put_read(const struct resp_action *action, const struct lease_view *
 {
     enum resp_verb verb = action->verb;
     int64_t left_ms = lease == NULL ? 0 : (int64_t)sub_or_zero_u64(lease->expiry_ms, clock_ms);
-    if (verb == RESP_VERB_EXISTS || verb == RESP_VERB_DEL) {
+    if (verb == RESP_VERB_WATCH) {
+        resp_put_status(writer, "OK");
+    } else if (verb == RESP_VERB_EXISTS || verb == RESP_VERB_DEL) {
         resp_put_integer(writer, lease != NULL ? 1 : 0);
     } else if (verb == RESP_VERB_PTTL) {
         resp_put_integer(writer, lease != NULL ? left_ms : -2);
     } else if (verb == RESP_VERB_TTL) {
         resp_put_integer(writer, lease != NULL ? (left_ms + 500) / 1000 : -2);
     } else if (lease == NULL ||
-               (verb != RESP_VERB_GET && !slice_equal(value_of(lease), action->value))) {
+               (verb != RESP_VERB_GET && !slice_equal(resp_lease_value(lease), action->value))) {
         if (action->style == RESP_STYLE_SIGNED) {
             resp_put_integer(writer, -3);
         } else {
             resp_put_nil(writer);
         }
     } else if (verb == RESP_VERB_GET) {
-        resp_put_bulk(writer, value_of(lease));
+        resp_put_bulk(writer, resp_lease_value(lease));
     } else if (verb == RESP_VERB_TOKEN) {
         resp_put_decimal(writer, lease->token);
     } else {
@@ -374,7 +479,7 @@ static void put_failure(const struct proto_reply *reply, struct resp_writer *wri
     const char *text = status_text(reply->status);
     if (reply->status == STATUS_INCOMPATIBLE) {
         resp_put_error(writer, "INCOMPATIBLE Redis locks need Tenure 0.2.0 or later on every voter "
-                               "and standby, and one is older");
+                               "and standby, and their other writes 0.3.0; one is older");
     } else if (reply->status == STATUS_HINDERED) {
         resp_put_error(writer, "TRYAGAIN a member has not reported its version yet");
     } else if (reply->status == STATUS_INVALID) {
@@ -387,27 +492,6 @@ static void put_failure(const struct proto_reply *reply, struct resp_writer *wri
     } else {
         resp_put_error(writer, "UNKNOWN %s; the command may or may not have taken effect", text);
     }
-}
-
-/* Returns the owner name for the lock's value: the value itself if it is a valid owner that does
- * not start with HASHED_MARK, and otherwise HASHED_MARK followed by the value's SHA-256. */
-static struct slice owner_of_value(struct resp_task *task)
-{
-    struct slice value = task->action.value;
-    struct violation violation;
-    if (owner_validate(value, &violation) == STATUS_OK && value.base[0] != HASHED_MARK) {
-        return value;
-    }
-    task->owner[0] = HASHED_MARK;
-    digest_sha256_hex(value, (char *)task->owner + 1);
-    return slice_from(task->owner, 1 + DIGEST_SHA256_HEX_LEN);
-}
-
-/* Returns the Redis value of a lease: its metadata, or its owner if it has none. A lease may lack
- * metadata if a native client acquired it before the namespace was reserved for Redis. */
-static struct slice value_of(const struct lease_view *lease)
-{
-    return lease->meta.base != NULL ? lease->meta : lease->owner;
 }
 
 static struct slice keep_in(uint8_t *room, struct slice bytes)

@@ -2,10 +2,12 @@
  * one after the other. This module does no I/O itself.
  *
  * A lock's value is stored as the lease's metadata. It is also the lease's owner if it is a valid
- * owner name; otherwise its hash is. Most verbs need one request. Two kinds read before they write:
+ * owner name; otherwise its hash is. Most verbs need one request. Three kinds read before they
+ * write:
  *
  *   acquiring   if the key seems to be held, so that a refusal costs no log entry
  *   DEL         to learn the owner and token; it reads again if the lease changes in between
+ *   transaction to run its commands on a copy (transaction.h); likewise
  *
  * A reply is nil or 0 only if the lease table gave that outcome. Every failure is an error reply,
  * and none begins with ERR, which phpredis would report as "the lock is held". */
@@ -13,10 +15,11 @@
 #define NODE_API_RESP_TASK_H_
 
 #include "client/protocol/protocol.h"
+#include "node/api/resp/draft.h"
 #include "node/api/resp/scan.h"
-#include "node/api/resp/wire.h"
 
-#define RESP_DATABASES 16u
+/* How often a transaction runs again because another client changed its key meanwhile. */
+#define RESP_ATTEMPTS_MAX 32u
 
 enum resp_verb {
     RESP_VERB_GET,
@@ -26,6 +29,8 @@ enum resp_verb {
     RESP_VERB_TOKEN,
     RESP_VERB_PTTL_IF_MINE,
     RESP_VERB_SCAN,
+    RESP_VERB_WATCH,
+    RESP_VERB_TRANSACTION, /* run the commands in the task's `transaction` */
     RESP_VERB_DEL,
     RESP_VERB_SET_NX,
     RESP_VERB_OBTAIN, /* acquire the lock if it is free or already has this value */
@@ -84,11 +89,13 @@ struct resp_table {
      * same value. Seeded differently on each node. */
     struct rng rng;
 
+    uint64_t (*unix_ms)(void); /* reads the wall clock */
+
     struct resp_cursors cursors;
 };
 
-/* The command that a connection is executing. Each connection has one such struct, zeroed at first
- * and reused for every command. */
+/* The command that a connection is executing. Each connection has one such struct, which is
+ * reused for every command. */
 struct resp_task {
     /* The next request to submit to the dispatcher for this command. Its slices point into this
      * struct. */
@@ -102,7 +109,15 @@ struct resp_task {
     uint8_t key[KEY_LEN_MAX];
     uint8_t owner[OWNER_LEN_MAX];
     uint8_t meta[META_LEN_MAX];
+
+    struct resp_transaction transaction; /* it lasts from WATCH or MULTI to EXEC */
+    struct resp_draft draft;
+    unsigned attempts; /* how often the transaction has run */
 };
+
+/* Initializes a zeroed task. */
+void resp_task_init(struct resp_task *task);
+void resp_task_deinit(struct resp_task *task);
 
 /* resp_task_begin() starts a command, and resp_task_step() continues it with the dispatcher's
  * reply. Both return true if the caller must submit task->request, and false once the command's

@@ -103,6 +103,12 @@ void resp_put_text(struct resp_writer *writer, const char *text)
     buf_append(&writer->bytes, "\r\n", 2);
 }
 
+void resp_put_nil_array(struct resp_writer *writer)
+{
+    const char *nil = writer->resp3 ? "_\r\n" : "*-1\r\n";
+    buf_append(&writer->bytes, nil, strlen(nil));
+}
+
 void resp_put_array(struct resp_writer *writer, uint32_t count)
 {
     put_head(writer, "*", count);

@@ -65,6 +65,7 @@ void resp_put_decimal(struct resp_writer *writer, uint64_t number);
 /* Appends a reply of human-readable text: a verbatim string in RESP3, a bulk string in RESP2. */
 void resp_put_text(struct resp_writer *writer, const char *text);
 
+void resp_put_nil_array(struct resp_writer *writer);
 void resp_put_array(struct resp_writer *writer, uint32_t count);
 void resp_put_map(struct resp_writer *writer, uint32_t pair_count);
 

@@ -33,6 +33,11 @@ static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
     return bed->local_owner != NULL ? slice_text(bed->local_owner) : (struct slice){0};
 }
 
+static uint64_t unix_ms(void)
+{
+    return 1000000;
+}
+
 static bool is_serving(void *ctx)
 {
     (void)ctx;
@@ -51,6 +56,7 @@ static int set_up(void **state)
     CHECK(bed != NULL);
     bed->shared.table.peek = on_peek;
     bed->shared.table.ctx = bed;
+    bed->shared.table.unix_ms = unix_ms;
     bed->shared.is_serving = is_serving;
     bed->shared.log_in = log_in;
     rng_init(&bed->shared.table.rng, 1);
@@ -138,21 +144,13 @@ static void test_resp_session__what_is_not_offered_is_invalid(void **state)
 {
     struct bed *bed = *state;
     const char *const commands[] = {"SETNX k v",
-                                    "SET k v",
-                                    "SET k v PX 10",
                                     "SET k v NX",
-                                    "SET k v NX PX",
-                                    "SET k v XX PX 10",
-                                    "SET k v NX PX 10 GET",
-                                    "SET k v NX PX 10 EX 1",
                                     "SET k v NX PX 0",
                                     "SET k v NX PX -1",
                                     "SET k v NX EX 1.5",
                                     "SET k v NX PX 86400001",
                                     "SET k v NX EX 86401",
                                     "SET k v NX EX 18446744073709552",
-                                    "SET \xff v NX EX 1",
-                                    "PEXPIRE k 10",
                                     "GET",
                                     "DEL a b",
                                     "DEL a b c d e f g h i j k l m n o p q",
@@ -195,7 +193,7 @@ static void test_resp_session__key_and_value_have_limits(void **state)
         const char *tail;
         bool fits;
     } rows[] = {{"SET", 512, 1024, "NX EX 1", true},
-                {"SET", 513, 1, "NX EX 1", false},
+                {"SET", 513, 1024, "NX EX 1", true},
                 {"SET", 1, 1025, "NX EX 1", false},
                 {take, 1, 1020, "1000", true},
                 {take, 1, 1021, "1000", false}};
@@ -316,16 +314,128 @@ static void test_resp_session__what_would_differ_from_redis_is_an_error(void **s
     expect_reply(bed, "-INVALID the key is a plain lock");
 }
 
-static void test_resp_session__nothing_of_a_transaction_runs(void **state)
+static void tell(struct bed *bed, const char *line, const char *reply)
+{
+    say(bed, line);
+    expect_reply(bed, reply);
+}
+
+static void test_resp_session__nothing_of_a_refused_transaction_runs(void **state)
 {
     struct bed *bed = *state;
-    const char *const commands[] = {"MULTI", SET, "PING", "EXEC", "MULTI", RELEASE, "discard"};
-    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
-        say(bed, commands[i]);
-        expect_reply(bed, "-INVALID MULTI");
+    const char *const refused[] = {"GET other", "HSET k a b", "SELECT 1", "DEL k other", "GET"};
+    for (size_t i = 0; i < sizeof refused / sizeof refused[0]; i++) {
+        tell(bed, "MULTI", "+OK");
+        tell(bed, SET, "+QUEUED");
+        tell(bed, refused[i], "-");
+        tell(bed, "EXEC", "-EXECABORT ");
     }
+    tell(bed, "MULTI", "+OK");
+    for (unsigned i = 0; i < RESP_QUEUED_MAX; i++) {
+        tell(bed, SET, "+QUEUED");
+    }
+    tell(bed, SET, "-INVALID a transaction may have at most");
+    tell(bed, "DISCARD", "+OK");
+    tell(bed, "HSET k a b", "-ERR unknown command 'HSET'");
     say(bed, SET);
     expect_ask(bed, PROTO_METHOD_CLAIM);
+}
+
+static void test_resp_session__a_swap_is_repeated_only_after_its_refusal(void **state)
+{
+    struct bed *bed = *state;
+    say(bed, "PEXPIRE k 500");
+    for (uint64_t token = 1; token <= RESP_ATTEMPTS_MAX; token++) {
+        answer_read(bed, "v", token);
+        assert_int_equal(expect_ask(bed, PROTO_METHOD_SWAP)->keys[0].if_token, token);
+        answer_outcome(bed, OUTCOME_KIND_LAPSED, NULL);
+    }
+    expect_reply(bed, "-TRYAGAIN ");
+    say(bed, "PEXPIRE k 500");
+    answer_read(bed, "v", 1);
+    expect_ask(bed, PROTO_METHOD_SWAP);
+    resp_session_answer(&bed->session, &(struct proto_reply){.status = STATUS_UNKNOWN});
+    expect_reply(bed, "-UNKNOWN ");
+}
+
+/* Redis 7.0, with which tests/cluster compares the other commands, lacks these. */
+static void test_resp_session__conditions_on_the_value(void **state)
+{
+    struct bed *bed = *state;
+    const struct {
+        const char *command;
+        const char *value;
+        const char *reply;
+        bool writes;
+    } rows[] = {
+        {"SET k v IFEQ v PX 500", "v", "+OK", true},  {"SET k v IFEQ v PX 500", "w", "$-1", false},
+        {"SET k v IFEQ v PX 500", NULL, "$-1", false}, {"SET k v IFNE v PX 500", NULL, "+OK", true},
+        {"SET k v IFDEQ 1 PX 5", "v", "-ERR syntax error", false},
+        {"DELEX k IFEQ v", "v", ":1", true},          {"DELEX k IFEQ v", "w", ":0", false},
+        {"DELEX k IFNE v", "w", ":1", true},          {"DELEX k IFNE v", NULL, ":0", false},
+        {"DELEX k", "v", ":1", true},                 {"DELIFEQ k v", "v", ":1", true},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        say(bed, rows[i].command);
+        answer_read(bed, rows[i].value, 7);
+        if (rows[i].writes) {
+            const struct op *op = expect_ask(bed, PROTO_METHOD_SWAP);
+            assert_int_equal(op->keys[0].meta.base != NULL, rows[i].value == NULL);
+            answer_outcome(bed, OUTCOME_KIND_RENEWED, NULL);
+        }
+        expect_reply(bed, rows[i].reply);
+    }
+}
+
+static void test_resp_session__no_form_leaves_a_lock_without_a_ttl(void **state)
+{
+    struct bed *bed = *state;
+    const char *const commands[] = {"SET k v", "SET k v KEEPTTL", "GETSET k v", "MSETNX k v",
+                                    "INCR k",  "APPEND k v",      "SET k v NX GET"};
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+        say(bed, commands[i]);
+        answer_read(bed, NULL, 0);
+        expect_reply(bed, "-INVALID a lock needs a TTL");
+    }
+    say(bed, "PERSIST k");
+    answer_read(bed, "v", 7);
+    expect_reply(bed, "-INVALID a lock needs a TTL");
+    say(bed, "EXPIRE k 86401");
+    answer_read(bed, "v", 7);
+    expect_reply(bed, "-INVALID a lock's TTL must be");
+}
+
+static void test_resp_session__exec_fails_unless_the_watched_key_stayed(void **state)
+{
+    struct bed *bed = *state;
+    say(bed, "WATCH k");
+    expect_ask(bed, PROTO_METHOD_OWNER);
+    resp_session_answer(&bed->session, &(struct proto_reply){.status = STATUS_NO_LEADER});
+    expect_reply(bed, "-TRYAGAIN ");
+    tell(bed, "MULTI", "+OK");
+    tell(bed, "EXEC", "*-1");
+
+    say(bed, "WATCH k");
+    answer_read(bed, NULL, 0);
+    say(bed, "GET k"); /* it is absent again at EXEC, but the client has seen it set */
+    answer_read(bed, "v", 7);
+    tell(bed, "MULTI", "+OK\r\n$1\r\nv\r\n+OK");
+    tell(bed, "EXEC", "*-1");
+
+    say(bed, "WATCH k");
+    answer_read(bed, "v", 7);
+    tell(bed, "MULTI", "+OK\r\n+OK");
+    tell(bed, "DEL k", "+QUEUED");
+    say(bed, "EXEC");
+    answer_read(bed, "v", 7);
+    expect_ask(bed, PROTO_METHOD_SWAP);
+    answer_outcome(bed, OUTCOME_KIND_LAPSED, NULL);
+    answer_read(bed, "v", 8);
+    expect_reply(bed, "*-1");
+
+    tell(bed, "WATCH k other", "-INVALID a connection may watch only one key");
+    tell(bed, "MULTI", "+OK");
+    tell(bed, "EXEC", "*-1");
 }
 
 static void test_resp_session__no_command_begins_while_replies_wait(void **state)
@@ -392,7 +502,11 @@ int main(void)
         TEST(commands_behind_a_failure_share_its_deadline),
         TEST(a_pipeline_that_advances_does_not_time_out),
         TEST(what_would_differ_from_redis_is_an_error),
-        TEST(nothing_of_a_transaction_runs),
+        TEST(nothing_of_a_refused_transaction_runs),
+        TEST(a_swap_is_repeated_only_after_its_refusal),
+        TEST(conditions_on_the_value),
+        TEST(no_form_leaves_a_lock_without_a_ttl),
+        TEST(exec_fails_unless_the_watched_key_stayed),
         TEST(no_command_begins_while_replies_wait),
         TEST(an_operator_adds_scripts),
         TEST(a_long_scan_ends_no_other),
