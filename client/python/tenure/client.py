@@ -245,3 +245,7 @@ class Client:
     cluster_revoke = blocking(BaseClient.cluster_revoke)
     cluster_rotate_keys = blocking(BaseClient.cluster_rotate_keys)
     cluster_rotate_authority = blocking(BaseClient.cluster_rotate_authority)
+    access_change = blocking(FullClient.access_change)
+    access_token = blocking(FullClient.access_token)
+    access_show = blocking(FullClient.access_show)
+    whoami = blocking(FullClient.whoami)

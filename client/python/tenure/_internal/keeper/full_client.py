@@ -14,14 +14,14 @@ from tenure._internal.keeper.starting import Starting
 from tenure._internal.keeper.teardown import Teardown
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
+from tenure._internal.rpc.access_verbs import AccessClient
 from tenure._internal.rpc.process import now_ns
-from tenure._internal.rpc.queue_verbs import QueueClient
 from tenure._internal.rpc.session import NS_PER_MS
 from tenure.duration import Duration, to_ms
 from tenure.results import Item, Permit
 
 
-class FullClient(QueueClient):
+class FullClient(AccessClient):
     """See ``tenure.Client``. A subclass chooses the runtime."""
 
     def lock(

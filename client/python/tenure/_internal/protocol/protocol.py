@@ -130,6 +130,8 @@ _READS = frozenset(
         "metrics",
         "cluster_settings",
         "cluster_invites",
+        "access_show",
+        "whoami",
         "snapshot",
         "watch",
     )
@@ -143,12 +145,19 @@ _FIELDS = _ORDERS | frozenset(
         "cluster_init",
         "cluster_settings",
         "cluster_invite",
+        "access_change",
+        "access_token",
         "cluster_rotate_keys",
         "cluster_rotate_authority",
     )
 )
 _COUNTS = frozenset(("release_all", "purge", "count", "withdraw", "cluster_revoke"))
-_ROWS = {"members": b"members", "cluster_invites": b"invites"}
+_ROWS = {
+    "members": b"members",
+    "cluster_invites": b"invites",
+    "access_show": b"policy",
+    "whoami": b"policy",
+}
 
 
 # Where an error about what came is raised; from anywhere else it is a signal handler's.
@@ -204,6 +213,8 @@ class Request:
     uses: int | None = None
     ephemeral: bool = False
     invite_id: int | None = None
+    access: dict[str, str] | None = None
+    """The parameters of a change of the access policy."""
     snapshot: int | None = None
     offset: int | None = None
     version: int | None = None
@@ -407,7 +418,7 @@ def _names_of(request: Request) -> dict[str, object]:
 
 def _names_of_keyless(request: Request) -> dict[str, object]:
     """Of selections and of administration."""
-    names: dict[str, object] = {}
+    names: dict[str, object] = dict(request.access or {})
     if request.force:
         names["force"] = True
     if request.dry_run:
