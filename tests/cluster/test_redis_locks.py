@@ -111,7 +111,7 @@ def check_any_cut(port):
             other.ask("PING")  # by now the node has read the first piece
             wire.socket.sendall(stream[at:])
             replies = [wire.reply() for _ in range(5)]
-            check(is_error(replies.pop(2), "INVALID") and replies == ["OK", b"v", 1, "PONG"],
+            check(is_error(replies.pop(2), "ERR") and replies == ["OK", b"v", 1, "PONG"],
                   f"cut at {at}: {replies}")
     return len(stream)
 
