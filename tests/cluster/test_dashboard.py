@@ -143,6 +143,38 @@ def check_secrets(node, api):
     check(names_of(node, q=SECRET) == [], "a search matches a lock's value")
 
 
+def fill_queues(node, api):
+    """A full semaphore with a waiter, and a lock with one. Returns the waiters' connection."""
+    permits = {"!permits": [{"key": "slots", "weight": 2, "limit": 4}]}
+    for number in (1, 2):
+        api.one("acquire", f"job-{number}", owner=f"worker-{number}", ttl_ms=HOUR_MS, **permits)
+    api.claim(MARKUP, ns="other", owner="writer-1", ttl_ms=HOUR_MS)
+    waiters, waits = node.api(), {"ttl_ms": HOUR_MS, "wait_ms": 55_000, "deadline_ms": 60_000}
+    waiters.send("acquire", key="job-3", owner="worker-3", **waits, **permits)
+    waiters.send("acquire", key=MARKUP, ns="other", owner="<b>writer-2</b>", **waits)
+    return waiters
+
+
+def check_queue_routes(node, api):
+    def queues(**query):
+        found, cursor = [], {}
+        while cursor is not None:
+            reply = json.loads(get(node, "/api/queues", **query, **cursor)[1])
+            found, cursor = found + [tuple(row.values()) for row in reply["queues"]], reply["next"]
+        return found
+
+    with fill_queues(node, api):
+        wanted = [("default", "slots", "4", "4", "1"), ("other", MARKUP, "1")]
+        wait_until(lambda: queues(limit=1) == wanted, "both queues are listed")
+        check(queues(q="OTHER script") == wanted[1:], "a search for a queue")
+        seen = json.loads(get(node, "/api/shares", ns="default", key="slots")[1])
+    check([(each["owner"], each["waits"], each["limit"]) for each in seen["shares"]] ==
+          [(f"worker-{n}", n == 3, "4") for n in (1, 2, 3)] and seen["used"] == "4", seen)
+    check(SECRET not in get(node, "/api/shares", ns="redis:0", key="lock")[1], "a lock's value")
+    for query in ({}, {"ns": "a"}, {"key": "k"}, {"ns": "a", "key": "k" * 513}):
+        check(get(node, "/api/shares", **query)[0] == 400, f"shares of {query}")
+
+
 def check_refusals(node):
     for query in ({"limit": 0}, {"limit": 101}, {"limit": "1x"}, {"limit": 2**32 + 1},
                   {"state": "gone"}, {"q": "x" * 513}, {"ns": "A"}, {"ns": "n" * 65},
@@ -164,6 +196,7 @@ def case_dashboard_routes(rounds):
             with node.api() as api:
                 check_search(node, api)
                 check_secrets(node, api)
+                check_queue_routes(node, api)
             check_refusals(node)
             with Events(node):
                 check(node.stop() == 0, "exit code with an open stream")
@@ -266,6 +299,18 @@ def check_paging(browser, api):
     wait_until(lambda: browser.texts("td.key")[:5] == keys[25:], "the second page")
 
 
+def check_queues(browser, node, api):
+    check(not browser.texts("#queues"), "a card of queues without any")
+    with fill_queues(node, api):
+        check("waits 1" in browser.wait_for("#share-rows tr", "worker-3"), "the waiter")
+        check("holds" in browser.wait_for("#share-rows tr", "worker-1"), "a holder")
+        browser.wait_for("#queue-note", "4 of 4 in use")
+        browser.wait_for("#queue-rows tr", MARKUP)
+        browser.click("#queue-rows tr:last-child")
+        check("holds" in browser.wait_for("#share-rows tr", "writer-1"), "the lock's holder")
+        browser.wait_for("#share-rows tr", "<b>writer-2</b>")
+
+
 def check_looks(browser):
     colours = set()
     for scheme, width in (("dark", 320), ("light", 390), ("dark", 800), ("light", 1280)):
@@ -340,6 +385,7 @@ def case_dashboard(rounds):
         with node.api() as api:
             check_names_stay_text(browser, api)
             check_other_changes(browser, api)
+            check_queues(browser, node, api)
             check_looks(browser)
             check_paging(browser, api)
         failover_s = check_failover(browser, cluster)

@@ -1,6 +1,6 @@
 # The dashboard's routes, with the files of its page compiled in.
 set(page activity.js app.js cluster.js common.js health.js icon.svg index.html leases.js plots.js
-    stream.js style.css)
+    queues.js stream.js style.css)
 list(TRANSFORM page PREPEND ${PROJECT_SOURCE_DIR}/node/api/http/page/)
 add_custom_command(OUTPUT page_files.c
     COMMAND ${CMAKE_COMMAND} "-DFILES=${page}" -DOUTPUT=page_files.c

@@ -13,7 +13,7 @@
 struct dashboard {
     struct dispatch *dispatch;
     struct service_node node;
-    struct lease_searches *searches; /* owned; runs the lease searches of /api/leases */
+    struct lease_searches *searches; /* owned; runs the searches for leases and queues */
     struct event_feed *feed;         /* owned; streams lease changes at /api/events */
 
     /* A prepared HTTP reply for each static file of the web page, in the order of page_files(). */
@@ -23,6 +23,8 @@ struct dashboard {
 static void on_file(void *ctx, struct http_request *request);
 static void on_overview(void *ctx, struct http_request *request);
 static void on_leases(void *ctx, struct http_request *request);
+static void on_queues(void *ctx, struct http_request *request);
+static void on_shares(void *ctx, struct http_request *request);
 static void on_events(void *ctx, struct http_request *request);
 
 struct dashboard *dashboard_create(struct http *http, struct loop *loop, struct dispatch *dispatch,
@@ -45,6 +47,8 @@ struct dashboard *dashboard_create(struct http *http, struct loop *loop, struct 
     const struct http_route routes[] = {
         {.path = "/api/overview", .on_request = on_overview, .ctx = dashboard},
         {.path = "/api/leases", .on_request = on_leases, .ctx = dashboard->searches},
+        {.path = "/api/queues", .on_request = on_queues, .ctx = dashboard->searches},
+        {.path = "/api/shares", .on_request = on_shares, .ctx = dashboard->searches},
         {.path = "/api/events", .on_request = on_events, .ctx = dashboard->feed},
     };
     for (size_t i = 0; i < sizeof routes / sizeof routes[0]; i++) {
@@ -73,7 +77,17 @@ static void on_overview(void *ctx, struct http_request *request)
 
 static void on_leases(void *ctx, struct http_request *request)
 {
-    lease_searches_start(ctx, request);
+    lease_searches_start(ctx, SEARCH_KIND_LEASES, request);
+}
+
+static void on_queues(void *ctx, struct http_request *request)
+{
+    lease_searches_start(ctx, SEARCH_KIND_QUEUES, request);
+}
+
+static void on_shares(void *ctx, struct http_request *request)
+{
+    lease_searches_start(ctx, SEARCH_KIND_SHARES, request);
 }
 
 static void on_events(void *ctx, struct http_request *request)

@@ -13,6 +13,8 @@
 
 static json_t *name_lease(struct slice ns, struct slice key, enum lease_state state,
                           uint64_t token);
+static json_t *json_of_share(const struct share_view *share, uint64_t clock_ms);
+static void set_amount(json_t *object, const char *name, uint64_t amount);
 static void set_hex(json_t *object, const char *name, struct slice bytes);
 static int on_dump(const char *bytes, size_t len, void *ctx);
 
@@ -89,6 +91,36 @@ json_t *dashboard_json_change(const struct change *change)
     return object;
 }
 
+json_t *dashboard_json_queue(struct slice ns, const struct listed_queue *queue)
+{
+    json_t *object = json_object();
+    dashboard_json_set(object, "ns", dashboard_json_text(ns));
+    dashboard_json_set(object, "key", dashboard_json_text(queue->key));
+    set_amount(object, "used", queue->used);
+    set_amount(object, "limit", queue->limit);
+    dashboard_json_set(object, "waiting", dashboard_json_u64(queue->waiting));
+    return object;
+}
+
+json_t *dashboard_json_description(struct slice ns, const struct proto_reply *reply)
+{
+    const struct proto_description *description = &reply->description;
+    json_t *shares = json_array();
+    for (uint32_t i = 0; i < description->share_count && !dashboard_hides_holders(ns); i++) {
+        dashboard_json_append(shares, json_of_share(&description->shares[i], reply->clock_ms));
+    }
+    bool is_leased = reply->lease_count == 1 && reply->leases[0].key.base != NULL;
+    json_t *object = json_object();
+    dashboard_json_set(object, "lease",
+                       is_leased ? dashboard_json_lease(&reply->leases[0], reply->clock_ms)
+                                 : json_null());
+    set_amount(object, "used", description->used);
+    dashboard_json_set(object, "holding", dashboard_json_u64(description->holding));
+    dashboard_json_set(object, "waiting", dashboard_json_u64(description->waiting));
+    dashboard_json_set(object, "shares", shares);
+    return object;
+}
+
 void dashboard_json_set(json_t *object, const char *name, json_t *value)
 {
     int error = json_object_set_new(object, name, value);
@@ -132,6 +164,26 @@ static json_t *name_lease(struct slice ns, struct slice key, enum lease_state st
     dashboard_json_set(object, "token", dashboard_json_u64(token));
     dashboard_json_set(object, "hidden", json_boolean(dashboard_hides_holders(ns)));
     return object;
+}
+
+static json_t *json_of_share(const struct share_view *share, uint64_t clock_ms)
+{
+    json_t *object = json_object();
+    dashboard_json_set(object, "waits", json_boolean(share->waiting));
+    dashboard_json_set(object, "key", dashboard_json_text(share->key));
+    dashboard_json_set(object, "owner", dashboard_json_text(share->owner));
+    set_amount(object, "weight", share->weight);
+    set_amount(object, "limit", share->limit);
+    dashboard_json_set(object, "for_ms",
+                       dashboard_json_u64(sub_or_zero_u64(clock_ms, share->since_ms)));
+    return object;
+}
+
+static void set_amount(json_t *object, const char *name, uint64_t amount)
+{
+    if (amount < PERMIT_ALL) {
+        dashboard_json_set(object, name, dashboard_json_u64(amount));
+    }
 }
 
 static void set_hex(json_t *object, const char *name, struct slice bytes)

@@ -26,6 +26,21 @@ json_t *dashboard_json_field(const struct proto_field *field);
 json_t *dashboard_json_lease(const struct lease_view *lease, uint64_t clock_ms);
 json_t *dashboard_json_change(const struct change *change);
 
+/* One row of a `queues` reply. */
+struct listed_queue {
+    struct slice key;
+    uint64_t used;
+    uint64_t limit;
+    uint64_t waiting;
+};
+
+/* Returns the row as a JSON object, without `used` or `limit` where it stands for the whole key. */
+json_t *dashboard_json_queue(struct slice ns, const struct listed_queue *queue);
+
+/* Returns a `describe` reply as {"lease", "used", "holding", "waiting", "shares"}. The lease is
+ * null if the key has none. A weight or limit is left out where it stands for the whole key. */
+json_t *dashboard_json_description(struct slice ns, const struct proto_reply *reply);
+
 /* Sets the member `name` of `object` to `value`. Like the three functions below, it takes over the
  * caller's reference to `value`. */
 void dashboard_json_set(json_t *object, const char *name, json_t *value);

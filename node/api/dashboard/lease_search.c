@@ -37,6 +37,7 @@ struct name {
 struct search {
     struct lease_searches *searches;
     struct http_request *request;
+    enum search_kind kind;
     struct loop_timer *timer; /* owned; starts the next step of the search */
 
     uint8_t query[QUERY_LEN_MAX]; /* the search words, in lower case */
@@ -58,6 +59,8 @@ struct search {
     uint32_t name_idx;
     bool names_have_more;
 
+    struct key_item described; /* in a search for shares, the key; its bytes are in `after` */
+
     struct proto_request asked;
     struct dispatch_call call;
     bool calling;
@@ -73,6 +76,10 @@ static bool may_read_namespace(const struct search *search);
 static void on_reply(struct dispatch_call *call, const struct proto_reply *reply);
 static void take_names(struct search *search, const struct proto_reply *reply);
 static void take_leases(struct search *search, const struct proto_reply *reply);
+static void take_queues(struct search *search, const struct proto_reply *reply);
+static struct listed_queue queue_of_row(const struct proto_reply *reply, size_t idx);
+static void move_cursor(struct search *search, struct slice last_key, uint32_t count,
+                        bool has_more);
 static bool lease_matches(const struct search *search, const struct lease_view *lease);
 static size_t copy_lower(uint8_t *out, size_t size, struct slice text);
 static void search_answer(struct search *search, bool has_more);
@@ -93,13 +100,15 @@ void lease_searches_destroy(struct lease_searches *searches)
     free(searches);
 }
 
-void lease_searches_start(struct lease_searches *searches, struct http_request *request)
+void lease_searches_start(struct lease_searches *searches, enum search_kind kind,
+                          struct http_request *request)
 {
     if (searches->count == LEASE_SEARCHES_MAX) {
         http_reply_text(request, 503, "too many searches are under way");
         return;
     }
     struct search *search = xcalloc(1, sizeof *search);
+    search->kind = kind;
     const char *why = read_query(search, request);
     why = why != NULL ? why : read_cursor(search, request);
     if (why != NULL) {
@@ -154,7 +163,14 @@ static const char *read_cursor(struct search *search, const struct http_request 
         search->ns.len = value.len;
         search->ns_has_more = true;
     }
-    if (http_query(request, "after", &value) && value.len > 0) {
+    if (search->kind == SEARCH_KIND_SHARES) {
+        if (search->ns.len == 0 || !http_query(request, "key", &value) ||
+            key_validate(value, &violation) != STATUS_OK) {
+            return "ns and key are needed, and key " RULE_KEY;
+        }
+        memcpy(search->after, value.base, value.len);
+        search->described.key = slice_from(search->after, value.len);
+    } else if (http_query(request, "after", &value) && value.len > 0) {
         if (search->ns.len == 0) {
             return "after goes with ns only";
         }
@@ -171,6 +187,11 @@ static void on_step(void *ctx, uint64_t now_ns)
 {
     struct search *search = ctx;
     search->ns_has_more = search->ns_has_more && may_read_namespace(search);
+    if (search->kind == SEARCH_KIND_SHARES && !search->ns_has_more) {
+        http_reply_text(search->request, 403, "this caller may not read that namespace");
+        search_destroy(search);
+        return;
+    }
     while (!search->ns_has_more && search->name_idx < search->name_count) {
         search->ns = search->names[search->name_idx++];
         search->after_len = 0;
@@ -193,10 +214,18 @@ static void on_step(void *ctx, uint64_t now_ns)
         .after = after.len > 0 ? after : (struct slice){0},
     };
     if (search->ns_has_more) {
-        bool all_match = search->query_len == 0 && search->state == 0;
-        search->asked.method = PROTO_METHOD_LIST;
+        bool all_match =
+            search->query_len == 0 && search->state == 0 && search->kind == SEARCH_KIND_LEASES;
+        search->asked.method =
+            search->kind == SEARCH_KIND_QUEUES ? PROTO_METHOD_QUEUES : PROTO_METHOD_LIST;
         search->asked.op.ns = ns;
         search->asked.limit = all_match ? (uint32_t)missing : STEP_LEASES;
+    }
+    if (search->kind == SEARCH_KIND_SHARES) {
+        search->asked.method = PROTO_METHOD_DESCRIBE;
+        search->asked.op.keys = &search->described;
+        search->asked.op.key_count = 1;
+        search->asked.limit = STEP_LEASES;
     }
     search->call = (struct dispatch_call){
         .request = &search->asked,
@@ -224,15 +253,23 @@ static void on_reply(struct dispatch_call *call, const struct proto_reply *reply
 {
     struct search *search = call->ctx;
     enum status st = reply->status;
+    json_t *description = NULL;
     if (st == STATUS_OK && search->asked.method == PROTO_METHOD_LIST) {
         take_leases(search, reply);
+    } else if (st == STATUS_OK && search->asked.method == PROTO_METHOD_QUEUES) {
+        take_queues(search, reply);
+    } else if (st == STATUS_OK && search->asked.method == PROTO_METHOD_DESCRIBE) {
+        description = dashboard_json_description(search->asked.op.ns, reply);
     } else if (st == STATUS_OK) {
         take_names(search, reply);
     }
     uint64_t now_ns = loop_now_ns(search->searches->loop);
     search->calling = false;
     dispatch_delivered(search->searches->dispatch, call, true, now_ns);
-    if (st == STATUS_OK) {
+    if (description != NULL) {
+        dashboard_json_reply(search->request, description);
+        search_destroy(search);
+    } else if (st == STATUS_OK) {
         loop_timer_set(search->timer, now_ns);
     } else {
         search_fail(search, st);
@@ -268,12 +305,53 @@ static void take_leases(struct search *search, const struct proto_reply *reply)
         }
     }
     struct slice last = count > 0 ? reply->leases[count - 1].key : (struct slice){0};
-    if (last.len > 0 && last.len <= sizeof search->after) {
-        memcpy(search->after, last.base, last.len);
-        search->after_len = last.len;
+    move_cursor(search, last, count, reply->more || count < reply->lease_count);
+}
+
+/* Takes the rows of a `queues` reply. A key is matched as that of a lease without an owner. Every
+ * waiter of a semaphore also has a ticket for a key of its own, so a free key with one waiter is
+ * left out. */
+static void take_queues(struct search *search, const struct proto_reply *reply)
+{
+    uint32_t row_count = reply->row_len > 0 ? reply->field_count / reply->row_len : 0;
+    struct lease_view names = {.ns = search->asked.op.ns};
+    uint32_t count = 0;
+    while (count < row_count && json_array_size(search->found) < search->limit) {
+        struct listed_queue queue = queue_of_row(reply, count++);
+        names.key = queue.key;
+        if ((queue.used > 0 || queue.waiting > 1) && lease_matches(search, &names)) {
+            dashboard_json_append(search->found, dashboard_json_queue(names.ns, &queue));
+        }
+    }
+    move_cursor(search, names.key, count, reply->more || count < row_count);
+}
+
+static struct listed_queue queue_of_row(const struct proto_reply *reply, size_t idx)
+{
+    struct listed_queue queue = {.limit = PERMIT_ALL};
+    for (size_t i = idx * reply->row_len; i < (idx + 1) * reply->row_len; i++) {
+        const struct proto_field *field = &reply->fields[i];
+        if (slice_equal(field->name, slice_text("key"))) {
+            queue.key = field->text;
+        } else if (slice_equal(field->name, slice_text("used"))) {
+            queue.used = field->number;
+        } else if (slice_equal(field->name, slice_text("limit"))) {
+            queue.limit = field->number;
+        } else if (slice_equal(field->name, slice_text("waiting"))) {
+            queue.waiting = field->number;
+        }
+    }
+    return queue;
+}
+
+static void move_cursor(struct search *search, struct slice last_key, uint32_t count, bool has_more)
+{
+    if (last_key.len > 0 && last_key.len <= sizeof search->after) {
+        memcpy(search->after, last_key.base, last_key.len);
+        search->after_len = last_key.len;
     }
     search->examined += count;
-    search->ns_has_more = reply->more || count < reply->lease_count;
+    search->ns_has_more = has_more;
 }
 
 /* Returns true if the lease has the wanted state and contains every word of the query. Namespace,
@@ -325,7 +403,8 @@ static void search_answer(struct search *search, bool has_more)
                            dashboard_json_text(slice_from(search->after, search->after_len)));
     }
     json_t *answer = json_object();
-    dashboard_json_set(answer, "leases", json_incref(search->found));
+    dashboard_json_set(answer, search->kind == SEARCH_KIND_QUEUES ? "queues" : "leases",
+                       json_incref(search->found));
     dashboard_json_set(answer, "examined", dashboard_json_u64(search->examined));
     dashboard_json_set(answer, "next", next);
     dashboard_json_reply(search->request, answer);

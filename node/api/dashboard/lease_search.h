@@ -12,6 +12,10 @@
  *
  *   {"leases": [...], "examined": count, "next": {"ns": ..., "after": ...} or null at the end}
  *
+ * A search for queues walks the keys that have permits or tickets in the same way, and answers with
+ * "queues". A search for the shares of one key takes `ns` and `key`, and answers with that
+ * key's 500 oldest holders and waiters (dashboard_json_description()).
+ *
  * A search leaves out the namespaces that the caller may not read. It uses stale reads, so a node
  * with a lease table answers even while there is no leader. */
 #ifndef NODE_API_DASHBOARD_LEASE_SEARCH_H_
@@ -25,6 +29,12 @@
 /* The most lease searches that run at once. Further HTTP requests get the status 503. */
 #define LEASE_SEARCHES_MAX 8u
 
+enum search_kind {
+    SEARCH_KIND_LEASES,
+    SEARCH_KIND_QUEUES,
+    SEARCH_KIND_SHARES,
+};
+
 struct lease_searches;
 
 struct lease_searches *lease_searches_create(struct loop *loop, struct dispatch *dispatch,
@@ -35,6 +45,7 @@ void lease_searches_destroy(struct lease_searches *searches);
 
 /* Starts the search that the request's query describes, and answers the request now or later. Call
  * it inside a route's on_request. */
-void lease_searches_start(struct lease_searches *searches, struct http_request *request);
+void lease_searches_start(struct lease_searches *searches, enum search_kind kind,
+                          struct http_request *request);
 
 #endif

@@ -6,6 +6,7 @@ import { showCluster } from "./cluster.js";
 import { showHealth, showResting, showUnreachable } from "./health.js";
 import { refreshLeases } from "./leases.js";
 import { addSample } from "./plots.js";
+import { refreshQueues } from "./queues.js";
 import { setStreamWanted } from "./stream.js";
 
 const POLL_MS = 500;
@@ -54,7 +55,8 @@ function showIdentity({ status }) {
   ].filter(Boolean).join("  ·  "));
 }
 
-const PARTS = [showHealth, showIdentity, showCluster, addSample, noteClusterChanges, refreshLeases];
+const PARTS = [showHealth, showIdentity, showCluster, addSample, noteClusterChanges, refreshLeases,
+  refreshQueues];
 
 async function poll() {
   let version = null;

@@ -1,0 +1,123 @@
+// The keys that have permits or waiters, and who holds and who waits for the chosen one. The card
+// appears with the first such key, and then stays, so that the page does not jump.
+import { $, ask, clockTime, duration, exact, html, name, route, setChildren, setText,
+  visible } from "./common.js";
+
+const KEYS_MAX = 50;
+const REFRESH_MS = 1000; // for each request that the list of keys has taken
+const TYPING_MS = 150;
+
+let queues = [];
+let chosen = null;
+let run = 0; // a refresh ends when a later one has begun
+let refreshAt = 0;
+let typing = 0;
+
+const isChosen = (queue) => queue.ns === chosen?.ns && queue.key === chosen?.key;
+
+// Callers may name different limits; this is the smallest.
+const inUse = ({ used, limit }) =>
+  (used ? `${exact(used)}${limit ? ` of ${exact(limit)}` : ""}` : "all");
+
+function queueCells(queue) {
+  return [
+    html("td", {},
+      html("button", { type: "button", "aria-pressed": isChosen(queue) }, name(queue.key)),
+      name(queue.ns)),
+    html("td", { class: "number" }, inUse(queue)),
+    html("td", { class: "number" }, exact(queue.waiting)),
+  ];
+}
+
+// A row stays in place, and with it the keyboard's focus.
+function showRows(body, rows) {
+  rows.forEach((cells, index) => setChildren(body.rows[index] ?? body.insertRow(), ...cells));
+  [...body.rows].slice(rows.length).forEach((row) => row.remove());
+}
+
+function shareCells(share, place) {
+  const forMs = Number(share.for_ms);
+  const weight = share.weight ? exact(share.weight) : "all";
+  return [
+    html("td", {}, html("span", { class: "tag", "data-tone": place ? "warn" : "good" },
+      place ? `waits ${place}` : "holds")),
+    html("td", {}, name(share.owner ?? "")),
+    html("td", { class: "lease" }, name(share.key)),
+    html("td", { class: "number weight" }, weight,
+      share.limit && html("small", {}, ` of ${exact(share.limit)}`)),
+    html("td", { class: "number since" }, html("small", {}, `${clockTime(Date.now() - forMs)} · `),
+      duration(forMs)),
+  ];
+}
+
+// Shows the holders and waiters, and returns a summary of them.
+function showShares({ lease, holding, waiting, shares }) {
+  const holders = lease ? [{ ...lease, for_ms: lease.held_ms }]
+    : shares.filter((share) => !share.waits);
+  const waiters = shares.filter((share) => share.waits);
+  showRows($("share-rows"), [...holders.map((share) => shareCells(share, 0)),
+    ...waiters.map((share, index) => shareCells(share, index + 1))]);
+  return [
+    `${visible(chosen.key)}: ${inUse(chosen)} in use, ${exact(waiting)} waiting`,
+    shares.length < Number(holding) + Number(waiting) &&
+      `these are the oldest ${shares.length}; “tenure describe” shows all`,
+  ];
+}
+
+async function refresh() {
+  const own = ++run;
+  const q = $("queue-search").value.trim();
+  const found = [];
+  let requests = 0;
+  let notes;
+  refreshAt = Infinity;
+  try {
+    for (let cursor = {}; cursor && found.length <= KEYS_MAX && own === run; requests++) {
+      const limit = KEYS_MAX + 1 - found.length; // one more tells whether there are more
+      const reply = await ask(route("api/queues", { q, limit, ...cursor }));
+      found.push(...reply.queues);
+      cursor = reply.next;
+    }
+    const next = found.find(isChosen) ?? found[0];
+    const seen = next && await ask(route("api/shares", { ns: next.ns, key: next.key }));
+    if (own !== run) {
+      return;
+    }
+    [queues, chosen] = [found.slice(0, KEYS_MAX), next];
+    notes = seen ? showShares(seen) : [q ? "No key matches" : "No key has permits or waiters now"];
+    notes.push(found.length > KEYS_MAX && `more than ${KEYS_MAX} keys; search for the others`);
+  } catch (error) {
+    if (own !== run) {
+      return;
+    }
+    [queues, notes] = [[], [`Cannot list the queues: ${error.message}.`]];
+  }
+  if (queues.length === 0) {
+    showRows($("share-rows"), []);
+  }
+  showRows($("queue-rows"), queues.map(queueCells));
+  setText($("queue-note"), notes.filter(Boolean).join(" · "));
+  $("queues").hidden &&= queues.length === 0;
+  refreshAt = Date.now() + REFRESH_MS * Math.max(requests, 1);
+}
+
+// A node with a table counts its permits and tickets, so there is nothing to ask for while it has
+// none.
+export function refreshQueues({ status }) {
+  const isIdle = status.permits === "0" && status.tickets === "0" && $("queues").hidden;
+  if (!isIdle && Date.now() >= refreshAt) {
+    refresh();
+  }
+}
+
+$("queue-search").addEventListener("input", () => {
+  clearTimeout(typing);
+  typing = setTimeout(refresh, TYPING_MS);
+});
+$("queue-rows").addEventListener("click", (event) => {
+  const row = event.target.closest("tr");
+  if (row) {
+    chosen = queues[row.sectionRowIndex];
+    refresh();
+  }
+});
