@@ -6,5 +6,7 @@ add_executable(bench_fsm bench_fsm.c)
 target_link_libraries(bench_fsm PRIVATE fsm tenure-protocol raft-side)
 add_executable(bench_keeper keeper.c)
 target_link_libraries(bench_keeper PRIVATE tenure-client)
-set_target_properties(bench_load bench_sync bench_fsm bench_keeper PROPERTIES
+add_executable(bench_queue queue.c)
+target_link_libraries(bench_queue PRIVATE tenure-client)
+set_target_properties(bench_load bench_sync bench_fsm bench_keeper bench_queue PROPERTIES
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

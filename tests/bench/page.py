@@ -6,6 +6,7 @@ import statistics
 import string
 
 import plots
+import queues
 from failover import FAULTS
 from figures import Figures, number, spread
 from trial import ETCD, REDIS, TENURE
@@ -233,6 +234,7 @@ def write(results, folder):
         text = string.Template(file.read()).substitute(
             headline=headline(results, figures), results=results_table(figures),
             losses=losses(figures), costs=costs(figures), alone=alone(figures),
+            queues=queues.section(results),
             growth=growth(figures, plot), machine=machine_rows(results, figures),
             rates_plot=plot(plots.bars, "rates", "Operations per second at 64 connections", [
                 ("Takes per s", "take/64", "per_s"), ("Mixed load, per s", "mixed/64", "per_s"),

@@ -5,6 +5,7 @@
 //	holders etcd URL,URL,URL
 //	holders etcd-leader URL,URL,URL     prints the number of the node that leads, from 0
 //	holders WORKLOAD CONNECTIONS SECONDS URL,...     bench_load for etcd: see load.go
+//	holders mutex WAITERS SECONDS URL,...            bench_queue for etcd: see mutex.go
 //
 // `ready` is printed once all leases are granted. A line on standard input names a fault:
 //
@@ -222,6 +223,10 @@ func play(holders []*holder, line string) {
 }
 
 func main() {
+	if len(os.Args) == 5 && os.Args[1] == "mutex" {
+		playMutex(os.Args[2], os.Args[3], strings.Split(os.Args[4], ","))
+		return
+	}
 	if len(os.Args) == 5 {
 		playLoad(os.Args[1], os.Args[2], os.Args[3], strings.Split(os.Args[4], ","))
 		return
