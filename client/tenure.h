@@ -471,8 +471,8 @@ TENURE_API enum tenure_error tenure_describe(struct tenure_client *client,
                                              struct tenure_failure *out_failure);
 
 /* Reads one page of the keys that have permits or waiters, in byte order. Each row has the fields
- * `key`, `used`, `holders` and `waiting`. The call may set `prefix`, `after`, `limit` and
- * `stale`. */
+ * `key`, `used`, `holders`, `waiting`, `limit` (the smallest named) and `since_ms`. The call may
+ * set `prefix`, `after`, `limit` and `stale`. */
 TENURE_CALL(queues);
 
 /* --- Watching: receive each change of a lease as it happens, in log order.

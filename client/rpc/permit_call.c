@@ -227,10 +227,11 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
     if (error != TENURE_ERROR_NONE) {
         if (error == TENURE_ERROR_UNKNOWN) {
             queued->unknown = queued->failure;
-            queued->may_have_ticket = true;
         }
-        return may_pass(&queued->failure) && pause_for(queued, PAUSE_MS) &&
-               io->now(io->ctx) < queued->end_ns;
+        bool passes = may_pass(&queued->failure);
+        /* With `stay` the ticket also outlives UNAVAILABLE, as from a node that stops. */
+        queued->may_have_ticket |= error == TENURE_ERROR_UNKNOWN || (request.stay && passes);
+        return passes && pause_for(queued, PAUSE_MS) && io->now(io->ctx) < queued->end_ns;
     }
     queued->unknown.error = TENURE_ERROR_NONE;
     queued->may_have_ticket = request.stay && reply->outcomes[0].kind != TENURE_OUTCOME_GRANTED;

@@ -23,6 +23,10 @@ add_executable(kinds_holder kinds_holder.c)
 target_link_libraries(kinds_holder PRIVATE tenure-client)
 set_target_properties(kinds_holder PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
+add_executable(permit_holder permit_holder.c)
+target_link_libraries(permit_holder PRIVATE tenure-client)
+set_target_properties(permit_holder PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+
 # A node of the release before, which knows nothing but the first format of entries and snapshots:
 # to it the present one is the next version (hazards U1, U2, U3). Only what looks at the format is
 # compiled anew; the linker takes these files in place of those in the libraries.

@@ -2,6 +2,7 @@
 #include "client/cli/cli.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 #include "client/cli/permit_options.h"
 #include "client/cli/screen.h"
@@ -10,6 +11,7 @@
 
 /* Where the rows of one description go: into a table, into JSON arrays, or else out as lines. */
 struct listing {
+    const char *key; /* the described key */
     struct table *table;
     json_t *object;
 };
@@ -58,7 +60,7 @@ static enum exit_code describe_key(const struct cli *cli)
 {
     const struct tenure_item item = {.key = cli->options.args[0]};
     struct tenure_call call = {.stale = cli->options.stale, .items = &item, .item_count = 1};
-    struct listing listing = {0};
+    struct listing listing = {.key = item.key};
     struct tenure_description *page = NULL;
     struct tenure_failure failure;
     enum tenure_error error = TENURE_ERROR_NONE;
@@ -95,9 +97,9 @@ static enum exit_code describe_key(const struct cli *cli)
 static void show_head(const struct cli *cli, const struct tenure_description *page,
                       struct listing *listing)
 {
-    static const char *const headings[] = {"KEY",     "STATE",      "OWNER",  "WEIGHT",
-                                           "LIMIT",   "TOKEN",      "TICKET", "FOR",
-                                           "EXPIRES", "BLOCKED AT", NULL};
+    static const char *const headings[] = {
+        "KEY",          "STATE", "OWNER",   "WEIGHT",     "LIMIT",
+        "TOKEN/TICKET", "FOR",   "EXPIRES", "BLOCKED AT", NULL};
     struct tenure_lease lease = page->reply.leases[0];
     lease.key = cli->options.args[0];
     if (cli->options.json) {
@@ -182,12 +184,12 @@ static void show_share(const struct listing *listing, const struct tenure_share 
         table_add(listing->table, COLOUR_NONE, share->owner);
         table_add_words(listing->table, weight.text);
         table_add_words(listing->table, share->limit != TENURE_WHOLE_KEY ? limit.text : "");
-        table_add_words(listing->table, waits ? "" : number.text);
-        table_add_words(listing->table, waits ? number.text : "");
+        table_add_words(listing->table, number.text);
         table_add(listing->table, COLOUR_NONE, duration_rough(for_ms).text);
         table_add(listing->table, COLOUR_NONE, duration_rough(share->ms_left).text);
-        table_add(listing->table, COLOUR_NONE,
-                  share->blocked_key != NULL ? share->blocked_key : "");
+        bool elsewhere =
+            share->blocked_key != NULL && strcmp(share->blocked_key, listing->key) != 0;
+        table_add(listing->table, COLOUR_NONE, elsewhere ? share->blocked_key : "");
     } else {
         print_key(stdout, share->key);
         printf(" %s %s=%s weight=%s", state, waits ? "ticket" : "token", number.text, weight.text);
@@ -238,11 +240,12 @@ static void json_set_weight(json_t *object, uint64_t weight)
 
 static enum exit_code list_queues(const struct cli *cli)
 {
-    static const char *const headings[] = {"KEY", "USED", "HOLDERS", "WAITING", NULL};
+    static const char *const headings[] = {"KEY", "USED", "LIMIT", "HOLDERS", "WAITING", NULL};
     struct table *table = screen_is_used(cli) ? table_create(headings) : NULL;
     json_t *array = cli->options.json ? json_array() : NULL;
     struct tenure_call call = {.stale = cli->options.stale, .prefix = cli->options.prefix};
     char after[KEY_LEN_MAX + 1];
+    bool is_empty = true;
     for (bool more = true; more;) {
         struct tenure_reply *page = NULL;
         struct tenure_failure failure;
@@ -253,14 +256,18 @@ static enum exit_code list_queues(const struct cli *cli)
         }
         for (size_t i = 0; i < reply_row_count(page); i++) {
             struct tenure_reply row = reply_row(page, i);
-            show_queue(&row, table, array);
+            /* Each waiter of a semaphore also has a ticket for a key of its own. */
+            if (reply_number(&row, "used") > 0 || reply_number(&row, "waiting") > 1) {
+                show_queue(&row, table, array);
+                is_empty = false;
+            }
             (void)snprintf(after, sizeof after, "%s", reply_text(&row, "key"));
             call.after = after;
         }
         more = page->more && reply_row_count(page) > 0 && !ferror(stdout);
         tenure_reply_free(page);
     }
-    if (table != NULL && call.after == NULL) {
+    if (table != NULL && is_empty) {
         complain("no matching key has permits or waiters in the namespace",
                  cli->options.ns != NULL ? cli->options.ns : TENURE_NAMESPACE_DEFAULT);
     }
@@ -277,9 +284,11 @@ static enum exit_code list_queues(const struct cli *cli)
 static void show_queue(const struct tenure_reply *row, struct table *table, json_t *array)
 {
     struct amount_text used = amount_text(reply_number(row, "used"), "all");
+    struct amount_text limit = amount_text(reply_number(row, "limit"), "none");
     if (table != NULL) {
         table_add(table, COLOUR_NONE, reply_text(row, "key"));
         table_add_words(table, used.text);
+        table_add_words(table, limit.text);
         table_add_number(table, reply_number(row, "holders"));
         table_add_number(table, reply_number(row, "waiting"));
     } else if (array != NULL) {
@@ -290,7 +299,7 @@ static void show_queue(const struct tenure_reply *row, struct table *table, json
         json_array_append_new(array, object);
     } else {
         print_key(stdout, reply_text(row, "key"));
-        printf(" used=%s holders=%" PRIu64 " waiting=%" PRIu64 "\n", used.text,
+        printf(" used=%s limit=%s holders=%" PRIu64 " waiting=%" PRIu64 "\n", used.text, limit.text,
                reply_number(row, "holders"), reply_number(row, "waiting"));
     }
 }
