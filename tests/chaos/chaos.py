@@ -18,7 +18,9 @@ from faults import ALONE, ON_ALL, ON_ONE, OUT
 from gateways import Gateways
 from load import Load
 from api import ApiError, boot_ns
-from harness import TestFailure, check, check_time, equal_digests, leave_on_sigterm, wait_until
+from harness import (TestFailure, check, check_time, equal_digests, leave_on_sigterm, wait_until,
+                     write_token)
+from remote import RemoteLoad
 
 BACK_S_MAX = 5.0  # after healing every node serves again
 OTHERS_S_MAX = 3.0  # while one is out, the others serve again (hazard F3)
@@ -130,9 +132,11 @@ def record(case, seconds, seed, path):
     with Deployment(layout) as deployment:
         print(f"    seed {seed}: three voters after {time.monotonic() - began_s:.1f} s")
         nemesis = Nemesis(deployment, random.Random(seed))
+        token_file = write_token(deployment.leader(), deployment.folder)
+        remote = RemoteLoad(lambda: deployment.url(token_file), seed)
         load = users(deployment.folder, deployment.nodes, seed)
         try:
-            with load:
+            with load, remote:
                 nemesis.play(seconds)
             equal_digests(deployment.nodes)
         finally:
@@ -140,8 +144,9 @@ def record(case, seconds, seed, path):
             with open(path, "w", encoding="utf-8") as history:
                 for line in [{"kind": "history", "fresh": True}, *nemesis.history]:
                     history.write(json.dumps(line) + "\n")
-                history.writelines(load.lines())
-    return f"{len(nemesis.history)} faults, service back within {max(nemesis.back_ms):.0f} ms"
+                history.writelines([*load.lines(), *remote.lines()])
+    return (f"{len(nemesis.history)} faults, service back within {max(nemesis.back_ms):.0f} ms; "
+            f"{remote.count('outcome')} remote calls answered, {remote.count('error')} failed")
 
 
 def judge(path):

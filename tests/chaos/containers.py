@@ -214,6 +214,11 @@ class Deployment:
     def leader(self):
         return wait_until(lambda: leader_of(self.nodes), "a leader")
 
+    def url(self, token_file):
+        """Of the network ports, at the addresses that the nodes have now."""
+        hosts = ",".join(node.address for node in self.nodes)
+        return f"tenure://{hosts}?token_file={token_file}"
+
     def move(self, nodes):
         """These are started again with their data, at addresses that nobody had before."""
         for node in nodes:

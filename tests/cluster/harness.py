@@ -236,6 +236,20 @@ class Node(Endpoint):
         return ""
 
 
+def write_token(node, folder, principal="tests", role="manage", namespace="*"):
+    """Cluster.token_file for any node; the file is made in `folder`."""
+    with node.api() as api:
+        def granted():  # INCOMPATIBLE until every member has reported its format
+            return not api.call("access_change", action="grant", principal=principal,
+                                ns=namespace, value=role).error
+        wait_until(granted, f"a rule for {principal}")
+        fields = api.result("access_token", principal=principal)["fields"]
+    descriptor, path = tempfile.mkstemp(".token", f"{principal}-", folder)
+    with open(descriptor, "w") as file:
+        file.write(fields["token_file"])
+    return path
+
+
 class Cluster:
     """`count` nodes that are ready when the `with` block is entered.
 
@@ -307,16 +321,7 @@ class Cluster:
 
     def token_file(self, principal="tests", role="manage", namespace="*"):
         """Gives the principal that role and a new token. Returns the path of the token's file."""
-        with self.leader().api() as api:
-            def granted():  # INCOMPATIBLE until every member has reported its format
-                return not api.call("access_change", action="grant", principal=principal,
-                                    ns=namespace, value=role).error
-            wait_until(granted, f"a rule for {principal}")
-            fields = api.result("access_token", principal=principal)["fields"]
-        descriptor, path = tempfile.mkstemp(".token", f"{principal}-", self.folder)
-        with open(descriptor, "w") as file:
-            file.write(fields["token_file"])
-        return path
+        return write_token(self.leader(), self.folder, principal, role, namespace)
 
     def url(self, nodes=None, token_file=None):
         """The URL of these nodes' network ports, by default of all and with a new token."""
