@@ -69,6 +69,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--at-any-node", action="store_true",
                         help="with --kill-leader: gateways beside the leader as well, of whom some "
                         "get the error of a call in flight when their own node dies")
+    parser.add_argument("--port", action="store_true",
+                        help="gateways reach the cluster by a tenure:// URL of all nodes; "
+                        "--kill-leader then kills the nodes in turn, whichever leads")
     parser.add_argument("--redis", choices=("port", "server"),
                         help="DeerFlow's own Redis store and no plugin, with only its URL set: to "
                         "the Redis port of a follower, or to a real Redis for comparison")
@@ -93,6 +96,8 @@ def parse_arguments() -> argparse.Namespace:
                        "directory; nothing of DeerFlow is kept here")
     if options.redis and (options.kill_leader or set(options.suite or ()) - {*SUITES_OVER_REDIS}):
         raise Unusable("--redis goes with the suites store and sequences, without --kill-leader")
+    if options.port and (options.redis or "extra" in (options.suite or ())):
+        raise Unusable("--port goes with neither --redis nor the suite extra")
     return options
 
 
@@ -202,10 +207,11 @@ def packages_path(options: argparse.Namespace, python: str) -> list[str]:
 
 
 class LeaderKiller(threading.Thread):
-    """kill -9 for whoever leads, and a new start at once, every so many seconds."""
+    """kill -9 for whoever leads, or for each node in turn, and a new start at once."""
 
-    def __init__(self, cluster: harness.Cluster, period_s: float) -> None:
+    def __init__(self, cluster: harness.Cluster, period_s: float, in_turn: bool) -> None:
         super().__init__(daemon=True)
+        self.in_turn = in_turn
         self.cluster = cluster
         self.period_s = period_s
         self.kills = 0
@@ -217,10 +223,11 @@ class LeaderKiller(threading.Thread):
         while not self._end.wait(max(0.0, next_s - time.monotonic())):
             next_s += self.period_s
             try:
-                leader = self.cluster.leader()
-                leader.kill()
+                nodes = self.cluster.nodes
+                victim = nodes[self.kills % len(nodes)] if self.in_turn else self.cluster.leader()
+                victim.kill()
                 self.kills += 1
-                self.cluster.restart(leader)
+                self.cluster.restart(victim)
             except Exception as failure:
                 self.failure = failure
                 return
@@ -251,9 +258,11 @@ class Runner:
             # Nobody listens there: whether a Redis runs on this machine makes no difference.
             "DEER_FLOW_TEST_REDIS_URL": "redis://127.0.0.1:1/15",
         }
+        if options.port:
+            self.environment["TENURE_TEST_URL"] = cluster.url()
         if options.kill_leader:
             self.environment["TENURE_TEST_LEAVE_OUT"] = str(LEAVE_OUT)
-            if not options.at_any_node:
+            if not options.at_any_node and not options.port:
                 self.environment["TENURE_TEST_AVOID_LEADER"] = "yes"
 
     def use_redis(self, ports: list[int]) -> None:
@@ -340,14 +349,15 @@ class Runner:
 def run_suites(options: argparse.Namespace, runner: Runner,
                killer: LeaderKiller | None) -> list[Counts]:
     suites = options.suite or (SUITES_OVER_REDIS if options.redis else
-                               SUITES_UNDER_KILLS if killer else SUITES)
+                               SUITES_UNDER_KILLS if killer or options.port else SUITES)
     results = []
     for _ in range(options.repeat):
         for suite in suites:
             before = killer.kills if killer else 0
             counts = runner.run(suite)
             if killer:
-                counts.notes.append(f"leader killed {killer.kills - before} times")
+                victim = "a node" if killer.in_turn else "leader"
+                counts.notes.append(f"{victim} killed {killer.kills - before} times")
             results.append(counts)
     return results
 
@@ -376,7 +386,8 @@ def main() -> int:
     store = f"three nodes of {os.environ['TENURE_BUILD']}"
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context(
-            redis_port.redis_cluster(3) if options.redis == "port" else harness.Cluster(3))
+            redis_port.redis_cluster(3) if options.redis == "port" else
+            harness.Cluster(3, with_api=options.port))
         runner = Runner(options, tree, python, cluster)
         if options.redis == "port":
             ports = [node.redis_port for node in (*cluster.followers(), cluster.leader())]
@@ -386,8 +397,9 @@ def main() -> int:
         elif options.redis:
             store = "a real Redis"
             runner.use_redis([stack.enter_context(redis_port.redis_server())])
-        killer = LeaderKiller(cluster, options.kill_leader) if options.kill_leader else None
-        if killer:
+        killer = None
+        if options.kill_leader:
+            killer = LeaderKiller(cluster, options.kill_leader, options.port)
             killer.start()
         try:
             results = run_suites(options, runner, killer)

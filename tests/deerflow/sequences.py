@@ -45,7 +45,8 @@ def make_store(at: int, caller: Caller, namespace: str):
         module = importlib.import_module("deerflow.community.aio_sandbox.ownership.redis")
         return module.RedisOwnershipStore(redis_url=urls[at % len(urls)], key_prefix=namespace,
                                           **options)
-    sockets = os.environ["TENURE_TEST_SOCKETS"].split(",")
+    url = os.environ.get("TENURE_TEST_URL")
+    sockets = [url] if url else os.environ["TENURE_TEST_SOCKETS"].split(",")
     return RaftOwnershipStore(socket_path=sockets[at % len(sockets)], namespace=namespace,
                               **options)
 

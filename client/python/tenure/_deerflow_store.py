@@ -10,14 +10,18 @@ from __future__ import annotations
 
 import logging
 import math
+from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, NoReturn
+from functools import partial
+from typing import TYPE_CHECKING, Callable, NoReturn
 
+from tenure._internal.protocol.rules import DEADLINE_MS_MIN
 from tenure._internal.rpc.process import now_ns
+from tenure._internal.rpc.session import NS_PER_MS
 from tenure.client import Client
 from tenure.duration import Duration, to_ms
-from tenure.errors import InvalidError, TenureError
-from tenure.results import Kind, Outcome
+from tenure.errors import InvalidError, TenureError, UnknownError
+from tenure.results import Kind, Outcome, State
 
 logger = logging.getLogger(__name__)
 
@@ -91,14 +95,14 @@ def ttl_ms_of(ttl_seconds: float | timedelta) -> int:
 
 
 class RaftOwnershipStore(SandboxOwnershipStore):
-    """Which gateway answers for which sandbox, kept in the cluster of the node on this host.
+    """Which gateway answers for which sandbox, kept in a Tenure cluster.
 
     Construction connects to nothing. Calls block, at most ``deadline_ms`` in all, and may come from
     any thread, from signal handlers and after a fork.
 
     Args:
         owner_id: this gateway instance; other text than any other instance's, 1..255 bytes.
-        socket_path: the local API of the node, for example ``/run/tenure/api.sock``.
+        socket_path: the node's socket, such as ``/run/tenure/api.sock``, or a ``tenure://`` URL.
         ttl_seconds: how long a lease lives that is not renewed: 0.01 s .. 24 h.
         namespace: leases of different namespaces never meet: 1..64 bytes of ``[a-z0-9._:-]``.
         deadline_ms: longest duration of one call, with connecting and every retry: 200..5000.
@@ -148,7 +152,10 @@ class RaftOwnershipStore(SandboxOwnershipStore):
     def take(self, sandbox_id: str) -> bool:
         """Makes it ours, also from a live peer. False: it is being torn down, by whomever."""
         try:
-            outcome = self._client.take(sandbox_id, ttl_ms=self._ttl_ms)
+            outcome = self._resolve(
+                lambda: self._client.take(sandbox_id, ttl_ms=self._ttl_ms),
+                partial(self._take_again, sandbox_id, now_ns()),
+            )
         except TenureError as error:
             _raise_unknown("take", sandbox_id, error)
         return _is_granted(outcome, "take", (Kind.TEARDOWN,))
@@ -183,7 +190,10 @@ class RaftOwnershipStore(SandboxOwnershipStore):
     def release(self, sandbox_id: str) -> None:
         """Ends our lease in either state; somebody else's, or none, is left as it is."""
         try:
-            outcome = self._client.release(sandbox_id)
+            outcome = self._resolve(
+                lambda: self._client.release(sandbox_id),
+                lambda left_ms: self._client.release(sandbox_id, deadline_ms=left_ms()),
+            )
         except TenureError as error:
             _raise_unknown("release", sandbox_id, error)
         if outcome.kind not in (Kind.RELEASED, Kind.NOT_OWNER):
@@ -200,6 +210,51 @@ class RaftOwnershipStore(SandboxOwnershipStore):
     def close(self) -> None:
         """Closes idle connections. Leases stay, and a later call connects again."""
         self._client.close()
+
+    def _resolve(
+        self, call: Callable[[], Outcome], again: Callable[[Callable[[], int]], Outcome | None]
+    ) -> Outcome:
+        """Makes the call. If a failover leaves it UNKNOWN, ``again`` goes on in the time that is
+        left, or returns None if it cannot. The client has ruled out a late first call by then."""
+        end_ns = now_ns() + self._client.deadline_ms * NS_PER_MS
+        try:
+            return call()
+        except UnknownError as error:
+            unknown = error
+
+        def left_ms() -> int:
+            return max((end_ns - now_ns()) // NS_PER_MS, DEADLINE_MS_MIN)
+
+        while self._client._core._pool.remote is not None and left_ms() > DEADLINE_MS_MIN:
+            try:
+                outcome = again(left_ms)
+            except UnknownError:
+                continue
+            except TenureError:
+                break
+            if outcome is None:
+                break
+            return outcome
+        raise unknown
+
+    def _take_again(
+        self, sandbox_id: str, began_ns: int, left_ms: Callable[[], int]
+    ) -> Outcome | None:
+        """Finishes a take that may have been done, without taking the key back from a peer that
+        has got it from us since. Returns None if such a peer may have it."""
+        client = self._client
+        outcome = client.claim(sandbox_id, ttl_ms=self._ttl_ms, deadline_ms=left_ms())
+        if outcome.kind is not Kind.HELD or outcome.holder is None:
+            return outcome
+        if outcome.holder.state is State.DEL:
+            return replace(outcome, kind=Kind.TEARDOWN)
+        lease = client.owner(sandbox_id, deadline_ms=left_ms())
+        if lease is not None:
+            # The cluster's clock may stand still, but it never runs more than 1 % fast.
+            elapsed_ms = (now_ns() - began_ns) * 101 // 100 // NS_PER_MS + 1
+            if lease.position.clock_ms - lease.since_ms <= elapsed_ms:
+                return None
+        return client.take(sandbox_id, ttl_ms=self._ttl_ms, deadline_ms=left_ms())
 
 
 def _is_granted(outcome: Outcome, verb: str, refusals: tuple[Kind, ...]) -> bool:

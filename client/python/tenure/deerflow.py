@@ -5,6 +5,7 @@ Its factory imports the Redis store *by module name when it builds one*. ``insta
 of ours under that name, which builds a `RaftOwnershipStore` for URLs of the form
 
     tenure+unix:///run/tenure/api.sock
+    tenure://a,b,c?token_file=/etc/tenure/gateways.token
 
 and refuses every other URL, so that a gateway that was moved cannot fall back to Redis unnoticed.
 The E2B provider's capacity ledger gets the same URL, and is replaced in the same way.
@@ -43,6 +44,8 @@ from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
 from tenure._deerflow_hook import on_import
 from tenure._deerflow_ledger import OWNER, CapacityLedger, namespace_of
+from tenure._internal.rpc import url as client_url
+from tenure._internal.rpc.login import TokenFile
 from tenure.client import Client
 from tenure.errors import IncompatibleError, InvalidError, TenureError
 
@@ -90,12 +93,14 @@ def __getattr__(name: str) -> Any:
 
 @dataclass(frozen=True)
 class StoreUrl:
-    """What a URL of ours says. ``deadline_ms``: of one call in all; None: the store's default."""
+    """What a URL of ours says. ``socket_path`` is a path or a ``tenure://`` URL, as a client takes
+    it. ``deadline_ms``: of one call in all; None: the store's default."""
 
     socket_path: str
     deadline_ms: int | None = None
 
 
+_CLIENT_SCHEME = "tenure://..."
 _DIGITS_MAX = 10  # of a number of milliseconds: more than any store takes
 _SCHEME = re.compile(r"\s*([A-Za-z][A-Za-z0-9+.-]*)://")
 _SECRETS = re.compile(r"(?<=:)(?P<slashes>/*).*@|(?P<name>pass\w*=)[^&#]*", re.IGNORECASE)
@@ -128,13 +133,16 @@ def _scheme_of(url: str) -> str:
 
 
 def parse_url(url: str) -> StoreUrl | None:
-    """Reads ``tenure+unix:///PATH[?deadline_ms=N]``; None for a URL of another kind.
+    """Reads ``tenure+unix:///PATH[?deadline_ms=N]``, or a client's ``tenure://`` URL with the same
+    option. Returns None for a URL of another kind.
 
     The path is absolute and percent-encoded where it has a ``?``, ``#`` or ``%``.
 
     Raises:
         InvalidError: ours by its scheme, but not of that form.
     """
+    if _scheme_of(url) == _CLIENT_SCHEME:
+        return _parse_client_url(url.strip())
     parts = _split(url)
     if parts is None:
         # Raised here and not where the cause is caught, for the cause tells what is in the URL.
@@ -148,8 +156,25 @@ def parse_url(url: str) -> StoreUrl | None:
         raise _bad_url(url, f"must name an absolute path after three slashes: {SCHEME}:///PATH")
     if parts.fragment:
         raise _bad_url(url, "must have no fragment")
+    return StoreUrl(path, _parse_deadline(url, parts.query))
+
+
+def _parse_client_url(url: str) -> StoreUrl:
+    """No error shows such a URL, since a mistaken one may contain a token."""
+    place, _, query = url.partition("?")
+    options = query.split("&")
+    ours = [option for option in options if option.partition("=")[0] == "deadline_ms"]
+    rest = f"{place}?{'&'.join(option for option in options if option not in ours)}"
+    try:
+        client_url.parse_url(os.fsencode(rest))
+    except InvalidError as error:
+        raise _bad_url(_CLIENT_SCHEME, error.rule or "") from None
+    return StoreUrl(rest, _parse_deadline(_CLIENT_SCHEME, "&".join(ours)))
+
+
+def _parse_deadline(url: str, query: str) -> int | None:
     deadline_ms = None
-    for name, value in parse_qsl(parts.query, keep_blank_values=True):
+    for name, value in parse_qsl(query, keep_blank_values=True):
         if name != "deadline_ms":
             raise _bad_url(url, f"has the unknown option `{name}` (the only one is deadline_ms)")
         if deadline_ms is not None:
@@ -157,7 +182,7 @@ def parse_url(url: str) -> StoreUrl | None:
         if not (value.isascii() and value.isdigit()) or len(value) > _DIGITS_MAX:
             raise _bad_url(url, "must give deadline_ms as a whole number of milliseconds")
         deadline_ms = int(value)
-    return StoreUrl(path, deadline_ms)
+    return deadline_ms
 
 
 # --- The module in the place of DeerFlow's Redis store --------------------------------------------
@@ -227,8 +252,8 @@ class _Shim(types.ModuleType):
         if not self.other_urls:
             raise _bad_url(
                 _scheme_of(url),
-                f"must be {SCHEME}:///PATH while tenure.deerflow is installed (to allow other "
-                "stores, set allow_other_urls in the plugin's config, or "
+                f"must be {SCHEME}:///PATH while tenure.deerflow is installed, or tenure://NODES "
+                "(to allow other stores, set allow_other_urls in the plugin's config, or "
                 f"{OTHER_URLS_VARIABLE}=allow)",
             )
 
@@ -397,7 +422,11 @@ def _check_configuration() -> None:
         sys.modules[_REDIS_MODULE].check_other_url(url)
         return
     _new_store(ours, "configuration-check", ttl_seconds, key_prefix).close()
-    if not os.path.exists(ours.socket_path):
+    if client_url.is_url(encoded := os.fsencode(ours.socket_path)):
+        error = TokenFile(client_url.parse_url(encoded).token_file).read()
+        if isinstance(error, TenureError):
+            logger.warning("sandboxes will fail until the token file is there: %s", error)
+    elif not os.path.exists(ours.socket_path):
         logger.warning(
             "there is no socket at %s yet; sandboxes will fail until a Tenure node listens there: "
             "start tenured, or correct redis_url",

@@ -4,7 +4,7 @@ import os
 import subprocess
 import sys
 
-PROGRAM = """
+WITHOUT_LINUX = """
 import os, select, socket, time
 
 for module, names in (
@@ -26,7 +26,9 @@ def open_without_proc(path, *given, **named):
     return linux_open(path, *given, **named)
 
 builtins.open = open_without_proc
+"""
 
+PROGRAM = WITHOUT_LINUX + """
 import tenure, tenure.testing
 
 with tenure.testing.MemoryNode() as node, tenure.Client(node.socket_path) as client:

@@ -10,7 +10,7 @@ looks for fixtures in it, a few names in it are pointed at Tenure:
 TENURE_TEST_SOCKETS names the sockets of the nodes; owners are spread over them, so that two
 gateways of one test speak to two nodes. TENURE_TEST_LEAVE_OUT may name a file with tests that are
 not to run: a name per line, `#` begins a comment. With TENURE_TEST_AVOID_LEADER no gateway gets the
-node that leads when it is made.
+node that leads when it is made. With TENURE_TEST_URL every gateway is a remote client.
 
 The store's class is looked up when a test needs it and not before: it imports DeerFlow, and the
 conftest of DeerFlow's tests has to come first.
@@ -45,6 +45,8 @@ def _leads(socket_path: str) -> bool:
 
 def socket_for(name: str) -> str:
     """The node beside that gateway."""
+    if "TENURE_TEST_URL" in os.environ:
+        return os.environ["TENURE_TEST_URL"]
     paths = SOCKETS
     if os.environ.get("TENURE_TEST_AVOID_LEADER"):
         paths = [path for path in SOCKETS if not _leads(path)]
@@ -71,7 +73,10 @@ class Fleet:
 
     def lose_everything(self) -> None:
         with tenure.Client(socket_for("administrator")) as client:
-            client.purge(namespace=self.namespace)
+            try:
+                client.purge(namespace=self.namespace)
+            except tenure.UnknownError:  # Its node was killed.
+                client.purge(namespace=self.namespace)
 
     def cleanup(self) -> None:
         """By this name DeerFlow's fixture ends its own factory."""

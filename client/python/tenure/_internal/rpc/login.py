@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import os
 import re
 import socket
@@ -27,11 +26,12 @@ from tenure._internal.rpc.connection import (
 )
 from tenure._internal.rpc.runtime import Runtime
 from tenure._internal.rpc.session import not_connected
+from tenure._internal.rpc.url import TOKEN
 from tenure.errors import DeniedError, TenureError, UnavailableError
 from tenure.results import Fields
 
 _FILE_LEN_MAX = 64 * 1024
-_TOKEN = re.compile(rb"tenure_[0-9A-Fa-f]{64}")
+_FIRST_LINE = re.compile(rb"(?:\xef\xbb\xbf)?\s*(%s)[ \t\r]*(?:\n|$)" % TOKEN.pattern)
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]*-----END CERTIFICATE-----")
 
 
@@ -41,6 +41,13 @@ class Credentials:
 
     token: str = field(repr=False)
     root: str = field(repr=False)
+
+
+class _Secret(bytes):
+    """Error trackers record the local variables of a traceback."""
+
+    def __repr__(self) -> str:
+        return "(secret)"
 
 
 class TokenFile:
@@ -61,23 +68,21 @@ class TokenFile:
     def _parse(self) -> Credentials | TenureError:
         try:
             with open(self.path, "rb") as file:
-                text = file.read(_FILE_LEN_MAX)
+                text = _Secret(file.read(_FILE_LEN_MAX))
         except OSError as error:
             raise_if_foreign(error)
             return lack_of_descriptors(error, "cannot read the token file") or self._invalid(
                 f"must be a file that this process can read ({error.strerror})"
             )
-        line, _, rest = text.removeprefix(codecs.BOM_UTF8).lstrip().partition(b"\n")
-        if _TOKEN.fullmatch(line := line.strip()) is None:
+        if (found := _FIRST_LINE.match(text)) is None:
             return self._invalid("must begin with a token, as `tenure access token` writes it")
-        roots = _CERTIFICATE.findall(rest)
-        if len(roots) != rest.count(b"-----BEGIN"):
+        roots = _CERTIFICATE.findall(text)
+        if len(roots) != text.count(b"-----BEGIN"):
             return self._invalid("must have nothing but whole certificates after its token")
-        return Credentials(line.decode(), b"\n".join(roots).decode())
+        return Credentials(found[1].decode(), b"\n".join(roots).decode())
 
     def _invalid(self, rule: str) -> TenureError:
-        shown = _TOKEN.sub(b"(a token in place of a path)", os.fsencode(self.path))
-        return rules.invalid("token_file", rules.escape(shown), rule)
+        return rules.invalid("token_file", rules.escape(os.fsencode(self.path)), rule)
 
 
 class TokenConnection(Connection):
@@ -94,9 +99,8 @@ class TokenConnection(Connection):
     async def log_in(self, until_ns: int) -> Fields | TenureError:
         """The answer to ``hello``. After an error the connection is of no use."""
         request = Request("hello", version=PROTOCOL_VERSION)
-        names: dict[str, object] = {"!token": self._used.token}
-        error = await self.send(encode_request(request, PROBE_NUMBER, None, names), until_ns)
-        names.clear()  # Error trackers record the local variables of a traceback.
+        hello = _Secret(encode_request(request, PROBE_NUMBER, None, {"!token": self._used.token}))
+        error = await self.send(hello, until_ns)
         if error is not None:
             return error
         try:

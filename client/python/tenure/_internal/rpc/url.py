@@ -15,6 +15,8 @@ from tenure._internal.protocol import rules
 from tenure.errors import InvalidError
 
 PORT_DEFAULT = 7422
+TOKEN = re.compile(rb"tenure_[0-9A-Fa-f]{64}")
+
 _NODES_MAX = 16
 
 _SCHEME = re.compile(rb"\s*[A-Za-z][A-Za-z0-9+.-]*://")
@@ -78,6 +80,8 @@ def _parse_path(encoded: bytes) -> bytes:
     path = unquote_to_bytes(encoded)
     if not path or _BAD_ESCAPE.search(encoded) or _CONTROL.search(path):
         raise _invalid("must have paths that are not empty, without control characters or a bare %")
+    if TOKEN.search(path):
+        raise _invalid("must name the file that has the token, and not the token itself")
     return path
 
 

@@ -1,0 +1,176 @@
+"""The Python client at the network port, while its node is killed, frozen or cut off."""
+import asyncio
+import inspect
+import os
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from harness import Cluster, check, check_time, wait_until
+from proxy import Proxy
+from test_network import cut_off
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../client/python"))
+
+import tenure.aio  # noqa: E402 the path comes first
+
+TTL_MS, LONG_MS, PATIENCE_S = 10_000, 600_000, 60
+RESUMES_S = {"kill": 1, "freeze": 3, "cut": 3}
+
+
+def starting_at(port, client):
+    """The client, which tries that port first."""
+    nodes = getattr(client, "_core", client)._pool.remote.nodes
+    nodes.hosts = tuple(sorted(nodes.hosts, key=lambda host: host.port != port))
+    return client
+
+
+async def call(function, *arguments, **options):
+    """Calls a method of either client."""
+    if inspect.iscoroutinefunction(function):
+        return await function(*arguments, **options)
+    return await asyncio.to_thread(function, *arguments, **options)
+
+
+async def until(condition, what):
+    return await asyncio.to_thread(wait_until, condition, what, PATIENCE_S, 0.05)
+
+
+class Gateway:
+    """A client with a lock, a keeper's lease, a watch, a waiting claim and a ticket."""
+
+    def __init__(self, package, url, port, observer):
+        self.package, self.observer = package, observer
+        self.client = starting_at(port, package.Client(url, namespace=observer.namespace))
+
+    async def begin(self):
+        client, self.events = self.client, []
+        self.lease = await call(client.lock("lock", ttl_ms=TTL_MS).acquire)
+        self.keeper = self.package.Keeper(client, on_event=self.events.append)
+        check(await call(self.keeper.claim, "kept", ttl_ms=TTL_MS), "the keeper has its lease")
+        self.watch = client.watch(prefix="watched")
+        await self.next_change()
+        self.observer.claim_many(["claimed", "acquired"], ttl_ms=LONG_MS)
+        self.waits = [asyncio.ensure_future(call(verb, key, ttl_ms=TTL_MS, wait_ms=50_000))
+                      for verb, key in ((client.claim, "claimed"), (client.acquire, "acquired"))]
+        self.ticket = await until(self.find_ticket, "a ticket")
+        self.change = asyncio.ensure_future(self.next_change())
+
+    def next_change(self):
+        return call(self.watch.__anext__ if self.package is tenure.aio else self.watch.__next__)
+
+    def find_ticket(self):
+        return [waiter.ticket for waiter in self.observer.describe("acquired").waiters]
+
+    def expiries(self):
+        leases = self.observer.owners(["lock", "kept"])
+        check(all(leases), f"a lease was lost: {leases}")
+        return [(lease.token, lease.position.clock_ms + lease.ms_left) for lease in leases]
+
+    async def survive(self):
+        """Returns how many seconds the first call after the fault took."""
+        began_s = time.monotonic()
+        check(await call(self.client.claim, "new", ttl_ms=TTL_MS, deadline_ms=30_000), "a claim")
+        resumed_s = time.monotonic() - began_s
+        before = await call(self.expiries)
+        await until(lambda: all(new[0] == old[0] and new[1] > old[1] + 1000
+                                for new, old in zip(self.expiries(), before)), "renewals")
+        check(self.find_ticket() == self.ticket, "the waiter keeps its place")
+        self.observer.release_many(["claimed", "acquired"])
+        check(all(await asyncio.gather(*self.waits)), "the waiters get their keys")
+        self.observer.claim("watched", ttl_ms=TTL_MS)
+        change = await self.change
+        if isinstance(change, tenure.ListAgain):
+            self.observer.claim("watched", ttl_ms=TTL_MS)
+            change = await self.next_change()
+        check(change.key == "watched", f"the watch goes on: {change}")
+        check(self.lease.holds() and self.keeper.holds("kept"), "the leases are believed in")
+        check(all(event.kind.value != "LOST" for event in self.events), f"{self.events}")
+        await call(self.lease.release)
+        self.watch.close()
+        await call(self.client.shutdown, self.keeper)
+        return resumed_s
+
+
+async def play_round(cluster, url, fault, victim, number):
+    witness = next(node for node in cluster.nodes if node is not victim)
+    gateways = [
+        Gateway(package, url, victim.api_port, tenure.Client(
+            witness.socket_path, namespace=f"{package.__name__}-{number}", deadline_ms=30_000))
+        for package in (tenure, tenure.aio)]
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(16))
+    await asyncio.gather(*(gateway.begin() for gateway in gateways))
+    {"kill": victim.kill, "freeze": victim.pause, "cut": lambda: cut_off(cluster, victim)}[fault]()
+    survivals = asyncio.gather(*(gateway.survive() for gateway in gateways))
+    return max(await asyncio.wait_for(survivals, PATIENCE_S))
+
+
+def case_python_failover(rounds):
+    """Both clients keep a lock, a keeper's lease, a watch, a wait and a ticket when their node
+    fails. The faults take turns, and so do a follower and the leader."""
+    slowest = dict.fromkeys(RESUMES_S, 0)
+    with Cluster(with_proxies=True, with_api=True) as cluster:
+        url = cluster.url()
+        for number in range(rounds):
+            fault = list(RESUMES_S)[number % 3]
+            victim = cluster.leader() if number % 2 else cluster.followers()[0]
+            resumed_s = asyncio.run(play_round(cluster, url, fault, victim, number))
+            slowest[fault] = max(slowest[fault], resumed_s)
+            for node in cluster.nodes:
+                node.proxy.heal()
+            {"kill": victim.start, "freeze": victim.resume, "cut": lambda: None}[fault]()
+            cluster.wait_ready()
+    figures = "calls resumed within " + ", ".join(
+        f"{seconds:.2f} s of a {fault}" for fault, seconds in slowest.items())
+    check_time(all(slowest[fault] <= RESUMES_S[fault] for fault in slowest), figures)
+    return figures
+
+
+class Delaying(Proxy):
+    """Delivers what a client has sent, but not that the client has gone."""
+
+    def __init__(self, port):
+        self.kept = []
+        super().__init__(port, lambda _: 1)
+
+    def _forget(self, pair):
+        self.pairs.remove(pair)
+        self.kept.append(pair)
+
+
+async def take_late(cluster, token_file, package, key):
+    slow, other = cluster.followers()
+    proxy = Delaying(slow.api_port)
+    url = f"tenure://127.0.0.1:{proxy.port},{other.api_address}?token_file={token_file}"
+    client = starting_at(proxy.port, package.Client(url, deadline_ms=30_000))
+    peer = tenure.Client(slow.socket_path, owner="peer", deadline_ms=30_000)
+    try:
+        await call(client.hello)
+        proxy.cut_from([1])
+        try:
+            check(False, f"a take without an answer: {await call(client.take, key, ttl_ms=TTL_MS)}")
+        except tenure.UnknownError:
+            pass
+        check(peer.claim(key, ttl_ms=LONG_MS), "the take has not happened")
+        refused = peer.metrics().values["tenure_calls_unavailable_total"]
+        proxy.heal()
+        await until(lambda: peer.owner(key).owner != "peer" or
+                    peer.metrics().values["tenure_calls_unavailable_total"] > refused,
+                    "the node gets the take")
+        check(peer.owner(key).owner == "peer", "the late take has taken the key back")
+        check(await call(client.take, key, ttl_ms=TTL_MS), "a take on the new channel")
+    finally:
+        await call(client.close)
+        proxy.close()
+
+
+def case_python_late_take(rounds):
+    """A take that reaches its node after the client has failed over takes nothing."""
+    async def both(number):
+        for package in (tenure, tenure.aio):
+            await take_late(cluster, token_file, package, f"{package.__name__}-{number}")
+
+    with Cluster(with_api=True) as cluster:
+        token_file = cluster.token_file()
+        for number in range(rounds):
+            asyncio.run(both(number))
