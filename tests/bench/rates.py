@@ -110,6 +110,9 @@ def case_python(trial):
             "follower": (cluster, "tenure", lambda: cluster.followers()[0])}
     trial.interleave({way: {name: functools.partial(play, *end, way) for name, end in ends.items()}
                       for way in ("threads", "asyncio")})
+    for way, least in (("asyncio", 1.2), ("threads", 0.6)):
+        ratio = trial.ratio(way, TENURE, REDIS, "per_s")
+        trial.bound(ratio >= least, f"Python with {way} >= {least} x redis-py ({ratio:.2f} x)")
 
 
 def case_tls(trial):

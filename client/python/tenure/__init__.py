@@ -1,6 +1,6 @@
 """Tenure: who answers for a sandbox. The client for Python.
 
-Blocking calls, from any thread, to the node of this host over its unix socket::
+Blocking calls, from any thread, to the node of this host or to a ``tenure://`` URL::
 
     import tenure
 

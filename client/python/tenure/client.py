@@ -32,7 +32,7 @@ class _Core(FullClient):
 
 
 class Client:
-    """Talks to the node of this host. Making one connects to nothing; the first call does.
+    """Talks to a node. Making one connects to nothing; the first call does.
 
     May be used from many threads and from signal handlers at once: each call has a connection of
     its own while it lasts, and there is no lock. After a fork the child makes connections and,
@@ -40,8 +40,8 @@ class Client:
     released end with their TTL.
 
     Args:
-        socket_path: of the node, 1..107 bytes. None: ``$TENURE_SOCKET``, else
-            /run/tenure/api.sock.
+        socket_path: of the node on this host, 1..107 bytes, or a URL such as
+            ``tenure://a,b,c?token_file=PATH``. None: ``$TENURE_SOCKET``, else /run/tenure/api.sock.
         namespace: of the keys, where a call names no other.
         owner: who asks, where a call names no other: unique per instance of a caller, not per
             host. None: made anew by each process that uses the client.

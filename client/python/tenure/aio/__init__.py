@@ -35,7 +35,7 @@ sys.modules["tenure.aio.tasks"] = _tasks  # A pickle of version 0.2.0 names that
 
 
 class Client(FullClient):
-    """Talks to the node of this host, from any number of tasks. It takes the arguments of
+    """Talks to a node, from any number of tasks. It takes the arguments of
     ``tenure.Client``, needs no running loop to be made, and is bound to none."""
 
     runtime = _tasks.TASKS
