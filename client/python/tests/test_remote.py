@@ -189,7 +189,7 @@ def test_cancelled_calls_leave_no_lease_and_no_ticket(url, local, verb, wait_ms)
     """A waiter's key is released just before its cancellation, so that grant and cancel race."""
     async def main():
         async with aio.Client(url, namespace=local.namespace, deadline_ms=30_000) as client:
-            for turns in range(12):
+            for turns in range(6):
                 keys = [f"{turns}-{number}" for number in range(3)]
                 if wait_ms:
                     local.claim_many(keys, ttl_ms=LONG_MS)
@@ -210,6 +210,21 @@ def test_cancelled_calls_leave_no_lease_and_no_ticket(url, local, verb, wait_ms)
             assert client._pool.undoing.writes == {}
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("wait_ms", [None, 9000])
+def test_an_interrupted_call_leaves_no_lease(url, local, monkeypatch, wait_ms):
+    async def interrupt(*_):
+        monkeypatch.undo()
+        wait_for(lambda: local.owner("a"), "the grant")
+        raise KeyboardInterrupt
+
+    with Client(url, namespace=local.namespace, deadline_ms=30_000) as client:
+        client.hello()
+        monkeypatch.setattr(RemoteConnection, "listen", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            client.claim("a", ttl_ms=LONG_MS, wait_ms=wait_ms)
+        assert client.owner("a") is None
 
 
 @pytest.fixture

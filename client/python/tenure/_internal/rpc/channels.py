@@ -17,7 +17,7 @@ from tenure._internal.protocol.reader import BrokenReply
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.process import now_ns, process_stamp
 from tenure._internal.rpc.runtime import Latch, Runtime, try_spawn
-from tenure._internal.rpc.session import NS_PER_MS, PAUSE_NS_MIN, not_connected, retryable
+from tenure._internal.rpc.session import NS_PER_MS, PAUSE_NS_MIN, not_connected
 from tenure.errors import TenureError, UnavailableError, UnknownError
 
 _CLOSING_NS = 60_000 * NS_PER_MS  # How long a worker tries. The next call starts another.
@@ -78,7 +78,7 @@ class Channels:
             is_late = ended is not None and not await ended.wait(deadline_ns)
             if awaited.isdisjoint(self.unclosed):
                 break
-            if self._error is not None and not retryable(self._error):
+            if not isinstance(self._error, (UnavailableError, type(None))):
                 return self._error
             if is_late or now_ns() + _PAUSE_NS_MAX >= deadline_ns:
                 return UnavailableError(
@@ -114,7 +114,7 @@ class Channels:
         error: TenureError | None = None
         while awaited := awaited & self.unclosed:
             if error is not None:
-                if not retryable(error) or now_ns() + pause_ns >= end_ns:
+                if not isinstance(error, UnavailableError) or now_ns() + pause_ns >= end_ns:
                     return
                 await runtime.sleep_until(now_ns() + pause_ns)
                 pause_ns = min(2 * pause_ns, _PAUSE_NS_MAX)

@@ -30,7 +30,9 @@ async def run_jobs(pool: Connections, jobs: Sequence[Job], on_ended: OnEnded) ->
                 made = pool.take() or await pool.connect(pipeline.first_deadline_ns)
                 if isinstance(made, TenureError):
                     pipeline.prepare(now_ns())
-                    pipeline.disconnected(made, now_ns())
+                    # The deadline was that of the first job, and the others try again.
+                    error = not_connected() if made.status == "DEADLINE" else made
+                    pipeline.disconnected(error, now_ns())
                 else:
                     connection = made
                     connection.begin()

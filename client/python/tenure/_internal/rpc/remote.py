@@ -148,6 +148,7 @@ class Remote:
             return context
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # A CA file need not have a root.
         try:
             if self._ca_file or root:
                 context.load_verify_locations(self._ca_file, cadata=root or None)
@@ -189,7 +190,7 @@ class Remote:
         if failure is None:
             return connection
         connection.close()
-        if isinstance(failure, IncompatibleError) and not used.root:
+        if isinstance(failure, IncompatibleError) and self._ca_file:
             self._contexts = {}
         if node.asked_ns and now_ns() >= min(node.asked_ns + SILENCE_NS, silent_ns):
             self.nodes.leave(node)
