@@ -426,6 +426,8 @@ def _check_configuration() -> None:
         error = TokenFile(client_url.parse_url(encoded).token_file).read()
         if isinstance(error, TenureError):
             logger.warning("sandboxes will fail until the token file is there: %s", error)
+        elif is_e2b:
+            _check_ledger(ours, key_prefix)
     elif not os.path.exists(ours.socket_path):
         logger.warning(
             "there is no socket at %s yet; sandboxes will fail until a Tenure node listens there: "

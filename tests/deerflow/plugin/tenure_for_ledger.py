@@ -45,7 +45,8 @@ def make_ledger():
 
     def make(hard_limit=1):
         ledger = capacity.RedisE2BCapacityStore(
-            redis_url=f"tenure+unix://{next(SOCKETS)}", hard_limit=hard_limit, key_prefix=prefix)
+            redis_url=os.environ.get("TENURE_TEST_URL", f"tenure+unix://{next(SOCKETS)}"),
+            hard_limit=hard_limit, key_prefix=prefix)
         ledger._redis = HashView(ledger)
         ledgers.append(ledger)
         return ledger
