@@ -2,7 +2,7 @@
 what is INVALID, and the edges, played through every path. Expectations are the literals in
 cells.txt, stories.txt, invalid.txt and edges.txt.
 
-Usage: tests/contract/run [state_machine|api|cli|all] [ROUNDS]
+Usage: tests/contract/run [state_machine|api|port|cli|all] [ROUNDS]
 """
 import os
 import random
@@ -390,6 +390,8 @@ def cluster_paths(cluster, wanted):
     for role, node in (("leader", leader), ("follower", followers[0]), ("spare", spares[0])):
         if wanted in ("api", "all"):
             yield paths.Socket(f"API of the {role}", node.api())
+        if wanted in ("port", "all") and role != "spare":  # A spare has no certificate.
+            yield paths.Port(f"network port of the {role}", node.remote(cluster.token_file()))
         if wanted in ("cli", "all") and role != "follower":
             yield paths.CommandLine(f"CLI at the {role}", cluster.program("tenure"),
                                     node.socket_path)
@@ -412,7 +414,7 @@ def play(path, totals):
 
 def main():
     wanted = sys.argv[1] if len(sys.argv) > 1 else "all"
-    if wanted not in ("state_machine", "api", "cli", "all"):
+    if wanted not in ("state_machine", "api", "port", "cli", "all"):
         sys.exit(__doc__)
     rounds = int(sys.argv[2]) if len(sys.argv) > 2 else 1
     totals = {"cells": set(), "paths": 0, "checks": 0, "wrong": 0}
@@ -422,7 +424,8 @@ def main():
         if wanted != "state_machine":
             sys.path.insert(0, os.path.join(HERE, "../cluster"))
             from harness import Cluster  # pylint: disable=import-outside-toplevel
-            with Cluster(6) as cluster:  # three voters, two standbys, a spare
+            # Three voters, two standbys and a spare.
+            with Cluster(6, with_api=True) as cluster:
                 for path in cluster_paths(cluster, wanted):
                     play(path, totals)
     lines = {where.rsplit("/", 1)[0] for where in totals["cells"]}

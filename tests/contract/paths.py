@@ -232,6 +232,17 @@ class Socket:
         self.api.close()
 
 
+class Port(Socket):
+    """The network port of one node. Each write names a channel, as a remote client's does."""
+
+    def __init__(self, name, api):
+        super().__init__(name, api)
+        self.channel = {"!channel": 7, "channel_ms": api.hello["clock_ms"]}
+
+    def call(self, method, **names):
+        return super().call(method, **names, **({} if method == "owner" else self.channel))
+
+
 class Http(Socket):
     """The JSON API of one node. `api` is an HttpApi, which checks each reply against the OpenAPI
     file; here its JSON becomes what the socket would have said."""
