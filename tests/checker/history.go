@@ -63,7 +63,12 @@ type record struct {
 	Fresh    bool    `json:"fresh"`
 	Retained int64   `json:"retention_ms"`
 
+	Permits *[]share     `json:"permits"`
+	Blocked *description `json:"blocked"`
+	Shown   *description `json:"shown"`
+
 	line int
+	fair bool // the operation was an acquire
 }
 
 // history is everything that one file says.
@@ -76,11 +81,15 @@ type history struct {
 	told      []*record
 	faults    []*record
 	redis     []*record // commands as a Redis client saw them, answered or UNKNOWN
+
+	queued     []*record // answers about permits and tickets alone
+	hasPermits bool
 }
 
 var operations = map[string]bool{
 	"take": true, "claim": true, "renew": true, "heartbeat": true, "release": true, "owner": true,
 	"renew_all": true, "release_all": true, "purge": true,
+	"acquire": true, "withdraw": true, "describe": true,
 }
 
 // notDone are the errors that promise that nothing happened.
@@ -109,6 +118,7 @@ func readHistory(in io.Reader) (*history, error) {
 		return nil, err
 	}
 	h.spread()
+	h.setQueuesApart()
 	return h, nil
 }
 

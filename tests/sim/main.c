@@ -53,7 +53,7 @@ int main(int argc, char **argv)
                       "usage: sim [--seed S] [--seeds N | --minutes N] [--seconds N] "
                       "[--nodes N] [--clients N] [--waiting N] [--keys N] [--think MS] [--faults] "
                       "[--orders] [--accidents all|NAME] [--histories FOLDER] [--twice] [--trace] "
-                      "[--quiet] [--formation]\n");
+                      "[--quiet] [--formation] [--queues]\n");
         return 2;
     }
     struct sums sums = {0};
@@ -97,6 +97,8 @@ static bool parse(int argc, char **argv, struct options *out_options)
             out_options->config.faults = true;
         } else if (strcmp(name, "--orders") == 0) {
             out_options->config.orders = true;
+        } else if (strcmp(name, "--queues") == 0) {
+            out_options->config.queues = true;
         } else if (strcmp(name, "--formation") == 0) {
             out_options->formation = true;
         } else if (strcmp(name, "--quiet") == 0) {
@@ -193,6 +195,7 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
     config.watchers = true;
     config.redis = seed % 3 != 0; /* the others stay in an older format */
     config.remote = seed % 3 == 1;
+    config.queues = config.queues || seed % 3 == 2;
     config.keys = (unsigned)keys;
     config.think_ms = (unsigned)think_ms;
     config.voters = voters_by_seed(seed);
@@ -228,10 +231,10 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
         show_nodes(sim);
     } else if (!well) {
         (void)printf("%s\nagain: tests/sim/run --seed %" PRIu64 " --seconds %" PRIu64
-                     " --nodes %u --clients %u --waiting %u --keys %u --think %u%s%s%s%s\n",
+                     " --nodes %u --clients %u --waiting %u --keys %u --think %u%s%s%s%s%s\n",
                      sim->failure, seed, options->seconds, config.nodes, config.clients,
                      config.waiting, config.keys, config.think_ms, config.faults ? " --faults" : "",
-                     config.orders ? " --orders" : "",
+                     config.orders ? " --orders" : "", config.queues ? " --queues" : "",
                      config.accidents != NULL ? " --accidents " : "",
                      config.accidents != NULL ? config.accidents : "");
         show_nodes(sim);
@@ -262,14 +265,15 @@ static void show(const struct sim *sim, const struct sim_report *report, double 
                  " reads=%" PRIu64 " due_waits=%" PRIu64 " forwards=%" PRIu64 " unknown=%" PRIu64
                  " unavailable=%" PRIu64 " settles=%" PRIu64 " faults=%" PRIu64
                  " snapshots=%" PRIu64 " waited=%" PRIu64 " late=%" PRIu64 " told=%" PRIu64
-                 " lists=%" PRIu64 " behind_ms=%" PRIu64 " longest_ms=%" PRIu64 " hash=%016" PRIx64
-                 "\n",
+                 " lists=%" PRIu64 " queued=%" PRIu64 " behind_ms=%" PRIu64 " longest_ms=%" PRIu64
+                 " hash=%016" PRIx64 "\n",
                  sim->failure[0] == '\0' ? "ok" : "FAILED", sim->config.seed, sim->config.nodes,
                  simulated_s, simulated_s / core_s, report->events, report->entries, report->calls,
                  report->granted, report->refused, report->reads, report->reads_waited_due,
                  report->forwards, report->unknown, report->unavailable, report->settles,
                  report->faults, report->snapshots, report->waited, report->late, report->told,
-                 report->lists, report->behind_ms, report->longest_ms, report->hash);
+                 report->lists, report->queued, report->behind_ms, report->longest_ms,
+                 report->hash);
 }
 
 /* How each node stood when the run ended. */

@@ -25,6 +25,8 @@
  *   sim_clients.c  gateways that fight for keys, and what they believe (client/lease/held_lease)
  *   sim_redis.c    users of Redis locks, who may look through another node
  *   sim_remote.c   clients on other hosts, whose requests may arrive late
+ *   sim_queues.c   users of permits and tickets
+ *   sim_queue_check.c  the promises about those
  *   sim_watch.c    gateways that follow who has which key
  *   sim_waits.c    claims that wait for their key, and whose turn it is
  *   sim_history.c  what they saw, for tests/checker
@@ -59,6 +61,8 @@ struct sim;
 struct sim_client;
 struct sim_check;
 struct sim_faults;
+struct sim_queue_check;
+struct sim_queues;
 struct sim_redis;
 struct sim_remote;
 struct sim_split_check;
@@ -78,6 +82,7 @@ struct sim_config {
     bool watchers;             /* each node has gateways that watch */
     bool redis;                /* and a user of Redis locks */
     bool remote;               /* there are clients on other hosts too */
+    bool queues;               /* and users of permits and tickets */
     unsigned keys;             /* that all of them fight for */
     unsigned think_ms;         /* a client waits up to so long between two calls; 0: the default */
     unsigned replace_after_ms; /* a voter that is missed for so long is replaced; 0: the default */
@@ -160,6 +165,8 @@ struct sim {
     unsigned client_count;
     struct sim_redis *redis;      /* owned */
     struct sim_remote *remote;    /* owned */
+    struct sim_queues *queues;    /* owned */
+    struct sim_queue_check *queue_check; /* owned */
     struct sim_wait *waits;       /* owned; of each client */
     struct sim_watcher *watchers; /* owned */
     unsigned watcher_count;
@@ -201,6 +208,7 @@ struct sim_report {
     uint64_t settles;
     uint64_t snapshots; /* installed */
     uint64_t waited;    /* grants that somebody waited for */
+    uint64_t queued;    /* grants that a user of permits or tickets waited for */
     uint64_t late;      /* writes that were refused because their channel was closed */
     uint64_t told;      /* changes, to whoever watches */
     uint64_t lists;     /* that watchers began with */

@@ -10,6 +10,7 @@
 #include "fsm/invariants.h"
 #include "tests/sim/sim_clients.h"
 #include "tests/sim/sim_faults.h"
+#include "tests/sim/sim_queue_check.h"
 
 #define INVARIANTS_EVERY 2048u
 
@@ -98,6 +99,9 @@ void sim_check_applied(struct sim *sim, unsigned node, uint64_t index,
         sim_fail(sim, "P10: node %u tells other changes of index %llu", node,
                  (unsigned long long)index);
     }
+    if (next) {
+        sim_queue_check_applied(sim, fsm, changes);
+    }
     check->highest = index > check->highest ? index : check->highest;
     if (index % INVARIANTS_EVERY == 0 || changes == NULL) {
         const char *broken = invariants_check(fsm);
@@ -122,6 +126,7 @@ void sim_check_booted(struct sim *sim, unsigned node)
         .unseen_after = check->highest,
     };
     check->highest = fsm_index(fsm);
+    sim_queue_check_applied(sim, fsm, NULL);
     append_past(&check->all, &unseen);
     for (unsigned key = 0; key < sim->config.keys; key++) {
         append_past(&check->keys[key], &unseen);

@@ -10,6 +10,7 @@
 #include "fsm/base/units.h"
 #include "tests/sim/sim_check.h"
 #include "tests/sim/sim_history.h"
+#include "tests/sim/sim_queues.h"
 #include "tests/sim/sim_redis.h"
 #include "tests/sim/sim_remote.h"
 #include "tests/sim/sim_waits.h"
@@ -101,6 +102,7 @@ void sim_clients_create(struct sim *sim)
     sim_history_begin(sim);
     sim_redis_create(sim);
     sim_remote_create(sim);
+    sim_queues_create(sim);
     for (unsigned i = 0; i < sim->client_count; i++) {
         struct sim_client *client = &sim->clients[i];
         client->sim = sim;
@@ -125,12 +127,14 @@ void sim_clients_destroy(struct sim *sim)
     free(sim->clients);
     sim_redis_destroy(sim);
     sim_remote_destroy(sim);
+    sim_queues_destroy(sim);
 }
 
 void sim_clients_begin(struct sim *sim, unsigned node)
 {
     sim_redis_begin(sim, node);
     sim_remote_begin(sim);
+    sim_queues_begin(sim, node);
     for (unsigned i = 0; sim->loaded && i < sim->client_count; i++) {
         struct sim_client *client = &sim->clients[i];
         if (client->node->idx == node && !client->busy) {
@@ -144,6 +148,7 @@ void sim_clients_node_died(struct sim *sim, unsigned node)
 {
     sim_redis_node_died(sim, node);
     sim_remote_node_died(sim, node);
+    sim_queues_node_died(sim, node);
     for (unsigned i = 0; i < sim->client_count; i++) {
         struct sim_client *client = &sim->clients[i];
         if (client->node->idx != node) {
@@ -177,7 +182,7 @@ bool sim_clients_idle(const struct sim *sim)
             return false;
         }
     }
-    return sim_redis_idle(sim) && sim_remote_idle(sim);
+    return sim_redis_idle(sim) && sim_remote_idle(sim) && sim_queues_idle(sim);
 }
 
 uint64_t sim_clients_believe(const struct sim *sim, struct slice owner, unsigned key,
@@ -218,6 +223,7 @@ bool sim_clients_served(const struct sim *sim)
 void sim_clients_report(const struct sim *sim, struct sim_report *out_report)
 {
     out_report->late = sim_remote_late(sim);
+    out_report->queued = sim_queues_waited(sim);
     for (unsigned i = 0; i < sim->client_count; i++) {
         const struct sim_report *seen = &sim->clients[i].seen;
         out_report->calls += seen->calls;

@@ -11,6 +11,7 @@ static void put_holder(FILE *out, struct slice owner, enum lease_state state, ui
                        uint64_t ms_left);
 static void put_outcome(FILE *out, const struct sim_said *said);
 static void put_read(FILE *out, const struct proto_reply *reply);
+static void put_description(FILE *out, const struct proto_description *description);
 static void put_position(FILE *out, struct position position, uint64_t clock_ms);
 
 void sim_history_begin(struct sim *sim)
@@ -38,6 +39,10 @@ void sim_history_said(struct sim *sim, const struct sim_said *said)
         put_outcome(out, said);
     } else if (said->request->method == PROTO_METHOD_OWNER) {
         put_read(out, said->reply);
+    } else if (said->request->method == PROTO_METHOD_DESCRIBE) {
+        CHECK(!said->reply->more);
+        put_read(out, said->reply);
+        put_description(out, &said->reply->description);
     } else {
         (void)fprintf(out, ",\"outcome\":\"DONE\"");
         put_position(out, said->reply->position, said->reply->clock_ms);
@@ -77,6 +82,15 @@ static void put_asked(FILE *out, const struct sim_said *said)
         (void)fprintf(out, ",\"redis\":true,\"add\":%s,\"identity\":\"%.*s\"",
                       op->add ? "true" : "false", (int)identity.len,
                       identity.len > 0 ? (const char *)identity.base : "");
+    }
+    for (uint32_t i = 0; i < op->permit_count; i++) {
+        const struct permit *permit = &op->permits[i];
+        (void)fprintf(out,
+                      "%s{\"key\":\"%.*s\",\"weight\":%" PRIu64 ",\"limit\":%" PRIu64
+                      ",\"exclusive\":%s}%s",
+                      i == 0 ? ",\"permits\":[" : ",", (int)permit->key.len,
+                      (const char *)permit->key.base, permit->weight, permit->limit,
+                      permit->exclusive ? "true" : "false", i + 1 == op->permit_count ? "]" : "");
     }
     if (op->adopt) {
         (void)fprintf(out, ",\"adopt\":true,\"grace_ms\":%" PRIu64, op->grace_ms);
@@ -142,6 +156,14 @@ static void put_outcome(FILE *out, const struct sim_said *said)
     if (outcome->kind == OUTCOME_KIND_GRACE) {
         (void)fprintf(out, ",\"grace_ms_left\":%" PRIu64, outcome->grace_ms_left);
     }
+    if (outcome->kind == OUTCOME_KIND_FULL) {
+        const struct blocked *blocked = &outcome->blocked;
+        (void)fprintf(out,
+                      ",\"blocked\":{\"key\":\"%.*s\",\"used\":%" PRIu64 ",\"limit\":%" PRIu64
+                      ",\"waiting\":%" PRIu64 "}",
+                      (int)blocked->key.len, (const char *)blocked->key.base, blocked->used,
+                      blocked->limit, blocked->waiting);
+    }
     const struct holder *holder = &outcome->holder;
     if (holder->owner.base != NULL) {
         put_holder(out, holder->owner, holder->state, holder->token, holder->ms_left);
@@ -160,6 +182,31 @@ static void put_read(FILE *out, const struct proto_reply *reply)
                    sub_or_zero_u64(lease->expiry_ms, reply->clock_ms));
     }
     put_position(out, reply->position, reply->clock_ms);
+}
+
+static void put_description(FILE *out, const struct proto_description *description)
+{
+    (void)fprintf(out, ",\"shown\":{\"used\":%" PRIu64, description->used);
+    for (unsigned waiting = 0; waiting <= 1; waiting++) {
+        const char *comma = "";
+        (void)fprintf(out, ",\"%s\":[", waiting ? "waiters" : "holders");
+        for (uint32_t i = 0; i < description->share_count; i++) {
+            const struct share_view *share = &description->shares[i];
+            if (share->waiting != (waiting == 1)) {
+                continue;
+            }
+            (void)fprintf(out,
+                          "%s{\"key\":\"%.*s\",\"owner\":\"%.*s\",\"%s\":%" PRIu64
+                          ",\"weight\":%" PRIu64 ",\"limit\":%" PRIu64 "}",
+                          comma, (int)share->key.len, (const char *)share->key.base,
+                          (int)share->owner.len, (const char *)share->owner.base,
+                          waiting ? "ticket" : "token", waiting ? share->number : share->token,
+                          share->weight, share->limit);
+            comma = ",";
+        }
+        (void)fprintf(out, "]");
+    }
+    (void)fprintf(out, "}");
 }
 
 static void put_position(FILE *out, struct position position, uint64_t clock_ms)
