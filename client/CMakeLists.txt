@@ -19,20 +19,35 @@ tenure_library(tenure-lease SOURCES
     lease/renew_batch.c
     LIBS fsm-base
 )
+tenure_library(tenure-net SOURCES
+    net/client_login.c
+    net/client_tls.c
+    net/fork_lock.c
+    net/lookup.c
+    net/token_file.c
+    net/url.c
+    LIBS fsm-base PkgConfig::OPENSSL Threads::Threads
+)
 tenure_library(tenure-rpc SOURCES
+    rpc/channel_state.c
     rpc/client.c
+    rpc/dial.c
     rpc/io.c
     rpc/permit_call.c
     rpc/pipeline.c
     rpc/pooled_conn.c
     rpc/process.c
+    rpc/remote.c
+    rpc/remote_call.c
+    rpc/remote_conn.c
+    rpc/remote_io.c
     rpc/reply.c
     rpc/retry.c
     rpc/sleeper.c
     rpc/time_namespace.c
     rpc/watch.c
     rpc/watch_stream.c
-    LIBS tenure-protocol Threads::Threads
+    LIBS tenure-protocol tenure-net Threads::Threads
 )
 tenure_library(tenure-client SOURCES
     keeper/keeper.c
@@ -90,6 +105,7 @@ tenure_program(tenure SOURCES
     cli/commands/settings.c
     cli/commands/snapshot.c
     cli/commands/status.c
+    cli/socket_url.c
     cli/terminal.c
     cli/wait_notice.c
     cli/commands/watch.c
@@ -99,7 +115,8 @@ tenure_program(tenure SOURCES
 # --- libtenure for users: one library each, with everything of ours inside and nothing of ours but
 # tenure_* to be seen.
 set(libtenure_sources "")
-foreach(part IN ITEMS fsm-base tenure-protocol tenure-lease tenure-rpc tenure-client tenure-derive)
+foreach(part IN ITEMS fsm-base tenure-protocol tenure-lease tenure-net tenure-rpc tenure-client
+        tenure-derive)
     get_target_property(sources ${part} SOURCES)
     get_target_property(folder ${part} SOURCE_DIR)
     foreach(source IN LISTS sources)
@@ -108,7 +125,8 @@ foreach(part IN ITEMS fsm-base tenure-protocol tenure-lease tenure-rpc tenure-cl
 endforeach()
 
 add_library(tenure-shared SHARED ${libtenure_sources})
-target_link_libraries(tenure-shared PRIVATE Tenure::msgpack PkgConfig::SODIUM Threads::Threads)
+target_link_libraries(tenure-shared PRIVATE
+    Tenure::msgpack PkgConfig::OPENSSL PkgConfig::SODIUM Threads::Threads)
 target_link_options(tenure-shared PRIVATE
     -Wl,--version-script=${CMAKE_CURRENT_SOURCE_DIR}/libtenure.map)
 if(NOT CMAKE_C_FLAGS MATCHES "-fsanitize") # whose symbols come from the program
@@ -122,7 +140,8 @@ set_target_properties(tenure-shared PROPERTIES OUTPUT_NAME tenure VERSION ${PROJ
 # A static library shows every symbol of its members to whoever links it; joining them into one
 # object first allows to hide what is ours (buf_init, status_name, ...) from the user's own names.
 add_library(tenure-objects OBJECT ${libtenure_sources})
-target_link_libraries(tenure-objects PRIVATE Tenure::msgpack PkgConfig::SODIUM Threads::Threads)
+target_link_libraries(tenure-objects PRIVATE
+    Tenure::msgpack PkgConfig::OPENSSL PkgConfig::SODIUM Threads::Threads)
 set_target_properties(tenure-objects PROPERTIES INTERPROCEDURAL_OPTIMIZATION OFF)
 set(joined ${CMAKE_CURRENT_BINARY_DIR}/libtenure.o)
 add_custom_command(OUTPUT ${joined}
@@ -169,7 +188,7 @@ set(package_folder ${CMAKE_INSTALL_LIBDIR}/cmake/tenure)
 set_target_properties(tenure-shared PROPERTIES EXPORT_NAME tenure)
 target_link_libraries(tenure-static INTERFACE
     $<INSTALL_INTERFACE:-l${TENURE_MSGPACK_NAME}> $<INSTALL_INTERFACE:-lsodium>
-    $<INSTALL_INTERFACE:-pthread>)
+    $<INSTALL_INTERFACE:-lssl> $<INSTALL_INTERFACE:-lcrypto> $<INSTALL_INTERFACE:-pthread>)
 install(TARGETS tenure-shared tenure-static EXPORT tenure COMPONENT libtenure
     INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 install(EXPORT tenure NAMESPACE tenure:: FILE tenure-targets.cmake

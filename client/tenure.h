@@ -130,9 +130,12 @@ TENURE_API const char *tenure_reason_name(enum tenure_reason reason);
 /* --- The client.
  *
  * Options for tenure_client_create(). A field that is 0 or NULL gets its default. Strings are
- * copied. */
+ * copied.
+ *
+ * A URL such as "tenure://a,b:7422?token_file=PATH" names the network ports of several nodes. The
+ * client then moves to another node when its own fails; docs/remote.md says what else differs. */
 struct tenure_options {
-    const char *socket;   /* path of the node's socket; default: TENURE_SOCKET_DEFAULT */
+    const char *socket;   /* the node's socket, or a URL; default: TENURE_SOCKET_DEFAULT */
     const char *ns;       /* namespace of the calls; default: TENURE_NAMESPACE_DEFAULT */
     const char *owner;    /* owner name; default: HOST:UUID, generated for each process */
     uint64_t deadline_ms; /* timeout of calls that set none, 10..60000; default: 5000 */

@@ -65,7 +65,7 @@ static void print_overview(FILE *out)
 {
     fputs("Usage: tenure COMMAND [OPTIONS] [ARGUMENTS]\n\n"
           "Acquire, renew and inspect ownership leases, and manage a Tenure cluster.\n"
-          "Talks to the node on this host through its socket (--socket, TENURE_SOCKET).\n",
+          "Talks to a node through its socket or a tenure:// URL (--socket, TENURE_SOCKET).\n",
           out);
     print_commands(out, NULL);
     fputs("\nRun `tenure help COMMAND` for options, an example and exit codes, and\n"

@@ -139,7 +139,8 @@ const struct cli_option option_table[] = {
     {"--namespace", TEXT("NAME", ns), .groups = OPTION_GROUP_NAMESPACE,
      .help = "The namespace of the keys (default: $TENURE_NAMESPACE, or `default`)"},
     {"--socket", TEXT("FILE", socket),
-     .help = "The node's socket (default: $TENURE_SOCKET, or /run/tenure/api.sock)"},
+     .help = "The node's socket, or tenure://HOST,...?token_file=FILE (default: $TENURE_SOCKET, or "
+             "/run/tenure/api.sock)"},
     {"--deadline", DURATION(deadline, ", in 10ms..1m"),
      .help = "Give up after this long, 10ms..1m (default: 5s, plus any --wait; 30s for membership "
              "changes)"},

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "client/cli/socket_url.h"
 #include "client/cli/wait_notice.h"
 #include "fsm/base/digits.h"
 
@@ -117,7 +118,8 @@ enum exit_code report_failure(const struct cli *cli, const struct tenure_failure
     if (!complain_of_duration(cli, failure)) {
         complain(tenure_error_name(failure->error), failure->message);
     }
-    fputs(advice_for(failure), stderr);
+    const char *advice = is_url(cli->options.socket) ? url_advice_for(failure) : NULL;
+    fputs(advice != NULL ? advice : advice_for(failure), stderr);
     if (cli->options.json) {
         json_t *error = json_object();
         json_set(error, "code", json_text(tenure_error_name(failure->error)));

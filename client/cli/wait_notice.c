@@ -12,6 +12,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/cli/socket_url.h"
+
 #define LINE_LEN 1024u
 
 /* The state of the "waiting for ..." message that a thread prints if a command is slow. It is
@@ -34,7 +36,8 @@ void wait_notice_start(const struct cli *cli)
         return;
     }
     const char *path = cli->options.socket != NULL ? cli->options.socket : TENURE_SOCKET_DEFAULT;
-    if (strcmp(cli->command, "cluster dev") != 0 && strlen(path) < sizeof notice.socket.sun_path) {
+    if (strcmp(cli->command, "cluster dev") != 0 && !is_url(path) &&
+        strlen(path) < sizeof notice.socket.sun_path) {
         notice.socket.sun_family = AF_UNIX;
         memcpy(notice.socket.sun_path, path, strlen(path));
     }

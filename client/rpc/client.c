@@ -8,9 +8,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/net/url.h"
 #include "client/protocol/protocol.h"
 #include "client/rpc/pooled_conn.h"
 #include "client/rpc/process.h"
+#include "client/rpc/remote.h"
+#include "client/rpc/remote_conn.h"
 #include "client/rpc/reply.h"
 #include "client/rpc/retry.h"
 #include "client/tenure_admin.h"
@@ -44,10 +47,13 @@ struct exchange {
     struct proto_request *request;
     struct pooled_conn *pooled;
     struct retry retry;
-    uint64_t sent_ns; /* the time just before the request was last sent */
+    struct remote_call remote; /* used only by a client with a URL */
+    uint64_t sent_ns;          /* the time just before the request was last sent */
     struct proto_reply reply;
     size_t reply_len;
     bool replied; /* true if `reply` holds the node's reply to the last attempt */
+    /* True if the last attempt found no node, so client_fail_connect() has the reason. */
+    bool unconnected;
     int cancel_fd;
     /* True if the call was cut short during a pause or a send, so the last attempt had no
      * effect. */
@@ -72,6 +78,8 @@ static struct slice optional_text(const char *text);
 static enum tenure_error run(struct tenure_client *client, struct proto_request *request,
                              struct call_end end, struct tenure_reply **out_reply,
                              struct tenure_failure *out_failure);
+static void run_steps(struct exchange *exchange, enum retry_action action);
+static void close_lost_channel(struct exchange *exchange);
 static enum tenure_error conclude(struct exchange *exchange, struct tenure_reply **out_reply,
                                   struct tenure_failure *out_failure);
 static enum retry_event perform(struct exchange *exchange, enum retry_action action,
@@ -103,7 +111,8 @@ enum tenure_error client_create_with(const struct io *io, const struct tenure_op
     const struct tenure_options *given = options == NULL ? &defaults : options;
     const char *path = given->socket == NULL ? TENURE_SOCKET_DEFAULT : given->socket;
     uint64_t deadline_ms = given->deadline_ms == 0 ? DEADLINE_MS_DEFAULT : given->deadline_ms;
-    if (path[0] == '\0' || strlen(path) > SOCKET_LEN_MAX) {
+    bool is_url = url_is_meant(path);
+    if (!is_url && (path[0] == '\0' || strlen(path) > SOCKET_LEN_MAX)) {
         return refuse_argument(out_failure, "socket", slice_text(path), RULE_SOCKET);
     }
     if (deadline_ms < DEADLINE_MS_MIN || deadline_ms > DEADLINE_MS_MAX) {
@@ -115,9 +124,14 @@ enum tenure_error client_create_with(const struct io *io, const struct tenure_op
     if (client == NULL) {
         return failure_set(out_failure, STATUS_NO_MEMORY, (struct slice){0}, NULL);
     }
-    client->io = io;
-    if (io->count != NULL) {
-        io->count(io->ctx, 1);
+    const char *rule = NULL;
+    if (is_url && (client->remote = remote_create(path, &rule)) == NULL) {
+        free(client);
+        return refuse_argument(out_failure, "socket", slice_text("another URL"), rule);
+    }
+    client->io = is_url ? remote_io(client->remote) : io;
+    if (client->io->count != NULL) {
+        client->io->count(client->io->ctx, 1);
     }
     client->deadline_ms = deadline_ms;
     client->socket = strdup(path);
@@ -147,6 +161,7 @@ void tenure_client_destroy(struct tenure_client *client)
     if (client->io->count != NULL) {
         client->io->count(client->io->ctx, -1);
     }
+    remote_destroy(client->remote);
     free(client->socket);
     free(client->ns);
     free(client->owner);
@@ -157,6 +172,7 @@ void client_init_view(struct tenure_client *view, struct tenure_client *client)
 {
     *view = (struct tenure_client){.io = client->io,
                                    .socket = client->socket,
+                                   .remote = client->remote,
                                    .ns = client->ns,
                                    .owner = client->owner,
                                    .deadline_ms = client->deadline_ms,
@@ -186,7 +202,7 @@ uint32_t client_draw_ids(struct tenure_client *client, uint32_t count)
     uint32_t last = 0;
     do {
         last = atomic_fetch_add(&client_root(client)->last_id, count);
-    } while (last > UINT32_MAX - count);
+    } while (last >= REMOTE_CONN_ID_FIRST - count);
     return last + 1;
 }
 
@@ -477,19 +493,70 @@ static enum tenure_error run(struct tenure_client *client, struct proto_request 
     }
     enum retry_action action = retry_start(&exchange.retry, request->deadline_ns,
                                            read_only(request->method), now_ns ^ request->id);
-    while (action != RETRY_ACTION_FINISH && !exchange.cancelled) {
-        enum status status = STATUS_OK;
-        enum retry_event event = perform(&exchange, action, &status);
-        action = retry_step(&exchange.retry, event, status, client->io->now(client->io->ctx));
+    if (client->remote != NULL) {
+        remote_call_begin(client->remote, &exchange.remote, request, &exchange.retry);
     }
+    run_steps(&exchange, action);
     enum tenure_error error = conclude(&exchange, out_reply, out_failure);
+    if (error == TENURE_ERROR_UNKNOWN && exchange.remote.lost) {
+        close_lost_channel(&exchange);
+    }
     pooled_conn_return(client, exchange.pooled);
     return error;
+}
+
+static void run_steps(struct exchange *exchange, enum retry_action action)
+{
+    const struct tenure_client *client = exchange->client;
+    while (action != RETRY_ACTION_FINISH && !exchange->cancelled) {
+        enum status status = STATUS_OK;
+        enum retry_event event = perform(exchange, action, &status);
+        if (client->remote == NULL) {
+            action = retry_step(&exchange->retry, event, status, client->io->now(client->io->ctx));
+        } else {
+            const struct remote_step step = {event, status, exchange->pooled->conn,
+                                             &exchange->reply};
+            action = remote_call_step(client->remote, &exchange->remote, &exchange->retry, &step);
+        }
+    }
+}
+
+/* Uses some of the time that is left to close the channel of a write whose reply was lost. This
+ * client's next call would do that, but the caller may ask another client what has happened. */
+static void close_lost_channel(struct exchange *exchange)
+{
+    const struct io *io = exchange->client->io;
+    uint64_t now_ns = io->now(io->ctx);
+    const struct pooled_use use = {
+        .deadline_ns = min_u64(exchange->retry.deadline_ns, now_ns + REMOTE_FAREWELL_NS),
+        .cancel_fd = exchange->cancel_fd,
+        .closes_channel = true,
+    };
+    enum status ignored = STATUS_OK;
+    if (now_ns < use.deadline_ns) {
+        (void)pooled_conn_connect(exchange->client, exchange->pooled, &use, &ignored);
+    }
+}
+
+enum status client_connect(struct tenure_client *client, uint64_t deadline_ns, int cancel_fd,
+                           int *out_conn)
+{
+    return client->remote != NULL ? remote_connect(client->remote, deadline_ns, cancel_fd, out_conn)
+                                  : client->io->connect(client->io->ctx, client->socket, out_conn);
 }
 
 enum tenure_error client_fail_connect(const struct tenure_client *client, enum status status,
                                       struct tenure_failure *out_failure)
 {
+    if (client->remote != NULL) {
+        char reasons[REMOTE_WHY_LEN];
+        remote_explain(client->remote, reasons);
+        enum tenure_error error = failure_set(out_failure, status, slice_text(reasons), NULL);
+        if (status == STATUS_INVALID && out_failure != NULL) {
+            (void)snprintf(out_failure->message, sizeof out_failure->message, "%s", reasons);
+        }
+        return error;
+    }
     struct stat about;
     const char *why = NULL;
     if (client->io == io_system() && status == STATUS_DENIED) {
@@ -512,7 +579,8 @@ static enum tenure_error conclude(struct exchange *exchange, struct tenure_reply
     if (status != STATUS_OK) {
         bool said = exchange->replied && exchange->reply.status == status;
         struct slice detail = said ? exchange->reply.detail : (struct slice){0};
-        if (status == STATUS_NOT_CONNECTED || (status == STATUS_DENIED && !said)) {
+        if (status == STATUS_NOT_CONNECTED || (status == STATUS_DENIED && !said) ||
+            (exchange->unconnected && exchange->client->remote != NULL)) {
             return client_fail_connect(exchange->client, status, out_failure);
         }
         return failure_set(out_failure, status, detail, said ? &exchange->reply.violation : NULL);
@@ -556,9 +624,17 @@ static enum retry_event perform(struct exchange *exchange, enum retry_action act
 
 static enum retry_event perform_connect(struct exchange *exchange, enum status *out_status)
 {
+    const struct pooled_use use = {
+        .deadline_ns = exchange->retry.deadline_ns,
+        .cancel_fd = exchange->cancel_fd,
+        .fresh = exchange->retry.fresh,
+        .closes_channel =
+            exchange->client->remote != NULL && remote_call_waits_for_close(exchange->request),
+    };
     enum retry_event event =
-        pooled_conn_connect(exchange->client, exchange->pooled, exchange->retry.fresh, out_status);
-    exchange->replied = exchange->replied && event != RETRY_EVENT_CONNECT_FAILED;
+        pooled_conn_connect(exchange->client, exchange->pooled, &use, out_status);
+    exchange->unconnected = event == RETRY_EVENT_CONNECT_FAILED;
+    exchange->replied = exchange->replied && !exchange->unconnected;
     return event;
 }
 
@@ -569,8 +645,15 @@ static enum retry_event perform_send(struct exchange *exchange, enum status *out
     buf_clear(&pooled->in);
     exchange->replied = false;
     exchange->sent_ns = io->now(io->ctx);
-    enum status st = io->send(io->ctx, pooled->conn, buf_slice(&pooled->out),
-                              exchange->retry.deadline_ns, exchange->cancel_fd);
+    if (exchange->client->remote != NULL) {
+        buf_clear(&pooled->out);
+        remote_call_encode(exchange->client->remote, &exchange->remote, pooled->conn,
+                           exchange->request, &pooled->out);
+    }
+    enum status st = buf_overflown(&pooled->out)
+                         ? STATUS_TOO_LARGE
+                         : io->send(io->ctx, pooled->conn, buf_slice(&pooled->out),
+                                    exchange->retry.deadline_ns, exchange->cancel_fd);
     if (st == STATUS_OK) {
         return RETRY_EVENT_SENT;
     }

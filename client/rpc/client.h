@@ -17,10 +17,12 @@
 
 struct generated_owner;
 struct pooled_conn;
+struct remote;
 
 struct tenure_client {
     const struct io *io;
-    char *socket;
+    char *socket;          /* a path, or a URL */
+    struct remote *remote; /* NULL unless `socket` is a URL; `io` is then its io */
     char *ns;
     char *owner; /* the configured owner name; NULL if each process generates its own */
     uint64_t deadline_ms;
@@ -83,6 +85,11 @@ bool client_read_resume(const char *text, struct buf *out_bytes);
 enum tenure_error client_create_with(const struct io *io, const struct tenure_options *options,
                                      struct tenure_client **out_client,
                                      struct tenure_failure *out_failure);
+
+/* Opens a connection, as io.connect() does. Only a client with a URL can spend time on that, which
+ * `deadline_ns` and `cancel_fd` limit. */
+NODISCARD enum status client_connect(struct tenure_client *client, uint64_t deadline_ns,
+                                     int cancel_fd, int *out_conn);
 
 /* Fills *out_failure for a node that cannot be reached, naming the socket and what is wrong with
  * it. Returns the error that corresponds to `status`. */

@@ -36,10 +36,8 @@ static void system_close(void *ctx, int conn, bool ours);
 static uint64_t system_now(void *ctx);
 static enum io_event system_await(void *ctx, int conn, int cancel_fd, uint64_t until_ns);
 static struct pollfd cancelling(int cancel_fd);
-static bool poll_until(struct pollfd *files, nfds_t count, uint64_t deadline_ns);
 static enum status receive_once(int conn, struct buf *in);
 static struct timespec timespec_of(uint64_t ns);
-static void note(int conn);
 static void forget(int conn);
 static void close_copies(void);
 
@@ -79,7 +77,7 @@ static enum status system_connect(void *ctx, const char *path, int *out_conn)
         (void)close(conn);
         return denied ? STATUS_DENIED : STATUS_NOT_CONNECTED;
     }
-    note(conn);
+    io_system_adopt(conn);
     *out_conn = conn;
     return STATUS_OK;
 }
@@ -95,7 +93,7 @@ static enum status system_send(void *ctx, int conn, struct slice bytes, uint64_t
         if (sent >= 0) {
             at += (size_t)sent;
         } else if (errno == EAGAIN) {
-            if (!poll_until(files, 2, deadline_ns) || files[1].revents != 0) {
+            if (!io_system_poll(files, 2, deadline_ns) || files[1].revents != 0) {
                 return STATUS_DEADLINE;
             }
         } else if (errno != EINTR) {
@@ -113,7 +111,7 @@ static enum status system_receive(void *ctx, int conn, struct buf *in, uint64_t 
     }
     struct pollfd readable = {.fd = conn, .events = POLLIN};
     for (;;) {
-        if (!poll_until(&readable, 1, deadline_ns)) {
+        if (!io_system_poll(&readable, 1, deadline_ns)) {
             /* From here on the node's writes fail; what it has written before is still here. */
             (void)shutdown(conn, SHUT_RD);
             enum status last = receive_once(conn, in);
@@ -151,7 +149,7 @@ static enum io_event system_await(void *ctx, int conn, int cancel_fd, uint64_t u
 {
     (void)ctx;
     struct pollfd files[] = {{.fd = conn, .events = POLLIN}, cancelling(cancel_fd)};
-    if (!poll_until(files, 2, until_ns)) {
+    if (!io_system_poll(files, 2, until_ns)) {
         return IO_EVENT_TIME;
     }
     return files[0].revents != 0 ? IO_EVENT_READABLE : IO_EVENT_CANCELLED;
@@ -162,9 +160,7 @@ static struct pollfd cancelling(int cancel_fd)
     return (struct pollfd){.fd = cancel_fd > 0 ? cancel_fd : -1, .events = POLLIN};
 }
 
-/* Waits until one of `files` is ready, and returns false if the deadline passes first. An error or
- * a hang-up counts as ready, so that the next read or write reports it. */
-static bool poll_until(struct pollfd *files, nfds_t count, uint64_t deadline_ns)
+bool io_system_poll(struct pollfd *files, unsigned count, uint64_t deadline_ns)
 {
     for (;;) {
         uint64_t now_ns = system_now(NULL);
@@ -212,7 +208,7 @@ static void prepare(void)
     CHECK(pthread_atfork(NULL, NULL, close_copies) == 0);
 }
 
-static void note(int conn)
+void io_system_adopt(int conn)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     unsigned number = (unsigned)conn;

@@ -6,6 +6,8 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/status.h"
 
+struct pollfd;
+
 /* Why io.await() returned. */
 enum io_event {
     IO_EVENT_READABLE, /* the connection has data, or was closed */
@@ -52,5 +54,13 @@ struct io {
 /* Returns the I/O functions for production use, which work on Unix sockets and the kernel's clock
  * and ignore their `ctx` argument. */
 const struct io *io_system(void);
+
+/* Makes a socket that the caller has opened a connection of io_system(), which a forked child
+ * closes. */
+void io_system_adopt(int conn);
+
+/* Waits until one of `files` is ready, and returns false if the deadline passes first. An error or
+ * a hang-up counts as ready, so that the next read or write reports it. */
+bool io_system_poll(struct pollfd *files, unsigned count, uint64_t deadline_ns);
 
 #endif

@@ -8,6 +8,7 @@
 
 #include "client/rpc/client.h"
 #include "client/rpc/pooled_conn.h"
+#include "client/rpc/remote.h"
 #include "client/rpc/reply.h"
 #include "client/rpc/retry.h"
 #include "fsm/base/alloc.h"
@@ -22,6 +23,7 @@
 struct flight {
     struct proto_request request;
     struct retry retry;
+    struct remote_call remote; /* used only by a client with a URL */
     enum retry_action action;
     uint64_t sent_ns;
 };
@@ -45,6 +47,7 @@ struct pipeline {
     size_t window_keys;
     bool timed_out; /* true if a reply may still arrive for a call that has timed out */
     struct proto_scanner scanner;
+    struct proto_reply reply; /* the reply that is being handled */
 };
 
 static uint64_t pipeline_now(const struct pipeline *pipeline)
@@ -61,7 +64,11 @@ static void flight_step(struct pipeline *pipeline, struct flight *flight, enum r
         pipeline->window_calls--;
         pipeline->window_keys -= flight->request.op.key_count;
     }
-    flight->action = retry_step(&flight->retry, event, status, pipeline_now(pipeline));
+    struct remote *remote = pipeline->client->remote;
+    const struct remote_step step = {event, status, pipeline->pooled->conn, &pipeline->reply};
+    flight->action = remote != NULL
+                         ? remote_call_step(remote, &flight->remote, &flight->retry, &step)
+                         : retry_step(&flight->retry, event, status, pipeline_now(pipeline));
     if (flight->action != RETRY_ACTION_FINISH) {
         return;
     }
@@ -91,6 +98,18 @@ static bool window_has_room(const struct pipeline *pipeline, const struct flight
             pipeline->pooled->out.len < POOLED_CONN_LEN_MAX / 2);
 }
 
+static void encode_flight(struct pipeline *pipeline, struct flight *flight)
+{
+    struct pooled_conn *pooled = pipeline->pooled;
+    if (pipeline->client->remote == NULL) {
+        pooled_conn_encode(pooled, &flight->request);
+        return;
+    }
+    pooled_conn_date(pooled, &flight->request);
+    remote_call_encode(pipeline->client->remote, &flight->remote, pooled->conn, &flight->request,
+                       &pooled->out);
+}
+
 /* Sends, in one write, as many due requests as the limits on unanswered calls and keys allow. If
  * the write fails, any of them except the last may have reached the node. */
 static void fill_window(struct pipeline *pipeline)
@@ -109,7 +128,7 @@ static void fill_window(struct pipeline *pipeline)
         if (!window_has_room(pipeline, flight)) {
             break;
         }
-        pooled_conn_encode(pooled, &flight->request);
+        encode_flight(pipeline, flight);
         flight->sent_ns = now_ns;
         flight->action = retry_step(&flight->retry, RETRY_EVENT_SENT, STATUS_OK, now_ns);
         pipeline->window_calls++;
@@ -153,16 +172,16 @@ static void take_message(struct pipeline *pipeline, struct slice message)
         return;
     }
     struct flight *flight = &pipeline->flights[idx];
-    struct proto_reply reply;
-    if (proto_decode_reply(pipeline->pooled->decoder, message, flight->request.method, &reply) !=
+    struct proto_reply *reply = &pipeline->reply;
+    if (proto_decode_reply(pipeline->pooled->decoder, message, flight->request.method, reply) !=
             STATUS_OK ||
-        !proto_reply_fits(&flight->request, &reply)) {
+        !proto_reply_fits(&flight->request, reply)) {
         drop_connection(pipeline, RETRY_EVENT_LOST, STATUS_OK);
         return;
     }
-    flight_step(pipeline, flight, RETRY_EVENT_ANSWERED, reply.status);
-    if (reply.status == STATUS_OK) {
-        const struct reply_source source = {.reply = &reply,
+    flight_step(pipeline, flight, RETRY_EVENT_ANSWERED, reply->status);
+    if (reply->status == STATUS_OK) {
+        const struct reply_source source = {.reply = reply,
                                             .message_len = message.len,
                                             .request = &flight->request,
                                             .sent_ns = flight->sent_ns};
@@ -249,7 +268,13 @@ static void exchange_calls(struct pipeline *pipeline)
 static uint64_t run_round(struct pipeline *pipeline)
 {
     enum status st = STATUS_OK;
-    enum retry_event event = pooled_conn_connect(pipeline->client, pipeline->pooled, false, &st);
+    struct pooled_use use = {.deadline_ns = UINT64_MAX};
+    for (size_t i = 0; i < pipeline->count; i++) {
+        if (pipeline->flights[i].action != RETRY_ACTION_FINISH) {
+            use.deadline_ns = min_u64(use.deadline_ns, pipeline->flights[i].retry.deadline_ns);
+        }
+    }
+    enum retry_event event = pooled_conn_connect(pipeline->client, pipeline->pooled, &use, &st);
     uint64_t now_ns = pipeline_now(pipeline);
     for (size_t i = 0; i < pipeline->count; i++) {
         struct flight *flight = &pipeline->flights[i];
@@ -294,6 +319,9 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
         flight->request.deadline_ns = now_ns + ms_to_ns(calls[i].call.deadline_ms);
         flight->action = retry_start(&flight->retry, flight->request.deadline_ns, false,
                                      now_ns ^ flight->request.id);
+        if (client->remote != NULL) {
+            remote_call_begin(client->remote, &flight->remote, &flight->request, &flight->retry);
+        }
     }
     pipeline.pooled = pooled_conn_take(client, (uint32_t)min_u64(key_count, KEYS_MAX));
     while (pipeline.open > 0) {

@@ -2,11 +2,14 @@
  * child. */
 #include "client/rpc/pooled_conn.h"
 #include "client/rpc/process.h"
+#include "client/rpc/remote.h"
 #include "client/rpc/time_namespace.h"
 #include "fsm/base/alloc.h"
 
 #include <stdlib.h>
 
+static enum retry_event pooled_conn_open(struct tenure_client *client, struct pooled_conn *pooled,
+                                         const struct pooled_use *use, enum status *out_status);
 static struct pooled_conn *pooled_conn_create(void);
 static void pooled_conn_adopt_dedicated(struct tenure_client *client, struct pooled_conn *pooled);
 static void pooled_conn_trim(struct pooled_conn *pooled, size_t len_max);
@@ -14,9 +17,26 @@ static bool pooled_conn_leave(_Atomic(struct pooled_conn *) *place, struct poole
 static void pooled_conn_destroy(const struct io *io, struct pooled_conn *pooled);
 
 enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled_conn *pooled,
-                                     bool fresh, enum status *out_status)
+                                     const struct pooled_use *use, enum status *out_status)
+{
+    enum retry_event event = pooled_conn_open(client, pooled, use, out_status);
+    if (event == RETRY_EVENT_CONNECT_FAILED || !use->closes_channel) {
+        return event;
+    }
+    *out_status =
+        remote_close_channel(client->remote, pooled->conn, use->deadline_ns, use->cancel_fd);
+    if (*out_status != STATUS_OK) {
+        pooled_conn_disconnect(client->io, pooled);
+        return RETRY_EVENT_CONNECT_FAILED;
+    }
+    return event;
+}
+
+static enum retry_event pooled_conn_open(struct tenure_client *client, struct pooled_conn *pooled,
+                                         const struct pooled_use *use, enum status *out_status)
 {
     const struct io *io = client->io;
+    bool fresh = use->fresh;
     if (pooled->conn < 0 && !fresh) {
         pooled_conn_adopt_dedicated(client, pooled);
     }
@@ -24,14 +44,15 @@ enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled
         /* An idle, healthy connection has nothing to read: neither an end of stream nor unexpected
          * bytes. */
         buf_clear(&pooled->in);
-        if (!fresh && io->receive(io->ctx, pooled->conn, &pooled->in, 0) == STATUS_DEADLINE) {
+        if (!fresh && io->receive(io->ctx, pooled->conn, &pooled->in, 0) == STATUS_DEADLINE &&
+            (client->remote == NULL || remote_is_current(client->remote, pooled->conn))) {
             return RETRY_EVENT_REUSED;
         }
         pooled_conn_disconnect(io, pooled);
         /* A restore may have changed it. */
         pooled->clock_offset_ns = time_namespace_offset_ns("self");
     }
-    enum status st = io->connect(io->ctx, client->socket, &pooled->conn);
+    enum status st = client_connect(client, use->deadline_ns, use->cancel_fd, &pooled->conn);
     if (st != STATUS_OK) {
         pooled->conn = -1;
         *out_status = st;
@@ -41,12 +62,17 @@ enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled
     return RETRY_EVENT_CONNECTED;
 }
 
-void pooled_conn_encode(struct pooled_conn *pooled, struct proto_request *request)
+void pooled_conn_date(const struct pooled_conn *pooled, struct proto_request *request)
 {
     if (pooled->clock_offset_ns != 0) {
         request->host_deadline_ns =
             time_namespace_shift(request->deadline_ns, -pooled->clock_offset_ns);
     }
+}
+
+void pooled_conn_encode(struct pooled_conn *pooled, struct proto_request *request)
+{
+    pooled_conn_date(pooled, request);
     proto_encode_request(request, &pooled->out);
 }
 

@@ -40,15 +40,25 @@ struct pooled_conn {
     struct proto_decoder *decoder;
 };
 
+/* What a caller wants of pooled_conn_connect(). Only a client with a URL uses more than `fresh`. */
+struct pooled_use {
+    uint64_t deadline_ns;
+    int cancel_fd;
+    bool fresh;          /* the connection must be a new one */
+    bool closes_channel; /* the client's old channel must be closed first (remote.h) */
+};
+
 /* Makes sure that `pooled` has a usable connection. Returns REUSED if its connection is idle and
- * healthy and `fresh` is false. Otherwise opens a new one and returns CONNECTED, or CONNECT_FAILED
+ * healthy and need not be fresh. Otherwise opens a new one and returns CONNECTED, or CONNECT_FAILED
  * with the reason in *out_status. */
 enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled_conn *pooled,
-                                     bool fresh, enum status *out_status);
+                                     const struct pooled_use *use, enum status *out_status);
 
-/* Encodes the request and appends it to `pooled->out`. If this process's clock differs from the
- * host's (a Linux time namespace), it first sets the request's host_deadline_ns to the deadline on
- * the host's clock. */
+/* If this process's clock differs from the host's (a Linux time namespace), sets the request's
+ * host_deadline_ns to the deadline on the host's clock. */
+void pooled_conn_date(const struct pooled_conn *pooled, struct proto_request *request);
+
+/* Calls pooled_conn_date(), then encodes the request and appends it to `pooled->out`. */
 void pooled_conn_encode(struct pooled_conn *pooled, struct proto_request *request);
 
 /* Closes the connection, if there is one, and keeps the buffers. */

@@ -5,6 +5,7 @@
 
 #include "client/rpc/client.h"
 #include "client/rpc/process.h"
+#include "client/rpc/remote.h"
 #include "client/rpc/reply.h"
 #include "client/rpc/retry.h"
 #include "client/rpc/watch_stream.h"
@@ -57,6 +58,7 @@ struct tenure_watch {
 static struct slice keep_text(char **out_copy, const char *text);
 static void begin(struct tenure_watch *watch);
 static bool take(struct tenure_watch *watch);
+static bool moves_on(struct tenure_watch *watch);
 static void show(struct tenure_watch *watch, const struct change *change);
 static const char *copy_name(struct buf *names, struct slice name);
 static bool act(struct tenure_watch *watch, uint64_t deadline_ns);
@@ -232,7 +234,8 @@ static bool take(struct tenure_watch *watch)
     case WATCH_STREAM_STEP_REFUSED:
         (void)failure_set(&watch->failure, stream->reply.status, stream->reply.detail,
                           &stream->reply.violation);
-        fail(watch, RETRY_EVENT_REFUSED, stream->reply.status);
+        fail(watch, RETRY_EVENT_REFUSED,
+             moves_on(watch) ? STATUS_NOT_CONNECTED : stream->reply.status);
         return false;
     case WATCH_STREAM_STEP_BROKEN:
         fail(watch, RETRY_EVENT_LOST, STATUS_NOT_CONNECTED);
@@ -240,6 +243,14 @@ static bool take(struct tenure_watch *watch)
     }
     CHECK(false);
     return false;
+}
+
+/* Returns true if the watch was refused, but may work through another node or with a new token. */
+static bool moves_on(struct tenure_watch *watch)
+{
+    struct remote *remote = watch->client->remote;
+    return remote != NULL && watch->conn >= 0 &&
+           remote_note_answer(remote, watch->conn, watch->stream.reply.status);
 }
 
 static void show(struct tenure_watch *watch, const struct change *change)
@@ -290,7 +301,7 @@ static bool act(struct tenure_watch *watch, uint64_t deadline_ns)
     enum status st = STATUS_OK;
     switch (watch->action) {
     case RETRY_ACTION_CONNECT:
-        st = io->connect(io->ctx, watch->client->socket, &watch->conn);
+        st = client_connect(watch->client, deadline_ns, watch->cancel_fd, &watch->conn);
         if (st != STATUS_OK) {
             watch->conn = -1;
             fail(watch, RETRY_EVENT_CONNECT_FAILED, st);
@@ -386,13 +397,13 @@ static void step(struct tenure_watch *watch, enum retry_event event, enum status
  * working, the backoff restarts from its shortest pause. */
 static void fail(struct tenure_watch *watch, enum retry_event event, enum status status)
 {
-    if (event != RETRY_EVENT_REFUSED) {
-        (void)client_fail_connect(watch->client, status, &watch->failure);
-    }
     if (watch->stream.open) {
         begin(watch);
     }
     disconnect(watch);
+    if (event != RETRY_EVENT_REFUSED) {
+        (void)client_fail_connect(watch->client, status, &watch->failure);
+    }
     step(watch, event, status);
     if (status == STATUS_OVERLOADED) {
         const struct io *io = watch->client->io;

@@ -81,7 +81,10 @@ void status_report_hello(const struct status_sources *sources, struct fields *ou
     add_identity(sources, &view, out_fields);
     struct dispatch_health health;
     dispatch_health(sources->context->dispatch, &health);
-    fields_add_bool(out_fields, "has_leader", health.leader_id != 0);
+    /* A client leaves a node that says false, so one that stops or is quarantined says it too. */
+    fields_add_bool(out_fields, "has_leader",
+                    health.leader_id != 0 && sources->context->phase == NODE_PHASE_RUNNING &&
+                        verdict_of(sources) != DIGEST_VOTE_VERDICT_DIFFERS);
 }
 
 void status_report(const struct status_sources *sources, struct fields *out_fields)

@@ -25,7 +25,8 @@ BELOW = {
     "client": [],  # the installed headers
     "client/protocol": ["fsm"],
     "client/lease": ["fsm"],
-    "client/rpc": ["client/protocol", "client"],
+    "client/net": ["fsm/base"],
+    "client/rpc": ["client/protocol", "client/net", "client"],
     "client/keeper": ["client/rpc", "client/lease"],
     "client/findings": ["client"],
     "client/cli": ["client/findings", "fsm/base"],
@@ -74,7 +75,8 @@ LIBRARIES = [
     (r"raft(/.*)?\.h", r"raft/(?!replica/replica\.h).*"),
     (r"uv\.h", r"raft/(disk|fsck|guard|recovery)/.*|node/(?!dispatch/|membership/|router/).*"),
     (r"libconfig\.h", r"node/config/\w+\.c"),
-    (r"openssl/.*", r"node/net/tls/(\w+\.c|certificate_internal\.h)|node/os/exit_hook\.c"),
+    (r"openssl/.*", r"client/net/client_tls\.c"
+                    r"|node/net/tls/(\w+\.c|certificate_internal\.h)|node/os/exit_hook\.c"),
     (r"sodium\.h", r"node/api/json/json_(request|reply)\.c|"
                    r"node/net/gossip/seal\.c|node/net/tls/join_token\.c|client/rpc/derive\.c"
                    r"|node/config/password\.c|node/api/http/guard\.c"),

@@ -14,7 +14,8 @@ FILES = {
     "enum": ["client/protocol/methods.h"],
     "table": ["client/protocol/methods.c"],
     "manual": ["docs/protocol.md"],
-    "c": ["client/tenure.h", "client/tenure_admin.h", "client/rpc/watch_stream.c"],
+    "c": ["client/tenure.h", "client/tenure_admin.h", "client/rpc/watch_stream.c",
+          "client/rpc/remote_conn.c"],
     "kinds": ["fsm/types.h"],
     "operations": ["fsm/operations.c"],
 }

@@ -11,6 +11,7 @@
 
 #include "client/cli/held_key.h"
 #include "client/cli/run_child.h"
+#include "client/cli/socket_url.h"
 
 /* `elect` starts its command at most once in this time, however quickly it loses the lease. */
 #define TERM_NS_MIN NS_PER_S
@@ -141,6 +142,12 @@ static bool export_lease(const struct cli *cli, const struct held_key_grant *gra
  * still fits a socket address. */
 static bool export_socket(const char *path)
 {
+    if (is_url(path)) {
+        char *url = url_with_absolute_paths(path);
+        bool done = url != NULL && setenv("TENURE_SOCKET", url, 1) == 0;
+        free(url);
+        return done;
+    }
     char directory[PATH_MAX];
     struct sockaddr_un address;
     bool joins = path[0] != '/' && getcwd(directory, sizeof directory) != NULL &&

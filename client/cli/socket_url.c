@@ -1,0 +1,64 @@
+/* Every parameter of a valid URL is a percent-encoded path. */
+#include "client/cli/socket_url.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+bool is_url(const char *socket)
+{
+    return socket != NULL && strncasecmp(socket, "tenure://", strlen("tenure://")) == 0;
+}
+
+static void print_encoded(FILE *out, const char *path)
+{
+    for (const char *at = path; *at != '\0'; at++) {
+        if (strchr("%#&", *at) != NULL) {
+            fprintf(out, "%%%02X", (unsigned)*at);
+        } else {
+            fputc(*at, out);
+        }
+    }
+}
+
+char *url_with_absolute_paths(const char *url)
+{
+    char *copy = NULL;
+    size_t copy_len = 0;
+    FILE *out = open_memstream(&copy, &copy_len);
+    if (out == NULL) {
+        return NULL;
+    }
+    char *directory = getcwd(NULL, 0);
+    const char *at = url + strcspn(url, "?");
+    (void)fwrite(url, 1, (size_t)(at - url), out);
+    for (const char *equals; (equals = strchr(at, '=')) != NULL;) {
+        const char *path = equals + 1;
+        (void)fwrite(at, 1, (size_t)(path - at), out);
+        if (directory != NULL && path[0] != '/' && strncasecmp(path, "%2f", 3) != 0) {
+            print_encoded(out, directory);
+            fputc('/', out);
+        }
+        at = path + strcspn(path, "&");
+        (void)fwrite(path, 1, (size_t)(at - path), out);
+    }
+    free(directory);
+    if (fclose(out) != 0) {
+        free(copy);
+        return NULL;
+    }
+    return copy;
+}
+
+const char *url_advice_for(const struct tenure_failure *failure)
+{
+    if (strcmp(failure->status, "NOT_CONNECTED") == 0) {
+        return "Check the addresses in the URL, and that those nodes run with --api.\n";
+    }
+    if (strstr(failure->message, "only for root") != NULL) {
+        return "Administration is local: run this on a node's host, without the URL.\n";
+    }
+    return failure->error == TENURE_ERROR_DENIED ? "" : NULL;
+}

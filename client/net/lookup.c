@@ -1,0 +1,119 @@
+/* The caller and the thread each hold a reference to a lookup, and the later one frees it. */
+#include "client/net/lookup.h"
+
+#include <netdb.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include "fsm/base/alloc.h"
+
+/* The most threads that wait for a name server at once. Abandoned ones pile up while it is down. */
+#define THREADS_MAX 256u
+
+struct lookup {
+    struct url_node node;
+    struct lookup_result result;
+    atomic_bool done;
+    _Atomic unsigned references;
+    int fd; /* an eventfd; -1 if there is no thread */
+};
+
+static _Atomic unsigned thread_count;
+
+static bool start_thread(struct lookup *lookup);
+static void *run_thread(void *ctx);
+static void resolve(struct lookup *lookup, int flags);
+
+struct lookup *lookup_start(const struct url_node *node)
+{
+    struct lookup *lookup = xcalloc(1, sizeof *lookup);
+    lookup->node = *node;
+    lookup->fd = -1;
+    atomic_init(&lookup->references, 1);
+    resolve(lookup, AI_NUMERICHOST);
+    if (lookup->result.count > 0 || !start_thread(lookup)) {
+        lookup->result.why = "no thread can be started to resolve the name";
+        atomic_store(&lookup->done, true);
+    }
+    return lookup;
+}
+
+const struct lookup_result *lookup_result(const struct lookup *lookup)
+{
+    return atomic_load(&lookup->done) ? &lookup->result : NULL;
+}
+
+int lookup_fd(const struct lookup *lookup)
+{
+    return lookup->fd;
+}
+
+void lookup_abandon(struct lookup *lookup)
+{
+    if (lookup != NULL && atomic_fetch_sub(&lookup->references, 1) == 1) {
+        if (lookup->fd >= 0) {
+            (void)close(lookup->fd);
+        }
+        free(lookup);
+    }
+}
+
+/* Starts the thread with all signals blocked, so that it takes none of the application's. */
+static bool start_thread(struct lookup *lookup)
+{
+    bool allowed = atomic_fetch_add(&thread_count, 1) < THREADS_MAX;
+    lookup->fd = allowed ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;
+    atomic_store(&lookup->references, 2);
+    sigset_t all;
+    sigset_t before;
+    (void)sigfillset(&all);
+    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
+    pthread_t thread;
+    bool started = lookup->fd >= 0 && pthread_create(&thread, NULL, run_thread, lookup) == 0;
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (started) {
+        (void)pthread_detach(thread);
+    } else {
+        atomic_store(&lookup->references, 1);
+        atomic_fetch_sub(&thread_count, 1);
+    }
+    return started;
+}
+
+static void *run_thread(void *ctx)
+{
+    struct lookup *lookup = ctx;
+    resolve(lookup, 0);
+    atomic_store(&lookup->done, true);
+    (void)eventfd_write(lookup->fd, 1);
+    lookup_abandon(lookup);
+    atomic_fetch_sub(&thread_count, 1);
+    return NULL;
+}
+
+static void resolve(struct lookup *lookup, int flags)
+{
+    const struct addrinfo hints = {.ai_flags = flags | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM};
+    struct lookup_result *result = &lookup->result;
+    struct addrinfo *all = NULL;
+    char port[8];
+    (void)snprintf(port, sizeof port, "%u", (unsigned)lookup->node.port);
+    int error = getaddrinfo(lookup->node.host, port, &hints, &all);
+    result->why = error != 0 ? gai_strerror(error) : "the name has no address";
+    if (error != 0) {
+        return;
+    }
+    for (const struct addrinfo *at = all; at != NULL && result->count < LOOKUP_ADDRESSES_MAX;
+         at = at->ai_next) {
+        if (at->ai_addrlen <= sizeof result->addresses[0]) {
+            memcpy(&result->addresses[result->count++], at->ai_addr, at->ai_addrlen);
+        }
+    }
+    freeaddrinfo(all);
+}

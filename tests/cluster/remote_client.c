@@ -1,0 +1,155 @@
+/* A client with a keeper that takes orders on standard input, and answers each with one line:
+ *
+ *     take|claim|renew|release KEY TTL_MS DEADLINE_MS [WAIT_MS]    OUTCOME TOKEN
+ *     keep KEY TTL_MS DEADLINE_MS       the same, for a claim through the keeper
+ *     holds KEY                         1 or 0, and the number of losses that the keeper reported
+ *     node                              the id of its node
+ *     crowd COUNT                       the failures among COUNT takes in each of four threads and
+ *                                       of the children that are forked meanwhile
+ *
+ * An error is answered with its name, status and message. Usage: remote_client URL */
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "client/tenure.h"
+#include "fsm/base/check.h"
+
+#define THREAD_COUNT 4
+#define CHILD_COUNT  4
+
+struct program {
+    struct tenure_client *client;
+    struct tenure_keeper *keeper;
+    _Atomic unsigned losses;
+    _Atomic unsigned failures;
+    uint64_t count;
+};
+
+static void on_event(void *ctx, const struct tenure_event *event)
+{
+    struct program *program = ctx;
+    program->losses += event->kind == TENURE_EVENT_LOST ? 1 : 0;
+}
+
+static bool take_once(struct program *program)
+{
+    const struct tenure_item item = {.key = "crowd"};
+    const struct tenure_call call = {
+        .ttl_ms = 1000, .deadline_ms = 30000, .items = &item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    bool granted = tenure_take(program->client, &call, &reply, NULL) == TENURE_ERROR_NONE &&
+                   reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED;
+    tenure_reply_free(reply);
+    return granted;
+}
+
+static void *take_often(void *ctx)
+{
+    struct program *program = ctx;
+    for (uint64_t i = 0; i < program->count; i++) {
+        program->failures += take_once(program) ? 0 : 1;
+    }
+    return NULL;
+}
+
+static void run_crowd(struct program *program, uint64_t count)
+{
+    pthread_t threads[THREAD_COUNT];
+    program->count = count;
+    for (unsigned i = 0; i < THREAD_COUNT; i++) {
+        CHECK(pthread_create(&threads[i], NULL, take_often, program) == 0);
+    }
+    for (unsigned i = 0; i < CHILD_COUNT; i++) {
+        pid_t child = fork();
+        if (child == 0) {
+            _exit(take_once(program) ? 0 : 1);
+        }
+        int status = -1;
+        program->failures += waitpid(child, &status, 0) == child && status == 0 ? 0 : 1;
+    }
+    for (unsigned i = 0; i < THREAD_COUNT; i++) {
+        CHECK(pthread_join(threads[i], NULL) == 0);
+    }
+    (void)printf("%u\n", (unsigned)program->failures);
+}
+
+static void run_call(struct program *program, const char *verb, const struct tenure_call *call)
+{
+    struct tenure_client *client = program->client;
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    enum tenure_error error =
+        strcmp(verb, "take") == 0      ? tenure_take(client, call, &reply, &failure)
+        : strcmp(verb, "claim") == 0   ? tenure_claim(client, call, &reply, &failure)
+        : strcmp(verb, "renew") == 0   ? tenure_renew(client, call, &reply, &failure)
+        : strcmp(verb, "release") == 0 ? tenure_release(client, call, &reply, &failure)
+        : strcmp(verb, "keep") == 0 ? tenure_keeper_claim(program->keeper, call, &reply, &failure)
+                                    : tenure_status(client, NULL, &reply, &failure);
+    if (error != TENURE_ERROR_NONE) {
+        (void)printf("%s %s %s\n", tenure_error_name(error), failure.status, failure.message);
+        return;
+    }
+    if (reply->outcome_count == 1) {
+        (void)printf("%s %" PRIu64 "\n", tenure_outcome_name(reply->outcomes[0].kind),
+                     reply->outcomes[0].token);
+    }
+    for (size_t i = 0; i < reply->field_count; i++) {
+        if (strcmp(reply->fields[i].name, "node_id") == 0) {
+            (void)printf("%s\n", reply->fields[i].text);
+        }
+    }
+    tenure_reply_free(reply);
+}
+
+static uint64_t next_number(char **rest)
+{
+    const char *word = strtok_r(NULL, " \n", rest);
+    return word != NULL ? strtoull(word, NULL, 10) : 0;
+}
+
+static void obey(struct program *program, char *line)
+{
+    char *rest = NULL;
+    const char *verb = strtok_r(line, " \n", &rest);
+    const struct tenure_item item = {.key = strtok_r(NULL, " \n", &rest)};
+    struct tenure_call call = {.items = &item, .item_count = 1};
+    call.ttl_ms = next_number(&rest);
+    call.deadline_ms = next_number(&rest);
+    call.wait_ms = next_number(&rest);
+    if (strcmp(verb, "keep") == 0 && program->keeper == NULL) {
+        const struct tenure_keeper_options options = {.on_event = on_event, .ctx = program};
+        CHECK(tenure_keeper_create(program->client, &options, &program->keeper, NULL) ==
+              TENURE_ERROR_NONE);
+    }
+    if (strcmp(verb, "crowd") == 0) {
+        run_crowd(program, strtoull(item.key, NULL, 10));
+    } else if (strcmp(verb, "holds") == 0) {
+        (void)printf("%d %u\n", tenure_keeper_holds(program->keeper, NULL, item.key),
+                     (unsigned)program->losses);
+    } else {
+        run_call(program, verb, &call);
+    }
+}
+
+int main(int argc, char **argv)
+{
+    struct program program = {0};
+    CHECK(argc == 2);
+    const struct tenure_options options = {.socket = argv[1]};
+    (void)setvbuf(stdout, NULL, _IOLBF, 0);
+    CHECK(tenure_client_create(&options, &program.client, NULL) == TENURE_ERROR_NONE);
+    CHECK(chdir("/") == 0); /* a relative token file must still be found */
+    char line[256];
+    while (fgets(line, sizeof line, stdin) != NULL) {
+        obey(&program, line);
+    }
+    tenure_keeper_destroy(program.keeper);
+    tenure_client_destroy(program.client);
+    return 0;
+}

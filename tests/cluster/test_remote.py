@@ -1,0 +1,282 @@
+"""The C client and the command line through `tenure://` URLs."""
+import contextlib
+import json
+import os
+import select
+import shutil
+import subprocess
+import time
+
+from harness import Cluster, check, check_time, free_port, wait_until
+from proxy import Proxy
+from test_manual import follow_tour
+
+TTL_MS = 10_000
+PATIENT_MS = 30_000
+
+
+class Client:
+    """A process of remote_client.c."""
+
+    def __init__(self, cluster, url, folder=None):
+        self.cluster = cluster
+        self.process = subprocess.Popen([cluster.program("remote_client"), url], text=True,
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=folder)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, kind, *_):
+        if kind:
+            self.process.kill()
+        self.process.communicate(timeout=30)
+        check(kind or self.process.returncode == 0, f"exit code {self.process.returncode}")
+
+    def send(self, *words):
+        print(*words, file=self.process.stdin, flush=True)
+
+    def answer(self):
+        check(select.select([self.process.stdout], [], [], 60)[0], "the client hangs")
+        return self.process.stdout.readline().strip()
+
+    def ask(self, *words):
+        self.send(*words)
+        return self.answer()
+
+    def expect(self, outcome, *words):
+        answer = self.ask(*words)
+        check(answer.startswith(outcome), f"{words}: {answer}")
+        return answer
+
+    def node(self):
+        node_id = self.ask("node")
+        return next(node for node in self.cluster.up() if node.status()["node_id"] == node_id)
+
+
+def tenure(cluster, url, *arguments, **keywords):
+    """Runs the command line, and returns its exit code and all that it printed."""
+    done = subprocess.run([cluster.program("tenure"), *arguments], text=True, timeout=60,
+                          env={**os.environ, "TENURE_SOCKET": url}, check=False,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, **keywords)
+    return done.returncode, done.stdout
+
+
+@contextlib.contextmanager
+def background(cluster, url, *arguments):
+    with subprocess.Popen([cluster.program("tenure"), "--socket", url, *arguments], bufsize=0,
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def line_of(process):
+    check(select.select([process.stdout], [], [], 30)[0], f"{process.args[3:]} prints nothing")
+    return process.stdout.readline().decode()
+
+
+def owner_of(node, key):
+    with node.api() as api:
+        lease = api.result("owner", key=key, deadline_ms=PATIENT_MS)["leases"][0]
+    return lease and lease["owner"]
+
+
+def metric(node, name):
+    with node.api() as api:
+        return api.result("metrics")["fields"][f"tenure_{name}"]
+
+
+@contextlib.contextmanager
+def fault(cluster, node, kind):
+    """Kills, stops, freezes or cuts off the node, and brings it back afterwards."""
+    others = [other for other in cluster.nodes if other is not node]
+    if kind == "cut":
+        node.proxy.cut_from(other.number for other in others)
+        for other in others:
+            other.proxy.cut_from([node.number])
+    else:
+        {"kill": node.kill, "stop": node.stop, "freeze": node.pause}[kind]()
+    yield others
+    for each in cluster.nodes:
+        each.proxy.heal()
+    if kind == "freeze":
+        node.resume()
+    elif kind != "cut":
+        node.start()
+    cluster.wait_ready()
+
+
+def case_remote_failover(rounds):
+    """A renewal resumes at another node whatever happens to the client's, and no lease is lost."""
+    slowest = {"kill": 0, "stop": 0, "freeze": 0, "cut": 0}
+    with Cluster(3, with_api=True, with_proxies=True) as cluster, \
+            Client(cluster, cluster.url()) as client:
+        client.expect("GRANTED", "keep", "kept", TTL_MS, PATIENT_MS)
+        token = client.expect("GRANTED", "take", "mine", 600_000, PATIENT_MS).split()[1]
+        for kind in [*slowest] * rounds:
+            node = client.node()
+            with fault(cluster, node, kind):
+                began = time.monotonic()
+                client.expect(f"RENEWED {token}", "renew", "mine", 600_000, PATIENT_MS)
+                slowest[kind] = max(slowest[kind], time.monotonic() - began)
+                client.expect("GRANTED", "take", "next", TTL_MS, PATIENT_MS)
+                check(client.ask("holds", "kept") == "1 0", f"{kind}: the keeper lost its lease")
+        for kind, took in slowest.items():
+            check_time(took < (1 if kind in ("kill", "stop") else 3), f"{kind}: {took:.2f} s")
+    return ", ".join(f"{kind} {took:.2f} s" for kind, took in slowest.items())
+
+
+def case_remote_short_deadlines(_rounds):
+    """Calls that end before a probe could tell still leave a frozen or leaderless node."""
+    with Cluster(3, with_api=True, with_proxies=True) as cluster, \
+            Client(cluster, cluster.url()) as client:
+        for kind in ("freeze", "cut"):
+            with fault(cluster, client.node(), kind):
+                wait_until(lambda: client.ask("take", "k", TTL_MS, 200).startswith("GRANTED"),
+                           f"a grant after the {kind}")
+    return "left a frozen node and one without a leader"
+
+
+def case_remote_commands(_rounds):
+    """`hold` keeps its lease, `acquire` its place and `watch` its stream while their node is
+    frozen for longer than the TTL."""
+    with Cluster(3, with_api=True, with_proxies=True) as cluster, contextlib.ExitStack() as stack:
+        leader, (node, other) = cluster.leader(), cluster.followers()
+        # All commands start at one node, since the second address is not yet open.
+        spare_port = free_port()
+        url = (f"tenure://{node.api_address},127.0.0.1:{spare_port}"
+               f"?token_file={cluster.token_file()}")
+        watch = stack.enter_context(background(cluster, url, "watch", "--json"))
+        wait_until(lambda: metric(node, "watchers"), "the watch has begun")
+        hold = stack.enter_context(background(cluster, url, "hold", "k", "--ttl", "8s", "--",
+                                              "sh", "-c", "echo held; read line"))
+        check(line_of(hold) == "held\n", "hold did not run its command")
+        waiters = []
+        for name, place in (("first", url), ("second", leader.socket_path)):
+            waiters.append(stack.enter_context(background(
+                cluster, place, "acquire", "k", "--owner", name, "--ttl", "60s", "--wait", "50s")))
+            wait_until(lambda: metric(leader, "tickets") == len(waiters), f"{name} has a ticket")
+        other.stop()
+        other.api_port = spare_port
+        cluster.restart(other)
+        with fault(cluster, node, "freeze"):
+            time.sleep(11)  # beyond the TTL of the lease and of the ticket
+            check(hold.poll() is None, f"hold ended with {hold.returncode}")
+            hold.stdin.write(b"\n")
+            check(hold.wait(30) == 0, f"hold ended with {hold.returncode}")
+            check(waiters[0].wait(30) == 0 and owner_of(leader, "k") == "first",
+                  f"the key went to {owner_of(leader, 'k')}")
+            seen = [json.loads(line_of(watch))]
+            while seen[-1].get("owner") != "first" and seen[-1]["change"] != "list_again" \
+                    or len(seen) == 1:
+                seen.append(json.loads(line_of(watch)))
+    return f"the watch saw {', '.join(change['change'] for change in seen)}"
+
+
+def case_remote_late_take(rounds):
+    """A take that a load balancer delivers after the failover does not take the key back."""
+    with Cluster(1, with_api=True) as cluster:
+        node = cluster.nodes[0]
+        balancer = Proxy(node.api_port, lambda port: port)
+        url = f"tenure://127.0.0.1:{balancer.port}?token_file={cluster.token_file()}"
+        with contextlib.closing(balancer), Client(cluster, url) as client, node.api() as api:
+            for number in range(rounds):
+                key = f"k{number}"
+                client.expect("GRANTED", "take", "other", TTL_MS, PATIENT_MS)
+                balancer.cut_from(pair.port for pair in list(balancer.pairs))
+                client.expect("UNKNOWN", "take", key, TTL_MS, PATIENT_MS)
+                api.result("take", key=key, owner="peer", ttl_ms=600_000)
+                calls = metric(node, "calls_total")
+                balancer.heal()
+                wait_until(lambda: len(balancer.pairs) <= 1, "the old connection has ended")
+                check(metric(node, "calls_total") >= calls + 2, "the take never arrived")
+                check(owner_of(node, key) == "peer", f"the key went to {owner_of(node, key)}")
+    return f"{rounds} late takes were refused"
+
+
+def refused(cluster, url, code, text, *arguments):
+    got, out = tenure(cluster, url, *(arguments or ("owner", "k")), "--deadline", "1s")
+    check(got == code and text in out and "tenure_" not in out, f"{url}: exit {got}: {out}")
+
+
+def check_errors(cluster, token_file, foreign_file):
+    node = cluster.nodes[0]
+    url = f"tenure://{node.api_address}?token_file="
+    with open(token_file) as file:
+        token, root = file.read().split("\n", 1)
+    for name, text in (("wrong", f"tenure_{'0' * 64}\n{root}"), ("cut", f"{token}\n{root[:99]}"),
+                       ("empty", ""), ("rootless", token), ("other", root)):
+        with open(f"{cluster.folder}/{name}", "w") as file:
+            file.write(text)
+    codes = {name: tenure(cluster, place, "owner", "k", "--deadline", "100ms")[0] for name, place in
+             (("invalid", "tenure://"), ("unavailable", f"{cluster.folder}/none"))}
+    denied = tenure(cluster, url + token_file, "cluster", "invite")[0]
+    refused(cluster, url + token_file, denied, "at its socket", "cluster", "invite")
+    refused(cluster, f"{url}{cluster.folder}/wrong", denied, "the token is wrong")
+    refused(cluster, f"{url}{cluster.folder}/rootless", denied, "certificate is not trusted")
+    refused(cluster, url + foreign_file, denied, "certificate is not trusted")
+    for name, text in (("cut", "no whole certificate"), ("empty", "is empty"), ("", "regular file"),
+                       ("other", "must begin with a token"), ("none", "No such file")):
+        refused(cluster, f"{url}{cluster.folder}/{name}", codes["invalid"], text)
+    refused(cluster, url + token, codes["invalid"], "must not contain a user or a token")
+    refused(cluster, token, codes["invalid"], "must not contain a user or a token")
+    refused(cluster, f"tenure://127.0.0.1:{free_port()}?token_file={token_file}",
+            codes["unavailable"], "Connection refused")
+    refused(cluster, f"tenure://{node.address}?token_file={token_file}", codes["unavailable"],
+            "run with --api")
+
+
+def check_saved_files(cluster, token_file):
+    """The file works as Windows saves it, by a relative path, and for a command that `hold` runs."""
+    with open(token_file) as file:
+        text = file.read()
+    folder = f"{cluster.folder}/a&b 100%"
+    os.mkdir(folder)
+    url = f"tenure://localhost:{cluster.nodes[0].api_port}?token_file=saved"
+    for encoding in ("utf-8-sig", "utf-16"):
+        with open(f"{folder}/saved", "w", encoding=encoding, newline="\r\n") as file:
+            file.write("\n " + text)
+        code, out = tenure(cluster, url, "hold", "k", "--ttl", "30s", "--", "sh", "-c",
+                           f"cd / && {cluster.program('tenure')} owner k", cwd=folder)
+        check(code == 0, f"{encoding}: exit {code}: {out}")
+
+
+def check_replaced_token(cluster):
+    """An open client takes up a new token when its old one is revoked."""
+    node, old = cluster.nodes[0], cluster.token_file("rotating")
+    url = f"tenure://{node.api_address}?token_file={os.path.basename(old)}"
+    with Client(cluster, url, cluster.folder) as client, node.api() as api:
+        check(client.ask("crowd", 20) == "0", "a take of a thread or a child failed")
+        api.result("access_change", action="remove", principal="rotating")
+        client.expect("DENIED", "take", "k", TTL_MS, PATIENT_MS)
+        shutil.copy(cluster.token_file("rotating"), old)
+        client.expect("GRANTED", "take", "k", TTL_MS, PATIENT_MS)
+        os.remove(old)  # as in the middle of a replacement
+        node.kill()
+        cluster.restart(node)
+        client.expect("RENEWED", "renew", "k", TTL_MS, PATIENT_MS)
+
+
+def case_remote_client(_rounds):
+    """Token files, errors, threads and forks, a large message, and a token on a unix socket."""
+    with Cluster(1, with_api=True) as cluster:
+        node, token_file = cluster.nodes[0], cluster.token_file()
+        with Cluster(1) as foreign:
+            foreign_file = shutil.copy(foreign.token_file(), f"{cluster.folder}/foreign")
+        check_errors(cluster, token_file, foreign_file)
+        check_saved_files(cluster, token_file)
+        keys = "".join(f"{number:0200}\n" for number in range(5000))
+        code, out = tenure(cluster, cluster.url(token_file=token_file), "claim", "--stdin",
+                           "--owner", "a", "--ttl", "1s", "--deadline", "30s", input=keys)
+        check(code == 0 and out.count("GRANTED") == 5000, f"many keys: exit {code}: {out[:200]}")
+        local = f"tenure://{node.socket_path}?token_file={cluster.token_file('reader', 'read')}"
+        check(tenure(cluster, local, "count")[0] == 0, "a token on the socket cannot read")
+        check("lacks the role take" in tenure(cluster, local, "take", "k", "--ttl", "1s")[1],
+              "a token on the socket is not held to its role")
+        check_replaced_token(cluster)
+    return "all answers as documented"
+
+
+def case_manual_remote(_rounds):
+    return f"{follow_tour('docs/remote.md', 'build/remote')} commands"
