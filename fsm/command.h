@@ -71,6 +71,12 @@ enum op_flag {
 
 static inline uint32_t op_flags(const struct op *op)
 {
+    /* Most operations have no flag, and every write asks several times. So test them all at once.
+     */
+    uint8_t switches = (uint8_t)(op->redis + op->add + op->ephemeral + op->ticket + op->remote);
+    if ((switches | op->permit_count | op->channel.id) == 0) {
+        return 0;
+    }
     return (op->redis ? OP_FLAG_REDIS : 0u) | (op->add ? OP_FLAG_ADD : 0u) |
            (op->ephemeral ? OP_FLAG_EPHEMERAL : 0u) |
            (op->permit_count != 0 ? OP_FLAG_PERMITS : 0u) | (op->ticket ? OP_FLAG_TICKET : 0u) |

@@ -111,7 +111,8 @@ void command_encode(const struct command *command, struct buf *out)
     }
     uint32_t flags = op_flags(&command->op);
     mp_write_array(out, fields_in_all(spec) + flag_field_count(flags));
-    mp_write_u64(out, written_kind(&command->op));
+    bool plain = flags == 0 && command->op.settings_given == 0;
+    mp_write_u64(out, plain ? command->op.kind : written_kind(&command->op));
     if (spec->numbered) {
         mp_write_u64(out, command->origin);
         mp_write_u64(out, command->sequence);

@@ -204,8 +204,10 @@ static bool is_refused(struct attempt *attempt, enum action action)
     case ACTION_REESTABLISH:
         return permits_refuse(attempt) || limit_refuses(attempt);
     case ACTION_REGRANT:
-        return identity_differs(attempt) ? refuse_attempt(attempt, OUTCOME_KIND_MISMATCH)
-                                         : permits_refuse(attempt);
+        if (identity_differs(attempt)) {
+            return refuse_attempt(attempt, OUTCOME_KIND_MISMATCH);
+        }
+        return attempt->op->permit_count > 0 && permits_refuse(attempt);
     case ACTION_EXTEND:
     case ACTION_RELEASE:
         return false;

@@ -97,6 +97,7 @@ struct lease_namespace *namespace_get(struct lease_table *table, struct slice na
     ns = xcalloc(1, sizeof *ns + name.len);
     memcpy(ns->name, name.base, name.len);
     ns->name_len = name.len;
+    ns->lease_seed = digest_slice(DIGEST_SEED_LEASE, name);
     key_order_init(&ns->leases, key_of_lease);
     key_index_init(&ns->keys, &table->hash_key, key_of_key_node);
     expiry_init(&ns->due, lease_due_before);
@@ -445,8 +446,7 @@ static struct slice key_of_key_node(const struct key_index_node *node)
 
 static uint64_t compute_fixed_digest(const struct lease *lease)
 {
-    uint64_t digest = digest_slice(DIGEST_SEED_LEASE, namespace_name(lease_namespace(lease)));
-    digest = digest_slice(digest, lease_key(lease));
+    uint64_t digest = digest_slice(lease_namespace(lease)->lease_seed, lease_key(lease));
     digest = digest_slice(digest, owner_name(lease->owner));
     digest = digest_slice(digest, lease_meta(lease));
     digest = digest_slice(digest, lease_identity(lease));

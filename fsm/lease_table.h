@@ -52,6 +52,7 @@ struct lease_namespace {
     /* Cluster time of the last purge; 0 if there was none, or if it is too old to be remembered. */
     uint64_t purged_ms;
     uint64_t digest;
+    uint64_t lease_seed; /* the hash of the name, with which that of each lease begins */
     size_t name_len;
     uint8_t name[];
 };

@@ -6,7 +6,8 @@
  *   one    entries of 64 commands of one key each, of 16 owners, in random order of keys
  *   many   entries of one command of 700 keys of one owner
  *
- * or, in the form `table`, are written to a snapshot in slices and loaded from it.
+ * In the form `take` they are taken again, one key in each command. In the form `table` they are
+ * written to a snapshot in slices and loaded from it.
  *
  * Each step is a function of its own, so that callgrind can tell them apart: making the command is
  * the work of the node that was asked, closing the entry the leader's; its checksum for the disk,
@@ -45,6 +46,7 @@ struct bench {
     struct buf body;
     struct buf entry;
     struct buf result;
+    enum proto_method method; /* of the replies; one to a take reads like one to a claim */
     struct buf reply;
     uint32_t crc;
     struct rng rng;
@@ -115,7 +117,7 @@ static STEP void step_reply(struct bench *bench, const struct result *result)
         bench->outcomes[i] = (struct keyed_outcome){.outcome = result->outcomes[i]};
     }
     struct proto_reply reply = {.id = 1,
-                                .method = PROTO_METHOD_RENEW,
+                                .method = bench->method,
                                 .outcomes = bench->outcomes,
                                 .outcome_count = result->outcome_count};
     buf_clear(&bench->reply);
@@ -125,8 +127,8 @@ static STEP void step_reply(struct bench *bench, const struct result *result)
 static STEP void step_hear(struct bench *bench)
 {
     struct proto_reply reply;
-    CHECK(proto_decode_reply(bench->replies, buf_slice(&bench->reply), PROTO_METHOD_RENEW,
-                             &reply) == STATUS_OK);
+    CHECK(proto_decode_reply(bench->replies, buf_slice(&bench->reply), bench->method, &reply) ==
+          STATUS_OK);
 }
 
 /* One entry, from the commands to the last result; what every command's keys became is checked. */
@@ -136,6 +138,7 @@ static void play(struct bench *bench, const struct command *commands, uint32_t c
     struct entry entry;
     struct result result;
     bench->clock_ms += ENTRY_MS;
+    bench->method = expected == OUTCOME_KIND_GRANTED ? PROTO_METHOD_CLAIM : PROTO_METHOD_RENEW;
     step_make(bench, commands, count);
     step_close(bench, count);
     step_sum(bench);
@@ -275,10 +278,11 @@ static void begin(struct bench *bench)
 
 int main(int argc, char **argv)
 {
-    bool one = argc == 3 && strcmp(argv[1], "one") == 0;
+    bool take = argc == 3 && strcmp(argv[1], "take") == 0;
+    bool one = take || (argc == 3 && strcmp(argv[1], "one") == 0);
     bool table = argc == 3 && strcmp(argv[1], "table") == 0;
     if (argc != 3 || (!one && !table && strcmp(argv[1], "many") != 0)) {
-        fprintf(stderr, "usage: bench_fsm one|many|table ROUNDS\n");
+        fprintf(stderr, "usage: bench_fsm one|take|many|table ROUNDS\n");
         return 2;
     }
     unsigned long rounds = strtoul(argv[2], NULL, 10);
@@ -307,7 +311,8 @@ int main(int argc, char **argv)
         if (table) {
             play_table(bench);
         } else if (one) {
-            play_one(bench, OP_KIND_RENEW, OUTCOME_KIND_RENEWED);
+            play_one(bench, take ? OP_KIND_TAKE : OP_KIND_RENEW,
+                     take ? OUTCOME_KIND_GRANTED : OUTCOME_KIND_RENEWED);
         } else {
             play_many(bench);
         }
