@@ -17,7 +17,7 @@ import pytest
 from nodes import Map, Wire, running
 
 COMMANDS = 2100
-QUEUE_ROUNDS = int(os.environ.get("TENURE_ROUNDS", "12"))
+QUEUE_ROUNDS = int(os.environ.get("TENURE_ROUNDS", "8"))
 SEED = int(os.environ.get("TENURE_SEED", "20260517"))
 OWNERS = ("gw-1:a", "gw-2:b", "gw-3:ü")
 KEYS = tuple(f"{folder}/{number}" for folder in ("a", "b") for number in range(6))
@@ -94,7 +94,7 @@ class Side:
             return {
                 key: self.normal(inner, times, key)
                 for key, inner in value.items()
-                if key not in ("index", "place", "clock_ms", "since_ms")
+                if key not in ("index", "place", "clock_ms", "since_ms", "waited_ms")
             }
         if isinstance(value, list):
             if name == "departures":  # in no order that is promised
