@@ -83,9 +83,9 @@ async def test_a_sandbox_whose_stop_failed_still_counts(bed):
 async def test_a_warm_sandbox_of_the_right_user_makes_room_on_any_gateway(bed):
     one, other = (impatient(bed, user_capacity=2, fleet_capacity=4) for _ in range(2))
     bob = await warm(other, "bob", "1")
-    older, newer = await warm(one, "alice", "1"), await warm(one, "alice", "2")
+    _, newer = await warm(one, "alice", "1"), await warm(one, "alice", "2")
     third = await other.acquire("alice", "3")
-    assert set(bed.backend.instances) == {bob.id, newer.id, third.id} and older.id
+    assert set(bed.backend.instances) == {bob.id, newer.id, third.id}
     carol, dave = await other.acquire("carol", "1"), await other.acquire("dave", "1")
     assert set(bed.backend.instances) == {newer.id, third.id, carol.id, dave.id}
     assert used(bed) == 4
@@ -118,6 +118,17 @@ async def test_waiters_are_served_in_order_and_a_user_at_her_limit_holds_up_nobo
         turn = await task
     blocked.cancel()
     await until(lambda: not bed.peer.describe("quota/user/alice").waiting)
+
+
+@async_face
+async def test_waiters_share_their_searches_for_a_warm_sandbox(bed):
+    pool, searches = bed.pool(fleet_capacity=1), []
+    await pool.acquire(*PAIR)
+    evictor = pool._acquirer._evictor
+    search = evictor._search
+    evictor._search = lambda key: searches.append(key) or search(key)
+    assert not any(await asyncio.gather(*(evictor.evict("quota/fleet", 0) for _ in range(20))))
+    assert 1 <= len(searches) < 5
 
 
 @async_face
@@ -173,7 +184,7 @@ async def test_a_sandbox_that_was_never_made_or_has_vanished_frees_its_slot(bed)
     for other in (pool, impatient(bed, fleet_capacity=1)):
         await warm(pool)
         bed.backend.instances.clear()
-        await pool.reconcile() if other is pool else await other.acquire("bob")
+        await (pool.reconcile() if other is pool else other.acquire("bob"))
         assert used(bed, "user/alice") == 0
 
 

@@ -271,7 +271,8 @@ class Acquirer:
                 if (blocked := outcome.blocked) is None:
                     raise BusyError(f"another program holds the key {outcome.key}")
                 # Below the limit, the room is only waiting for older tickets to take it.
-                if blocked.used >= blocked.limit and await self._evictor.evict(blocked.key):
+                is_full = blocked.used >= blocked.limit
+                if is_full and await self._evictor.evict(blocked.key, request.began_ns):
                     wait_ms = 1
                 elif (left_ms := (request.deadline_ns - now_ns()) // NS_PER_MS) > 0:
                     wait_ms = min(left_ms, _SLOT_WAIT_MS)

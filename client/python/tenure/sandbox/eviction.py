@@ -6,15 +6,17 @@ Another gateway's sandbox is taken over first, and then stopped like any other.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 
-from tenure import State, TenureError, aio
+from tenure import State, TenureError, aio, now_ns
 from tenure.sandbox.backend import BoundedBackend
 from tenure.sandbox.quota import SLOT_PREFIX, Quota
-from tenure.sandbox.registry import Entry, Registry
+from tenure.sandbox.registry import NS_PER_MS, Entry, Registry
 from tenure.sandbox.stopper import Stopper
 
 _CANDIDATES_MAX = 1000  # whose leases one call reads
+_SEARCH_AGE_NS_MAX = 250 * NS_PER_MS
 
 
 class Evictor:
@@ -35,17 +37,15 @@ class Evictor:
         self._stopper = stopper
         self._backend = backend
         self._ttl_ms = ttl_ms
+        self._searches: dict[str, tuple[int, asyncio.Task[set[str]]]] = {}  # with their start
 
-    async def evict(self, quota_key: str) -> bool:
+    async def evict(self, quota_key: str, began_ns: int) -> bool:
         """Stops one sandbox that counts on that key and has no turn. False: none was stopped.
 
         The sandbox's lock makes concurrent evictions choose different ones. It is free when it is
         chosen, so a caller that holds the lock of another id never waits for it.
         """
-        registry = self._registry
-        holders = (await self._client.describe(quota_key)).holders
-        idle = {holder.key.removeprefix(SLOT_PREFIX) for holder in holders}
-        idle -= {turn.key.split("/")[1] async for turn in self._client.leases(prefix="turn/")}
+        registry, idle = self._registry, await self._shared_search(quota_key, began_ns)
         for entry in registry.warm():
             if entry.instance.id in idle:
                 async with registry.locked(entry.instance.id):
@@ -60,8 +60,25 @@ class Evictor:
                     return await self._take_and_stop(lease.key)
         return False
 
+    async def _shared_search(self, quota_key: str, began_ns: int) -> set[str]:
+        """Acquires that wait share a search that is recent and began after them. A search for each
+        would let a crowd keep the event loop from renewing leases."""
+        oldest_ns = now_ns() - _SEARCH_AGE_NS_MAX
+        self._searches = {key: one for key, one in self._searches.items() if one[0] > oldest_ns}
+        if quota_key not in self._searches or self._searches[quota_key][0] < began_ns:
+            self._searches[quota_key] = (now_ns(), self._registry.spawn(self._search(quota_key)))
+        return await asyncio.shield(self._searches[quota_key][1])
+
+    async def _search(self, quota_key: str) -> set[str]:
+        """The ids of the sandboxes that count on the key and have no turn."""
+        holders = (await self._client.describe(quota_key)).holders
+        in_use = {turn.key.split("/")[1] async for turn in self._client.leases(prefix="turn/")}
+        return {holder.key.removeprefix(SLOT_PREFIX) for holder in holders} - in_use
+
     async def _take_and_stop(self, sandbox_id: str) -> bool:
         registry, keeper = self._registry, self._registry.keeper
+        if await self._stopper.has_turns_elsewhere(sandbox_id):  # one may have begun since
+            return False
         if not await keeper.take(sandbox_id, ttl_ms=self._ttl_ms):
             return False
         registry.entries.pop(sandbox_id, None)  # from before another gateway took it over
