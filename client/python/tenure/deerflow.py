@@ -47,7 +47,13 @@ from tenure._deerflow_ledger import OWNER, CapacityLedger, namespace_of
 from tenure._internal.rpc import url as client_url
 from tenure._internal.rpc.login import TokenFile
 from tenure.client import Client
-from tenure.errors import IncompatibleError, InvalidError, TenureError
+from tenure.errors import (
+    IncompatibleError,
+    InvalidError,
+    TenureError,
+    UnavailableError,
+    UnknownError,
+)
 
 if TYPE_CHECKING:
     from tenure._deerflow_shape import OwnershipBackendError, RenewOutcome, SandboxOwnershipStore
@@ -349,8 +355,8 @@ def _new_ledger(module: Any, url: StoreUrl, hard_limit: int, key_prefix: str) ->
 
 
 def _check_ledger(url: StoreUrl, key_prefix: str) -> None:
-    """Raises IncompatibleError if the E2B provider could never get a slot. A node that does not
-    answer is no reason to refuse the boot, since it may start after the gateway."""
+    """Raises IncompatibleError or DeniedError if the E2B provider could never get a slot. A node
+    that does not answer is no reason to refuse the boot, since it may start after the gateway."""
     try:
         module = importlib.import_module(_LEDGER_MODULE)
     except ModuleNotFoundError as error:
@@ -371,7 +377,7 @@ def _check_ledger(url: StoreUrl, key_prefix: str) -> None:
         raise IncompatibleError(
             f"the E2B provider's capacity ledger needs permits; upgrade all Tenure nodes: {error}"
         ) from error
-    except TenureError as error:
+    except (UnavailableError, UnknownError) as error:
         logger.warning("cannot check that the cluster can keep the E2B ledger: %s", error)
 
 
@@ -470,7 +476,7 @@ def install_extension(registry: object, config: Mapping[str, object] | None) -> 
         InvalidError: an unknown name, a value that is no flag, or a URL, TTL or key prefix in
             ``sandbox.ownership`` that the store would refuse. With ``required: true`` the gateway
             then does not start.
-        IncompatibleError: the provider is E2B's, and its ledger cannot be kept in this cluster.
+        IncompatibleError, DeniedError: the provider is E2B's, and its ledger cannot be kept here.
     """
     del registry
     allow_other_urls = None

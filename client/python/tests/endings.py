@@ -10,6 +10,7 @@ import os
 import signal
 import sys
 import threading
+import time
 
 import tenure
 import tenure.aio
@@ -315,6 +316,39 @@ def pending_task_collected():
     hold_in_a_pending_task(loop)
     loop.run_until_complete(collect())
     loop.close()
+
+
+# --- waiters: the test holds the key "taken" ---
+
+
+def interrupted_waiter():
+    def interrupt():
+        while not client.describe("taken").waiting:
+            time.sleep(0.002)
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+    with tenure.Client(SOCKET, namespace=SPACE) as client, contextlib.suppress(KeyboardInterrupt):
+        threading.Thread(target=interrupt, daemon=True).start()
+        client.lock("taken", ttl_ms=TTL_MS, shared=True).acquire()
+
+
+async def run_ends_with_waiters():
+    client, permits = tenure.aio.Client(SOCKET, namespace=SPACE), [tenure.Permit("taken")]
+    calls = [client.semaphore("taken", limit=1, ttl_ms=TTL_MS).acquire(),
+             client.acquire("a", ttl_ms=TTL_MS, wait_ms=TTL_MS, permits=permits),
+             tenure.aio.Keeper(client).acquire("b", ttl_ms=TTL_MS, wait_ms=TTL_MS, permits=permits)]
+    kept.extend(map(asyncio.create_task, calls))
+    while (await client.describe("taken")).waiting < len(calls):
+        await asyncio.sleep(0.002)
+
+
+def loop_closed_with_waiters():
+    loop = asyncio.new_event_loop()
+    loop.set_exception_handler(lambda _, said: "destroyed" in said["message"] or print(said))
+    loop.run_until_complete(run_ends_with_waiters())
+    loop.close()
+    kept.clear()
+    gc.collect()
 
 
 if asyncio.iscoroutine(ending := globals()[ENDING]()):

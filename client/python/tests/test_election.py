@@ -26,6 +26,9 @@ def test_an_observer_sees_each_term_and_the_time_without_a_leader(client):
         assert next(observer).meta == b"present"
         client.take("boss", ttl_ms=LONG_MS, meta=b"preferred", owner="you")
         assert next(observer).meta == b"preferred"
+        client.release("boss", owner="you")
+        client.claim("boss", ttl_ms=LONG_MS, meta=b"successor")
+        assert next(observer) is None and next(observer).meta == b"successor"
         observer.stop()
         assert list(observer) == []
 

@@ -51,19 +51,34 @@ ENDINGS = [
 ]
 
 
-@pytest.mark.parametrize("ending, code, error, left", ENDINGS, ids=[row[0] for row in ENDINGS])
-def test_a_program_ends_inside_every_block(client, node, environment, ending, code, error, left):
-    done = subprocess.run(
+def run_program(client, node, environment, ending):
+    return subprocess.run(
         [sys.executable, "-W", "ignore::DeprecationWarning", PROGRAM, node.socket_path,
          client.namespace, ending],
         env=environment, capture_output=True, text=True, timeout=30,
         preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
     )
+
+
+@pytest.mark.parametrize("ending, code, error, left", ENDINGS, ids=[row[0] for row in ENDINGS])
+def test_a_program_ends_inside_every_block(client, node, environment, ending, code, error, left):
+    done = run_program(client, node, environment, ending)
     assert (done.returncode, done.stdout) == (code, "inside\n"), done.stderr
     assert done.stderr.splitlines()[-1:] == ([error] if error else []), done.stderr
     keys = {lease.key for lease in client.leases() if lease.key != lease.owner}
     assert keys.union(row.key for row in client.queues()) - {"kept"} == left - {"kept"}
     assert ending.startswith("collected_on") or client.owner("kept") is not None
+
+
+@pytest.mark.parametrize(
+    "ending", ["interrupted_waiter", "run_ends_with_waiters", "loop_closed_with_waiters"])
+def test_a_program_that_ends_while_it_waits_leaves_no_ticket(client, node, environment, ending):
+    client.claim("taken", ttl_ms=LONG_MS)
+    done = run_program(client, node, environment, ending)
+    assert (done.returncode, done.stdout + done.stderr) == (0, "")
+    while waiters := client.describe("taken").waiters:  # The node may still be withdrawing them.
+        assert waiters[0].ms_left > 1000, "only its TTL ends the ticket"
+    assert client.release("taken") and client.count().count == 0
 
 
 def test_cancelling_all_other_tasks_ends_no_renewal(node, space):

@@ -356,7 +356,9 @@ class Keeper:
                 raise not_submitted()
             request.items = acquiring.asked
             if request.items and request.wait_ms:
-                await self._client.run_acquire(request, deadline_ms, record)
+                length_ms = None if deadline_ms is None else left_ms(until_ns)
+                request.wait_ms = min(request.wait_ms, length_ms or request.wait_ms)
+                await self._client.run_acquire(request, length_ms, record)
                 until_ns = self._until_ns(deadline_ms)
             elif request.items:
                 await self._client.run(request, left_ms(until_ns), record)
