@@ -28,9 +28,10 @@ void connection_on_listener(void *ctx)
     struct http *http = ctx;
     if (http->stats.connections >= http->connections_max) {
         http_poll(http, &http->listener, 0); /* until connection_free() has made room */
-        if (!list_empty(&http->timed)) {
+        struct http_request *oldest = http_oldest(http);
+        if (oldest != NULL) {
             http->stats.dropped++;
-            request_drop(CONTAINER_OF(list_first(&http->timed), struct http_request, link));
+            request_drop(oldest);
         } else {
             http->accept_ns = loop_now_ns(http->loop) + ACCEPT_RETRY_NS;
         }

@@ -38,6 +38,7 @@ static void on_readable(uv_poll_t *poll, int status, int events);
 static void on_timer(void *ctx, uint64_t now_ns);
 static void run_sockets(struct http *http);
 static void on_daemon_ready(void *ctx);
+static void pump_tunnels(struct list *requests);
 static void run_daemon(struct http *http);
 static void run_routes(struct http *http);
 static struct http_request *first_of(const struct list *requests);
@@ -57,6 +58,7 @@ enum status http_open(struct loop *loop, const struct http_config *config,
     http->request_ns = ms_to_ns(config->request_ms > 0 ? config->request_ms : HTTP_REQUEST_MS);
     list_init(&http->timed);
     list_init(&http->streams);
+    list_init(&http->idle);
     list_init(&http->held);
     list_init(&http->dropped);
     list_init(&http->queue);
@@ -112,19 +114,11 @@ void http_close(struct http *http, void (*cb)(void *ctx), void *ctx)
     http->closed_ctx = ctx;
     http_poll(http, &http->listener, 0);
     run_daemon(http); /* sends the replies that are ready */
-    struct list *link;
-    struct list *after;
-    LIST_FOR_EACH(link, after, &http->timed)
-    {
-        struct http_request *replying = CONTAINER_OF(link, struct http_request, link);
-        if (replying->tunnel != NULL && replying->was_served) {
-            tunnel_pump(replying);
-        }
-    }
+    pump_tunnels(&http->timed);
+    pump_tunnels(&http->idle);
     struct http_request *request;
     while ((request = first_of(&http->streams)) != NULL ||
-           (request = first_of(&http->held)) != NULL ||
-           (request = first_of(&http->timed)) != NULL) {
+           (request = first_of(&http->held)) != NULL || (request = http_oldest(http)) != NULL) {
         request_drop(request);
     }
     while ((request = first_of(&http->dropped)) != NULL) {
@@ -182,6 +176,16 @@ void http_poll(struct http *http, struct http_socket *socket, uint32_t events)
     struct epoll_event event = {.events = events, .data.ptr = socket};
     CHECK(epoll_ctl(http->epoll_fd, op, socket->fd, &event) == 0);
     socket->events = events;
+}
+
+struct http_request *http_oldest(const struct http *http)
+{
+    struct http_request *timed = first_of(&http->timed);
+    struct http_request *idle = first_of(&http->idle);
+    uint64_t longer_ns = (HTTP_IDLE_TIMEOUTS - 1) * http->request_ns;
+    return timed == NULL || (idle != NULL && idle->deadline_ns - longer_ns <= timed->deadline_ns)
+               ? idle
+               : timed;
 }
 
 /* Does the steps of startup that a wrong configuration can make fail: reads the password file and
@@ -245,6 +249,9 @@ static void on_timer(void *ctx, uint64_t now_ns)
     while (first_deadline_ns(&http->timed) <= now_ns) {
         request_expire(first_of(&http->timed));
     }
+    while (first_deadline_ns(&http->idle) <= now_ns) {
+        request_drop(first_of(&http->idle));
+    }
     while (first_deadline_ns(&http->streams) <= now_ns) {
         stream_ping(first_of(&http->streams));
     }
@@ -256,8 +263,8 @@ static void on_timer(void *ctx, uint64_t now_ns)
     bool goes_on = http->has_work || !list_empty(&http->queue) ||
                    MHD_get_timeout(http->daemon, &wait_ms) == MHD_YES;
     uint64_t at_ns = min_u64(first_deadline_ns(&http->timed), first_deadline_ns(&http->streams));
-    loop_timer_set(http->timer,
-                   goes_on ? loop_now_ns(http->loop) : min_u64(at_ns, http->accept_ns));
+    at_ns = min_u64(at_ns, min_u64(first_deadline_ns(&http->idle), http->accept_ns));
+    loop_timer_set(http->timer, goes_on ? loop_now_ns(http->loop) : at_ns);
 }
 
 /* Serves the server's own sockets that are ready, for at most about SOCKETS_NS_PER_TURN. It takes
@@ -278,6 +285,20 @@ static void run_sockets(struct http *http)
 static void on_daemon_ready(void *ctx)
 {
     run_daemon(ctx);
+}
+
+/* Passes on the replies that libmicrohttpd has just written to connections with TLS. */
+static void pump_tunnels(struct list *requests)
+{
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, requests)
+    {
+        struct http_request *request = CONTAINER_OF(link, struct http_request, link);
+        if (request->tunnel != NULL && request->was_served) {
+            tunnel_pump(request);
+        }
+    }
 }
 
 static void run_daemon(struct http *http)

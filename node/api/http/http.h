@@ -32,6 +32,11 @@
 /* The timeout for each phase: receiving a request, answering it, and sending the reply. */
 #define HTTP_REQUEST_MS 10000u
 
+/* After a held request, a connection may be idle for so many timeouts. That is longer than clients
+ * and proxies keep one, so it is not closed just as a write is sent, whose outcome would be
+ * unknown. */
+#define HTTP_IDLE_TIMEOUTS 12u
+
 #define HTTP_HEAD_LEN_MAX    16384u /* limit on the request line and headers together */
 #define HTTP_FIELDS_MAX      200u   /* limit on headers, cookies and query parameters together */
 #define HTTP_STREAMS_MAX     32u

@@ -25,6 +25,7 @@
 
 enum request_state {
     REQUEST_STATE_READING,
+    REQUEST_STATE_IDLE, /* like READING after a held request, until the next head is complete */
     REQUEST_STATE_QUEUED,
     REQUEST_STATE_ROUTED,
     REQUEST_STATE_HELD,
@@ -58,7 +59,8 @@ struct http_request {
     enum request_state state;
 
     /* Links the connection into one of the server's lists, by its state: `streams` if it is
-     * streaming, `held` if it is held, `dropped` if it was shut down, and otherwise `timed`. */
+     * streaming, `idle` or `held` in those states, `dropped` if it was shut down, and otherwise
+     * `timed`. */
     struct list link;
 
     /* Links the request into the server's queue while it waits to be passed to its handler. */
@@ -71,9 +73,10 @@ struct http_request {
     bool is_suspended;
     bool is_head;
     bool was_served;
-    bool is_api;  /* the path belongs to the API */
-    bool is_held; /* counted in http->held_count */
-    bool waits;   /* counted in http->waiting_count */
+    bool was_held; /* the connection's latest request was held */
+    bool is_api;   /* the path belongs to the API */
+    bool is_held;  /* counted in http->held_count */
+    bool waits;    /* counted in http->waiting_count */
     const char *method;
     const char *path;
     struct buf upload; /* the request's body until it is routed; counted in http->uploads_len */
@@ -136,6 +139,7 @@ struct http {
     /* The connections with an event stream, in the order of their next keep-alive ping. */
     struct list streams;
 
+    struct list idle; /* in order of deadline */
     struct list held;
     struct list dropped;
     struct list queue;
@@ -160,6 +164,9 @@ void http_wake(struct http *http);
 /* Sets the epoll events for which the socket's on_ready is called. With 0 it is no longer polled,
  * which it must not be when it is closed. */
 void http_poll(struct http *http, struct http_socket *socket, uint32_t events);
+
+/* Returns the connection to close when the server is full, or NULL if all have calls or streams. */
+struct http_request *http_oldest(const struct http *http);
 
 /* --- connection.c */
 

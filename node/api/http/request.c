@@ -128,6 +128,7 @@ bool http_hold(struct http_request *request, const struct http_callbacks *callba
     request_enter(request, REQUEST_STATE_HELD);
     request->callbacks = *callbacks;
     request->is_held = true;
+    request->was_held = true;
     request->waits = waits;
     http->held_count++;
     http->waiting_count += waits ? 1 : 0;
@@ -150,6 +151,10 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
     if (*request_ctx == NULL) {
         *request_ctx = request;
         http->stats.requests++;
+        if (request->state == REQUEST_STATE_IDLE) {
+            request_enter(request, REQUEST_STATE_READING);
+        }
+        request->was_held = false;
         request->method = method;
         if (!head_check(request, path, version)) {
             return MHD_NO;
@@ -182,7 +187,7 @@ void request_on_completed(void *ctx, struct MHD_Connection *connection, void **r
     request_end(request);
     request->was_served = true;
     if (request->state != REQUEST_STATE_DROPPED) {
-        request_enter(request, REQUEST_STATE_READING);
+        request_enter(request, request->was_held ? REQUEST_STATE_IDLE : REQUEST_STATE_READING);
     }
 }
 
@@ -261,9 +266,11 @@ void request_enter(struct http_request *request, enum request_state state)
     list_remove(&request->link);
     list_remove(&request->queue_link);
     bool streams = state == REQUEST_STATE_STREAMING;
-    request->deadline_ns = loop_now_ns(http->loop) + http->request_ns;
+    uint64_t timeouts = state == REQUEST_STATE_IDLE ? HTTP_IDLE_TIMEOUTS : 1;
+    request->deadline_ns = loop_now_ns(http->loop) + timeouts * http->request_ns;
     list_append(state == REQUEST_STATE_DROPPED ? &http->dropped
                 : state == REQUEST_STATE_HELD  ? &http->held
+                : state == REQUEST_STATE_IDLE  ? &http->idle
                 : streams                      ? &http->streams
                                                : &http->timed,
                 &request->link);

@@ -95,7 +95,7 @@ void json_call_end(struct json_call *call, const struct proto_reply *reply)
     }
     if (call->stream.is_open) {
         json_stream_end(call, buf_slice(&json));
-    } else {
+    } else if (call->http != NULL) {
         send_json(call->http, json_reply_status(&full), buf_slice(&json));
     }
     buf_deinit(&json);

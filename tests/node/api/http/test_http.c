@@ -314,6 +314,52 @@ static void test_http__a_byte_at_a_time_does_not_put_off_the_deadline(void **sta
     assert_int_equal(stats_of(bed).dropped, 1);
 }
 
+static void on_held(void *ctx, struct http_request *request)
+{
+    struct bed *bed = ctx;
+    if (http_hold(request, &(struct http_callbacks){.ctx = bed, .on_gone = on_gone}, false)) {
+        bed->kept = request;
+    } else {
+        http_reply_text(request, 503, "full");
+    }
+}
+
+static void test_http__a_held_request_and_its_connection_outlast_the_timeout(void **state)
+{
+    struct bed *bed = serve(state, 4 * SHORT_MS);
+    http_add_route(bed->http, &(struct http_route){"/held", true, on_held, bed});
+    struct client *caller = ask(bed, GET("/held"));
+    UNTIL(bed, bed->kept != NULL)
+    struct client *stranger = ask(bed, "GET /");
+    UNTIL(bed, is_closed(stranger))
+    http_reply_text(bed->kept, 200, "at last");
+    UNTIL(bed, has(caller, "at last"))
+    stranger = ask(bed, "GET /");
+    UNTIL(bed, is_closed(stranger))
+    assert_false(is_closed(caller));
+    for (unsigned i = 0; i < CONNECTIONS; i++) {
+        (void)ask(bed, "GET /");
+    }
+    UNTIL(bed, is_closed(caller))
+    assert_int_equal(bed->gone, 0);
+}
+
+static void test_http__held_requests_leave_room_for_a_probe(void **state)
+{
+    struct bed *bed = serve(state, LONG_MS);
+    http_add_route(bed->http, &(struct http_route){"/held", true, on_held, bed});
+    for (unsigned i = 0; i < CONNECTIONS * 7 / 8; i++) {
+        bed->kept = NULL;
+        (void)ask(bed, GET("/held"));
+        UNTIL(bed, bed->kept != NULL)
+    }
+    for (unsigned i = 0; i < CONNECTIONS; i++) {
+        (void)expect(bed, GET("/held"), " 503 ");
+    }
+    (void)expect(bed, GET("/echo"), "absent");
+    assert_int_equal(bed->gone, 0);
+}
+
 static void test_http__a_full_server_drops_its_oldest_for_a_probe(void **state)
 {
     struct bed *bed = serve(state, LONG_MS);
@@ -456,6 +502,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_http__a_deferred_reply_that_never_comes_is_taken_back,
                                         set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_http__a_byte_at_a_time_does_not_put_off_the_deadline,
+                                        set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_http__a_held_request_and_its_connection_outlast_the_timeout,
+                                        set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_http__held_requests_leave_room_for_a_probe,
                                         set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_http__a_full_server_drops_its_oldest_for_a_probe,
                                         set_up, tear_down),
