@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 import ssl
+import time
 import urllib.parse
 
 import jsonschema
@@ -115,10 +116,11 @@ class HttpApi:
 
     def event(self):
         """The stream's next event as (name, id, data), or None at its end."""
-        fields = {}
+        fields, end_s = {}, time.monotonic() + 30
         while (line := self.stream.readline().decode()) != "\n" or "data" not in fields:
             if not line:
                 return None
+            check(time.monotonic() < end_s, "only keep-alives for 30 s")
             name, _, value = line.rstrip("\n").partition(": ")
             fields[name] = value
         data = json.loads(fields["data"])

@@ -1,6 +1,7 @@
 """The JSON API of real nodes: its verbs, errors, tokens, TLS, waits, streams and limits."""
 import base64
 import contextlib
+import itertools
 import json
 import os
 import shutil
@@ -10,7 +11,7 @@ import time
 
 import jsonschema
 
-from harness import Cluster, TestFailure, check, check_time, wait_until
+from harness import Cluster, check, check_time, wait_until
 from http_api import HTTP, OPENAPI_PATH, HttpApi, check_schema, openapi, port_of
 from test_http import get
 from test_redis_guards import make_certificate
@@ -329,13 +330,14 @@ def check_slow_reader(node, token_file):
         stream.get("watch")
         resume = stream.event()[1]
         keys = [f"{number:0400}" for number in range(10000)]
-        api.many("claim", keys, **LEASE)
+        for start in range(0, len(keys), 500):
+            api.retry(lambda: api.many("claim", keys[start:start + 500], **LEASE))
         wait_until(lambda: metric(node, "tenure_watching") == 0, "a stream that is not read ends")
         events = list(iter(stream.event, None))
         check(events[-1][2]["error"]["status"] == "OVERLOADED", f"it says why: {events[-1]}")
     with HttpApi(node, token_file) as stream:
         stream.get("watch", **{"from": resume})
-        lines = iter(stream.stream.readline, b"")
+        lines = itertools.takewhile(b":\n".__ne__, iter(stream.stream.readline, b""))
         check(any(keys[-1].encode() in line for line in lines), "a quick reader gets it all")
 
 
@@ -353,8 +355,7 @@ def check_lost_quorum(cluster, token_file):
         expect(api.post("take", key="no", owner="b", ttl_ms=1000, timeout_ms=100), 503)
         for ended in stream, observer:
             last = list(iter(ended.event, None))[-1]
-            if last[2].get("error", {}).get("code") != "UNAVAILABLE":
-                raise TestFailure(f"the stream of a node without a leader ends with {last}")
+            check(last[2]["error"]["code"] == "UNAVAILABLE", f"without a leader: {last}")
 
 
 def case_json_api_limits(_rounds):
@@ -367,5 +368,5 @@ def case_json_api_limits(_rounds):
         leader = cluster.leader()
         with HttpApi(leader, token_file) as api:
             check_crowd(leader, api, token_file)
-        check_slow_reader(leader, token_file)
+        check_slow_reader(cluster.followers()[0], token_file)
         check_lost_quorum(cluster, token_file)

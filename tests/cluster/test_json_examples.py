@@ -104,7 +104,8 @@ def needs(*programs):
 
 
 def case_json_example_go(_rounds):
-    os.environ["PATH"] += ":/usr/local/go/bin:/usr/lib/go/bin"
+    # Debian 12's Go comes first: it is the oldest, and has its library compiled already.
+    os.environ["PATH"] = f"/usr/lib/go/bin:{os.environ['PATH']}:/usr/local/go/bin"
     needs("go")
     with Cluster(1, options=HTTP) as cluster:
         program = os.path.join(cluster.folder, "lock")

@@ -2,7 +2,7 @@
 what is INVALID, and the edges, played through every path. Expectations are the literals in
 cells.txt, stories.txt, invalid.txt and edges.txt.
 
-Usage: tests/contract/run [state_machine|api|port|cli|all] [ROUNDS]
+Usage: tests/contract/run [state_machine|api|port|http|cli|all] [ROUNDS]
 """
 import os
 import random
@@ -379,6 +379,7 @@ def cluster_paths(cluster, wanted):
     """The API of the leader, of a follower and of a node that has no vote; the command line of the
     same."""
     from harness import wait_until  # pylint: disable=import-outside-toplevel
+    from http_api import HttpApi  # pylint: disable=import-outside-toplevel
     leader = cluster.leader()
 
     def settled():  # roles are given one after the other
@@ -392,6 +393,9 @@ def cluster_paths(cluster, wanted):
             yield paths.Socket(f"API of the {role}", node.api())
         if wanted in ("port", "all") and role != "spare":  # A spare has no certificate.
             yield paths.Port(f"network port of the {role}", node.remote(cluster.token_file()))
+        if wanted in ("http", "all") and role != "leader":  # a spare has no certificate
+            yield paths.Http(f"HTTP at the {role}",
+                             HttpApi(node, cluster.token_file(), tls=role != "spare"))
         if wanted in ("cli", "all") and role != "follower":
             yield paths.CommandLine(f"CLI at the {role}", cluster.program("tenure"),
                                     node.socket_path)
@@ -414,7 +418,7 @@ def play(path, totals):
 
 def main():
     wanted = sys.argv[1] if len(sys.argv) > 1 else "all"
-    if wanted not in ("state_machine", "api", "port", "cli", "all"):
+    if wanted not in ("state_machine", "api", "port", "http", "cli", "all"):
         sys.exit(__doc__)
     rounds = int(sys.argv[2]) if len(sys.argv) > 2 else 1
     totals = {"cells": set(), "paths": 0, "checks": 0, "wrong": 0}
@@ -425,7 +429,7 @@ def main():
             sys.path.insert(0, os.path.join(HERE, "../cluster"))
             from harness import Cluster  # pylint: disable=import-outside-toplevel
             # Three voters, two standbys and a spare.
-            with Cluster(6, with_api=True) as cluster:
+            with Cluster(6, options=["--http", "127.0.0.1:0"], with_api=True) as cluster:
                 for path in cluster_paths(cluster, wanted):
                     play(path, totals)
     lines = {where.rsplit("/", 1)[0] for where in totals["cells"]}

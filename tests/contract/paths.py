@@ -258,7 +258,8 @@ class Http(Socket):
         return value == value and not (isinstance(value, int) and value >= 1 << 63)
 
     def call(self, method, **names):
-        body = {name: str(value) if name == "if_token" else value for name, value in names.items()}
+        body = {name.lstrip("!"): str(value) if name == "if_token" else value
+                for name, value in names.items()}
         end_s = time.monotonic() + 20
         while (reply := self.api.post(method, **body)).status == 503 and time.monotonic() < end_s:
             time.sleep(0.01)

@@ -10,6 +10,7 @@ set -u
 ttl_ms=5000 worker='' token=''
 read -r secret <"$TENURE_TOKEN_FILE"
 
+quote() { jq -n --arg text "$1" '$text'; }
 now_ms() { read -r up _ </proc/uptime && echo $((10#${up/./} * 10)); }
 
 # printf is built in, so the secret is on no command line.
@@ -31,8 +32,9 @@ trap finish EXIT
 
 # hold KEY META COMMAND... returns the command's exit code, or 75 if the lease was lost.
 hold() {
-    lease="\"key\": $(jq -n --arg key "$1" '$key'), \"owner\": \"$HOSTNAME:$(</proc/sys/kernel/random/uuid)\""
-    local ask="\"meta\": $(jq -n --arg meta "$2" '$meta'), \"wait_ms\": 30000, \"stay\": true" code=75
+    local ask code=75
+    lease="\"key\": $(quote "$1"), \"owner\": \"$HOSTNAME:$(</proc/sys/kernel/random/uuid)\""
+    ask="\"meta\": $(quote "$2"), \"wait_ms\": 30000, \"stay\": true"
     while [ -z "$token" ]; do
         sent=$(now_ms) # a lease counts from before its request
         call acquire 40 "{$lease, $ask, \"ttl_ms\": $ttl_ms}"
@@ -72,5 +74,5 @@ case ${1-} in
                 sed -un 's/^data: //p' |
                 jq --unbuffered -r 'select(.leases) | "leader \(.leases[0].meta // "")"'
         done ;;
-    *) echo "usage: lock KEY COMMAND... | campaign KEY ADDRESS COMMAND... | observe KEY" >&2 && exit 2 ;;
+    *) echo "usage: lock KEY CMD... | campaign KEY ADDRESS CMD... | observe KEY" >&2 && exit 2 ;;
 esac
