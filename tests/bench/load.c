@@ -13,6 +13,8 @@
  *   lock      claims an own key and releases it, in turns; each is one operation
  *   lock_new  the same with a new key each time
  *
+ * A socket may be tenure://IPv4:PORT, a network port, with the token in $TENURE_TOKEN_FILE.
+ *
  * A socket may be redis://IPv4:PORT or redis:///PATH. The last two then send SET NX with a random
  * value, and redis-py's release script by its digest, which a real Redis must have loaded. The
  * others, but for renew_all, need a real Redis: a read is GET, and a write one call of a script.
@@ -25,6 +27,7 @@
 #include <inttypes.h>
 #include <math.h>
 #include <netinet/tcp.h>
+#include <openssl/ssl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -45,6 +48,7 @@
 #define CONNECTIONS_MAX KEYS_COUNT
 #define HOT_KEYS 100u
 #define BATCH_KEYS 1000u
+#define REMOTE_SCHEME "tenure://"
 #define REDIS_SCHEME "redis://"
 #define REDIS_RELEASE "c3f8721cbb97f72bc19e972846bd7aaf91901658"
 #define REDIS_VALUE_LEN 32u
@@ -83,6 +87,8 @@ static const char *const redis_scripts[] = {
 
 struct connection {
     int fd;
+    SSL *ssl; /* NULL unless it leads to a network port */
+    struct client_channel channel;
     unsigned idx;
     uint32_t id;
     enum proto_method method;
@@ -120,6 +126,7 @@ static int connect_to(const char *path);
 static int connect_tcp(const char *address);
 static void keys_make(struct load *load);
 static void connections_open(struct load *load, char *sockets);
+static void log_in(struct load *load, struct connection *connection);
 static void scripts_load(struct load *load, struct connection *connection);
 static void take_all(struct load *load);
 static void pace(const struct load *load, const struct connection *connection);
@@ -287,13 +294,47 @@ static void connections_open(struct load *load, char *sockets)
             fail("Redis has no renew_all");
         }
         path += connection->speaks_redis ? strlen(REDIS_SCHEME) : 0;
-        bool is_tcp = connection->speaks_redis && path[0] != '/';
+        bool is_remote = strncmp(path, REMOTE_SCHEME, strlen(REMOTE_SCHEME)) == 0;
+        path += is_remote ? strlen(REMOTE_SCHEME) : 0;
+        bool is_tcp = is_remote || (connection->speaks_redis && path[0] != '/');
         connection->fd = is_tcp ? connect_tcp(path) : connect_to(path);
         buf_init(&connection->in, MESSAGE_LEN_MAX + 65536u);
         proto_scanner_init(&connection->scanner);
         (void)snprintf(connection->owner, sizeof connection->owner,
                        "host:%016" PRIx64 "%016" PRIx64, rng_next(&load->rng),
                        rng_next(&load->rng));
+        if (is_remote) {
+            log_in(load, connection);
+        }
+    }
+}
+
+/* Starts TLS, without verifying the node, sends the token, and draws a channel. */
+static void log_in(struct load *load, struct connection *connection)
+{
+    char token[128] = "";
+    const char *path = getenv("TENURE_TOKEN_FILE");
+    FILE *file = fopen(path != NULL ? path : "", "re");
+    if (file == NULL || fgets(token, sizeof token, file) == NULL || fclose(file) != 0) {
+        fail("TENURE_TOKEN_FILE");
+    }
+    SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+    connection->ssl = SSL_new(context);
+    SSL_CTX_free(context);
+    if (connection->ssl == NULL || SSL_set_fd(connection->ssl, connection->fd) != 1 ||
+        SSL_connect(connection->ssl) != 1) {
+        fail("TLS");
+    }
+    SSL_set_read_ahead(connection->ssl, 1);
+    const struct proto_request hello = {.id = ++connection->id,
+                                        .method = PROTO_METHOD_HELLO,
+                                        .token = slice_from(token, strcspn(token, "\n"))};
+    connection->method = hello.method;
+    buf_clear(&load->out);
+    proto_encode_request(&hello, &load->out);
+    connection->sent_ns = clock_ns();
+    send_all(load, connection);
+    while (!receive_reply(load, connection)) {
     }
 }
 
@@ -603,6 +644,10 @@ static void send_request(struct load *load, struct connection *connection,
     if (request->method != PROTO_METHOD_OWNER && request->method != PROTO_METHOD_RELEASE) {
         request->op.ttl_ms = TTL_MS;
     }
+    if (connection->ssl != NULL) {
+        request->timeout_ms = DEADLINE_MS_DEFAULT;
+        request->op.channel = request->op.kind != 0 ? connection->channel : request->op.channel;
+    }
     connection->method = request->method;
     buf_clear(&load->out);
     if (connection->speaks_redis) {
@@ -616,6 +661,12 @@ static void send_request(struct load *load, struct connection *connection,
 
 static void send_all(struct load *load, struct connection *connection)
 {
+    if (connection->ssl != NULL) {
+        if (SSL_write(connection->ssl, load->out.base, (int)load->out.len) <= 0) {
+            fail("send");
+        }
+        return;
+    }
     size_t at = 0;
     while (at < load->out.len) {
         ssize_t len = send(connection->fd, load->out.base + at, load->out.len - at, MSG_NOSIGNAL);
@@ -633,7 +684,8 @@ static bool receive_reply(struct load *load, struct connection *connection)
     if (into == NULL) {
         fail("reply too long");
     }
-    ssize_t len = recv(connection->fd, into, 65536, 0);
+    ssize_t len = connection->ssl != NULL ? SSL_read(connection->ssl, into, 65536)
+                                          : recv(connection->fd, into, 65536, 0);
     if (len <= 0) {
         fail("connection lost");
     }
@@ -657,6 +709,9 @@ static bool receive_reply(struct load *load, struct connection *connection)
         fail("malformed reply");
     }
     histogram_add(&load->histogram, now_ns - connection->sent_ns);
+    if (connection->method == PROTO_METHOD_HELLO) {
+        connection->channel = (struct client_channel){rng_next(&load->rng) | 1, reply.clock_ms};
+    }
     judge(load, &reply);
     buf_consume(&connection->in, whole);
     return true;
