@@ -38,7 +38,7 @@ RUN apt-get update \
 COPY --from=build /out/usr /usr
 USER 1000:1000
 VOLUME ["/var/lib/tenure", "/run/tenure"]
-EXPOSE 7420/tcp 7420/udp 7421/tcp
+EXPOSE 7420/tcp 7420/udp 7421/tcp 7422/tcp
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=2s --timeout=3s --start-period=10s --retries=5 \
     CMD ["tenure", "--deadline", "2s", "status", "--ready"]

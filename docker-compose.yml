@@ -6,7 +6,8 @@
 #
 # On one machine this guards against a dead process, not against a dead host: it is for trying and
 # for rolling upgrades. A gateway uses a node through the volume of its socket (run-1, ...): both
-# run as user 1000, or the socket gets a group (--socket-group, --socket-mode 0660).
+# run as user 1000, or the socket gets a group (--socket-group, --socket-mode 0660). Other containers
+# of this network use tenure://tenure-1,tenure-2,tenure-3?token_file=FILE: see docs/remote.md.
 #
 # Identity, keys and leases are in the data volumes, the secret that the nodes share in `join`;
 # `down -v` deletes them all. A node that has lost its data joins again by itself. Nodes know each
@@ -26,6 +27,7 @@ x-node: &node
     - --join=tenure-1:7420,tenure-2:7420,tenure-3:7420
     - --bootstrap-secret-file=/run/tenure-join/secret
     - --http=0.0.0.0:7421 # /livez, /readyz and /metrics, for containers of this network
+    - --api=0.0.0.0:7422 # lets nobody in until there is a token
   init: true
   restart: unless-stopped
   stop_grace_period: 15s

@@ -98,6 +98,7 @@ struct options {
     bool voter;
     bool no_tls;
     bool redis;
+    bool api;
     bool stop;
     bool force;
     bool dry_run;

@@ -125,6 +125,8 @@ const struct cli_option option_table[] = {
      .help = "Use plaintext between the nodes instead of mTLS"},
     {"--redis", FLAG(redis), .groups = OPTION_GROUP_DEV,
      .help = "Serve Redis lock clients on loopback, and print the URL to standard error"},
+    {"--api", FLAG(api), .groups = OPTION_GROUP_DEV,
+     .help = "Open the network port on loopback, and print its addresses to standard error"},
     {"--stop", FLAG(stop), .groups = OPTION_GROUP_DEV, .help = "Stop the nodes; their data stays"},
     {"--dry-run", FLAG(dry_run), .groups = OPTION_GROUP_RECOVER | OPTION_GROUP_RECONFIG,
      .help = "Only show what would happen"},

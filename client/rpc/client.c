@@ -533,7 +533,7 @@ static void close_lost_channel(struct exchange *exchange)
         .closes_channel = true,
     };
     enum status ignored = STATUS_OK;
-    if (now_ns < use.deadline_ns) {
+    if (now_ns < use.deadline_ns && remote_must_close(exchange->client->remote)) {
         (void)pooled_conn_connect(exchange->client, exchange->pooled, &use, &ignored);
     }
 }
@@ -704,6 +704,10 @@ static enum status receive_more(struct exchange *exchange)
     uint64_t until_ns = exchange->retry.deadline_ns + CLIENT_ANSWER_GRACE_NS;
     if (exchange->cancel_fd > 0 &&
         io->await(io->ctx, pooled->conn, exchange->cancel_fd, until_ns) == IO_EVENT_CANCELLED) {
+        if (exchange->client->remote != NULL) {
+            remote_call_cancel(exchange->client->remote, &exchange->remote, pooled->conn,
+                               exchange->retry.deadline_ns);
+        }
         until_ns = exchange->sent_ns;
     }
     return io->receive(io->ctx, pooled->conn, &pooled->in, until_ns);

@@ -62,12 +62,9 @@ void remote_destroy(struct remote *remote)
     if (remote == NULL) {
         return;
     }
-    remote_lock(remote);
-    bool must_close = remote->channel.closing.id != 0;
-    remote_unlock();
     uint64_t deadline_ns = io_system()->now(NULL) + REMOTE_FAREWELL_NS;
     int conn = -1;
-    if (must_close && remote_connect(remote, deadline_ns, 0, &conn) == STATUS_OK) {
+    if (remote_must_close(remote) && remote_connect(remote, deadline_ns, 0, &conn) == STATUS_OK) {
         enum status st = remote_close_channel(remote, conn, deadline_ns, 0);
         (void)st; /* nobody is left to tell */
         remote_link_close(remote, conn);

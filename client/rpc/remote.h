@@ -15,7 +15,8 @@
 
 #define REMOTE_WHY_LEN 256u
 
-/* How long a call that ends UNKNOWN, or a client that is destroyed, tries to close its channel. */
+/* How long a call that is cancelled or lost, or a client that is destroyed, tries to close its
+ * channel. */
 #define REMOTE_FAREWELL_NS NS_PER_S
 
 struct remote;
@@ -62,6 +63,9 @@ void remote_call_begin(struct remote *remote, struct remote_call *call,
 /* Returns true if remote_close_channel() must succeed before each attempt of the request. */
 bool remote_call_waits_for_close(const struct proto_request *request);
 
+/* Returns true if the client has an old channel to close. */
+bool remote_must_close(struct remote *remote);
+
 /* Closes the client's old channel through `conn`, if it has one. After a status other than OK,
  * `conn` must be closed. */
 NODISCARD enum status remote_close_channel(struct remote *remote, int conn, uint64_t deadline_ns,
@@ -70,6 +74,11 @@ NODISCARD enum status remote_close_channel(struct remote *remote, int conn, uint
 /* Appends the request to `out`, as it is to be sent on `conn` now. */
 void remote_call_encode(struct remote *remote, struct remote_call *call, int conn,
                         const struct proto_request *request, struct buf *out);
+
+/* Ends a write that its caller has cancelled, by closing its channel through its own connection. A
+ * grant that came before the close has then arrived, and none can come later. */
+void remote_call_cancel(struct remote *remote, const struct remote_call *call, int conn,
+                        uint64_t deadline_ns);
 
 /* What became of one step of a call. */
 struct remote_step {

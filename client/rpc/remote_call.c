@@ -30,6 +30,14 @@ bool remote_call_waits_for_close(const struct proto_request *request)
            (proto_method_reads(request->method) && !request->stale);
 }
 
+bool remote_must_close(struct remote *remote)
+{
+    remote_lock(remote);
+    bool must = remote->channel.closing.id != 0;
+    remote_unlock();
+    return must;
+}
+
 enum status remote_close_channel(struct remote *remote, int conn, uint64_t deadline_ns,
                                  int cancel_fd)
 {
@@ -90,6 +98,18 @@ void remote_call_encode(struct remote *remote, struct remote_call *call, int con
     call->channel_id = sent.op.channel.id;
     call->epoch = link->epoch;
     proto_encode_request(&sent, out);
+}
+
+void remote_call_cancel(struct remote *remote, const struct remote_call *call, int conn,
+                        uint64_t deadline_ns)
+{
+    if (call->channel_id == 0) {
+        return;
+    }
+    spoil_channel(remote, call);
+    uint64_t until_ns = min_u64(deadline_ns, io_system()->now(NULL) + REMOTE_FAREWELL_NS);
+    enum status st = remote_close_channel(remote, conn, until_ns, 0);
+    (void)st; /* it also ends when the call's own reply arrives */
 }
 
 enum retry_action remote_call_step(struct remote *remote, struct remote_call *call,

@@ -14,6 +14,7 @@ spec:
     - {name: peer, port: 7420, targetPort: peer}
     - {name: gossip, port: 7420, targetPort: gossip, protocol: UDP}
     - {name: http, port: 7421, targetPort: http}
+    - {name: api, port: 7422, targetPort: api}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -68,6 +69,7 @@ spec:
             - --bootstrap-secret-file=/run/tenure-join/secret
             - --data=/var/lib/tenure/node # the volume's root is root's, and may hold lost+found
             - --http=0.0.0.0:7421
+            - --api=0.0.0.0:7422 # lets nobody in until there is a token
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -79,6 +81,7 @@ spec:
             - {name: peer, containerPort: 7420}
             - {name: gossip, containerPort: 7420, protocol: UDP}
             - {name: http, containerPort: 7421}
+            - {name: api, containerPort: 7422}
           startupProbe: # the port opens once the data is loaded
             httpGet: {path: /livez, port: http}
             periodSeconds: 2

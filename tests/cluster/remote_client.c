@@ -1,6 +1,7 @@
 /* A client with a keeper that takes orders on standard input, and answers each with one line:
  *
  *     take|claim|renew|release KEY TTL_MS DEADLINE_MS [WAIT_MS]    OUTCOME TOKEN
+ *     cancel KEY TTL_MS DEADLINE_MS [WAIT_MS]    the same, for a claim that is cancelled at once
  *     keep KEY TTL_MS DEADLINE_MS       the same, for a claim through the keeper
  *     holds KEY                         1 or 0, and the number of losses that the keeper reported
  *     node                              the id of its node
@@ -14,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/eventfd.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -132,6 +134,10 @@ static void obey(struct program *program, char *line)
     } else if (strcmp(verb, "holds") == 0) {
         (void)printf("%d %u\n", tenure_keeper_holds(program->keeper, NULL, item.key),
                      (unsigned)program->losses);
+    } else if (strcmp(verb, "cancel") == 0) {
+        call.cancel_fd = eventfd(1, EFD_CLOEXEC);
+        run_call(program, "claim", &call);
+        (void)close(call.cancel_fd);
     } else {
         run_call(program, verb, &call);
     }

@@ -5,9 +5,10 @@ import os
 import select
 import shutil
 import subprocess
+import sys
 import time
 
-from harness import Cluster, check, check_time, free_port, wait_until
+from harness import Cluster, Skip, check, check_time, free_port, wait_until
 from proxy import Proxy
 from test_manual import follow_tour
 
@@ -64,7 +65,8 @@ def tenure(cluster, url, *arguments, **keywords):
 @contextlib.contextmanager
 def background(cluster, url, *arguments):
     with subprocess.Popen([cluster.program("tenure"), "--socket", url, *arguments], bufsize=0,
-                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                          stderr=subprocess.DEVNULL) as process:
         try:
             yield process
         finally:
@@ -148,7 +150,7 @@ def case_remote_commands(_rounds):
         url = (f"tenure://{node.api_address},127.0.0.1:{spare_port}"
                f"?token_file={cluster.token_file()}")
         watch = stack.enter_context(background(cluster, url, "watch", "--json"))
-        wait_until(lambda: metric(node, "watchers"), "the watch has begun")
+        wait_until(lambda: metric(node, "watching"), "the watch has begun")
         hold = stack.enter_context(background(cluster, url, "hold", "k", "--ttl", "8s", "--",
                                               "sh", "-c", "echo held; read line"))
         check(line_of(hold) == "held\n", "hold did not run its command")
@@ -258,6 +260,20 @@ def check_replaced_token(cluster):
         client.expect("RENEWED", "renew", "k", TTL_MS, PATIENT_MS)
 
 
+def check_cancelled(cluster, token_file):
+    """A cancelled claim returns its grant or leaves no lease."""
+    node = cluster.nodes[0]
+    with Client(cluster, cluster.url(token_file=token_file)) as client, node.api() as api:
+        for number in range(5):
+            key = f"cancelled{number}"
+            client.expect("GRANTED", "take", "other", TTL_MS, PATIENT_MS)
+            answer = client.ask("cancel", key, TTL_MS, PATIENT_MS, 20_000)
+            check(answer.startswith("GRANTED") == bool(owner_of(node, key)), f"{key}: {answer}")
+        api.result("take", key="busy", owner="peer", ttl_ms=600_000)
+        client.expect("GRANTED", "take", "other", TTL_MS, PATIENT_MS)
+        client.expect("UN", "cancel", "busy", TTL_MS, PATIENT_MS, 20_000)
+
+
 def case_remote_client(_rounds):
     """Token files, errors, threads and forks, a large message, and a token on a unix socket."""
     with Cluster(1, with_api=True) as cluster:
@@ -274,8 +290,48 @@ def case_remote_client(_rounds):
         check(tenure(cluster, local, "count")[0] == 0, "a token on the socket cannot read")
         check("lacks the role take" in tenure(cluster, local, "take", "k", "--ttl", "1s")[1],
               "a token on the socket is not held to its role")
+        check_cancelled(cluster, token_file)
         check_replaced_token(cluster)
     return "all answers as documented"
+
+
+SILENT_DNS = """
+import socket, subprocess, sys
+subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+server = socket.socket(type=socket.SOCK_DGRAM)
+server.bind(("127.0.0.1", 53))
+sys.exit(subprocess.run(sys.argv[1:]).returncode)
+"""
+
+
+def case_remote_names(_rounds):
+    """Every address of a name is tried, and a silent name server does not hold a call up."""
+    if os.geteuid() != 0 or not shutil.which("ip"):
+        raise Skip("needs root and iproute2")
+    with Cluster(1, with_api=True) as cluster:
+        port, token_file = cluster.nodes[0].api_port, cluster.token_file()
+        files = {"hosts": "".join(f"127.0.0.{last} all\n" for last in range(5, 0, -1)),
+                 "resolv.conf": "nameserver 127.0.0.1\noptions timeout:30\n",
+                 "host.conf": "multi on\n"}
+        mounts = ""
+        for name, text in files.items():
+            with open(f"{cluster.folder}/{name}", "w") as file:
+                file.write(text)
+            if os.path.exists(f"/etc/{name}"):
+                mounts += f"mount --bind {cluster.folder}/{name} /etc/{name} && "
+
+        def count(host, deadline, namespaces, *prefix):
+            return subprocess.run(
+                ["unshare", namespaces, "sh", "-c", mounts + 'exec "$@"', "sh", *prefix,
+                 cluster.program("tenure"), "count", "--deadline", deadline, "--socket",
+                 f"tenure://{host}:{port}?token_file={token_file}"],
+                capture_output=True, text=True, timeout=20, check=False)
+
+        done = count("all", "10s", "-m")
+        check(done.returncode == 0, f"a name with five addresses: {done.stderr}")
+        done = count("slow.example", "1s", "-mn", sys.executable, "-c", SILENT_DNS)
+        check("no answer from DNS" in done.stderr, f"a silent name server: {done.stderr}")
+    return "both as documented"
 
 
 def case_manual_remote(_rounds):

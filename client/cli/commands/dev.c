@@ -1,10 +1,10 @@
 /* cluster dev: runs a cluster of N nodes on this machine, in the background, for experiments.
  *
  * DIR/1 to DIR/N hold each node's data, api.sock, log, pid, address, http-address and, with
- * --redis, redis-address. On the first start the kernel chooses the ports. A restarted node gets
- * its old addresses, so that the other nodes, an open dashboard and Redis clients still find it.
- * Running the command again starts the nodes that are not running. A recorded pid counts only while
- * that process's command line names the node's data directory.
+ * --redis and --api, redis-address and api-address. On the first start the kernel chooses the
+ * ports. A restarted node gets its old addresses, so that the other nodes, an open dashboard and
+ * clients still find it. Running the command again starts the nodes that are not running. A
+ * recorded pid counts only while that process's command line names the node's data directory.
  *
  * The first node bootstraps the cluster. Once the existing members run, each node whose data
  * directory shows no membership joins with the token in its file `join-token`. */
@@ -49,6 +49,7 @@ struct dev_node {
     char address_file[PATH_MAX];
     char http_file[PATH_MAX];
     char redis_file[PATH_MAX];
+    char api_file[PATH_MAX];
     char identity[PATH_MAX]; /* path of a file that exists once the node is a member */
     char token_file[PATH_MAX];
     /* The node's process id; 0 if the node is not running. */
@@ -62,6 +63,7 @@ struct dev_node {
     char address[TEXT_LEN_MAX];
     char http[TEXT_LEN_MAX];  /* the dashboard's address; "" if the node has no HTTP port */
     char redis[TEXT_LEN_MAX]; /* the Redis port's address; "" without --redis */
+    char api[TEXT_LEN_MAX];   /* the network port's address; "" without --api */
     struct tenure_client *client;
 };
 
@@ -69,6 +71,7 @@ struct dev {
     char dir[PATH_MAX];
     bool no_tls;
     bool redis;
+    bool api;
     char program[PATH_MAX]; /* the path of tenured */
     struct dev_node nodes[NODES_MAX];
     unsigned count;
@@ -84,6 +87,7 @@ static bool nodes_start(struct dev *dev, bool joining);
 static enum exit_code invite(struct cli *cli, struct dev *dev);
 static enum exit_code write_tokens(const struct dev *dev, const struct tenure_reply *reply);
 static bool node_start(struct dev *dev, struct dev_node *node);
+static void recall_port(const char *path, char out_address[TEXT_LEN_MAX]);
 static bool is_port_free(const char *address);
 static void node_run(const struct dev *dev, const struct dev_node *node);
 static bool node_await(struct dev *dev, struct dev_node *node);
@@ -124,6 +128,7 @@ enum exit_code command_cluster_dev(struct cli *cli)
     dev->count = (unsigned)count;
     dev->no_tls = options->no_tls;
     dev->redis = options->redis;
+    dev->api = options->api;
     enum exit_code code = EXIT_CODE_USAGE;
     if (dev_open(dev, dir, !options->stop)) {
         code = options->stop ? stop(cli, dev) : start(cli, dev);
@@ -300,6 +305,7 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
         !path_of(node->address_file, node->directory, "address") ||
         !path_of(node->http_file, node->directory, "http-address") ||
         !path_of(node->redis_file, node->directory, "redis-address") ||
+        !path_of(node->api_file, node->directory, "api-address") ||
         !path_of(node->identity, node->data, "identity") ||
         !path_of(node->token_file, node->directory, "join-token")) {
         return false;
@@ -368,12 +374,12 @@ static bool node_start(struct dev *dev, struct dev_node *node)
     if (!read_line(node->address_file, node->address, sizeof node->address)) {
         memcpy(node->address, ANY_PORT, sizeof ANY_PORT);
     }
-    if (!read_line(node->http_file, node->http, sizeof node->http) || !is_port_free(node->http)) {
-        memcpy(node->http, ANY_PORT, sizeof ANY_PORT); /* a dashboard is not worth a failed start */
+    recall_port(node->http_file, node->http);
+    if (dev->redis) {
+        recall_port(node->redis_file, node->redis);
     }
-    if (dev->redis && (!read_line(node->redis_file, node->redis, sizeof node->redis) ||
-                       !is_port_free(node->redis))) {
-        memcpy(node->redis, ANY_PORT, sizeof ANY_PORT);
+    if (dev->api) {
+        recall_port(node->api_file, node->api);
     }
     (void)fflush(stdout);
     pid_t pid = fork();
@@ -390,6 +396,15 @@ static bool node_start(struct dev *dev, struct dev_node *node)
     char line[32];
     (void)snprintf(line, sizeof line, "%ld", (long)pid);
     return write_line(node->pid_file, line);
+}
+
+/* Reads the address that a client port had before. If that is taken, lets the kernel choose, since
+ * such a port is not worth a failed start. */
+static void recall_port(const char *path, char out_address[TEXT_LEN_MAX])
+{
+    if (!read_line(path, out_address, TEXT_LEN_MAX) || !is_port_free(out_address)) {
+        memcpy(out_address, ANY_PORT, sizeof ANY_PORT);
+    }
 }
 
 /* Returns true if `address` is a loopback address whose TCP port can be bound. */
@@ -428,7 +443,7 @@ __attribute__((noreturn)) static void node_run(const struct dev *dev, const stru
     }
     const char *how = !node->joins ? NULL : dev->no_tls ? "--join" : "--join-file";
     execlp(dev->program, "tenured", "--data", node->data, "--socket", node->socket, "--listen",
-           node->address, "--http", node->http, "--redis", node->redis,
+           node->address, "--http", node->http, "--redis", node->redis, "--api", node->api,
            dev->no_tls ? "--no-tls" : "--tls", how,
            dev->no_tls ? dev->nodes[0].address : node->token_file, NULL);
     fprintf(stderr, "cannot run %s: %s\n", dev->program, strerror(errno));
@@ -464,7 +479,13 @@ static bool node_await(struct dev *dev, struct dev_node *node)
         complain("the node runs without a Redis port; use --stop first", node->directory);
         return false;
     }
-    return write_line(node->address_file, address) && write_line(node->http_file, node->http) &&
+    if (dev->api && !status_field(node, "api_address", node->api)) {
+        complain("the node runs without a network port; use --stop first", node->directory);
+        return false;
+    }
+    return write_line(node->address_file, address) &&
+           (!dev->api || write_line(node->api_file, node->api)) &&
+           write_line(node->http_file, node->http) &&
            (!dev->redis || write_line(node->redis_file, node->redis));
 }
 
@@ -687,6 +708,9 @@ static void show(const struct cli *cli, const struct dev *dev)
             (void)snprintf(url, sizeof url, "redis://%s/0", node->redis);
             json_set(object, "redis_url", json_text(url));
         }
+        if (dev->api) {
+            json_set(object, "api_address", json_text(node->api));
+        }
         json_array_append_new(nodes, object);
     }
     if (nodes != NULL) {
@@ -704,6 +728,12 @@ static void show(const struct cli *cli, const struct dev *dev)
         fputs("Redis locks: redis://", stderr);
         print_text(stderr, dev->nodes[0].redis);
         fputs("/0\n", stderr);
+    }
+    for (unsigned i = 0; nodes == NULL && dev->api && i < dev->count; i++) {
+        (void)fflush(stdout);
+        fputs(i == 0 ? "network ports: " : ",", stderr);
+        print_text(stderr, dev->nodes[i].api);
+        fputs(i + 1 == dev->count ? "\n" : "", stderr);
     }
     if (screen_is_used(cli)) {
         print_export(dev->nodes[0].socket);
