@@ -8,6 +8,7 @@ import subprocess
 import sys
 
 import release
+import test_access_life
 import test_queues
 import test_upgrade
 from cases import SKIPPED, play
@@ -211,6 +212,10 @@ def case_mixed(rounds):
 def case_redis(rounds):
     return test_upgrade.case_upgrade_redis(
         rounds, os.path.join(release.build("15b29ce"), "tenured"), before_format=2)
+
+
+def case_access(_rounds):
+    return test_access_life.upgrade(os.path.join(release.build("84b4712"), "tenured"))
 
 
 def case_queues(_rounds):
