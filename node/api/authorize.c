@@ -25,6 +25,9 @@ const char *authorize(enum caller_kind caller, const struct proto_request *reque
         (caller != CALLER_REDIS || is_lock_request(request))) {
         return NULL;
     }
+    if (proto_method_spec(request->method)->callers == CALLER_REDIS && caller != CALLER_REDIS) {
+        return "only for the Redis port";
+    }
     if (proto_method_admin(request->method)) {
         return caller == CALLER_EPHEMERAL_ADMIN
                    ? "an ephemeral node takes no administrative requests: ask a voter"

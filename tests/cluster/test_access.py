@@ -9,11 +9,12 @@ from access_bed import (TTL_MS, Token, as_user, basic, change, denial, grant, ht
                         http_connection, http_get, logged, metric, open_cluster, redis_with, spread,
                         with_token)
 from console import ROOT
-from harness import check, check_time, wait_until
+from harness import check, check_time, equal_digests, wait_until
 from redis_port import Wire, is_error
 from test_waiting import with_spare
 
-ROLES = ["anyone", "read", "lock", "take", "manage", "admin"]
+ROLES = ["anyone", "read", "lock", "take", "manage", "admin", "redis"]
+GRANTED = ROLES[:-2]
 KEY = {"key": "k", "owner": "o"}
 LEASE = {**KEY, "ttl_ms": TTL_MS}
 
@@ -33,6 +34,7 @@ CALLS = [
     *((name, "take", LEASE) for name in ("take", "heartbeat")),
     ("claim", "take", {**LEASE, "destroy": True}),
     ("purge", "manage", {}),
+    ("swap", "redis", {}),  # only the Redis port may call it
     *((name, "admin", {}) for name in (
         "cluster_init", "cluster_transfer", "cluster_remove", "cluster_replace", "cluster_leave",
         "cluster_set", "cluster_invite", "cluster_invites", "cluster_revoke", "cluster_rotate_keys",
@@ -44,6 +46,10 @@ COMMANDS = [
     ("anyone", ["PING"]),
     *(("read", [name, "k"]) for name in ("GET", "EXISTS", "PTTL", "TTL")),
     ("read", ["SCAN", "0"]),
+    ("read", ["WATCH", "swapped"]),
+    ("anyone", ["MULTI"]),
+    ("anyone", ["SET", "swapped", "v", "PX", 1000]),
+    ("lock", ["EXEC"]),
     ("read", ["TENURE.TOKEN", "k", "v"]),
     ("lock", ["SET", "held", "v", "NX", "PX", TTL_MS]),
     ("lock", ["EVALSHA", "1cac51482acf5858da00f6d685d68f886cd6b6b2", 1, "k", "v", 1000]),
@@ -59,6 +65,7 @@ def case_access(_rounds):
     """One cluster with a spare, through all modes."""
     with open_cluster(4) as cluster:
         leader, follower, spare = with_spare(cluster)
+        wait_until(lambda: can_watch(spare), "the spare has asked the leader for changes")
         check_modes(leader, spare)
         count = play_matrix(cluster, follower, spare)
         check_owner_prefix(leader, spare)
@@ -66,9 +73,15 @@ def case_access(_rounds):
         slowest_s = max(check_revocation(leader, node, node is not spare)
                         for node in (follower, spare))
         check_restarts(cluster, leader, follower, spare)
-        cluster.digests()
+        equal_digests(cluster.nodes[:3])
     check_time(slowest_s < 1, f"a revocation took {slowest_s:.2f} s")
     return f"{count} calls judged; a revocation ended everything within {slowest_s * 1000:.0f} ms"
+
+
+def can_watch(node):
+    with node.api() as api:
+        api.send("watch")
+        return api.message()[0] == 2
 
 
 def methods_of_the_node():
@@ -108,9 +121,10 @@ def check_modes(leader, node):
 
 def play_matrix(cluster, voter, spare):
     """Plays every method with every role on every port. Returns the number of calls."""
-    check({name for name, _, _ in CALLS} == methods_of_the_node(), "CALLS must have every method")
+    missed = methods_of_the_node() ^ {name for name, _, _ in CALLS}
+    check(not missed, f"CALLS and the table of methods differ in {missed}")
     count = 0
-    for uid, role in enumerate(ROLES[:-1], 1000):
+    for uid, role in enumerate(GRANTED, 1000):
         name = f"has-{role}"
         grant(voter, name, "manage", "app")  # which must not count in app:1
         for namespace in ("app:*", "redis:0") if role != "anyone" else ():
@@ -128,7 +142,7 @@ def play_matrix(cluster, voter, spare):
             count += play_http(node, token, role)
             with redis_with(node, token) as wire:
                 count += play_redis(wire, role, name)
-    for role in ROLES[:-1]:  # whoever gives no token at the Redis port
+    for role in GRANTED:  # whoever gives no token at the Redis port
         if role != "anyone":
             spread([spare], grant(voter, "redis", role, "redis:*"))
         with Wire(spare.redis_port) as wire:
@@ -141,7 +155,7 @@ def allows(role, needed):
 
 
 def with_namespace(needed, parameters):
-    return parameters if needed in ("anyone", "admin") else {"ns": "app:1", **parameters}
+    return {"ns": "app:1", **parameters} if needed in GRANTED[1:] else parameters
 
 
 def play_protocol(api, role, who):
@@ -153,7 +167,7 @@ def play_protocol(api, role, who):
             check(not error, f"{who}: {method}: {error}")
             continue
         check(error and error["code"] == "DENIED", f"{who}: {method}: {message}")
-        words = ("only for root" if needed == "admin" else
+        words = ("only for " if needed not in GRANTED else
                  f"principal has-{role} lacks the role {needed} in namespace app:1")
         check(error["detail"].startswith(words), f"{who}: {method}: {error}")
     return len(CALLS)
@@ -163,7 +177,7 @@ def play_http(node, token, role):
     for method, needed, parameters in CALLS:
         with http_connection(node) as connection:
             status = http_call(connection, token, method, with_namespace(needed, parameters)).status
-        wanted = ((404,) if needed in ("anyone", "admin") else
+        wanted = ((404,) if needed not in GRANTED[1:] else
                   (200, 409) if allows(role, needed) else (403,))
         check(status in wanted, f"{role} over HTTP at node {node.number}: {method}: {status}")
     return len(CALLS)
@@ -174,6 +188,8 @@ def play_redis(wire, role, principal):
         reply = wire.ask(*command)
         if allows(role, needed):
             check(not hasattr(reply, "code"), f"{role}: {command}: {reply}")
+        elif command == ["EXEC"] and not allows(role, "read"):
+            check(reply is None, f"a transaction whose WATCH was denied: {reply}")
         else:
             check(reply == f"NOPERM principal {principal} lacks the role {needed} in namespace "
                   "redis:0", f"{role}: {command}: {reply}")
@@ -209,20 +225,20 @@ def check_names_are_hidden(leader, node):
         events = page.getresponse()
         while b'"live":true' not in events.readline().replace(b" ", b""):
             pass
-        for namespace in [*(f"hidden{number}" for number in range(130)), "shown", "zzz"]:
+        for namespace in [*(f"private{number}" for number in range(130)), "shown", "zzz"]:
             root.claim("k", ns=namespace, owner="o", ttl_ms=TTL_MS)
         while not (changes := watcher.message()[2]["changes"]):
             pass
         check([one["ns"] for one in changes] == ["shown"], f"a watch of everything: {changes}")
         while not (line := events.readline()).startswith(b'data: {"changes"'):
             pass
-        check(b"shown" in line and b"hidden" not in line and b"zzz" not in line, f"events: {line}")
+        check(b"shown" in line and b"private" not in line and b"zzz" not in line, f"events: {line}")
         rows = api.result("namespaces")["namespaces"]
         check([row["namespace"] for row in rows] == ["shown"], f"namespaces: {rows}")
     for headers, wanted in ((login, ["shown"]), ({}, [])):
         _, body = http_get(node, "/api/leases?limit=1", headers)
         check([lease["ns"] for lease in json.loads(body)["leases"]] == wanted
-              and "hidden" not in body and "zzz" not in body, f"the dashboard's search: {body}")
+              and "private" not in body and "zzz" not in body, f"the dashboard's search: {body}")
     check(http_get(node, "/api/leases", basic("other", token.secret))[0] == 401, "another name")
     spread([node], grant(leader, "http", "read", "zzz"))
     check("zzz" in http_get(node, "/api/leases")[1], "the principal http")

@@ -251,7 +251,7 @@ def upgrade(old):
                 switch(node, new)  # so that it has to learn that this leader has no policy
                 cluster.wait_ready()
             for node in cluster.nodes:
-                error = refusal(node, "access_token", principal="p")
+                error = refusal(node, "access_change", action="mode", value="audit")
                 check(error and error.code == "INCOMPATIBLE", f"node {node.number}: {error}")
                 with as_user(node, 1000) as api:
                     api.retry(lambda: api.result("claim", **LEASE))

@@ -34,6 +34,7 @@ static struct result change(bool remove, struct policy_record record)
     policy_change_encode(&(struct policy_change){remove, record}, &bytes);
     struct result result =
         driver_run(driver, &(struct op){.kind = OP_KIND_ACCESS, .access = buf_slice(&bytes)});
+    driver->confirmed = driver->sequence;
     buf_deinit(&bytes);
     return result;
 }

@@ -18,6 +18,10 @@ static void test_authorize__only_administrators_administer(void **state)
 {
     (void)state;
     for (enum proto_method method = PROTO_METHOD_HELLO; method <= PROTO_METHOD_LAST; method++) {
+        if (proto_method_spec(method)->callers == CALLER_REDIS) {
+            assert_false(may(CALLER_ADMIN, method, "redis:0"));
+            continue;
+        }
         bool common = !proto_method_admin(method);
         assert_true(may(CALLER_ADMIN, method, "default"));
         assert_int_equal(may(CALLER_LOCAL, method, "default"),
