@@ -1,5 +1,5 @@
-/* Fuzz target: a client's URL and its token file (client/net). An accepted URL names a token file and
- * either nodes or a socket, and holds no token. An accepted file yields a token. */
+/* Fuzz target: a client's URL and its token file (client/net). An accepted URL names a token file
+ * and either nodes or a socket, and holds no token. An accepted file yields a token. */
 #include <stdlib.h>
 #include <string.h>
 
