@@ -155,6 +155,7 @@ tenure_library(node-cluster SOURCES
 tenure_library(node-api SOURCES
     api/access.c
     api/api.c
+    api/api_network.c
     api/api_peer.c
     api/api_socket.c
     api/authorize.c

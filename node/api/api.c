@@ -22,127 +22,24 @@
 #include "client/rpc/time_namespace.h"
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
-#include "node/api/access.h"
+#include "node/api/api_internal.h"
 #include "node/api/api_peer.h"
-#include "node/api/port.h"
 
 #define OUTPUT_SOFT_LEN (1024u * 1024u)
 #define OUTPUT_HARD_LEN (32u * 1024u * 1024u)
 #define OUTPUT_ALL_LEN  (256u * 1024u * 1024u)
 
-/* The longest unauthenticated input, and how long its sender is safe from being closed for a newer
- * connection. */
-#define LOGIN_LEN_MAX  API_SMALL_LEN
-#define LOGIN_GRACE_NS NS_PER_S
-
-#define DROP_LOG_NS NS_PER_S /* the interval between log lines about dropped network clients */
-
 /* The `end` of a reply that waits to be encrypted with the others of its loop turn. */
 #define END_UNSEALED (UINT64_MAX - 1)
-
-#define REQUEST_LEAD 0x94 /* the first byte of a request: a MessagePack array of four */
-
-/* conn.h may exceed this limit by a quarter plus one message, so this leaves room for that. */
-#define POOL_LEN_MAX ((API_INPUT_LEN_MAX - MESSAGE_LEN_MAX) / 5 * 4)
-
-/* How far a connection of the network port has come. Other connections start at LOGIN_STAGE_DONE.
- */
-enum login_stage {
-    LOGIN_STAGE_DONE,
-    LOGIN_STAGE_NEW,   /* it may send its first message */
-    LOGIN_STAGE_ASKED, /* the service has that message, and nothing more is read */
-};
-
-struct api {
-    struct loop *loop;
-    struct api_callbacks callbacks;
-    struct api_socket socket;
-    struct port *port;
-    struct port *network; /* NULL if there is no network port */
-    unsigned port_count;  /* ports that have not finished closing */
-    uint32_t logins_max;
-    uint32_t login_count; /* open connections of the network port that have logged in */
-    uint64_t drop_log_ns; /* the earliest time of the next log line about a dropped client */
-    struct api_network_stats network_stats;
-    struct log *log;
-    uint32_t overflow_uid;
-    struct list direct; /* in-process connections, which have no socket */
-
-    /* Connections with output to write at the end of this event loop turn. */
-    struct list dirty;
-
-    /* Connections that are not being read, because they have reached a limit on calls in progress,
-     * queued output or memory. */
-    struct list held;
-
-    /* The encoded error reply for a new connection when too many are open. */
-    struct buf busy;
-
-    struct buf malformed; /* the encoded error sent before closing on malformed input */
-    struct buf needs_tls; /* the encoded error for a plaintext client of the network port */
-    struct api_stats stats;
-
-    /* Bytes of memory that all calls in progress hold, as reported to api_call_keep(). */
-    size_t retained_len;
-
-    bool closing;
-    void (*on_closed)(void *ctx);
-    void *closed_ctx;
-};
-
-struct api_conn {
-    /* The socket side of the connection. An in-process connection has no socket, and its
-     * client.conn is NULL. */
-    struct port_client client;
-
-    struct api *api;
-
-    /* The client's callbacks if this is an in-process connection; unused for a socket. */
-    struct api_direct direct;
-
-    /* True if this in-process connection is to be closed at the end of this event loop turn. */
-    bool refused;
-
-    struct api_peer peer;
-    enum login_stage login_stage;
-    struct proto_scanner scanner; /* progress in scanning the current, incomplete message */
-
-    /* Links an in-process connection into the list of all such connections, api->direct. */
-    struct list link;
-
-    /* Links the connection into api->dirty while it has output to write in this loop turn. */
-    struct list dirty;
-
-    /* Links the connection into api->held while reading from it is paused. */
-    struct list held;
-
-    struct list calls;   /* calls that have not been answered */
-    struct list replied; /* answered calls whose replies are not fully written, in stream order */
-
-    /* The number of calls that are unanswered, or whose replies are not fully written. */
-    uint32_t in_flight;
-
-    /* The size in bytes of a received request that must wait until other calls free enough memory;
-     * 0 if no request waits. */
-    size_t waiting_len;
-};
 
 _Static_assert(offsetof(struct api_conn, client) == 0, "the port allocates the connection");
 _Static_assert(MESSAGE_LEN_MAX < API_RETAINED_LEN_MAX, "every message fits when nothing is kept");
 
 static void on_listening(void *ctx);
 static bool on_open(void *ctx, struct port_client *client);
-static void on_network_listening(void *ctx);
-static bool on_network_open(void *ctx, struct port_client *client);
-static size_t on_network_bytes(struct port_client *client, struct slice bytes);
-static void on_network_drop(struct port_client *client, enum port_wait cause, const char *why);
 static void seal_replies(struct api_conn *conn);
 static size_t output_len_of(const struct port *port);
 static struct api_conn *most_unread(struct port *port, struct api_conn *most);
-static void init_conn(struct api *api, struct api_conn *conn);
-static size_t on_bytes(struct port_client *client, struct slice bytes);
-static void on_written(struct port_client *client, uint64_t position);
-static void on_conn_closed(struct port_client *client);
 static void on_drop(struct port_client *client, enum port_wait cause, const char *why);
 static void on_port_closed(void *ctx);
 static void give_up_calls(struct api_conn *conn);
@@ -153,7 +50,6 @@ static bool has_room(const struct api_conn *conn);
 static bool may_keep(const struct api *api, size_t len);
 static void forget_call(struct api *api, struct api_call *call);
 static void hold(struct api_conn *conn);
-static void refuse_bytes(struct api_conn *conn);
 static void retry_held(struct api *api);
 static void mark_dirty(struct api_conn *conn);
 static void make_room(struct api *api, size_t len);
@@ -165,10 +61,10 @@ enum status api_open(struct loop *loop, const struct api_config *config,
 {
     static const struct port_callbacks port_callbacks = {
         .on_open = on_open,
-        .on_bytes = on_bytes,
-        .on_written = on_written,
+        .on_bytes = api_conn_on_bytes,
+        .on_written = api_conn_on_written,
         .on_drop = on_drop,
-        .on_closed = on_conn_closed,
+        .on_closed = api_conn_on_closed,
         .on_listening = on_listening,
     };
     struct api_socket socket;
@@ -196,7 +92,7 @@ enum status api_open(struct loop *loop, const struct api_config *config,
         .connections_max =
             config->connections_max > 0 ? config->connections_max : API_CONNECTIONS_MAX,
         .full_reply = buf_slice(&api->busy),
-        .input_len_max = POOL_LEN_MAX,
+        .input_len_max = API_POOL_LEN_MAX,
         .wait_ns = {[PORT_WAIT_MESSAGE] = ms_to_ns(API_MESSAGE_AGE_MS_MAX),
                     [PORT_WAIT_READ] = ms_to_ns(config->unread_ms_max > 0 ? config->unread_ms_max
                                                                           : API_UNREAD_MS_MAX)},
@@ -204,51 +100,6 @@ enum status api_open(struct loop *loop, const struct api_config *config,
     api->port_count = 1;
     *out_api = api;
     return STATUS_OK;
-}
-
-void api_listen(struct api *api, const struct api_network *network)
-{
-    static const struct port_callbacks port_callbacks = {
-        .on_open = on_network_open,
-        .on_bytes = on_network_bytes,
-        .on_written = on_written,
-        .on_drop = on_network_drop,
-        .on_closed = on_conn_closed,
-        .on_listening = on_network_listening,
-    };
-    CHECK(api->network == NULL && network->connections_max < network->descriptors);
-    api->logins_max = network->connections_max;
-    api->port_count++;
-    api->network = port_open(&(struct port_config){
-        .loop = api->loop,
-        .log = api->log,
-        .callbacks = &port_callbacks,
-        .ctx = api,
-        .client_size = sizeof(struct api_conn),
-        .tcp_fd = network->fd,
-        .tls = network->tls,
-        .certificate_renewed_event = "api_certificate_renewed",
-        .certificate_retained_event = "api_certificate_retained",
-        .plaintext_lead = REQUEST_LEAD,
-        .plaintext_reply = buf_slice(&api->needs_tls),
-        .connections_max = network->descriptors,
-        .unauthenticated_max = API_UNAUTHENTICATED_MAX,
-        .login_grace_ns = LOGIN_GRACE_NS,
-        .dead_peer_s = API_DEAD_PEER_S,
-        .input_len_max = POOL_LEN_MAX,
-        .wait_ns = {[PORT_WAIT_LOGIN] = ms_to_ns(API_LOGIN_MS_MAX),
-                    [PORT_WAIT_MESSAGE] = ms_to_ns(API_MESSAGE_AGE_MS_MAX),
-                    [PORT_WAIT_READ] = ms_to_ns(API_UNREAD_MS_MAX)},
-    });
-}
-
-void api_conn_note_login(struct api_conn *conn)
-{
-    if (conn->login_stage != LOGIN_STAGE_DONE) {
-        conn->login_stage = LOGIN_STAGE_DONE;
-        conn->api->login_count++;
-        port_note_login(&conn->client);
-    }
 }
 
 void api_call_begin(struct api_conn *conn, struct api_call *call)
@@ -310,7 +161,7 @@ void api_conn_refuse(struct api_conn *conn)
 struct api_conn *api_direct_open(struct api *api, const struct api_direct *direct)
 {
     struct api_conn *conn = xcalloc(1, sizeof *conn);
-    init_conn(api, conn);
+    api_conn_init(api, conn);
     conn->direct = *direct;
     conn->peer = (struct api_peer){.uid = geteuid(), .gid = getegid(), .pid = getpid()};
     conn->peer.own_offset_ns = time_namespace_offset_ns("self");
@@ -372,14 +223,6 @@ void api_stats(const struct api *api, struct api_stats *out_stats)
     out_stats->retained_len = api->retained_len;
 }
 
-void api_network_stats(const struct api *api, struct api_network_stats *out_stats)
-{
-    *out_stats = api->network_stats;
-    out_stats->connections = port_stats(api->network)->connections;
-    out_stats->accepted = port_stats(api->network)->accepted;
-    out_stats->refused += port_stats(api->network)->refused;
-}
-
 const char *api_why_unreachable(const struct api *api)
 {
     return api->socket.why_unreachable[0] != '\0' ? api->socket.why_unreachable : NULL;
@@ -411,63 +254,10 @@ static bool on_open(void *ctx, struct port_client *client)
 {
     struct api *api = ctx;
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
-    init_conn(api, conn);
+    api_conn_init(api, conn);
     uv_os_fd_t fd;
     return uv_fileno((const uv_handle_t *)conn_stream(client->conn), &fd) == 0 &&
            api_peer_read(fd, api->socket.path, api->overflow_uid, &conn->peer);
-}
-
-static void on_network_listening(void *ctx)
-{
-    (void)ctx;
-}
-
-static bool on_network_open(void *ctx, struct port_client *client)
-{
-    struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
-    init_conn(ctx, conn);
-    conn->peer = (struct api_peer){.uid = UINT32_MAX, .gid = UINT32_MAX, .remote = true};
-    conn->login_stage = LOGIN_STAGE_NEW;
-    uv_os_fd_t fd = -1;
-    (void)uv_fileno((const uv_handle_t *)conn_stream(client->conn), &fd);
-    access_caller_init(&conn->peer.caller, CALLER_NETWORK, fd);
-    return true;
-}
-
-/* Applies the limits on a client that has not logged in, and passes its bytes on to on_bytes(). */
-static size_t on_network_bytes(struct port_client *client, struct slice bytes)
-{
-    struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
-    struct api *api = conn->api;
-    if (conn->login_stage != LOGIN_STAGE_NEW || bytes.len == 0) {
-        return on_bytes(client, bytes);
-    }
-    if (api->login_count >= api->logins_max) {
-        api->network_stats.refused++;
-        port_write(client, buf_slice(&api->busy), true);
-        port_client_close(client);
-        return bytes.len;
-    }
-    size_t used = on_bytes(client, slice_from(bytes.base, min_u64(bytes.len, LOGIN_LEN_MAX)));
-    if (conn->login_stage == LOGIN_STAGE_NEW && conn->waiting_len == 0 &&
-        bytes.len >= LOGIN_LEN_MAX && !conn_closing(client->conn)) {
-        refuse_bytes(conn);
-    } else if (conn->login_stage == LOGIN_STAGE_DONE && bytes.len > LOGIN_LEN_MAX) {
-        used += on_bytes(client, slice_from(bytes.base + used, bytes.len - used));
-    }
-    return used;
-}
-
-static void on_network_drop(struct port_client *client, enum port_wait cause, const char *why)
-{
-    (void)cause;
-    struct api *api = CONTAINER_OF(client, struct api_conn, client)->api;
-    uint64_t now_ns = loop_now_ns(api->loop);
-    api->network_stats.dropped++;
-    if (now_ns >= api->drop_log_ns) {
-        api->drop_log_ns = now_ns + DROP_LOG_NS;
-        LOG_EVENT(api->log, LOG_LEVEL_WARN, "api_connection_dropped", log_text("why", why));
-    }
 }
 
 /* Encrypts the replies of this loop turn together, and notes where they end in the stream. */
@@ -483,7 +273,7 @@ static void seal_replies(struct api_conn *conn)
     }
 }
 
-static void init_conn(struct api *api, struct api_conn *conn)
+void api_conn_init(struct api *api, struct api_conn *conn)
 {
     conn->api = api;
     proto_scanner_init(&conn->scanner);
@@ -494,7 +284,7 @@ static void init_conn(struct api *api, struct api_conn *conn)
     list_init(&conn->replied);
 }
 
-static size_t on_bytes(struct port_client *client, struct slice bytes)
+size_t api_conn_on_bytes(struct port_client *client, struct slice bytes)
 {
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
     struct api *api = conn->api;
@@ -505,7 +295,7 @@ static size_t on_bytes(struct port_client *client, struct slice bytes)
         size_t len = 0;
         enum proto_verdict verdict = proto_scanner_look(&conn->scanner, rest, &len);
         if (verdict == PROTO_VERDICT_REFUSED) {
-            refuse_bytes(conn);
+            api_conn_refuse_bytes(conn);
             return bytes.len;
         }
         if (verdict == PROTO_VERDICT_MORE) {
@@ -537,7 +327,7 @@ static size_t on_bytes(struct port_client *client, struct slice bytes)
 /* Calls the API's on_written callback for each reply that ends at or before `position`, the offset
  * in the connection's output that the kernel has accepted. That callback may create work after the
  * event loop's end-of-turn hooks have run, so this function requests another loop turn. */
-static void on_written(struct port_client *client, uint64_t position)
+void api_conn_on_written(struct port_client *client, uint64_t position)
 {
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
     struct api *api = conn->api;
@@ -559,7 +349,7 @@ static void on_written(struct port_client *client, uint64_t position)
     }
 }
 
-static void on_conn_closed(struct port_client *client)
+void api_conn_on_closed(struct port_client *client)
 {
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
     list_remove(&conn->dirty);
@@ -674,9 +464,7 @@ static void hold(struct api_conn *conn)
     }
 }
 
-/* Sends the error for malformed input, as far as the socket accepts it at once, and closes the
- * connection. */
-static void refuse_bytes(struct api_conn *conn)
+void api_conn_refuse_bytes(struct api_conn *conn)
 {
     port_queue(&conn->client, buf_slice(&conn->api->malformed));
     seal_replies(conn);

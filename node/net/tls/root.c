@@ -14,7 +14,7 @@
 #include "fsm/base/digits.h"
 #include "node/net/tls/certificate_internal.h"
 
-#define UNTIL_S      253402300799u /* the end of 9999, which means "no expiry" (RFC 5280, 4.1.2.5) */
+#define UNTIL_S      253402300799u /* the end of 9999: "no expiry" in RFC 5280, 4.1.2.5 */
 #define POINT_LEN    65u           /* an uncompressed P-256 public key */
 #define NAME_LEN_MAX 253u
 #define NAME_BYTES   "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
