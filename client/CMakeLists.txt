@@ -10,6 +10,7 @@ tenure_library(tenure-protocol SOURCES
     protocol/reply_decode.c
     protocol/reply_encode.c
     protocol/request.c
+    protocol/request_encode.c
     LIBS fsm-base Tenure::msgpack
 )
 tenure_library(tenure-lease SOURCES

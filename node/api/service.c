@@ -28,8 +28,11 @@ _Static_assert(INVITES_MAX == 64, "the detail above says how many");
 
 #define RULE_REMOTE_DEADLINE "means nothing on another host: send timeout_ms"
 
-#define RULE_WAIT_LEN "must be 0 in a message of more than 4096 bytes"
-_Static_assert(API_SMALL_LEN == 4096, "the rule above says so");
+/* A request that waits must be small. One with permits may be twice as large, so that the longest
+ * keys fit. */
+#define RULE_WAIT_LEN         "must be 0 in a message of more than 4096 bytes"
+#define RULE_WAIT_LEN_PERMITS "must be 0 in a message of more than 8192 bytes"
+_Static_assert(API_SMALL_LEN == 4096, "the rules above say so");
 
 static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
                        struct slice message);
@@ -133,6 +136,18 @@ static enum status decode_request(struct service_call *call, const struct api_pe
     return st;
 }
 
+static enum status validate_wait_len(const struct proto_request *request, size_t len,
+                                     struct violation *out_violation)
+{
+    bool permits = request->op.permit_count > 0;
+    if (request->wait_ms == 0 || len <= (permits ? 2 * API_SMALL_LEN : API_SMALL_LEN)) {
+        return STATUS_OK;
+    }
+    violation_set_u64(out_violation, "wait_ms", request->wait_ms,
+                      permits ? RULE_WAIT_LEN_PERMITS : RULE_WAIT_LEN);
+    return STATUS_INVALID;
+}
+
 static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
                        struct slice message)
 {
@@ -152,10 +167,7 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
         return;
     }
     api_call_begin(conn, &call->api);
-    if (st == STATUS_OK && call->request.wait_ms > 0 && message.len > API_SMALL_LEN) {
-        violation_set_u64(&violation, "wait_ms", call->request.wait_ms, RULE_WAIT_LEN);
-        st = STATUS_INVALID;
-    }
+    st = st == STATUS_OK ? validate_wait_len(&call->request, message.len, &violation) : st;
     if (st != STATUS_OK) {
         call_answer_error(call, st, NULL, &violation);
         return;

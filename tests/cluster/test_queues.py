@@ -120,6 +120,34 @@ def leave(node):
         release(api, "seats", "plain")
 
 
+def check_edges(node):
+    """A bad permit is INVALID with its rule, and the largest request may wait."""
+    most = 2**32 - 1
+    with node.api() as api:
+        for permits, field, rule in (
+                ([], "permits", "1..8"), ({}, "permits", "1..8"), (["s"], "permits", "1..8"),
+                ([{"key": f"s{n}"} for n in range(9)], "permits", "8"),
+                ([{"key": "s", "limti": 1}], "permits", "limit"), ([{7: 1}], "permits", "limit"),
+                ([{}], "key", "1..512"), ([{"key": "k"}], "key", "lease"),
+                ([{"key": "s"}, {"key": "s"}], "key", "two permits"),
+                *(([{"key": "s", name: value}], name, f"1..{most}")
+                  for name in ("weight", "limit") for value in (0, -1, most + 1, 1.0, "1", None)),
+                ([{"key": "s", "weight": 3, "limit": 2}], "weight", "above"),
+                ([{"key": "s", "exclusive": True, "limit": 2}], "limit", "exclusive")):
+            error = api.call("acquire", key="k", owner="a", ttl_ms=LONG_MS,
+                             **{"!permits": permits}).error
+            check(error and error.code == "INVALID" and error.names["field"] == field and
+                  rule in error.names["rule"], f"{permits}: {error}")
+        names = {"ns": "n" * 64, "owner": "o" * 255}
+        permits = [{"key": str(n) * 512, "weight": most, "limit": most} for n in range(8)]
+        for key, wanted in (("a" * 512, "GRANTED"), ("b" * 512, "FULL")):
+            outcome = api.one("acquire", key, ttl_ms=LONG_MS, wait_ms=10, meta=b"m" * 1024,
+                              identity=b"i" * 32, **names, **{"!permits": permits})
+            check(outcome["outcome"] == wanted, outcome)
+        check(describe(node, "a" * 512, ns=names["ns"])["permits"] == permits, "its permits")
+        check(api.result("release_all", **names)["count"] == 1, "the largest lease")
+
+
 def succeed_a_dead_holder(holder_node, node):
     """Returns how long after the holder's TTL the next candidate leads."""
     with contextlib.ExitStack() as stack:
@@ -170,6 +198,7 @@ def case_queues(rounds):
                 leave(node)
             late_s = max(succeed_a_dead_holder(leader, node) for node in (follower, spare))
             outlive_the_leader(cluster, leader, follower, spare)
+        check_edges(spare)
         check(metric(follower, "tickets_withdrawn_total") >= 3, "withdrawals are not counted")
         wait_until(lambda: [metric(follower, name) for name in ("permits", "tickets")] == [0, 0],
                    "nothing is left")

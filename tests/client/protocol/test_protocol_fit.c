@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #define KIND(name) (1u << OUTCOME_KIND_##name)
-#define KINDS_END  (OUTCOME_KIND_UNKNOWN + 1)
+#define KINDS_END  (OUTCOME_KIND_FULL + 1)
 #define KEYS       2u
 
 static struct proto_request request_of(enum proto_method method)
@@ -43,11 +43,14 @@ static void test_protocol__each_key_has_one_outcome_of_its_method(void **state)
         enum proto_method method;
         unsigned kinds;
     } rows[] = {
-        {PROTO_METHOD_TAKE, KIND(GRANTED) | KIND(TEARDOWN) | KIND(MISMATCH)},
+        {PROTO_METHOD_TAKE,
+         KIND(GRANTED) | KIND(HELD) | KIND(TEARDOWN) | KIND(MISMATCH) | KIND(FULL)},
+        {PROTO_METHOD_ACQUIRE,
+         KIND(GRANTED) | KIND(HELD) | KIND(TEARDOWN) | KIND(MISMATCH) | KIND(FULL)},
         {PROTO_METHOD_CLAIM, KIND(GRANTED) | KIND(HELD) | KIND(TEARDOWN) | KIND(GRACE) |
-                                 KIND(LAPSED) | KIND(STALE) | KIND(MISMATCH)},
-        {PROTO_METHOD_RENEW,
-         KIND(RENEWED) | KIND(REESTABLISHED) | KIND(LAPSED) | KIND(LOST) | KIND(STALE)},
+                                 KIND(LAPSED) | KIND(STALE) | KIND(MISMATCH) | KIND(FULL)},
+        {PROTO_METHOD_RENEW, KIND(RENEWED) | KIND(REESTABLISHED) | KIND(LAPSED) | KIND(LOST) |
+                                 KIND(STALE) | KIND(FULL)},
         {PROTO_METHOD_HEARTBEAT, KIND(RENEWED) | KIND(LAPSED) | KIND(LOST) | KIND(STALE)},
         {PROTO_METHOD_RELEASE, KIND(RELEASED) | KIND(NOT_OWNER) | KIND(STALE)},
     };

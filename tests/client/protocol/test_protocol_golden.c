@@ -137,6 +137,25 @@ static void test_protocol__every_field_of_a_request_arrives(void **state)
     assert_int_equal(got->op.keys[0].identity.len, 0);
 }
 
+/* More than 15 parameters need a longer header. */
+static void test_protocol__a_request_may_have_every_parameter_at_once(void **state)
+{
+    struct protocol_bed *bed = *state;
+    size_t count = 0;
+    struct proto_request request = request_samples(&count)[2].request;
+    const struct permit permit = {.key = slice_text("seats"), .weight = 2, .limit = 5};
+    request.op.permits = &permit;
+    request.op.permit_count = 1;
+    request.op.channel = (struct client_channel){.id = 7, .opened_ms = 1};
+    request.wait_ms = 9;
+    request.host_deadline_ns = 11;
+    proto_encode_request(&request, &bed->bytes);
+    assert_int_equal(bed_decode(bed), STATUS_OK);
+    assert_int_equal(bed->request.op.permits[0].limit, 5);
+    assert_true(slice_equal(bed->request.op.ns, request.op.ns));
+    assert_int_equal(bed->request.host_deadline_ns, 11);
+}
+
 static void test_protocol__an_outcome_has_its_own_position(void **state)
 {
     struct protocol_bed *bed = *state;
@@ -173,6 +192,7 @@ int main(void)
         PROTOCOL_TEST(replies_have_their_golden_bytes),
         PROTOCOL_TEST(changes_have_their_golden_bytes),
         PROTOCOL_TEST(every_field_of_a_request_arrives),
+        PROTOCOL_TEST(a_request_may_have_every_parameter_at_once),
         PROTOCOL_TEST(an_outcome_has_its_own_position),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
