@@ -30,16 +30,17 @@ static void test_protocol__administrators_methods_are_known(void **state)
         PROTO_METHOD_RENEW_ALL, PROTO_METHOD_RELEASE_ALL, PROTO_METHOD_OWNER,
         PROTO_METHOD_LIST,      PROTO_METHOD_COUNT,       PROTO_METHOD_STATUS,
         PROTO_METHOD_MEMBERS,   PROTO_METHOD_METRICS,     PROTO_METHOD_CLUSTER_SETTINGS,
-        PROTO_METHOD_WATCH,     PROTO_METHOD_NAMESPACES,
+        PROTO_METHOD_WATCH,     PROTO_METHOD_NAMESPACES,  PROTO_METHOD_ACQUIRE,
+        PROTO_METHOD_WITHDRAW,  PROTO_METHOD_DESCRIBE,    PROTO_METHOD_QUEUES,
+        PROTO_METHOD_WHOAMI,    PROTO_METHOD_SWAP,        PROTO_METHOD_CLOSE_CHANNEL,
     };
-    size_t next = 0;
     for (int i = PROTO_METHOD_HELLO; i <= PROTO_METHOD_LAST; i++) {
-        bool everybody =
-            next < sizeof everybodys / sizeof everybodys[0] && (int)everybodys[next] == i;
+        bool everybody = false;
+        for (size_t at = 0; at < sizeof everybodys / sizeof everybodys[0]; at++) {
+            everybody = everybody || (int)everybodys[at] == i;
+        }
         assert_int_equal(proto_method_admin((enum proto_method)i), !everybody);
-        next += everybody ? 1 : 0;
     }
-    assert_int_equal(next, sizeof everybodys / sizeof everybodys[0]);
 }
 
 static void test_protocol__parameters_stand_where_they_mean_something(void **state)

@@ -110,9 +110,7 @@ struct bed_call bed_call_of(enum proto_method method, const char *key, const cha
         .item = {.key = slice_text(key)},
     };
     if (owner != NULL) {
-        call.asked.op.kind = method == PROTO_METHOD_TAKE      ? OP_KIND_TAKE
-                             : method == PROTO_METHOD_RELEASE ? OP_KIND_RELEASE
-                                                              : OP_KIND_CLAIM;
+        call.asked.op.kind = proto_method_op(method);
         call.asked.op.owner = slice_text(owner);
         call.asked.op.ttl_ms = method == PROTO_METHOD_RELEASE ? 0 : 60000;
     }

@@ -309,9 +309,52 @@ static void test_dispatch__a_claim_waits_while_another_node_begins_to_lead(void 
     check_served(*state, bed_follower(*state), true);
 }
 
+/* The leader has the change for the spare's next subscription, but keeps no wake-ups. */
+static void test_dispatch__a_spare_that_missed_a_wakeup_asks_again(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *spare = spare_of(sim);
+    struct sim_node *leader = bed_leader(sim);
+    assert_int_equal(bed_ask(leader, PROTO_METHOD_TAKE, "k", "holder").outcome,
+                     OUTCOME_KIND_GRANTED);
+    struct bed_call acquire = bed_call_of(PROTO_METHOD_ACQUIRE, "k", "waiter");
+    acquire.asked.wait_ms = 20000;
+    bed_submit(&acquire, spare, 20000);
+    bed_run(sim, 200);
+    sim_pause(spare);
+    assert_int_equal(bed_ask(leader, PROTO_METHOD_RELEASE, "k", "holder").outcome,
+                     OUTCOME_KIND_RELEASED);
+    replace_link(sim, leader, spare);
+    sim_resume(spare);
+    bed_finish(&acquire);
+    assert_int_equal(acquire.outcome, OUTCOME_KIND_GRANTED);
+    assert_in_range(acquire.waited_ms, 200, 1000); /* its ticket is not renewed before 3,333 ms */
+}
+
+/* A spare knows only its leader's format, so the leader has to refuse for it. */
+static void test_dispatch__queues_wait_for_format_4(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *spare = spare_of(sim);
+    struct sim_node *leader = bed_leader(sim);
+    struct bed_call describe = bed_call_of(PROTO_METHOD_DESCRIBE, "k", NULL);
+    struct bed_call acquire = bed_call_of(PROTO_METHOD_ACQUIRE, "k", "a");
+    dispatch_set_format(leader->dispatch, 0);
+    assert_int_equal(bed_try(&acquire, leader, 1000), STATUS_HINDERED);
+    assert_int_equal(bed_try(&describe, leader, 1000), STATUS_HINDERED);
+    dispatch_set_format(leader->dispatch, 3);
+    assert_int_equal(bed_ask(spare, PROTO_METHOD_ACQUIRE, "k", "a").status, STATUS_INCOMPATIBLE);
+    assert_int_equal(bed_ask(spare, PROTO_METHOD_DESCRIBE, "k", NULL).status, STATUS_INCOMPATIBLE);
+    dispatch_set_format(leader->dispatch, 4);
+    assert_int_equal(bed_ask(spare, PROTO_METHOD_ACQUIRE, "k", "a").outcome, OUTCOME_KIND_GRANTED);
+    assert_string_equal(bed_ask(spare, PROTO_METHOD_DESCRIBE, "k", NULL).shown[0].owner, "a");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        DISPATCH_TEST(a_spare_that_missed_a_wakeup_asks_again),
+        DISPATCH_TEST(queues_wait_for_format_4),
         DISPATCH_TEST(a_leader_lets_claims_wait),
         DISPATCH_TEST(a_follower_lets_claims_wait),
         DISPATCH_TEST(a_spare_lets_claims_wait),
