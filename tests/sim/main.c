@@ -185,7 +185,7 @@ static struct sim_config formation_by_seed(const struct sim_config *given)
                                .trace = given->trace};
 }
 
-static bool run(const struct options *options, uint64_t seed, struct sums *sums, uint64_t *out_hash)
+static struct sim_config config_by_seed(const struct options *options, uint64_t seed)
 {
     struct sim_config config = options->config;
     config.seed = seed;
@@ -201,9 +201,12 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
     config.voters = voters_by_seed(seed);
     config.sealed = sealed_by_seed(seed);
     config.replace_after_ms = REPLACE_AFTER_MS;
-    if (options->formation) {
-        config = formation_by_seed(&config);
-    }
+    return options->formation ? formation_by_seed(&config) : config;
+}
+
+static bool run(const struct options *options, uint64_t seed, struct sums *sums, uint64_t *out_hash)
+{
+    struct sim_config config = config_by_seed(options, seed);
     char path[PATH_LEN] = "";
     if (options->histories != NULL) {
         (void)snprintf(path, sizeof path, "%s/sim-%" PRIu64 ".jsonl", options->histories, seed);

@@ -1,6 +1,6 @@
-/* The check keeps its own list of the jobs that have a lease, which it updates from the changes, and
- * computes all sums from that. Tickets cause no changes, so it reads those from the state machine
- * after each entry. */
+/* The check keeps its own list of the jobs that have a lease, which it updates from the changes,
+ * and computes all sums from that. Tickets cause no changes, so it reads those from the state
+ * machine after each entry. */
 #include "tests/sim/sim_queue_check.h"
 
 #include <stdlib.h>

@@ -20,7 +20,7 @@
 #define LEAVES_PER_MILLE 40u
 #define LEAVES_NS_MAX    (200 * SIM_MS)
 #define DIES_PER_MILLE   30u
-#define STARVED_NS       (25000 * SIM_MS) /* from the end of the load, within which all are served */
+#define STARVED_NS       (25000 * SIM_MS) /* after the load has ended */
 
 struct client {
     struct sim_node *node;
@@ -153,14 +153,15 @@ static void next_call(void *arg)
     struct sim_node *node = client->node;
     struct sim *sim = node->sim;
     struct sim_queues *queues = sim->queues;
-    queues->ending_ns = sim->ending && queues->ending_ns == 0 ? sim->clock.now_ns : queues->ending_ns;
+    queues->ending_ns =
+        sim->ending && queues->ending_ns == 0 ? sim->clock.now_ns : queues->ending_ns;
     if (client->job == NULL && sim->ending) {
         client->busy = false;
         return;
     }
     if (sim->ending && sim->clock.now_ns > queues->ending_ns + STARVED_NS) {
-        sim_fail(sim, "Q5: %s still waits for %s, long after the last job began", client->job->owner,
-                 client->job->names[0]);
+        sim_fail(sim, "Q5: %s still waits for %s, long after the last job began",
+                 client->job->owner, client->job->names[0]);
     }
     if (client->job == NULL && rng_chance(&sim->rng, 600)) {
         client->next = PROTO_METHOD_DESCRIBE;
@@ -377,7 +378,8 @@ static void learn_nothing(struct client *client, enum api_error error, bool by_n
     }
 }
 
-/* Ends a job that was not granted. Its node has to withdraw the ticket of a call that has waited. */
+/* Ends a job that was not granted. Its node has to withdraw the ticket of a call that has waited.
+ */
 static void stop_waiting(struct client *client)
 {
     if (client->request.wait_ms > 0) {

@@ -1,6 +1,6 @@
 /* Clients that use permits and tickets: fair locks, readers, semaphores, nested quotas and locks on
- * several keys. Each node has a few, and each client runs one job after another. A job waits for its
- * lease in calls of its own, holds it briefly and releases it. Some give up, hang up or die.
+ * several keys. Each node has a few, and each client runs one job after another. A job waits for
+ * its lease in calls of its own, holds it briefly and releases it. Some give up, hang up or die.
  *
  * sim_queue_check.h judges what the log does with the jobs, and tests/checker what they saw. */
 #ifndef TESTS_SIM_SIM_QUEUES_H_

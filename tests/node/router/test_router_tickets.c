@@ -1,4 +1,5 @@
-/* Acquires that wait with a ticket: when the router asks again, and when it withdraws the ticket. */
+/* Acquires that wait with a ticket: when the router asks again, and when it withdraws the ticket.
+ */
 #include "node/router/router.h"
 
 #include <setjmp.h>
