@@ -51,6 +51,28 @@ def test_a_call_on_an_idle_connection_does_little(fake, monkeypatch, verb):
     assert len(functions) <= FUNCTIONS_MAX, functions
 
 
+def test_a_call_beside_another_thread_does_not_check_its_connection(fake, monkeypatch):
+    def serve(peer, number, method, names):
+        if names["key"] == "slow":
+            asked.set()
+            done.wait(60)
+        peer.grant(number)
+        return names["key"] != "last"
+
+    monkeypatch.setattr("tenure._internal.rpc.threads.SLICE_S", 60)
+    asked, done, fake.on_request = threading.Event(), threading.Event(), serve
+    with Client(fake.path, owner="me", deadline_ms=60_000) as client:
+        other = threading.Thread(target=lambda: client.take("slow", ttl_ms=1000))
+        other.start()
+        assert asked.wait(60) and client.take("a", ttl_ms=1000)
+        _, system_calls = profile(lambda: client.take("last", ttl_ms=1000))
+        fake.ended.get(timeout=60)
+        assert client.take("after the node has closed the idle connection", ttl_ms=1000)
+        done.set()
+        other.join()
+    assert [name for name in system_calls if name != "getpid"] == ["send", "poll"]
+
+
 def test_an_answer_that_comes_within_a_turn_of_the_loop_is_taken_in_the_next(fake):
     answered = threading.Event()
 

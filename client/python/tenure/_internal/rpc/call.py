@@ -78,6 +78,7 @@ class Call(Generic[_Answer]):
     _exchange: Exchange | None = None  # on a shared connection, until its end has been seen
     _is_asked = False  # the connection has some of the request and no answer was read
     _is_sent = False  # it has all of it
+    _is_hurried = False
     _sent_ns = 0
     _stamp: tuple[int, int] | None = None  # of the process whose the connection is
     _result: Result | None = None
@@ -191,6 +192,7 @@ class Call(Generic[_Answer]):
         with self._pool.slot(lane) as slot:
             if not slot.is_granted and not await slot.wait(self._deadline_ns):
                 return not_submitted()
+            self._is_hurried = not slot.is_alone
             return await self._converse(session)
 
     async def _wait_for_key(self) -> TenureError | None:
@@ -237,7 +239,7 @@ class Call(Generic[_Answer]):
         return session.error
 
     async def _connect(self, is_fresh: bool) -> tuple[Event, TenureError | None]:
-        idle = None if is_fresh else self._pool.take()
+        idle = None if is_fresh else self._pool.take(self._is_hurried)
         made = idle or await self._pool.connect(self._deadline_ns)
         if isinstance(made, TenureError):
             return Event.CONNECT_FAILED, made

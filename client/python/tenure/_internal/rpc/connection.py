@@ -111,9 +111,15 @@ class Connection:
         """A next call may have it: nothing was received that nobody asked for."""
         return not self._is_spent and self.reader.is_empty
 
-    def is_fit(self) -> bool:
-        """It is ours and has nothing to say: neither an end nor bytes that nobody asked for."""
-        return self.is_ours and not self.is_outdated() and not is_ready(self._socket, False)
+    def is_fit(self, is_hurried: bool = False) -> bool:
+        """It is ours and has nothing to say: neither an end nor bytes that nobody asked for.
+
+        A caller among other threads ``is_hurried``, since the check would hand them the GIL. It can
+        do without on a unix socket, where a send fails if the node has closed the connection.
+        """
+        if not self.is_ours or self.is_outdated():
+            return False
+        return (is_hurried and not self.is_remote) or not is_ready(self._socket, to_write=False)
 
     def fileno(self) -> int:
         """The socket's descriptor."""

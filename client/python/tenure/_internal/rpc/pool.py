@@ -81,9 +81,9 @@ class Pool:
         """Only a pickle of version 0.1.0 has a state, which lacks the later attributes."""
         vars(self).update(vars(Pool(state["_path"], state["_idle_max"])))
 
-    def take(self) -> Connection | None:
+    def take(self, is_hurried: bool = False) -> Connection | None:
         """An idle connection that is fit for use, or None. It is the caller's until given back."""
-        return _take_fit(self._idle)
+        return _take_fit(self._idle, is_hurried)
 
     def take_spare(self) -> Connection | None:
         """As ``take``, for the connection that is set aside for renewals."""
@@ -179,7 +179,7 @@ class RenewalConnections:
         self.sharing, self.undoing = pool.sharing, pool.undoing
         self._pool = pool
 
-    def take(self) -> Connection | None:
+    def take(self, is_hurried: bool = False) -> Connection | None:
         """The spare connection, else an idle one."""
         return self._pool.take_spare() or self._pool.take()
 
@@ -206,7 +206,7 @@ def _new_remote(url: Url) -> Remote:
     return Remote(url)
 
 
-def _take_fit(connections: deque[Connection]) -> Connection | None:
+def _take_fit(connections: deque[Connection], is_hurried: bool = False) -> Connection | None:
     while True:
         try:
             connection = connections.pop()
@@ -215,7 +215,7 @@ def _take_fit(connections: deque[Connection]) -> Connection | None:
                 raise
             return None
         try:
-            if connection.is_fit():
+            if connection.is_fit(is_hurried):
                 return connection
         except BaseException:
             connection.close()

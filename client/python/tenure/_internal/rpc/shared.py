@@ -48,8 +48,9 @@ class Source(Protocol):
 
     runtime: Runtime
 
-    def take(self) -> Connection | None:
-        """One that is there already, or None. It is the caller's until given back."""
+    def take(self, is_hurried: bool = False) -> Connection | None:
+        """One that is there already, or None. It is the caller's until given back. See
+        ``Connection.is_fit`` for ``is_hurried``."""
 
     async def connect(self, deadline_ns: int) -> Connection | TenureError:
         """A new one, or why there is none."""

@@ -107,15 +107,17 @@ class Slot:
     """A place in a lane for a ``with`` block. Entering never waits: see ``is_granted``."""
 
     def __init__(self, runtime: Runtime, path: bytes, lane: Lane) -> None:
-        queues = _queues.setdefault(runtime.scheduler(), {})
+        scheduler = runtime.scheduler()
+        queues = _queues.get(scheduler) or _queues.setdefault(scheduler, {})
         self._queue = queues.get((path, lane)) or queues.setdefault((path, lane), _Queue(lane))
         self._runtime = runtime
         self._granted: Latch | None = None
         self.is_granted = False
         self.has_left = False
+        self.is_alone = not self._queue.in_use
 
     def __enter__(self) -> Slot:
-        if not self._queue.in_use or (not self._queue.waiting and self._queue.has_room()):
+        if self.is_alone or (not self._queue.waiting and self._queue.has_room()):
             self._queue.admit(self)
         else:
             self._granted = self._queue.waiting[self] = self._runtime.latch()

@@ -157,7 +157,7 @@ class _Line:
         self._asked_ns = 0  # since when the node has not said whether it is there; 0: not asked
         self.connection: Connection | None = None
 
-    def take(self) -> Connection | None:
+    def take(self, is_hurried: bool = False) -> Connection | None:
         """There is none yet."""
         return None
 
