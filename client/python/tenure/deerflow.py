@@ -429,9 +429,9 @@ def _check_configuration() -> None:
         return
     _new_store(ours, "configuration-check", ttl_seconds, key_prefix).close()
     if client_url.is_url(encoded := os.fsencode(ours.socket_path)):
-        error = TokenFile(client_url.parse_url(encoded).token_file).read()
-        if isinstance(error, TenureError):
-            logger.warning("sandboxes will fail until the token file is there: %s", error)
+        found = TokenFile(client_url.parse_url(encoded).token_file).read()
+        if isinstance(found, TenureError):
+            logger.warning("sandboxes will fail until the token file is there: %s", found)
         elif is_e2b:
             _check_ledger(ours, key_prefix)
     elif not os.path.exists(ours.socket_path):

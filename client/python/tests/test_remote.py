@@ -2,8 +2,11 @@
 in tests/cluster/test_python_remote.py."""
 
 import asyncio
+import contextlib
+import functools
 import os
 import pickle
+import random
 import shutil
 import socket
 import subprocess
@@ -28,6 +31,8 @@ from tenure import (
     aio,
 )
 from tenure._internal.protocol.reader import BrokenReply
+from tenure._internal.rpc.login import TokenFile
+from tenure._internal.rpc.nodes import Host
 from tenure._internal.rpc.remote import RemoteConnection
 from tenure._internal.rpc.url import parse_url
 from test_aio import until
@@ -75,9 +80,26 @@ def test_urls_are_read_as_the_golden_file_says(monkeypatch):
             continue
         url = parse_url(text.encode())
         place, *files = expected.split(" | ")
-        nodes = (f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in url.nodes)
+        nodes = (str(Host(*node)) for node in url.nodes)
         assert (" ".join(nodes) or url.socket_path.decode()) == place
         assert [url.token_file, url.ca_file or "/-"] == [os.path.join("/", one) for one in files]
+
+
+def test_mutated_urls_and_token_files_are_read_or_invalid(tmp_path):
+    def mutate(text):
+        at = rng.randrange(len(text))
+        return text[:at] + rng.randbytes(rng.randrange(3)) + text[at + rng.randrange(3):]
+
+    rng, path, kinds = random.Random(1), tmp_path / "token", set()
+    for _ in range(2000):
+        with contextlib.suppress(InvalidError):
+            url = parse_url(mutate(rng.choice(URLS)[0].encode()))
+            assert bool(url.nodes) != bool(url.socket_path)
+    whole = f"{WRONG_TOKEN}\n-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+    for _ in range(200):
+        path.write_bytes(mutate(whole.encode()))
+        kinds.add(type(TokenFile(str(path)).read()).__name__)
+    assert kinds == {"Credentials", "InvalidError"}
 
 
 def test_a_url_works_in_the_variable_in_a_pickle_and_after_a_change_of_directory(
@@ -193,8 +215,8 @@ def test_cancelled_calls_leave_no_lease_and_no_ticket(url, local, verb, wait_ms)
                 keys = [f"{turns}-{number}" for number in range(3)]
                 if wait_ms:
                     local.claim_many(keys, ttl_ms=LONG_MS)
-                calls = (getattr(client, verb)(key, ttl_ms=LONG_MS, wait_ms=wait_ms) for key in keys)
-                tasks = list(map(asyncio.create_task, calls))
+                ask = functools.partial(getattr(client, verb), ttl_ms=LONG_MS, wait_ms=wait_ms)
+                tasks = [asyncio.create_task(ask(key)) for key in keys]
                 if wait_ms:
                     await until(lambda: local.metrics().values["tenure_waiting"] == len(keys))
                     local.release_many(keys[1:])
@@ -245,8 +267,7 @@ def lose_reply(monkeypatch):
     return arm
 
 
-def test_a_lost_reply_closes_the_channel_and_only_harmless_writes_are_repeated(url, space,
-                                                                              lose_reply):
+def test_a_lost_reply_closes_the_channel_and_harmless_writes_are_repeated(url, space, lose_reply):
     with Client(url, namespace=space) as client:
         channels = client._core._pool.remote.channels
         assert client.claim("first", ttl_ms=LONG_MS)

@@ -6,7 +6,9 @@ import socket
 
 import pytest
 
+from fake_node import packed
 from tenure import UnavailableError, UnknownError, aio
+from tenure._internal.protocol.reader import BrokenReply, Reader
 from tenure._internal.rpc.shared import BATCH_MAX, IN_FLIGHT_MAX
 from test_aio import until
 from test_client_cost import profile
@@ -79,6 +81,22 @@ def test_a_crowd_of_calls_costs_few_functions_and_system_calls(fake):
     functions, system_calls = profile(lambda: asyncio.run(main()))
     assert fake.connections == 2 and system_calls.count("send") == 2
     assert len(functions) <= SHARED_FUNCTIONS_MAX * 2 * BATCH_MAX
+
+
+def test_replies_are_split_alike_wherever_a_read_ends():
+    messages = [packed(1, number, None, {"key": "k" * 20 * number}) for number in range(1, 4)]
+    data = b"".join(messages)
+    for cut in range(1, len(data)):
+        reader, found = Reader(), []
+        for piece in (data[:cut], data[cut:]):
+            reader.feed(piece)
+            found += [*reader.split(), *iter(reader.next, None)]
+            reader.forget()
+        assert found == messages and reader.is_empty
+    reader.feed(messages[0] + b"\xc1")
+    assert reader.split() == messages[:1]
+    with pytest.raises(BrokenReply):
+        reader.next()
 
 
 @crowded

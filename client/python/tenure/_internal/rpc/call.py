@@ -78,7 +78,7 @@ class Call(Generic[_Answer]):
     _exchange: Exchange | None = None  # on a shared connection, until its end has been seen
     _is_asked = False  # the connection has some of the request and no answer was read
     _is_sent = False  # it has all of it
-    _is_hurried = False
+    _is_hurried = False  # Other calls are under way in its lane.
     _sent_ns = 0
     _stamp: tuple[int, int] | None = None  # of the process whose the connection is
     _result: Result | None = None

@@ -29,6 +29,7 @@ from tenure._internal.rpc.session import NS_PER_MS, not_submitted, retryable
 from tenure._internal.rpc.tls import TlsStream
 from tenure._internal.rpc.url import Url
 from tenure.errors import (
+    ERRORS_BY_CODE,
     DeniedError,
     IncompatibleError,
     TenureError,
@@ -399,8 +400,7 @@ def _summary(failures: list[tuple[object, TenureError]]) -> TenureError:
     errors = [error for _, error in failures]
     first = next(filter(retryable, errors), errors[0])
     reasons = "; ".join(dict.fromkeys(f"{host}: {error}" for host, error in failures))
-    kind: type[TenureError] = UnavailableError if isinstance(first, UnknownError) else type(first)
-    return kind(
+    return ERRORS_BY_CODE["UNAVAILABLE" if first.code == "UNKNOWN" else first.code](
         f"cannot connect to any node ({reasons}); check the URL, its token file, and that the "
         "nodes run with --api",
         status=first.status,
