@@ -73,7 +73,7 @@ def test_both_clients_have_the_same_verbs():
 
     ours = verbs(aio.Client)
     assert verbs(tenure.Client) == {name: ours[name] for name in ours
-                                    if name not in ("follow", "run", "run_jobs")}
+                                    if name not in ("follow", "run", "run_acquire", "run_jobs")}
     assert inspect.iscoroutinefunction(aio.Client.claim)
     assert not inspect.iscoroutinefunction(inspect.unwrap(tenure.Client.claim))
 

@@ -7,6 +7,7 @@ import functools
 import os
 import pickle
 import random
+import re
 import shutil
 import socket
 import subprocess
@@ -70,13 +71,13 @@ def local(served, space):
 
 def test_urls_are_read_as_the_golden_file_says(monkeypatch):
     monkeypatch.chdir("/")
-    for text, expected in [*URLS, (f"tenure://a?token_file={WRONG_TOKEN}", "invalid")]:
+    for text, expected in URLS:
         if expected == "invalid":
             for make in (Client, tenure.deerflow.parse_url)[: 1 + text.startswith("tenure")]:
                 with pytest.raises(InvalidError) as caught:
                     make(text)
                 shown = f"{caught.value} {vars(caught.value)}"
-                assert "SECRET" not in shown and WRONG_TOKEN not in shown
+                assert "SECRET" not in shown and not re.search("[0-9a-f]{32}", shown)
             continue
         url = parse_url(text.encode())
         place, *files = expected.split(" | ")

@@ -41,6 +41,7 @@ from tenure.results import Fields
 _ROOT_NAME = "api.tenure.invalid"  # in every certificate from the cluster's root
 
 _QUIET_NS = 500 * NS_PER_MS  # before a node is asked whether it is there
+_WATCH_QUIET_NS = 2000 * NS_PER_MS  # the same for a watch, which is silent most of the time
 _CONNECTION_QUIET_NS = 5000 * NS_PER_MS  # the same, while other connections hear from the node
 _LEADERLESS_NS = 1000 * NS_PER_MS  # before the other nodes are asked for a leader
 _LOOK_NS = 100 * NS_PER_MS  # between looks at a node that is in doubt
@@ -232,6 +233,7 @@ class RemoteConnection(TokenConnection):
         self._tls: TlsStream | None = None  # It is set once the connection has logged in.
         self._unanswered: dict[int, Channel] = {}  # the writes, by their numbers
         self._round_trip_ns = 0
+        self._quiet_ns = _QUIET_NS
         self._heard_ns = 0
         self._asked_ns = 0  # when the ``hello`` was sent that has no answer yet
 
@@ -290,6 +292,8 @@ class RemoteConnection(TokenConnection):
         names: dict[str, object] = {"timeout_ms": timeout_ms}
         if request.wait_ms:
             names["wait_ms"] = min(request.wait_ms, timeout_ms)
+        if request.method == "watch":
+            self._quiet_ns = _WATCH_QUIET_NS
         if not request.has_channel:
             return encode_request(request, number, None, names)
         channel = self._channels.draw() if request.wait_ms else self._channels.current()
@@ -345,7 +349,7 @@ class RemoteConnection(TokenConnection):
         if tls is None:
             return super().look_after()
         # A node in doubt is asked more often, so that the client moves on soon after 1 s.
-        pause_ns = _LOOK_NS if node.is_left or node.leaderless_ns else _QUIET_NS
+        pause_ns = _LOOK_NS if node.is_left or node.leaderless_ns else self._quiet_ns
         if at_ns < self._heard_ns + pause_ns:
             return self._heard_ns + pause_ns
         since_ns = min(self._asked_ns, node.asked_ns or at_ns)

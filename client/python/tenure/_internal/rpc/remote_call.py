@@ -121,4 +121,4 @@ def _is_repeatable(request: Request) -> bool:
     """True if doing the write twice takes nothing from a peer, and does not change its answer."""
     if request.method == "claim":
         return all(item.if_token is None for item in request.items)
-    return request.method in _RENEWALS or request.method in ("acquire", "withdraw")
+    return request.method in _RENEWALS or request.method == "acquire"

@@ -46,6 +46,8 @@ def parse_url(text: bytes) -> Url:
     scheme, _, rest = text.partition(b"://")
     if scheme.lower() != b"tenure":
         raise _invalid("must be the path of a socket, or begin with tenure://")
+    if TOKEN.search(unquote_to_bytes(rest)):
+        raise _invalid("must name the file that has the token, and not the token itself")
     if b"#" in rest:
         raise _invalid("must have no fragment; write # as %23")
     place, _, query = rest.partition(b"?")
@@ -80,8 +82,6 @@ def _parse_path(encoded: bytes) -> bytes:
     path = unquote_to_bytes(encoded)
     if not path or _BAD_ESCAPE.search(encoded) or _CONTROL.search(path):
         raise _invalid("must have paths that are not empty, without control characters or a bare %")
-    if TOKEN.search(path):
-        raise _invalid("must name the file that has the token, and not the token itself")
     return path
 
 
