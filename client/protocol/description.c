@@ -1,5 +1,7 @@
 /* Encodes and decodes what a reply to `describe` has besides the key's lease: its permits, holders
  * and waiters. */
+#include <msgpack.h>
+
 #include "client/protocol/slots.h"
 
 enum description_slot {

@@ -71,6 +71,7 @@ FACES = [
 # Third-party headers and the only files that may include them.
 LIBRARIES = [
     (r"msgpack(/.*)?\.h", r"fsm/\w*codec\.[ch]|fsm/(result|snapshot)\.c|client/protocol/\w+\.c"
+                          r"|client/protocol/slots\.h"
                           r"|node/net/gossip/packet\.c|node/api/json/json_(request|reply)\.c"),
     (r"raft(/.*)?\.h", r"raft/(?!replica/replica\.h).*"),
     (r"uv\.h", r"raft/(disk|fsck|guard|recovery)/.*|node/(?!dispatch/|membership/|router/).*"),
@@ -91,7 +92,7 @@ PURE = (r"(node/router/\w+|node/config/config\w*|node/os/(address|endpoint)"
         r"|node/api/(authorize|caller|resp/wire|resp/scan)"
         r"|node/cluster/formation/(muster|charter)"
         r"|node/membership/(roles|members|health|reconfig_plan)"
-        r"|node/dispatch/(digest_vote|forward_gate|read_reply)"
+        r"|node/dispatch/(digest_vote|forward_gate|queue_reply|read_reply)"
         r"|client/(protocol|lease)/\w+|client/rpc/retry|raft/wire/message_codec"
         r"|raft/replica/(replica(?=\.h)|batch|cluster_clock|read_index|change_rules))\.[ch]")
 
