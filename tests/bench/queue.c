@@ -6,6 +6,7 @@
  * with acquire, `plain` with claim. The clock starts, with an empty line of output, once the queue
  * has turned over. Then one line of JSON gives the handovers, how long a caller waited for one, and
  * the fewest grants that a caller got as a share of the mean. */
+#include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -121,7 +122,7 @@ int main(int argc, char **argv)
     start_waiters(waiters, count, argv[4]);
     for (unsigned warm = bench.turns + (unsigned)count, i = 0; bench.turns < warm; i++) {
         CHECK(i < 3000); /* nobody gets the lock */
-        (void)usleep(10000);
+        (void)poll(NULL, 0, 10);
     }
     puts("");
     (void)fflush(stdout);
@@ -129,7 +130,7 @@ int main(int argc, char **argv)
     bench.is_measuring = true;
     pthread_mutex_unlock(&bench.mutex);
     uint64_t began_ns = tenure_now_ns();
-    (void)sleep((unsigned)strtoul(argv[3], NULL, 10));
+    (void)poll(NULL, 0, (int)strtoul(argv[3], NULL, 10) * 1000);
     pthread_mutex_lock(&bench.mutex);
     double seconds = (double)(tenure_now_ns() - began_ns) / 1e9;
     uint64_t ops = 0;

@@ -124,7 +124,8 @@ def section(results):
                              ("fewest grants of a waiter, over the mean", "least_share"))
           for who, system in (("`acquire`", TENURE), ("etcd's `concurrency.Mutex`", ETCD),
                               ("plain `claim`", PLAIN))),
-        ("Handovers of `acquire` over etcd's", figures.ratios("handover/64", TENURE, ETCD, "per_s")),
+        ("Handovers of `acquire` over etcd's",
+         figures.ratios("handover/64", TENURE, ETCD, "per_s")),
         *((f"A handover among {count:,} waiters: {what}",
            figures.values("waiters", str(count), name))
           for what, name in (("ms", "handover_ms"), ("CPU of all nodes, µs", "cpu_us"))

@@ -11,6 +11,7 @@
  *
  * The times are CLOCK_BOOTTIME. "out" is written before the release is sent. */
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,7 +23,7 @@
 #include "fsm/base/units.h"
 
 #define FIRST_TTL_MS 30000u /* no load may cost a ticket while the order is judged */
-#define LOOK_US      50000u
+#define LOOK_MS      50
 
 struct visitor {
     struct tenure_keeper *keeper;
@@ -59,7 +60,7 @@ static void visit(const struct visitor *visitor, const struct tenure_permit *per
     uint64_t known_ns = tenure_keeper_until_ns(visitor->keeper, NULL, item.key);
     note(visitor, "in", permit->weight, known_ns);
     while (known_ns != 0 && tenure_now_ns() < leave_ns) {
-        (void)usleep(LOOK_US);
+        (void)poll(NULL, 0, LOOK_MS);
         uint64_t until_ns = tenure_keeper_until_ns(visitor->keeper, NULL, item.key);
         if (until_ns > known_ns) {
             note(visitor, "still", permit->weight, until_ns);

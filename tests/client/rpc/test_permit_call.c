@@ -31,9 +31,9 @@ static enum status send_noted(void *ctx, int conn, struct slice bytes, uint64_t 
                               int cancel_fd)
 {
     assert_true(strlen(world.sent) + 1 < sizeof world.sent);
-    strcat(world.sent, memmem(bytes.base, bytes.len, "withdraw", 8) != NULL   ? "w"
-                       : memmem(bytes.base, bytes.len, "\xa4stay", 5) != NULL ? "s"
-                                                                              : "a");
+    bool withdraws = memmem(bytes.base, bytes.len, "withdraw", 8) != NULL;
+    bool stays = memmem(bytes.base, bytes.len, "\xa4stay", 5) != NULL;
+    world.sent[strlen(world.sent)] = (char)(withdraws ? 'w' : stays ? 's' : 'a');
     return io_system()->send(ctx, conn, bytes, deadline_ns, cancel_fd);
 }
 
