@@ -13,6 +13,7 @@
 #include "client/cli/acquire_lock.h"
 #include "client/cli/permit_options.h"
 #include "client/cli/run_child.h"
+#include "client/cli/socket_url.h"
 #include "client/cli/wait_notice.h"
 
 /* The shortest pause between attempts to acquire the key, even if the holder's lease is about to
@@ -24,6 +25,7 @@
 #define ANSWER_MS_MIN 1000u
 /* The longest that one claim waits at the node for the key. The call's timeout is 5 s longer. */
 #define WAIT_MS_MAX 55000u
+#define UNSEEN_MS   1000u /* the timeout of release_unseen_grant() */
 #define END_MS_MIN  100u
 
 /* The key that this command acquires and holds: through a keeper, or as a teardown marker. */
@@ -87,13 +89,13 @@ static struct answer read_answer(struct held_key *held, const struct tenure_outc
 static struct answer give_back(struct held_key *held);
 static struct answer ask_in_turn(struct held_key *held, uint64_t end_ns, uint64_t deadline_ms);
 static void release_grant(struct held_key *held, bool by_token);
+static void release_unseen_grant(struct held_key *held);
 static bool let_go(struct held_key *held);
 
 enum exit_code held_key_create(struct cli *cli, enum held_key_kind kind, struct held_key **out_held)
 {
     const struct options *options = &cli->options;
-    struct held_key *held =
-        calloc(1, sizeof *held); /* on the heap: a keeper thread may outlive us */
+    struct held_key *held = calloc(1, sizeof *held); /* a keeper thread may outlive the stack */
     if (held == NULL) {
         complain("INTERNAL: out of memory", NULL);
         return EXIT_CODE_INTERNAL;
@@ -159,6 +161,7 @@ void held_key_start_over(struct held_key *held, uint64_t again_ns)
 
 void held_key_destroy(struct held_key *held)
 {
+    release_unseen_grant(held);
     bool is_idle = let_go(held);
     acquire_lock_destroy(held->lock);
     if (is_idle) {
@@ -507,6 +510,22 @@ static void release_grant(struct held_key *held, bool by_token)
         tenure_reply_free(reply);
     }
     held->unsettled = held->lock == NULL;
+}
+
+/* A wait that a signal ended may have been granted at that moment. A local node takes such a grant
+ * back by itself, but a remote one leaves that to the client. */
+static void release_unseen_grant(struct held_key *held)
+{
+    if (!held->unsettled || held->keeper == NULL || !is_url(held->cli->options.socket) ||
+        held_key_until_ns(held) != 0) {
+        return;
+    }
+    const struct tenure_item item = {.key = held->item.key};
+    const struct tenure_call call = {.deadline_ms = UNSEEN_MS, .items = &item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    if (tenure_release(held->cli->client, &call, &reply, NULL) == TENURE_ERROR_NONE) {
+        tenure_reply_free(reply);
+    }
 }
 
 /* Releases the lease or marker, trying no longer than it would last anyway. Returns false if a call

@@ -147,8 +147,8 @@ def check_functions(manual, headers):
             text = re.sub(r"/\*.*?\*/", "", file.read(), flags=re.DOTALL)
         declared |= set(re.findall(r"^TENURE_\w*API [^;#]*?\b(tenure_\w+)\(", text,
                                    re.MULTILINE))
-        declared |= {"tenure_" + call for call in re.findall(r"^TENURE_(?:PERMIT_)?CALL\((\w+)\);",
-                                                              text, re.MULTILINE)}
+        declared |= {"tenure_" + call for call in re.findall(
+            r"^TENURE_(?:PERMIT_)?CALL\((\w+)\);", text, re.MULTILINE)}
         declared |= {"tenure_keeper_" + call for call in re.findall(
             r"^TENURE_KEEPER_(?:PERMIT_)?CALL\((\w+)\);", text, re.MULTILINE)}
     named = set(re.findall(r"\b(tenure_\w+)[ \"]*\(", page(manual)))

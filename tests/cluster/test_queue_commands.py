@@ -4,6 +4,7 @@ import json
 import re
 import signal
 import time
+import types
 
 from harness import Cluster, check, check_time, wait_until
 from test_hold import Held, run
@@ -15,8 +16,8 @@ WAITS = ("--", "sh", "-c", 'echo "in $TENURE_TOKEN"; read -r _')
 class Queues:
     """One node, and the commands that a check has started in the background."""
 
-    def __init__(self, cluster, stack):
-        self.cluster, self.node, self.stack = cluster, cluster.nodes[0], stack
+    def __init__(self, cluster, node, stack):
+        self.cluster, self.node, self.stack = cluster, node, stack
 
     def cli(self, *arguments):
         return self.cluster.cli(self.node, *arguments)
@@ -186,9 +187,19 @@ def check_election(queues):
     queues.check_empty("boss")
 
 
+def play_checks(cluster, node):
+    for play in (check_acquire, check_refusals, check_limit, check_readers, check_namesakes,
+                 check_election):
+        with contextlib.ExitStack() as stack:
+            play(Queues(cluster, node, stack))
+
+
 def case_queue_commands(_rounds):
     with Cluster(1) as cluster:
-        for play in (check_acquire, check_refusals, check_limit, check_readers, check_namesakes,
-                     check_election):
-            with contextlib.ExitStack() as stack:
-                play(Queues(cluster, stack))
+        play_checks(cluster, cluster.nodes[0])
+
+
+def case_queue_remote(_rounds):
+    """The same through the network port."""
+    with Cluster(1, with_api=True) as cluster:
+        play_checks(cluster, types.SimpleNamespace(socket_path=cluster.url()))
