@@ -103,13 +103,13 @@ _tenure_next()
         elif deeper=$(_tenure_words "$command$word"); then
             command="$command$word "
             next="$deeper$common"
-            case $word in hold | teardown) next=${next/ --json/} ;; esac
+            case $word in hold | elect | teardown) next=${next/ --json/} ;; esac
         else
             case " $next" in *" $word="*) option=$word ;; esac
         fi
     done
     if [ -n "$behind" ]; then
-        case $command in 'hold ' | 'teardown ') echo "$behind" ;; esac
+        case $command in 'hold ' | 'elect ' | 'teardown ') echo "$behind" ;; esac
         return
     fi
     if [ -n "$option" ]; then

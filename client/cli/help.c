@@ -117,15 +117,18 @@ static const char *closest_command(const struct cli_command *group, const char *
 {
     /* Names that other tools use, each with the equivalent command here. */
     static const char *const synonyms[][2] = {
-        {"lock", "hold"},     {"unlock", "release"},       {"acquire", "claim"},
-        {"get", "owner"},     {"health", "doctor"},        {"join", "cluster invite"},
-        {"ls", "list"},       {"backup", "snapshot save"}, {"version", "--version"},
-        {"leader", "status"}, {"info", "status"},          {"leases", "list"},
-        {"nodes", "members"}, {"peers", "members"},        {"replicas", "members"},
-        {"del", "release"},   {"delete", "release"},
+        {"lock", "hold"},       {"unlock", "release"},       {"campaign", "elect"},
+        {"get", "owner"},       {"health", "doctor"},        {"join", "cluster invite"},
+        {"ls", "list"},         {"backup", "snapshot save"}, {"version", "--version"},
+        {"queues", "describe"}, {"info", "status"},          {"leases", "list"},
+        {"nodes", "members"},   {"peers", "members"},        {"replicas", "members"},
+        {"del", "release"},     {"delete", "release"},       {"semaphore", "hold"},
     };
     if (group != NULL && strcmp(group->name, "snapshot") == 0 && strcmp(typed, "status") == 0) {
         return "snapshot inspect";
+    }
+    if (group != NULL && strcmp(group->name, "cluster") == 0 && strcmp(typed, "leader") == 0) {
+        return "status"; /* `tenure leader` is about the application's elections */
     }
     struct suggestion suggestion = {.typed = typed};
     for (const struct cli_command *row = command_table; row->name != NULL; row++) {

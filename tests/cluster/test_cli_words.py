@@ -21,7 +21,8 @@ def case_cli_suggestions(_rounds):
     with Cluster(1, ready=False) as cluster:
         def run(line):
             return cluster.cli(cluster.nodes[0], *line.split())
-        for line, meant in (("leader", "status"), ("cluster leader", "status"), ("lease", "list"),
+        expect(run("leader"), 2, "`tenure status` shows the cluster's leader")
+        for line, meant in (("queues", "describe"), ("cluster leader", "status"), ("lease", "list"),
                             ("replica", "members"), ("leave", "cluster leave"),
                             ("cluster laeve", "cluster leave"), ("relase", "release"),
                             ("del", "release")):
