@@ -164,6 +164,10 @@ static void consider_command(struct suggestion *suggestion, const char *word, co
         "cluster rotate-keys",
         "cluster rotate-authority",
         "snapshot restore",
+        "withdraw",
+        "access revoke",
+        "access unbind",
+        "access remove",
     };
     for (size_t i = 0; i < sizeof destroying / sizeof destroying[0]; i++) {
         if (strcmp(name, destroying[i]) == 0) {
