@@ -33,6 +33,7 @@ struct arena {
     char *end;
 };
 
+static size_t keys_len(const struct op *op);
 static void *place_array(char **at, size_t count, size_t size);
 static const char *copy_text(struct arena *arena, struct slice text);
 static const void *copy_bytes(struct arena *arena, struct slice bytes, size_t *out_len);
@@ -84,10 +85,6 @@ const char *tenure_reason_name(enum tenure_reason reason)
 struct tenure_reply *reply_create(const struct reply_source *source)
 {
     const struct proto_reply *from = source->reply;
-    size_t keys_len = 0;
-    for (uint32_t i = 0; i < source->request->op.key_count; i++) {
-        keys_len += source->request->op.keys[i].key.len + 1;
-    }
     bool describes = source->request->method == PROTO_METHOD_DESCRIBE;
     bool is_full = from->outcome_count == 1 && from->outcomes[0].outcome.kind == OUTCOME_KIND_FULL;
     size_t field_count = is_full ? REPLY_BLOCKED_FIELDS : from->field_count;
@@ -96,7 +93,7 @@ struct tenure_reply *reply_create(const struct reply_source *source)
                         from->lease_count * sizeof(struct tenure_lease) +
                         field_count * sizeof(struct tenure_field);
     size_t head_len = describes ? description_len(&from->description) : sizeof(struct tenure_reply);
-    size_t len = head_len + arrays_len + source->message_len + keys_len;
+    size_t len = head_len + arrays_len + source->message_len + keys_len(&source->request->op);
     struct tenure_reply *reply = calloc(1, len);
     if (reply == NULL) {
         return NULL;
@@ -190,6 +187,16 @@ enum tenure_error failure_set(struct tenure_failure *out_failure, enum status st
             "; this client speaks protocol version %u", PROTOCOL_VERSION);
     }
     return error;
+}
+
+/* Returns the bytes of the request's keys with their NULs. The outcomes get copies of them. */
+static size_t keys_len(const struct op *op)
+{
+    size_t len = 0;
+    for (uint32_t i = 0; i < op->key_count; i++) {
+        len += op->keys[i].key.len + 1;
+    }
+    return len;
 }
 
 /* Reserves room for an array at *at, and advances *at. No padding is needed, because all the
