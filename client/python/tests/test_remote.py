@@ -323,6 +323,15 @@ def test_a_forked_child_has_its_own_connections_and_channel(url, space):
         assert client.renew("parent", ttl_ms=LONG_MS) and remote.channels.current() == channel
 
 
+@pytest.mark.parametrize("ending", ["suspended_generator", "loop_left_open"])
+def test_blocks_are_released_while_the_interpreter_exits(url, local, environment, ending):
+    program = Path(__file__).with_name("endings.py")
+    by_name = url.replace("127.0.0.1", "localhost")
+    command = [sys.executable, program, by_name, local.namespace, ending]
+    subprocess.run(command, env=environment, check=True, timeout=60)
+    assert [lease.key for lease in local.leases()] == ["kept"]
+
+
 PROGRAM = """
 import asyncio, ssl, sys, uuid
 

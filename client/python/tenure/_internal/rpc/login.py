@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import re
 import socket
@@ -67,7 +68,8 @@ class TokenFile:
 
     def _parse(self) -> Credentials | TenureError:
         try:
-            with open(self.path, "rb") as file:
+            # The builtin ``open`` is gone when a lock is released at the interpreter's exit.
+            with io.FileIO(self.path) as file:
                 text = _Secret(file.read(_FILE_LEN_MAX))
         except OSError as error:
             raise_if_foreign(error)
