@@ -76,7 +76,6 @@ class Episode:
         self.driver = driver
         self.rng = rng = random.Random(seed)
         self.settings = settings_for(rng)
-        self.model = QueueModel(self.settings)
         self.namespaces = ["default", "b", "c", "d"][:rng.choice([1, 2, 2, 4])]
         # The Redis port begins when native leases are in its namespaces already; redis:16 is none.
         self.namespaces += rng.choice([[], ["redis%3a0"], ["redis%3a15", "redis%3a16"]])
@@ -90,7 +89,14 @@ class Episode:
         self.stamp = rng.choice([0, 1000, 10 ** 12])
         self.marking = rng.choice([1, 1, 10])  # weight of what ends many leases at once
         self.rarity = rng.choice([0.0005, 0.004, 0.03])  # of what only administrators do
-        self.queueing = rng.choice([0, 0.3, 0.9, 0.9])  # how many grants have permits or tickets
+        self.queueing = rng.choice([0, 0.3, 1, 1])  # how many grants have permits or tickets
+        if self.queueing == 1:  # long queues need many waiters in one place, and room for leases
+            self.namespaces = ["default"]
+            self.keys = [f"k{i}" for i in range(rng.choice([12, 25]))]
+            self.ttls, self.steps, self.marking = [100, 1500, 5000], [0, 5, 20, 60], 3
+            self.settings.update(leases_max=100, leases_per_namespace_max=0, origins_max=5,
+                                 origin_retention_ms=3600000)
+        self.model = QueueModel(self.settings)
         self.pools = self.keys[:2] + ["s0", "s1", "s2"][:rng.choice([1, 3])]  # keys for permits
         self.usual_permits = {}  # by key: what it mostly asks for, so that tickets are continued
         self.index = 0
@@ -261,8 +267,10 @@ class Episode:
             fresh = settings_for(rng)
             fresh["standbys_wanted"] = rng.choice([0, 2, 8])
             fresh["replace_after_ms"] = rng.choice([1000, 60000, 86400000])
+            if self.queueing == 1:
+                del fresh["leases_max"], fresh["leases_per_namespace_max"]
             if self.queueing:
-                fresh.update({name: rng.choice([1, 2, 4, 100]) for name in LIMITS})
+                fresh.update({name: rng.choice([2, 4, 100, 100]) for name in LIMITS})
             names = rng.sample(sorted(fresh), rng.choice([1, 1, 2, len(fresh)]))
             return self.number(sender, {"kind": kind,
                                         "settings": {name: fresh[name] for name in names}})
