@@ -6,8 +6,13 @@
 
 /* One permit; a limit of 0 is none. */
 #define PERMIT(name, its_weight, its_limit)                                                        \
-    {.key = slice_text(name), .weight = (its_weight), .limit = (its_limit)}
-#define EXCLUSIVE(name) {.key = slice_text(name), .weight = 1, .exclusive = true}
+    {                                                                                              \
+        .key = slice_text(name), .weight = (its_weight), .limit = (its_limit)                      \
+    }
+#define EXCLUSIVE(name)                                                                            \
+    {                                                                                              \
+        .key = slice_text(name), .weight = 1, .exclusive = true                                    \
+    }
 
 /* The fields of a struct ask that name these permits. */
 #define WITH(...)                                                                                  \

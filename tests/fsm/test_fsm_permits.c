@@ -29,9 +29,11 @@ static int tear_down(void **state)
 static void test_permits__are_granted_all_or_none(void **state)
 {
     struct driver *driver = *state;
-    assert_kind(CLAIM(driver, PRIVATE("a"), WITH(PERMIT("user", 1, 3), PERMIT("all", 2, 3))), GRANTED);
+    assert_kind(CLAIM(driver, PRIVATE("a"), WITH(PERMIT("user", 1, 3), PERMIT("all", 2, 3))),
+                GRANTED);
     assert_int_equal(fsm_format(driver->fsm), 4);
-    struct outcome full = TAKE(driver, PRIVATE("b"), WITH(PERMIT("user", 1, 3), PERMIT("all", 2, 3)));
+    struct outcome full =
+        TAKE(driver, PRIVATE("b"), WITH(PERMIT("user", 1, 3), PERMIT("all", 2, 3)));
     assert_kind(full, FULL);
     assert_text(full.blocked.key, "all");
     assert_int_equal(full.blocked.used, 2);
@@ -39,7 +41,8 @@ static void test_permits__are_granted_all_or_none(void **state)
     assert_int_equal(describe(driver, "user").used, 1);
     assert_false(describe(driver, "b").has_lease);
     assert_kind(RENEW(driver, PRIVATE("b"), .reestablish = true, WITH(PERMIT("all", 2, 3))), FULL);
-    assert_kind(RENEW(driver, PRIVATE("b"), .reestablish = true, WITH(PERMIT("all", 1, 3))), REESTABLISHED);
+    assert_kind(RENEW(driver, PRIVATE("b"), .reestablish = true, WITH(PERMIT("all", 1, 3))),
+                REESTABLISHED);
     assert_int_equal(describe(driver, "all").used, 3);
 }
 

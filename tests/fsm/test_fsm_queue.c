@@ -164,8 +164,10 @@ static void test_queue__a_waiter_does_not_block_the_keys_behind_its_refusal(void
 {
     struct driver *driver = *state;
     (void)WAIT(driver, PRIVATE("a1"), WITH(PERMIT("alice", 1, 1), PERMIT("all", 1, 2)));
-    assert_kind(WAIT(driver, PRIVATE("a2"), WITH(PERMIT("alice", 1, 1), PERMIT("all", 1, 2))), FULL);
-    assert_kind(WAIT(driver, PRIVATE("b1"), WITH(PERMIT("bob", 1, 1), PERMIT("all", 1, 2))), GRANTED);
+    assert_kind(WAIT(driver, PRIVATE("a2"), WITH(PERMIT("alice", 1, 1), PERMIT("all", 1, 2))),
+                FULL);
+    assert_kind(WAIT(driver, PRIVATE("b1"), WITH(PERMIT("bob", 1, 1), PERMIT("all", 1, 2))),
+                GRANTED);
 }
 
 /* If each queue were ordered by when a ticket joined it, each of these two would be the second in
@@ -173,8 +175,10 @@ static void test_queue__a_waiter_does_not_block_the_keys_behind_its_refusal(void
 static void test_queue__opposite_orders_of_two_locks_do_not_deadlock(void **state)
 {
     struct driver *driver = *state;
-    const struct ask older = {PRIVATE("older"), .ticket = true, WITH(EXCLUSIVE("x"), EXCLUSIVE("y"))};
-    const struct ask younger = {PRIVATE("younger"), .ticket = true, WITH(EXCLUSIVE("y"), EXCLUSIVE("x"))};
+    const struct ask older = {PRIVATE("older"), .ticket = true,
+                              WITH(EXCLUSIVE("x"), EXCLUSIVE("y"))};
+    const struct ask younger = {PRIVATE("younger"), .ticket = true,
+                                WITH(EXCLUSIVE("y"), EXCLUSIVE("x"))};
     (void)CLAIM(driver, PRIVATE("x"));
     (void)CLAIM(driver, PRIVATE("y"));
     assert_text(driver_ask(driver, OP_KIND_ACQUIRE, &older).blocked.key, "x");
@@ -315,7 +319,8 @@ static void test_queue__reads_show_the_live_holders_and_waiters_in_pages(void **
 {
     struct driver *driver = *state;
     struct slice ns = slice_text(NAMESPACE_DEFAULT);
-    (void)WAIT(driver, PRIVATE("gone"), .ttl_ms = 10, WITH(PERMIT("pool", 1, 3), PERMIT("pair", 1, 0)));
+    (void)WAIT(driver, PRIVATE("gone"), .ttl_ms = 10,
+               WITH(PERMIT("pool", 1, 3), PERMIT("pair", 1, 0)));
     driver->clock_ms = 5;
     (void)WAIT(driver, PRIVATE("A"), WITH(PERMIT("pool", 2, 3), PERMIT("part", 1, 0)));
     (void)WAIT(driver, PRIVATE("B"), SLOTS(2, 2));

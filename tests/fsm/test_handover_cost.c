@@ -1,6 +1,6 @@
 /* The work of one handover, with few and with many waiters and holders. This program has its own
- * copy of the state machine, compiled so that every call of a function is counted. That count is the
- * same on a busy machine as on an idle one. */
+ * copy of the state machine, compiled so that every call of a function is counted. That count is
+ * the same on a busy machine as on an idle one. */
 #include <inttypes.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -14,7 +14,8 @@
 
 static uint64_t calls;
 
-/* NOLINTBEGIN(*-reserved-identifier,cert-dcl*,readability-identifier-naming): the compiler's names */
+/* The compiler calls these two by their names. */
+/* NOLINTBEGIN(*-reserved-identifier,cert-dcl*,readability-identifier-naming) */
 void __cyg_profile_func_enter(void *function, void *site);
 void __cyg_profile_func_exit(void *function, void *site);
 

@@ -185,8 +185,8 @@ static void test_result__malformed_bytes_are_refused(void **state)
     assert_int_equal(decode_bytes(owner_empty, sizeof owner_empty), STATUS_MALFORMED);
     static const uint8_t limit_6[] = {0x96, 0, 1, 1, 0, 1, 0x91, 0x92, 13, 6};
     assert_int_equal(decode_bytes(limit_6, sizeof limit_6), STATUS_MALFORMED);
-    static const uint8_t blocked_nowhere[] = {0x96, 0, 1, 1, 0, 1, 0x91, 0x95, 15, 0xc4, 0, 1, 1, 0};
-    assert_int_equal(decode_bytes(blocked_nowhere, sizeof blocked_nowhere), STATUS_MALFORMED);
+    static const uint8_t no_key[] = {0x96, 0, 1, 1, 0, 1, 0x91, 0x95, 15, 0xc4, 0, 1, 1, 0};
+    assert_int_equal(decode_bytes(no_key, sizeof no_key), STATUS_MALFORMED);
     static const uint8_t acquired_nothing[] = {0x97, 0, 19, 1, 0, 1, 0x90, 0xc3};
     assert_int_equal(decode_bytes(acquired_nothing, sizeof acquired_nothing), STATUS_MALFORMED);
     static const uint8_t reason_9[] = {0x99, 0, 6, 1, 0, 1, 0, 0, 0xc2, 0x91,

@@ -87,7 +87,8 @@ static struct driver *queued(void)
     (void)CLAIM(driver, PRIVATE("b"), WITH(PERMIT("pool", 1, 0)));
     (void)WAIT(driver, .owner = "c", .key = "lock");
     driver->confirmed = driver->sequence;
-    (void)WAIT(driver, PRIVATE("d"), WITH(PERMIT("d1", 1, 1), EXCLUSIVE("lock"), PERMIT("d2", 1, 0)));
+    (void)WAIT(driver, PRIVATE("d"),
+               WITH(PERMIT("d1", 1, 1), EXCLUSIVE("lock"), PERMIT("d2", 1, 0)));
     return driver;
 }
 

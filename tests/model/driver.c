@@ -580,7 +580,8 @@ static void serve_describe(const struct driver *driver, char *rest)
     for (uint32_t i = 0; i < view.permit_count; i++) {
         (void)putchar(' ');
         put_escaped(view.permits[i].key);
-        printf(",%" PRIu64, view.permits[i].exclusive ? (uint64_t)PERMIT_ALL : view.permits[i].weight);
+        printf(",%" PRIu64,
+               view.permits[i].exclusive ? (uint64_t)PERMIT_ALL : view.permits[i].weight);
     }
     fsm_query_shares(driver->fsm, &filter, now_ms, on_share, NULL);
 }
