@@ -29,6 +29,7 @@ static struct slice answer_numbered(struct fsm *fsm, const struct command *comma
 static struct slice answer_status(struct fsm *fsm, enum op_kind kind, enum status status);
 static struct slice answer_op(struct fsm *fsm, const struct op *op);
 static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_result);
+static void execute_op(struct fsm *fsm, const struct op *op, struct result *out_result);
 static bool reserved_against(const struct fsm *fsm, const struct op *op);
 static void tidy(struct fsm *fsm);
 
@@ -327,13 +328,16 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
     }
     if (reserved_against(fsm, op)) {
         out_result->status = STATUS_DENIED;
-        return;
-    }
-    if (op->channel.id != 0 && op->kind != OP_KIND_CLOSE_CHANNEL &&
-        !channels_is_open(&fsm->channels, op->channel, fsm->clock_ms)) {
+    } else if (op->channel.id != 0 && op->kind != OP_KIND_CLOSE_CHANNEL &&
+               !channels_is_open(&fsm->channels, op->channel, fsm->clock_ms)) {
         out_result->status = STATUS_CHANNEL_CLOSED;
-        return;
+    } else {
+        execute_op(fsm, op, out_result);
     }
+}
+
+static void execute_op(struct fsm *fsm, const struct op *op, struct result *out_result)
+{
     switch (op->kind) {
     case OP_KIND_TAKE:
     case OP_KIND_CLAIM:

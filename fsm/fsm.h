@@ -6,7 +6,8 @@
  * differ from the others permanently.
  *
  * Applying an entry first sets clock = max(clock, stamp), then runs the commands in order, and then
- * removes due leases, tombstones and origins, in batches of `removal_slice`. */
+ * removes due leases, tickets, tombstones and origins, in batches of `removal_slice`. Finally it
+ * lists the waiters to wake. */
 #ifndef FSM_FSM_H_
 #define FSM_FSM_H_
 

@@ -77,15 +77,17 @@ static inline uint64_t ticket_ttl_ms(uint64_t lease_ttl_ms)
 #define RULE_CHANNEL          "must be a whole number in 1..18446744073709551615"
 #define RULE_CHANNEL_MS       "must be the clock_ms of an earlier reply, beside !channel"
 #define RULE_ONLY_ADD         "goes with a plain renew of the Redis port only"
-#define RULE_PERMITS          "must be at most 8 permits"
-#define RULE_PERMITS_WHERE    "go with acquire, and with take, claim and renew reestablish of one key"
-#define RULE_PERMIT_TWICE     "must not be named by two permits"
-#define RULE_PERMIT_OWN_KEY   "must not be the key of the lease that carries the permit"
-#define RULE_WEIGHT           "must be a whole number in 1..4294967295"
-#define RULE_LIMIT            RULE_WEIGHT
-#define RULE_WEIGHT_FITS      "must not be above the permit's limit"
-#define RULE_EXCLUSIVE        "must be left out of an exclusive permit"
-#define RULE_NOT_REDIS        "must not be one of redis:0..redis:15, which have no permits or queues"
+
+#define RULE_PERMITS        "must be at most 8 permits"
+#define RULE_PERMITS_WHERE  "go with acquire, and with take, claim and renew reestablish of one key"
+#define RULE_PERMIT_TWICE   "must not be named by two permits"
+#define RULE_PERMIT_OWN_KEY "must not be the key of the lease that carries the permit"
+#define RULE_WEIGHT         "must be a whole number in 1..4294967295"
+#define RULE_LIMIT          RULE_WEIGHT
+#define RULE_WEIGHT_FITS    "must not be above the permit's limit"
+#define RULE_EXCLUSIVE      "must be left out of an exclusive permit"
+
+#define RULE_NOT_REDIS "must not be one of redis:0..redis:15, which have no permits or queues"
 #define DETAIL_REDIS_RESERVED                                                                      \
     "redis:0..redis:15 belong to the Redis port; others may only read, watch, release and purge"
 
