@@ -101,7 +101,9 @@ class Api:
             for message in self.unpacker:
                 return message
             left_s = deadline_s - time.monotonic()
-            if left_s <= 0 or not select.select([self.socket], [], [], left_s)[0]:
+            readable = select.poll()  # select() takes no descriptor above 1023
+            readable.register(self.socket, select.POLLIN)
+            if left_s <= 0 or not readable.poll(left_s * 1000):
                 raise ApiError("TIMEOUT", "no answer")
             try:
                 data = self.socket.recv(1 << 18)

@@ -116,6 +116,31 @@ def check_spare(cluster, token_file):
           "a voter with a certificate of its own no longer has the cluster's")
 
 
+def case_port_other_cluster(_rounds):
+    """A client refuses a restored cluster that has its token and certificate, until its token file
+    changes. Plaintext between the nodes does not matter with a certificate of one's own."""
+    with Cluster(1, with_api=True, tls=False, ready=False) as cluster:
+        node = cluster.nodes[0]
+        certificate, node.options = own_certificate(cluster.folder)
+        cluster.start()
+        token_file, saved = cluster.token_file(), f"{cluster.folder}/saved"
+        url = f"tenure://localhost:{node.api_port}?token_file={token_file}&ca_file={certificate}"
+        with Client(cluster, url) as client:
+            client.expect("GRANTED", "take", "k", TTL_MS, PATIENT_MS)
+            check(cluster.cli(node, "snapshot", "save", saved)[0] == 0, "cannot save")
+            node.kill()
+            shutil.rmtree(node.data)
+            code, _, err = cluster.cli(node, "snapshot", "restore", saved, "--data", node.data,
+                                       "--keep-access-tokens")
+            check(code == 0, f"restore: {err}")
+            cluster.restart(node)
+            answer = client.expect("INCOMPATIBLE", "take", "k", TTL_MS, PATIENT_MS)
+            check("another cluster" in answer, answer)
+            shutil.copy(cluster.token_file(), token_file)
+            client.expect("GRANTED", "take", "k", TTL_MS, PATIENT_MS)
+    return "refused, then accepted"
+
+
 def check_options(cluster):
     node = cluster.nodes[0]
     base = [cluster.program("tenured"), "--check-config", "--data", f"{cluster.folder}/new",

@@ -178,7 +178,6 @@ def case_remote_commands(_rounds):
 
 def case_remote_late_take(rounds):
     """A take that a load balancer delivers after the failover does not take the key back."""
-    arrived = 0
     with Cluster(1, with_api=True) as cluster:
         node = cluster.nodes[0]
         balancer = Proxy(node.api_port, lambda port: port)
@@ -191,12 +190,10 @@ def case_remote_late_take(rounds):
                 balancer.cut_from(pair.port for pair in delayed)
                 client.expect("UNKNOWN", "take", key, TTL_MS, PATIENT_MS)
                 api.result("take", key=key, owner="peer", ttl_ms=600_000)
-                refusals = metric(node, "calls_unavailable_total")
                 balancer.heal()
                 wait_until(lambda: not set(delayed) & set(balancer.pairs), "the take is delivered")
                 check(owner_of(node, key) == "peer", f"the key went to {owner_of(node, key)}")
-                arrived += metric(node, "calls_unavailable_total") > refusals
-    return f"{rounds} late takes changed nothing; {arrived} were counted as refused"
+    return f"{rounds} late takes changed nothing"
 
 
 def refused(cluster, url, code, text, *arguments):
