@@ -1,3 +1,5 @@
+/* A tree finds a closed channel by its id, and a list keeps the order in which they are forgotten.
+ */
 #include "fsm/channels.h"
 
 #include <stdlib.h>
