@@ -47,6 +47,7 @@ struct access {
 
 static bool admit_login(struct access *access, struct login *login, const struct caller *caller,
                         char secret_kind);
+static void count_login(const struct login *login);
 static void on_login_turn(struct throttle_wait *wait);
 static const char *check_need(struct access *access, const struct caller *caller,
                               enum proto_method method, const struct need *need);
@@ -250,17 +251,14 @@ void access_add_metrics(const struct access *access, struct fields *out_fields)
     fields_add_u64(out_fields, "tenure_access_logins_failed_total", access->logins_failed);
 }
 
-/* Counts and logs a failed attempt, and returns true if the attempt may be answered at once. */
+/* Returns true if the attempt may be answered at once, and otherwise queues it. */
 static bool admit_login(struct access *access, struct login *login, const struct caller *caller,
                         char secret_kind)
 {
     login->wait.on_turn = on_login_turn;
     login->wait.fails = login->status != STATUS_OK;
-    if (login->status == STATUS_DENIED) {
-        access->logins_failed++;
-        LOG_EVENT(access->config.log, LOG_LEVEL_WARN, "login_failed",
-                  log_text("address", caller->address), log_text("why", login->detail));
-    }
+    login->access = access;
+    login->caller = caller;
     uint8_t source[1 + CALLER_ADDRESS_LEN] = {(uint8_t)secret_kind};
     struct in6_addr v6;
     if (inet_pton(AF_INET6, caller->address, &v6) == 1) {
@@ -268,12 +266,28 @@ static bool admit_login(struct access *access, struct login *login, const struct
     } else {
         memcpy(source + 1, caller->address, strlen(caller->address));
     }
-    return throttle_admit(access->throttle, slice_from(source, sizeof source), &login->wait);
+    if (!throttle_admit(access->throttle, slice_from(source, sizeof source), &login->wait)) {
+        return false;
+    }
+    count_login(login);
+    return true;
+}
+
+/* Counts and logs an attempt that has failed. That must wait for the attempt's turn: metrics are
+ * public, and would tell a guesser the verdict early. */
+static void count_login(const struct login *login)
+{
+    if (login->status == STATUS_DENIED) {
+        login->access->logins_failed++;
+        LOG_EVENT(login->access->config.log, LOG_LEVEL_WARN, "login_failed",
+                  log_text("address", login->caller->address), log_text("why", login->detail));
+    }
 }
 
 static void on_login_turn(struct throttle_wait *wait)
 {
     struct login *login = CONTAINER_OF(wait, struct login, wait);
+    count_login(login);
     login->on_done(login);
 }
 

@@ -55,12 +55,16 @@ struct login {
     enum status status;
     const char *detail;
 
-    struct throttle_wait wait; /* private */
+    /* The remaining fields are private. */
+    struct throttle_wait wait;
+    struct access *access;
+    const struct caller *caller;
 };
 
 /* Checks `token`, and if it is valid, stores it in *caller. If `name` is not absent, it must be the
  * token's principal. Returns true if the front end may act on login->status at once, as it always
- * may for a valid token. Otherwise it must neither answer nor read on until login->on_done. */
+ * may for a valid token. Otherwise it must keep `caller`, and neither answer nor read on, until
+ * login->on_done. */
 NODISCARD bool access_login(struct access *access, struct login *login, struct caller *caller,
                             struct slice name, struct slice token);
 

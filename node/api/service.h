@@ -2,8 +2,9 @@
  * dispatcher or to the node, and encodes the replies.
  *
  * It authorizes and validates each request. Administrators are root and the node's own user,
- * identified by the socket's peer credentials. It keeps a request's bytes until the call is
- * answered or its connection closes. Each call gets one reply. */
+ * identified by the socket's peer credentials. A connection that has sent a token is its principal.
+ * It keeps a request's bytes until the call is answered or its connection closes. Each call gets
+ * one reply. */
 #ifndef NODE_API_SERVICE_H_
 #define NODE_API_SERVICE_H_
 

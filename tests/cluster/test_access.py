@@ -252,12 +252,13 @@ def check_revocation(leader, node, has_network):
     held = {"ns": f"revoked{node.number}", "key": "held", "ttl_ms": TTL_MS}
     with contextlib.ExitStack() as stack:
         def connect(remote=has_network):
-            return stack.enter_context(
-                node.remote(token.path, timeout_s=30.0) if remote else with_token(node, token, 30.0))
+            return stack.enter_context(node.remote(token.path, timeout_s=30.0) if remote
+                                       else with_token(node, token, 30.0))
 
         root, survivor = map(stack.enter_context, (leader.api(), with_token(node, other, 30.0)))
         root.result("claim", owner="root", **held)
-        idle, waiters, watchers = connect(), [connect(), connect(False)], [connect(), connect(False)]
+        idle = connect()
+        waiters, watchers = [connect(), connect(False)], [connect(), connect(False)]
         idle.result("claim", **{**held, "key": "own"}, owner="leaver")
         for api, method in ((waiters[0], "acquire"), (waiters[1], "claim"), (survivor, "claim")):
             api.send(method, owner=method, wait_ms=50000, deadline_ms=55000, **held)

@@ -81,6 +81,9 @@ def guess_passwords(node, token):
                 sockets.append(stack.enter_context(Wire(port)).socket)
                 sockets[-1].sendall(text * 10)
         count = count_answers(sockets, (b"-WRONGPASS", b" 401 "), start_s)
+        failed = metric(node, "tenure_access_logins_failed_total")
+        check(failed <= BURST + PER_S * (time.monotonic() - start_s) + 1,
+              f"the public metric tells the verdict of {failed} guesses before their turn")
         # A right guess waits too, or the guesser would need no answer to learn the verdict.
         lucky = stack.enter_context(Wire(node.redis_port))
         lucky.socket.sendall(encode("AUTH", "right"))
@@ -274,7 +277,7 @@ def upgrade(old):
         switch(spare, old)
         for method, parameters in (("claim", LEASE), ("owner", {"key": "k"})):
             error = refusal(spare, method, **parameters)
-            check(error and error.code in ("DENIED", "INTERNAL"), f"an old spare's {method}: {error}")
+            check(error and error.code in ("DENIED", "INTERNAL"), f"an old spare: {error}")
         change(voter, "mode", value="off")
         check(not refusal(spare, "claim", **LEASE), "an old spare serves again")
     return "INCOMPATIBLE beside an old voter; an old spare serves, but not under enforce"

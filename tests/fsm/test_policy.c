@@ -155,6 +155,28 @@ static void test_policy__the_digest_covers_it(void **state)
     assert_int_not_equal(fsm_digest(driver->fsm), digest);
 }
 
+/* These bytes are in logs and snapshots, so they must never change. */
+static void test_policy__its_bytes_are_pinned(void **state)
+{
+    (void)state;
+    struct policy_record record = rule("a", "x*", ACCESS_ROLE_LOCK);
+    record.owner_prefix = slice_text("h");
+    struct buf bytes;
+    buf_init(&bytes, POLICY_CHANGE_LEN_MAX);
+    policy_change_encode(&(struct policy_change){false, record}, &bytes);
+#define RECORD                                                                                     \
+    "\x95\x04\xc4\x01"                                                                             \
+    "a"                                                                                            \
+    "\xc4\x02x*\xc4\x01h\x02"
+    assert_true(slice_equal(buf_slice(&bytes), slice_text("\x92\xc2" RECORD)));
+    (void)change(false, record);
+    (void)change(false,
+                 (struct policy_record){.kind = POLICY_KIND_MODE, .number = POLICY_MODE_AUDIT});
+    assert_true(slice_equal(buf_slice(&fsm_policy(driver->fsm)->bytes),
+                            slice_text("\x93\x02\x01\x91" RECORD)));
+    buf_deinit(&bytes);
+}
+
 static void test_policy__damaged_bytes_are_refused(void **state)
 {
     (void)state;
@@ -185,6 +207,7 @@ int main(void)
         TEST(a_quota_overrides_the_setting),
         TEST(applying_an_entry_never_looks_at_rules),
         TEST(the_digest_covers_it),
+        TEST(its_bytes_are_pinned),
         TEST(damaged_bytes_are_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -132,6 +132,24 @@ def test_the_cluster_is_told_what_it_is_designed_for(client: Client) -> None:
     assert not client.cluster_invites() and client.cluster_revoke(7).count == 0
 
 
+def test_the_access_policy_is_changed_and_shown(client: Client) -> None:
+    rule = {"principal": "verbs", "namespace": "default"}
+    client.access_change("grant", value="lock", owner_prefix="h:", **rule)
+    client.access_change("bind_uid", principal="verbs", value=1234)
+    made = client.access_token("verbs").values
+    assert str(made["token_file"]).startswith("tenure_")
+    rows = [tuple(row.values()) for row in client.access_show() if row["principal"] == "verbs"]
+    assert rows == [
+        ("token", "verbs", "", made["token_id"], ""),
+        ("uid", "verbs", "", "1234", ""),
+        ("rule", "verbs", "default", "lock", "h:"),
+    ]
+    assert client.whoami()[2]["value"] == "administrator"
+    with pytest.raises(InvalidError, match="read, lock, take or manage"):
+        client.access_change("grant", value="root", **rule)
+    assert client.access_change("remove", principal="verbs").values["count"] == 3
+
+
 def test_purge_ends_a_namespace(client: Client, space: str) -> None:
     client.claim_many(["a", "b"], ttl_ms=60_000)
     assert client.purge(namespace=space).count == 2
