@@ -1,5 +1,5 @@
-/* Many remote clients in one process, each a tenure_client with its own connection and ten leases of
- * 30 s. A pool of threads renews all of them every 10 s, at the same moment, so after a node's death
+/* Many remote clients in one process, each a tenure_client with its own connection and ten leases
+ * of 30 s. A pool of threads renews all of them in one burst every 10 s, so after a node's death
  * its clients fail over together.
  *
  * Usage: bench_clients URL CLIENTS SECONDS
@@ -18,7 +18,7 @@
 
 #define LEASE_COUNT  10u
 #define TTL_MS       30000u
-#define THREAD_COUNT 256u
+#define THREAD_COUNT 64u
 
 struct client {
     struct tenure_client *library;
@@ -37,11 +37,29 @@ struct fleet {
     atomic_uint retries;
 };
 
-static void claim(struct fleet *fleet, size_t idx)
+static void require(enum tenure_error error, const struct tenure_failure *failure)
+{
+    if (error != TENURE_ERROR_NONE) {
+        (void)fprintf(stderr, "bench_clients: %s\n", failure->message);
+        _Exit(1);
+    }
+}
+
+/* All clients connect before the first claims, since that may take longer than a lease lasts. */
+static void open_client(struct fleet *fleet, size_t idx)
 {
     struct client *client = &fleet->clients[idx];
     const struct tenure_options options = {.socket = fleet->url, .deadline_ms = 20000};
-    CHECK(tenure_client_create(&options, &client->library, NULL) == TENURE_ERROR_NONE);
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    require(tenure_client_create(&options, &client->library, &failure), &failure);
+    require(tenure_count(client->library, &(struct tenure_call){0}, &reply, &failure), &failure);
+    tenure_reply_free(reply);
+}
+
+static void claim(struct fleet *fleet, size_t idx)
+{
+    struct client *client = &fleet->clients[idx];
     for (unsigned i = 0; i < LEASE_COUNT; i++) {
         (void)snprintf(client->keys[i], sizeof client->keys[i], "client-%zu/%u", idx, i);
         client->items[i].key = client->keys[i];
@@ -50,10 +68,7 @@ static void claim(struct fleet *fleet, size_t idx)
         .ttl_ms = TTL_MS, .items = client->items, .item_count = LEASE_COUNT};
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
-    if (tenure_claim(client->library, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-        (void)fprintf(stderr, "bench_clients: client %zu: %s\n", idx, failure.message);
-        _Exit(1);
-    }
+    require(tenure_claim(client->library, &call, &reply, &failure), &failure);
     for (unsigned i = 0; i < LEASE_COUNT; i++) {
         CHECK(reply->outcomes[i].kind == TENURE_OUTCOME_GRANTED);
         client->items[i].has_if_token = true;
@@ -122,8 +137,8 @@ int main(int argc, char **argv)
     struct fleet fleet = {.url = argv[1], .count = strtoul(argv[2], NULL, 10)};
     fleet.clients = calloc(fleet.count, sizeof *fleet.clients);
     CHECK(fleet.clients != NULL);
-    uint64_t connect_ns = for_all(&fleet, claim);
-    (void)for_all(&fleet, renew);
+    uint64_t connect_ns = for_all(&fleet, open_client);
+    (void)for_all(&fleet, claim);
     (void)puts("");
     (void)fflush(stdout);
     uint64_t at_ns = tenure_now_ns();

@@ -97,6 +97,19 @@ def play(cluster, command, work):
         check(second.process.wait(30) != 0, "a lost lock is a failure")
 
 
+def follow_page(cluster):
+    """Runs the commands at the top of docs/http.md."""
+    with open(os.path.join(EXAMPLES, "../../../docs/http.md"), encoding="utf-8") as page:
+        commands = page.read().split("```sh\n")[1].split("```")[0]
+    node = cluster.nodes[0]
+    done = subprocess.run(
+        ["bash", "-ec", commands.replace(":7421", f":{port_of(node)}")], cwd=cluster.folder,
+        env={"PATH": f"{cluster.build}:{os.defpath}", "TENURE_SOCKET": node.socket_path},
+        capture_output=True, text=True, timeout=60, check=False)
+    check(all(word in done.stdout for word in ("GRANTED", '"owner":"ci-17"', "RELEASED")),
+          f"docs/http.md: {done.stdout}{done.stderr}")
+
+
 def needs(*programs):
     for program in programs:
         if not shutil.which(program):
@@ -122,5 +135,6 @@ def case_json_example_node(_rounds):
 def case_json_example_curl(_rounds):
     needs("curl", "jq")
     with Cluster(1, options=HTTP) as cluster:
+        follow_page(cluster)
         play(cluster, [os.path.join(EXAMPLES, "lock.sh")],
              lambda seconds: ["sh", "-c", f'echo started "$TENURE_TOKEN" $$; exec sleep {seconds}'])

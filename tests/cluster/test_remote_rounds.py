@@ -27,7 +27,7 @@ CLUSTERS_MAX = 4  # a round mostly waits, so long runs play several clusters sid
 
 class Door(Proxy):
     """The way to one node's network port. It can be shut, which steers clients elsewhere. It never
-    tells the node that a client has hung up, as a network may not, so a late request stays alive."""
+    tells the node that a client has hung up, as a network may not, so late requests stay alive."""
 
     def __init__(self, node):
         self.is_shut = False
@@ -107,9 +107,11 @@ def kept_leases(node):
 def steer(doors, target, holders):
     for node, door in doors.items():
         door.set_shut(node is not target)
-    for holder in holders:
-        holder.order("call")
-        holder.expect("called")
+    for pause_s in 0.3, 0:  # a keeper that connects again may take the first call's connection
+        for holder in holders:
+            holder.order("call")
+            holder.expect("called")
+        time.sleep(pause_s)
     for door in doors.values():
         door.set_shut(False)
 
@@ -124,7 +126,7 @@ def heal(cluster, target, fault):
 
 
 def play_round(cluster, doors, holders, number, tokens):
-    """Returns the fault, the longest time until a call was served again, and how the takes ended."""
+    """Returns the fault, the longest time until a call was served, and how the takes ended."""
     fault = list(RESUME_S)[number % 3]
     target = cluster.leader() if number % 2 else cluster.followers()[0]
     other = next(node for node in cluster.nodes if node is not target)
@@ -138,7 +140,7 @@ def play_round(cluster, doors, holders, number, tokens):
         for holder in holders:
             holder.order(f"take {holder.name}/{number}")
             holder.order("call")
-        takes = [holder.expect("took")[0] for holder in holders]
+        takes = [f"{holder.name} {holder.expect('took')[0]}" for holder in holders]
         resumed_s = max(holder.expect("called")[1] for holder in holders) - began_s
         check_time(resumed_s <= RESUME_S[fault], f"round {number}: {fault}: {resumed_s:.2f} s")
         for holder in holders:
@@ -192,7 +194,8 @@ def case_remote_rounds(rounds):
         played = [each for share in pool.map(play_cluster, shares) for each in share]
     takes = collections.Counter(take for *_, ended in played for take in ended)
     landed = takes.pop("control", 0)
-    check(rounds < 2 or (takes["UNKNOWN"] and landed), f"no take was delayed: {takes}, {landed}")
+    check(rounds < 3 or (takes["c UNKNOWN"] and takes["python UNKNOWN"] and landed),
+          f"no take was delayed: {takes}, {landed}")
     longest = {fault: max(took_s for each, took_s, _ in played if each == fault)
                for fault in list(RESUME_S)[:rounds]}
     return ("no lease lost; calls resumed within " +

@@ -17,7 +17,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 static struct slice split(struct slice *rest, uint8_t separator)
 {
     const uint8_t *end = memchr(rest->base, separator, rest->len);
-    struct slice part = slice_from(rest->base, end != NULL ? (size_t)(end - rest->base) : rest->len);
+    struct slice part =
+        slice_from(rest->base, end != NULL ? (size_t)(end - rest->base) : rest->len);
     size_t used = part.len + (end != NULL ? 1 : 0);
     *rest = slice_from(rest->base + used, rest->len - used);
     return part;

@@ -84,8 +84,9 @@ static const struct help_row rows[] = {
     {"http_connections", "Open HTTP connections."},
     {"http_connections_dropped_total", "HTTP connections closed as too slow, or to make room."},
     {"http_requests_total", "HTTP requests."},
-    {"http_requests_denied_total", "HTTP requests refused for their password or host name."},
-    {"http_streams", "Open event streams of the dashboard."},
+    {"http_requests_denied_total",
+     "HTTP requests refused for their password, host name or origin."},
+    {"http_streams", "Open event streams of the dashboard and the JSON API."},
 
     {"network_connections", "Open connections of the network port."},
     {"network_connections_accepted_total", "Connections of the network port that were accepted."},

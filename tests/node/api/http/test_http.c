@@ -324,7 +324,7 @@ static void on_held(void *ctx, struct http_request *request)
     }
 }
 
-static void test_http__a_held_request_and_its_connection_outlast_the_timeout(void **state)
+static void test_http__a_held_call_and_its_connection_do_not_expire(void **state)
 {
     struct bed *bed = serve(state, 4 * SHORT_MS);
     http_add_route(bed->http, &(struct http_route){"/held", true, on_held, bed});
@@ -503,7 +503,7 @@ int main(void)
                                         set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_http__a_byte_at_a_time_does_not_put_off_the_deadline,
                                         set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__a_held_request_and_its_connection_outlast_the_timeout,
+        cmocka_unit_test_setup_teardown(test_http__a_held_call_and_its_connection_do_not_expire,
                                         set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_http__held_requests_leave_room_for_a_probe,
                                         set_up, tear_down),
