@@ -1,3 +1,4 @@
+/* The commands have recorded in the copy what they did to it, which decides the kind of swap. */
 #include "node/api/resp/draft.h"
 
 void resp_draft_init(struct resp_draft *draft)

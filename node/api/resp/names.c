@@ -1,3 +1,4 @@
+/* A hash is written in hexadecimal, so that the name is valid text. */
 #include "node/api/resp/names.h"
 
 #include "fsm/command.h"

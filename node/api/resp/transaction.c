@@ -1,3 +1,4 @@
+/* Queued commands are kept in RESP, and parsed again for each attempt. */
 #include "node/api/resp/transaction.h"
 
 static bool is_key(const struct resp_key *key, uint32_t database, struct slice name)
