@@ -337,7 +337,7 @@ TENURE_API void tenure_reply_free(struct tenure_reply *reply);
         struct tenure_client *client, const struct tenure_call *call,                              \
         struct tenure_reply **out_reply, struct tenure_failure *out_failure)
 
-TENURE_CALL(take);        /* acquires a key even from another owner, except during a teardown */
+TENURE_CALL(take);        /* takes a key over, unless it is in teardown or has permits on it */
 TENURE_CALL(claim);       /* acquires keys that no other owner holds */
 TENURE_CALL(renew);       /* extends the caller's leases */
 TENURE_CALL(heartbeat);   /* extends the caller's teardown marker */
@@ -395,6 +395,10 @@ struct tenure_permit_call {
      * default the keeper re-establishes it with its permits and without their limits, which suits a
      * sandbox that exists anyway, but may admit one holder too many to a semaphore. */
     bool never_reestablish;
+    /* Only for an acquire that waits; may be NULL. It is called on the caller's thread with each
+     * failure after which the wait goes on, such as the loss of the node. */
+    void (*on_retry)(void *ctx, const struct tenure_failure *failure);
+    void *ctx;
 };
 
 /* Declares tenure_<name>(), which works like the calls of TENURE_CALL. */

@@ -27,6 +27,8 @@
 #define WAIT_MS_MAX 55000u
 #define UNSEEN_MS   1000u /* the timeout of release_unseen_grant() */
 #define END_MS_MIN  100u
+/* A fair wait reports its errors at most once in this time. */
+#define WARNING_NS_MIN (30u * NS_PER_S)
 
 /* The key that this command acquires and holds: through a keeper, or as a teardown marker. */
 struct held_key {
@@ -40,6 +42,7 @@ struct held_key {
     char private_key[255 + 1]; /* the lease's key with --limit or --shared */
     /* When the next wait for the key may begin; 0 before the first one. */
     uint64_t first_ask_ns;
+    uint64_t next_warning_ns; /* before this, warn_of_retry() prints nothing */
     /* True once an outcome was printed. Later refusals because the key is held or being torn down
      * are then not printed. */
     bool reported;
@@ -75,6 +78,7 @@ static bool start(struct held_key *held, bool named);
 static bool start_keeper(struct held_key *held);
 static void on_event(void *ctx, const struct tenure_event *event);
 static bool obtain(struct held_key *held, enum exit_code *out_code);
+static void warn_of_retry(void *ctx, const struct tenure_failure *failure);
 static uint64_t wait_end_ns(const struct held_key *held);
 static uint64_t ask_again_ns(const struct answer *answer, uint64_t asked_ns);
 static bool pause_until(const struct held_key *held, uint64_t until_ns, enum exit_code *out_code);
@@ -255,6 +259,21 @@ static bool obtain(struct held_key *held, enum exit_code *out_code)
             *out_code = answer.code;
             return answer.code == EXIT_CODE_DONE;
         }
+        if (failed && held->is_fair) {
+            warn_of_retry(held, &answer.failure);
+        }
+    }
+}
+
+/* Reports an error that a fair wait outlasts. Otherwise the log of a standby would not show that it
+ * has lost its node, and so cannot take over. */
+static void warn_of_retry(void *ctx, const struct tenure_failure *failure)
+{
+    struct held_key *held = ctx;
+    uint64_t now_ns = tenure_now_ns();
+    if (now_ns >= held->next_warning_ns) {
+        held->next_warning_ns = now_ns + WARNING_NS_MIN;
+        complain("still waiting for the key after an error", failure->message);
     }
 }
 
@@ -417,7 +436,9 @@ static struct answer claim(struct held_key *held, uint64_t wait_ms, uint64_t dea
     const struct tenure_permit_call in_turn = {.call = call,
                                                .permits = held->permits.permits,
                                                .permit_count = held->permits.count,
-                                               .never_reestablish = held->permits.count > 0};
+                                               .never_reestablish = held->permits.count > 0,
+                                               .on_retry = warn_of_retry,
+                                               .ctx = held};
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     enum tenure_error error =

@@ -472,8 +472,7 @@ static enum tenure_error acquire(struct tenure_keeper *keeper, permit_call_fn ve
         client_init_view(&view, keeper->client);
         const struct partial_call partial = {.client = &view,
                                              .ask = verb,
-                                             .permits = ask->permits,
-                                             .permit_count = ask->permit_count,
+                                             .options = ask,
                                              .call = &rest,
                                              .reserved = reserved,
                                              .refusal = TENURE_OUTCOME_TEARDOWN};

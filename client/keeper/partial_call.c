@@ -78,8 +78,9 @@ enum tenure_error partial_call_ask(const struct partial_call *partial,
     struct tenure_reply *answered = NULL;
     enum tenure_error error = TENURE_ERROR_NONE;
     if (rest.item_count > 0 || call->item_count == 0) {
-        const struct tenure_permit_call ask = {
-            .call = rest, .permits = partial->permits, .permit_count = partial->permit_count};
+        struct tenure_permit_call ask =
+            partial->options != NULL ? *partial->options : (struct tenure_permit_call){0};
+        ask.call = rest;
         error = partial->ask(partial->client, &ask, &answered, out_failure);
     } else if (out_failure != NULL) {
         *out_failure = (struct tenure_failure){.error = TENURE_ERROR_NONE};

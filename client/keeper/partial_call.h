@@ -15,8 +15,8 @@ typedef enum tenure_error (*permit_call_fn)(struct tenure_client *client,
 struct partial_call {
     struct tenure_client *client;
     permit_call_fn ask;
-    const struct tenure_permit *permits;
-    size_t permit_count;
+    /* The permits and callbacks to pass on, or NULL for none. Its `call` is not used. */
+    const struct tenure_permit_call *options;
     const struct tenure_call *call;
     /* One flag for each key of the call; true if the library refuses the key without asking the
      * node. */

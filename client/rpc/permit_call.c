@@ -27,7 +27,7 @@ struct single_request {
 /* The state of one tenure_acquire() that waits. */
 struct queued_call {
     struct tenure_client *client;
-    const struct tenure_call *call;
+    const struct tenure_permit_call *ask;
     struct proto_request request;
     uint64_t deadline_ms; /* how long each request may take beyond its wait */
     uint64_t end_ns;      /* when the wait ends */
@@ -60,7 +60,7 @@ enum tenure_error tenure_acquire(struct tenure_client *client, const struct tenu
         return call_once(client, PROTO_METHOD_ACQUIRE, ask, out_reply, out_failure);
     }
     struct single_request single;
-    struct queued_call queued = {.client = client, .call = &ask->call};
+    struct queued_call queued = {.client = client, .ask = ask};
     enum tenure_error error =
         build_request(client, PROTO_METHOD_ACQUIRE, ask, &single, out_failure);
     if (error == TENURE_ERROR_NONE) {
@@ -220,7 +220,7 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
     request.stay = left_ms > WAIT_MS_MAX;
     const struct tenure_call timing = {
         .deadline_ms = min_u64(request.wait_ms + queued->deadline_ms, DEADLINE_MS_MAX),
-        .cancel_fd = queued->call->cancel_fd};
+        .cancel_fd = queued->ask->call.cancel_fd};
     struct tenure_reply *reply = NULL;
     enum tenure_error error =
         client_call(queued->client, &request, &timing, &reply, &queued->failure);
@@ -231,7 +231,11 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
         bool passes = may_pass(&queued->failure);
         /* With `stay` the ticket also outlives UNAVAILABLE, as from a node that stops. */
         queued->may_have_ticket |= error == TENURE_ERROR_UNKNOWN || (request.stay && passes);
-        return passes && pause_for(queued, PAUSE_MS) && io->now(io->ctx) < queued->end_ns;
+        bool goes_on = passes && pause_for(queued, PAUSE_MS) && io->now(io->ctx) < queued->end_ns;
+        if (goes_on && queued->ask->on_retry != NULL) {
+            queued->ask->on_retry(queued->ask->ctx, &queued->failure);
+        }
+        return goes_on;
     }
     queued->unknown.error = TENURE_ERROR_NONE;
     queued->may_have_ticket = request.stay && reply->outcomes[0].kind != TENURE_OUTCOME_GRANTED;
@@ -262,16 +266,16 @@ static bool pause_for(const struct queued_call *queued, uint64_t pause_ms)
 {
     const struct io *io = queued->client->io;
     uint64_t until_ns = min_u64(io->now(io->ctx) + ms_to_ns(pause_ms), queued->end_ns);
-    return io->await(io->ctx, -1, queued->call->cancel_fd, until_ns) != IO_EVENT_CANCELLED;
+    return io->await(io->ctx, -1, queued->ask->call.cancel_fd, until_ns) != IO_EVENT_CANCELLED;
 }
 
 /* The node withdraws the ticket of a connection that closes, but it may have died, and it knows
  * nothing of a caller that gives up between two requests. */
 static void withdraw_ticket(const struct queued_call *queued)
 {
-    const struct tenure_item item = {.key = queued->call->items[0].key};
-    const struct tenure_call call = {.ns = queued->call->ns,
-                                     .owner = queued->call->owner,
+    const struct tenure_item item = {.key = queued->ask->call.items[0].key};
+    const struct tenure_call call = {.ns = queued->ask->call.ns,
+                                     .owner = queued->ask->call.owner,
                                      .deadline_ms = min_u64(queued->deadline_ms, WITHDRAW_MS),
                                      .items = &item,
                                      .item_count = 1};
