@@ -36,8 +36,8 @@ const struct cli_command command_table[] = {
         .run = command_take,
         .summary = "Acquire a key, even from another owner",
         .description = "The lease gets a new fencing token, and the previous owner loses the key. "
-                       "A teardown marker cannot be taken. To acquire a key only if it is "
-                       "free, use `tenure claim`.",
+                       "A teardown marker cannot be taken, nor a key on which others hold permits. "
+                       "To acquire a key only if it is free, use `tenure claim`.",
         .example = "tenure take box-1 --owner gateway-a --ttl 1m30s",
         .exit_codes = "0 granted, 1 refused (such as TEARDOWN or MISMATCH)" ERRORS,
     },
@@ -131,7 +131,9 @@ const struct cli_command command_table[] = {
                        "candidate queues up again. When CMD ends by itself, the candidate resigns "
                        "and exits. `tenure leader` shows the leader with its --meta.",
         .example = "tenure elect scheduler --meta 10.0.0.7:80 -- ./scheduler",
-        .exit_codes = EXITS_RUN,
+        .exit_codes = "That of CMD; 128+N after signal N, 126 cannot be run, 127 not found\n"
+                      "121 not elected within --wait, 125 lease lost after a signal to end\n"
+                      "122 invalid usage, 123 unavailable, 124 unknown",
     },
     {
         .name = "teardown",

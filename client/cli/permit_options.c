@@ -10,6 +10,8 @@
 #define RULE_PERMIT                                                                                \
     "must be KEY=LIMIT, KEY=WEIGHT/LIMIT or KEY=exclusive, with whole numbers in 1..4294967295 "   \
     "or the LIMIT `none`"
+#define RULE_OTHER_KEY                                                                             \
+    "must name another key than the lease's; a semaphore is `tenure hold KEY --limit N`"
 
 static bool check_sharing(const struct cli *cli);
 static bool check_amount(const struct cli *cli, const char *option, uint64_t amount);
@@ -40,10 +42,16 @@ bool permit_list_parse(const struct cli *cli, struct permit_list *out_list)
         char *key = out_list->keys[out_list->count];
         struct tenure_permit *permit = &out_list->permits[out_list->count++];
         *permit = (struct tenure_permit){.key = key};
-        if (equals == NULL || !parse_amounts(equals + 1, permit)) {
+        if (equals == NULL || equals == text || !parse_amounts(equals + 1, permit)) {
             return refuse_value(cli, "--permit", text, RULE_PERMIT);
         }
         (void)snprintf(key, sizeof out_list->keys[0], "%.*s", (int)(equals - text), text);
+        if (permit->limit != 0 && permit->weight > permit->limit) {
+            return refuse_value(cli, "--permit", text, "must not have a WEIGHT above its LIMIT");
+        }
+        if (strcmp(key, options->args[0]) == 0) {
+            return refuse_value(cli, "--permit", text, RULE_OTHER_KEY);
+        }
     }
     return true;
 }
@@ -68,6 +76,8 @@ static bool check_sharing(const struct cli *cli)
         conflict = "--shared admits any number of readers, so it excludes --limit";
     } else if (options->has_weight && !options->has_permit_limit) {
         conflict = "--weight needs --limit; a --permit has its own, as in KEY=2/10";
+    } else if (options->permit_limit != 0 && options->weight > options->permit_limit) {
+        conflict = "--weight must not be above --limit";
     } else if (shares && options->identity != NULL) {
         conflict = "--identity needs the key's own lease, so it excludes --limit and --shared";
     } else if (shares && options->permit_count == TENURE_PERMITS_MAX) {

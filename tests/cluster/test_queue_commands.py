@@ -2,6 +2,7 @@
 import contextlib
 import json
 import re
+import select
 import signal
 import time
 import types
@@ -84,13 +85,15 @@ def check_acquire(queues):
 def check_refusals(queues):
     for permit, rule in (("a", "KEY=LIMIT"), ("a=0", "1..4294967295"), ("a=-1", "1..4294967295"),
                          ("a=4294967296", "1..4294967295"), ("a=0/3", "1..4294967295"),
-                         ("a=", "KEY=LIMIT"), ("a=4/3", "above the permit's limit"),
-                         ("=3", "1..512"), ("k" * 600 + "=3", "1..512"), ("own=3", "must not be")):
+                         ("a=", "KEY=LIMIT"), ("a=4/3", "WEIGHT above its LIMIT, got: a=4/3"),
+                         ("=3", "KEY=LIMIT"), ("k" * 600 + "=3", "1..512"),
+                         ("own=3", "`tenure hold KEY --limit N`")):
         code, _, err = queues.cli("acquire", "own", "--permit", permit)
         check(code == 2 and "INVALID" in err and rule in err, f"{permit[:20]}: {code} {err}")
     nine = [f"--permit={n}=1" for n in range(9)]
     for options, rule in ((["--limit", "0"], "1..4294967295"), (["--weight", "2"], "needs --limit"),
-                          (["--limit", "2", "--weight", "3"], "above the permit's limit"),
+                          (["--limit", "2", "--weight", "3"], "--weight must not be above --limit"),
+                          (["--permit", "k=2"], "`tenure hold KEY --limit N`"),
                           (["--limit", "2", "--shared"], "excludes"), (nine, "at most 8"),
                           (["--shared", *nine[1:]], "at most 8"),
                           (["--shared", "--identity", "x"], "excludes")):
@@ -187,6 +190,21 @@ def check_election(queues):
     queues.check_empty("boss")
 
 
+def check_outage(queues):
+    """A candidate whose node has died says so once, and campaigns on when the node is back."""
+    queues.cli("claim", "chief", "--owner", "other", "--ttl", "10m")
+    candidate = queues.queue("chief", verb="elect")
+    errors = candidate.process.stderr
+    check("HELD holder=other" in errors.readline(), "the refusal")
+    queues.node.kill()
+    check(select.select([errors], [], [], 20)[0], "the candidate is silent")
+    check("still waiting for the key after an error: " in errors.readline(), "the warning")
+    queues.cluster.restart(queues.node)
+    queues.cli("release", "chief", "--owner", "other")
+    check(candidate.line().startswith("in "), "the candidate did not lead")
+    leave(candidate)
+
+
 def play_checks(cluster, node):
     for play in (check_acquire, check_refusals, check_limit, check_readers, check_namesakes,
                  check_election):
@@ -197,6 +215,8 @@ def play_checks(cluster, node):
 def case_queue_commands(_rounds):
     with Cluster(1) as cluster:
         play_checks(cluster, cluster.nodes[0])
+        with contextlib.ExitStack() as stack:
+            check_outage(Queues(cluster, cluster.nodes[0], stack))
 
 
 def case_queue_remote(_rounds):
