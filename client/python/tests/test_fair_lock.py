@@ -90,6 +90,12 @@ def test_a_waiter_for_two_keys_blocks_no_later_key_and_opposite_orders_finish(cl
     assert [future.result(WAIT_S) for future in futures] and order == [1, 2]
 
 
+def test_a_timeout_names_all_keys_and_the_one_in_the_way(client):
+    with client.lock(["b", "c"], ttl_ms=LONG_MS):
+        with pytest.raises(LockTimeoutError, match="lock 'a', 'b' within 0 ms: 'b' is locked"):
+            client.lock(["a", "b"], ttl_ms=LONG_MS, wait_ms=0).acquire()
+
+
 def test_a_raised_limit_admits_more_and_a_lowered_one_ends_nothing(client):
     semaphore = partial(client.semaphore, "box", ttl_ms=LONG_MS)
     with semaphore(limit=1) as first, semaphore(limit=2) as second:

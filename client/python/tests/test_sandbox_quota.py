@@ -37,7 +37,7 @@ async def test_limits_hold_across_gateways_and_a_refusal_names_its_limit(bed):
     one, other = (impatient(bed, user_capacity=1, fleet_capacity=2) for _ in range(2))
     await one.acquire(*PAIR)
     error = await refusal(other, "alice", "thread-2")
-    assert error.detail == "user_capacity" and "'alice' has 1 sandboxes" in str(error)
+    assert error.detail == "user_capacity" and "'alice' has 1 sandbox," in str(error)
     await other.acquire("bob")
     error = await refusal(one, "carol", "thread-1")
     assert error.detail == "fleet_capacity" and "fleet_capacity at 2" in str(error)

@@ -69,9 +69,11 @@ class Quota:
         setting = "fleet_capacity" if is_fleet else "user_capacity"
         whose = "the fleet" if is_fleet else f"the user {user[:200]!r}"
         source = "" if blocked.limit == getattr(self._config, setting) else "another gateway's "
+        noun = "sandbox" if blocked.used == 1 else "sandboxes"
+        queue = f" and {blocked.waiting} earlier in the queue" if blocked.waiting else ""
         return CapacityError(
-            f"{whose} has {blocked.used} sandboxes, and {blocked.waiting} earlier acquires wait, "
-            f"with {source}{setting} at {blocked.limit}; release one, or raise {setting} or "
+            f"{whose} has {blocked.used} {noun}, with {source}{setting} at {blocked.limit}{queue}; "
+            f"release one, or raise {setting} or "
             f"acquire_timeout_ms ({self._config.acquire_timeout_ms})",
             detail=setting,
         )

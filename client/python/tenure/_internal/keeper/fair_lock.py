@@ -63,6 +63,9 @@ class FairLease(LockLease):
     def _on_timeout(self) -> None:
         self._is_refused = True
 
+    def _name_keys(self) -> str:
+        return ", ".join(repr(permit.key) for permit in self._permits) or super()._name_keys()
+
     def _explain_refusal(self) -> str:
         blocked = self.outcome.blocked
         if blocked is None:

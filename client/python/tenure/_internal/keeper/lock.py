@@ -117,13 +117,16 @@ class LockLease(Held):
         if not self.outcome.ok:
             self._on_timeout()
             raise LockTimeoutError(
-                f"could not lock {self._key!r} within {wait_ms} ms: {self._explain_refusal()}; "
-                "retry, or raise wait_ms"
+                f"could not lock {self._name_keys()} within {wait_ms} ms: "
+                f"{self._explain_refusal()}; retry, or raise wait_ms"
             )
 
     def _on_timeout(self) -> None:
         if not self._may_be_granted:
             self._client._lock_owners.give(self._owner)
+
+    def _name_keys(self) -> str:
+        return repr(self._key)
 
     def _explain_refusal(self) -> str:
         holder = self.outcome.holder
