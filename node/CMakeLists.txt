@@ -193,11 +193,13 @@ add_subdirectory(api/json)
 tenure_library(node-resp SOURCES
     api/resp/client.c
     api/resp/commands.c
+    api/resp/connection.c
     api/resp/draft.c
     api/resp/names.c
     api/resp/resp.c
     api/resp/scan.c
     api/resp/scripts.c
+    api/resp/sentinel.c
     api/resp/session.c
     api/resp/string_key.c
     api/resp/task.c

@@ -172,6 +172,14 @@ static const struct spec specs[] = {
     {"redis_plaintext", KIND_SWITCH, AT(redis_plaintext), 0, 1, "must be true or false", NULL,
      "Allow the Redis port beyond loopback without TLS. The password and the values of locks then "
      "cross the network unencrypted."},
+    {"redis_announce", KIND_PATH, AT(redis_announce), 0, CONFIG_HOSTS_LEN_MAX,
+     "must be NAME:PORT, IPv4:PORT or [IPv6]:PORT", "HOST:PORT",
+     "Where Sentinel clients reach the Redis port of this node, if that is through NAT or a "
+     "published port. If unset, the node names the address at which it was asked."},
+    {"redis_master_names", KIND_PATH, AT(redis_master_names), 0, CONFIG_HOSTS_LEN_MAX,
+     "must be names, separated by commas, at most 1023 bytes", "NAME,...",
+     "The masters that the Redis port lists for Sentinel clients like redis-py. If unset, it lists "
+     "mymaster."},
     {"redis_scripts", KIND_PATH, AT(redis_scripts), 0, CONFIG_SCRIPTS_LEN_MAX,
      "must be SHA1=ROW, separated by commas, at most 4095 bytes", "SHA1=ROW,...",
      "Further Lua scripts of lock clients: the SHA-1 of each, and the built-in row that does the "

@@ -126,6 +126,8 @@ struct config {
     char redis_tls_cert[CONFIG_PATH_LEN_MAX + 1];
     char redis_tls_key[CONFIG_PATH_LEN_MAX + 1];
     bool redis_plaintext;
+    char redis_announce[CONFIG_HOSTS_LEN_MAX + 1]; /* HOST:PORT for Sentinel clients, or empty */
+    char redis_master_names[CONFIG_HOSTS_LEN_MAX + 1]; /* for SENTINEL MASTERS, with commas */
 
     /* Additional Lua scripts for the Redis port to recognize, as SHA1=ROW,...: each script's digest
      * and the name of the built-in behaviour that replaces it (resp/scripts.h). */

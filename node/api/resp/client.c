@@ -7,10 +7,12 @@
  * is gone. The connection closes when these commands are answered. */
 #include "node/api/resp/client.h"
 
+#include <stdio.h>
 #include <uv.h>
 
 #include "node/api/front_end.h"
 #include "node/api/resp/session.h"
+#include "node/net/tls/server_tls.h"
 
 struct client {
     struct port_client base;
@@ -45,6 +47,7 @@ static size_t on_bytes(struct port_client *base, struct slice bytes);
 static void advance(struct client *client);
 static enum status log_in(struct resp_caller *session_caller, const struct resp_login *given);
 static void on_login(struct login *login);
+static bool locate(struct resp_caller *session_caller, struct resp_master *out_master);
 static enum status submit_request(struct client *client, uint64_t now_ns, const char **out_detail);
 static void on_done(struct dispatch_call *call, const struct proto_reply *reply);
 static void bound_input(struct client *client);
@@ -72,6 +75,7 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
     };
     list_init(&clients->dirty);
     clients->shared->log_in = log_in;
+    clients->shared->sentinel.locate = locate;
     clients->port = port_open(&(struct port_config){
         .loop = clients->config->loop,
         .log = clients->config->log,
@@ -102,6 +106,30 @@ void resp_clients_flush(struct resp_clients *clients)
         flush_client(CONTAINER_OF(link, struct client, dirty_link));
     }
     port_turn(clients->port);
+}
+
+void resp_clients_announce(struct resp_clients *clients)
+{
+    const struct list *all = port_clients(clients->port);
+    for (struct list *link = all->next; link != all; link = link->next) {
+        struct client *client = CONTAINER_OF(link, struct client, base.link);
+        if (client->session.caller.sentinel.channels != 0 && client->next != RESP_NEXT_END) {
+            resp_announce_master(&client->session.caller);
+            mark_dirty(client);
+        }
+    }
+}
+
+void resp_clients_dismiss(struct resp_clients *clients)
+{
+    const struct list *all = port_clients(clients->port);
+    for (struct list *link = all->next; link != all; link = link->next) {
+        struct client *client = CONTAINER_OF(link, struct client, base.link);
+        client->session.caller.quit = true;
+        if (client->next == RESP_NEXT_READ) {
+            advance(client);
+        }
+    }
 }
 
 void resp_clients_close(struct resp_clients *clients, void (*cb)(void *ctx), void *ctx)
@@ -194,6 +222,41 @@ static enum status log_in(struct resp_caller *session_caller, const struct resp_
         client->caller.has_token = false;
     }
     return client->login.status;
+}
+
+/* Without --redis-announce, finds the address that the client has dialled, as far as the node can
+ * know it. A host name from the TLS handshake is preferred, because the client will compare the
+ * certificate with it. */
+static bool locate(struct resp_caller *session_caller, struct resp_master *out_master)
+{
+    const struct client *client = CONTAINER_OF(session_caller, struct client, session.caller);
+    if (client->clients->announced != NULL) {
+        *out_master = *client->clients->announced;
+        return true;
+    }
+    const uv_stream_t *stream = conn_stream(client->base.conn);
+    union {
+        struct sockaddr any;
+        struct sockaddr_in v4;
+        struct sockaddr_in6 v6;
+    } local;
+    int len = sizeof local;
+    if (stream->type != UV_TCP ||
+        uv_tcp_getsockname((const uv_tcp_t *)stream, &local.any, &len) != 0) {
+        return false;
+    }
+    char *host = out_master->host;
+    bool is_v6 = local.any.sa_family == AF_INET6;
+    out_master->port = ntohs(is_v6 ? local.v6.sin6_port : local.v4.sin_port);
+    const char *name = client->base.tls != NULL ? server_tls_host_name(client->base.tls) : NULL;
+    if (name != NULL && endpoint_is_name(slice_text(name))) {
+        (void)snprintf(host, sizeof out_master->host, "%s", name);
+        return true;
+    }
+    if (is_v6 && IN6_IS_ADDR_V4MAPPED(&local.v6.sin6_addr)) {
+        return uv_inet_ntop(AF_INET, &local.v6.sin6_addr.s6_addr[12], host, INET_ADDRSTRLEN) == 0;
+    }
+    return uv_ip_name(&local.any, host, sizeof out_master->host) == 0;
 }
 
 static void on_login(struct login *login)

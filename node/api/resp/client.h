@@ -7,13 +7,15 @@
 #include "node/api/resp/resp.h"
 
 struct resp_clients {
-    /* The settings of the Redis port. The caller sets this field and the next four before
+    /* The settings of the Redis port. The caller sets this field and the next five before
      * resp_clients_open(); the pointers are borrowed. */
     const struct resp_config *config;
     struct resp_shared *shared;
     struct server_tls *tls; /* the certificate and key; NULL if TLS is off */
     const char *address;    /* the listening address, for log messages */
     bool exposed;           /* the port accepts plaintext on a non-loopback address */
+
+    const struct resp_master *announced; /* from --redis-announce; NULL without that option */
 
     struct port *port;
 
@@ -27,6 +29,12 @@ struct resp_clients {
 void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, int tcp_fd);
 
 void resp_clients_flush(struct resp_clients *clients);
+
+/* Tells the Sentinel clients that listen for it to use this node (sentinel.h). */
+void resp_clients_announce(struct resp_clients *clients);
+
+/* Ends each connection once its current command is answered. The port stays open. */
+void resp_clients_dismiss(struct resp_clients *clients);
 
 /* Writes the replies that are ready and closes the port. Calls `cb` later, when all connections
  * have been freed. */

@@ -1,16 +1,8 @@
-/* Commands about the connection fail with Redis's own error messages, which clients match. Lock
- * commands fail with INVALID and say what Tenure supports. No error repeats a value or a
- * password. */
+/* Lock commands fail with INVALID and say what Tenure supports. No error repeats a value. */
 #include "node/api/resp/commands.h"
 
-#include <stdio.h>
-
-#include "node/api/access.h"
+#include "node/api/resp/connection.h"
 #include "node/net/tls/digest.h"
-
-/* The Redis version that the port reports, by which clients choose their commands. It is the oldest
- * version that has every command offered here. */
-#define REDIS_VERSION "7.2.0"
 
 #define NAME_SHOWN_MAX 32u
 
@@ -46,9 +38,13 @@ struct command_spec {
      * concern locks, such as PING. */
     const char *usage;
 
+    /* In place of `run`, the handler of a command that concerns no key (connection.h). */
+    void (*answer)(struct resp_caller *caller, const struct slice *args, uint32_t count);
+
     enum resp_verb verb;
     bool before_auth;
-    bool within_multi; /* after MULTI it runs at once, and is not queued */
+    bool while_listening; /* it is allowed while the connection has a subscription in RESP2 */
+    bool within_multi;    /* after MULTI it runs at once, and is not queued */
 };
 
 static bool run_set(const struct command_run *run);
@@ -66,23 +62,12 @@ static bool run_scan(const struct command_run *run);
 static bool run_evalsha(const struct command_run *run);
 static bool run_eval(const struct command_run *run);
 static bool run_script(const struct command_run *run);
-static bool run_hello(const struct command_run *run);
-static bool run_auth(const struct command_run *run);
-static bool run_select(const struct command_run *run);
-static bool run_ping(const struct command_run *run);
-static bool run_quit(const struct command_run *run);
-static bool run_client(const struct command_run *run);
-static bool run_info(const struct command_run *run);
-static bool run_role(const struct command_run *run);
-static bool is_master(const struct resp_caller *caller);
 static const struct command_spec *find_spec(struct slice name);
 static bool parse_script(const struct command_run *run, const struct resp_row *row);
 static bool read_script_arg(const struct command_run *run, char letter, struct slice arg);
 static const struct resp_row *find_script(const struct command_run *run, struct slice text,
                                           char out_digest[RESP_DIGEST_LEN]);
 static bool read_ttl(const struct command_run *run, struct slice arg, uint64_t unit_ms);
-static bool authenticate(const struct command_run *run, struct slice user, struct slice password);
-static bool is_plain_word(struct slice name);
 static bool refuse_command(const struct command_run *run);
 static bool refuse_usage(const struct command_run *run);
 static bool refuse_with(const struct command_run *run, const char *error);
@@ -111,15 +96,24 @@ static const struct command_spec specs[] = {
     {"scan", run_scan, 1, ANY, .usage = "SCAN cursor [MATCH pattern] [COUNT count]",
      .verb = RESP_VERB_SCAN},
     {"script", run_script, 2, ANY, .usage = "SCRIPT LOAD script, or SCRIPT EXISTS sha1 ..."},
-    {"ping", run_ping, 0, 1, .usage = NULL},
-    {"echo", run_ping, 1, 1, .usage = NULL}, /* `redis-cli --pipe` waits for its reply. */
-    {"hello", run_hello, 0, ANY, .before_auth = true},
-    {"auth", run_auth, 1, 2, .before_auth = true},
-    {"quit", run_quit, 0, ANY, .before_auth = true, .within_multi = true},
-    {"select", run_select, 1, 1, .usage = NULL},
-    {"client", run_client, 1, ANY, .usage = NULL},
-    {"info", run_info, 0, ANY, .usage = NULL},
-    {"role", run_role, 0, 0, .usage = NULL},
+    {"ping", NULL, 0, 1, .answer = resp_ping, .while_listening = true},
+    {"echo", NULL, 1, 1, .answer = resp_ping},
+    {"hello", NULL, 0, ANY, .answer = resp_hello, .before_auth = true},
+    {"auth", NULL, 1, 2, .answer = resp_auth, .before_auth = true},
+    {"quit", NULL, 0, ANY, .answer = resp_quit, .before_auth = true, .within_multi = true,
+     .while_listening = true},
+    {"select", NULL, 1, 1, .answer = resp_select},
+    {"client", NULL, 1, ANY, .answer = resp_client},
+    {"info", NULL, 0, ANY, .answer = resp_info},
+    {"role", NULL, 0, 0, .answer = resp_role},
+    {"config", NULL, 1, ANY, .answer = resp_config_get},
+    {"cluster", NULL, 1, ANY, .answer = resp_cluster},
+    {"wait", NULL, 2, 2, .answer = resp_wait},
+    {"sentinel", NULL, 1, ANY, .answer = resp_sentinel},
+    {"subscribe", NULL, 1, ANY, .answer = resp_subscribe, .while_listening = true},
+    {"psubscribe", NULL, 1, ANY, .answer = resp_psubscribe, .while_listening = true},
+    {"unsubscribe", NULL, 0, ANY, .answer = resp_unsubscribe, .while_listening = true},
+    {"punsubscribe", NULL, 0, ANY, .answer = resp_punsubscribe, .while_listening = true},
 };
 
 bool resp_command_run(struct resp_caller *caller, const struct resp_command *command,
@@ -137,7 +131,14 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
         .action = out_action,
     };
     if (!caller->authenticated && (spec == NULL || !spec->before_auth)) {
-        return refuse_with(&run, "NOAUTH Authentication required.");
+        return refuse_with(&run, spec != NULL && spec->answer == resp_sentinel
+                                     ? "NOAUTH Authentication required. Give the client this "
+                                       "port's password as its Sentinel password too."
+                                     : "NOAUTH Authentication required.");
+    }
+    if (resp_only_listens(caller) && (spec == NULL || !spec->while_listening)) {
+        return refuse_with(&run, "ERR only (P)SUBSCRIBE, (P)UNSUBSCRIBE, PING and QUIT are allowed "
+                                 "while the connection has a subscription");
     }
     struct resp_transaction *transaction = caller->transaction;
     if (transaction->in_multi && (spec == NULL || !spec->within_multi)) {
@@ -160,6 +161,10 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
             transaction->watch = RESP_WATCH_CHANGED;
         }
         return refuse_usage(&run);
+    }
+    if (spec->answer != NULL) {
+        spec->answer(caller, run.args, run.count);
+        return false;
     }
     *out_action = (struct resp_action){.verb = spec->verb, .database = caller->database};
     return spec->run(&run);
@@ -352,156 +357,6 @@ static bool run_script(const struct command_run *run)
     return false;
 }
 
-static void put_hello(const struct resp_caller *caller, struct resp_writer *writer)
-{
-    resp_put_map(writer, 7);
-    resp_put_bulk(writer, slice_text("server"));
-    resp_put_bulk(writer, slice_text("redis"));
-    resp_put_bulk(writer, slice_text("version"));
-    resp_put_bulk(writer, slice_text(REDIS_VERSION));
-    resp_put_bulk(writer, slice_text("proto"));
-    resp_put_integer(writer, writer->resp3 ? 3 : 2);
-    resp_put_bulk(writer, slice_text("id"));
-    resp_put_integer(writer, (int64_t)caller->id);
-    resp_put_bulk(writer, slice_text("mode"));
-    resp_put_bulk(writer, slice_text("standalone"));
-    resp_put_bulk(writer, slice_text("role"));
-    resp_put_bulk(writer, slice_text(is_master(caller) ? "master" : "replica"));
-    resp_put_bulk(writer, slice_text("modules"));
-    resp_put_array(writer, 0);
-}
-
-static bool run_hello(const struct command_run *run)
-{
-    uint64_t version = run->writer->resp3 ? 3 : 2;
-    if (run->count > 0 && !resp_number(run->args[0], &version)) {
-        return refuse_with(run, "ERR Protocol version is not an integer or out of range");
-    }
-    if (version != 2 && version != 3) {
-        return refuse_with(run, "NOPROTO unsupported protocol version");
-    }
-    const struct slice *login = NULL;
-    for (uint32_t i = 1; i < run->count; i++) {
-        if (resp_is(run->args[i], "auth") && i + 2 < run->count) {
-            login = &run->args[i + 1];
-            i += 2;
-        } else if (!resp_is(run->args[i], "setname") || ++i == run->count ||
-                   !is_plain_word(run->args[i])) {
-            return refuse_with(run, "ERR Syntax error in HELLO option");
-        }
-    }
-    if (login != NULL && !authenticate(run, login[0], login[1])) {
-        return false;
-    }
-    if (!run->caller->authenticated) {
-        return refuse_with(run, "NOAUTH HELLO must be called with the client already "
-                                "authenticated, or with AUTH default PASSWORD");
-    }
-    run->writer->resp3 = version == 3;
-    put_hello(run->caller, run->writer);
-    return false;
-}
-
-static bool run_auth(const struct command_run *run)
-{
-    if (run->count == 1 && run->caller->shared->password == NULL &&
-        !access_is_token(run->args[0])) {
-        return refuse_with(run, "ERR AUTH <password> called without any password configured for "
-                                "the default user. Are you sure your configuration is correct?");
-    }
-    if (authenticate(run, run->count == 2 ? run->args[0] : slice_text("default"),
-                     run->args[run->count - 1])) {
-        resp_put_status(run->writer, "OK");
-    }
-    return false;
-}
-
-static bool run_select(const struct command_run *run)
-{
-    uint64_t database = 0;
-    if (!resp_number(run->args[0], &database) || database >= RESP_DATABASES) {
-        return refuse_with(run, "ERR DB index is out of range");
-    }
-    run->caller->database = (uint32_t)database;
-    resp_put_status(run->writer, "OK");
-    return false;
-}
-
-static bool run_ping(const struct command_run *run)
-{
-    if (run->count == 0) {
-        resp_put_status(run->writer, "PONG");
-    } else {
-        resp_put_bulk(run->writer, run->args[0]);
-    }
-    return false;
-}
-
-static bool run_quit(const struct command_run *run)
-{
-    run->caller->quit = true;
-    resp_put_status(run->writer, "OK");
-    return false;
-}
-
-/* Handles CLIENT SETNAME and CLIENT SETINFO. The names are not stored, since nothing displays them.
- * Other subcommands get ERR, which client libraries tolerate. */
-static bool run_client(const struct command_run *run)
-{
-    bool names = run->count == 2 && resp_is(run->args[0], "setname");
-    bool informs = run->count == 3 && resp_is(run->args[0], "setinfo") &&
-                   (resp_is(run->args[1], "lib-name") || resp_is(run->args[1], "lib-ver"));
-    if (!names && !informs) {
-        return refuse_with(run, "ERR unknown subcommand: Tenure offers CLIENT SETNAME name and "
-                                "CLIENT SETINFO LIB-NAME|LIB-VER value");
-    }
-    if (!is_plain_word(run->args[run->count - 1])) {
-        return refuse_with(run, "ERR Client names cannot contain spaces, newlines or special "
-                                "characters.");
-    }
-    resp_put_status(run->writer, "OK");
-    return false;
-}
-
-static bool run_info(const struct command_run *run)
-{
-    char text[256];
-    (void)snprintf(text, sizeof text,
-                   "# Server\r\nredis_version:" REDIS_VERSION "\r\nredis_mode:standalone\r\n"
-                   "tenure_version:%s\r\n\r\n# Persistence\r\nloading:0\r\n\r\n"
-                   "# Replication\r\nrole:%s\r\n",
-                   run->caller->shared->version,
-                   is_master(run->caller) ? "master" : "slave\r\nmaster_link_status:down");
-    resp_put_text(run->writer, text);
-    return false;
-}
-
-static bool run_role(const struct command_run *run)
-{
-    if (is_master(run->caller)) {
-        resp_put_array(run->writer, 3);
-        resp_put_bulk(run->writer, slice_text("master"));
-        resp_put_integer(run->writer, 0); /* the replication offset */
-        resp_put_array(run->writer, 0);   /* the replicas */
-    } else {
-        resp_put_array(run->writer, 5);
-        resp_put_bulk(run->writer, slice_text("slave"));
-        resp_put_bulk(run->writer, slice_text("")); /* the master's host and port */
-        resp_put_integer(run->writer, 0);
-        resp_put_bulk(run->writer, slice_text("connect"));
-        resp_put_integer(run->writer, -1);
-    }
-    return false;
-}
-
-/* Returns true if the node should report the role "master". Load balancers send writes to the
- * server with that role, so a node that cannot grant locks reports what a replica without a master
- * would. */
-static bool is_master(const struct resp_caller *caller)
-{
-    return caller->shared->is_serving(caller->shared->serving_ctx);
-}
-
 static const struct command_spec *find_spec(struct slice name)
 {
     for (size_t i = 0; i < sizeof specs / sizeof specs[0]; i++) {
@@ -586,42 +441,6 @@ static bool read_ttl(const struct command_run *run, struct slice arg, uint64_t u
         return refuse_with(run, RESP_ERROR_TTL);
     }
     run->action->ttl_ms = max_u64(number * unit_ms, adds ? 0 : TTL_MS_MIN);
-    return true;
-}
-
-/* Authenticates the connection, as `default` by the port's password, or by a token. Many clients
- * take no user's name, so a token may also stand in place of the password. On failure writes an
- * error reply and returns false, and the connection keeps its previous state. */
-static bool authenticate(const struct command_run *run, struct slice user, struct slice password)
-{
-    struct resp_shared *shared = run->caller->shared;
-    bool is_default = slice_equal(user, slice_text("default"));
-    bool matches = shared->password != NULL && password_matches(shared->password, password);
-    struct resp_login login = {.matches = is_default && (matches || shared->password == NULL)};
-    if (access_is_token(password) && !(is_default && matches)) {
-        login.name = is_default ? (struct slice){0} : user;
-        login.token = password;
-    }
-    enum status st = shared->log_in(run->caller, &login);
-    run->caller->awaits_login = st == STATUS_BUSY;
-    if (st == STATUS_DENIED) {
-        shared->stats.auth_failures++;
-        return refuse_with(run, "WRONGPASS invalid username-password pair or user is disabled.");
-    }
-    if (st != STATUS_OK && st != STATUS_BUSY) {
-        return refuse_with(run, "TRYAGAIN this node knows neither the token nor a leader");
-    }
-    run->caller->authenticated = run->caller->authenticated || st == STATUS_OK;
-    return st == STATUS_OK;
-}
-
-static bool is_plain_word(struct slice name)
-{
-    for (size_t at = 0; at < name.len; at++) {
-        if (name.base[at] <= ' ' || name.base[at] > '~') {
-            return false;
-        }
-    }
     return true;
 }
 

@@ -1,11 +1,12 @@
 /* The commands of the Redis port. A command about the connection, such as AUTH or PING, is answered
- * here. A command that needs the lease table is validated and turned into a `struct resp_action`
- * (task.h). This module does no I/O. */
+ * at once (connection.h). A command that needs the lease table is validated and turned into a
+ * `struct resp_action` (task.h). This module does no I/O. */
 #ifndef NODE_API_RESP_COMMANDS_H_
 #define NODE_API_RESP_COMMANDS_H_
 
 #include "fsm/base/histogram.h"
 #include "node/api/resp/scripts.h"
+#include "node/api/resp/sentinel.h"
 #include "node/config/password.h"
 
 struct resp_stats {
@@ -37,6 +38,7 @@ struct resp_shared {
     enum status (*log_in)(struct resp_caller *caller, const struct resp_login *login);
 
     struct resp_scripts scripts;
+    struct resp_sentinel_shared sentinel;
     struct resp_stats stats;
     struct resp_table table;
 };
@@ -50,7 +52,8 @@ struct resp_caller {
     bool authenticated;
     bool awaits_login; /* the last command did nothing, because log_in() returned BUSY */
     struct resp_transaction *transaction; /* borrowed from the connection's task */
-    bool quit;
+    bool quit; /* the connection ends when its current command is answered */
+    struct resp_sentinel sentinel;
 };
 
 /* Runs one command. Returns true if the command needs the lease table; the caller must then execute

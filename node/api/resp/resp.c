@@ -2,6 +2,7 @@
  * the socket. resp_check() takes the same steps as resp_open(), but accepts no connections. */
 #include "node/api/resp/resp.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +17,11 @@
 #include "node/os/wall_clock.h"
 
 #define BACKLOG 1024
+
+/* How often a node that serves as a sentinel looks at the cluster, and after how many such checks
+ * without service it closes its connections. An election takes less time than that. */
+#define SENTINEL_CHECK_NS      (500 * NS_PER_MS)
+#define SENTINEL_FAILED_CHECKS 6u
 
 _Static_assert(RESP_SCRIPTS_WHY_LEN <= PASSWORD_WHY_LEN, "load_files has one buffer");
 _Static_assert(SERVER_TLS_WHY_LEN <= PASSWORD_WHY_LEN, "likewise");
@@ -34,6 +40,13 @@ struct resp {
      * turn of the event loop. */
     uint64_t serving_ns;
 
+    uint64_t members_up; /* the members that this node could reach at that time */
+
+    struct resp_master announced;  /* the value of --redis-announce */
+    uint64_t sentinel_check_ns;    /* when guide_sentinel_clients() is due */
+    uint64_t announced_members_up; /* `members_up` at its last check; 0 if the node did not serve */
+    uint64_t failed_checks;        /* its checks in a row at which the node did not serve */
+
     struct resp_clients clients;
     void (*on_closed)(void *ctx);
     void *closed_ctx;
@@ -43,9 +56,11 @@ struct resp {
 static enum status prepare_port(const struct config *options, char *out_why,
                                 struct resp **out_resp);
 static const char *validate_options(const struct config *options, struct resp *resp);
+static bool parse_announced(const char *text, struct resp_master *out_master);
 static bool load_files(const struct config *options, struct resp *resp, char *out_why);
 static enum status bind_port(struct resp *resp, bool checks_only, char *out_why, int *out_fd);
 static bool is_serving(void *ctx);
+static void guide_sentinel_clients(struct resp *resp);
 static void on_clients_closed(void *ctx);
 static void free_port(struct resp *resp);
 
@@ -91,6 +106,7 @@ enum status resp_open(const struct resp_config *config, char out_why[RESP_WHY_LE
     resp->shared.version = config->version;
     resp->shared.is_serving = is_serving;
     resp->shared.serving_ctx = resp;
+    resp->shared.sentinel.names = config->options->redis_master_names;
     resp->shared.table.peek = config->peek;
     resp->shared.table.unix_ms = node_wall_ms;
     resp->shared.table.ctx = config->ctx;
@@ -100,6 +116,7 @@ enum status resp_open(const struct resp_config *config, char out_why[RESP_WHY_LE
         .shared = &resp->shared,
         .tls = resp->tls,
         .address = resp_address(resp),
+        .announced = resp->announced.port != 0 ? &resp->announced : NULL,
         .exposed = !resp->is_unix && !address_is_loopback(&resp->address) && resp->tls == NULL,
     };
     resp_clients_open(&resp->clients, resp->is_unix ? &resp->socket : NULL, fd);
@@ -109,6 +126,9 @@ enum status resp_open(const struct resp_config *config, char out_why[RESP_WHY_LE
 
 void resp_flush(struct resp *resp)
 {
+    if (resp->shared.sentinel.in_use) {
+        guide_sentinel_clients(resp);
+    }
     resp_clients_flush(&resp->clients);
 }
 
@@ -159,6 +179,13 @@ static const char *validate_options(const struct config *options, struct resp *r
     if (!resp->is_unix && address_parse(slice_text(options->redis), &resp->address) != STATUS_OK) {
         return ADDRESS_RULE ", or the path of a unix socket, with a slash";
     }
+    if (options->redis_announce[0] != '\0' &&
+        !parse_announced(options->redis_announce, &resp->announced)) {
+        return "--redis-announce " ENDPOINT_RULE ", at which clients can connect";
+    }
+    if (!resp_master_names_are_valid(options->redis_master_names)) {
+        return "--redis-master-names must be names of 1 to 128 bytes, with commas and no spaces";
+    }
     if (has_tls != (options->redis_tls_key[0] != '\0')) {
         return "TLS needs both --redis-tls-cert and --redis-tls-key";
     }
@@ -176,6 +203,22 @@ static const char *validate_options(const struct config *options, struct resp *r
                ? NULL
                : "is not a loopback address: it needs --redis-tls-cert and --redis-tls-key, or "
                  "--redis-plaintext to send the password and the locks unencrypted";
+}
+
+static bool parse_announced(const char *text, struct resp_master *out_master)
+{
+    struct endpoint endpoint;
+    if (endpoint_parse(slice_text(text), &endpoint) != STATUS_OK || endpoint.address.port == 0) {
+        return false;
+    }
+    out_master->port = endpoint.address.port;
+    if (endpoint.name[0] != '\0') {
+        memcpy(out_master->host, endpoint.name, sizeof out_master->host);
+        return true;
+    }
+    return !address_is_any(&endpoint.address) &&
+           inet_ntop(endpoint.address.v6 ? AF_INET6 : AF_INET, endpoint.address.ip,
+                     out_master->host, sizeof out_master->host) != NULL;
 }
 
 static bool load_files(const struct config *options, struct resp *resp, char *out_why)
@@ -242,10 +285,36 @@ static bool is_serving(void *ctx)
         resp->serving = fields_find(&status, "ready")->number != 0 &&
                         fields_find(&status, "write")->number != 0 &&
                         resp->config.has_format(resp->config.ctx);
+        resp->members_up = fields_find(&status, "members")->number -
+                           fields_find(&status, "members_down")->number -
+                           fields_find(&status, "members_isolated")->number;
         resp->serving_ns = now_ns;
         fields_deinit(&status);
     }
     return resp->serving;
+}
+
+/* Does what a failover does for the clients of real sentinels. A node that cannot serve closes its
+ * connections, so that their clients ask for a master again. A node that serves names itself to its
+ * listeners when their master may have failed: when a member has come or gone, or it serves
+ * again. */
+static void guide_sentinel_clients(struct resp *resp)
+{
+    uint64_t now_ns = loop_now_ns(resp->config.loop);
+    if (now_ns < resp->sentinel_check_ns) {
+        return;
+    }
+    bool is_first = resp->sentinel_check_ns == 0;
+    resp->sentinel_check_ns = now_ns + SENTINEL_CHECK_NS;
+    bool serves = is_serving(resp);
+    if (serves && !is_first && resp->members_up != resp->announced_members_up) {
+        resp_clients_announce(&resp->clients);
+    }
+    resp->announced_members_up = serves ? resp->members_up : 0;
+    resp->failed_checks = serves ? 0 : resp->failed_checks + 1;
+    if (resp->failed_checks == SENTINEL_FAILED_CHECKS) {
+        resp_clients_dismiss(&resp->clients);
+    }
 }
 
 static void on_clients_closed(void *ctx)

@@ -119,6 +119,11 @@ void resp_put_map(struct resp_writer *writer, uint32_t pair_count)
     put_head(writer, writer->resp3 ? "%" : "*", (uint64_t)pair_count * (writer->resp3 ? 1 : 2));
 }
 
+void resp_put_push(struct resp_writer *writer, uint32_t count)
+{
+    put_head(writer, writer->resp3 ? ">" : "*", count);
+}
+
 void resp_put_error(struct resp_writer *writer, const char *format, ...)
 {
     char text[ERROR_LEN_MAX];
@@ -137,7 +142,11 @@ static enum resp_verdict parse_array(struct slice bytes, struct resp_command *co
 {
     struct parse_cursor cursor = {.bytes = bytes};
     size_t count = 0;
-    enum resp_verdict verdict = parse_head(&cursor, '*', &count);
+    /* Redis ignores an array of negative length, as it does an empty one. */
+    bool is_negative = bytes.len > 1 && bytes.base[1] == '-';
+    cursor.at = is_negative ? 1 : 0;
+    enum resp_verdict verdict = parse_head(&cursor, is_negative ? '-' : '*', &count);
+    count = is_negative ? 0 : count;
     if (count > RESP_ARGS_READ_MAX) {
         return refuse_bytes(command, "a command must have at most 16 arguments");
     }

@@ -69,6 +69,9 @@ void resp_put_nil_array(struct resp_writer *writer);
 void resp_put_array(struct resp_writer *writer, uint32_t count);
 void resp_put_map(struct resp_writer *writer, uint32_t pair_count);
 
+/* Begins a message for a subscriber, with `count` elements: a push in RESP3, an array in RESP2. */
+void resp_put_push(struct resp_writer *writer, uint32_t count);
+
 /* Appends an error reply. The formatted string must begin with the error code, such as INVALID.
  * Bytes that are not printable ASCII become `?`. */
 __attribute__((format(printf, 2, 3))) void resp_put_error(struct resp_writer *writer,

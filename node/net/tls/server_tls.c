@@ -123,6 +123,11 @@ bool server_tls_ready(const struct server_tls_session *session)
     return SSL_is_init_finished(session->ssl) == 1;
 }
 
+const char *server_tls_host_name(const struct server_tls_session *session)
+{
+    return SSL_get_servername(session->ssl, TLSEXT_NAMETYPE_host_name);
+}
+
 bool server_tls_receive(struct server_tls_session *session, struct slice bytes,
                         struct buf *out_plain, struct buf *out, const char **out_why)
 {

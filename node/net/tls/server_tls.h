@@ -40,6 +40,9 @@ void server_tls_session_destroy(struct server_tls_session *session);
 /* True once the handshake is over. */
 bool server_tls_ready(const struct server_tls_session *session);
 
+/* Returns the host name that the client asked for in its handshake (SNI), or NULL. */
+const char *server_tls_host_name(const struct server_tls_session *session);
+
 /* Processes bytes from the client. Appends the decrypted data to `out_plain`, and any bytes to send
  * back to `out`. Returns false if the session has ended; *out_why is then a static string, or NULL
  * after an orderly close. */

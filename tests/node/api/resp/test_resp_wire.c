@@ -25,6 +25,7 @@ static void test_resp_wire__a_command_is_whole_with_its_last_byte(void **state)
         {"*2\r\n$3\r\nGET\r\n$12\r\n*1\r\n$1\r\nk\r\n'\r\n", 2, "*1\r\n$1\r\nk\r\n'"},
         {"*1\r\n$0\r\n\r\n", 1, ""},
         {"*0\r\n", 0, NULL},
+        {"*-1\r\n", 0, NULL},
         {"PING\r\n", 1, "PING"},
         {" get \t k\n", 2, "k"},
         {"\r\n", 0, NULL},
@@ -51,7 +52,7 @@ static void test_resp_wire__malformed_bytes_are_refused(void **state)
 {
     (void)state;
     const char *const rows[] = {
-        "*-",          "*\r\n",         "*01\r\n",          "*1\n",
+        "*-x",         "*\r\n",         "*01\r\n",          "*1\n",
         "*1\rx",       "*1\r\n+",       "*1\r\n$-",         "*1\r\n$1\r\nab",
         "*1025\r\n",   "GET \"k\"\r\n", "*1\r\n$65536\r\n", "*99999999999999999999",
         "\x16\x03\x01"};
