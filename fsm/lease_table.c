@@ -20,8 +20,8 @@ struct attachment {
     uint16_t meta_len;
     uint8_t identity_len;
     bool has_permits;
-    uint8_t
-        bytes[]; /* the metadata, the identity, and the address of the permits if there are any */
+    /* The metadata, the identity, and the address of the permits if there are any. */
+    uint8_t bytes[];
 };
 
 static struct slice key_of_lease(const void *lease);

@@ -89,7 +89,8 @@ static struct withdrawal *withdrawal_create(const struct op *acquire)
         xcalloc(1, sizeof *withdrawal + acquire->ns.len + acquire->owner.len + key.len);
     list_init(&withdrawal->link);
     withdrawal->asked.method = PROTO_METHOD_WITHDRAW;
-    /* It begins as a copy, so that it is made on behalf of the same caller. */
+    /* It keeps the acquire's channel. A remote client closes that before it goes on waiting at
+     * another node, so a late withdrawal cannot cost it its place. */
     struct op *op = &withdrawal->asked.op;
     *op = *acquire;
     op->kind = OP_KIND_WITHDRAW;

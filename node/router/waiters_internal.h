@@ -120,9 +120,11 @@ uint64_t fair_refused(struct waiters *waiters, struct waiter *waiter, struct pos
 /* Makes a parked waiter ready, in order to renew its ticket. */
 void fair_renew(struct waiters *waiters, struct waiter *waiter);
 
-/* Make the waiters of one owner, or of all, ask again unless they were refused after `position`. */
+/* Makes the waiters of one owner ask again, unless they were refused after `position`. */
 void fair_wake(struct waiters *waiters, struct queue *queue, struct slice owner,
                struct position position);
+
+/* Makes all waiters of the key ask again, because wake-ups up to `position` may have been lost. */
 void fair_wake_all(struct waiters *waiters, struct queue *queue, struct position position);
 
 /* Returns the ready waiter to resubmit next, or NULL. */

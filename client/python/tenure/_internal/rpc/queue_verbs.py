@@ -56,7 +56,7 @@ class QueueClient(BaseClient):
         It cannot between two calls of a long wait, or if it has died, so the client does it."""
         stamp, began_ns = process_stamp(), now_ns()
         try:
-            outcome = await self._run_waiting(request, deadline_ms, finish)
+            return await self._run_waiting(request, deadline_ms, finish)
         except (InvalidError, DeniedError, IncompatibleError):
             raise  # The request has left no ticket.
         except BaseException as error:
@@ -68,7 +68,6 @@ class QueueClient(BaseClient):
                     length_ms = min(length_ms, call_ms - (now_ns() - began_ns) // NS_PER_MS)
                 await self.runtime.finish(self._try_withdraw(request, length_ms))
             raise
-        return outcome
 
     async def _try_withdraw(self, request: Request, length_ms: int) -> None:
         if length_ms < rules.DEADLINE_MS_MIN:
