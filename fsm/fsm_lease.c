@@ -3,7 +3,6 @@
 #include "fsm/fsm_state.h"
 
 static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason reason);
-static void remember(struct fsm *fsm, struct lease *lease, const struct tombstone_end *end);
 static enum change_kind change_of(enum end_reason reason);
 
 struct tombstone_end fsm_dead_end(const struct lease *lease)
@@ -36,7 +35,9 @@ void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason,
     if (lease->state == LEASE_STATE_OWN) {
         depart(fsm, lease, reason);
     }
-    remember(fsm, lease, &end);
+    if (!fsm_lease_traceless(fsm, lease)) {
+        fsm_remember_end(fsm, lease_namespace(lease), lease_key(lease), &end);
+    }
     struct mark *mark = mark_of(lease);
     struct permit_set *permits = lease_permits(lease);
     struct semaphore *queue = semaphore_find(lease_namespace(lease), lease_key(lease));
@@ -50,6 +51,20 @@ void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason,
     }
     if (mark != NULL) {
         mark_lease_gone(&fsm->marks, mark);
+    }
+}
+
+void fsm_remember_end(struct fsm *fsm, struct lease_namespace *ns, struct slice key,
+                      const struct tombstone_end *end)
+{
+    struct lease_table *table = &fsm->table;
+    if (fsm_forgotten_end(fsm, end->ended_ms)) {
+        forgotten_add(&table->forgotten, end->ended_ms, end->token);
+        return;
+    }
+    tombstone_add(table, ns, key, end);
+    if (table->tombstone_count > fsm->settings.tombstones_max) {
+        tombstone_forget(table, lease_table_oldest_tombstone(table));
     }
 }
 
@@ -196,25 +211,6 @@ static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason r
     }
     if (fsm->owners.departure_count > fsm->settings.tombstones_max) {
         owner_index_forget_departure(&fsm->owners);
-    }
-}
-
-/* Stores the record of how a lease ended (its tombstone). If the lease is removed so late that its
- * end is already past the retention, only raises the latest end time and largest token of the
- * forgotten records. */
-static void remember(struct fsm *fsm, struct lease *lease, const struct tombstone_end *end)
-{
-    struct lease_table *table = &fsm->table;
-    if (fsm_lease_traceless(fsm, lease)) {
-        return;
-    }
-    if (fsm_forgotten_end(fsm, end->ended_ms)) {
-        forgotten_add(&table->forgotten, end->ended_ms, end->token);
-        return;
-    }
-    tombstone_add(table, lease_namespace(lease), lease_key(lease), end);
-    if (table->tombstone_count > fsm->settings.tombstones_max) {
-        tombstone_forget(table, lease_table_oldest_tombstone(table));
     }
 }
 

@@ -145,23 +145,24 @@ static const struct held_permit *held_already(const struct room_request *request
     return request->lease == NULL ? NULL : permit_set_find(lease_permits(request->lease), key);
 }
 
-/* Rewrites the key's tombstone, if it has one, as if `lease`, which gets a permit on the key, had
- * held and released it. The last holder of the key then cannot re-establish its lease under a
- * guard, as though nobody had been inside meanwhile. The time stays, so no grace period restarts.
- */
+/* Writes the key's tombstone as if `lease`, which gets a permit on the key, had held and released
+ * it. An earlier holder of the key then cannot re-establish its lease under a guard, as though
+ * nobody had been inside meanwhile. That holder may have left no tombstone, as after a restore. If
+ * there is one, its time stays, so that no grace period restarts. */
 static void mark_tombstone(struct fsm *fsm, const struct lease *lease, struct slice key)
 {
-    struct tombstone *tombstone = tombstone_find(lease_namespace(lease), key);
-    if (tombstone == NULL) {
-        return;
-    }
     struct tombstone_end end = {
         .owner = owner_name(lease->owner),
         .state = LEASE_STATE_OWN,
-        .token = max_u64(lease->token, tombstone->token),
+        .token = lease->token,
         .reason = END_REASON_RELEASED,
-        .ended_ms = tombstone->ended_ms,
+        .ended_ms = fsm->clock_ms,
     };
-    tombstone_remove(&fsm->table, tombstone);
-    tombstone_add(&fsm->table, lease_namespace(lease), key, &end);
+    struct tombstone *tombstone = tombstone_find(lease_namespace(lease), key);
+    if (tombstone != NULL) {
+        end.token = max_u64(end.token, tombstone->token);
+        end.ended_ms = tombstone->ended_ms;
+        tombstone_remove(&fsm->table, tombstone);
+    }
+    fsm_remember_end(fsm, lease_namespace(lease), key, &end);
 }

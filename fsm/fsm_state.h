@@ -159,6 +159,11 @@ struct tombstone_end fsm_dead_end(const struct lease *lease);
 void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason, uint64_t ended_ms);
 void fsm_lease_end_dead(struct fsm *fsm, struct lease *lease);
 
+/* Stores the tombstone of a key that has none. If the end is already past the retention, only
+ * raises the latest end time and largest token of the forgotten records. */
+void fsm_remember_end(struct fsm *fsm, struct lease_namespace *ns, struct slice key,
+                      const struct tombstone_end *end);
+
 /* Returns the live lease of the key, or NULL. Also removes the key's lease if that has ended, and
  * the record of an end (tombstone) that is past its retention, so that the command's result does
  * not depend on how far the batched removal has come. */
@@ -200,6 +205,19 @@ void fsm_apply_access(struct fsm *fsm, const struct op *op, struct result *out_r
 void fsm_apply_configure(struct fsm *fsm, const struct op *op);
 void fsm_apply_invite(struct fsm *fsm, const struct op *op, struct result *out_result);
 
+/* Describes the lease's holder. The owner's name stays valid for the whole command, even if the
+ * command ends that owner's last lease. */
+struct holder fsm_holder_of(const struct fsm *fsm, const struct lease *lease);
+
+/* Makes room for `count` elements in fsm->outcomes. */
+static inline void fsm_reserve_outcomes(struct fsm *fsm, uint32_t count)
+{
+    if (count > fsm->outcome_cap) {
+        fsm->outcomes = xrealloc(fsm->outcomes, count * sizeof *fsm->outcomes);
+        fsm->outcome_cap = count;
+    }
+}
+
 /* --- fsm_permits.c: decides whether there is room for a request, and grants permits. */
 
 /* Returns the key's semaphore, or NULL, after it has removed the leases and tickets on it that have
@@ -236,19 +254,6 @@ bool fsm_remove_expired_ticket(struct fsm *fsm);
 
 /* Lists the wake-ups of the entry, and frees the semaphores that it has left empty. */
 void fsm_wake(struct fsm *fsm);
-
-/* Describes the lease's holder. The owner's name stays valid for the whole command, even if the
- * command ends that owner's last lease. */
-struct holder fsm_holder_of(const struct fsm *fsm, const struct lease *lease);
-
-/* Makes room for `count` elements in fsm->outcomes. */
-static inline void fsm_reserve_outcomes(struct fsm *fsm, uint32_t count)
-{
-    if (count > fsm->outcome_cap) {
-        fsm->outcomes = xrealloc(fsm->outcomes, count * sizeof *fsm->outcomes);
-        fsm->outcome_cap = count;
-    }
-}
 
 /* --- fsm_query.c */
 

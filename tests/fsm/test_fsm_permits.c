@@ -163,6 +163,18 @@ static void test_permits__a_writer_cannot_reestablish_across_a_reader(void **sta
     assert_kind(driver_ask(driver, OP_KIND_RENEW, &again), LAPSED);
 }
 
+static void test_permits__forbid_reestablishing_a_lease_that_left_no_tombstone(void **state)
+{
+    struct driver *driver = *state;
+    struct ask again = {.owner = "w", .key = "lock", .reestablish = true, .guarded = true};
+    again.if_token = CLAIM(driver, .owner = "w", .key = "lock").token;
+    driver_pass(driver, DRIVER_TTL_MS + 1);
+    driver_pass(driver, TOMBSTONE_RETENTION_MS_DEFAULT + 1);
+    (void)CLAIM(driver, PRIVATE("reader"), READING);
+    (void)RELEASE(driver, PRIVATE("reader"));
+    assert_kind(driver_ask(driver, OP_KIND_RENEW, &again), LAPSED);
+}
+
 static void test_permits__of_a_key_are_limited_in_number(void **state)
 {
     struct driver *driver = *state;
@@ -233,6 +245,7 @@ int main(void)
         TEST(callers_may_disagree_on_the_limit),
         TEST(a_reader_neither_shortens_nor_renews_another),
         TEST(a_writer_cannot_reestablish_across_a_reader),
+        TEST(forbid_reestablishing_a_lease_that_left_no_tombstone),
         TEST(of_a_key_are_limited_in_number),
         TEST(that_break_a_rule_are_invalid),
     };

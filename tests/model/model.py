@@ -231,10 +231,12 @@ class Model:
         where = lease.where
         del self.leases[where]
         self.look_at(where[0], lease.owner)
-        if lease.traceless:
-            return
-        self.tombs[where] = Tombstone(lease.owner, lease.state, lease.token, reason, ended)
-        if ended < self.forgotten_before:
+        if not lease.traceless:
+            self.remember(where, Tombstone(lease.owner, lease.state, lease.token, reason, ended))
+
+    def remember(self, where, tomb):
+        self.tombs[where] = tomb
+        if tomb.ended < self.forgotten_before:
             self.forget(where)
         elif len(self.tombs) > self.settings["tombstones_max"]:
             self.forget(min(self.tombs, key=self.tomb_order))

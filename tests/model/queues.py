@@ -117,10 +117,11 @@ class QueueModel(Model):
             age = (old.number, old.since) if old else (lease.token, self.clock)
             lease.permits[need.key] = Held(need.weight, need.limit, *age)
             self.permitted.add((ns, need.key))
-            tomb = self.tombs.get((ns, need.key))
-            if tomb and not old:
-                self.tombs[(ns, need.key)] = Tombstone(
-                    lease.owner, OWN, max(lease.token, tomb.token), "released", tomb.ended)
+            if not old:
+                tomb = self.tombs.get((ns, need.key))
+                token, ended = (tomb.token, tomb.ended) if tomb else (0, self.clock)
+                self.remember((ns, need.key), Tombstone(
+                    lease.owner, OWN, max(lease.token, token), "released", ended))
             if not old or old.weight < need.weight:
                 self.check_room_taken(ns, need)
 

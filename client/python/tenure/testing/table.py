@@ -577,14 +577,14 @@ class LeaseTable:
         return None
 
     def _grant_permits(self, lease: HeldLease, needs: tuple[Need, ...]) -> None:
-        """A new permit rewrites its key's tombstone, as if the lease had held and released that
+        """A new permit writes its key's tombstone, as if the lease had held and released that
         key. Its last holder then cannot re-establish it under a guard."""
         held = self.queues.permits_of(lease.namespace, lease.key)
         for name in ((lease.namespace, need.key) for need in needs if need.key not in held):
-            if (old := self._tombstones.get(name)) is not None:
-                self._tombstones[name] = _Tombstone(
-                    lease.owner, State.OWN, lease.token, Reason.RELEASED, old.ended_ms
-                )
+            old = self._tombstones.get(name)
+            ended_ms = self.clock_ms if old is None else old.ended_ms
+            end = _Tombstone(lease.owner, State.OWN, lease.token, Reason.RELEASED, ended_ms)
+            self._remember(name, end)
         self.queues.replace((lease.namespace, lease.key), needs, lease.token, self.clock_ms)
 
     # --- beginning, changing hands, ending ------------------------------------------------------
@@ -688,14 +688,16 @@ class LeaseTable:
         if not space.leases:
             del self._spaces[lease.namespace]
         self.lease_count -= 1
-        self._tombstones[(lease.namespace, lease.key)] = _Tombstone(
-            lease.owner, lease.state, lease.token, reason, ended_ms
-        )
-        heapq.heappush(self._ages, (ended_ms, lease.namespace, lease.key))
+        end = _Tombstone(lease.owner, lease.state, lease.token, reason, ended_ms)
+        self._remember((lease.namespace, lease.key), end)
+
+    def _remember(self, name: tuple[bytes, bytes], tombstone: _Tombstone) -> None:
+        self._tombstones[name] = tombstone
+        heapq.heappush(self._ages, (tombstone.ended_ms, *name))
         while len(self._tombstones) > self.limits.tombstones_max:
             self._forget_oldest_tombstone()
         if len(self._ages) > 2 * len(self._tombstones) + 1000:
-            self._ages = [(one.ended_ms, *name) for name, one in self._tombstones.items()]
+            self._ages = [(one.ended_ms, *key) for key, one in self._tombstones.items()]
             heapq.heapify(self._ages)
 
     def _link(self, lease: HeldLease) -> None:
