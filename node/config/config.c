@@ -122,8 +122,7 @@ static const struct spec specs[] = {
      "files does."},
     {"api", KIND_ADDRESS, AT(api), 0, CONFIG_ADDRESS_LEN_MAX, ADDRESS_RULE, "IP:PORT",
      "Where to serve clients on other hosts, over TLS and with a token, by convention on port "
-     "7422; "
-     "port 0 picks a free one. If unset, there is no such port."},
+     "7422; port 0 picks a free one. If unset, there is no such port."},
     {"api_names", KIND_HOSTS, AT(api_names), 0, CONFIG_HOSTS_LEN_MAX,
      "must be host names without ports, separated by commas, at most 1023 bytes", "NAME,...",
      "Further names for the node's own certificate, such as a load balancer's. Only clients like "

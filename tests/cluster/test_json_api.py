@@ -325,6 +325,21 @@ def check_crowd(node, api, token_file):
     wait_until(lambda: metric(node, "tenure_waiting") == 0, "the waiters are gone")
 
 
+def check_first_tls_client(node, token_file):
+    """TLS lowers the limit on connections, but not to where open streams leave a probe no room."""
+    address = "127.0.0.1", port_of(node)
+    with contextlib.ExitStack() as streams:
+        count = 0
+        while streams.enter_context(HttpApi(node, token_file, False)).get("watch").status == 200:
+            count += 1
+        check(count > 60, f"only {count} streams were opened")
+        with socket.create_connection(address, 30) as stranger:
+            stranger.sendall(b"\x16")
+            with contextlib.suppress(ConnectionResetError):
+                check(stranger.recv(1) == b"", "there is room for TLS")
+        check(get(address, "/livez")[0] == 200, "a probe passes")
+
+
 def check_slow_reader(node, token_file):
     with HttpApi(node, token_file) as stream, node.api() as api:
         stream.get("watch")
@@ -369,4 +384,5 @@ def case_json_api_limits(_rounds):
         with HttpApi(leader, token_file) as api:
             check_crowd(leader, api, token_file)
         check_slow_reader(cluster.followers()[0], token_file)
+        check_first_tls_client(cluster.followers()[1], token_file)
         check_lost_quorum(cluster, token_file)

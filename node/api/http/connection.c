@@ -125,15 +125,17 @@ static void on_first_byte(void *ctx)
 }
 
 /* From the first client with TLS on, each connection may need three descriptors, so fewer may fit.
- * Returns false if the server offers no TLS or has no room. */
+ * Returns false if the server offers no TLS or has no room. The limit stays as it is while held
+ * requests would fill the lower one, since the server could then accept no probe. */
 static bool start_tls(struct http_request *request)
 {
     struct http *http = request->http;
-    if (http->get_tls == NULL) {
+    uint32_t fitting = http->descriptors_max / HTTP_DESCRIPTORS_PER_TLS;
+    if (http->get_tls == NULL ||
+        (fitting < http->connections_max && !http_has_room_to_hold(http, fitting))) {
         return false;
     }
-    http->connections_max =
-        (uint32_t)min_u64(http->connections_max, http->descriptors_max / HTTP_DESCRIPTORS_PER_TLS);
+    http->connections_max = (uint32_t)min_u64(http->connections_max, fitting);
     return http->stats.connections <= http->connections_max &&
            tunnel_open(request, http->get_tls(http->tls_ctx));
 }

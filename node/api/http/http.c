@@ -1,9 +1,9 @@
 /* Starts and stops the HTTP server, and runs it for a limited time in each turn of the loop.
  *
  * libmicrohttpd keeps its sockets in an epoll descriptor. That one and the server's own sockets are
- * in a second, which the loop watches. libmicrohttpd's timeout
- * counts silence, which a client can break with one byte at a time, so the deadlines are ours. One
- * timer does all the work, and is off while there is no connection. */
+ * in a second, which the loop watches. libmicrohttpd's timeout counts silence, which a client can
+ * break with one byte at a time, so the deadlines are ours. One timer does all the work, and is off
+ * while there is no connection. */
 #include "node/api/http/http.h"
 
 #include <stdio.h>
@@ -186,6 +186,12 @@ struct http_request *http_oldest(const struct http *http)
     return timed == NULL || (idle != NULL && idle->deadline_ns - longer_ns <= timed->deadline_ns)
                ? idle
                : timed;
+}
+
+bool http_has_room_to_hold(const struct http *http, uint32_t connections_max)
+{
+    uint64_t page_streams = http->stats.streams - http->held_stream_count;
+    return http->held_count + page_streams < connections_max * 7 / 8;
 }
 
 /* Does the steps of startup that a wrong configuration can make fail: reads the password file and

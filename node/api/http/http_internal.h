@@ -168,6 +168,10 @@ void http_poll(struct http *http, struct http_socket *socket, uint32_t events);
 /* Returns the connection to close when the server is full, or NULL if all have calls or streams. */
 struct http_request *http_oldest(const struct http *http);
 
+/* Returns true if held requests and streams, which are never closed to make room, have less than
+ * seven eighths of `connections_max`. The rest is kept for the health probes. */
+bool http_has_room_to_hold(const struct http *http, uint32_t connections_max);
+
 /* --- connection.c */
 
 /* Accepts one connection. Here and in the callbacks of libmicrohttpd, `ctx` is the `struct http`.

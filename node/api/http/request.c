@@ -120,8 +120,7 @@ bool http_hold(struct http_request *request, const struct http_callbacks *callba
         request_drop(request);
         return false;
     }
-    uint64_t page_streams = http->stats.streams - http->held_stream_count;
-    if (http->held_count + page_streams >= http->connections_max * 7 / 8 ||
+    if (!http_has_room_to_hold(http, http->connections_max) ||
         (waits && http->waiting_count >= http->connections_max * 2 / 3)) {
         return false;
     }

@@ -109,8 +109,9 @@ static bool has_room_for_stream(struct http *http)
             request_drop(request);
         }
     }
-    return http->stats.streams - http->held_stream_count <
-           min_u64(HTTP_STREAMS_MAX, http->connections_max / 2);
+    return http_has_room_to_hold(http, http->connections_max) &&
+           http->stats.streams - http->held_stream_count <
+               min_u64(HTTP_STREAMS_MAX, http->connections_max / 2);
 }
 
 static ssize_t on_read(void *ctx, uint64_t position, char *out, size_t len_max)
