@@ -9,7 +9,7 @@
 
 static bool begins_with(struct slice text, const char *prefix)
 {
-    return text.len >= strlen(prefix) && memcmp(text.base, prefix, strlen(prefix)) == 0;
+    return slice_starts_with(text, slice_text(prefix));
 }
 
 static bool begins_with_token(struct slice text)

@@ -30,7 +30,8 @@ static int hex_value(uint8_t digit);
 bool url_is_meant(const char *text)
 {
     size_t len = strspn(text, LETTERS "0123456789+-");
-    return (len > 0 && strncmp(text + len, "://", 3) == 0) || token_is_within(text);
+    bool is_path = strchr(text, '/') != NULL && strchr(text, '?') == NULL;
+    return (len > 0 && strncmp(text + len, "://", 3) == 0) || (!is_path && token_is_within(text));
 }
 
 const char *url_parse(const char *text, struct url *out_url)

@@ -28,7 +28,8 @@ struct url {
 };
 
 /* Returns true if `text` is to be parsed as a URL, and false if it is a socket's path. Anything
- * with a scheme or a token in it counts as a URL, so that it is refused without being repeated. */
+ * with a scheme counts as a URL. So does a text with a token, so that it is refused without being
+ * repeated, unless it has a slash and no query: a socket may be named after a SHA-256. */
 bool url_is_meant(const char *text);
 
 /* Returns NULL, or the rule that `text` breaks, a static string that repeats nothing of it. */

@@ -86,6 +86,19 @@ def test_urls_are_read_as_the_golden_file_says(monkeypatch):
         assert [url.token_file, url.ca_file or "/-"] == [os.path.join("/", one) for one in files]
 
 
+def test_a_token_in_place_of_a_url_is_not_repeated_but_a_socket_may_look_like_one():
+    for text in (WRONG_TOKEN, f"a:7422?token={WRONG_TOKEN}", f"/api.sock?token={WRONG_TOKEN}"):
+        with pytest.raises(InvalidError) as caught:
+            Client(text)
+        assert "5e5e" not in f"{caught.value} {vars(caught.value)}"
+    Client(f"/run/{WRONG_TOKEN}.sock").close()
+
+
+def test_a_pipe_is_refused_as_a_token_file(tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    assert "must be a regular file" in str(TokenFile(str(tmp_path / "pipe")).read())
+
+
 def test_mutated_urls_and_token_files_are_read_or_invalid(tmp_path):
     def mutate(text):
         at = rng.randrange(len(text))
@@ -277,6 +290,11 @@ def test_a_lost_reply_closes_the_channel_and_harmless_writes_are_repeated(url, s
         assert client.claim("a", ttl_ms=LONG_MS).held_before
         lose_reply()
         assert client.renew("a", ttl_ms=LONG_MS)
+        ended = client.claim("ended", ttl_ms=LONG_MS)
+        assert client.release("ended")
+        lose_reply()
+        with pytest.raises(UnknownError):
+            client.renew("ended", ttl_ms=LONG_MS, reestablish=True, if_token=ended.token)
         lose_reply()
         with pytest.raises(UnknownError):
             client.take("b", ttl_ms=LONG_MS)

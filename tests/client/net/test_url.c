@@ -65,7 +65,9 @@ static void test_url__paths_are_not_taken_for_urls(void **state)
     for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++) {
         assert_false(url_is_meant(paths[i]));
     }
+    assert_false(url_is_meant("/run/" TOKEN ".sock"));
     assert_true(url_is_meant(TOKEN));
+    assert_true(url_is_meant("/run/api.sock?token=" TOKEN));
 }
 
 static void test_url__longest_parts_fit_and_no_more(void **state)

@@ -6,6 +6,7 @@ import io
 import os
 import re
 import socket
+import stat
 from dataclasses import dataclass, field
 
 from tenure._internal.protocol import rules
@@ -68,6 +69,8 @@ class TokenFile:
 
     def _parse(self) -> Credentials | TenureError:
         try:
+            if not stat.S_ISREG(os.stat(self.path).st_mode):  # Opening a pipe could block for ever.
+                return self._invalid("must be a regular file")
             # The builtin ``open`` is gone when a lock is released at the interpreter's exit.
             with io.FileIO(self.path) as file:
                 text = _Secret(file.read(_FILE_LEN_MAX))

@@ -119,6 +119,6 @@ class RemoteCall(Call[_Answer]):
 
 def _is_repeatable(request: Request) -> bool:
     """True if doing the write twice takes nothing from a peer, and does not change its answer."""
-    if request.method == "claim":
+    if request.method == "claim" or request.reestablish:  # A grant changes the token.
         return all(item.if_token is None for item in request.items)
     return request.method in _RENEWALS or request.method == "acquire"

@@ -37,8 +37,13 @@ class Url:
 
 
 def is_url(text: bytes) -> bool:
-    """True if the text begins with a scheme, and so is not meant as the path of a socket."""
-    return _SCHEME.match(text) is not None
+    """True if the text begins with a scheme, and so is not meant as the path of a socket.
+
+    A text with a token counts too, so that it is refused without being repeated, unless it has a
+    slash and no query: a socket may be named after a SHA-256.
+    """
+    is_path = b"/" in text and b"?" not in text
+    return _SCHEME.match(text) is not None or (not is_path and TOKEN.search(text) is not None)
 
 
 def parse_url(text: bytes) -> Url:
