@@ -221,8 +221,8 @@ static void route_call(struct json_call *call)
     enum proto_method method = call->observes ? PROTO_METHOD_OWNER : find_method(name);
     if (method == 0) {
         on_refused(call->http, 404,
-                   "No such method. " JSON_API_PREFIX "openapi.json lists them. Administration "
-                   "needs the node's socket.");
+                   "HTTP serves no such method. " JSON_API_PREFIX
+                   "openapi.json lists those that it does.");
         json_call_free(call);
         return;
     }

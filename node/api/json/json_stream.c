@@ -16,11 +16,15 @@
 #define LEADERLESS_NS (3 * NS_PER_S) /* several elections */
 #define READ_AGAIN_NS (5 * NS_PER_S) /* how often `observe` reads a key that does not change */
 
+/* How often a stream asks again for a watch that is not ready. */
+#define START_AGAIN_NS (20 * NS_PER_MS)
+
 /* The dispatcher sends more while less than WATCHERS_BACKLOG_LEN_MAX is unread. Counting each byte
  * this often leaves room for its largest message in the server's backlog. */
 #define BACKLOG_WEIGHT 8u
 
 static enum status start_watch(struct json_call *call, const struct proto_request *asked);
+static bool start_later(struct json_call *call, enum status status);
 static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *part);
 static size_t on_key_changes(struct dispatch_watch *watch, const struct watch_part *part);
 static void on_watch_end(struct dispatch_watch *watch, bool slow);
@@ -36,7 +40,9 @@ void json_stream_watch(struct json_call *call)
 {
     enum status st = start_watch(call, &call->request);
     if (st != STATUS_OK) {
-        json_call_fail(call, st, NULL);
+        if (!start_later(call, st)) {
+            json_call_fail(call, st, NULL);
+        }
         return;
     }
     call->stream.leader_seen_ns = loop_now_ns(call->api->config.loop);
@@ -52,7 +58,7 @@ enum status json_stream_observe(struct json_call *call, const struct proto_reply
                                             .prefix = call->request.op.keys[0].key};
         enum status st = start_watch(call, &asked);
         if (st != STATUS_OK) {
-            return st;
+            return start_later(call, st) ? STATUS_OK : st;
         }
     }
     uint64_t token = reply->leases[0].key.base != NULL ? reply->leases[0].token : 0;
@@ -103,7 +109,26 @@ static enum status start_watch(struct json_call *call, const struct proto_reques
         dispatch_watch(config->dispatch, &stream->watch, asked, loop_now_ns(config->loop));
     stream->is_watching = st == STATUS_OK;
     stream->is_new = true;
+    stream->start_by_ns = stream->is_watching ? 0 : stream->start_by_ns;
     return st;
+}
+
+/* Returns true if a watch that was refused with `status` will be tried again. A spare refuses its
+ * first watch, and only then asks the leader for changes. */
+static bool start_later(struct json_call *call, enum status status)
+{
+    struct json_stream *stream = &call->stream;
+    uint64_t now_ns = loop_now_ns(call->api->config.loop);
+    struct dispatch_view view;
+    dispatch_view(call->api->config.dispatch, &view);
+    if (stream->start_by_ns == 0) {
+        stream->start_by_ns = now_ns + ms_to_ns(call->timeout_ms);
+    }
+    if (status != STATUS_NO_LEADER || view.leader_id == 0 || now_ns >= stream->start_by_ns) {
+        return false;
+    }
+    wake(call, START_AGAIN_NS);
+    return true;
 }
 
 static size_t on_changes(struct dispatch_watch *watch, const struct watch_part *part)
@@ -172,6 +197,8 @@ static void on_timer(void *ctx, uint64_t now_ns)
     struct json_call *call = ctx;
     if (call->http == NULL) {
         json_call_free(call);
+    } else if (!call->observes && call->stream.start_by_ns != 0) {
+        json_stream_watch(call);
     } else if (!call->observes) {
         check_watch(call, now_ns);
     } else if (call->state == JSON_CALL_STATE_IDLE) {
