@@ -337,6 +337,9 @@ static const char *advice_for(const struct tenure_failure *failure)
     if (strstr(failure->message, "an ephemeral node takes no") != NULL) {
         return ""; /* this DENIED does not depend on the user */
     }
+    if (strcmp(failure->status, "DENIED") == 0 && strstr(failure->message, " namespace") != NULL) {
+        return "`tenure access whoami` shows your rules, and `tenure access grant` adds one.\n";
+    }
     for (size_t i = 0; i < sizeof advice / sizeof advice[0]; i++) {
         if (strcmp(failure->status, advice[i][0]) == 0) {
             return advice[i][1];

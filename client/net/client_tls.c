@@ -208,7 +208,8 @@ static struct client_tls_failure describe_failure(const SSL *ssl, int error)
     if (verdict == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
         verdict == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
         verdict == X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT) {
-        why = "its certificate is not trusted: it is of another cluster, or needs another ca_file";
+        why = "its certificate is not trusted: it is of another cluster, needs another ca_file, "
+              "or the token file lacks the root";
     } else if (verdict != X509_V_OK) {
         why = X509_verify_cert_error_string(verdict);
     } else if (ERR_GET_REASON(code) == SSL_R_TLSV1_UNRECOGNIZED_NAME) {

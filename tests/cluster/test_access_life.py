@@ -212,6 +212,7 @@ def check_sidecar(cluster, node):
     spread([sidecar], change(node, "mode", value="enforce"))
     with sidecar.api() as api:
         check("lacks the role lock" in denial(api.call("claim", **LEASE)), "root at a sidecar")
+        check("tenure access whoami" in cluster.cli(sidecar, "list")[2], "the advice on a denial")
         grant(node, "pods", "manage", "*")
         spread([sidecar], change(node, "bind_uid", principal="pods", value=str(os.geteuid())))
         api.result("claim", **LEASE)

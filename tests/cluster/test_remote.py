@@ -215,7 +215,7 @@ def check_errors(cluster, token_file, foreign_file):
     denied = tenure(cluster, url + token_file, "cluster", "invite")[0]
     refused(cluster, url + token_file, denied, "at its socket", "cluster", "invite")
     refused(cluster, f"{url}{cluster.folder}/wrong", denied, "the token is wrong")
-    refused(cluster, f"{url}{cluster.folder}/rootless", denied, "certificate is not trusted")
+    refused(cluster, f"{url}{cluster.folder}/rootless", denied, "token file lacks the root")
     refused(cluster, url + foreign_file, denied, "certificate is not trusted")
     for name, text in (("cut", "no whole certificate"), ("empty", "is empty"), ("", "regular file"),
                        ("other", "must begin with a token"), ("none", "No such file")):
