@@ -157,9 +157,9 @@ bool access_login(struct access *access, struct login *login, struct caller *cal
     }
     struct dispatch_view view;
     dispatch_view(access->config.dispatch, &view);
-    bool is_unsure =
-        found == NULL && access_is_token(token) &&
-        (view.leader_id == 0 || dispatch_awaits_policy(access->config.dispatch, false));
+    bool is_unsure = found == NULL && access_is_token(token) &&
+                     (view.leader_id == 0 ||
+                      dispatch_policy_status(access->config.dispatch, false) != STATUS_OK);
     login->status = is_unsure ? STATUS_NO_LEADER : STATUS_DENIED;
     login->detail = is_unsure ? DETAIL_UNSURE : AUTHORIZE_DETAIL_TOKEN;
     return admit_login(access, login, caller, 't');
@@ -201,18 +201,30 @@ bool access_may_read(const struct access *access, const struct caller *caller, s
     return authorize_rules(access->policy, caller, &need).kind <= RULING_KIND_UNRULED;
 }
 
-bool access_awaits_policy(const struct access *access, const struct caller *caller,
-                          const struct proto_request *request)
+bool access_is_revoked(const struct access *access, const struct caller *caller)
 {
-    return caller->kind != CALLER_ADMIN &&
-           proto_method_spec(request->method)->role <= ACCESS_ROLE_MANAGE &&
-           dispatch_awaits_policy(access->config.dispatch, request->stale);
+    struct slice hash = slice_from(caller->token_hash, sizeof caller->token_hash);
+    return caller->has_token && policy_find(access->policy, POLICY_KIND_TOKEN, hash) == NULL;
+}
+
+/* A watch counts as a stale read. It shows no change that is newer than the node's policy, and is
+ * checked again whenever that changes. */
+enum status access_policy_status(const struct access *access, const struct caller *caller,
+                                 const struct proto_request *request)
+{
+    if (caller->kind == CALLER_ADMIN ||
+        proto_method_spec(request->method)->role > ACCESS_ROLE_MANAGE) {
+        return STATUS_OK;
+    }
+    return dispatch_policy_status(access->config.dispatch,
+                                  request->stale || request->method == PROTO_METHOD_WATCH);
 }
 
 enum status access_submit(struct access *access, struct dispatch_call *call, uint64_t now_ns)
 {
-    if (!access_awaits_policy(access, call->caller, call->request)) {
-        return submit_checked(access, call, now_ns);
+    enum status st = access_policy_status(access, call->caller, call->request);
+    if (st != STATUS_NO_LEADER) {
+        return st == STATUS_OK ? submit_checked(access, call, now_ns) : st;
     }
     if (access->held_count >= HELD_MAX) {
         return STATUS_OVERLOADED;
@@ -344,9 +356,11 @@ static const char *explain(struct access *access, const struct caller *caller,
     }
     /* The request has not been validated yet. */
     struct violation violation;
-    struct slice ns =
-        namespace_validate(need->ns, &violation) == STATUS_OK ? need->ns : slice_text("(invalid)");
-    if (ruling->owner_prefix.base != NULL) {
+    struct slice ns = need->ns;
+    if (namespace_validate(ns, &violation) != STATUS_OK) {
+        (void)snprintf(access->detail, sizeof access->detail,
+                       "%s has no role in that namespace, whose name %s", who, violation.rule);
+    } else if (ruling->owner_prefix.base != NULL) {
         (void)snprintf(access->detail, sizeof access->detail,
                        "%s may write in namespace %.*s only as an owner that begins with \"%.*s\"",
                        who, TEXT_OF(ns), TEXT_OF(ruling->owner_prefix));
@@ -377,7 +391,7 @@ static enum status submit_checked(struct access *access, struct dispatch_call *c
 }
 
 /* Checks and submits the held calls if the policy has come, and otherwise ends those whose deadline
- * has passed. */
+ * has passed. If the node stops first, ends them all. */
 static void release_held(struct access *access, uint64_t now_ns)
 {
     struct list calls;
@@ -387,16 +401,19 @@ static void release_held(struct access *access, uint64_t now_ns)
     uint64_t wake_ns = UINT64_MAX;
     for (struct list *link; (link = list_pop(&calls)) != NULL;) {
         struct dispatch_call *call = CONTAINER_OF(link, struct dispatch_call, access_link);
-        if (call->deadline_ns <= now_ns) {
-            dispatch_count_unavailable(access->config.dispatch);
-            fail_call(call, STATUS_NO_LEADER, NULL);
-        } else if (access_awaits_policy(access, call->caller, call->request)) {
+        bool is_due = call->deadline_ns <= now_ns;
+        enum status st =
+            is_due ? STATUS_NO_LEADER : access_policy_status(access, call->caller, call->request);
+        if (st == STATUS_NO_LEADER && !is_due) {
             list_append(&access->held, link);
             access->held_count++;
             wake_ns = min_u64(wake_ns, call->deadline_ns);
+        } else if (st != STATUS_OK) {
+            dispatch_count_unavailable(access->config.dispatch);
+            fail_call(call, st, NULL);
         } else {
             const char *why = access_check(access, call->caller, call->request, call->role);
-            enum status st = why != NULL ? STATUS_DENIED : submit_checked(access, call, now_ns);
+            st = why != NULL ? STATUS_DENIED : submit_checked(access, call, now_ns);
             if (st != STATUS_OK) {
                 fail_call(call, st, why);
             }

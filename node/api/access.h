@@ -89,14 +89,18 @@ const char *access_check_watch(struct access *access, const struct caller *calle
  * namespaces if that is absent. Counts and logs nothing. */
 bool access_may_read(const struct access *access, const struct caller *caller, struct slice ns);
 
-/* Returns true if the request needs a rule, but this node has just started and has not had the
- * policy from a leader yet. Its own copy may be out of date, so access_check() must wait. */
-bool access_awaits_policy(const struct access *access, const struct caller *caller,
-                          const struct proto_request *request);
+/* Returns true if the caller has logged in with a token that the policy no longer has. */
+bool access_is_revoked(const struct access *access, const struct caller *caller);
+
+/* Returns OK if access_check() can judge the request. It cannot if the request needs a rule and no
+ * leader has sent the policy since this node started. The result is then NO_LEADER while the policy
+ * may still come, and otherwise says why the node takes no calls. */
+NODISCARD enum status access_policy_status(const struct access *access, const struct caller *caller,
+                                           const struct proto_request *request);
 
 /* Like dispatch_submit(), for a call whose `caller` and `role` are set. While
- * access_awaits_policy(), holds the call back, and checks it when the policy has come. Ends a call
- * that waits for a key with DENIED once the policy no longer allows it. */
+ * access_policy_status() is NO_LEADER, holds the call back, and checks it when the policy has come.
+ * Ends a call that waits for a key with DENIED once the policy no longer allows it. */
 NODISCARD enum status access_submit(struct access *access, struct dispatch_call *call,
                                     uint64_t now_ns);
 

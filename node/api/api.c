@@ -354,7 +354,7 @@ void api_conn_on_closed(struct port_client *client)
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
     list_remove(&conn->dirty);
     list_remove(&conn->held);
-    if (conn->peer.remote && conn->login_stage == LOGIN_STAGE_DONE) {
+    if (conn->peer.remote && conn->login_stage == LOGIN_STAGE_DONE && !conn->revoked) {
         conn->api->login_count--;
     }
     give_up_calls(conn);

@@ -142,6 +142,11 @@ void api_listen(struct api *api, const struct api_network *network);
 /* Records that the client has presented a valid token. Call it before the reply. */
 void api_conn_note_login(struct api_conn *conn);
 
+/* Frees the places of the network clients whose token `access` no longer knows. Their connections
+ * stay open for API_LOGIN_MS_MAX unless the port is full, so that a call learns why it fails. */
+struct access;
+void api_log_out_revoked(struct api *api, const struct access *access);
+
 void api_call_begin(struct api_conn *conn, struct api_call *call);
 
 /* Records that the caller holds `len` bytes of memory in total for this call. They count against

@@ -68,6 +68,7 @@ struct api_conn {
 
     struct api_peer peer;
     enum login_stage login_stage;
+    bool revoked; /* its token was revoked, so it no longer counts in api->login_count */
     struct proto_scanner scanner; /* progress in scanning the current, incomplete message */
 
     /* Links an in-process connection into the list of all such connections, api->direct. */

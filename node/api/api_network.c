@@ -65,6 +65,24 @@ void api_conn_note_login(struct api_conn *conn)
     }
 }
 
+void api_log_out_revoked(struct api *api, const struct access *access)
+{
+    if (api->network == NULL) {
+        return;
+    }
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, port_clients(api->network))
+    {
+        struct api_conn *conn = CONTAINER_OF(link, struct api_conn, client.link);
+        if (!conn->revoked && access_is_revoked(access, &conn->peer.caller)) {
+            conn->revoked = true;
+            api->login_count--;
+            port_note_logout(&conn->client);
+        }
+    }
+}
+
 void api_network_stats(const struct api *api, struct api_network_stats *out_stats)
 {
     *out_stats = api->network_stats;
@@ -119,11 +137,13 @@ static size_t on_network_bytes(struct port_client *client, struct slice bytes)
 static void on_network_drop(struct port_client *client, enum port_wait cause, const char *why)
 {
     (void)cause;
-    struct api *api = CONTAINER_OF(client, struct api_conn, client)->api;
+    const struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
+    struct api *api = conn->api;
     uint64_t now_ns = loop_now_ns(api->loop);
     api->network_stats.dropped++;
     if (now_ns >= api->drop_log_ns) {
         api->drop_log_ns = now_ns + DROP_LOG_NS;
-        LOG_EVENT(api->log, LOG_LEVEL_WARN, "api_connection_dropped", log_text("why", why));
+        LOG_EVENT(api->log, LOG_LEVEL_WARN, "api_connection_dropped",
+                  log_text("why", conn->revoked ? "its token was revoked" : why));
     }
 }

@@ -8,12 +8,12 @@ enum status front_end_submit(const struct front_end *front_end, const struct cal
                              struct dispatch_call *call, uint64_t now_ns,
                              struct front_end_refusal *out_refusal)
 {
-    bool awaits = access_awaits_policy(front_end->access, caller, call->request);
-    if (awaits && call->request->method == PROTO_METHOD_WATCH) {
-        return STATUS_NO_LEADER;
+    enum status policy_status = access_policy_status(front_end->access, caller, call->request);
+    if (policy_status != STATUS_OK && call->request->method == PROTO_METHOD_WATCH) {
+        return policy_status;
     }
     call->caller = caller;
-    out_refusal->detail = awaits
+    out_refusal->detail = policy_status != STATUS_OK
                               ? authorize(caller->kind, call->request)
                               : access_check(front_end->access, caller, call->request, call->role);
     if (out_refusal->detail != NULL) {

@@ -231,6 +231,15 @@ void port_note_login(struct port_client *client)
     }
 }
 
+void port_note_logout(struct port_client *client)
+{
+    end_login_wait(client);
+    update_wait(client, PORT_WAIT_LOGIN, false, true);
+    if (list_linked(&client->wait_links[PORT_WAIT_LOGIN])) {
+        client->port->unauthenticated_count++;
+    }
+}
+
 void port_client_drop(struct port_client *client, const char *why)
 {
     if (!conn_closing(client->conn)) {

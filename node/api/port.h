@@ -183,6 +183,9 @@ void port_note_input(struct port_client *client, bool progress, bool incomplete)
  * handshake is complete. */
 void port_note_login(struct port_client *client);
 
+/* Marks the client as no longer authenticated, which starts its login timeout again. */
+void port_note_logout(struct port_client *client);
+
 /* Closes the connection of a client that misbehaved, after calling the on_drop callback with `why`.
  * port_client_close() closes a connection without that callback. Both do nothing if the connection
  * is already closing. */

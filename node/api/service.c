@@ -39,6 +39,7 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
 static void on_call_lost(void *ctx, struct api_call *api_call);
 static void on_written(void *ctx, struct api_call *api_call, bool wholly);
 static void on_taken(void *ctx, struct api_conn *conn);
+static void on_policy(struct access_listener *listener);
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply);
 static void submit_again(struct service_call *call);
 static void answer_invited(struct service_call *call, struct proto_reply *reply);
@@ -61,7 +62,7 @@ struct service *service_create(const struct service_config *config)
     list_init(&service->pool);
     list_init(&service->subscriptions);
     buf_init(&service->detail, MESSAGE_LEN_MAX);
-    service->listener.on_change = subscriptions_on_policy;
+    service->listener.on_change = on_policy;
     access_listen(config->node.access, &service->listener);
     shared_owners_init(&service->owners);
     return service;
@@ -240,6 +241,15 @@ static void on_taken(void *ctx, struct api_conn *conn)
     if (subscription != NULL) {
         dispatch_watch_written(service->config.dispatch, &subscription->watch, 0,
                                loop_now_ns(service->config.loop));
+    }
+}
+
+static void on_policy(struct access_listener *listener)
+{
+    struct service *service = CONTAINER_OF(listener, struct service, listener);
+    subscriptions_check(service);
+    if (service->api != NULL) {
+        api_log_out_revoked(service->api, service->config.node.access);
     }
 }
 

@@ -105,8 +105,9 @@ void call_answer_access(struct service_call *call, struct proto_reply *reply)
 void call_answer_policy(struct service_call *call)
 {
     const struct dispatch *dispatch = call->service->config.dispatch;
-    if (dispatch_awaits_policy(dispatch, true)) {
-        call_answer_error(call, STATUS_NO_LEADER, NULL, NULL);
+    enum status st = dispatch_policy_status(dispatch, true);
+    if (st != STATUS_OK) {
+        call_answer_error(call, st, NULL, NULL);
         return;
     }
     bool is_own = call->request.method == PROTO_METHOD_WHOAMI;

@@ -175,7 +175,8 @@ NODISCARD bool call_answer_namespaces(struct service_call *call, struct proto_re
 
 /* --- service_watch.c */
 
-void subscriptions_on_policy(struct access_listener *listener);
+/* Ends the watches that the policy no longer allows. */
+void subscriptions_check(struct service *service);
 
 void call_watch(struct service_call *call);
 

@@ -44,9 +44,8 @@ void call_watch(struct service_call *call)
     list_append(&service->subscriptions, &subscription->link);
 }
 
-void subscriptions_on_policy(struct access_listener *listener)
+void subscriptions_check(struct service *service)
 {
-    struct service *service = CONTAINER_OF(listener, struct service, listener);
     struct list *link;
     struct list *after;
     LIST_FOR_EACH(link, after, &service->subscriptions)

@@ -172,14 +172,17 @@ const struct policy *dispatch_policy(const struct dispatch *dispatch)
     return policy_sync_policy(dispatch->policy);
 }
 
-bool dispatch_awaits_policy(const struct dispatch *dispatch, bool stale)
+enum status dispatch_policy_status(const struct dispatch *dispatch, bool stale)
 {
     if (policy_sync_is_confirmed(dispatch->policy)) {
-        return false;
+        return STATUS_OK;
     }
     view_sync(dispatch->view);
-    return refusal_of_calls(dispatch) == STATUS_OK && !dispatch->closing &&
-           !(stale && view_route(dispatch->view)->has_table);
+    enum status st = refusal_of_calls(dispatch);
+    if (st == STATUS_UNINITIALISED || (stale && view_route(dispatch->view)->has_table)) {
+        return STATUS_OK;
+    }
+    return st != STATUS_OK ? st : dispatch->closing ? STATUS_CLOSING : STATUS_NO_LEADER;
 }
 
 void dispatch_members_without_policy(const struct dispatch *dispatch, struct buf *out)

@@ -76,10 +76,10 @@ bool dispatch_is_waiting(const struct dispatch_call *call);
  * dispatcher may change its target. */
 const struct policy *dispatch_policy(const struct dispatch *dispatch);
 
-/* Returns true if no leader has confirmed that copy since this process started, and
- * dispatch_submit() would let a call wait for one. A `stale` read of this node's table would not.
- */
-bool dispatch_awaits_policy(const struct dispatch *dispatch, bool stale);
+/* Returns OK if a call may be judged by that copy: a leader has confirmed it since this process
+ * started, the node is in no cluster, or the call is a `stale` read of this node's table. Otherwise
+ * returns NO_LEADER if the call may wait for a leader, or else the status that refuses it. */
+NODISCARD enum status dispatch_policy_status(const struct dispatch *dispatch, bool stale);
 
 /* Appends the names of the members whose release knows no access policy, separated by commas. */
 void dispatch_members_without_policy(const struct dispatch *dispatch, struct buf *out);

@@ -63,10 +63,10 @@ COMMANDS = [
 
 def case_access(_rounds):
     """One cluster with a spare, through all modes."""
-    with open_cluster(4) as cluster:
+    with open_cluster(4, ["--snapshot-entries", "100"]) as cluster:
         leader, follower, spare = with_spare(cluster)
-        wait_until(lambda: can_watch(spare), "the spare has asked the leader for changes")
         check_modes(leader, spare)
+        check_first_streams(cluster, leader, spare)
         count = play_matrix(cluster, follower, spare)
         check_owner_prefix(leader, spare)
         check_names_are_hidden(leader, spare)
@@ -78,10 +78,20 @@ def case_access(_rounds):
     return f"{count} calls judged; a revocation ended everything within {slowest_s * 1000:.0f} ms"
 
 
-def can_watch(node):
-    with node.api() as api:
-        api.send("watch")
-        return api.message()[0] == 2
+def check_first_streams(cluster, leader, spare):
+    """A spare has to ask the leader for changes before its first stream. HTTP waits for that."""
+    grant(leader, "follower", "read", "default")
+    token = Token(leader, "follower")
+    for path in ("observe?key=k", "watch"):
+        check(spare.stop() == 0, "the spare stops")
+        cluster.restart(spare)
+        spread([spare], token.version)
+        with http_connection(spare) as connection:
+            connection.request("GET", f"/v1/{path}",
+                               headers={"Authorization": f"Bearer {token.secret}"})
+            reply = connection.getresponse()
+            check(reply.status == 200 and reply.readline().startswith(b"event: "),
+                  f"the first {path} at a spare: {reply.status}")
 
 
 def methods_of_the_node():
@@ -107,6 +117,7 @@ def check_modes(leader, node):
             check(claim(root) is None, f"the administrator under {mode}")
             check(denial(user.call("purge", ns="modes")), f"a user's purge under {mode}")
             check(metric(node, "tenure_access_audited_total") == audited, f"the count of {mode}")
+        check("name must be 1..64 bytes" in denial(guest.call("list", ns="Modes")), "a bad name")
         spread([node], change(leader, "bind_gid", principal="group", value="998"))
         spread([node], grant(leader, "group", "lock", "modes"))
         with as_user(node, 999, gid=998) as member:
@@ -299,6 +310,20 @@ def check_revocation(leader, node, has_network):
     return took_s
 
 
+def check_alone(node):
+    """Without a leader a voter serves a watch of its table, and a stop denies no held call."""
+    node.start()
+    check(wait_until(node.status, "the node answers")["access_mode"] == "enforce", "no snapshot")
+    with as_user(node, 2999) as watcher, as_user(node, 2999, timeout_s=60.0) as api:
+        watcher.send("watch")
+        check((message := watcher.message())[0] == 2, f"a watch without a leader: {message}")
+        api.send("claim", deadline_ms=55000, **LEASE)
+        api.result("status")
+        check(node.stop() == 0, "the node stops")
+        error = api.receive()[1].error
+        check(error.names["status"] == "CLOSING", f"a held call at a stop: {error}")
+
+
 def check_restarts(cluster, leader, follower, spare):
     """A node that starts without a leader has no current policy. It must neither serve nor deny."""
     wanted = {"ns": "restart", "owner": "o", "ttl_ms": TTL_MS}
@@ -311,6 +336,7 @@ def check_restarts(cluster, leader, follower, spare):
     spare.kill()
     for node in others:
         node.kill()
+    check_alone(follower)
     with contextlib.ExitStack() as stack:
         pending = []
         for node in (follower, spare):

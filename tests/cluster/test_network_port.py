@@ -7,6 +7,7 @@ import subprocess
 
 import msgpack
 
+from access_bed import Token
 from api import ApiError
 from harness import Cluster, Skip, check, wait_until
 from test_remote import Client, metric, tenure, PATIENT_MS, TTL_MS
@@ -208,7 +209,21 @@ def case_port_limits(_rounds):
         check("too many connections" in out, f"the command line on a full port: {out}")
         apis[0].close()
         check(tenure(cluster, cluster.url(token_file=token_file), "count")[0] == 0, "no room")
+        check_revoked_make_room(node, apis[1:])
     return "all refusals as documented"
+
+
+def check_revoked_make_room(node, apis):
+    """`apis` are idle connections that fill all places but one, with the only token."""
+    with node.api() as root, contextlib.ExitStack() as stack:
+        row = next(row for row in root.result("access_show")["policy"] if row["kind"] == "token")
+        fresh = Token(node, row["principal"])
+        root.result("access_change", action="revoke_token", value=row["value"])
+        check(apis[0].call("status").error.code == "DENIED", "a revoked token is not told so")
+        for _ in range(8):
+            stack.enter_context(node.remote(fresh.path))
+        apis[1].socket.settimeout(60)
+        check(apis[1].socket.recv(1) == b"", "a revoked token's connection was not closed")
 
 
 def case_port_memory(count):
