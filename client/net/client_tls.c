@@ -5,7 +5,6 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -22,8 +21,7 @@ struct client_tls_session {
     SSL *ssl;
 };
 
-static int enter_openssl(void);
-static void leave_openssl(int cancel_state);
+static void leave_openssl(void);
 static bool add_trusted(SSL_CTX *context, struct slice trusted);
 static bool expect_name(SSL *ssl, const char *name);
 static int read_plain(SSL *ssl, struct buf *out_plain);
@@ -32,7 +30,7 @@ static void take_ciphertext(SSL *ssl, struct buf *out);
 
 struct client_tls *client_tls_create(struct slice trusted)
 {
-    int cancel_state = enter_openssl();
+    fork_lock_take(FORK_LOCK_OPENSSL);
     /* A keeper renews until the process ends, so OpenSSL must not clean itself up at exit. */
     (void)OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL);
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
@@ -48,7 +46,7 @@ struct client_tls *client_tls_create(struct slice trusted)
     } else {
         SSL_CTX_free(context);
     }
-    leave_openssl(cancel_state);
+    leave_openssl();
     if (!fine) {
         return NULL;
     }
@@ -60,9 +58,9 @@ struct client_tls *client_tls_create(struct slice trusted)
 void client_tls_destroy(struct client_tls *tls)
 {
     if (tls != NULL) {
-        int cancel_state = enter_openssl();
+        fork_lock_take(FORK_LOCK_OPENSSL);
         SSL_CTX_free(tls->context);
-        leave_openssl(cancel_state);
+        leave_openssl();
         free(tls);
     }
 }
@@ -70,7 +68,7 @@ void client_tls_destroy(struct client_tls *tls)
 struct client_tls_session *client_tls_connect(struct client_tls *tls, const char *name)
 {
     struct client_tls_session *session = xmalloc(sizeof *session);
-    int cancel_state = enter_openssl();
+    fork_lock_take(FORK_LOCK_OPENSSL);
     BIO *in = BIO_new(BIO_s_mem());
     BIO *out = BIO_new(BIO_s_mem());
     session->ssl = SSL_new(tls->context);
@@ -78,7 +76,7 @@ struct client_tls_session *client_tls_connect(struct client_tls *tls, const char
     SSL_set_bio(session->ssl, in, out);
     SSL_set_connect_state(session->ssl);
     bool named = expect_name(session->ssl, name);
-    leave_openssl(cancel_state);
+    leave_openssl();
     if (!named) {
         client_tls_session_destroy(session);
         return NULL;
@@ -89,9 +87,9 @@ struct client_tls_session *client_tls_connect(struct client_tls *tls, const char
 void client_tls_session_destroy(struct client_tls_session *session)
 {
     if (session != NULL) {
-        int cancel_state = enter_openssl();
+        fork_lock_take(FORK_LOCK_OPENSSL);
         SSL_free(session->ssl);
-        leave_openssl(cancel_state);
+        leave_openssl();
         free(session);
     }
 }
@@ -106,7 +104,9 @@ bool client_tls_receive(struct client_tls_session *session, struct slice bytes,
                         struct client_tls_failure *out_failure)
 {
     bool shakes_hands = !client_tls_ready(session);
-    int cancel_state = shakes_hands ? enter_openssl() : 0;
+    if (shakes_hands) {
+        fork_lock_take(FORK_LOCK_OPENSSL);
+    }
     ERR_clear_error();
     CHECK(bytes.len == 0 ||
           BIO_write(SSL_get_rbio(session->ssl), bytes.base, (int)bytes.len) == (int)bytes.len);
@@ -117,7 +117,7 @@ bool client_tls_receive(struct client_tls_session *session, struct slice bytes,
         ERR_clear_error();
     }
     if (shakes_hands) {
-        leave_openssl(cancel_state);
+        leave_openssl();
     }
     return error == SSL_ERROR_WANT_READ;
 }
@@ -132,21 +132,11 @@ bool client_tls_send(struct client_tls_session *session, struct slice plain, str
     return fine && !buf_overflown(out);
 }
 
-/* Keeps a fork, and the cancellation of this thread, from leaving one of OpenSSL's locks held.
- * Returns the argument for leave_openssl(). */
-static int enter_openssl(void)
-{
-    int cancel_state = 0;
-    (void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
-    fork_lock_take(FORK_LOCK_OPENSSL);
-    return cancel_state;
-}
-
-static void leave_openssl(int cancel_state)
+/* Empties this thread's queue of errors, and releases FORK_LOCK_OPENSSL. */
+static void leave_openssl(void)
 {
     ERR_clear_error();
     fork_lock_release(FORK_LOCK_OPENSSL);
-    (void)pthread_setcancelstate(cancel_state, NULL);
 }
 
 static bool add_trusted(SSL_CTX *context, struct slice trusted)

@@ -1,5 +1,6 @@
 /* Process-wide locks that fork() waits for, so that a child finds none of them held, and what they
- * guard intact. Hold one only briefly, and never both. */
+ * guard intact. A thread cannot be cancelled while it holds one. Hold one only briefly, and never
+ * both. */
 #ifndef CLIENT_NET_FORK_LOCK_H_
 #define CLIENT_NET_FORK_LOCK_H_
 
