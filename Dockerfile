@@ -1,4 +1,4 @@
-# The image of a node: tenured and the command line, nothing else of ours.
+# The image of a node: tenured, its Lua process and the command line, nothing else of ours.
 #
 #   docker build -t tenure .                        Debian 12
 #   docker build -t tenure --build-arg BASE=debian:trixie-slim .
@@ -21,7 +21,7 @@ RUN cd /src \
  && cmake --build --preset release \
  && DESTDIR=/out cmake --install build/release --prefix /usr --component tenure --strip \
 # The shared objects that the programs want belong to packages with other names in each release.
- && ldd /out/usr/bin/tenure /out/usr/bin/tenured \
+ && ldd /out/usr/bin/tenure /out/usr/bin/tenured /out/usr/libexec/tenure/tenured-lua \
     | sed -n 's/.*=> \([^ ]*\) .*/\1/p' | xargs -n 1 realpath | sort -u \
     | xargs -n 1 dpkg-query -S | cut -d: -f1 | sort -u > /out/packages
 

@@ -3,6 +3,7 @@
 tenure_library(node-os SOURCES
     os/address.c
     os/atomic_file.c
+    os/child.c
     os/close_on_fork.c
     os/conn.c
     os/descriptors.c
@@ -195,14 +196,20 @@ tenure_library(node-resp SOURCES
     api/resp/commands.c
     api/resp/connection.c
     api/resp/draft.c
+    api/resp/eval.c
+    api/resp/lua_message.c
+    api/resp/lua_pool.c
     api/resp/names.c
+    api/resp/refusals.c
     api/resp/resp.c
     api/resp/scan.c
+    api/resp/script_cache.c
     api/resp/scripts.c
     api/resp/sentinel.c
     api/resp/session.c
     api/resp/string_key.c
     api/resp/task.c
+    api/resp/task_transaction.c
     api/resp/transaction.c
     api/resp/wire.c
     LIBS node-api node-config
@@ -236,6 +243,14 @@ tenure_program(tenured SOURCES
     main.c
     LIBS node-server
 )
+add_subdirectory(lua)
+add_dependencies(tenured tenured-lua)
+add_dependencies(node-embedded tenured-lua)
+set(libexec ${CMAKE_INSTALL_FULL_LIBEXECDIR}/tenure)
+cmake_path(RELATIVE_PATH libexec BASE_DIRECTORY ${CMAKE_INSTALL_FULL_BINDIR}
+    OUTPUT_VARIABLE bin_to_libexec)
+set_property(SOURCE os/child.c APPEND PROPERTY COMPILE_DEFINITIONS
+    TENURE_LIBEXEC="${libexec}" TENURE_BIN_TO_LIBEXEC="${bin_to_libexec}")
 
 # --- libtenure-node: with the whole client, everything of ours and libraft inside, and nothing but
 # tenure_* to be seen. Shared only: a static one would hand its users libraft's archive. It is never

@@ -182,7 +182,7 @@ static const struct spec specs[] = {
     {"redis_scripts", KIND_PATH, AT(redis_scripts), 0, CONFIG_SCRIPTS_LEN_MAX,
      "must be SHA1=ROW, separated by commas, at most 4095 bytes", "SHA1=ROW,...",
      "Further Lua scripts of lock clients: the SHA-1 of each, and the built-in row that does the "
-     "same, such as release or expire. The text of a script is never run."},
+     "same, such as release or expire. A row serves only where its script cannot be run."},
 };
 
 #define SPEC_COUNT (sizeof specs / sizeof specs[0])

@@ -3,8 +3,10 @@
 
 #include "fsm/command.h"
 
-static struct slice on_peek(void *ctx, struct slice ns, struct slice key);
+static bool on_peek(void *ctx, struct slice ns, struct slice key, struct lease_view *out_lease);
 static bool has_format(void *ctx);
+static bool can_swap(void *ctx);
+static bool can_use(const struct context *context, enum op_kind kind);
 
 enum status redis_port_open(struct context *context, const struct service_node *node,
                             uint32_t connections_max, char out_why[RESP_WHY_LEN],
@@ -18,6 +20,7 @@ enum status redis_port_open(struct context *context, const struct service_node *
         .version = TENURE_VERSION,
         .connections_max = connections_max,
         .peek = on_peek,
+        .can_swap = can_swap,
         .has_format = has_format,
         .ctx = context,
         .node = *node,
@@ -45,28 +48,37 @@ void redis_port_add_metrics(const struct resp *resp, struct fields *out)
     fields_add_u64(out, "tenure_redis_connections_dropped_total", stats->connections_dropped);
     fields_add_u64(out, "tenure_redis_commands_total", stats->commands);
     fields_add_u64(out, "tenure_redis_errors_total", stats->errors);
+    fields_add_u64(out, "tenure_redis_refusals_total", stats->refusals.count);
+    fields_add_u64(out, "tenure_redis_script_refusals_total", stats->refusals.script_count);
+    fields_add_u64(out, "tenure_redis_lua_runs_total", stats->lua_runs);
     fields_add_u64(out, "tenure_redis_auth_failures_total", stats->auth_failures);
     fields_add_histogram(out, "tenure_redis_command_duration_seconds", &stats->durations);
 }
 
-static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
+static bool on_peek(void *ctx, struct slice ns, struct slice key, struct lease_view *out_lease)
 {
     struct context *context = ctx;
     const struct fsm *fsm = replica_fsm(context->replica);
-    struct lease_view lease;
-    return fsm != NULL && fsm_query_owner(fsm, ns, key, fsm_clock_ms(fsm), &lease)
-               ? lease.owner
-               : (struct slice){0};
+    return fsm != NULL && fsm_query_owner(fsm, ns, key, fsm_clock_ms(fsm), out_lease);
 }
 
-/* Returns true if the log format that Redis commands need may be used: all members support it, or
- * the state machine has reached it already. */
 static bool has_format(void *ctx)
 {
-    struct context *context = ctx;
+    return can_use(ctx, OP_KIND_CLAIM);
+}
+
+static bool can_swap(void *ctx)
+{
+    return can_use(ctx, OP_KIND_SWAP);
+}
+
+/* Returns true if the log format that this operation needs may be used: all members support it, or
+ * the state machine has reached it already. */
+static bool can_use(const struct context *context, enum op_kind kind)
+{
     const struct fsm *fsm = replica_fsm(context->replica);
     struct dispatch_view view;
     dispatch_view(context->dispatch, &view);
-    uint32_t needed = op_format(&(struct op){.kind = OP_KIND_CLAIM, .redis = true});
+    uint32_t needed = op_format(&(struct op){.kind = kind, .redis = true});
     return view.format >= needed || (fsm != NULL && fsm_format(fsm) >= needed);
 }

@@ -12,9 +12,12 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
+#include "node/api/resp/resp.h"
 
 #define WHAT_LEN  512u
 #define NAMES_LEN 512u
+
+#define REDIS_REFUSED_NS (600 * NS_PER_S) /* how long a refusal by the Redis port is shown */
 
 struct warning {
     const char *name;
@@ -47,6 +50,8 @@ static bool detect_follower_stranded(const struct status_sources *sources, char 
 static bool detect_snapshot_failing(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_disk_retrying(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_file_unwritten(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_redis_no_lua(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_redis_refused(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_replica_problem(const struct status_sources *sources,
                                    enum replica_problem problem, char out_what[WHAT_LEN]);
 
@@ -101,6 +106,14 @@ static const struct warning warnings[] = {
     WARNING("file_unwritten", detect_file_unwritten,
             "Remove the cause before this node is restarted, which would find that file out of "
             "date. The warning ends with the next write that succeeds."),
+    WARNING("redis_no_lua", detect_redis_no_lua,
+            "Put tenured-lua of this release beside tenured or into libexec/tenure, and let it use "
+            "seccomp. The node tries again every 5 s. Until then it serves only the scripts that "
+            "it knows by their SHA-1."),
+    WARNING("redis_refused", detect_redis_refused,
+            "A client that cannot renew its lock may go on as if it held it. Find the client, and "
+            "see redis.md for what is offered. The log has each refusal as redis_command_refused. "
+            "The warning ends ten minutes after the last."),
 };
 
 #define WARNING_COUNT (sizeof warnings / sizeof warnings[0])
@@ -266,6 +279,28 @@ static bool detect_file_unwritten(const struct status_sources *sources, char out
         }
     }
     return false;
+}
+
+static bool detect_redis_no_lua(const struct status_sources *sources, char out_what[WHAT_LEN])
+{
+    const char *why = sources->resp != NULL ? resp_why_no_lua(sources->resp) : NULL;
+    if (why != NULL) {
+        (void)snprintf(out_what, WHAT_LEN, "The Redis port runs no Lua scripts: %.400s.", why);
+    }
+    return why != NULL;
+}
+
+static bool detect_redis_refused(const struct status_sources *sources, char out_what[WHAT_LEN])
+{
+    const struct resp_stats *stats = sources->resp != NULL ? resp_stats(sources->resp) : NULL;
+    if (stats == NULL || stats->refusals.count == 0) {
+        return false;
+    }
+    const struct resp_refusals *refusals = &stats->refusals;
+    (void)snprintf(out_what, WHAT_LEN, "The Redis port has refused `%s`%s%s (%llu in all): %s.",
+                   refusals->command, refusals->digest[0] != '\0' ? " of script " : "",
+                   refusals->digest, (unsigned long long)refusals->count, refusals->why);
+    return loop_now_ns(sources->context->loop) < stats->refused_ns + REDIS_REFUSED_NS;
 }
 
 static bool detect_replica_problem(const struct status_sources *sources,

@@ -12,10 +12,11 @@
  *   renew_all the same by one request without keys (W4b)
  *   lock      claims an own key and releases it, in turns; each is one operation
  *   lock_new  the same with a new key each time
+ *   lock_lua  as lock, but the Redis port gets a release script that it does not know
  *
  * A socket may be tenure://IPv4:PORT, a network port, with the token in $TENURE_TOKEN_FILE.
  *
- * A socket may be redis://IPv4:PORT or redis:///PATH. The last two then send SET NX with a random
+ * A socket may be redis://IPv4:PORT or redis:///PATH. The last three then send SET NX with a random
  * value, and redis-py's release script by its digest, which a real Redis must have loaded. The
  * others, but for renew_all, need a real Redis: a read is GET, and a write one call of a script.
  *
@@ -65,11 +66,12 @@ enum workload {
     WORKLOAD_RENEW_ALL,
     WORKLOAD_LOCK,
     WORKLOAD_LOCK_NEW,
+    WORKLOAD_LOCK_LUA,
 };
 
 static const char *const workload_names[] = {
     "take",      "mixed", "contend",   "set",  "owner",
-    "renew_one", "renew", "renew_all", "lock", "lock_new",
+    "renew_one", "renew", "renew_all", "lock", "lock_new", "lock_lua",
 };
 #define WORKLOAD_COUNT (sizeof workload_names / sizeof workload_names[0])
 
@@ -187,6 +189,9 @@ int main(int argc, char **argv)
     connections_open(load, argv[4]);
     if (load->workload < WORKLOAD_LOCK) {
         take_all(load);
+    }
+    for (unsigned i = 0; load->workload == WORKLOAD_LOCK_LUA && i < load->connection_count; i++) {
+        scripts_load(load, &load->connections[i]); /* each node has a cache of its own */
     }
     (void)puts("");
     (void)fflush(stdout);
@@ -451,6 +456,7 @@ static void next_request(struct load *load, struct connection *connection)
         break;
     case WORKLOAD_LOCK:
     case WORKLOAD_LOCK_NEW:
+    case WORKLOAD_LOCK_LUA:
         next_lock(load, connection, key);
         return;
     }
@@ -531,12 +537,17 @@ static void fill_random(struct load *load, char *text, size_t len)
 static void send_redis(struct load *load, struct connection *connection)
 {
     _Static_assert(KEY_TEXT_LEN == 40 && REDIS_VALUE_LEN == 32 && TTL_MS == 120000, "as below");
-    const char *head = connection->locked ? "*6\r\n$3\r\nSET\r\n$40\r\n"
-                                          : "*5\r\n$7\r\nEVALSHA\r\n$40\r\n" REDIS_RELEASE
-                                            "\r\n$1\r\n1\r\n$40\r\n";
+    const char *head = connection->locked ? "*6\r\n$3\r\nSET" : "*5\r\n$7\r\nEVALSHA\r\n$40\r\n";
+    const char *digest =
+        load->workload == WORKLOAD_LOCK_LUA ? load->digests[OP_KIND_RELEASE][0] : REDIS_RELEASE;
     const char *tail = connection->locked ? "\r\n$2\r\nNX\r\n$2\r\nPX\r\n$6\r\n120000\r\n" : "\r\n";
     buf_clear(&load->out);
     buf_append(&load->out, head, strlen(head));
+    if (!connection->locked) {
+        buf_append(&load->out, digest, REDIS_DIGEST_LEN);
+        buf_append(&load->out, "\r\n$1\r\n1", 7);
+    }
+    buf_append(&load->out, "\r\n$40\r\n", 7);
     buf_append(&load->out, connection->key, KEY_TEXT_LEN);
     buf_append(&load->out, "\r\n$32\r\n", 7);
     buf_append(&load->out, connection->value, REDIS_VALUE_LEN);

@@ -91,7 +91,9 @@ class Wire:
             return data[:-2]
         if kind == b"%":
             return {self._value(): self._value() for _ in range(int(text))}
-        return [self._value() for _ in range(int(text))] if kind == b"*" else int(text)
+        if kind in b"#,":
+            return text == "t" if kind == b"#" else float(text)
+        return [self._value() for _ in range(int(text))] if kind in b"*~" else int(text)
 
 
 def redis_cluster(count=3, options=(), **keywords):

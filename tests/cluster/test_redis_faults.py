@@ -132,12 +132,12 @@ def case_redis_frozen_node(rounds):
     return "no lock ended before its TTL"
 
 
-def record(client, history, verb, value):
+def record(client, history, verb, key, value):
     """Calls the client, and notes for the checker what it has sent."""
     acquires = "set_or_expire" if "redislock" in client.name else "set"
-    line = {"kind": "redis", "key": "wanted", "value": value, "call_ns": time.monotonic_ns(),
+    line = {"kind": "redis", "key": key, "value": value, "call_ns": time.monotonic_ns(),
             "op": {"acquire": acquires, "extend": "expire"}.get(verb, verb)}
-    result = client.ask(verb, "wanted", value, CONTENDED_TTL_MS)
+    result = client.ask(verb, key, value, CONTENDED_TTL_MS)
     line["return_ns"] = time.monotonic_ns()
     if isinstance(result, Error):
         line["error"] = "UNAVAILABLE" if re.search("TRYAGAIN|refused", result) else "UNKNOWN"
@@ -155,19 +155,54 @@ def record(client, history, verb, value):
 
 
 def contend(client, label, history, is_over):
-    """Returns how often it held the lock. Now and then it lets the lock expire."""
+    """Returns how often it held the lock. Now and then it lets the lock expire. Clients without a
+    label share a second key, and all store the same value there."""
+    key = "constant" if label is None else "wanted"
     held = 0
     for number in itertools.count():
         if is_over.wait(random.uniform(0.005, 0.05)):
             return held
-        value = f"{label}-{number}"
-        if record(client, history, "acquire", value):
+        value = "1" if label is None else f"{label}-{number}"
+        if record(client, history, "acquire", key, value):
             held += 1
-            record(client, history, "token", value)
+            record(client, history, "token", key, value)
             if random.random() < 0.3:
-                record(client, history, "extend", value)
+                record(client, history, "extend", key, value)
             if random.random() < 0.99:
-                record(client, history, "release", value)
+                record(client, history, "release", key, value)
+
+
+class ScriptClient:
+    """Locks by scripts that the node does not know. Answers as a LockClient does."""
+
+    name = "scripts"
+    MINE = "return redis.call('get', KEYS[1]) == ARGV[1] and "
+    SCRIPTS = {
+        "acquire": "return redis.call('setnx', KEYS[1], ARGV[1]) == 1 and "
+                   "redis.call('pexpire', KEYS[1], ARGV[2])",
+        "extend": MINE + "redis.call('pttl', KEYS[1]) > -1 and "
+                         "redis.call('pexpire', KEYS[1], ARGV[2])",
+        "release": MINE + "redis.call('del', KEYS[1])",
+    }
+
+    def __init__(self, port):
+        self.port, self.wire = port, None
+
+    def close(self):
+        if self.wire:
+            self.wire.close()
+        self.wire = None
+
+    def ask(self, verb, key, value, ttl_ms):
+        try:
+            self.wire = self.wire or Wire(self.port)
+            reply = (self.wire.ask("TENURE.TOKEN", key, value) if verb == "token" else
+                     self.wire.ask("EVAL", self.SCRIPTS[verb], 1, key, value, ttl_ms))
+        except OSError as error:
+            self.close()
+            return Error(str(error))
+        check(not isinstance(reply, Error) or reply.code in ("TRYAGAIN", "UNKNOWN"), f"{reply}")
+        return int(reply) if isinstance(reply, bytes) else reply
 
 
 def disturb(cluster, seconds):
@@ -201,8 +236,8 @@ def build_checker():
 
 
 def case_redis_contention(seconds):
-    """Python and Go contend for one key while leaders are killed and links cut. The checker finds
-    the history linearizable: holders never overlap, and tokens rise."""
+    """Python, Go and scripts contend for keys while leaders are killed and links cut. The checker
+    finds the history linearizable: holders never overlap, and tokens rise."""
     checker, history, is_over = build_checker(), [], threading.Event()
     in_go = available(["newer redsync", "newer redislock", "older redsync", "older redislock"])
     names = available(["redis-py"]) * 3 + (in_go * 2)[:3]
@@ -211,15 +246,19 @@ def case_redis_contention(seconds):
             await_port(node.redis_port)
         clients = [stack.enter_context(LockClient(name, node.redis_port, resends=False))
                    for name, node in zip(names, cluster.nodes * 2)]
+        clients += [stack.enter_context(contextlib.closing(ScriptClient(node.redis_port)))
+                    for node in cluster.nodes * 2]
+        labels = [*range(len(clients) - 3), None, None, None]
         with concurrent.futures.ThreadPoolExecutor(len(clients)) as pool:
             try:
                 runs = [pool.submit(contend, client, label, history, is_over)
-                        for label, client in enumerate(clients)]
+                        for label, client in zip(labels, clients)]
                 faults = disturb(cluster, seconds)
             finally:
                 is_over.set()
         held = [run.result() for run in runs]
-        check(sum(held[:3]) and sum(held[3:]), f"grants to {names}: {held}")
+        check(all(sum(held[at:at + 3]) for at in range(0, len(held), 3)),
+              f"grants to {names} and scripts: {held}")
         path = os.path.join(cluster.folder, "history")
         with open(path, "w", encoding="utf-8") as file:
             file.writelines(json.dumps(line) + "\n" for line in history)

@@ -1,4 +1,4 @@
-"""Commands and transactions on one key through the Redis port, beside a real Redis."""
+"""Commands, transactions and scripts on one key through the Redis port, beside a real Redis."""
 import concurrent.futures
 import random
 import time
@@ -16,7 +16,7 @@ class Commands:
 
     def __init__(self, rng, key):
         self.rng, self.key = rng, key
-        self.seconds = rng.sample(range(STEP_S, 86000, STEP_S), 40)
+        self.seconds = rng.sample(range(STEP_S, 86000, STEP_S), 200)
 
     def time(self, unit):
         seconds = self.seconds.pop() if self.rng.random() > 0.1 else self.rng.choice([0, -1])
@@ -60,6 +60,38 @@ class Commands:
         return [command for _ in range(self.rng.randint(0, 4)) for command in
                 (self.draw_pair() if self.rng.random() < 0.3 else [self.draw()])]
 
+    def draw_script(self):
+        """An EVAL with branches on what its commands return. Some fail after they have written."""
+        rng, arguments = self.rng, [self.rng.choice(VALUES)]
+        keys = rng.choice([[self.key], [self.key], ["unused", self.key], []])
+
+        def word(value):
+            if value is self.key and keys:
+                return f"KEYS[{len(keys)}]"
+            if isinstance(value, int) and rng.random() < 0.5:
+                return str(value)
+            if value not in arguments:
+                arguments.append(value)
+            return f"ARGV[{arguments.index(value) + 1}]"
+
+        def call(command):
+            text = f"redis.{rng.choice(['call', 'pcall'])}({', '.join(map(word, command))})"
+            unit = {"PTTL": 1000 * STEP_S, "TTL": STEP_S}.get(command[0])
+            return f"r[#r + 1] = {f'math.floor({text} / {unit} + 0.5)' if unit else text}"
+
+        def block():
+            commands = self.draw_pair() if rng.random() < 0.2 else [self.draw()]
+            return "\n".join(map(call, commands))
+
+        lines = ["local r = {}", *["redis.setresp(3)"] * (rng.random() < 0.1)]
+        for _ in range(rng.randint(1, 3)):
+            test = rng.choice([f"redis.call('get', {word(self.key)}) == ARGV[1]", "r[1]", "true",
+                               f"redis.call('exists', {word(self.key)}) == 0"])
+            lines.append(f"if {test} then {block()} else {block()} end")
+        lines.append(rng.choice(["return r", "return r", "return r[#r]", "return not r[1]",
+                                 "return type(r[1])", "error('late')", "return r[1] + 1"]))
+        return ["EVAL", "\n".join(lines), len(keys), *keys, *arguments]
+
 
 def rounded(command, reply):
     """The reply, with a time left as the TTL from which it has run down."""
@@ -91,8 +123,8 @@ def play(wire, other, key, start, watch, meanwhile, queue, alone):
 
 
 def case_redis_transactions(rounds):
-    """Generated transactions get Redis's replies and leave its state, or are refused without a
-    change, which at most 5 % are."""
+    """Generated scripts and transactions get Redis's replies and leave its state, or are refused
+    without a change, which at most 5 % are."""
     seed = random.randrange(1 << 32)
     rng = random.Random(seed)
     refused = 0
@@ -108,11 +140,12 @@ def case_redis_transactions(rounds):
                 commands = Commands(rng, key)
                 put = ["SETEX", key, commands.seconds.pop(), rng.choice(VALUES)]
                 start = put if rng.random() < 0.7 else ["DEL", key]
-                alone = commands.draw() if rng.random() < 0.3 else None
+                alone = rng.choices([commands.draw(), commands.draw_script(), None], [1, 4, 3])[0]
+                queue = commands.draw_queue() + [commands.draw_script()] * (rng.random() < 0.2)
                 watch = not alone and rng.random() < 0.4
                 meanwhile = rng.choice([None, None, ["DEL", key], ["GET", key],
                                         ["SETEX", key, commands.seconds.pop(), put[3]]])
-                case = (key, start, watch, meanwhile, commands.draw_queue(), alone)
+                case = (key, start, watch, meanwhile, queue, alone)
                 expected = play(theirs, their_other, *case)
                 before, (_, reply), after = got = play(ours, our_other, *case)
                 if is_error(reply, "INVALID") and before == after:
@@ -124,12 +157,15 @@ def case_redis_transactions(rounds):
 
 
 def count_up(port, times):
-    """Adds 1 so many times, by WATCH and by INCR in turn."""
+    """Adds 1 so many times, by INCR, a script and WATCH in turn."""
     done = 0
     with Wire(port) as wire:
         while done < times:
-            if done % 2 == 0:
+            if done % 3 == 0:
                 reply = wire.ask("INCR", "counter")
+            elif done % 3 == 1:
+                reply = wire.ask("EVAL", "local sum = redis.call('get', KEYS[1]) + 1 return "
+                                 "redis.call('set', KEYS[1], sum, 'keepttl')", 1, "counter")
             else:
                 wire.ask("WATCH", "counter")
                 number = int(wire.ask("GET", "counter"))

@@ -56,6 +56,8 @@ static const struct permit permits[] = {
     "\xb0\xb1\xb2\xb3\xb4\xb5\xb6\xb7"                                                             \
     "12345678abcdefgh87654321"
 
+#define CHANNEL .channel = {0x1122334455667788, 66000}
+
 #define REDIS .redis = true, .ns = TEXT("redis:15"), .owner = TEXT("5f0e"), .key_count = 1
 
 static const struct sample_command commands[] = {
@@ -172,6 +174,14 @@ static const struct sample_command commands[] = {
     {"acquire_ticket_permits",
      {NUMBERED, .op = {.kind = OP_KIND_ACQUIRE, ONE_KEY, .ttl_ms = 10, .ticket = true, PERMITS}}},
     {"withdraw", {NUMBERED, .op = {.kind = OP_KIND_WITHDRAW, ONE_KEY}}},
+    {"swap_create",
+     {NUMBERED, .op = {.kind = OP_KIND_SWAP, REDIS, .ttl_ms = 30000, .keys = one_key_full}}},
+    {"swap_delete",
+     {NUMBERED,
+      .op = {.kind = OP_KIND_SWAP, REDIS, .if_expiry_ms = 77000, .keys = one_key_guarded}}},
+    {"claim_channel",
+     {NUMBERED, .op = {.kind = OP_KIND_CLAIM, ONE_KEY, .ttl_ms = 90000, .remote = true, CHANNEL}}},
+    {"close_channel", {NUMBERED, .op = {.kind = OP_KIND_CLOSE_CHANNEL, CHANNEL}}},
     {"configure_tickets",
      {NUMBERED, .op = {.kind = OP_KIND_CONFIGURE,
                        .settings_given = 0x2001,

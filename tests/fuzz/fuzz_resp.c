@@ -1,6 +1,7 @@
 /* Fuzz target: what a client sends to the Redis port (node/api/resp). It gets the same replies
  * whether its bytes come at once or one by one, every request that it causes is valid and allowed,
- * and without the password it causes none. The first byte says whether there is one. */
+ * and without the password it causes none. The first byte says whether there is a password (`p`),
+ * or no Lua process (`n`). */
 #include <stdlib.h>
 
 #include "fsm/command.h"
@@ -16,10 +17,11 @@ static bool is_serving(void *ctx)
     return input->len % 2 == 0;
 }
 
-static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
+static bool on_peek(void *ctx, struct slice ns, struct slice key, struct lease_view *out_lease)
 {
     (void)ctx;
-    return key.len % 2 == 0 ? ns : (struct slice){0};
+    *out_lease = (struct lease_view){.key = key, .owner = ns, .token = 1, .expiry_ms = 1000};
+    return key.len % 2 == 0;
 }
 
 static uint64_t unix_ms(void)
@@ -55,6 +57,23 @@ static void answer(struct resp_session *session, struct rng *dice)
     resp_session_answer(session, &reply);
 }
 
+/* The Lua process parses the job's commands without further checks. */
+static void answer_job(struct resp_session *session, struct rng *dice)
+{
+    struct lua_message message = session->task.job;
+    for (struct slice rest = message.body; rest.len > 0;) {
+        struct resp_command command;
+        CHECK(rest.base[0] == '*' && resp_parse(rest, &command) == RESP_VERDICT_WHOLE);
+        rest = slice_from(rest.base + command.len, rest.len - command.len);
+    }
+    message.kind = (enum lua_kind)rng_below(dice, LUA_KIND_LATE + 1);
+    message.body = slice_text(":1\r\n");
+    message.name = slice_text("other");
+    message.bound = true;
+    message.key.exists = message.key.exists && rng_chance(dice, 500);
+    resp_session_ran(session, &message);
+}
+
 /* Every other login has to wait first. */
 static enum status log_in(struct resp_caller *caller, const struct resp_login *login)
 {
@@ -72,7 +91,10 @@ static void play(struct slice input, size_t piece_len, struct buf *out)
     shared->is_serving = is_serving;
     shared->log_in = log_in;
     shared->serving_ctx = &input;
+    shared->runs_lua = input.base[0] != 'n';
     shared->table.peek = on_peek;
+    shared->table.can_swap = is_serving;
+    shared->table.ctx = &input;
     shared->table.unix_ms = unix_ms;
     rng_init(&shared->table.rng, 1);
     struct rng dice;
@@ -88,6 +110,8 @@ static void play(struct slice input, size_t piece_len, struct buf *out)
         }
         if (next == RESP_NEXT_ASK) {
             answer(&session, &dice);
+        } else if (next == RESP_NEXT_LUA) {
+            answer_job(&session, &dice);
         }
         next = resp_session_run(&session, 0);
         CHECK(next != RESP_NEXT_READ || resp_session_input_len(&session) < RESP_COMMAND_LEN_MAX);
@@ -95,6 +119,7 @@ static void play(struct slice input, size_t piece_len, struct buf *out)
         resp_session_clear_output(&session);
     }
     resp_session_deinit(&session);
+    script_cache_clear(&shared->cache);
     free(shared);
 }
 

@@ -50,6 +50,7 @@ BELOW = {
     "node/api/dashboard": ["node/api/http", "client/findings"],
     "node/api/json": ["node/api/http"],
     "node/api/resp": ["node/api", "node/config"],
+    "node/lua": ["node/api/resp"],
     "node/server": ["node/api/resp", "node/api/dashboard", "node/api/json", "node/cluster",
                     "raft/recovery"],
     "node": ["node/server"],
@@ -82,6 +83,7 @@ LIBRARIES = [
                    r"node/net/gossip/seal\.c|node/net/tls/join_token\.c|client/rpc/derive\.c"
                    r"|node/config/password\.c|node/api/http/guard\.c"),
     (r"microhttpd\.h", r"node/api/http/http_internal\.h"),
+    (r"(lua|lualib|lauxlib|lua-cjson|seccomp)\.h", r"node/lua/.*"),
     (r"jansson\.h", r"client/cli/.*|node/api/(dashboard|json)/.*"),
 ]
 

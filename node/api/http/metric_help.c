@@ -98,6 +98,9 @@ static const struct help_row rows[] = {
     {"redis_connections_dropped_total", "Redis connections closed for bad input or as too slow."},
     {"redis_commands_total", "Commands of the Redis port."},
     {"redis_errors_total", "Error replies of the Redis port."},
+    {"redis_refusals_total", "Redis commands and scripts that were refused as not offered."},
+    {"redis_script_refusals_total", "Those refusals that concerned a Lua script."},
+    {"redis_lua_runs_total", "Attempts to run a script in the Lua process."},
     {"redis_auth_failures_total", "Wrong passwords at the Redis port."},
     {"redis_command_duration_seconds", "Time to answer a Redis command that needs the cluster."},
 

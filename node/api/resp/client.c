@@ -22,14 +22,20 @@ struct client {
     struct login login;
     bool has_verdict; /* the login had to wait, and the session has not fetched its verdict yet */
     struct dispatch_call call;
+    struct lua_job job;
+
+    /* The digest of the client's last script if that exceeded even the large budget. The same
+     * script then skips the small one, where it would hold up others or crash the process again. */
+    char exhausted_digest[RESP_DIGEST_LEN + 1];
+
     uint64_t submitted_ns; /* when the current request went to the dispatcher */
 
     /* What the session waits for. While it is RESP_NEXT_ASK, the dispatcher is executing the
      * client's request. */
     enum resp_next next;
 
-    /* The capacity in bytes of this client's input buffer, as last added to the total for all
-     * clients. */
+    /* The capacity in bytes of this client's input and transaction, as last added to the total for
+     * all clients. */
     size_t input_cap;
 
     /* The session's count of commands when the client's timeouts were last updated. If the count
@@ -50,6 +56,10 @@ static void on_login(struct login *login);
 static bool locate(struct resp_caller *session_caller, struct resp_master *out_master);
 static enum status submit_request(struct client *client, uint64_t now_ns, const char **out_detail);
 static void on_done(struct dispatch_call *call, const struct proto_reply *reply);
+static void submit_job(struct client *client);
+static void on_job_done(struct lua_job *job, const struct lua_message *answer);
+static void on_refusal(struct resp_caller *session_caller);
+static void on_port_closed(void *ctx);
 static void bound_input(struct client *client);
 static void flush_client(struct client *client);
 static void write_replies(struct client *client);
@@ -75,6 +85,9 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
     };
     list_init(&clients->dirty);
     clients->shared->log_in = log_in;
+    clients->shared->on_refusal = on_refusal;
+    clients->lua = lua_pool_open(clients->config->loop, clients->config->log);
+    clients->shared->runs_lua = lua_pool_why_down(clients->lua) == NULL;
     clients->shared->sentinel.locate = locate;
     clients->port = port_open(&(struct port_config){
         .loop = clients->config->loop,
@@ -106,6 +119,8 @@ void resp_clients_flush(struct resp_clients *clients)
         flush_client(CONTAINER_OF(link, struct client, dirty_link));
     }
     port_turn(clients->port);
+    lua_pool_flush(clients->lua);
+    clients->shared->runs_lua = lua_pool_why_down(clients->lua) == NULL;
 }
 
 void resp_clients_announce(struct resp_clients *clients)
@@ -136,11 +151,19 @@ void resp_clients_close(struct resp_clients *clients, void (*cb)(void *ctx), voi
 {
     for (struct list *link; (link = list_first(port_clients(clients->port))) != NULL;) {
         struct client *client = CONTAINER_OF(link, struct client, base.link);
-        client->next = client->next == RESP_NEXT_ASK ? RESP_NEXT_ASK : RESP_NEXT_END;
+        client->next = client->session.asking ? client->next : RESP_NEXT_END;
         write_replies(client);
         port_client_close(&client->base);
     }
-    port_close(clients->port, cb, ctx);
+    clients->on_closed = cb;
+    clients->closed_ctx = ctx;
+    port_close(clients->port, on_port_closed, clients);
+}
+
+static void on_port_closed(void *ctx)
+{
+    struct resp_clients *clients = ctx;
+    lua_pool_close(clients->lua, clients->on_closed, clients->closed_ctx);
 }
 
 static bool on_open(void *ctx, struct port_client *base)
@@ -185,7 +208,7 @@ static size_t on_bytes(struct port_client *base, struct slice bytes)
 }
 
 /* Runs the client's buffered Redis commands until it must wait: for more input, for the
- * dispatcher's reply, or for its output to be written. */
+ * dispatcher's or the Lua process's reply, or for its output to be written. */
 static void advance(struct client *client)
 {
     uint64_t now_ns = loop_now_ns(client->clients->config->loop);
@@ -199,6 +222,9 @@ static void advance(struct client *client)
         resp_session_answer(
             session, &(struct proto_reply){.status = st,
                                            .detail = slice_text(detail != NULL ? detail : "")});
+    }
+    if (client->next == RESP_NEXT_LUA) {
+        submit_job(client);
     }
     client->base.input_ended = client->base.input_ended || client->next == RESP_NEXT_END;
     if (session->caller.writer.bytes.len > 0 || client->base.input_ended) {
@@ -300,6 +326,41 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     bound_input(client);
 }
 
+static void submit_job(struct client *client)
+{
+    const struct resp_session *session = &client->session;
+    client->clients->shared->stats.lua_runs++;
+    client->job = (struct lua_job){
+        .message = &session->task.job,
+        .deadline_ns = session->deadline_ns,
+        .heavy = client->exhausted_digest[0] != '\0' &&
+                 strcmp(client->exhausted_digest, session->caller.eval.digest) == 0,
+        .on_done = on_job_done,
+    };
+    lua_pool_submit(client->clients->lua, &client->job);
+}
+
+static void on_job_done(struct lua_job *job, const struct lua_message *answer)
+{
+    struct client *client = CONTAINER_OF(job, struct client, job);
+    (void)snprintf(client->exhausted_digest, sizeof client->exhausted_digest, "%s",
+                   answer->kind == LUA_KIND_EXHAUSTED ? client->session.caller.eval.digest : "");
+    resp_session_ran(&client->session, answer);
+    advance(client);
+    bound_input(client);
+}
+
+static void on_refusal(struct resp_caller *session_caller)
+{
+    const struct client *client = CONTAINER_OF(session_caller, struct client, session.caller);
+    const struct resp_config *config = client->clients->config;
+    struct resp_stats *stats = &session_caller->shared->stats;
+    stats->refused_ns = loop_now_ns(config->loop);
+    LOG_EVENT(config->log, LOG_LEVEL_WARN, "redis_command_refused",
+              log_u64("client", session_caller->id), log_text("command", stats->refusals.command),
+              log_text("script", stats->refusals.digest), log_text("why", stats->refusals.why));
+}
+
 /* Updates the client's timeouts and enforces the limits on its input, by pausing or dropping the
  * connection. Call it after the session has been fed or has run. */
 static void bound_input(struct client *client)
@@ -313,9 +374,11 @@ static void bound_input(struct client *client)
     if (session->caller.authenticated) {
         port_note_login(&client->base);
     }
-    bool grew = session->input.cap > max_u64(client->input_cap, CONN_SMALL_LEN);
-    clients->input_cap = clients->input_cap - client->input_cap + session->input.cap;
-    client->input_cap = session->input.cap;
+    size_t cap = session->input.cap + session->task.transaction.commands.cap +
+                 session->caller.eval.command.cap;
+    bool grew = cap > max_u64(client->input_cap, CONN_SMALL_LEN);
+    clients->input_cap = clients->input_cap - client->input_cap + cap;
+    client->input_cap = cap;
     if (list_linked(&client->base.wait_links[PORT_WAIT_LOGIN]) &&
         client->base.received_len > RESP_UNAUTHENTICATED_LEN_MAX) {
         write_replies(client);
@@ -403,6 +466,9 @@ static void on_closing(struct port_client *base)
     if (client->next == RESP_NEXT_ASK) {
         dispatch_abandon(config->dispatch, &client->call, loop_now_ns(config->loop));
         loop_turn_again(config->loop); /* so that the dispatcher settles the abandoned call */
+    }
+    if (client->next == RESP_NEXT_LUA) {
+        lua_pool_cancel(&client->job);
     }
     access_login_cancel(&client->login);
     client->next = RESP_NEXT_END;

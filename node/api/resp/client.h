@@ -4,6 +4,7 @@
 #define NODE_API_RESP_CLIENT_H_
 
 #include "node/api/port.h"
+#include "node/api/resp/lua_pool.h"
 #include "node/api/resp/resp.h"
 
 struct resp_clients {
@@ -18,11 +19,14 @@ struct resp_clients {
     const struct resp_master *announced; /* from --redis-announce; NULL without that option */
 
     struct port *port;
+    struct lua_pool *lua;
+    void (*on_closed)(void *ctx);
+    void *closed_ctx;
 
     /* Clients to write replies to, resume or close at the end of this turn of the event loop. */
     struct list dirty;
 
-    size_t input_cap; /* total capacity of all sessions' input buffers, in bytes */
+    size_t input_cap; /* bytes that all sessions keep for their input and transactions */
 };
 
 /* Starts to accept connections on the unix socket `socket` or, if that is NULL, on `tcp_fd`. */

@@ -2,7 +2,7 @@
 #include "node/api/resp/commands.h"
 
 #include "node/api/resp/connection.h"
-#include "node/net/tls/digest.h"
+#include "node/api/resp/eval.h"
 
 #define NAME_SHOWN_MAX 32u
 
@@ -10,8 +10,6 @@
 #define OFFERED                                                                                    \
     "this is Tenure, which offers locks only: commands, transactions and scripts on one string "   \
     "key with a TTL, such as " USAGE_SET
-
-_Static_assert(RESP_DIGEST_LEN == DIGEST_SHA1_HEX_LEN, "a script is known by its SHA-1");
 
 /* The context passed to the handler of one command. */
 struct command_run {
@@ -59,28 +57,23 @@ static bool run_discard(const struct command_run *run);
 static bool add_to_transaction(const struct command_run *run);
 static bool start_transaction(const struct command_run *run);
 static bool run_scan(const struct command_run *run);
-static bool run_evalsha(const struct command_run *run);
 static bool run_eval(const struct command_run *run);
 static bool run_script(const struct command_run *run);
 static const struct command_spec *find_spec(struct slice name);
-static bool parse_script(const struct command_run *run, const struct resp_row *row);
-static bool read_script_arg(const struct command_run *run, char letter, struct slice arg);
-static const struct resp_row *find_script(const struct command_run *run, struct slice text,
-                                          char out_digest[RESP_DIGEST_LEN]);
-static bool read_ttl(const struct command_run *run, struct slice arg, uint64_t unit_ms);
 static bool refuse_command(const struct command_run *run);
 static bool refuse_usage(const struct command_run *run);
 static bool refuse_with(const struct command_run *run, const char *error);
 
-#define ANY (RESP_ARGS_MAX - 1)
+#define ANY        (RESP_ARGS_MAX - 1)
+#define ANY_SCRIPT (RESP_ARGS_READ_MAX - 1)
 
 /* The commands that need no transaction, or control one. string_key.c has the others. Lookup is
  * linear, so the most frequent come first. */
 static const struct command_spec specs[] = {
     {"set", run_set, 2, ANY, .usage = USAGE_SET, .verb = RESP_VERB_SET_NX},
-    {"evalsha", run_evalsha, 2, ANY, .usage = "EVALSHA sha1 1 key value ..."},
+    {"evalsha", run_eval, 2, ANY_SCRIPT, .usage = NULL},
     {"get", run_keyed, 1, 1, .usage = "GET key", .verb = RESP_VERB_GET},
-    {"eval", run_eval, 2, ANY, .usage = "EVAL script 1 key value ..."},
+    {"eval", run_eval, 2, ANY_SCRIPT, .usage = NULL},
     {"del", run_keyed, 1, 1, .usage = "DEL key, with one key", .verb = RESP_VERB_DEL},
     {"unlink", run_keyed, 1, 1, .usage = "UNLINK key, with one key", .verb = RESP_VERB_DEL},
     {"exists", run_keyed, 1, 1, .usage = "EXISTS key, with one key", .verb = RESP_VERB_EXISTS},
@@ -95,7 +88,9 @@ static const struct command_spec specs[] = {
     {"discard", run_discard, 0, 0, .within_multi = true},
     {"scan", run_scan, 1, ANY, .usage = "SCAN cursor [MATCH pattern] [COUNT count]",
      .verb = RESP_VERB_SCAN},
-    {"script", run_script, 2, ANY, .usage = "SCRIPT LOAD script, or SCRIPT EXISTS sha1 ..."},
+    {"script", run_script, 1, ANY, .usage = "SCRIPT LOAD, SCRIPT EXISTS or SCRIPT FLUSH"},
+    {"evalsha_ro", run_eval, 2, ANY_SCRIPT, .usage = NULL},
+    {"eval_ro", run_eval, 2, ANY_SCRIPT, .usage = NULL},
     {"ping", NULL, 0, 1, .answer = resp_ping, .while_listening = true},
     {"echo", NULL, 1, 1, .answer = resp_ping},
     {"hello", NULL, 0, ANY, .answer = resp_hello, .before_auth = true},
@@ -194,7 +189,8 @@ static bool run_set(const struct command_run *run)
         return refuse_with(run, RESP_ERROR_NO_TTL);
     }
     run->action->style = RESP_STYLE_STATUS;
-    return read_ttl(run, *ttl, unit_ms) && run_keyed(run);
+    return resp_ttl_parse(*ttl, unit_ms, run->action) ? run_keyed(run)
+                                                      : refuse_with(run, RESP_ERROR_TTL);
 }
 
 /* Handles a command whose arguments are a key and an optional value, by copying them into
@@ -280,6 +276,10 @@ static bool run_discard(const struct command_run *run)
 /* Queues the command in the connection's transaction. Returns false after writing an error. */
 static bool add_to_transaction(const struct command_run *run)
 {
+    if (run->spec != NULL && run->spec->run == run_eval) {
+        return run->count < run->spec->count_min ? refuse_usage(run)
+                                                 : resp_eval_queue(run->caller, run->command);
+    }
     struct slice name = run->command->args[0];
     const struct string_command *spec = string_command_find(name);
     if (spec == NULL) {
@@ -326,35 +326,14 @@ static bool run_scan(const struct command_run *run)
     return fine || refuse_usage(run);
 }
 
-static bool run_evalsha(const struct command_run *run)
-{
-    const struct resp_row *row = resp_scripts_find(&run->caller->shared->scripts, run->args[0]);
-    return row != NULL ? parse_script(run, row)
-                       : refuse_with(run, "NOSCRIPT No matching script. Please use EVAL.");
-}
-
 static bool run_eval(const struct command_run *run)
 {
-    char digest[RESP_DIGEST_LEN];
-    const struct resp_row *row = find_script(run, run->args[0], digest);
-    return row != NULL && parse_script(run, row);
+    return resp_eval(run->caller, run->command, run->action);
 }
 
 static bool run_script(const struct command_run *run)
 {
-    char digest[RESP_DIGEST_LEN];
-    if (resp_is(run->args[0], "exists")) {
-        resp_put_array(run->writer, run->count - 1);
-        for (uint32_t i = 1; i < run->count; i++) {
-            bool known = resp_scripts_find(&run->caller->shared->scripts, run->args[i]) != NULL;
-            resp_put_integer(run->writer, known ? 1 : 0);
-        }
-    } else if (!resp_is(run->args[0], "load") || run->count != 2) {
-        return refuse_usage(run);
-    } else if (find_script(run, run->args[1], digest) != NULL) {
-        resp_put_bulk(run->writer, slice_from(digest, sizeof digest));
-    }
-    return false;
+    return !resp_script(run->caller, run->command) && refuse_usage(run);
 }
 
 static const struct command_spec *find_spec(struct slice name)
@@ -365,83 +344,6 @@ static const struct command_spec *find_spec(struct slice name)
         }
     }
     return NULL;
-}
-
-/* Parses the arguments of EVAL or EVALSHA into run->action: the script, the number of keys, the key
- * and the lock's value, followed by the further arguments that this script takes according to
- * row->args. Returns false after writing an error reply. */
-static bool parse_script(const struct command_run *run, const struct resp_row *row)
-{
-    size_t more_count = strlen(row->args);
-    if (!resp_is(run->args[1], "1") || run->count != 4 + more_count) {
-        resp_put_error(run->writer, "INVALID this script (%s) takes one key and %zu argument%s",
-                       row->name, 1 + more_count, more_count > 0 ? "s" : "");
-        return false;
-    }
-    run->action->verb = row->verb;
-    run->action->style = row->style;
-    run->action->key = run->args[2];
-    run->action->value = run->args[3];
-    /* Parse backwards, because the valid range of a TTL depends on the flag that follows it. */
-    for (size_t i = more_count; i-- > 0;) {
-        if (!read_script_arg(run, row->args[i], run->args[4 + i])) {
-            return false;
-        }
-    }
-    return true;
-}
-
-static bool read_script_arg(const struct command_run *run, char letter, struct slice arg)
-{
-    struct resp_action *action = run->action;
-    if (letter == 't') {
-        return read_ttl(run, arg, 1);
-    }
-    if (letter == 'n') {
-        return (resp_number(arg, &action->token_len) && action->token_len > 0 &&
-                action->token_len <= action->value.len) ||
-               refuse_with(run, "INVALID the token's length must be 1..the value's length");
-    }
-    CHECK(letter == 'r' || letter == 'd');
-    if (resp_is(arg, "1")) {
-        action->verb = letter == 'r' ? RESP_VERB_EXPIRE : RESP_VERB_DEERFLOW_DESTROY;
-        return true;
-    }
-    return resp_is(arg, "0") ||
-           refuse_with(run, "INVALID the script's third argument must be 0 or 1");
-}
-
-/* Computes the SHA-1 of a Lua script's text into `out_digest`, and returns the built-in behaviour
- * that stands in for the script. Returns NULL after writing an error reply if the script is
- * unknown. */
-static const struct resp_row *find_script(const struct command_run *run, struct slice text,
-                                          char out_digest[RESP_DIGEST_LEN])
-{
-    digest_sha1_hex(text, out_digest);
-    const struct resp_row *row =
-        resp_scripts_find(&run->caller->shared->scripts, slice_from(out_digest, RESP_DIGEST_LEN));
-    if (row == NULL) {
-        resp_put_error(run->writer,
-                       "INVALID unknown script %.*s: Tenure runs no Lua, and knows the scripts of "
-                       "redis-py, redsync, redislock, Laravel and DeerFlow by their SHA-1; "
-                       "tenured --redis-scripts adds one that does the same as one of these",
-                       (int)RESP_DIGEST_LEN, out_digest);
-    }
-    return row;
-}
-
-/* Parses a TTL in units of `unit_ms` into run->action, or writes an error reply and returns false.
- * A TTL below the minimum is raised. One above the maximum is refused rather than shortened, since
- * a lock must not expire early. */
-static bool read_ttl(const struct command_run *run, struct slice arg, uint64_t unit_ms)
-{
-    uint64_t number = 0;
-    bool adds = run->action->verb == RESP_VERB_EXTEND;
-    if (!resp_number(arg, &number) || number > TTL_MS_MAX / unit_ms || (number == 0 && !adds)) {
-        return refuse_with(run, RESP_ERROR_TTL);
-    }
-    run->action->ttl_ms = max_u64(number * unit_ms, adds ? 0 : TTL_MS_MIN);
-    return true;
 }
 
 /* Writes the error for a command that is not offered, and returns false. It begins with Redis's own

@@ -5,6 +5,7 @@
 #define NODE_API_RESP_COMMANDS_H_
 
 #include "fsm/base/histogram.h"
+#include "node/api/resp/refusals.h"
 #include "node/api/resp/scripts.h"
 #include "node/api/resp/sentinel.h"
 #include "node/config/password.h"
@@ -14,6 +15,9 @@ struct resp_stats {
     uint64_t commands;
     uint64_t errors; /* error replies sent */
     uint64_t auth_failures;
+    struct resp_refusals refusals;
+    uint64_t refused_ns;        /* when the last refusal was */
+    uint64_t lua_runs;          /* jobs for the Lua process */
     struct histogram durations; /* latency of requests to the dispatcher */
 };
 
@@ -37,10 +41,28 @@ struct resp_shared {
      * command is then run again when it is there. */
     enum status (*log_in)(struct resp_caller *caller, const struct resp_login *login);
 
+    /* Called after a refusal has been recorded in `stats`. May be NULL. */
+    void (*on_refusal)(struct resp_caller *caller);
+
+    bool runs_lua; /* the Lua process can be started */
+    struct script_cache cache;
     struct resp_scripts scripts;
     struct resp_sentinel_shared sentinel;
     struct resp_stats stats;
     struct resp_table table;
+};
+
+enum resp_way {
+    RESP_WAY_NONE,
+    RESP_WAY_TEXT,
+    RESP_WAY_ROW,
+};
+
+/* The script of a connection's current command or transaction (eval.h). */
+struct resp_eval {
+    char digest[RESP_DIGEST_LEN + 1]; /* empty if there is no script */
+    enum resp_way other_way;          /* what is left to try if the script is declined */
+    struct buf command;               /* a copy of the command, if there is another way */
 };
 
 /* The state of one connection that commands read and change. */
@@ -49,6 +71,7 @@ struct resp_caller {
     struct resp_writer writer;
     uint64_t id;
     uint32_t database;
+    struct resp_eval eval;
     bool authenticated;
     bool awaits_login; /* the last command did nothing, because log_in() returned BUSY */
     struct resp_transaction *transaction; /* borrowed from the connection's task */

@@ -23,6 +23,7 @@ void resp_draft_begin(struct resp_draft *draft, const struct lease_view *lease, 
     struct string_key *key = &draft->key;
     *key = (struct string_key){.unix_ms = unix_ms};
     draft->version = resp_version_of(lease);
+    draft->refused = false;
     draft->replies.resp3 = resp3;
     buf_clear(&draft->replies.bytes);
     if (lease == NULL) {

@@ -11,10 +11,15 @@
 #define RESP_ERROR_TTL                                                                             \
     "INVALID a lock's TTL must be a whole number, above 0 and at most 24 h (86400 s, 86400000 ms)"
 
+#define RESP_WHY_NO_LUA                                                                            \
+    "this node cannot start its Lua process, and serves only the scripts that it knows by their "  \
+    "SHA-1; run `tenure doctor`"
+
 struct resp_draft {
     struct resp_version version; /* of the key when it was read */
     struct string_key key;
     struct resp_writer replies;
+    bool refused; /* the copy must not be committed, and `replies` is one error that says why */
     uint64_t identity;
     size_t owner_len;
     uint8_t owner[OWNER_LEN_MAX];

@@ -108,6 +108,7 @@ enum status resp_open(const struct resp_config *config, char out_why[RESP_WHY_LE
     resp->shared.serving_ctx = resp;
     resp->shared.sentinel.names = config->options->redis_master_names;
     resp->shared.table.peek = config->peek;
+    resp->shared.table.can_swap = config->can_swap;
     resp->shared.table.unix_ms = node_wall_ms;
     resp->shared.table.ctx = config->ctx;
     rng_init(&resp->shared.table.rng, seed);
@@ -135,6 +136,11 @@ void resp_flush(struct resp *resp)
 const char *resp_address(const struct resp *resp)
 {
     return resp->is_unix ? resp->socket.path : resp->address_text;
+}
+
+const char *resp_why_no_lua(const struct resp *resp)
+{
+    return lua_pool_why_down(resp->clients.lua);
 }
 
 const struct resp_stats *resp_stats(const struct resp *resp)
@@ -328,6 +334,7 @@ static void on_clients_closed(void *ctx)
 
 static void free_port(struct resp *resp)
 {
+    script_cache_clear(&resp->shared.cache);
     server_tls_destroy(resp->tls);
     explicit_bzero(&resp->password, sizeof resp->password);
     free(resp);

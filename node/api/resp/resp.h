@@ -47,9 +47,9 @@ struct resp_config {
     const char *version;
     uint32_t connections_max;
 
-    /* Returns the key's owner in this node's copy of the lease table, which may be stale. Returns a
-     * NULL slice if the key is free or the node has no copy. */
-    struct slice (*peek)(void *ctx, struct slice ns, struct slice key);
+    /* As in struct resp_table (task.h). */
+    bool (*peek)(void *ctx, struct slice ns, struct slice key, struct lease_view *out_lease);
+    bool (*can_swap)(void *ctx);
 
     /* Returns true if the cluster's format version (the version of the log format that all members
      * support) is new enough for Redis locks. */
@@ -75,6 +75,9 @@ void resp_flush(struct resp *resp);
 
 /* Returns the listening address: IP:PORT with the actual port, or the unix socket's path. */
 const char *resp_address(const struct resp *resp);
+
+/* Returns why the node cannot run Lua scripts, or NULL if it can. */
+const char *resp_why_no_lua(const struct resp *resp);
 
 const struct resp_stats *resp_stats(const struct resp *resp);
 const struct port_stats *resp_port_stats(const struct resp *resp);

@@ -71,7 +71,7 @@ static const struct {
 };
 
 static bool add_script(struct resp_scripts *scripts, struct slice item, char *out_why);
-static bool read_digest(struct slice text, char out_digest[RESP_DIGEST_LEN + 1]);
+static const char *parse_arg(char letter, struct slice arg, struct resp_action *action);
 static void say_rows(const char *digest, char *out_why);
 
 bool resp_scripts_read(struct slice text, struct resp_scripts *out_scripts,
@@ -107,6 +107,73 @@ const struct resp_row *resp_scripts_find(const struct resp_scripts *scripts, str
     return NULL;
 }
 
+bool resp_scripts_built_in(struct slice digest)
+{
+    static const struct resp_scripts none;
+    return resp_scripts_find(&none, digest) != NULL;
+}
+
+bool resp_digest_read(struct slice text, char out_digest[RESP_DIGEST_LEN + 1])
+{
+    if (text.len != RESP_DIGEST_LEN) {
+        return false;
+    }
+    for (size_t at = 0; at < RESP_DIGEST_LEN; at++) {
+        uint8_t byte = text.base[at];
+        out_digest[at] = (char)(byte >= 'A' && byte <= 'F' ? byte - 'A' + 'a' : byte);
+    }
+    out_digest[RESP_DIGEST_LEN] = '\0';
+    return strspn(out_digest, "0123456789abcdef") == RESP_DIGEST_LEN;
+}
+
+const char *resp_row_parse(const struct resp_row *row, const struct resp_command *command,
+                           struct resp_action *action)
+{
+    size_t more_count = strlen(row->args);
+    if (!resp_is(command->args[2], "1") || command->count != 5 + more_count) {
+        return "INVALID this script takes one key, and the arguments of its row in redis.md";
+    }
+    action->verb = row->verb;
+    action->style = row->style;
+    action->key = command->args[3];
+    action->value = command->args[4];
+    /* Parse backwards, because the valid range of a TTL depends on the flag that follows it. */
+    const char *error = NULL;
+    for (size_t i = more_count; error == NULL && i-- > 0;) {
+        error = parse_arg(row->args[i], command->args[5 + i], action);
+    }
+    return error;
+}
+
+bool resp_ttl_parse(struct slice arg, uint64_t unit_ms, struct resp_action *action)
+{
+    uint64_t number = 0;
+    bool adds = action->verb == RESP_VERB_EXTEND;
+    if (!resp_number(arg, &number) || number > TTL_MS_MAX / unit_ms || (number == 0 && !adds)) {
+        return false;
+    }
+    action->ttl_ms = max_u64(number * unit_ms, adds ? 0 : TTL_MS_MIN);
+    return true;
+}
+
+static const char *parse_arg(char letter, struct slice arg, struct resp_action *action)
+{
+    if (letter == 't') {
+        return resp_ttl_parse(arg, 1, action) ? NULL : RESP_ERROR_TTL;
+    }
+    if (letter == 'n') {
+        bool fits = resp_number(arg, &action->token_len) && action->token_len > 0 &&
+                    action->token_len <= action->value.len;
+        return fits ? NULL : "INVALID the token's length must be 1..the value's length";
+    }
+    CHECK(letter == 'r' || letter == 'd');
+    if (resp_is(arg, "1")) {
+        action->verb = letter == 'r' ? RESP_VERB_EXPIRE : RESP_VERB_DEERFLOW_DESTROY;
+        return NULL;
+    }
+    return resp_is(arg, "0") ? NULL : "INVALID the script's third argument must be 0 or 1";
+}
+
 /* Parses one `SHA1=ROW`, which maps a Lua script's digest to the name of a built-in behaviour, and
  * adds it to `scripts`. Returns false with a message if it is invalid. A digest that is already
  * known is accepted if it maps to the same behaviour, since an upgrade may have built that script
@@ -115,7 +182,8 @@ static bool add_script(struct resp_scripts *scripts, struct slice item, char *ou
 {
     char digest[RESP_DIGEST_LEN + 1];
     if (scripts->count == RESP_SCRIPTS_MAX || item.len <= RESP_DIGEST_LEN ||
-        item.base[RESP_DIGEST_LEN] != '=' || !read_digest(item, digest)) {
+        item.base[RESP_DIGEST_LEN] != '=' ||
+        !resp_digest_read(slice_from(item.base, RESP_DIGEST_LEN), digest)) {
         (void)snprintf(out_why, RESP_SCRIPTS_WHY_LEN,
                        "must be at most %u of SHA1=ROW, separated by commas, each SHA1 of 40 "
                        "hexadecimal digits",
@@ -139,18 +207,6 @@ static bool add_script(struct resp_scripts *scripts, struct slice item, char *ou
     memcpy(scripts->items[scripts->count].digest, digest, sizeof digest);
     scripts->items[scripts->count++].row = row;
     return true;
-}
-
-/* Copies the first RESP_DIGEST_LEN bytes of `text` in lower case. Returns true if they are all hex
- * digits. */
-static bool read_digest(struct slice text, char out_digest[RESP_DIGEST_LEN + 1])
-{
-    for (size_t at = 0; at < RESP_DIGEST_LEN; at++) {
-        uint8_t byte = text.base[at];
-        out_digest[at] = (char)(byte >= 'A' && byte <= 'F' ? byte - 'A' + 'a' : byte);
-    }
-    out_digest[RESP_DIGEST_LEN] = '\0';
-    return strspn(out_digest, "0123456789abcdef") == RESP_DIGEST_LEN;
 }
 
 static void say_rows(const char *digest, char *out_why)

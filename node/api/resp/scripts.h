@@ -1,12 +1,11 @@
-/* Recognizes the Lua scripts of lock clients by their SHA-1, and maps each to one verb (task.h). No
- * script is ever run or stored: there is no interpreter and no script cache, so the set of known
- * scripts does not depend on what clients have loaded. Pure. */
+/* Recognizes the Lua scripts of lock clients by their SHA-1, and maps each to one verb (task.h),
+ * which needs neither the script's text nor the Lua process. Pure. */
 #ifndef NODE_API_RESP_SCRIPTS_H_
 #define NODE_API_RESP_SCRIPTS_H_
 
+#include "node/api/resp/script_cache.h"
 #include "node/api/resp/task.h"
 
-#define RESP_DIGEST_LEN      40u /* length of a SHA-1 in hex digits */
 #define RESP_SCRIPTS_MAX     64u /* limit on scripts added with --redis-scripts */
 #define RESP_SCRIPTS_WHY_LEN 320u
 
@@ -42,5 +41,20 @@ NODISCARD bool resp_scripts_read(struct slice text, struct resp_scripts *out_scr
 /* Returns the behaviour of the built-in or added script with this SHA-1, given in upper- or
  * lower-case hex. Returns NULL if the script is unknown. */
 const struct resp_row *resp_scripts_find(const struct resp_scripts *scripts, struct slice digest);
+
+bool resp_scripts_built_in(struct slice digest);
+
+/* Copies a SHA-1 in lower case, with a NUL. Returns false if `text` is not 40 hex digits. */
+NODISCARD bool resp_digest_read(struct slice text, char out_digest[RESP_DIGEST_LEN + 1]);
+
+/* Parses the arguments of an EVAL or EVALSHA for `row` into *action, whose database stays. Returns
+ * NULL, or a static error reply if the row cannot take them. */
+NODISCARD const char *resp_row_parse(const struct resp_row *row, const struct resp_command *command,
+                                     struct resp_action *action);
+
+/* Parses a TTL in units of `unit_ms` into *action. Returns false if it is no lock's TTL. One below
+ * the minimum is raised. One above the maximum is not shortened, since a lock must not end early.
+ */
+NODISCARD bool resp_ttl_parse(struct slice arg, uint64_t unit_ms, struct resp_action *action);
 
 #endif

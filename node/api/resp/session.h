@@ -26,6 +26,10 @@ enum resp_next {
      * deadline_ns, and pass the reply to resp_session_answer(). */
     RESP_NEXT_ASK,
 
+    /* The caller must have the session's task.job run (lua_pool.h), with the same deadline, and
+     * pass the answer to resp_session_ran(). */
+    RESP_NEXT_LUA,
+
     RESP_NEXT_LOGIN, /* a login has to wait: run again when its verdict is there */
     RESP_NEXT_WRITE, /* the output buffer is full: write it before running again */
     RESP_NEXT_END,   /* write the remaining output, then close the connection */
@@ -38,6 +42,7 @@ struct resp_session {
     uint64_t command_count;
     uint64_t deadline_ns; /* deadline of the running command */
     bool asking;
+    char name[RESP_NAME_LEN]; /* of the running command, for the report of its refusal */
 
     /* True if the cluster did not answer the last command. Commands that were queued behind it then
      * share its deadline, so that each fails within RESP_COMMAND_NS of its arrival. After an answer
@@ -61,9 +66,10 @@ void resp_session_feed(struct resp_session *session, struct slice bytes);
 size_t resp_session_input_len(const struct resp_session *session);
 
 /* Runs buffered commands until the session needs something, and returns what the caller must do
- * next. Do not call it between submitting a request and resp_session_answer(). */
+ * next. Do not call it between submitting a request or a job and passing its answer. */
 enum resp_next resp_session_run(struct resp_session *session, uint64_t now_ns);
 void resp_session_answer(struct resp_session *session, const struct proto_reply *reply);
+void resp_session_ran(struct resp_session *session, const struct lua_message *answer);
 
 /* Empties the session's output buffer. Call it after writing the output. */
 void resp_session_clear_output(struct resp_session *session);

@@ -62,8 +62,7 @@ static struct slice value_of(const struct string_key *key)
     return slice_from(key->value, key->value_len);
 }
 
-/* Parses a signed 64-bit number as strictly as Redis: no plus sign, space or leading zero. */
-static bool parse_integer(struct slice text, int64_t *out_number)
+bool string_parse_integer(struct slice text, int64_t *out_number)
 {
     size_t sign = text.len > 0 && text.base[0] == '-' ? 1 : 0;
     uint64_t size = 0;
@@ -83,7 +82,7 @@ static bool refuse(const struct run *run, const char *error)
 
 static bool read_integer(const struct run *run, struct slice text, int64_t *out_number)
 {
-    return parse_integer(text, out_number) || refuse(run, ERROR_INTEGER);
+    return string_parse_integer(text, out_number) || refuse(run, ERROR_INTEGER);
 }
 
 /* Reads a time as the milliseconds from now, which are 0 or less for a time that has passed. The
@@ -336,6 +335,12 @@ static void run_exists(const struct run *run)
     resp_put_integer(run->writer, run->key->exists ? run->count : 0);
 }
 
+/* Returns true if the key still has the TTL with which it was read. */
+static bool runs_down(const struct string_key *key)
+{
+    return key->has_ttl && !key->ttl_set;
+}
+
 static void run_expire(const struct run *run)
 {
     enum { NX = 1, XX = 2, GT = 4, LT = 8 };
@@ -362,6 +367,7 @@ static void run_expire(const struct run *run)
                        : ttl_ms > key->ttl_ms ? XX | GT
                        : ttl_ms < key->ttl_ms ? XX | LT
                                               : XX;
+        key->ttl_read = key->ttl_read || ((flags & (GT | LT)) != 0 && runs_down(key));
         bool sets = key->exists && (flags & ~met) == 0;
         if (sets) {
             expire(key, ttl_ms);
@@ -372,7 +378,8 @@ static void run_expire(const struct run *run)
 
 static void run_ttl(const struct run *run)
 {
-    const struct string_key *key = run->key;
+    struct string_key *key = run->key;
+    key->ttl_read = key->ttl_read || runs_down(key);
     int form = run->spec->variant;
     uint64_t ms = (uint64_t)key->ttl_ms + ((form & TIME_ABSOLUTE) != 0 ? key->unix_ms : 0);
     int64_t time = (int64_t)((form & TIME_SECONDS) != 0 ? (ms + 500) / 1000 : ms);
@@ -393,7 +400,7 @@ static void run_incr(const struct run *run)
     }
     if (__builtin_mul_overflow(step, run->spec->variant, &step)) {
         (void)refuse(run, "ERR decrement would overflow");
-    } else if (run->key->exists && !parse_integer(value_of(run->key), &number)) {
+    } else if (run->key->exists && !string_parse_integer(value_of(run->key), &number)) {
         (void)refuse(run, ERROR_INTEGER);
     } else if (__builtin_add_overflow(number, step, &number)) {
         (void)refuse(run, "ERR increment or decrement would overflow");
@@ -516,6 +523,13 @@ const struct string_command *string_command_find(struct slice name)
 const char *string_command_name(const struct string_command *spec)
 {
     return spec->name;
+}
+
+bool string_command_writes(const struct string_command *spec)
+{
+    return spec->key_step != 0 && spec->run != put_value && spec->run != run_mget &&
+           spec->run != run_exists && spec->run != run_ttl && spec->run != run_strlen &&
+           spec->run != run_getrange && spec->run != run_type;
 }
 
 enum string_keys string_command_key(const struct string_command *spec,

@@ -20,10 +20,16 @@ struct string_key {
     bool written;  /* a command has modified the key, perhaps to what it was */
     bool replaced; /* a command has created the key or changed its value */
     bool ttl_set;  /* a command has set the TTL */
+    bool ttl_read; /* a reply or an effect has depended on the time that the key had left */
     /* A command would have made the value longer than `value`. The copy and the replies then differ
      * from what Redis would have, and must be discarded. */
     bool overflown;
 };
+
+#define RESP_ERROR_NO_SCRIPT "NOSCRIPT No matching script. Please use EVAL."
+
+/* Parses a signed 64-bit number as strictly as Redis: no plus sign, space or leading zero. */
+NODISCARD bool string_parse_integer(struct slice text, int64_t *out_number);
 
 struct string_command;
 
@@ -32,6 +38,9 @@ const struct string_command *string_command_find(struct slice name);
 
 /* Returns the command's name in lower case. */
 const char *string_command_name(const struct string_command *spec);
+
+/* Returns true if the command can change its key. */
+bool string_command_writes(const struct string_command *spec);
 
 enum string_keys {
     STRING_KEYS_NONE,    /* the command needs no key */

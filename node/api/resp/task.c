@@ -1,10 +1,9 @@
 /* SET NX is a `claim` with a random identity. Many clients store the same constant as their value.
  * They would be one owner and all be granted the lock, but since their identities differ, the
  * second one gets MISMATCH. */
-#include "node/api/resp/task.h"
-
 #include "fsm/base/hash.h"
 #include "fsm/command.h"
+#include "node/api/resp/task_internal.h"
 
 /* The length of `own:` (owned) and `del:` (being torn down), one of which DeerFlow's Lua scripts
  * put before a lock's value. */
@@ -43,16 +42,9 @@ static bool end_command(struct resp_task *task);
 static bool step(struct resp_task *task, struct resp_table *table, const struct proto_reply *reply,
                  struct resp_writer *writer);
 static void observe(struct resp_task *task, const struct proto_reply *reply);
-static bool step_transaction(struct resp_task *task, struct resp_table *table,
-                             const struct proto_reply *reply, struct resp_writer *writer);
-static bool step_swap(struct resp_task *task, const struct outcome *outcome,
-                      struct resp_writer *writer);
-static bool put_draft(struct resp_task *task, struct resp_writer *writer);
-static const struct lease_view *lease_read(const struct proto_reply *reply);
 static bool begin_scan(struct resp_task *task, const struct resp_table *table,
                        struct resp_writer *writer);
 static bool seems_held(const struct resp_task *task, const struct resp_table *table);
-static void ask(struct resp_task *task, enum proto_method method);
 static void ask_write(struct resp_task *task);
 static void ask_release_of(struct resp_task *task, const struct lease_view *lease);
 static bool step_read(struct resp_task *task, const struct proto_reply *reply,
@@ -90,29 +82,30 @@ bool resp_task_begin(struct resp_task *task, struct resp_table *table,
     if (state_len + action->value.len > META_LEN_MAX) {
         resp_put_error(writer, "INVALID the %s " RULE_META,
                        action->verb == RESP_VERB_SCAN ? "pattern" : "value");
+        task->declined = true;
         return false;
     }
     task->action = *action;
-    task->attempts = 0;
     task->action.value = keep_in(task->meta + state_len, action->value);
     memcpy(task->meta, action->verb == RESP_VERB_DEERFLOW_DESTROY ? "del:" : "own:", state_len);
     if (action->verb == RESP_VERB_SCAN) {
         return begin_scan(task, table, writer);
     }
-    if (action->verb == RESP_VERB_TRANSACTION && action->key.len == 0) {
-        resp_draft_begin(&task->draft, NULL, 0, table->unix_ms(), writer->resp3);
-        resp_transaction_run(&task->transaction, &task->draft.key, writer);
-        return end_command(task);
+    bool is_transaction = action->verb == RESP_VERB_TRANSACTION;
+    if (!is_transaction || action->key.len > 0) {
+        task->action.key = resp_key_name(action->key, task->key);
     }
-    task->action.key = resp_key_name(action->key, task->key);
+    if (is_transaction) {
+        return resp_attempt_begin(task, table, writer) || end_command(task);
+    }
     if (methods[action->verb] == PROTO_METHOD_OWNER) {
-        ask(task, PROTO_METHOD_OWNER);
+        resp_task_ask(task, PROTO_METHOD_OWNER);
         return true;
     }
     task->identity = rng_next(&table->rng);
     ask_write(task);
     if (is_acquiring(action->verb) && seems_held(task, table)) {
-        ask(task, PROTO_METHOD_OWNER);
+        resp_task_ask(task, PROTO_METHOD_OWNER);
     }
     task->refused_hash = 0;
     task->released_hash = 0;
@@ -123,6 +116,14 @@ bool resp_task_step(struct resp_task *task, struct resp_table *table,
                     const struct proto_reply *reply, struct resp_writer *writer)
 {
     return step(task, table, reply, writer) || end_command(task);
+}
+
+bool resp_task_ran(struct resp_task *task, struct resp_table *table,
+                   const struct lua_message *answer, struct resp_writer *writer)
+{
+    CHECK(task->wants_lua);
+    task->wants_lua = false;
+    return resp_attempt_ran(task, table, answer, writer) || end_command(task);
 }
 
 /* Frees what the command has used. Always returns false, so that a step can return its result. */
@@ -154,8 +155,7 @@ static bool step(struct resp_task *task, struct resp_table *table, const struct 
         return false;
     }
     if (task->action.verb == RESP_VERB_TRANSACTION) {
-        return reads ? step_transaction(task, table, reply, writer)
-                     : step_swap(task, &reply->outcomes[0].outcome, writer);
+        return resp_attempt_step(task, table, reply, writer);
     }
     return reads ? step_read(task, reply, writer)
                  : step_write(task, &reply->outcomes[0].outcome, writer);
@@ -174,66 +174,11 @@ static void observe(struct resp_task *task, const struct proto_reply *reply)
 {
     const struct resp_action *action = &task->action;
     if (task->request.method == PROTO_METHOD_OWNER && reply->lease_count == 1) {
-        struct resp_version version = resp_version_of(lease_read(reply));
+        struct resp_version version = resp_version_of(resp_lease_read(reply));
         resp_transaction_observe(&task->transaction, action->database, action->key, &version);
     } else if (reply->outcome_count == 1 && reply->outcomes[0].outcome.token != 0) {
         resp_transaction_observe(&task->transaction, action->database, action->key, NULL);
     }
-}
-
-/* Runs the transaction on the key that was read, and asks for its commit if it changed the key. */
-static bool step_transaction(struct resp_task *task, struct resp_table *table,
-                             const struct proto_reply *reply, struct resp_writer *writer)
-{
-    const struct resp_transaction *transaction = &task->transaction;
-    struct resp_draft *draft = &task->draft;
-    if (transaction->in_multi && transaction->watch == RESP_WATCH_CHANGED) {
-        resp_put_nil_array(writer);
-        return false;
-    }
-    resp_draft_begin(draft, lease_read(reply), reply->clock_ms, table->unix_ms(), writer->resp3);
-    resp_transaction_run(transaction, &draft->key, &draft->replies);
-    const char *refusal = resp_draft_refusal(draft);
-    if (refusal != NULL) {
-        resp_put_error(writer, "%s", refusal);
-        return false;
-    }
-    draft->identity = rng_next(&table->rng);
-    ask(task, PROTO_METHOD_SWAP);
-    return resp_draft_swap(draft, &task->request.op, &task->item) || put_draft(task, writer);
-}
-
-static bool step_swap(struct resp_task *task, const struct outcome *outcome,
-                      struct resp_writer *writer)
-{
-    if (outcome->kind == OUTCOME_KIND_TEARDOWN) {
-        resp_put_error(writer, "INVALID the key is DeerFlow's teardown marker, whose value stays");
-    } else if (outcome->kind != OUTCOME_KIND_LAPSED) {
-        return put_draft(task, writer);
-    } else if (++task->attempts == RESP_ATTEMPTS_MAX) {
-        resp_put_error(writer, "TRYAGAIN other clients keep changing the key; nothing was done");
-    } else {
-        ask(task, PROTO_METHOD_OWNER);
-        return true;
-    }
-    return false;
-}
-
-/* Writes the replies of a transaction that has taken effect. Always returns false. */
-static bool put_draft(struct resp_task *task, struct resp_writer *writer)
-{
-    const struct resp_draft *draft = &task->draft;
-    if (draft->key.written) {
-        resp_transaction_observe(&task->transaction, task->action.database, task->action.key, NULL);
-    }
-    buf_append(&writer->bytes, draft->replies.bytes.base, draft->replies.bytes.len);
-    return false;
-}
-
-/* Returns the lease in the reply to a read of one key, or NULL if the key has none. */
-static const struct lease_view *lease_read(const struct proto_reply *reply)
-{
-    return reply->leases[0].key.base != NULL ? &reply->leases[0] : NULL;
 }
 
 static bool begin_scan(struct resp_task *task, const struct resp_table *table,
@@ -246,7 +191,7 @@ static bool begin_scan(struct resp_task *task, const struct resp_table *table,
                                "at one node");
         return false;
     }
-    ask(task, PROTO_METHOD_LIST);
+    resp_task_ask(task, PROTO_METHOD_LIST);
     struct violation violation;
     struct slice prefix = resp_pattern_prefix(action->value);
     if (key_validate(prefix, &violation) == STATUS_OK) {
@@ -272,12 +217,12 @@ static bool seems_held(const struct resp_task *task, const struct resp_table *ta
         return hash == task->refused_hash;
     }
     const struct op *op = &task->request.op;
-    struct slice holder = table->peek(table->ctx, op->ns, task->action.key);
-    return holder.base != NULL &&
-           (task->action.verb == RESP_VERB_SET_NX || !slice_equal(holder, op->owner));
+    struct lease_view lease;
+    return table->peek(table->ctx, op->ns, task->action.key, &lease) &&
+           (task->action.verb == RESP_VERB_SET_NX || !slice_equal(lease.owner, op->owner));
 }
 
-static void ask(struct resp_task *task, enum proto_method method)
+void resp_task_ask(struct resp_task *task, enum proto_method method)
 {
     task->item = (struct key_item){.key = task->action.key};
     task->request = (struct proto_request){.id = 1, .method = method};
@@ -294,7 +239,7 @@ static void ask(struct resp_task *task, enum proto_method method)
 static void ask_write(struct resp_task *task)
 {
     enum resp_verb verb = task->action.verb;
-    ask(task, methods[verb]);
+    resp_task_ask(task, methods[verb]);
     struct op *op = &task->request.op;
     op->owner = resp_value_owner(task->action.value, task->owner);
     op->ttl_ms = task->action.ttl_ms;
@@ -312,7 +257,7 @@ static void ask_write(struct resp_task *task)
 
 static void ask_release_of(struct resp_task *task, const struct lease_view *lease)
 {
-    ask(task, PROTO_METHOD_RELEASE);
+    resp_task_ask(task, PROTO_METHOD_RELEASE);
     task->request.op.owner = keep_in(
         task->owner, slice_from(lease->owner.base, min_u64(lease->owner.len, OWNER_LEN_MAX)));
     task->item.has_if_token = true;
@@ -323,7 +268,7 @@ static bool step_read(struct resp_task *task, const struct proto_reply *reply,
                       struct resp_writer *writer)
 {
     const struct resp_action *action = &task->action;
-    const struct lease_view *lease = lease_read(reply);
+    const struct lease_view *lease = resp_lease_read(reply);
     if (action->verb == RESP_VERB_DEL && lease != NULL) {
         ask_release_of(task, lease);
         return true;
@@ -373,9 +318,13 @@ static bool step_write(struct resp_task *task, const struct outcome *outcome,
         break;
     }
     if (action->verb == RESP_VERB_DEL) {
-        ask(task, PROTO_METHOD_OWNER);
+        resp_task_ask(task, PROTO_METHOD_OWNER);
         return true;
     }
+    /* A script's text stores DeerFlow's value as it is, so the owner then has the prefix too. */
+    task->declined = outcome->kind == OUTCOME_KIND_MISMATCH ||
+                     slice_starts_with(outcome->holder.owner, slice_text("own:")) ||
+                     slice_starts_with(outcome->holder.owner, slice_text("del:"));
     if (outcome->kind == OUTCOME_KIND_MISMATCH && is_deerflow(action->verb)) {
         resp_put_error(writer, "INVALID the key is a plain lock: DeerFlow's scripts need keys of "
                                "their own");
@@ -453,6 +402,7 @@ static void put_held(struct resp_task *task, struct slice holder, struct resp_wr
         slice_starts_with(holder, slice_from(action->value.base, action->token_len))) {
         resp_put_error(writer, "INVALID the lock is held with this token and other metadata: "
                                "obtain it with the same metadata, or release it first");
+        task->declined = true;
     } else {
         put_styled(action->style, 0, writer);
     }

@@ -7,7 +7,7 @@
  *
  *   acquiring   if the key seems to be held, so that a refusal costs no log entry
  *   DEL         to learn the owner and token; it reads again if the lease changes in between
- *   transaction to run its commands on a copy (transaction.h); likewise
+ *   transaction to run its commands on a copy (transaction.h), also a script; likewise
  *
  * A reply is nil or 0 only if the lease table gave that outcome. Every failure is an error reply,
  * and none begins with ERR, which phpredis would report as "the lock is held". */
@@ -16,6 +16,7 @@
 
 #include "client/protocol/protocol.h"
 #include "node/api/resp/draft.h"
+#include "node/api/resp/lua_message.h"
 #include "node/api/resp/scan.h"
 
 /* How often a transaction runs again because another client changed its key meanwhile. */
@@ -80,9 +81,11 @@ struct resp_action {
 
 /* The state that all Redis commands on a node share. */
 struct resp_table {
-    /* Returns the key's owner in this node's copy of the lease table, which may be stale. Returns a
-     * NULL slice if the key is free or the node has no copy. */
-    struct slice (*peek)(void *ctx, struct slice ns, struct slice key);
+    /* Finds the key's lease in this node's copy of the lease table, which may be stale. Returns
+     * false if the key is free or the node has no copy. */
+    bool (*peek)(void *ctx, struct slice ns, struct slice key, struct lease_view *out_lease);
+
+    bool (*can_swap)(void *ctx); /* returns true if the cluster's format version has `swap` */
     void *ctx;
 
     /* Generates SCAN cursors, and the random tags that distinguish one SET NX from another with the
@@ -113,6 +116,17 @@ struct resp_task {
     struct resp_transaction transaction; /* it lasts from WATCH or MULTI to EXEC */
     struct resp_draft draft;
     unsigned attempts; /* how often the transaction has run */
+    bool guessed;      /* the draft began from this node's table, and nothing has confirmed it */
+
+    /* If true, the next step is not `request`: the Lua process must run `job`. */
+    bool wants_lua;
+    struct lua_message job;
+
+    /* These describe the command's reply. `declined`: nothing was done, and the script's other way
+     * (eval.h) may do better. `relayed`: a script or Redis's commands gave it, so it is no refusal
+     * by the node. */
+    bool declined;
+    bool relayed;
 };
 
 /* Initializes a zeroed task. */
@@ -126,6 +140,10 @@ bool resp_task_begin(struct resp_task *task, struct resp_table *table,
                      const struct resp_action *action, struct resp_writer *writer);
 bool resp_task_step(struct resp_task *task, struct resp_table *table,
                     const struct proto_reply *reply, struct resp_writer *writer);
+
+/* Likewise continues a command that has set `wants_lua` with the answer to its job. */
+bool resp_task_ran(struct resp_task *task, struct resp_table *table,
+                   const struct lua_message *answer, struct resp_writer *writer);
 
 /* Returns the role that the command needs beyond that of its request's method, or 0. DEL and
  * DeerFlow's scripts end other clients' locks. */

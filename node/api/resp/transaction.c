@@ -1,6 +1,11 @@
 /* Queued commands are kept in RESP, and parsed again for each attempt. */
 #include "node/api/resp/transaction.h"
 
+#define ERROR_FULL "INVALID a transaction may have at most 64 commands and 64 KiB"
+#define ERROR_KEYS                                                                                 \
+    "INVALID a transaction and its WATCH may name only one key (redis-py: "                        \
+    "pipeline(transaction=False))"
+
 static bool is_key(const struct resp_key *key, uint32_t database, struct slice name)
 {
     return key->database == database && slice_equal(slice_from(key->name, key->len), name);
@@ -15,6 +20,35 @@ static bool choose_key(struct resp_key *known, uint32_t database, struct slice k
         *known = named;
     }
     return is_key(known, database, slice_from(named.name, named.len));
+}
+
+static bool has_room(const struct resp_transaction *transaction, size_t len)
+{
+    return transaction->count == 0 || (transaction->count < RESP_QUEUED_MAX &&
+                                       transaction->commands.len + len <= RESP_QUEUED_LEN_MAX);
+}
+
+static void append_words(struct resp_transaction *transaction, const struct slice *words,
+                         uint32_t count)
+{
+    struct resp_writer writer = {.bytes = transaction->commands};
+    resp_put_array(&writer, count);
+    for (uint32_t i = 0; i < count; i++) {
+        resp_put_bulk(&writer, words[i]);
+    }
+    transaction->commands = writer.bytes;
+}
+
+/* Queues a command. An inline one, which must have at most RESP_ARGS_MAX words, becomes an array.
+ */
+static void append_command(struct resp_transaction *transaction, const struct resp_command *command)
+{
+    if (command->base[0] == '*') {
+        buf_append(&transaction->commands, command->base, command->len);
+    } else {
+        append_words(transaction, command->args, command->count);
+    }
+    transaction->count++;
 }
 
 void resp_transaction_init(struct resp_transaction *transaction)
@@ -33,7 +67,7 @@ void resp_transaction_end(struct resp_transaction *transaction)
     if (transaction->in_multi) {
         transaction->watch = RESP_WATCH_NONE;
     }
-    transaction->in_multi = transaction->aborted = false;
+    transaction->in_multi = transaction->aborted = transaction->has_script = false;
     transaction->count = transaction->key.len = 0;
     buf_deinit(&transaction->commands);
 }
@@ -49,22 +83,34 @@ void resp_transaction_multi(struct resp_transaction *transaction)
 const char *resp_transaction_add(struct resp_transaction *transaction, uint32_t database,
                                  struct slice key, const struct resp_command *command)
 {
-    if (transaction->count == RESP_QUEUED_MAX ||
-        (transaction->count > 0 &&
-         transaction->commands.len + command->len > RESP_QUEUED_LEN_MAX)) {
-        return "INVALID a transaction may have at most 64 commands and 64 KiB";
+    if (!has_room(transaction, command->len)) {
+        return ERROR_FULL;
     }
     if (key.base != NULL && !choose_key(&transaction->key, database, key)) {
-        return "INVALID a transaction and its WATCH may name only one key (redis-py: "
-               "pipeline(transaction=False))";
+        return ERROR_KEYS;
     }
-    struct resp_writer writer = {.bytes = transaction->commands};
-    resp_put_array(&writer, command->count);
-    for (uint32_t i = 0; i < command->count; i++) {
-        resp_put_bulk(&writer, command->args[i]);
+    append_command(transaction, command);
+    return NULL;
+}
+
+const char *resp_transaction_add_script(struct resp_transaction *transaction, uint32_t database,
+                                        struct slice text, const struct resp_command *command)
+{
+    if (!has_room(transaction, text.len + command->len)) {
+        return ERROR_FULL;
     }
-    transaction->commands = writer.bytes;
-    transaction->count++;
+    if (transaction->key.len > 0 && transaction->key.database != database) {
+        return ERROR_KEYS;
+    }
+    if (command->base[0] != '*' && command->count > RESP_ARGS_MAX) {
+        return "INVALID an inline command may have at most 15 arguments";
+    }
+    if (text.base != NULL) {
+        append_words(transaction, (const struct slice[]){slice_text("load"), text}, 2);
+    }
+    append_command(transaction, command);
+    transaction->key.database = database;
+    transaction->has_script = true;
     return NULL;
 }
 
@@ -72,9 +118,7 @@ void resp_transaction_run(const struct resp_transaction *transaction, struct str
                           struct resp_writer *writer)
 {
     struct slice rest = buf_slice(&transaction->commands);
-    if (transaction->in_multi) {
-        resp_put_array(writer, transaction->count);
-    }
+    CHECK(!transaction->has_script);
     while (rest.len > 0) {
         struct resp_command command;
         CHECK(resp_parse(rest, &command) == RESP_VERDICT_WHOLE);

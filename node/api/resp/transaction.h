@@ -1,9 +1,10 @@
 /* The commands that one connection runs together on one key, and the key that it watches.
  *
- * A transaction is what stands between MULTI and EXEC, or a single command that no operation of the
- * lease table matches. It is optimistic: the node reads the key, runs the commands on a copy
- * (string_key.h), and commits the copy with a `swap`, which fails if the key has changed since the
- * read. The node then starts again. task.c makes these requests. This module does no I/O. */
+ * A transaction is what stands between MULTI and EXEC, or a single script or command that no
+ * operation of the lease table matches. It is optimistic: the node reads the key, runs the commands
+ * on a copy (string_key.h), and commits the copy with a `swap`, which fails if the key has changed
+ * since the read. The node then starts again. task_transaction.c makes these requests. This module
+ * does no I/O. */
 #ifndef NODE_API_RESP_TRANSACTION_H_
 #define NODE_API_RESP_TRANSACTION_H_
 
@@ -36,10 +37,11 @@ enum resp_watch_state {
 
 struct resp_transaction {
     bool in_multi;
-    bool aborted; /* a command was refused since MULTI, so EXEC runs nothing */
+    bool aborted;    /* a command was refused since MULTI, so EXEC runs nothing */
+    bool has_script; /* so the Lua process runs the commands */
     uint32_t count;
     struct buf commands; /* the queued commands, in RESP */
-    struct resp_key key; /* the key of those commands */
+    struct resp_key key; /* the key of those commands; a script chooses its own as it runs */
 
     enum resp_watch_state watch;
     struct resp_key watched;
@@ -61,7 +63,13 @@ void resp_transaction_multi(struct resp_transaction *transaction);
 NODISCARD const char *resp_transaction_add(struct resp_transaction *transaction, uint32_t database,
                                            struct slice key, const struct resp_command *command);
 
-/* Runs the queued commands on `key`, and appends their replies, after MULTI as an array. */
+/* Likewise adds EVAL, EVALSHA or a read-only form. `text` is the script of an EVALSHA if the node
+ * has it, and otherwise absent. */
+NODISCARD const char *resp_transaction_add_script(struct resp_transaction *transaction,
+                                                  uint32_t database, struct slice text,
+                                                  const struct resp_command *command);
+
+/* Runs the queued commands, of which none may be a script, on `key`, and appends their replies. */
 void resp_transaction_run(const struct resp_transaction *transaction, struct string_key *key,
                           struct resp_writer *writer);
 

@@ -20,6 +20,7 @@ static enum resp_verdict parse_line(struct slice bytes, struct resp_command *com
 static enum resp_verdict parse_head(struct parse_cursor *cursor, uint8_t type, size_t *out_number);
 static enum resp_verdict parse_byte(struct parse_cursor *cursor, uint8_t wanted);
 static enum resp_verdict parse_line_end(struct parse_cursor *cursor);
+static bool skip_reply_head(struct parse_cursor *cursor, bool resp3, size_t *out_item_count);
 static void add_arg(struct resp_command *command, struct slice arg);
 static enum resp_verdict refuse_bytes(struct resp_command *command, const char *why);
 static void put_head(struct resp_writer *writer, const char *type, uint64_t number);
@@ -27,6 +28,7 @@ static void put_head(struct resp_writer *writer, const char *type, uint64_t numb
 enum resp_verdict resp_parse(struct slice bytes, struct resp_command *out_command)
 {
     out_command->count = 0;
+    out_command->base = bytes.base;
     if (bytes.len == 0) {
         return RESP_VERDICT_MORE;
     }
@@ -40,6 +42,27 @@ enum resp_verdict resp_parse(struct slice bytes, struct resp_command *out_comman
     return verdict == RESP_VERDICT_MORE && is_long
                ? refuse_bytes(out_command, "a command must be at most 64 KiB")
                : verdict;
+}
+
+struct slice resp_arg_after(struct slice arg)
+{
+    struct parse_cursor cursor = {.bytes = slice_from(arg.base + arg.len + 2, DIGITS_MAX + 3)};
+    size_t len = 0;
+    CHECK(parse_head(&cursor, '$', &len) == RESP_VERDICT_WHOLE);
+    return slice_from(cursor.bytes.base + cursor.at, len);
+}
+
+bool resp_are_replies(struct slice bytes, uint32_t count, bool resp3)
+{
+    struct parse_cursor cursor = {.bytes = bytes};
+    for (size_t due = count; due > 0; due--) {
+        size_t item_count = 0;
+        if (!skip_reply_head(&cursor, resp3, &item_count)) {
+            return false;
+        }
+        due += item_count;
+    }
+    return cursor.at == bytes.len;
 }
 
 bool resp_is(struct slice arg, const char *word)
@@ -148,7 +171,7 @@ static enum resp_verdict parse_array(struct slice bytes, struct resp_command *co
     enum resp_verdict verdict = parse_head(&cursor, is_negative ? '-' : '*', &count);
     count = is_negative ? 0 : count;
     if (count > RESP_ARGS_READ_MAX) {
-        return refuse_bytes(command, "a command must have at most 16 arguments");
+        return refuse_bytes(command, "a command must have at most 1024 arguments");
     }
     while (verdict == RESP_VERDICT_WHOLE && command->count < count) {
         size_t len = 0;
@@ -236,6 +259,37 @@ static enum resp_verdict parse_line_end(struct parse_cursor *cursor)
 {
     enum resp_verdict verdict = parse_byte(cursor, '\r');
     return verdict == RESP_VERDICT_WHOLE ? parse_byte(cursor, '\n') : verdict;
+}
+
+/* Skips a reply, but not the items of an array, map or set, whose number it sets. Returns false if
+ * the reply is malformed or incomplete. */
+static bool skip_reply_head(struct parse_cursor *cursor, bool resp3, size_t *out_item_count)
+{
+    if (cursor->at >= cursor->bytes.len) {
+        return false;
+    }
+    struct slice rest = slice_from(cursor->bytes.base + cursor->at, cursor->bytes.len - cursor->at);
+    uint8_t type = rest.base[0];
+    if (type == '\0' || strchr(resp3 ? "+-:$*_#,(=%~" : "+-:$*", type) == NULL) {
+        return false;
+    }
+    if (strchr("+-:_#,(", type) != NULL || slice_starts_with(rest, slice_text("$-1\r"))) {
+        while (cursor->at < cursor->bytes.len && cursor->bytes.base[cursor->at] != '\r' &&
+               cursor->bytes.base[cursor->at] != '\n') {
+            cursor->at++;
+        }
+        return parse_line_end(cursor) == RESP_VERDICT_WHOLE;
+    }
+    size_t number = 0;
+    if (parse_head(cursor, type, &number) != RESP_VERDICT_WHOLE || number > rest.len) {
+        return false;
+    }
+    if (type == '$' || type == '=') {
+        cursor->at += number;
+        return parse_line_end(cursor) == RESP_VERDICT_WHOLE;
+    }
+    *out_item_count = type == '%' ? 2 * number : number;
+    return true;
 }
 
 static void add_arg(struct resp_command *command, struct slice arg)

@@ -23,8 +23,9 @@ struct resp_command {
      * reply. */
     uint32_t count;
 
-    size_t len;      /* bytes of input that the command occupies */
-    const char *why; /* with RESP_VERDICT_MALFORMED: a static string with the reason */
+    const uint8_t *base; /* where the command begins in the input */
+    size_t len;          /* bytes of input that the command occupies */
+    const char *why;     /* with RESP_VERDICT_MALFORMED: a static string with the reason */
 };
 
 enum resp_verdict {
@@ -40,6 +41,13 @@ enum resp_verdict {
 /* Parses the first Redis command in `bytes`. If the result is RESP_VERDICT_WHOLE, all of the
  * command has arrived and *out_command describes it. */
 enum resp_verdict resp_parse(struct slice bytes, struct resp_command *out_command);
+
+/* Returns the argument after `arg`, also beyond RESP_ARGS_MAX. `arg` must belong to a whole command
+ * that is not inline, and must not be its last. */
+struct slice resp_arg_after(struct slice arg);
+
+/* Returns true if `bytes` are exactly `count` well-formed replies in this version of RESP. */
+bool resp_are_replies(struct slice bytes, uint32_t count, bool resp3);
 
 /* Returns true if `arg` equals `word`, ignoring case. `word` must be in lower case. */
 bool resp_is(struct slice arg, const char *word);

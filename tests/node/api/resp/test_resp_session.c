@@ -22,15 +22,25 @@ struct bed {
     struct resp_shared shared;
     struct resp_session session;
     const char *local_owner; /* that this node's table shows; NULL: none */
+    bool is_old;             /* the cluster has no swap */
     uint64_t now_ns;
 };
 
-static struct slice on_peek(void *ctx, struct slice ns, struct slice key)
+static bool on_peek(void *ctx, struct slice ns, struct slice key, struct lease_view *out_lease)
 {
     (void)ns;
-    (void)key;
     const struct bed *bed = ctx;
-    return bed->local_owner != NULL ? slice_text(bed->local_owner) : (struct slice){0};
+    if (bed->local_owner != NULL) {
+        *out_lease =
+            (struct lease_view){.key = key, .owner = slice_text(bed->local_owner), .token = 7};
+    }
+    return bed->local_owner != NULL;
+}
+
+static bool can_swap(void *ctx)
+{
+    const struct bed *bed = ctx;
+    return !bed->is_old;
 }
 
 static uint64_t unix_ms(void)
@@ -55,6 +65,7 @@ static int set_up(void **state)
     struct bed *bed = calloc(1, sizeof *bed);
     CHECK(bed != NULL);
     bed->shared.table.peek = on_peek;
+    bed->shared.table.can_swap = can_swap;
     bed->shared.table.ctx = bed;
     bed->shared.table.unix_ms = unix_ms;
     bed->shared.is_serving = is_serving;
@@ -69,6 +80,7 @@ static int tear_down(void **state)
 {
     struct bed *bed = *state;
     resp_session_deinit(&bed->session);
+    script_cache_clear(&bed->shared.cache);
     free(bed);
     return 0;
 }
@@ -161,7 +173,7 @@ static void test_resp_session__what_is_not_offered_is_invalid(void **state)
                                     "SCAN 0 COUNT 0",
                                     "SCAN 0 TYPE string",
                                     "SCAN 7",
-                                    "SCRIPT FLUSH SYNC",
+                                    "SCRIPT KILL",
                                     "SCRIPT LOAD return",
                                     "EVAL return 0",
                                     (RELEASE " more"),
@@ -472,6 +484,101 @@ static void test_resp_session__an_operator_adds_scripts(void **state)
     assert_int_equal(expect_ask(bed, PROTO_METHOD_RENEW)->ttl_ms, 70);
 }
 
+static const struct lua_message *expect_job(struct bed *bed)
+{
+    assert_int_equal(resp_session_run(&bed->session, bed->now_ns), RESP_NEXT_LUA);
+    return &bed->session.task.job;
+}
+
+/* Answers as a script that uses the job's key, and deletes it if `deletes`. */
+static void answer_job(struct bed *bed, const char *replies, bool deletes, bool reads_ttl)
+{
+    struct lua_message answer = *expect_job(bed);
+    answer.kind = LUA_KIND_DONE;
+    answer.bound = true;
+    answer.body = slice_text(replies);
+    answer.key.exists = answer.key.exists && !deletes;
+    answer.key.ttl_read = reads_ttl;
+    resp_session_ran(&bed->session, &answer);
+}
+
+static void test_resp_session__a_guess_is_checked_by_a_swap_or_a_read(void **state)
+{
+    struct bed *bed = *state;
+    bed->shared.runs_lua = true;
+    bed->local_owner = "v";
+    say(bed, "EVAL text 1 k");
+    answer_job(bed, ":1\r\n", true, false);
+    assert_int_equal(expect_ask(bed, PROTO_METHOD_SWAP)->keys[0].if_token, 7);
+    answer_outcome(bed, OUTCOME_KIND_LAPSED, NULL);
+    answer_read(bed, "w", 8);
+    answer_job(bed, ":0\r\n", false, false);
+    expect_reply(bed, ":0");
+
+    say(bed, "EVAL text 1 k");
+    answer_job(bed, ":2\r\n", false, false);
+    answer_read(bed, "v", 7);
+    expect_reply(bed, ":2");
+
+    say(bed, "EVAL text 1 k"); /* the node's table does not tell the time left */
+    answer_job(bed, ":3\r\n", true, true);
+    answer_read(bed, "v", 7);
+    answer_job(bed, ":4\r\n", true, true);
+    expect_ask(bed, PROTO_METHOD_SWAP);
+    resp_session_answer(&bed->session, &(struct proto_reply){.status = STATUS_UNKNOWN});
+    expect_reply(bed, "-UNKNOWN ");
+}
+
+static void test_resp_session__the_lua_process_cannot_forge_replies(void **state)
+{
+    struct bed *bed = *state;
+    bed->shared.runs_lua = true;
+    bed->local_owner = "v";
+    const char *const forged[] = {"",      ":1\r\n:1\r\n", "*2\r\n:1\r\n", "$5\r\nab\r\n",
+                                  "_\r\n", "+a\nb\r\n",    ">1\r\n:1\r\n"};
+    for (size_t i = 0; i < sizeof forged / sizeof forged[0]; i++) {
+        say(bed, "EVAL text 1 k");
+        answer_job(bed, forged[i], true, false);
+        expect_reply(bed, "-INVALID the script has crashed");
+    }
+    assert_int_equal(bed->shared.stats.refusals.script_count, sizeof forged / sizeof forged[0]);
+}
+
+static void test_resp_session__an_added_row_serves_only_a_script_that_cannot_run(void **state)
+{
+    struct bed *bed = *state;
+    char why[RESP_SCRIPTS_WHY_LEN];
+    const char *added = "a9993e364706816aba3e25717850c26c9cd0d89d=release";
+    assert_true(resp_scripts_read(slice_text(added), &bed->shared.scripts, why));
+    bed->shared.runs_lua = true;
+    tell(bed, "EVALSHA a9993e364706816aba3e25717850c26c9cd0d89d 1 k v", "-NOSCRIPT ");
+    say(bed, "EVAL abc 1 k v");
+    (void)expect_job(bed);
+    resp_session_ran(&bed->session, &(struct lua_message){.kind = LUA_KIND_REFUSED});
+    expect_ask(bed, PROTO_METHOD_RELEASE);
+    answer_outcome(bed, OUTCOME_KIND_RELEASED, NULL);
+    expect_reply(bed, ":1");
+    assert_int_equal(bed->shared.stats.refusals.count, 0);
+    bed->is_old = true;
+    say(bed, "EVAL abc 1 k v");
+    expect_ask(bed, PROTO_METHOD_RELEASE);
+}
+
+static void test_resp_session__loaded_scripts_stay_longest(void **state)
+{
+    struct bed *bed = *state;
+    struct script_cache *cache = &bed->shared.cache;
+    char digest[RESP_DIGEST_LEN + 1];
+    for (unsigned i = 0; i <= 2 * SCRIPT_CACHE_MAX; i++) {
+        (void)snprintf(digest, sizeof digest, "%040u", i);
+        script_cache_add(cache, digest, slice_text("text"), i == 0);
+    }
+    assert_int_equal(cache->count, SCRIPT_CACHE_MAX);
+    assert_non_null(script_cache_find(cache, digest).base);
+    assert_non_null(script_cache_find(cache, "0000000000000000000000000000000000000000").base);
+    assert_null(script_cache_find(cache, "0000000000000000000000000000000000000001").base);
+}
+
 static void test_resp_session__a_long_scan_ends_no_other(void **state)
 {
     struct resp_table *table = &((struct bed *)*state)->shared.table;
@@ -509,6 +616,10 @@ int main(void)
         TEST(exec_fails_unless_the_watched_key_stayed),
         TEST(no_command_begins_while_replies_wait),
         TEST(an_operator_adds_scripts),
+        TEST(a_guess_is_checked_by_a_swap_or_a_read),
+        TEST(the_lua_process_cannot_forge_replies),
+        TEST(an_added_row_serves_only_a_script_that_cannot_run),
+        TEST(loaded_scripts_stay_longest),
         TEST(a_long_scan_ends_no_other),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
