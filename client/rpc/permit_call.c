@@ -229,8 +229,10 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
             queued->unknown = queued->failure;
         }
         bool passes = may_pass(&queued->failure);
-        /* With `stay` the ticket also outlives UNAVAILABLE, as from a node that stops. */
-        queued->may_have_ticket |= error == TENURE_ERROR_UNKNOWN || (request.stay && passes);
+        /* With `stay`, and over the network, the ticket also outlives UNAVAILABLE, as from a node
+         * that stops. */
+        bool stays = request.stay || queued->client->remote != NULL;
+        queued->may_have_ticket |= error == TENURE_ERROR_UNKNOWN || (stays && passes);
         bool goes_on = passes && pause_for(queued, PAUSE_MS) && io->now(io->ctx) < queued->end_ns;
         if (goes_on && queued->ask->on_retry != NULL) {
             queued->ask->on_retry(queued->ask->ctx, &queued->failure);

@@ -29,7 +29,8 @@
  *     is certain that no attempt was or will be executed. The number of a refused request that goes
  *     on waiting (waiters.h) is confirmed too, and the request is resubmitted under a new one.
  *   - When an acquire stops waiting without a grant, the router withdraws its ticket. With `stay`
- *     it does so only if the reply did not reach the client.
+ *     it does so only if the reply did not reach the client. While the router closes, it leaves
+ *     the ticket of a client with a channel.
  *
  * States of a number (struct job):
  *

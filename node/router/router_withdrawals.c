@@ -30,6 +30,10 @@ void withdrawals_answered(struct router *router, struct request *request)
     if (request->asked->op.kind != OP_KIND_ACQUIRE || !may_have_ticket(request)) {
         return;
     }
+    /* A client with a channel fails over when its node stops, and continues the ticket there. */
+    if (router->closing && request->asked->op.channel.id != 0) {
+        return;
+    }
     /* The names are copied now, since the client's request may be gone when its reply is lost. */
     struct withdrawal *withdrawal = withdrawal_create(&request->asked->op);
     if (request->asked->stay) {

@@ -2,6 +2,7 @@
  *
  *     take|claim|renew|release KEY TTL_MS DEADLINE_MS [WAIT_MS]    OUTCOME TOKEN
  *     cancel KEY TTL_MS DEADLINE_MS [WAIT_MS]    the same, for a claim that is cancelled at once
+ *     acquire KEY TTL_MS DEADLINE_MS WAIT_MS     the same; further input cancels it
  *     keep KEY TTL_MS DEADLINE_MS       the same, for a claim through the keeper
  *     holds KEY                         1 or 0, and the number of losses that the keeper reported
  *     node                              the id of its node
@@ -86,9 +87,11 @@ static void run_call(struct program *program, const char *verb, const struct ten
     struct tenure_client *client = program->client;
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
+    const struct tenure_permit_call ask = {.call = *call};
     enum tenure_error error =
         strcmp(verb, "take") == 0      ? tenure_take(client, call, &reply, &failure)
         : strcmp(verb, "claim") == 0   ? tenure_claim(client, call, &reply, &failure)
+        : strcmp(verb, "acquire") == 0 ? tenure_acquire(client, &ask, &reply, &failure)
         : strcmp(verb, "renew") == 0   ? tenure_renew(client, call, &reply, &failure)
         : strcmp(verb, "release") == 0 ? tenure_release(client, call, &reply, &failure)
         : strcmp(verb, "keep") == 0 ? tenure_keeper_claim(program->keeper, call, &reply, &failure)
@@ -137,6 +140,10 @@ static void obey(struct program *program, char *line)
     } else if (strcmp(verb, "cancel") == 0) {
         call.cancel_fd = eventfd(1, EFD_CLOEXEC);
         run_call(program, "claim", &call);
+        (void)close(call.cancel_fd);
+    } else if (strcmp(verb, "acquire") == 0) {
+        call.cancel_fd = dup(STDIN_FILENO);
+        run_call(program, verb, &call);
         (void)close(call.cancel_fd);
     } else {
         run_call(program, verb, &call);
