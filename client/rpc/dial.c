@@ -19,6 +19,7 @@
 #include "fsm/base/units.h"
 
 #define ATTEMPTS_MAX 16u
+#define REPEATS_MAX  2u /* see may_repeat() */
 #define QUEUE_MAX    (URL_NODES_MAX * LOOKUP_ADDRESSES_MAX + 1)
 
 #define STAGGER_NS (500 * NS_PER_MS) /* how long an attempt runs alone */
@@ -55,6 +56,8 @@ struct dial {
     struct dial_target queue[QUEUE_MAX];
     unsigned queue_head;
     unsigned queue_count;
+    struct dial_target latest; /* of the latest attempt to connect */
+    unsigned repeats;
     struct attempt attempts[ATTEMPTS_MAX];
     uint64_t begun_ns;       /* when the latest attempt began */
     bool may_begin;          /* true if the next attempt need not wait for its turn */
@@ -69,6 +72,7 @@ static bool begin_next(struct dial *dial, struct attempt *attempt);
 static void begin_connect(struct dial *dial, struct attempt *attempt, struct dial_target target);
 static void begin_unix(struct dial *dial, struct attempt *attempt);
 static bool has_more(const struct dial *dial);
+static bool may_repeat(const struct dial *dial);
 static uint64_t next_step_ns(const struct dial *dial);
 static bool await_attempts(struct dial *dial, uint64_t until_ns, const int interrupt_fds[2]);
 static void finish_lookup(struct dial *dial, struct attempt *attempt);
@@ -114,6 +118,10 @@ enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrup
             return STATUS_DEADLINE;
         }
         uint64_t now_ns = io_system()->now(NULL);
+        if (may_repeat(dial) && now_ns >= next_step_ns(dial)) {
+            dial->queue[dial->queue_count++] = dial->latest;
+            dial->repeats++;
+        }
         if (dial->settled || (!has_more(dial) && now_ns >= next_step_ns(dial)) ||
             now_ns >= dial->begun_ns + PATIENCE_NS_MAX) {
             break;
@@ -199,6 +207,7 @@ static void begin_connect(struct dial *dial, struct attempt *attempt, struct dia
     socklen_t len = address->any.sa_family == AF_INET ? sizeof address->v4 : sizeof address->v6;
     int fd = socket(address->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     *attempt = (struct attempt){.target = target, .fd = fd};
+    dial->latest = target;
     if (fd >= 0) {
         int yes = 1;
         io_system_adopt(fd);
@@ -232,6 +241,15 @@ static bool has_more(const struct dial *dial)
            dial->nodes_begun < dial->plan.url->node_count;
 }
 
+/* Returns true if the URL's only host is silent. It may be a load balancer, which would hand
+ * another connection to another node. The earlier attempts go on meanwhile. */
+static bool may_repeat(const struct dial *dial)
+{
+    return dial->plan.url->node_count == 1 && dial->latest.address.any.sa_family != 0 &&
+           !has_more(dial) && dial->failure == STATUS_OK && dial->best.conn == NULL &&
+           dial->repeats < REPEATS_MAX;
+}
+
 /* Returns when the next attempt begins, or else when the search ends. */
 static uint64_t next_step_ns(const struct dial *dial)
 {
@@ -248,7 +266,8 @@ static uint64_t next_step_ns(const struct dial *dial)
     if (has_more(dial) || dial->best.conn != NULL) {
         return dial->begun_ns + STAGGER_NS;
     }
-    return dial->begun_ns + (dial->failure != STATUS_OK ? PATIENCE_NS : PATIENCE_NS_MAX);
+    bool has_choice = dial->failure != STATUS_OK || may_repeat(dial);
+    return dial->begun_ns + (has_choice ? PATIENCE_NS : PATIENCE_NS_MAX);
 }
 
 /* Waits for the attempts and advances those that are ready. Returns false if interrupted. */

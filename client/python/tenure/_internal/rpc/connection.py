@@ -307,6 +307,8 @@ def _error_of(error: OSError, path: bytes) -> TenureError:
     if (lack := lack_of_descriptors(error, f"cannot connect to the node at {shown}")) is not None:
         return lack
     advice = "check that tenured is running and that socket_path or TENURE_SOCKET names its socket"
+    if ":" in shown and "/" not in shown:
+        advice += "; a network port is named as tenure://HOST:PORT?token_file=PATH"
     return UnavailableError(f"{failure}; {advice}", status="NOT_CONNECTED", detail=shown)
 
 
