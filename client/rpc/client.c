@@ -562,7 +562,12 @@ enum tenure_error client_fail_connect(const struct tenure_client *client, enum s
     if (client->io == io_system() && status == STATUS_DENIED) {
         why = "this user has no permission to open the socket";
     } else if (client->io == io_system() && status == STATUS_NOT_CONNECTED) {
-        why = stat(client->socket, &about) != 0 ? "no such socket"
+        bool is_address =
+            strchr(client->socket, ':') != NULL && strchr(client->socket, '/') == NULL;
+        const char *missing = is_address ? "no such socket; a network port is named as "
+                                           "tenure://HOST:PORT?token_file=PATH"
+                                         : "no such socket";
+        why = stat(client->socket, &about) != 0 ? missing
               : !S_ISSOCK(about.st_mode)        ? "not a socket"
                                                 : "the socket exists, but no node answers";
     }
@@ -624,12 +629,12 @@ static enum retry_event perform(struct exchange *exchange, enum retry_action act
 
 static enum retry_event perform_connect(struct exchange *exchange, enum status *out_status)
 {
+    struct remote *remote = exchange->client->remote;
     const struct pooled_use use = {
         .deadline_ns = exchange->retry.deadline_ns,
         .cancel_fd = exchange->cancel_fd,
         .fresh = exchange->retry.fresh,
-        .closes_channel =
-            exchange->client->remote != NULL && remote_call_waits_for_close(exchange->request),
+        .closes_channel = remote != NULL && remote_call_waits_for_close(remote, exchange->request),
     };
     enum retry_event event =
         pooled_conn_connect(exchange->client, exchange->pooled, &use, out_status);

@@ -269,9 +269,15 @@ static uint64_t run_round(struct pipeline *pipeline)
 {
     enum status st = STATUS_OK;
     struct pooled_use use = {.deadline_ns = UINT64_MAX};
+    struct remote *remote = pipeline->client->remote;
+    bool must_close = remote != NULL && remote_must_close(remote);
     for (size_t i = 0; i < pipeline->count; i++) {
-        if (pipeline->flights[i].action != RETRY_ACTION_FINISH) {
-            use.deadline_ns = min_u64(use.deadline_ns, pipeline->flights[i].retry.deadline_ns);
+        const struct flight *flight = &pipeline->flights[i];
+        if (flight->action != RETRY_ACTION_FINISH) {
+            use.deadline_ns = min_u64(use.deadline_ns, flight->retry.deadline_ns);
+            use.closes_channel =
+                use.closes_channel ||
+                (must_close && remote_call_waits_for_close(remote, &flight->request));
         }
     }
     enum retry_event event = pooled_conn_connect(pipeline->client, pipeline->pooled, &use, &st);

@@ -49,6 +49,7 @@ bool remote_note_answer(struct remote *remote, int conn, enum status status);
 
 /* The state of one call across its attempts. */
 struct remote_call {
+    const struct proto_request *request; /* borrowed */
     uint64_t wait_until_ns; /* when the request's wait_ms is over; 0 if it does not wait */
     uint64_t channel_id;    /* the channel of the last attempt; 0 if it had none */
     uint64_t epoch;         /* the client's choice of node at the last attempt */
@@ -60,8 +61,8 @@ struct remote_call {
 void remote_call_begin(struct remote *remote, struct remote_call *call,
                        const struct proto_request *request, struct retry *retry);
 
-/* Returns true if remote_close_channel() must succeed before each attempt of the request. */
-bool remote_call_waits_for_close(const struct proto_request *request);
+/* Returns true if remote_close_channel() must succeed before the request's next attempt. */
+bool remote_call_waits_for_close(struct remote *remote, const struct proto_request *request);
 
 /* Returns true if the client has an old channel to close. */
 bool remote_must_close(struct remote *remote);

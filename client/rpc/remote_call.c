@@ -17,16 +17,22 @@ static void spoil_channel(struct remote *remote, const struct remote_call *call)
 void remote_call_begin(struct remote *remote, struct remote_call *call,
                        const struct proto_request *request, struct retry *retry)
 {
-    *call = (struct remote_call){0};
+    *call = (struct remote_call){.request = request};
     if (is_network(remote) && request->wait_ms > 0) {
         call->wait_until_ns = io_system()->now(NULL) + ms_to_ns(request->wait_ms);
     }
     retry->read_only = retry->read_only || (is_network(remote) && is_repeatable(request));
 }
 
-bool remote_call_waits_for_close(const struct proto_request *request)
+bool remote_call_waits_for_close(struct remote *remote, const struct proto_request *request)
 {
-    return (proto_method_takes(request->method, PROTO_PARAM_CHANNEL) && !is_renewal(request)) ||
+    if (is_renewal(request)) {
+        remote_lock(remote);
+        bool waits = channel_state_may_shorten(&remote->channel, &request->op);
+        remote_unlock();
+        return waits;
+    }
+    return proto_method_takes(request->method, PROTO_PARAM_CHANNEL) ||
            (proto_method_reads(request->method) && !request->stale);
 }
 
@@ -78,8 +84,7 @@ void remote_call_encode(struct remote *remote, struct remote_call *call, int con
         proto_encode_request(&sent, out);
         return;
     }
-    /* A renewal does not wait for the close, but sending that first puts it first in the log,
-     * unless the leader changes just then. */
+    /* A client that only renews would otherwise never close its old channel. */
     if (is_renewal(request)) {
         (void)encode_close(remote, link, request->deadline_ns, out);
     }
@@ -191,9 +196,12 @@ static enum status review_answer(struct remote *remote, struct remote_call *call
                                  const struct remote_step *step)
 {
     const struct proto_reply *reply = step->reply;
-    if (status_class(reply->status) == STATUS_CLASS_MAYBE ||
-        reply->status == STATUS_CHANNEL_CLOSED || is_partly_unknown(reply)) {
+    if (status_class(reply->status) == STATUS_CLASS_MAYBE || is_partly_unknown(reply)) {
         spoil_channel(remote, call);
+    } else if (reply->status == STATUS_CHANNEL_CLOSED) {
+        remote_lock(remote);
+        channel_state_spoil(&remote->channel, call->channel_id, NULL);
+        remote_unlock();
     }
     if (reply->status == STATUS_OK && reply->clock_ms != 0 && !reply->stale &&
         (call->channel_id != 0 || proto_method_reads(reply->method))) {
@@ -219,9 +227,12 @@ static bool is_partly_unknown(const struct proto_reply *reply)
     return false;
 }
 
+/* Records that the call's last attempt may still be under way. */
 static void spoil_channel(struct remote *remote, const struct remote_call *call)
 {
+    const struct proto_request *request = call->request;
     remote_lock(remote);
-    channel_state_spoil(&remote->channel, call->channel_id);
+    channel_state_spoil(&remote->channel, call->channel_id,
+                        request->method == PROTO_METHOD_WITHDRAW ? NULL : &request->op);
     remote_unlock();
 }

@@ -196,6 +196,46 @@ def case_remote_late_take(rounds):
     return f"{rounds} late takes changed nothing"
 
 
+def case_remote_queue(_rounds):
+    """A waiter keeps its ticket whatever happens to its node, and leaves none when cancelled."""
+    def tickets(node):
+        with node.api() as api:
+            waiters = api.result("describe", key="k", deadline_ms=PATIENT_MS)["waiters"]
+        return [waiter["ticket"] for waiter in waiters]
+
+    with Cluster(3, with_api=True, with_proxies=True) as cluster, \
+            Client(cluster, cluster.url()) as client:
+        with cluster.leader().api() as api:
+            api.result("take", key="k", owner="peer", ttl_ms=600_000)
+        node = client.node()
+        for kind in (None, "kill", "stop", "freeze", "cut"):
+            client.send("acquire", "k", TTL_MS, PATIENT_MS, 40_000)
+            wait_until(lambda: tickets(node), "the waiter has a ticket")
+            before = tickets(node)
+            with fault(cluster, node, kind) if kind else contextlib.nullcontext([node]) as others:
+                wait_until(lambda: any(metric(other, "waiting") for other in others), "it waits")
+                check(tickets(others[0]) == before, f"{kind}: the waiter has lost its place")
+                print(end=" ", file=client.process.stdin, flush=True)  # cancels the call
+                check(client.answer().startswith("UN"), f"{kind}: the call was not cancelled")
+                check(not tickets(others[0]), f"{kind}: the cancelled call has left its ticket")
+            node = client.node()
+    return "the same ticket after each fault, and none after a cancellation"
+
+
+def check_frozen_backend(cluster, token_file):
+    """A load balancer that hands the first connection to a frozen node gets a second one."""
+    def source_of(port):
+        ports.append(port)
+        return port == ports[0]
+
+    ports = []
+    with contextlib.closing(Proxy(cluster.nodes[0].api_port, source_of)) as balancer:
+        balancer.cut_from([True])
+        url = f"tenure://127.0.0.1:{balancer.port}?token_file={token_file}"
+        code, out = tenure(cluster, url, "count", "--deadline", "9s")
+        check(code == 0, f"a frozen backend: exit {code}: {out}")
+
+
 def refused(cluster, url, code, text, *arguments):
     got, out = tenure(cluster, url, *(arguments or ("owner", "k")), "--deadline", "1s")
     check(got == code and text in out and "tenure_" not in out, f"{url}: exit {got}: {out}")
@@ -224,6 +264,7 @@ def check_errors(cluster, token_file, foreign_file):
     refused(cluster, token, codes["invalid"], "must not contain a user or a token")
     refused(cluster, f"tenure://127.0.0.1:{free_port()}?token_file={token_file}",
             codes["unavailable"], "Connection refused")
+    refused(cluster, node.api_address, codes["unavailable"], "tenure://HOST:PORT")
     refused(cluster, f"tenure://{node.address}?token_file={token_file}", codes["unavailable"],
             "run with --api")
 
@@ -283,6 +324,7 @@ def case_remote_client(_rounds):
             foreign_file = shutil.copy(foreign.token_file(), f"{cluster.folder}/foreign")
         check_errors(cluster, token_file, foreign_file)
         check_saved_files(cluster, token_file)
+        check_frozen_backend(cluster, token_file)
         keys = "".join(f"{number:0200}\n" for number in range(5000))
         code, out = tenure(cluster, cluster.url(token_file=token_file), "claim", "--stdin",
                            "--owner", "a", "--ttl", "1s", "--deadline", "30s", input=keys)

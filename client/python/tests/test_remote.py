@@ -31,9 +31,13 @@ from tenure import (
     UnknownError,
     aio,
 )
+from tenure._internal.protocol.protocol import Request
 from tenure._internal.protocol.reader import BrokenReply
+from tenure._internal.rpc import threads
+from tenure._internal.rpc.channels import Channels
 from tenure._internal.rpc.login import TokenFile
 from tenure._internal.rpc.nodes import Host
+from tenure._internal.rpc.pipeline import Job
 from tenure._internal.rpc.remote import RemoteConnection
 from tenure._internal.rpc.url import parse_url
 from test_aio import until
@@ -148,6 +152,11 @@ def test_a_damaged_token_file_is_named_without_its_content(url, token, damage):
     with pytest.raises(InvalidError, match="token_file must") as caught:
         Client(url).hello()
     assert secret not in str(caught.value)
+
+
+def test_an_address_without_a_url_is_explained(served):
+    with pytest.raises(UnavailableError, match="tenure://HOST:PORT"):
+        Client(served.nodes[0].api_address, deadline_ms=50).hello()
 
 
 @pytest.mark.parametrize("way", ["port", "socket"])
@@ -301,6 +310,38 @@ def test_a_lost_reply_closes_the_channel_and_harmless_writes_are_repeated(url, s
         assert not channels.unclosed and client.owner("b").owner == client.owner_id
         channels._current[None] = first
         assert client.take("c", ttl_ms=LONG_MS) and channels.current() != first
+
+
+@pytest.mark.parametrize("verb, arguments, ttl_ms, waits", [
+    ("take", {"ttl_ms": LONG_MS}, LONG_MS + 1, True),
+    ("take", {"ttl_ms": LONG_MS}, LONG_MS, False),
+    ("take", {"ttl_ms": LONG_MS, "owner": "peer"}, LONG_MS + 1, False),
+    ("release", {}, LONG_MS, True)])
+def test_a_renewal_waits_for_a_write_that_could_shorten_its_lease(
+        url, space, lose_reply, monkeypatch, verb, arguments, ttl_ms, waits):
+    async def fail_to_close(*_):
+        return UnavailableError("not yet", status="NO_LEADER")
+
+    def is_sent(key):
+        job = Job(Request("renew", space, "me", (tenure.Item(key),), ttl_ms), tenure.now_ns() + ns)
+        threads.run(client._core.run_jobs([job], list))
+        try:
+            client.renew(key, ttl_ms=ttl_ms, deadline_ms=ns // 10**6)
+        except UnavailableError:
+            return isinstance(job.result, tenure.Outcomes), False
+        return isinstance(job.result, tenure.Outcomes), True
+
+    with Client(url, namespace=space, owner="me") as client:
+        with monkeypatch.context() as patch:
+            patch.setattr(Channels, "_close_on", fail_to_close)
+            lose_reply()
+            with pytest.raises(UnknownError):
+                getattr(client, verb)("a", deadline_ms=500, **arguments)
+            ns = 150 * 10**6 if waits else 30 * 10**9
+            assert is_sent("a") == (not waits, not waits)
+            ns = 30 * 10**9
+            assert is_sent("b") == (True, True)
+        assert is_sent("a") == (True, True)
 
 
 def test_deerflows_store_resolves_a_lost_reply_but_takes_no_key_back(url, local, lose_reply):

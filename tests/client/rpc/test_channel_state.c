@@ -3,10 +3,12 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
 #include "client/rpc/channel_state.h"
+#include "client/rpc/remote_internal.h"
 
 static void test_channel_state__spoiled_channel_is_replaced_and_closed(void **unused)
 {
@@ -15,12 +17,12 @@ static void test_channel_state__spoiled_channel_is_replaced_and_closed(void **un
     struct client_channel first = channel_state_use(&state);
     state.clock_ms = 9;
     assert_int_equal(channel_state_use(&state).opened_ms, 5);
-    channel_state_spoil(&state, first.id);
+    channel_state_spoil(&state, first.id, NULL);
     struct client_channel second = channel_state_use(&state);
     assert_int_not_equal(second.id, first.id);
     assert_int_equal(second.opened_ms, 9);
     assert_int_equal(state.closing.id, first.id);
-    channel_state_spoil(&state, first.id); /* by another thread */
+    channel_state_spoil(&state, first.id, NULL); /* by another thread */
     channel_state_note_closed(&state, first.id);
     assert_int_equal(state.closing.id, 0);
     assert_int_equal(channel_state_use(&state).id, second.id);
@@ -31,9 +33,9 @@ static void test_channel_state__second_failure_waits_for_the_first_close(void **
     (void)unused;
     struct channel_state state = {0};
     uint64_t first = channel_state_use(&state).id;
-    channel_state_spoil(&state, first);
+    channel_state_spoil(&state, first, NULL);
     uint64_t second = channel_state_use(&state).id;
-    channel_state_spoil(&state, second);
+    channel_state_spoil(&state, second, NULL);
     assert_int_equal(channel_state_use(&state).id, second);
     assert_int_equal(state.closing.id, first);
     channel_state_note_closed(&state, first);
@@ -45,11 +47,102 @@ static void test_channel_state__second_failure_waits_for_the_first_close(void **
     assert_int_equal(channel_state_use(&state).id, third);
 }
 
+static struct op op_of(struct key_item *item, const char *key, uint64_t ttl_ms)
+{
+    *item = (struct key_item){.key = slice_text(key != NULL ? key : "")};
+    return (struct op){.ns = slice_text("ns"), .owner = slice_text("me"), .keys = item,
+                       .key_count = key != NULL ? 1 : 0, .ttl_ms = ttl_ms};
+}
+
+static void lose(struct channel_state *state, uint64_t id, const char *key, uint64_t ttl_ms)
+{
+    struct key_item item;
+    const struct op write = op_of(&item, key, ttl_ms);
+    channel_state_spoil(state, id, &write);
+}
+
+static bool waits(const struct channel_state *state, const char *key, uint64_t ttl_ms)
+{
+    struct key_item item;
+    const struct op renewal = op_of(&item, key, ttl_ms);
+    return channel_state_may_shorten(state, &renewal);
+}
+
+static void test_channel_state__renewal_waits_only_for_a_shorter_write_of_its_key(void **unused)
+{
+    (void)unused;
+    struct channel_state state = {0};
+    uint64_t first = channel_state_use(&state).id;
+    lose(&state, first, "a", 100);
+    lose(&state, first, "released", 0);
+    uint64_t second = channel_state_use(&state).id;
+    lose(&state, second, "b", 100);
+    assert_true(waits(&state, "a", 101) && waits(&state, "b", 101));
+    assert_true(waits(&state, "released", 10) && waits(&state, NULL, 10));
+    assert_false(waits(&state, "a", 100) || waits(&state, "c", 101));
+    channel_state_note_closed(&state, first);
+    lose(&state, first, "a", 100); /* by another thread */
+    assert_true(waits(&state, "b", 101));
+    assert_false(waits(&state, "a", 101) || waits(&state, NULL, 100));
+    lose(&state, second, NULL, 50);
+    assert_true(waits(&state, "c", 51));
+    channel_state_note_closed(&state, second);
+    assert_false(waits(&state, NULL, 1000));
+}
+
+static void test_channel_state__no_write_is_forgotten_among_many(void **unused)
+{
+    (void)unused;
+    struct channel_state state = {0};
+    uint64_t id = channel_state_use(&state).id;
+    char keys[3 * UNRESOLVED_KEYS_MAX][8];
+    for (unsigned i = 0; i < 3 * UNRESOLVED_KEYS_MAX; i++) {
+        (void)snprintf(keys[i], sizeof keys[i], "%u", i);
+        lose(&state, id, keys[i], 100);
+    }
+    lose(&state, id, "released", 0);
+    for (unsigned i = 0; i < 3 * UNRESOLVED_KEYS_MAX; i++) {
+        assert_true(waits(&state, keys[i], 101));
+        assert_false(waits(&state, keys[i], 100));
+    }
+    assert_true(waits(&state, "released", 100));
+}
+
+static void test_channel_state__lost_call_holds_back_a_longer_renewal(void **unused)
+{
+    (void)unused;
+    const char *rule = NULL;
+    struct remote *remote = remote_create("tenure://127.0.0.1:1?token_file=/none", &rule);
+    struct key_item item;
+    const struct proto_request take = {.method = PROTO_METHOD_TAKE, .op = op_of(&item, "a", 100)};
+    struct proto_request renew = {.method = PROTO_METHOD_RENEW, .op = take.op};
+    struct remote_call call;
+    struct retry retry;
+    (void)retry_start(&retry, UINT64_MAX, false, 1);
+    remote_call_begin(remote, &call, &take, &retry);
+    remote_lock(remote);
+    call.channel_id = channel_state_use(&remote->channel).id;
+    remote_unlock();
+    (void)retry_step(&retry, RETRY_EVENT_CONNECTED, STATUS_OK, 0);
+    (void)retry_step(&retry, RETRY_EVENT_SENT, STATUS_OK, 0);
+    const struct remote_step lost = {.event = RETRY_EVENT_LOST, .conn = -1};
+    (void)remote_call_step(remote, &call, &retry, &lost);
+    assert_false(remote_call_waits_for_close(remote, &renew));
+    renew.op.ttl_ms++;
+    assert_true(remote_call_waits_for_close(remote, &renew));
+    channel_state_note_closed(&remote->channel, call.channel_id);
+    assert_false(remote_call_waits_for_close(remote, &renew));
+    remote_destroy(remote);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_channel_state__spoiled_channel_is_replaced_and_closed),
         cmocka_unit_test(test_channel_state__second_failure_waits_for_the_first_close),
+        cmocka_unit_test(test_channel_state__renewal_waits_only_for_a_shorter_write_of_its_key),
+        cmocka_unit_test(test_channel_state__no_write_is_forgotten_among_many),
+        cmocka_unit_test(test_channel_state__lost_call_holds_back_a_longer_renewal),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

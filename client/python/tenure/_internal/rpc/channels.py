@@ -24,6 +24,9 @@ _CLOSING_NS = 60_000 * NS_PER_MS  # How long a worker tries. The next call start
 _PAUSE_NS_MAX = 100 * NS_PER_MS  # Calls wait for the close, so it is retried sooner than they are.
 _BATCH_MAX = 256  # of closes in flight
 
+RENEWALS = frozenset(("renew", "heartbeat", "renew_all"))
+_ABOUT_THE_NODE = frozenset(("hello", "status", "metrics", "members", "whoami", "watch"))
+
 Connect = Callable[[Runtime, int], Awaitable["Connection | TenureError"]]
 
 
@@ -45,7 +48,8 @@ class Channels:
         self.stamp = process_stamp()
         self.clock_ms = 0
         """The cluster's clock in the latest reply."""
-        self.unclosed: set[Channel] = set()
+        self.unclosed: dict[Channel, list[Request]] = {}
+        """The retired channels, each with its writes that may still be under way."""
         self._current: dict[None, Channel] = {}  # Of two threads that draw, ``setdefault`` picks.
         self._error: TenureError | None = None  # of the last attempt to close
         # Each event loop has its own worker, since another loop may have stopped.
@@ -59,9 +63,16 @@ class Channels:
         """The channel of all writes that do not wait."""
         return self._current.get(None) or self._current.setdefault(None, self.draw())
 
-    def retire(self, channel: Channel, runtime: Runtime, connect: Connect) -> None:
-        """Stops using the channel, and starts to close it."""
-        self.unclosed.add(channel)
+    def must_wait(self, request: Request) -> bool:
+        """True if the request may not be sent before the retired channels are closed."""
+        if request.method in RENEWALS:
+            retired = list(self.unclosed.values())
+            return any(_may_shorten(write, request) for writes in retired for write in writes)
+        return bool(self.unclosed) and not (request.stale or request.method in _ABOUT_THE_NODE)
+
+    def retire(self, channel: Channel, write: Request, runtime: Runtime, connect: Connect) -> None:
+        """Stops using the channel of a write that may be under way, and starts to close it."""
+        self.unclosed.setdefault(channel, []).append(write)
         if self._current.get(None) == channel:
             self._current.pop(None, None)
         self._start(runtime, connect)
@@ -112,7 +123,7 @@ class Channels:
     async def _close(self, runtime: Runtime, connect: Connect, end_ns: int) -> None:
         awaited, pause_ns = set(self.unclosed), PAUSE_NS_MIN
         error: TenureError | None = None
-        while awaited := awaited & self.unclosed:
+        while awaited := awaited.intersection(self.unclosed):
             if error is not None:
                 if not isinstance(error, UnavailableError) or now_ns() + pause_ns >= end_ns:
                     return
@@ -147,7 +158,19 @@ class Channels:
                     if reply.error is not None or reply.number == 0:
                         is_final = reply.error and not isinstance(reply.error, UnknownError)
                         return reply.error if is_final else not_connected()
-                    self.unclosed.discard(asked.pop(reply.number))
+                    self.unclosed.pop(asked.pop(reply.number), None)
         except BrokenReply:
             return not_connected()
         return None
+
+
+def _may_shorten(write: Request, renewal: Request) -> bool:
+    """True if the write, done after the renewal, could end one of its leases sooner. A release has
+    no TTL, and a teardown ends the lease as well. A request without keys is about all keys."""
+    ttl_ms = 0 if write.destroy else write.ttl_ms or 0
+    if write.method == "withdraw" or ttl_ms >= (renewal.ttl_ms or 0):
+        return False
+    if write.namespace != renewal.namespace or write.owner not in (None, renewal.owner):
+        return False
+    keys = {item.key for item in write.items}
+    return not keys or not renewal.items or any(item.key in keys for item in renewal.items)

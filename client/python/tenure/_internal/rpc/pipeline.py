@@ -81,9 +81,14 @@ class Pipeline:
         return ended
 
     @property
+    def waiting(self) -> tuple[Job, ...]:
+        """The jobs that wait to be sent."""
+        return (*self._unsent, *self._paused)
+
+    @property
     def first_deadline_ns(self) -> int:
         """The earliest deadline of the jobs that wait to be sent."""
-        return min((job.deadline_ns for job in (*self._unsent, *self._paused)), default=0)
+        return min((job.deadline_ns for job in self.waiting), default=0)
 
     def prepare(
         self, now_ns: int, encode: Callable[[Request, int, int], bytes] = encode_request

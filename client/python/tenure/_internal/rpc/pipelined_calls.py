@@ -10,7 +10,7 @@ from tenure._internal.rpc.pipeline import Job, Pipeline
 from tenure._internal.rpc.pool import Connections
 from tenure._internal.rpc.process import clock_offset_ns, now_ns
 from tenure._internal.rpc.session import NS_PER_MS, not_connected
-from tenure.errors import TenureError
+from tenure.errors import TenureError, UnavailableError
 
 _WRITE_NS = 5 * NS_PER_MS  # a blocked write yields to reading: the node may be waiting for that
 
@@ -36,6 +36,10 @@ async def run_jobs(pool: Connections, jobs: Sequence[Job], on_ended: OnEnded) ->
                 else:
                     connection = made
                     connection.begin()
+            if connection is not None and (refusal := await _wait_for_close(pool, pipeline)):
+                connection.close()
+                connection = None
+                pipeline.disconnected(refusal, now_ns())
             if connection is not None:
                 pipeline.prepare(now_ns(), connection.encode)
                 if not pipeline.is_done and not await _exchange(connection, pipeline):
@@ -50,6 +54,20 @@ async def run_jobs(pool: Connections, jobs: Sequence[Job], on_ended: OnEnded) ->
     finally:
         if connection is not None:
             connection.close()
+
+
+async def _wait_for_close(pool: Connections, pipeline: Pipeline) -> TenureError | None:
+    """Lets a remote client close its retired channels, if a job must not be sent before that."""
+    remote = pool.remote
+    if remote is None or not remote.channels.unclosed:
+        return None
+    if not any(remote.channels.must_wait(job.request) for job in pipeline.waiting):
+        return None
+    error = await remote.wait_until_closed(pool.runtime, pipeline.first_deadline_ns)
+    if error is not None:
+        pipeline.prepare(now_ns())  # Paused jobs fail too. The caller discards the output.
+    # The deadline was that of the first job, and the others try again.
+    return not_connected() if isinstance(error, UnavailableError) else error
 
 
 async def _exchange(connection: Connection, pipeline: Pipeline) -> bool:

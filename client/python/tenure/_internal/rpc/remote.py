@@ -70,9 +70,9 @@ class Remote:
             self._channels, self._next_search_ns = Channels(), 0
         return self._channels
 
-    def retire(self, channel: Channel, runtime: Runtime) -> None:
-        """Stops using the channel, and starts to close it."""
-        self.channels.retire(channel, runtime, self.connect)
+    def retire(self, channel: Channel, write: Request, runtime: Runtime) -> None:
+        """Stops using the channel of a write that may be under way, and starts to close it."""
+        self.channels.retire(channel, write, runtime, self.connect)
 
     async def wait_until_closed(self, runtime: Runtime, deadline_ns: int) -> TenureError | None:
         """Waits until each write that has ended UNKNOWN has either happened or never will."""
@@ -231,7 +231,7 @@ class RemoteConnection(TokenConnection):
         self._remote = remote
         self._channels = remote.channels
         self._tls: TlsStream | None = None  # It is set once the connection has logged in.
-        self._unanswered: dict[int, Channel] = {}  # the writes, by their numbers
+        self._unanswered: dict[int, tuple[Channel, Request]] = {}  # the writes, by their numbers
         self._round_trip_ns = 0
         self._quiet_ns = _QUIET_NS
         self._heard_ns = 0
@@ -298,12 +298,12 @@ class RemoteConnection(TokenConnection):
             return encode_request(request, number, None, names)
         channel = self._channels.draw() if request.wait_ms else self._channels.current()
         message = encode_request(request, number, None, names | channel.parameters())
-        self._unanswered[number] = channel
+        self._unanswered[number] = (channel, request)
         return message
 
     def give_up(self, number: int) -> None:
-        if (channel := self._unanswered.pop(number, None)) is not None and self.is_ours:
-            self._remote.retire(channel, self._runtime)
+        if (sent := self._unanswered.pop(number, None)) is not None and self.is_ours:
+            self._remote.retire(*sent, self._runtime)
 
     def note(self, reply: Reply) -> None:
         node, error, result = self.node, reply.error, reply.result
@@ -394,6 +394,8 @@ def _failure(error: OSError) -> TenureError:
     if isinstance(error, ssl.SSLCertVerificationError):
         return IncompatibleError(f"its certificate is not trusted: {error.verify_message}")
     reason = error.reason if isinstance(error, ssl.SSLError) else error.strerror
+    if reason == "WRONG_VERSION_NUMBER":
+        reason = "it does not speak TLS"
     return UnavailableError(reason or str(error), status="NOT_CONNECTED")
 
 

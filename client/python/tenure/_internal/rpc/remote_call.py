@@ -10,6 +10,7 @@ from typing import Callable, TypeVar
 from tenure._internal.protocol.protocol import Request, Result
 from tenure._internal.rpc import answers
 from tenure._internal.rpc.call import ACQUIRING, Call
+from tenure._internal.rpc.channels import RENEWALS
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.pool import Connections
 from tenure._internal.rpc.process import now_ns
@@ -18,9 +19,6 @@ from tenure.errors import TenureError, UnknownError
 from tenure.results import Item
 
 _UNDO_NS = 5000 * NS_PER_MS  # for finding out whether an abandoned wait was granted
-
-_RENEWALS = frozenset(("renew", "heartbeat", "renew_all"))
-_ABOUT_THE_NODE = frozenset(("hello", "status", "metrics", "members", "whoami", "watch"))
 
 _Answer = TypeVar("_Answer")
 
@@ -57,11 +55,9 @@ class RemoteCall(Call[_Answer]):
         if remote is None:
             raise AssertionError("a remote call has a cluster")
         self._wait_end_ns = now_ns() + (request.wait_ms or 0) * NS_PER_MS
-        is_urgent = request.method in _RENEWALS
-        must_wait = not (is_urgent or request.stale or request.method in _ABOUT_THE_NODE)
         unknown: UnknownError | None = None
         while True:
-            if must_wait and remote.channels.unclosed:
+            if remote.channels.unclosed and remote.channels.must_wait(request):
                 if error := await remote.wait_until_closed(runtime, self._deadline_ns):
                     return unknown or error
             if unknown is not None:
@@ -121,4 +117,4 @@ def _is_repeatable(request: Request) -> bool:
     """True if doing the write twice takes nothing from a peer, and does not change its answer."""
     if request.method == "claim" or request.reestablish:  # A grant changes the token.
         return all(item.if_token is None for item in request.items)
-    return request.method in _RENEWALS or request.method == "acquire"
+    return request.method in RENEWALS or request.method == "acquire"
