@@ -1,7 +1,8 @@
 """Real Redis lock clients, each a process of redis_clients/ behind one interface.
 
 A process reads lines `VERB KEY VALUE TTL_MS`, calls its library, and prints `true`, `false`, a
-number, or `error TEXT`. `false` is the library's way to say "held" or "not yours".
+number, or `error TEXT`. `false` is the library's way to say "held" or "not yours". If the
+variable SENTINELS lists ports, the process finds its server through them.
 """
 import functools
 import importlib.util
@@ -18,6 +19,7 @@ from redis_port import Error
 FOLDER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "redis_clients")
 NAMES = ("redis-py", "Laravel", "older redsync", "older redislock", "newer redsync",
          "newer redislock")
+WRAPPERS = ("django-redis", "Predis")  # redis-py's lock and Laravel's, in other surroundings
 
 
 def go(*arguments):
@@ -47,13 +49,25 @@ def command_of(name):
         if not importlib.util.find_spec("redis"):
             raise Skip("no redis-py; `scripts/setup` installs it")
         return [sys.executable, "-B", os.path.join(FOLDER, "locks.py")]
-    if name == "Laravel":
-        probe = ("exit((int) !(extension_loaded('redis') && "
+    if name == "django-redis":
+        if not importlib.util.find_spec("django_redis"):
+            raise Skip("no django-redis; `scripts/setup --all` installs it")
+        return [*command_of("redis-py"), "django"]
+    if name == "redis-rb":
+        if not shutil.which("ruby") or subprocess.run(
+                ["ruby", "-rredis", "-e", ""], capture_output=True, check=False).returncode:
+            raise Skip("no Ruby with redis-rb; `scripts/setup --all` installs them")
+        return ["ruby", os.path.join(FOLDER, "locks.rb")]
+    if name in ("Laravel", "Predis"):
+        driver = "predis" if name == "Predis" else "phpredis"
+        has_driver = ("stream_resolve_include_path('Predis/autoload.php')" if name == "Predis"
+                      else "extension_loaded('redis')")
+        probe = (f"exit((int) !({has_driver} && "
                  "stream_resolve_include_path('Illuminate/Cache/autoload.php') && "
                  "stream_resolve_include_path('Illuminate/Redis/autoload.php')));")
         if not shutil.which("php") or subprocess.run(["php", "-r", probe], check=False).returncode:
-            raise Skip("no PHP with Laravel and phpredis; `scripts/setup --all` installs them")
-        return ["php", os.path.join(FOLDER, "locks.php")]
+            raise Skip(f"no PHP with Laravel and {driver}; `scripts/setup --all` installs them")
+        return ["php", os.path.join(FOLDER, "locks.php"), driver]
     age, library = name.split()
     return [go_program(age), library]
 
@@ -73,15 +87,18 @@ def available(names=NAMES):
 
 
 class LockClient:
-    """With `resends` off, go-redis sends each command once, as the others do anyway."""
+    """With `resends` off, go-redis sends each command once, as the others do anyway. With
+    `sentinels`, a list of ports, the client asks those for its port."""
 
-    def __init__(self, name, port, password=None, resends=True):
+    def __init__(self, name, port, password=None, resends=True, sentinels=()):
         self.name = name
         url = f"redis://{f':{password}@' if password else ''}127.0.0.1:{port}/1"
         if not resends and re.match("older|newer", name):
             url += "?max_retries=-1"
+        ports = ",".join(map(str, sentinels))
         self.process = subprocess.Popen([*command_of(name), url], stdin=subprocess.PIPE,
-                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+                                        env={**os.environ, "SENTINELS": ports})
 
     def __enter__(self):
         return self

@@ -37,11 +37,12 @@ def encode(*words):
 class Wire:
     """One connection, to a port of loopback or to a unix socket."""
 
-    def __init__(self, address, tls=None, timeout_s=10.0):
+    def __init__(self, address, tls=None, timeout_s=10.0, host="127.0.0.1"):
         is_path = isinstance(address, str)
-        self.socket = socket.socket(socket.AF_UNIX if is_path else socket.AF_INET)
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        self.socket = socket.socket(socket.AF_UNIX if is_path else family)
         self.socket.settimeout(timeout_s)
-        self.socket.connect(address if is_path else ("127.0.0.1", address))
+        self.socket.connect(address if is_path else (host, address))
         if not is_path:
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
@@ -93,7 +94,7 @@ class Wire:
             return {self._value(): self._value() for _ in range(int(text))}
         if kind in b"#,":
             return text == "t" if kind == b"#" else float(text)
-        return [self._value() for _ in range(int(text))] if kind in b"*~" else int(text)
+        return [self._value() for _ in range(int(text))] if kind in b"*~>" else int(text)
 
 
 def redis_cluster(count=3, options=(), **keywords):

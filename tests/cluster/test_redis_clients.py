@@ -13,7 +13,8 @@ import threading
 
 from console import ROOT
 from harness import Skip, check, wait_until
-from lock_clients import NAMES, LockClient, available
+from lock_clients import NAMES, WRAPPERS, LockClient, available
+from lock_replays import compare_replays
 from redis_port import Error, Wire, await_port, is_error, redis_cluster, redis_server
 from test_manual import follow_tour
 
@@ -71,6 +72,7 @@ class Tee(socketserver.ThreadingTCPServer):
 def story_of(name):
     """Steps (verb, value, minutes, result, the key's value and minutes afterwards). Each verb meets
     the key as its own, as another's, and absent."""
+    name = {"django-redis": "redis-py", "Predis": "Laravel"}.get(name, name)
     extensions = {"redis-py": ["extend", "add"], "Laravel": []}.get(name, ["extend"])
     steps = [("acquire", "a", 10, True, ("a", 10)), ("acquire", "b", 20, False, ("a", 10)),
              ("owned", "a", 10, True, ("a", 10))]
@@ -105,6 +107,17 @@ def play_story(name, port, seen_at):
                 check(state == after, f"{where} leaves {state}")
 
 
+def check_cache_add(name, port):
+    """Programs also lock with their cache's `add`."""
+    with LockClient(name, port) as client, Wire(port) as wire:
+        results = [client.ask("cache_add", name, value, 10 * MINUTE_MS) for value in "ab"]
+        check(results == [True, False], f"{name}, port {port}: add: {results}")
+        touches = name == "django-redis"
+        check(not touches or client.ask("cache_touch", name, "a", 20 * MINUTE_MS) is True, "touch")
+        wire.ask("SELECT", 1)
+        check(round(wire.ask("PTTL", name) / MINUTE_MS) == (20 if touches else 10), f"{name}: TTL")
+
+
 def check_token(name, port):
     with LockClient(name, port) as client:
         check(client.ask("acquire", "fenced", "a", 1000) is True, f"{name}: acquire")
@@ -118,7 +131,8 @@ def check_token(name, port):
 def case_redis_clients(rounds):
     """Each client's story on Redis, on Tenure, and on both at once with equal replies. The node
     knows no script but those that are compared so."""
-    names = available()
+    found = available(NAMES + WRAPPERS)
+    names, wrappers = ([name for name in found if name in group] for group in (NAMES, WRAPPERS))
     with redis_server() as real, redis_cluster(3) as cluster:
         ours = cluster.followers()[0].redis_port
         await_port(ours)
@@ -127,6 +141,12 @@ def case_redis_clients(rounds):
                 play_story(name, tee.port, [real])
                 check(not tee.differences, f"{name}: (command, Redis, Tenure) {tee.differences}")
                 play_story(name, ours, [ours])
+        for port in (real, ours):
+            for name in wrappers:
+                play_story(name, port, [port])
+            for name in {"Laravel", *WRAPPERS} & {*names, *wrappers}:
+                check_cache_add(name, port)
+        replayed = compare_replays(real, ours)
         tokens = [check_token(name, ours) for name in names]
         check(tokens == sorted(set(tokens)) and all(token > 1 for token in tokens), f"{tokens}")
     if len(names) < len(NAMES):
@@ -136,7 +156,7 @@ def case_redis_clients(rounds):
     compared = {digest for digest, replies in tee.replies.items() if len(replies) > 1}
     check(known == compared | DEERFLOW_DIGESTS,
           f"in the table or compared, but not both: {known ^ (compared | DEERFLOW_DIGESTS)}")
-    return f"{len(names)} clients and {len(compared)} scripts with equal replies"
+    return f"{len(found)} clients run and {replayed} replayed; {len(compared)} digests compared"
 
 
 def expect_error(client, pattern, *order):

@@ -75,6 +75,10 @@ def refused_options(cluster, taken_port):
         (here + tls_option(good[1], good[1]), "must hold a certificate"),
         (here + tls_option(good[0], other[1]), "the certificate's key"),
         (here + tls_option(*locked), "without a passphrase"),
+        *((here + ["--redis-announce", address], "--redis-announce must")
+          for address in ("locks.example", "0.0.0.0:6379", "locks.example:0")),
+        *((here + ["--redis-master-names", names], "--redis-master-names must")
+          for names in ("a,,b", "a, b", "n" * 129)),
         (here + ["--redis-scripts", "abc=release"], "SHA1=ROW"),
         (here + ["--redis-scripts", f"{'a' * 40}=unlock"], "one of release, "),
     ]

@@ -452,8 +452,10 @@ static void mark_dirty(struct client *client)
 
 static void on_drop(struct port_client *base, enum port_wait cause, const char *why)
 {
-    (void)cause;
     struct client *client = CONTAINER_OF(base, struct client, base);
+    if (cause == PORT_WAIT_LOGIN && client->session.caller.sentinel.has_asked) {
+        return; /* it is no fault to keep a connection to a sentinel without logging in */
+    }
     client->clients->shared->stats.connections_dropped++;
     LOG_EVENT(client->clients->config->log, LOG_LEVEL_WARN, "redis_connection_dropped",
               log_u64("client", client->session.caller.id), log_text("why", why));

@@ -104,7 +104,7 @@ static const struct command_spec specs[] = {
     {"config", NULL, 1, ANY, .answer = resp_config_get},
     {"cluster", NULL, 1, ANY, .answer = resp_cluster},
     {"wait", NULL, 2, 2, .answer = resp_wait},
-    {"sentinel", NULL, 1, ANY, .answer = resp_sentinel},
+    {"sentinel", NULL, 1, ANY, .answer = resp_sentinel, .before_auth = true},
     {"subscribe", NULL, 1, ANY, .answer = resp_subscribe, .while_listening = true},
     {"psubscribe", NULL, 1, ANY, .answer = resp_psubscribe, .while_listening = true},
     {"unsubscribe", NULL, 0, ANY, .answer = resp_unsubscribe, .while_listening = true},
@@ -126,10 +126,7 @@ bool resp_command_run(struct resp_caller *caller, const struct resp_command *com
         .action = out_action,
     };
     if (!caller->authenticated && (spec == NULL || !spec->before_auth)) {
-        return refuse_with(&run, spec != NULL && spec->answer == resp_sentinel
-                                     ? "NOAUTH Authentication required. Give the client this "
-                                       "port's password as its Sentinel password too."
-                                     : "NOAUTH Authentication required.");
+        return refuse_with(&run, "NOAUTH Authentication required.");
     }
     if (resp_only_listens(caller) && (spec == NULL || !spec->while_listening)) {
         return refuse_with(&run, "ERR only (P)SUBSCRIBE, (P)UNSUBSCRIBE, PING and QUIT are allowed "

@@ -129,7 +129,7 @@ void resp_sentinel(struct resp_caller *caller, const struct slice *args, uint32_
         resp_put_error(writer, "ERR on a unix socket, Sentinel needs tenured --redis-announce");
     } else {
         bool is_up = shared->is_serving(shared->serving_ctx);
-        shared->sentinel.in_use = true;
+        shared->sentinel.in_use = caller->sentinel.has_asked = true;
         if (lists) {
             caller->sentinel.use = RESP_USE_SENTINEL;
             put_masters(caller, &master, is_up);

@@ -2,7 +2,10 @@
  *
  * All nodes serve the same locks, so they need not agree on a master. A node that can serve locks
  * names itself, with no replicas and no other sentinels. A client whose node fails asks the next
- * address on its list. This module does no I/O. */
+ * address on its list.
+ *
+ * SENTINEL needs no password, because most clients send none to a sentinel and some cannot. It
+ * tells nothing about locks. This module does no I/O. */
 #ifndef NODE_API_RESP_SENTINEL_H_
 #define NODE_API_RESP_SENTINEL_H_
 
@@ -31,6 +34,7 @@ enum resp_use {
 /* The Sentinel state of one connection. It starts zeroed. */
 struct resp_sentinel {
     enum resp_use use;
+    bool has_asked;    /* the client has asked for a master */
     uint32_t channels; /* a bit for each channel that the client has subscribed to */
     uint32_t name_len;
     uint8_t name[RESP_MASTER_NAME_LEN_MAX]; /* the master whose address the client last asked for */

@@ -121,6 +121,16 @@ func main() {
 		log.Fatal(err)
 	}
 	client = redis.NewClient(options)
+	if ports := os.Getenv("SENTINELS"); ports != "" {
+		addresses := strings.Split("127.0.0.1:"+strings.ReplaceAll(ports, ",", ",127.0.0.1:"), ",")
+		failover := redis.FailoverOptions{MasterName: "any-name", SentinelAddrs: addresses,
+			Password: options.Password, DB: options.DB}
+		// One library gives the sentinels the password, and the other gives them none.
+		if os.Args[1] == "redsync" {
+			failover.SentinelPassword = options.Password
+		}
+		client = redis.NewFailoverClient(&failover)
+	}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		var o order
 		if _, err := fmt.Sscan(lines.Text(), &o.verb, &o.key, &o.value, &o.ttl); err != nil {
