@@ -55,6 +55,8 @@ COMMANDS = [
     ("lock", ["EVALSHA", "1cac51482acf5858da00f6d685d68f886cd6b6b2", 1, "k", "v", 1000]),
     ("lock", ["EVALSHA", "c3f8721cbb97f72bc19e972846bd7aaf91901658", 1, "k", "v"]),
     ("lock", ["EVALSHA", "eb0c00d98f6f33b4262419a509002884540f30be", 1, "k", "v", 1, 1000]),
+    ("read", ["EVAL", "return redis.call('get', KEYS[1])", 1, "k"]),
+    ("lock", ["EVAL", "return redis.call('set', KEYS[1], 'v', 'px', 1000)", 1, "scripted"]),
     ("take", ["DEL", "absent"]),
     ("take", ["EVALSHA", "48111cded9ef1f6ecd1e35ab865a7984a4075199", 1, "box", "gw", 1000]),
     ("take", ["EVALSHA", "aa85cd897a8c7c71826d2b22614c3ebc17cf8d38", 1, "box", "gw", 1000, 0]),

@@ -195,7 +195,9 @@ class ScriptClient:
 
     def ask(self, verb, key, value, ttl_ms):
         try:
-            self.wire = self.wire or Wire(self.port)
+            if not self.wire:
+                self.wire = Wire(self.port)
+                self.wire.ask("SELECT", 1)  # the database of every LockClient
             reply = (self.wire.ask("TENURE.TOKEN", key, value) if verb == "token" else
                      self.wire.ask("EVAL", self.SCRIPTS[verb], 1, key, value, ttl_ms))
         except OSError as error:

@@ -5,6 +5,7 @@ import subprocess
 import tempfile
 
 from harness import check, wait_until
+from redis_port import Wire
 from installed import run
 from unit import ROOT
 
@@ -24,12 +25,14 @@ def check_lease(root, wheel):
     tenure = (*env, root / "usr/bin/tenure", "--deadline", "60s")
     with subprocess.Popen([root / "usr/bin/tenured", "--config", root / "etc/tenure/tenured.conf",
                            "--data", root / "data", "--socket", socket, "--listen", "127.0.0.1:0",
-                           "--log-level", "error"]) as node:
+                           "--log-level", "error", "--redis", root / "redis.sock"]) as node:
         try:
             wait_until(socket.exists, "the node's socket", 60)
             run(*tenure, "cluster", "init", "--voters", "1")
             said = run(*tenure, "claim", "box", "--owner", "gateway", "--ttl", "1h")
             check("GRANTED" in said, said)
+            with Wire(str(root / "redis.sock")) as wire:
+                check(wire.ask("EVAL", "return 1", 0) == 1, "tenured does not find tenured-lua")
             for path in (root / "usr/lib/python3/dist-packages", wheel):
                 said = run(*env, f"PYTHONPATH={path}", "/usr/bin/python3", "-B", "-c",
                            "import tenure, tenure.aio, tenure.sandbox, tenure.testing; "

@@ -10,6 +10,7 @@ import subprocess
 import urllib.request
 
 from harness import Cluster, Skip, check, free_port, wait_until
+from redis_port import Wire
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DEBIAN = ROOT / "deploy" / "debian"
@@ -69,14 +70,17 @@ def allowed_calls():
 
 
 def use_everything(cluster):
-    """Joins, names, HTTP, snapshots, a change of leader and of keys, a restart."""
+    """Joins, names, HTTP, scripts, snapshots, a change of leader and of keys, a restart."""
     first = cluster.nodes[0]
     http = f"127.0.0.1:{free_port()}"
-    first.options = ["--http", http]
+    redis_port = free_port()
+    first.options = ["--http", http, "--redis", f"127.0.0.1:{redis_port}"]
     cluster.start()
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with direct.open(f"http://{http}/livez", timeout=20) as page:
         check(page.status == 200, "the probe")
+    with Wire(redis_port) as wire:  # the script is long enough to need both Lua processes
+        wait_until(lambda: wire.ask("EVAL", "for _ = 1, 1e5 do end return 1", 0) == 1, "a script")
     with first.api() as api:
         for number in range(40):
             api.retry(lambda key=f"k{number}": api.take(key, owner="a", ttl_ms=600000))
