@@ -258,6 +258,11 @@ static int on_missing_global(lua_State *lua)
                       lua_tostring(lua, 2));
 }
 
+static int on_missing_cjson(lua_State *lua)
+{
+    job_refuse(job_of(lua), "of cjson, only encode, decode and null are offered to scripts");
+}
+
 static int on_new_field(lua_State *lua)
 {
     return luaL_error(lua, "Attempt to modify a readonly table");
@@ -319,7 +324,7 @@ static void open_redis(lua_State *lua, void *job)
 
 /* Offers encode, decode and null. cjson must keep no buffer between calls, since that would lie
  * outside the heap that is put back for each script. */
-static void open_cjson(lua_State *lua)
+static void open_cjson(lua_State *lua, void *job)
 {
     lua_newtable(lua);
     lua_pushcfunction(lua, luaopen_cjson);
@@ -335,6 +340,7 @@ static void open_cjson(lua_State *lua)
     lua_getfield(lua, -1, "null");
     lua_setfield(lua, -3, "null");
     lua_pop(lua, 1);
+    close_table(lua, job, on_missing_cjson);
     lua_setglobal(lua, "cjson");
 }
 
@@ -352,7 +358,7 @@ void library_open(lua_State *lua, void *job)
         lua_setglobal(lua, removed[i]);
     }
     open_redis(lua, job);
-    open_cjson(lua);
+    open_cjson(lua, job);
     lua_getglobal(lua, "math");
     add_functions(
         lua, job,

@@ -1,4 +1,4 @@
-/* Nested tables are written without recursion, so one that contains itself only fills the output. */
+/* Nested tables are written without recursion, so one that contains itself fills the reply. */
 #include "node/lua/values.h"
 
 #include <math.h>

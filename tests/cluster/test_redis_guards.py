@@ -150,7 +150,7 @@ def check_bad_bytes(port):
     smuggled = b"SET smuggled v NX EX 60\r\n"
     for sent, said in [
             (b"POST / HTTP/1.1\r\nHost: x\r\n\r\n", b""), (b"GET / HTTP/1.1\r\n\r\n", b""),
-            (b"*1\r\n$65537\r\n", b"64 KiB"), (b"*2000000\r\n", b"16 arguments"),
+            (b"*1\r\n$65537\r\n", b"64 KiB"), (b"*2000000\r\n", b"1024 arguments"),
             (b"*1\r\n:1\r\n", b"bulk strings"), (b"GET 'hush-hush'\r\n", b"quotes")]:
         with logged_in(port) as wire:
             wire.socket.sendall(sent + smuggled)

@@ -52,6 +52,7 @@ REFUSED = {
     "redis.call('expire', KEYS[1], 86401)": "24 h",
     "redis.call('append', KEYS[1], ('x'):rep(1024))": "1024",
     "pcall(function() return cmsgpack end)": "'cmsgpack' is not offered",
+    "pcall(function() cjson.encode_max_depth(1) end)": "of cjson",
     "local t = {} t[1] = t return t": "128 KiB",
 }
 UNBOUNDED = [
