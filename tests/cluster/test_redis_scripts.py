@@ -4,6 +4,8 @@ import hashlib
 import os
 import shutil
 import signal
+import socket
+import struct
 
 from harness import check, wait_until
 from redis_port import Wire, await_port, encode, is_error, redis_cluster, redis_server
@@ -177,6 +179,24 @@ def check_limits(node, wire):
         check(wire.ask("GET", "k") == b"old", f"{script} has changed the key")
 
 
+def check_departures(node):
+    """Clients vanish, and then the node stops, while their scripts run or wait."""
+    wires = [Wire(node.redis_port) for _ in range(100)]
+    for number, wire in enumerate(wires):
+        script = UNBOUNDED[0] if number % 10 < 2 else "return redis.call('get', KEYS[1])"
+        wire.socket.sendall(encode("EVAL", script, 1, "k") * 3)
+        if number % 2 == 0:
+            wire.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            wire.close()
+    reply = wires[-1].reply()
+    check(reply == b"old" or is_error(reply, "TRYAGAIN"), f"behind many scripts: {reply!r}")
+    check(node.stop() == 0, "the node does not stop cleanly")
+    for wire in wires:
+        wire.close()
+    node.cluster.restart(node)
+    await_port(node.redis_port)
+
+
 def check_process(node, wire):
     for signal_number in (signal.SIGKILL, signal.SIGSTOP):
         for pid in lua_pids(node):
@@ -225,6 +245,8 @@ def case_redis_script_limits(_rounds):
             check_refusals(node, wire)
             check_isolation(wire)
             check_limits(node, wire)
+        check_departures(node)
+        with Wire(node.redis_port) as wire:
             check_process(node, wire)
         check_without_program(cluster, node)
     return f"{len(REFUSED)} refusals and {len(UNBOUNDED)} limits changed nothing"
