@@ -44,6 +44,7 @@ CALLS = [
 # (the role that it needs, a command of the Redis port)
 COMMANDS = [
     ("anyone", ["PING"]),
+    ("anyone", ["SENTINEL", "MASTERS"]),
     *(("read", [name, "k"]) for name in ("GET", "EXISTS", "PTTL", "TTL")),
     ("read", ["SCAN", "0"]),
     ("read", ["WATCH", "swapped"]),

@@ -56,7 +56,7 @@ class Tee(socketserver.ThreadingTCPServer):
     def compare(self, real, ours, command):
         name = command[0].upper()
         wanted = real.ask(*command)
-        if is_error(wanted, "NOSCRIPT"):  # Tenure has no script cache that could be empty
+        if is_error(wanted, "NOSCRIPT"):  # Tenure knows these digests without their text
             return
         got = ours.ask(*command)
         are_ttls = all(isinstance(reply, int) and reply > 1 for reply in (wanted, got))
@@ -177,9 +177,9 @@ def check_refusals(name, port):
         if name != "Laravel":
             expect_error(client, "INVALID.*24 h", "extend", key, "a", 25 * 60 * MINUTE_MS)
         expect_error(client, "INVALID.*one key", "delete_two", key, "other")
-        expect_error(client, "INVALID unknown script e0e1f9fa", "own_script", key, "a")
+        expect_error(client, "INVALID", "hash_script", key, "a")
         if "redislock" in name:
-            expect_error(client, "INVALID.*metadata", "acquire_with_metadata", key, "a")
+            check(client.ask("acquire_with_metadata", key, "a") is True, f"{name}: metadata")
         if name == "newer redislock":
             expect_error(client, "INVALID.*one key", "acquire_two", "one", "other")
         check(client.ask("owned", key, "a") is True, f"{name}: a refusal ended the lock")
@@ -207,7 +207,7 @@ def check_no_quorum(cluster, names):
 
 
 def case_redis_client_errors(rounds):
-    """No TTL, 25 h, two keys, an unknown script, a wrong password, no quorum: each client raises,
+    """No TTL, 25 h, two keys, a script on a hash, a wrong password, no quorum: each client raises,
     and none says that the lock is held."""
     names = available()
     for _ in range(rounds):

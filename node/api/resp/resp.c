@@ -40,7 +40,9 @@ struct resp {
      * turn of the event loop. */
     uint64_t serving_ns;
 
-    uint64_t members_up; /* the members that this node could reach at that time */
+    /* The members that were up at that time. Only a change matters. Voters count twice, since the
+     * cluster misses a voter seconds before gossip declares it down. */
+    uint64_t members_up;
 
     struct resp_master announced;  /* the value of --redis-announce */
     uint64_t sentinel_check_ns;    /* when guide_sentinel_clients() is due */
@@ -291,7 +293,8 @@ static bool is_serving(void *ctx)
         resp->serving = fields_find(&status, "ready")->number != 0 &&
                         fields_find(&status, "write")->number != 0 &&
                         resp->config.has_format(resp->config.ctx);
-        resp->members_up = fields_find(&status, "members")->number -
+        resp->members_up = fields_find(&status, "voters_up")->number +
+                           fields_find(&status, "members")->number -
                            fields_find(&status, "members_down")->number -
                            fields_find(&status, "members_isolated")->number;
         resp->serving_ns = now_ns;

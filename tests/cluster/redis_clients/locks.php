@@ -33,7 +33,7 @@ while ($line = fgets(STDIN)) {
             'token' => ($token = $redis->executeRaw(['TENURE.TOKEN', $key, $value]))
                 ? (int) $token : false,
             'delete_two' => (bool) $redis->del($key, $value),
-            'own_script' => (bool) $redis->eval('return 1', 1, $key),
+            'hash_script' => (bool) $redis->eval("redis.call('hlen', KEYS[1])", 1, $key),
         }), "\n";
     } catch (RedisException | Predis\PredisException $error) {
         echo 'error ', $error->getMessage(), "\n";

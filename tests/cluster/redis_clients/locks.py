@@ -19,15 +19,15 @@ def run(client, verb, key, value, ttl_ms):
         "cache_touch": lambda: client.touch(key, lock.timeout),
         "token": lambda: int(client.execute_command("TENURE.TOKEN", key, value) or 0) or False,
         "delete_two": lambda: bool(client.delete(key, value)),
-        "own_script": lambda: bool(client.register_script("return 1")(keys=[key])),
+        "hash_script": lambda: client.register_script("redis.call('hlen', KEYS[1])")(keys=[key]),
     }[verb]()
 
 
 def connect(url):
     if sys.argv[1] == "django":
         from django.conf import settings
-        from django_redis.cache import RedisCache
         settings.configure()
+        from django_redis.cache import RedisCache
         return RedisCache(url, {"KEY_FUNCTION": lambda key, _prefix, _version: key})
     if not os.environ.get("SENTINELS"):
         return redis.Redis.from_url(url)

@@ -109,8 +109,9 @@ func run(library verbs, o order) (any, error) {
 		return token, err
 	case "delete_two":
 		return true, client.Del(ctx, o.key, o.value).Err()
-	case "own_script":
-		return true, redis.NewScript("return 1").Run(ctx, client, []string{o.key}).Err()
+	case "hash_script":
+		script := redis.NewScript("redis.call('hlen', KEYS[1])")
+		return true, script.Run(ctx, client, []string{o.key}).Err()
 	}
 	return library[o.verb](ctx, o)
 }
