@@ -32,10 +32,14 @@ bool resp_eval(struct resp_caller *caller, const struct resp_command *command,
     if (!can_run(caller)) {
         return start_row(caller, command, out_action);
     }
-    if (resp_row_parse(row, command, out_action) != NULL) {
-        return start_text(caller, command, out_action);
+    bool is_built_in = resp_scripts_built_in(slice_text(caller->eval.digest));
+    const char *error = resp_row_parse(row, command, out_action);
+    if (error != NULL) {
+        /* With a TTL of 0, a lock client's script may delete the key and report a grant. */
+        bool stays_refused = is_built_in && strcmp(error, RESP_ERROR_TTL) == 0;
+        return (stays_refused ? start_row : start_text)(caller, command, out_action);
     }
-    if (resp_scripts_built_in(slice_text(caller->eval.digest))) {
+    if (is_built_in) {
         keep_command(&caller->eval, command, RESP_WAY_TEXT);
         return true;
     }
