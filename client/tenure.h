@@ -133,7 +133,7 @@ TENURE_API const char *tenure_reason_name(enum tenure_reason reason);
  * copied.
  *
  * A URL such as "tenure://a,b:7422?token_file=PATH" names the network ports of several nodes. The
- * client then moves to another node when its own fails; docs/remote.md says what else differs. */
+ * client then moves to another node when its own fails; docs/protocol.md says what else differs. */
 struct tenure_options {
     const char *socket;   /* the node's socket, or a URL; default: TENURE_SOCKET_DEFAULT */
     const char *ns;       /* namespace of the calls; default: TENURE_NAMESPACE_DEFAULT */

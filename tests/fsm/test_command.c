@@ -57,12 +57,12 @@ static void test_command__samples_of_every_kind_are_valid(void **state)
     (void)state;
     size_t count = 0;
     const struct sample_command *samples = sample_commands(&count);
-    bool seen[OP_KIND_LOSS + 1] = {false};
+    bool seen[OP_KIND_LAST + 1] = {false};
     for (size_t i = 0; i < count; i++) {
         assert_ok(&samples[i].command.op);
         seen[samples[i].command.op.kind] = true;
     }
-    for (int kind = OP_KIND_TAKE; kind <= OP_KIND_LOSS; kind++) {
+    for (int kind = OP_KIND_TAKE; kind <= OP_KIND_LAST; kind++) {
         assert_true(seen[kind]);
     }
 }

@@ -18,6 +18,7 @@ static const struct resp_row *find_row(const struct resp_caller *caller, const c
 static bool can_run(const struct resp_caller *caller);
 static bool is_served(struct resp_caller *caller, struct slice digest);
 static bool has_text(const struct resp_command *command);
+static bool lacks_text(struct resp_caller *caller, const struct resp_command *command);
 static bool refuse_without_lua(struct resp_caller *caller);
 
 bool resp_eval(struct resp_caller *caller, const struct resp_command *command,
@@ -41,6 +42,12 @@ bool resp_eval(struct resp_caller *caller, const struct resp_command *command,
     }
     if (is_built_in) {
         keep_command(&caller->eval, command, RESP_WAY_TEXT);
+        return true;
+    }
+    /* A program may rely on its row and never send the text. But a very short TTL suggests a script
+     * that counts in seconds, whose lock the row would end early, so that client must send it. */
+    bool is_brief = out_action->ttl_ms > 0 && out_action->ttl_ms < MS_PER_S;
+    if (lacks_text(caller, command) && !is_brief) {
         return true;
     }
     keep_command(&caller->eval, command, RESP_WAY_ROW);
@@ -97,7 +104,7 @@ static bool start_text(struct resp_caller *caller, const struct resp_command *co
                        struct resp_action *out_action)
 {
     struct resp_shared *shared = caller->shared;
-    if (!has_text(command) && script_cache_find(&shared->cache, caller->eval.digest).base == NULL) {
+    if (lacks_text(caller, command)) {
         resp_put_error(&caller->writer, RESP_ERROR_NO_SCRIPT);
         return false;
     }
@@ -181,6 +188,13 @@ static bool is_served(struct resp_caller *caller, struct slice digest)
 static bool has_text(const struct resp_command *command)
 {
     return resp_is(command->args[0], "eval") || resp_is(command->args[0], "eval_ro");
+}
+
+/* Returns true if neither the command nor the node's cache has the script's text. */
+static bool lacks_text(struct resp_caller *caller, const struct resp_command *command)
+{
+    return !has_text(command) &&
+           script_cache_find(&caller->shared->cache, caller->eval.digest).base == NULL;
 }
 
 static bool refuse_without_lua(struct resp_caller *caller)

@@ -548,10 +548,14 @@ static void test_resp_session__an_added_row_serves_only_a_script_that_cannot_run
 {
     struct bed *bed = *state;
     char why[RESP_SCRIPTS_WHY_LEN];
-    const char *added = "a9993e364706816aba3e25717850c26c9cd0d89d=release";
+    const char *added = "a9993e364706816aba3e25717850c26c9cd0d89d=release," DIGEST "=expire";
     assert_true(resp_scripts_read(slice_text(added), &bed->shared.scripts, why));
     bed->shared.runs_lua = true;
-    tell(bed, "EVALSHA a9993e364706816aba3e25717850c26c9cd0d89d 1 k v", "-NOSCRIPT ");
+    say(bed, "EVALSHA " DIGEST " 1 k v 30000");
+    assert_int_equal(expect_ask(bed, PROTO_METHOD_RENEW)->ttl_ms, 30000);
+    answer_outcome(bed, OUTCOME_KIND_RENEWED, NULL);
+    expect_reply(bed, ":1");
+    tell(bed, "EVALSHA " DIGEST " 1 k v 30", "-NOSCRIPT ");
     say(bed, "EVAL abc 1 k v");
     (void)expect_job(bed);
     resp_session_ran(&bed->session, &(struct lua_message){.kind = LUA_KIND_REFUSED});

@@ -82,4 +82,5 @@ class TlsStream:
     def _flush(self) -> None:
         self._unsent += self._outgoing.read()
         while self._unsent:
-            self._unsent = self._unsent[self._socket.send(self._unsent, NO_SIGNAL) :]
+            sent = self._socket.send(self._unsent, NO_SIGNAL)
+            self._unsent = self._unsent[sent:]
