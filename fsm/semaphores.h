@@ -29,7 +29,7 @@ struct semaphore {
     uint8_t key[];
 };
 
-/* One permit of a lease. The number in `node` is the token with which it was first granted. */
+/* One permit of a lease. `node.number` is the fencing token with which it was first granted. */
 struct held_permit {
     struct tally_node node;
     struct semaphore *semaphore;

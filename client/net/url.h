@@ -27,9 +27,10 @@ struct url {
     char ca_file[URL_PATH_LEN_MAX + 1]; /* empty if there is none */
 };
 
-/* Returns true if `text` is to be parsed as a URL, and false if it is a socket's path. Anything
- * with a scheme counts as a URL. So does a text with a token, so that it is refused without being
- * repeated, unless it has a slash and no query: a socket may be named after a SHA-256. */
+/* Returns true if the caller must parse `text` as a URL, and false if it is a socket's path. Text
+ * that starts with SCHEME:// is a URL. So is text that contains an access token ("tenure_" and 64
+ * hex digits), because an error about a socket's path would print that secret. Such text is still a
+ * path if it has a `/` and no `?`: a socket named after a SHA-256 can look like a token. */
 bool url_is_meant(const char *text);
 
 /* Returns NULL, or the rule that `text` breaks, a static string that repeats nothing of it. */

@@ -10,7 +10,8 @@
     "must be grant, revoke, bind_uid, bind_gid, unbind_uid, unbind_gid, remove, revoke_token, "    \
     "mode or quota"
 
-/* The parameters that an action takes. */
+/* Flags for the request parameters that an action on the access rules (grant, revoke and so on)
+ * accepts. The node refuses a request that has any other parameter. */
 enum {
     TAKES_PRINCIPAL = 1 << 0,
     TAKES_NAMESPACE = 1 << 1,

@@ -186,6 +186,9 @@ static const struct sample_command commands[] = {
      {NUMBERED, .op = {.kind = OP_KIND_CONFIGURE,
                        .settings_given = 0x2001,
                        .settings = {.leases_max = 1000, .tickets_max = 500}}}},
+    {"access_grant",
+     {NUMBERED, .op = {.kind = OP_KIND_ACCESS,
+                       .access = TEXT("\x92\xc2\x95\x04\xc4\x02gw\xc4\x01*\xc4\x00\x03")}}},
 };
 
 #define HOLDER \

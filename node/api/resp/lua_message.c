@@ -2,7 +2,8 @@
  * so numbers are in its byte order. */
 #include "node/api/resp/lua_message.h"
 
-/* Raise this when the messages change. An upgrade replaces the program while the node runs. */
+/* The version of the messages between the node and its Lua process. Raise it when they change:
+ * after an upgrade, a running node may start a newer program. */
 #define FORMAT 1u
 
 enum flag {
