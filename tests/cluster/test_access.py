@@ -70,7 +70,8 @@ def case_access(_rounds):
         leader, follower, spare = with_spare(cluster)
         check_modes(leader, spare)
         check_first_streams(cluster, leader, spare)
-        count = play_matrix(cluster, follower, spare)
+        with revoked_at_redis_port(leader, spare):
+            count = play_matrix(cluster, follower, spare)
         check_owner_prefix(leader, spare)
         check_names_are_hidden(leader, spare)
         slowest_s = max(check_revocation(leader, node, node is not spare)
@@ -311,6 +312,28 @@ def check_revocation(leader, node, has_network):
         check("lacks the role read" in denial(survivor.receive()[1]), "a revoked rule ends a watch")
     change(leader, "remove", principal="leaver")
     return took_s
+
+
+@contextlib.contextmanager
+def revoked_at_redis_port(leader, node):
+    """The port closes a revoked token's connections, unless they log in again. That takes 10 s,
+    which the caller can use."""
+    grant(leader, "rotator", "read", "redis:0")
+    old, new = Token(leader, "rotator"), Token(leader, "rotator")
+    spread([node], new.version)
+    with redis_with(node, old) as renewed, redis_with(node, old) as idle, \
+            redis_with(node, old) as busy:
+        busy.ask("ECHO", "x" * 20000)  # more than a client may send before it logs in
+        change(leader, "revoke_token", value=old.id)
+        wait_until(lambda: is_error(busy.ask("GET", "k"), "NOPERM"), "the revocation arrives")
+        check(busy.ask("PING") == "PONG", "the connection has time to log in again")
+        check(renewed.ask("AUTH", new.secret) == "OK", "a login with the next token")
+        yield
+        for wire in (idle, busy):
+            wire.socket.settimeout(30)
+            check(wire.rest() == b"", "the port closes the connection")
+        check(renewed.ask("GET", "absent") is None, "the connection with the next token stays")
+    change(leader, "remove", principal="rotator")
 
 
 def check_alone(node):

@@ -21,6 +21,7 @@ struct client {
     struct caller caller;
     struct login login;
     bool has_verdict; /* the login had to wait, and the session has not fetched its verdict yet */
+    bool revoked;     /* its token was revoked, so it must log in again or be closed */
     struct dispatch_call call;
     struct lua_job job;
 
@@ -53,6 +54,7 @@ static size_t on_bytes(struct port_client *base, struct slice bytes);
 static void advance(struct client *client);
 static enum status log_in(struct resp_caller *session_caller, const struct resp_login *given);
 static void on_login(struct login *login);
+static void on_policy_change(struct access_listener *listener);
 static bool locate(struct resp_caller *session_caller, struct resp_master *out_master);
 static enum status submit_request(struct client *client, uint64_t now_ns, const char **out_detail);
 static void on_done(struct dispatch_call *call, const struct proto_reply *reply);
@@ -111,6 +113,8 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
                     [PORT_WAIT_MESSAGE] = RESP_INCOMPLETE_NS,
                     [PORT_WAIT_READ] = RESP_UNREAD_NS},
     });
+    clients->listener.on_change = on_policy_change;
+    access_listen(clients->config->node.access, &clients->listener);
 }
 
 void resp_clients_flush(struct resp_clients *clients)
@@ -149,6 +153,7 @@ void resp_clients_dismiss(struct resp_clients *clients)
 
 void resp_clients_close(struct resp_clients *clients, void (*cb)(void *ctx), void *ctx)
 {
+    access_unlisten(&clients->listener);
     for (struct list *link; (link = list_first(port_clients(clients->port))) != NULL;) {
         struct client *client = CONTAINER_OF(link, struct client, base.link);
         client->next = client->session.asking ? client->next : RESP_NEXT_END;
@@ -247,6 +252,7 @@ static enum status log_in(struct resp_caller *session_caller, const struct resp_
     if (client->login.status == STATUS_OK && !is_token) {
         client->caller.has_token = false;
     }
+    client->revoked = client->revoked && client->login.status != STATUS_OK;
     return client->login.status;
 }
 
@@ -292,6 +298,21 @@ static void on_login(struct login *login)
     advance(client);
     bound_input(client);
     loop_turn_again(client->clients->config->loop);
+}
+
+/* Treats the clients whose token was revoked like those that have not logged in: they are closed
+ * after the login timeout, or sooner if others need their places. */
+static void on_policy_change(struct access_listener *listener)
+{
+    const struct resp_clients *clients = CONTAINER_OF(listener, struct resp_clients, listener);
+    const struct list *all = port_clients(clients->port);
+    for (struct list *link = all->next; link != all; link = link->next) {
+        struct client *client = CONTAINER_OF(link, struct client, base.link);
+        if (!client->revoked && access_is_revoked(clients->config->node.access, &client->caller)) {
+            client->revoked = true;
+            port_note_logout(&client->base);
+        }
+    }
 }
 
 static enum status submit_request(struct client *client, uint64_t now_ns, const char **out_detail)
@@ -371,7 +392,7 @@ static void bound_input(struct client *client)
     port_note_input(&client->base, client->command_count != session->command_count,
                     client->next == RESP_NEXT_READ && len > 0);
     client->command_count = session->command_count;
-    if (session->caller.authenticated) {
+    if (session->caller.authenticated && !client->revoked) {
         port_note_login(&client->base);
     }
     size_t cap = session->input.cap + session->task.transaction.commands.cap +
@@ -379,7 +400,7 @@ static void bound_input(struct client *client)
     bool grew = cap > max_u64(client->input_cap, CONN_SMALL_LEN);
     clients->input_cap = clients->input_cap - client->input_cap + cap;
     client->input_cap = cap;
-    if (list_linked(&client->base.wait_links[PORT_WAIT_LOGIN]) &&
+    if (list_linked(&client->base.wait_links[PORT_WAIT_LOGIN]) && !client->revoked &&
         client->base.received_len > RESP_UNAUTHENTICATED_LEN_MAX) {
         write_replies(client);
         port_client_drop(&client->base, "too many bytes without the password");
@@ -453,7 +474,9 @@ static void mark_dirty(struct client *client)
 static void on_drop(struct port_client *base, enum port_wait cause, const char *why)
 {
     struct client *client = CONTAINER_OF(base, struct client, base);
-    if (cause == PORT_WAIT_LOGIN && client->session.caller.sentinel.has_asked) {
+    if (cause == PORT_WAIT_LOGIN && client->revoked) {
+        why = "its token was revoked";
+    } else if (cause == PORT_WAIT_LOGIN && client->session.caller.sentinel.has_asked) {
         return; /* it is no fault to keep a connection to a sentinel without logging in */
     }
     client->clients->shared->stats.connections_dropped++;

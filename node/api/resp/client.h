@@ -3,6 +3,7 @@
 #ifndef NODE_API_RESP_CLIENT_H_
 #define NODE_API_RESP_CLIENT_H_
 
+#include "node/api/access.h"
 #include "node/api/port.h"
 #include "node/api/resp/lua_pool.h"
 #include "node/api/resp/resp.h"
@@ -20,6 +21,7 @@ struct resp_clients {
 
     struct port *port;
     struct lua_pool *lua;
+    struct access_listener listener; /* logs out the clients whose token is revoked */
     void (*on_closed)(void *ctx);
     void *closed_ctx;
 
