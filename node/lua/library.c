@@ -75,7 +75,7 @@ static int redis_pcall(lua_State *lua)
     if (spec == NULL && !publishes) {
         char name[RESP_NAME_LEN];
         resp_refusals_name(command.args[0], name);
-        job_refuse(job, "unknown command '%s' in a script: Tenure offers one string key", name);
+        job_refuse(job, "'%s' is not offered to scripts, only commands on one string key", name);
     }
     struct slice key = {0};
     enum string_keys keys = !publishes           ? string_command_key(spec, &command, &key)
@@ -181,6 +181,20 @@ static int redis_replicate_commands(lua_State *lua)
     return 1;
 }
 
+/* Only checks its argument, since every write is replicated. */
+static int redis_set_repl(lua_State *lua)
+{
+    if (lua_gettop(lua) != 1) {
+        return raise_error(lua, "ERR redis.set_repl() requires one argument.");
+    }
+    lua_Integer flags = lua_tointeger(lua, 1);
+    if (flags < 0 || flags > 3) {
+        return raise_error(lua, "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, "
+                                "REPL_ALL or REPL_NONE.");
+    }
+    return 0;
+}
+
 /* Lua's own generator takes a lock of the C library, and keeps its state between scripts. */
 static int math_random(lua_State *lua)
 {
@@ -240,8 +254,8 @@ static int base_loadstring(lua_State *lua)
 /* Ends the job if the second argument names something that only Redis has. */
 static int on_missing_field(lua_State *lua)
 {
-    static const char *const missing[] = {"bit",      "struct",        "cmsgpack",   "load",
-                                          "set_repl", "acl_check_cmd", "breakpoint", "debug"};
+    static const char *const missing[] = {"bit",           "struct",     "cmsgpack", "load",
+                                          "acl_check_cmd", "breakpoint", "debug"};
     const char *name = lua_tostring(lua, 2);
     for (size_t i = 0; name != NULL && i < sizeof missing / sizeof missing[0]; i++) {
         if (strcmp(name, missing[i]) == 0) {
@@ -309,15 +323,27 @@ static void open_redis(lua_State *lua, void *job)
         {"log", redis_log},
         {"setresp", redis_setresp},
         {"replicate_commands", redis_replicate_commands},
+        {"set_repl", redis_set_repl},
         {0},
     };
-    static const char *const levels[] = {"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"};
+    static const struct {
+        const char *name;
+        int value;
+    } numbers[] = {
+        {"LOG_DEBUG", 0},    {"LOG_VERBOSE", 1},
+        {"LOG_NOTICE", 2},   {"LOG_WARNING", 3},
+        {"REPL_NONE", 0},    {"REPL_AOF", 1},
+        {"REPL_REPLICA", 2}, {"REPL_SLAVE", 2},
+        {"REPL_ALL", 3},     {"REDIS_VERSION_NUM", RESP_REDIS_VERSION_NUM},
+    };
     lua_newtable(lua);
     add_functions(lua, job, functions);
-    for (int level = 0; level < 4; level++) {
-        lua_pushinteger(lua, level);
-        lua_setfield(lua, -2, levels[level]);
+    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
+        lua_pushinteger(lua, numbers[i].value);
+        lua_setfield(lua, -2, numbers[i].name);
     }
+    lua_pushstring(lua, RESP_REDIS_VERSION);
+    lua_setfield(lua, -2, "REDIS_VERSION");
     close_table(lua, job, on_missing_field);
     lua_setglobal(lua, "redis");
 }

@@ -6,10 +6,6 @@
 
 #include "node/api/access.h"
 
-/* The Redis version that the port reports, by which clients choose their commands. It is the first
- * with CLIENT SETINFO. */
-#define REDIS_VERSION "7.2.0"
-
 /* Returns true if the node should report the role "master". Load balancers send writes to the
  * server with that role, so a node that cannot grant locks reports what a replica without a master
  * would. */
@@ -66,7 +62,7 @@ static void put_hello(struct resp_caller *caller)
     resp_put_bulk(writer, slice_text("server"));
     resp_put_bulk(writer, slice_text("redis"));
     resp_put_bulk(writer, slice_text("version"));
-    resp_put_bulk(writer, slice_text(REDIS_VERSION));
+    resp_put_bulk(writer, slice_text(RESP_REDIS_VERSION));
     resp_put_bulk(writer, slice_text("proto"));
     resp_put_integer(writer, writer->resp3 ? 3 : 2);
     resp_put_bulk(writer, slice_text("id"));
@@ -219,7 +215,7 @@ void resp_info(struct resp_caller *caller, const struct slice *args, uint32_t co
     (void)count;
     char text[256];
     (void)snprintf(text, sizeof text,
-                   "# Server\r\nredis_version:" REDIS_VERSION "\r\nredis_mode:%s\r\n"
+                   "# Server\r\nredis_version:" RESP_REDIS_VERSION "\r\nredis_mode:%s\r\n"
                    "tenure_version:%s\r\n\r\n# Persistence\r\nloading:0\r\n\r\n"
                    "# Replication\r\nrole:%s\r\nconnected_slaves:0\r\n",
                    mode_of(caller), caller->shared->version,

@@ -7,6 +7,11 @@
 
 #include "fsm/base/buf.h"
 
+/* The Redis version that the port reports, by which clients choose their commands. It is the first
+ * with CLIENT SETINFO. Scripts also get it as a number, with a byte for each part. */
+#define RESP_REDIS_VERSION     "7.2.0"
+#define RESP_REDIS_VERSION_NUM 0x070200
+
 #define RESP_COMMAND_LEN_MAX 65536u
 #define RESP_LINE_LEN_MAX    4096u /* limit on the length of an inline command */
 #define RESP_ARGS_MAX        16u   /* arguments stored per command, including its name */
