@@ -10,6 +10,7 @@ services:
       - --bootstrap-expect=3
       - --join=tenure-1:7420,tenure-2:7420,tenure-3:7420
       - --bootstrap-secret-file=/run/tenure-join/secret
+      - --api=0.0.0.0:7422
     environment: {GATEWAY_HISTORY: /run/tenure/history}
   tenure-2:
     <<: *gateway

@@ -1,5 +1,5 @@
 # What the chaos test changes of docker-compose.yml: a disk of its own for each node, so that it can
-# be full, broken or without power; sockets and ports that the load reaches; a wall clock that jumps;
+# be full, broken or without power; sockets that the load beside it reaches; a wall clock that jumps;
 # snapshots so often that faults meet them; and a network with addresses that the test chooses and
 # changes.
 x-node: &node
@@ -8,18 +8,15 @@ x-node: &node
 services:
   tenure-1:
     <<: *node
-    command: [--name=tenure-1, "--advertise=tenure-1:7420", --snapshot-entries=300, --reserve=4MiB,
-              "--api=0.0.0.0:7422"]
+    command: [--name=tenure-1, "--advertise=tenure-1:7420", --snapshot-entries=300, --reserve=4MiB]
     networks: {links: {ipv4_address: "${CHAOS_ADDRESS_1}"}}
   tenure-2:
     <<: *node
-    command: [--name=tenure-2, "--advertise=tenure-2:7420", --snapshot-entries=300, --reserve=4MiB,
-              "--api=0.0.0.0:7422"]
+    command: [--name=tenure-2, "--advertise=tenure-2:7420", --snapshot-entries=300, --reserve=4MiB]
     networks: {links: {ipv4_address: "${CHAOS_ADDRESS_2}"}}
   tenure-3:
     <<: *node
-    command: [--name=tenure-3, "--advertise=tenure-3:7420", --snapshot-entries=300, --reserve=4MiB,
-              "--api=0.0.0.0:7422"]
+    command: [--name=tenure-3, "--advertise=tenure-3:7420", --snapshot-entries=300, --reserve=4MiB]
     networks: {links: {ipv4_address: "${CHAOS_ADDRESS_3}"}}
 
 networks:
