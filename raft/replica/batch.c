@@ -9,7 +9,8 @@
 #include "fsm/base/check.h"
 #include "fsm/command_codec.h"
 
-#define SPARE_MAX (BATCH_IN_FLIGHT_MAX + 1u)
+#define SPARE_MAX        (BATCH_IN_FLIGHT_MAX + 1u)
+#define HANDOVER_CALLERS 2u /* the caller that released a lock, and the waiter that this woke */
 
 static struct batch_entry *entry_take(struct batch *batch);
 static void entry_recycle(struct batch *batch, struct batch_entry *entry);
@@ -102,16 +103,19 @@ bool batch_waiting(const struct batch *batch)
     return !list_empty(&batch->waiting);
 }
 
-void batch_answered(struct batch *batch, uint32_t command_count, uint64_t now_ns)
+void batch_answered(struct batch *batch, uint32_t command_count, bool woke, uint64_t now_ns)
 {
-    if (command_count < BATCH_LINGER_COUNT_MIN || batch->in_flight > 0) {
+    bool is_short = command_count < BATCH_LINGER_COUNT_MIN;
+    bool handover = is_short && woke && command_count > 0;
+    if ((is_short && !handover) || batch->in_flight > 0) {
         return;
     }
     if (batch->linger_skips > 0) {
         batch->linger_skips--;
         return;
     }
-    batch->answered_count = command_count;
+    batch->handover = handover;
+    batch->answered_count = handover ? HANDOVER_CALLERS : command_count;
     batch->added_count = 0;
     batch->linger_until_ns = now_ns + BATCH_LINGER_NS;
 }
@@ -123,6 +127,11 @@ bool batch_lingers(const struct batch *batch, uint64_t now_ns)
 {
     return batch->added_count < batch->answered_count - batch->answered_count / 8 &&
            now_ns < batch->linger_until_ns;
+}
+
+bool batch_defers_commit_notice(const struct batch *batch, uint64_t now_ns)
+{
+    return !batch->handover && batch_lingers(batch, now_ns);
 }
 
 bool batch_expire(struct batch *batch, uint64_t now_ns, struct list *out_proposals)
@@ -153,7 +162,9 @@ bool batch_expire(struct batch *batch, uint64_t now_ns, struct list *out_proposa
 
 struct batch_entry *batch_close(struct batch *batch)
 {
-    if (batch->added_count < batch->answered_count / 2) {
+    if (batch->handover && batch->added_count < batch->answered_count) {
+        batch->linger_skips = BATCH_HANDOVER_SKIPS;
+    } else if (batch->added_count < batch->answered_count / 2) {
         batch->linger_skips = BATCH_LINGER_SKIPS;
     }
     batch->answered_count = 0;

@@ -11,6 +11,11 @@
  * BATCH_LINGER_NS. If fewer than half come back, the next BATCH_LINGER_SKIPS such entries do not
  * linger.
  *
+ * A busy lock has the same problem. Its release wakes the next waiter, and the caller that released
+ * it queues again, so a handover would take three commits. After a short entry that wakes a waiter,
+ * the next entry therefore lingers for two commands. If they do not come, the next
+ * BATCH_HANDOVER_SKIPS entries that would linger do not.
+ *
  *   - An entry is closed when nothing is in flight and it does not linger.
  *   - While fewer than BATCH_IN_FLIGHT_MAX entries are in flight, an entry is also closed when it
  *     is full, or was already waiting when the previous one was closed. Thus the last entry of a
@@ -32,6 +37,7 @@
 #define BATCH_LINGER_COUNT_MIN 4u
 #define BATCH_LINGER_NS        1000000u
 #define BATCH_LINGER_SKIPS     8u
+#define BATCH_HANDOVER_SKIPS   32u
 
 /* The most log entries that may be in flight (submitted to Raft and not yet applied) at once. One
  * renewal of 10,000 keys of 40 bytes needs 14 entries. */
@@ -71,6 +77,7 @@ struct batch {
      * callers that it had just answered. It shows how many of them have returned. */
     uint32_t added_count;
     unsigned linger_skips;
+    bool handover; /* True if the next entry is held back for a woken waiter and its waker. */
 };
 
 void batch_init(struct batch *batch);
@@ -95,12 +102,17 @@ bool batch_ready(const struct batch *batch, uint64_t now_ns);
 bool batch_waiting(const struct batch *batch);
 
 /* Records that an entry of `command_count` commands was committed and that its callers are being
- * answered. The next entry may then be held back briefly to collect their next commands. */
-void batch_answered(struct batch *batch, uint32_t command_count, uint64_t now_ns);
+ * answered. `woke` is true if it also woke a waiter of a fair queue. The next entry may then be
+ * held back briefly to collect their next commands. */
+void batch_answered(struct batch *batch, uint32_t command_count, bool woke, uint64_t now_ns);
 
 /* Returns true while the next entry is held back for new commands from the callers that were just
  * answered. That lasts at most BATCH_LINGER_NS. */
 bool batch_lingers(const struct batch *batch, uint64_t now_ns);
+
+/* Returns true if followers can wait for the next entry to learn the commit index. They cannot
+ * during a handover, because a follower wakes its waiter only when it applies the release. */
+bool batch_defers_commit_notice(const struct batch *batch, uint64_t now_ns);
 
 /* Removes the commands whose deadline has passed from the first waiting entry, and appends their
  * proposals to `out_proposals`. Call it just before batch_close() takes that entry for submission,

@@ -311,6 +311,7 @@ static enum status append_entry(struct replica *replica, uint64_t now_ns, bool b
     flight->barrier = barrier;
     flight->appended_ns = now_ns;
     flight->applied = false;
+    flight->woke = false;
     flight->result_count = 0;
     buf_clear(&flight->results);
 
@@ -441,7 +442,7 @@ static void flight_deliver(struct replica_flight *flight, enum status status)
     batch_take(flight->entry, &proposals);
     CHECK(status != STATUS_OK || flight->result_count == flight->entry->command_count);
     batch_done(&replica->batch, flight->entry);
-    batch_answered(&replica->batch, flight->result_count, replica->now_ns);
+    batch_answered(&replica->batch, flight->result_count, flight->woke, replica->now_ns);
     flight->entry = NULL;
     list_remove(&flight->link);
 
@@ -548,6 +549,7 @@ static void on_applied(void *ctx, uint64_t index, const struct entry *entry)
     replica->applying = NULL;
     if (flight != NULL) {
         flight->applied = true;
+        flight->woke = fsm_wakeup_count(replica->adapter.fsm) > 0;
         uint64_t now_ns = replica_now(replica);
         if (replica->lead.term != flight->term) {
             /* Another term's: the turn has not noticed the change yet. */

@@ -55,6 +55,7 @@ struct replica_flight {
     uint64_t appended_ns;
     bool barrier; /* True for the entry that a new leader must apply before it serves. */
     bool applied;
+    bool woke; /* True if applying the entry woke a waiter. */
     /* The results so far: for each command a 32-bit length, then the encoded result. */
     struct buf results;
     uint32_t result_count;

@@ -53,7 +53,7 @@ void replica_turn(struct replica *replica, uint64_t now_ns)
     if (replica_running(replica)) {
         /* A lingering entry will carry the commit index, and followers then apply while they wait
          * for the disk. */
-        if (!batch_lingers(&replica->batch, replica->now_ns)) {
+        if (!batch_defers_commit_notice(&replica->batch, replica->now_ns)) {
             (void)guard_notify_commit(replica->guard);
         }
         fsm_adapter_turn(&replica->adapter, now_ns);

@@ -76,7 +76,7 @@ static void add_many(struct batch *batch, unsigned count)
 /* Whether one command leaves at once after so many callers were answered. */
 static bool one_leaves_after(struct batch *batch, uint32_t answered_count)
 {
-    batch_answered(batch, answered_count, 0);
+    batch_answered(batch, answered_count, false, 0);
     add_many(batch, 1);
     bool ready = batch_ready(batch, 0);
     assert_true(batch_ready(batch, BATCH_LINGER_NS));
@@ -91,14 +91,14 @@ static void test_batch__lingers_until_most_callers_are_back(void **state)
     batch_init(&batch);
     for (unsigned round = 0; round < 3; round++) {
         add_many(&batch, 30);
-        batch_answered(&batch, 32, 0);
+        batch_answered(&batch, 32, false, 0);
         add_many(&batch, 27);
         assert_false(batch_ready(&batch, BATCH_LINGER_NS - 1));
         add_many(&batch, 1);
         assert_true(batch_ready(&batch, 0));
         done(&batch, batch_close(&batch));
     }
-    batch_answered(&batch, 32, 0);
+    batch_answered(&batch, 32, false, 0);
     assert_int_equal(add(&batch, ENTRY_LEN_TARGET), STATUS_OK);
     assert_true(batch_ready(&batch, 0));
     done(&batch, batch_close(&batch));
@@ -116,6 +116,42 @@ static void test_batch__seldom_lingers_for_callers_that_do_not_come_back(void **
         assert_true(one_leaves_after(&batch, 100));
     }
     assert_false(one_leaves_after(&batch, 100));
+    batch_deinit(&batch);
+}
+
+static void test_batch__a_handover_collects_both_callers(void **state)
+{
+    (void)state;
+    struct batch batch;
+    batch_init(&batch);
+    for (unsigned round = 0; round < 3; round++) {
+        batch_answered(&batch, 1, true, 0);
+        assert_false(batch_defers_commit_notice(&batch, 0));
+        add_many(&batch, 1);
+        assert_false(batch_ready(&batch, BATCH_LINGER_NS - 1));
+        add_many(&batch, 1);
+        assert_true(batch_ready(&batch, 0));
+        done(&batch, batch_close(&batch));
+    }
+    batch_answered(&batch, 0, true, 0); /* after an expiry only the waiter comes */
+    assert_false(batch_lingers(&batch, 0));
+    batch_answered(&batch, 32, false, 0);
+    assert_true(batch_defers_commit_notice(&batch, 0));
+    batch_deinit(&batch);
+}
+
+static void test_batch__seldom_lingers_for_a_holder_that_does_not_queue_again(void **state)
+{
+    (void)state;
+    struct batch batch;
+    batch_init(&batch);
+    for (unsigned i = 0; i < 2 * (BATCH_HANDOVER_SKIPS + 1); i++) {
+        batch_answered(&batch, 1, true, 0);
+        add_many(&batch, 1);
+        assert_true(batch_ready(&batch, 0) == (i % (BATCH_HANDOVER_SKIPS + 1) != 0));
+        assert_true(batch_ready(&batch, BATCH_LINGER_NS));
+        done(&batch, batch_close(&batch));
+    }
     batch_deinit(&batch);
 }
 
@@ -377,6 +413,8 @@ int main(void)
         cmocka_unit_test(test_batch__collects_while_an_entry_is_under_way),
         cmocka_unit_test(test_batch__lingers_until_most_callers_are_back),
         cmocka_unit_test(test_batch__seldom_lingers_for_callers_that_do_not_come_back),
+        cmocka_unit_test(test_batch__a_handover_collects_both_callers),
+        cmocka_unit_test(test_batch__seldom_lingers_for_a_holder_that_does_not_queue_again),
         cmocka_unit_test(test_batch__a_full_entry_leaves_beside_others_up_to_a_limit),
         cmocka_unit_test(test_batch__what_does_not_fit_opens_the_next_entry),
         cmocka_unit_test(test_batch__the_end_of_a_long_write_leaves_with_its_beginning),
