@@ -40,7 +40,7 @@ def test_a_refusal_waits_for_so_long_and_is_returned(socket_path: str, ns: str) 
         client.claim("k", ttl_ms=TTL_MS, destroy=True, owner="you")
         called_ns = now_ns()
         outcome = client.take("k", ttl_ms=TTL_MS, wait_ms=200, deadline_ms=5000)
-        assert outcome.kind is Kind.TEARDOWN and outcome.waited_ms == 0
+        assert outcome.kind is Kind.TEARDOWN and outcome.waited_ms < 200
         assert 200 <= (now_ns() - called_ns) / NS_PER_MS < 5000
 
 

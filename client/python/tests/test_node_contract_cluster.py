@@ -7,7 +7,8 @@ from nodes import Wire
 
 def test_hello_names_versions_and_the_cluster(wire: Wire) -> None:
     fields = wire.ask("hello")["fields"]
-    assert set(fields) == {"version", "protocol", "cluster_id", "generation", "node_id"}
+    assert set(fields) == {"version", "protocol", "cluster_id", "generation", "node_id",
+                           "has_leader"}
     assert fields["protocol"] == 1 and len(fields["cluster_id"]) == 32
 
 

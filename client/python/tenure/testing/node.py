@@ -491,7 +491,8 @@ class MemoryNode:
         elif asked.method in request.ORDERS:
             raise self._refuse_order(asked)
         else:
-            result["fields"] = self._identity()
+            has_leader = self._mode is not _Mode.UNAVAILABLE
+            result["fields"] = {**self._identity(), "has_leader": has_leader}
         if asked.method == "cluster_init":
             result["fields"]["text"] = _BORN
         return result

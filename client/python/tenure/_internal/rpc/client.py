@@ -667,10 +667,12 @@ class BaseClient:
             is_last = rest_ms <= WAIT_MS_MAX
             part = request.with_wait(min(rest_ms, WAIT_MS_MAX), is_last)
             length_ms = min((part.wait_ms or 0) + self._deadline_ms, rules.DEADLINE_MS_MAX)
-            # A refusal that comes this early is one that the node does not wait out.
+            # The node does not wait out every refusal of permits or of an acquire, and says so by
+            # answering early.
+            may_be_final = request.method == "acquire" or bool(request.permits)
             early_ns = now_ns() + WAIT_MS_MAX * NS_PER_MS // 2
             outcome = await self._run(part, length_ms, finish)
-            if outcome.token is not None or is_last or now_ns() < early_ns:
+            if outcome.token is not None or is_last or (may_be_final and now_ns() < early_ns):
                 return outcome
 
     async def _many(self, request: Request, keys: Keys, deadline_ms: Duration | None) -> Outcomes:
