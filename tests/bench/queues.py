@@ -121,7 +121,8 @@ def section(results):
     rows = [
         *((f"One lock, 64 waiters, {who}: {what}", figures.values("handover/64", system, name))
           for what, name in (("handovers per s", "per_s"),
-                             ("fewest grants of a waiter, over the mean", "least_share"))
+                             ("grants of the least served waiter, as a share of the mean",
+                              "least_share"))
           for who, system in (("`acquire`", TENURE), ("etcd's `concurrency.Mutex`", ETCD),
                               ("plain `claim`", PLAIN))),
         ("Handovers of `acquire` over etcd's",
