@@ -202,6 +202,8 @@ def check_departures(node):
 
 
 def check_process(node, wire):
+    # A process that is killed while it starts is tried again only after seconds.
+    check(patiently(wire, "EVAL", "return 1", 0) == 1, "no script runs")
     for signal_number in (signal.SIGKILL, signal.SIGSTOP):
         for pid in lua_pids(node):
             os.kill(pid, signal_number)
