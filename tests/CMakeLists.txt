@@ -57,7 +57,7 @@ if(TARGET tenured)
 endif()
 
 add_test(NAME tidy/headers COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/tidy/headers.py
-    ${CMAKE_C_COMPILER} -D_GNU_SOURCE -Wall -Wextra)
+    ${CMAKE_C_COMPILER} -D_GNU_SOURCE -Wall -Wextra ${LUA_CFLAGS})
 set_tests_properties(tidy/headers PROPERTIES LABELS tidy TIMEOUT 120)
 
 add_test(NAME tidy/methods COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/tidy/methods.py)
