@@ -56,3 +56,4 @@ tenure_register(test_completion COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/test_complet
     ${PROJECT_BINARY_DIR})
 tenure_register(test_manual COMMAND ${Python3_EXECUTABLE}
     ${CMAKE_CURRENT_SOURCE_DIR}/test_manual.py ${PROJECT_BINARY_DIR})
+set_tests_properties(client/test_manual PROPERTIES TIMEOUT 480) # it starts thousands of processes
