@@ -24,7 +24,11 @@
 #include "fsm/base/check.h"
 
 #define THREAD_COUNT 4
-#define CHILD_COUNT  4
+#ifdef __SANITIZE_ADDRESS__ /* whose allocator hangs a child if another thread was in it */
+#define CHILD_COUNT 0
+#else
+#define CHILD_COUNT 4
+#endif
 
 struct program {
     struct tenure_client *client;
@@ -68,7 +72,7 @@ static void run_crowd(struct program *program, uint64_t count)
     for (unsigned i = 0; i < THREAD_COUNT; i++) {
         CHECK(pthread_create(&threads[i], NULL, take_often, program) == 0);
     }
-    for (unsigned i = 0; i < CHILD_COUNT; i++) {
+    for (int i = 0; i < CHILD_COUNT; i++) {
         pid_t child = fork();
         if (child == 0) {
             _exit(take_once(program) ? 0 : 1);
