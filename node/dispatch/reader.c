@@ -202,7 +202,8 @@ void reader_receive_point(struct reader *reader, uint64_t peer_id, struct slice 
         remote->peer_id = peer_id;
         remote->ticket = frame.ticket;
         remote->read.cb = on_remote_point;
-        st = replica_read_start(reader->deps.replica, &remote->read);
+        st =
+            replica_read_start_for(reader->deps.replica, &remote->read, peer_id, frame.sender_term);
         list_append(st == STATUS_OK ? &reader->points : &reader->free_points, &remote->link);
         reader->point_count += st == STATUS_OK ? 1 : 0;
     }
@@ -282,9 +283,15 @@ static void query_free(struct remote_query *query)
     free(query);
 }
 
+/* Asks the leader for a read index. The round's reads are fixed by now, so this node's term at this
+ * moment confirms the leader for all of them. The route's term would not: it may be hearsay, or
+ * older than a vote of this turn. */
 static void ask_peer(struct reader *reader, const struct read_effect *effect)
 {
     struct frame_read_point frame = {.ticket = effect->ticket, .term = effect->term};
+    if (view_peer_format(reader->deps.view, effect->peer_id) >= PEER_FRAME_SENDER_TERM_FORMAT) {
+        frame.sender_term = replica_current_term(reader->deps.replica);
+    }
     frame_read_point_encode(&frame, outbox_frame(reader->deps.outbox));
     if (!outbox_send(reader->deps.outbox, effect->peer_id, FRAME_TYPE_READ_POINT, false)) {
         struct read_queue_point_reply unsent = {

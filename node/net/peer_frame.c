@@ -2,7 +2,7 @@
  *
  *   FORWARD           number 8, ticket 8, attempt 4, term 8, left_ms 4, command
  *   FORWARD_REPLY     ticket 8, attempt 4, status 2, result (of status 0 only)
- *   READ_POINT        ticket 8, term 8
+ *   READ_POINT        ticket 8, term 8, optionally the sender's term 8 (not 0)
  *   READ_POINT_REPLY  ticket 8, status 2, index 8, clock_ms 8
  *   QUERY             ticket 8, term 8, left_ms 4, request
  *   QUERY_REPLY       ticket 8, status 2, reply (of status 0 only)
@@ -150,6 +150,9 @@ void frame_read_point_encode(const struct frame_read_point *frame, struct buf *o
 {
     buf_append_u64(out, frame->ticket);
     buf_append_u64(out, frame->term);
+    if (frame->sender_term != 0) {
+        buf_append_u64(out, frame->sender_term);
+    }
 }
 
 enum status frame_read_point_decode(struct slice payload, struct frame_read_point *out_frame)
@@ -157,6 +160,10 @@ enum status frame_read_point_decode(struct slice payload, struct frame_read_poin
     struct byte_cursor cursor = {.rest = payload};
     struct frame_read_point frame = {.ticket = read_u64(&cursor)};
     frame.term = read_u64(&cursor);
+    if (cursor.rest.len > 0) {
+        frame.sender_term = read_u64(&cursor);
+        cursor.failed |= frame.sender_term == 0;
+    }
     if (!cursor.failed) {
         *out_frame = frame;
     }

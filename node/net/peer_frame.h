@@ -52,9 +52,17 @@ struct frame_forward_reply {
     struct slice result;
 };
 
+/* The first format whose nodes decode frame_read_point.sender_term. Older ones drop a frame that
+ * has it. */
+#define PEER_FRAME_SENDER_TERM_FORMAT 4u
+
+/* READ_POINT: a node with a log asks the leader for a read index. */
 struct frame_read_point {
     uint64_t ticket;
-    uint64_t term;
+    uint64_t term; /* the term of the leader that should answer; only the sender's belief */
+    /* The sender's own Raft term after the reads of this request began, with which a voter confirms
+     * the leader (raft/replica/read_index.h). 0 leaves the field out. */
+    uint64_t sender_term;
 };
 
 struct frame_read_point_reply {

@@ -5,6 +5,9 @@
 
 #include "fsm/base/check.h"
 
+static unsigned confirmations_needed(unsigned voter_count);
+static unsigned select_last_quorum(const struct read_index *reads, uint64_t *out_ids);
+static bool contains_id(const uint64_t *ids, unsigned count, uint64_t id);
 static void move_all(struct list *from, struct list *to);
 
 void read_index_init(struct read_index *reads)
@@ -17,6 +20,14 @@ void read_index_init(struct read_index *reads)
 void read_index_add(struct read_index *reads, struct list *read)
 {
     list_append(&reads->waiting, read);
+}
+
+bool read_index_request_confirms(uint64_t peer_id, uint64_t peer_term, uint64_t term,
+                                 const uint64_t *voters, unsigned voter_count)
+{
+    CHECK(term != 0);
+    return peer_term == term && contains_id(voters, voter_count, peer_id) &&
+           confirmations_needed(voter_count) == 1;
 }
 
 bool read_index_wants_round(const struct read_index *reads)
@@ -33,27 +44,34 @@ void read_index_begin(struct read_index *reads, const struct read_round *round,
     reads->running = true;
     reads->round = *round;
     reads->nonce++;
-    reads->asked_ns = 0;
+    reads->ask_ns = 0;
     reads->voter_count = voter_count;
     for (unsigned i = 0; i < voter_count; i++) {
         reads->voters[i] = voters[i];
         reads->answered[i] = false;
     }
-    /* A majority of voter_count + 1, less the leader's own. */
-    reads->missing = (voter_count + 1) / 2;
+    reads->missing = confirmations_needed(voter_count);
     move_all(&reads->waiting, &reads->confirming);
 }
 
 bool read_index_should_ask(const struct read_index *reads, uint64_t now_ns)
 {
-    return reads->running && reads->missing > 0 &&
-           (reads->asked_ns == 0 || now_ns >= reads->asked_ns + READ_INDEX_RETRY_NS);
+    return reads->running && reads->missing > 0 && now_ns >= reads->ask_ns;
 }
 
 unsigned read_index_ask(struct read_index *reads, uint64_t now_ns, uint64_t *out_ids)
 {
     CHECK(reads->running);
-    reads->asked_ns = now_ns;
+    if (reads->ask_ns == 0) {
+        unsigned selected = select_last_quorum(reads, out_ids);
+        reads->quorum_count = 0;
+        if (selected >= reads->missing && selected < reads->voter_count &&
+            reads->nonce % READ_INDEX_SURVEY_ROUNDS != 0) {
+            reads->ask_ns = now_ns + READ_INDEX_WIDEN_NS;
+            return selected;
+        }
+    }
+    reads->ask_ns = now_ns + READ_INDEX_RETRY_NS;
     unsigned count = 0;
     for (unsigned i = 0; i < reads->voter_count; i++) {
         if (!reads->answered[i]) {
@@ -73,6 +91,8 @@ void read_index_answer(struct read_index *reads, uint64_t voter, uint64_t term, 
             reads->answered[i] = true;
             if (reads->missing > 0) {
                 reads->missing--;
+                CHECK(reads->quorum_count < READ_INDEX_VOTERS_MAX);
+                reads->quorum[reads->quorum_count++] = voter;
             }
         }
     }
@@ -93,6 +113,35 @@ void read_index_drop(struct read_index *reads, struct list *out_reads)
 {
     read_index_end(reads, out_reads);
     move_all(&reads->waiting, out_reads);
+    reads->quorum_count = 0;
+}
+
+/* Returns how many of the `voter_count` other voters make a majority together with the leader. */
+static unsigned confirmations_needed(unsigned voter_count)
+{
+    return (voter_count + 1) / 2;
+}
+
+/* Stores the members of the last round's quorum that are still voters, and returns their number. */
+static unsigned select_last_quorum(const struct read_index *reads, uint64_t *out_ids)
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < reads->voter_count; i++) {
+        if (contains_id(reads->quorum, reads->quorum_count, reads->voters[i])) {
+            out_ids[count++] = reads->voters[i];
+        }
+    }
+    return count;
+}
+
+static bool contains_id(const uint64_t *ids, unsigned count, uint64_t id)
+{
+    for (unsigned i = 0; i < count; i++) {
+        if (ids[i] == id) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static void move_all(struct list *from, struct list *to)

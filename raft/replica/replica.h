@@ -457,6 +457,17 @@ struct replica_read {
  * nothing, so it can be retried after any failure. */
 NODISCARD enum status replica_read_start(struct replica *replica, struct replica_read *read);
 
+/* As replica_read_start(), for a peer's request. `peer_term` is the peer's replica_current_term()
+ * from after the request's reads began, or 0 if the request has none. If the leader and that peer
+ * are a majority in this term, the read asks no voter (read_index.h). The transport must have
+ * authenticated `peer_id`. */
+NODISCARD enum status replica_read_start_for(struct replica *replica, struct replica_read *read,
+                                             uint64_t peer_id, uint64_t peer_term);
+
+/* Returns libraft's term at this moment, which a cached view may lag behind, or 0 unless the
+ * replica is RUNNING. */
+uint64_t replica_current_term(const struct replica *replica);
+
 /* Completes `read` once this node has applied `read->point.index`, which the caller sets. A
  * follower uses this after the leader has told it the index at which a linearizable read takes
  * effect. */

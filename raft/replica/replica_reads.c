@@ -1,8 +1,8 @@
 /* Linearizable reads: rounds that confirm leadership, and waiting until an index is applied.
  *
- * What a read needs from libraft is read between its steps only: the term when a peer asks, the
- * commit index when a round begins. A follower's own commit index is never used, since it may go
- * back (L1). */
+ * What a read needs from libraft is read between its steps only: a voter's term when it asks or is
+ * asked, the commit index when a round begins or a request arrives. A follower's own commit index
+ * is never used, since it may go back (L1). */
 #include "raft/replica/replica_internal.h"
 
 #include "fsm/base/check.h"
@@ -11,6 +11,9 @@
  * election timeouts. Libraft's own check makes the leader step down in that time. */
 #define ROUND_ELECTIONS_MAX 2u
 
+static enum status read_refusal(const struct replica *replica);
+static unsigned other_voters(const struct replica *replica, uint64_t *out_ids);
+static struct read_point current_point(struct replica *replica);
 static void begin_round(struct replica *replica, uint64_t now_ns);
 static void ask(struct replica *replica, uint64_t now_ns);
 static void end_round(struct replica *replica);
@@ -22,20 +25,32 @@ static struct replica_read *read_at(struct list *link);
 
 enum status replica_read_start(struct replica *replica, struct replica_read *read)
 {
-    if (replica->closing || replica->state == REPLICA_STATE_CLOSED) {
-        return STATUS_CLOSING;
-    }
-    if (!replica_running(replica) || replica->raft.state != RAFT_LEADER) {
-        return STATUS_NOT_LEADER;
-    }
-    if (!replica_serving(replica)) {
-        return replica->standing == REPLICA_STANDING_CONSISTENT ? STATUS_NOT_SERVING
-                                                                : STATUS_QUARANTINED;
+    return replica_read_start_for(replica, read, 0, 0);
+}
+
+enum status replica_read_start_for(struct replica *replica, struct replica_read *read,
+                                   uint64_t peer_id, uint64_t peer_term)
+{
+    enum status st = read_refusal(replica);
+    if (st != STATUS_OK) {
+        return st;
     }
     list_init(&read->link);
-    read_index_add(&replica->reads, &read->link);
     replica->stats.reads++;
+    uint64_t voters[READ_INDEX_VOTERS_MAX];
+    unsigned count = other_voters(replica, voters);
+    if (read_index_request_confirms(peer_id, peer_term, replica->lead.term, voters, count)) {
+        read->point = current_point(replica);
+        wait_applied(replica, read);
+    } else {
+        read_index_add(&replica->reads, &read->link);
+    }
     return STATUS_OK;
+}
+
+uint64_t replica_current_term(const struct replica *replica)
+{
+    return replica_running(replica) ? replica->raft.current_term : 0;
 }
 
 enum status replica_read_wait(struct replica *replica, struct replica_read *read)
@@ -96,7 +111,7 @@ uint64_t replica_reads_timer_ns(const struct replica *replica)
     if (!replica->reads.running) {
         return UINT64_MAX;
     }
-    return min_u64(replica->reads.asked_ns + READ_INDEX_RETRY_NS, round_end_ns(replica));
+    return min_u64(replica->reads.ask_ns, round_end_ns(replica));
 }
 
 void replica_reads_drop_rounds(struct replica *replica, enum status status)
@@ -118,22 +133,54 @@ void replica_reads_drop_waits(struct replica *replica, enum status status)
     complete_all(replica, &reads, status);
 }
 
-static void begin_round(struct replica *replica, uint64_t now_ns)
+/* Returns the status with which this node refuses to give a read point, or OK if it serves. */
+static enum status read_refusal(const struct replica *replica)
+{
+    if (replica->closing || replica->state == REPLICA_STATE_CLOSED) {
+        return STATUS_CLOSING;
+    }
+    if (!replica_running(replica) || replica->raft.state != RAFT_LEADER) {
+        return STATUS_NOT_LEADER;
+    }
+    if (!replica_serving(replica)) {
+        return replica->standing == REPLICA_STANDING_CONSISTENT ? STATUS_NOT_SERVING
+                                                                : STATUS_QUARANTINED;
+    }
+    return STATUS_OK;
+}
+
+/* Stores the voters of the latest configuration except this node, and returns their number. */
+static unsigned other_voters(const struct replica *replica, uint64_t *out_ids)
 {
     const struct raft_configuration *configuration = &replica->raft.configuration;
-    uint64_t voters[READ_INDEX_VOTERS_MAX];
     unsigned count = 0;
     for (unsigned i = 0; i < configuration->n; i++) {
         const struct raft_server *server = &configuration->servers[i];
         if (server->role == RAFT_VOTER && server->id != replica->raft.id) {
             CHECK(count < READ_INDEX_VOTERS_MAX);
-            voters[count++] = server->id;
+            out_ids[count++] = server->id;
         }
     }
-    struct read_round round = {
-        .term = replica->lead.term,
+    return count;
+}
+
+static struct read_point current_point(struct replica *replica)
+{
+    return (struct read_point){
         .index = replica->raft.commit_index,
         .clock_ms = cluster_clock_stamp(&replica->lead.clock, replica_now(replica)),
+    };
+}
+
+static void begin_round(struct replica *replica, uint64_t now_ns)
+{
+    uint64_t voters[READ_INDEX_VOTERS_MAX];
+    unsigned count = other_voters(replica, voters);
+    struct read_point point = current_point(replica);
+    struct read_round round = {
+        .term = replica->lead.term,
+        .index = point.index,
+        .clock_ms = point.clock_ms,
         .began_ns = now_ns,
     };
     read_index_begin(&replica->reads, &round, voters, count);

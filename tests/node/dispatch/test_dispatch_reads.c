@@ -70,6 +70,29 @@ static void test_dispatch__f9_a_paused_leader_shows_nothing_old(void **state)
     }
 }
 
+/* Reads at `node`, and returns how many rounds of confirmation the leader ran for that. */
+static uint64_t rounds_of_read(struct sim_node *node)
+{
+    const struct replica *leader = bed_leader(node->sim)->replica;
+    struct replica_stats before;
+    replica_stats(leader, &before);
+    struct bed_call owner = bed_ask(node, PROTO_METHOD_OWNER, "k", NULL);
+    assert_int_equal(owner.status, STATUS_OK);
+    assert_string_equal(owner.shown[0].owner, "me");
+    struct replica_stats after;
+    replica_stats(leader, &after);
+    return after.read_rounds - before.read_rounds;
+}
+
+static void test_dispatch__only_a_voters_read_needs_no_round(void **state)
+{
+    struct sim *sim = *state;
+    (void)bed_ask(bed_leader(sim), PROTO_METHOD_TAKE, "k", "me");
+    assert_int_equal(rounds_of_read(bed_follower(sim)), 0);
+    assert_int_equal(rounds_of_read(&sim->nodes[BED_SPARE]), 1);
+    assert_int_equal(rounds_of_read(bed_leader(sim)), 1);
+}
+
 /* While no disk writes nothing ends. A read waits for what is due, and then shows it all the same:
  * as it was by the table's clock, not by the leader's, by which it would be over. */
 static void test_dispatch__what_can_not_end_is_shown_as_it_was(void **state)
@@ -125,6 +148,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         DISPATCH_TEST(long_reads_do_not_hold_up_the_turn),
         DISPATCH_TEST(f9_a_paused_leader_shows_nothing_old),
+        DISPATCH_TEST(only_a_voters_read_needs_no_round),
         DISPATCH_TEST(what_can_not_end_is_shown_as_it_was),
         DISPATCH_TEST(a_voter_without_a_leader_is_not_without_a_cluster),
     };

@@ -30,6 +30,7 @@ static const struct frame_forward sent_forward = {
     .left_ms = 4999,
     .command = {(const uint8_t *)"some bytes", 10},
 };
+static const struct frame_read_point sent_read_point = {.ticket = 1, .term = 2, .sender_term = 3};
 static const struct frame_gossip sent_gossip = {
     .answer = true,
     .wall_ms = 1ull << 41,
@@ -233,7 +234,33 @@ static void test_peer_frame__golden(void **state)
         assert_true(golden_matches(golden, names[type - FRAME_TYPE_FORWARD], buf_slice(&bytes)));
         buf_deinit(&bytes);
     }
+    struct buf bytes;
+    buf_init(&bytes, 4096);
+    frame_read_point_encode(&sent_read_point, &bytes);
+    assert_true(golden_matches(golden, "read_point_with_sender_term", buf_slice(&bytes)));
+    buf_deinit(&bytes);
     assert_true(golden_close(golden));
+}
+
+static void test_peer_frame__the_senders_term_is_whole_or_absent(void **state)
+{
+    (void)state;
+    struct buf bytes;
+    buf_init(&bytes, 4096);
+    frame_read_point_encode(&sent_read_point, &bytes);
+    buf_append_u8(&bytes, 0);
+    struct frame_read_point frame;
+    for (size_t len = 0; len <= bytes.len; len++) {
+        enum status st = frame_read_point_decode(slice_from(bytes.base, len), &frame);
+        assert_int_equal(st, len == 16 || len == 24 ? STATUS_OK : STATUS_MALFORMED);
+        if (st == STATUS_OK) {
+            assert_true(frame.ticket == 1 && frame.term == 2);
+            assert_int_equal(frame.sender_term, len == 24 ? 3 : 0);
+        }
+    }
+    bytes.base[16] = 0;
+    assert_int_equal(frame_read_point_decode(slice_from(bytes.base, 24), &frame), STATUS_MALFORMED);
+    buf_deinit(&bytes);
 }
 
 static void test_peer_frame__fields_arrive_where_they_belong(void **state)
@@ -436,6 +463,7 @@ int main(void)
         cmocka_unit_test(test_peer_frame__a_health_report_has_two_lengths),
         cmocka_unit_test(test_peer_frame__every_kind_comes_back_as_it_was),
         cmocka_unit_test(test_peer_frame__golden),
+        cmocka_unit_test(test_peer_frame__the_senders_term_is_whole_or_absent),
         cmocka_unit_test(test_peer_frame__fields_arrive_where_they_belong),
         cmocka_unit_test(test_peer_frame__every_cut_is_refused_or_exact),
         cmocka_unit_test(test_peer_frame__every_flipped_bit_is_refused_or_exact),

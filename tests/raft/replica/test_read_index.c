@@ -133,6 +133,112 @@ static void test_read_index__asks_at_once_and_again_only_the_silent(void **state
     assert_false(read_index_should_ask(&reads, T0 + 10 * READ_INDEX_RETRY_NS));
 }
 
+/* Ends the round, begins one among `count` voters from `voters`, and returns how many it asks. */
+static unsigned ask_next_round(struct read_index *reads, const uint64_t *voters, unsigned count,
+                               uint64_t *out_ids)
+{
+    struct list served;
+    list_init(&served);
+    read_index_end(reads, &served);
+    read_index_add(reads, list_pop(&served));
+    const struct read_round round = {.term = 5, .index = 70, .began_ns = T0};
+    read_index_begin(reads, &round, voters, count);
+    return read_index_ask(reads, T0, out_ids);
+}
+
+static void test_read_index__asks_the_last_quorum_and_the_others_if_it_is_slow(void **state)
+{
+    (void)state;
+    struct read_index reads;
+    struct list read;
+    uint64_t ids[READ_INDEX_VOTERS_MAX];
+    begin(&reads, &read, 4);
+    assert_int_equal(read_index_ask(&reads, T0, ids), 4);
+    read_index_answer(&reads, 14, 5, reads.nonce);
+    read_index_answer(&reads, 12, 5, reads.nonce);
+    read_index_answer(&reads, 11, 5, reads.nonce); /* not needed any more */
+
+    assert_int_equal(ask_next_round(&reads, OTHERS, 4, ids), 2);
+    assert_true(ids[0] == 12 && ids[1] == 14);
+    read_index_answer(&reads, 14, 5, reads.nonce);
+    assert_false(read_index_confirmed(&reads));
+    assert_false(read_index_should_ask(&reads, T0 + READ_INDEX_WIDEN_NS - 1));
+    assert_true(read_index_should_ask(&reads, T0 + READ_INDEX_WIDEN_NS));
+    assert_int_equal(read_index_ask(&reads, T0 + READ_INDEX_WIDEN_NS, ids), 3);
+    read_index_answer(&reads, 13, 5, reads.nonce);
+    assert_true(read_index_confirmed(&reads));
+
+    /* The silent voter delays no second round. */
+    assert_int_equal(ask_next_round(&reads, OTHERS, 4, ids), 2);
+    assert_true(ids[0] == 13 && ids[1] == 14);
+}
+
+static void test_read_index__asks_all_if_the_last_quorum_is_none_now(void **state)
+{
+    (void)state;
+    struct read_index reads;
+    struct list read;
+    uint64_t ids[READ_INDEX_VOTERS_MAX];
+    begin(&reads, &read, 2);
+    read_index_answer(&reads, 11, 5, reads.nonce);
+    assert_int_equal(ask_next_round(&reads, OTHERS + 1, 2, ids), 2); /* 11 was replaced */
+    read_index_answer(&reads, 12, 5, reads.nonce);
+    assert_int_equal(ask_next_round(&reads, OTHERS, 3, ids), 3); /* one is too few of four */
+    read_index_answer(&reads, 12, 5, reads.nonce);
+    assert_int_equal(ask_next_round(&reads, OTHERS, 3, ids), 3); /* that round failed */
+
+    /* A later term's first round does not wait for a voter that may have led and died since. */
+    read_index_answer(&reads, 12, 5, reads.nonce);
+    struct list dropped;
+    list_init(&dropped);
+    read_index_drop(&reads, &dropped);
+    read_index_add(&reads, list_pop(&dropped));
+    read_index_begin(&reads, &(struct read_round){.term = 7}, OTHERS, 2);
+    assert_int_equal(read_index_ask(&reads, T0, ids), 2);
+}
+
+static void test_read_index__finds_a_faster_voter_again(void **state)
+{
+    (void)state;
+    struct read_index reads;
+    struct list read;
+    uint64_t ids[READ_INDEX_VOTERS_MAX];
+    begin(&reads, &read, 2);
+    read_index_answer(&reads, 12, 5, reads.nonce);
+    unsigned questions = 0;
+    for (unsigned i = 0; i < READ_INDEX_SURVEY_ROUNDS; i++) {
+        questions += ask_next_round(&reads, OTHERS, 2, ids);
+        read_index_answer(&reads, ids[0], 5, reads.nonce); /* 11 is first whenever it is asked */
+    }
+    assert_int_equal(questions, READ_INDEX_SURVEY_ROUNDS + 1);
+    assert_int_equal(ids[0], 11);
+}
+
+static void test_read_index__a_request_confirms_only_among_two_or_three_voters(void **state)
+{
+    (void)state;
+    static const bool confirms[5] = {false, true, true, false, false}; /* by the number of others */
+    for (unsigned others = 0; others <= 4; others++) {
+        assert_int_equal(read_index_request_confirms(11, 5, 5, OTHERS, others), confirms[others]);
+    }
+}
+
+static void test_read_index__a_request_of_a_non_voter_confirms_nothing(void **state)
+{
+    (void)state;
+    assert_true(read_index_request_confirms(12, 5, 5, OTHERS, 2));
+    assert_false(read_index_request_confirms(13, 5, 5, OTHERS, 2));
+    assert_false(read_index_request_confirms(0, 5, 5, OTHERS, 2));
+}
+
+static void test_read_index__a_request_of_another_term_confirms_nothing(void **state)
+{
+    (void)state;
+    assert_false(read_index_request_confirms(11, 6, 5, OTHERS, 2));
+    assert_false(read_index_request_confirms(11, 4, 5, OTHERS, 2));
+    assert_false(read_index_request_confirms(11, 0, 5, OTHERS, 2));
+}
+
 static void test_read_index__lost_leadership_drops_everything(void **state)
 {
     (void)state;
@@ -159,6 +265,12 @@ int main(void)
         cmocka_unit_test(test_read_index__ignores_answers_to_other_rounds_and_terms),
         cmocka_unit_test(test_read_index__a_later_read_waits_for_the_next_round),
         cmocka_unit_test(test_read_index__asks_at_once_and_again_only_the_silent),
+        cmocka_unit_test(test_read_index__asks_the_last_quorum_and_the_others_if_it_is_slow),
+        cmocka_unit_test(test_read_index__asks_all_if_the_last_quorum_is_none_now),
+        cmocka_unit_test(test_read_index__finds_a_faster_voter_again),
+        cmocka_unit_test(test_read_index__a_request_confirms_only_among_two_or_three_voters),
+        cmocka_unit_test(test_read_index__a_request_of_a_non_voter_confirms_nothing),
+        cmocka_unit_test(test_read_index__a_request_of_another_term_confirms_nothing),
         cmocka_unit_test(test_read_index__lost_leadership_drops_everything),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "fsm/base/units.h"
+#include "raft/replica/read_index.h"
 
 static void test_replica__reads_share_rounds_and_are_of_a_later_index(void **state)
 {
@@ -86,6 +87,86 @@ static void test_replica__a_leader_that_was_stopped_does_not_answer_reads(void *
     }
 }
 
+static void on_requested(struct replica_read *read, enum status status, struct read_point point)
+{
+    struct world_read *requested = CONTAINER_OF(read, struct world_read, read);
+    requested->completions++;
+    requested->status = status;
+    requested->point = point;
+}
+
+/* The request may be older than the round's reads, and its sender may have voted since. */
+static void test_replica__a_request_confirms_its_own_reads_and_no_round(void **state)
+{
+    (void)state;
+    struct world world;
+    (void)world_begin(&world, 3, 14);
+    unsigned leader = (unsigned)world_leader(&world);
+    struct replica *replica = world.nodes[leader].replica;
+    const struct world_node *voter = &world.nodes[(leader + 1) % 3];
+    uint64_t term = replica_current_term(voter->replica);
+    world_stop(&world, (leader + 1) % 3, true);
+    world_stop(&world, (leader + 2) % 3, true);
+    struct world_read running;
+    assert_int_equal(world_read(&world, leader, &running), STATUS_OK);
+    world_run(&world, 1);
+    struct world_read waiting;
+    assert_int_equal(world_read(&world, leader, &waiting), STATUS_OK);
+
+    struct world_read requested = {.read = {.cb = on_requested}};
+    assert_int_equal(replica_read_start_for(replica, &requested.read, voter->node_id, term),
+                     STATUS_OK);
+    assert_int_equal(requested.completions, 0);
+    world_run(&world, 20);
+    struct replica_view view;
+    replica_view(replica, &view);
+    assert_int_equal(requested.completions, 1);
+    assert_int_equal(requested.status, STATUS_OK);
+    assert_int_equal(requested.point.index, view.commit_index);
+    assert_true(requested.point.clock_ms >= fsm_clock_ms(replica_fsm(replica)));
+    assert_int_equal(running.completions + waiting.completions, 0);
+
+    world_stop(&world, (leader + 1) % 3, false);
+    world_stop(&world, (leader + 2) % 3, false);
+    world_run(&world, 20);
+    assert_int_equal(running.completions + waiting.completions, 2);
+    world_deinit(&world);
+}
+
+/* Returns how many of 20 reads in a row at the leader need more than 2 ms of virtual time. */
+static unsigned count_slow_reads(struct world *world, unsigned leader)
+{
+    unsigned slow = 0;
+    for (unsigned i = 0; i < 20; i++) {
+        struct world_read read;
+        assert_int_equal(world_read(world, leader, &read), STATUS_OK);
+        world_run(world, 2);
+        if (read.completions == 0) {
+            slow++;
+            world_run(world, ns_to_ms_floor(READ_INDEX_WIDEN_NS));
+        }
+        assert_int_equal(read.completions, 1);
+        assert_int_equal(read.status, STATUS_OK);
+    }
+    return slow;
+}
+
+static void test_replica__a_stopped_voter_delays_one_read(void **state)
+{
+    (void)state;
+    struct world world;
+    (void)world_begin(&world, 3, 15);
+    unsigned leader = (unsigned)world_leader(&world);
+    assert_int_equal(count_slow_reads(&world, leader), 0);
+    for (unsigned other = 1; other <= 2; other++) {
+        world_stop(&world, (leader + other) % 3, true);
+        /* The second voter to stop is the one that the leader has come to ask. */
+        assert_in_range(count_slow_reads(&world, leader), other - 1, 1);
+        world_stop(&world, (leader + other) % 3, false);
+    }
+    world_deinit(&world);
+}
+
 static void test_replica__a_follower_waits_for_the_leaders_point(void **state)
 {
     (void)state;
@@ -145,6 +226,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_replica__reads_share_rounds_and_are_of_a_later_index),
         cmocka_unit_test(test_replica__a_leader_that_was_stopped_does_not_answer_reads),
+        cmocka_unit_test(test_replica__a_request_confirms_its_own_reads_and_no_round),
+        cmocka_unit_test(test_replica__a_stopped_voter_delays_one_read),
         cmocka_unit_test(test_replica__a_follower_waits_for_the_leaders_point),
         cmocka_unit_test(test_replica__a_failed_node_has_a_cluster),
     };
