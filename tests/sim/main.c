@@ -31,6 +31,7 @@ struct sums {
     double simulated_s;
     double core_s;
     struct sim_report seen;
+    struct sim_read_counts reads;
 };
 
 static bool parse(int argc, char **argv, struct options *out_options);
@@ -53,7 +54,7 @@ int main(int argc, char **argv)
                       "usage: sim [--seed S] [--seeds N | --minutes N] [--seconds N] "
                       "[--nodes N] [--clients N] [--waiting N] [--keys N] [--think MS] [--faults] "
                       "[--orders] [--accidents all|NAME] [--histories FOLDER] [--twice] [--trace] "
-                      "[--quiet] [--formation] [--queues]\n");
+                      "[--quiet] [--formation] [--queues] [--reads]\n");
         return 2;
     }
     struct sums sums = {0};
@@ -82,6 +83,13 @@ int main(int argc, char **argv)
                  sums.runs, sums.simulated_s, sums.simulated_s / sums.core_s, sums.seen.calls,
                  sums.seen.faults, sums.accidents, sums.seen.entries, sums.seen.unknown,
                  sums.seen.snapshots, well ? "every promise kept" : "BROKEN");
+    if (options.config.reads) {
+        (void)printf("%" PRIu64 " reads answered; begun at followers %" PRIu64
+                     ", under a deposed leader %" PRIu64 ", an uncommitted configuration %" PRIu64
+                     ", four voters %" PRIu64 ", five voters %" PRIu64 "\n",
+                     sums.seen.reads, sums.reads.at_followers, sums.reads.deposed,
+                     sums.reads.changing, sums.reads.four_voters, sums.reads.five_voters);
+    }
     return well ? 0 : 1;
 }
 
@@ -99,6 +107,8 @@ static bool parse(int argc, char **argv, struct options *out_options)
             out_options->config.orders = true;
         } else if (strcmp(name, "--queues") == 0) {
             out_options->config.queues = true;
+        } else if (strcmp(name, "--reads") == 0) {
+            out_options->config.reads = true;
         } else if (strcmp(name, "--formation") == 0) {
             out_options->formation = true;
         } else if (strcmp(name, "--quiet") == 0) {
@@ -199,6 +209,10 @@ static struct sim_config config_by_seed(const struct options *options, uint64_t 
     config.keys = (unsigned)keys;
     config.think_ms = (unsigned)think_ms;
     config.voters = voters_by_seed(seed);
+    if (config.reads) { /* three to six nodes, each size with three voters and with five */
+        config.nodes = nodes != 0 ? (unsigned)nodes : 3 + (unsigned)(seed % 4);
+        config.voters = seed / 4 % 2 == 0 ? 3 : 5;
+    }
     config.sealed = sealed_by_seed(seed);
     config.replace_after_ms = REPLACE_AFTER_MS;
     return options->formation ? formation_by_seed(&config) : config;
@@ -234,10 +248,11 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
         show_nodes(sim);
     } else if (!well) {
         (void)printf("%s\nagain: tests/sim/run --seed %" PRIu64 " --seconds %" PRIu64
-                     " --nodes %u --clients %u --waiting %u --keys %u --think %u%s%s%s%s%s\n",
+                     " --nodes %u --clients %u --waiting %u --keys %u --think %u%s%s%s%s%s%s\n",
                      sim->failure, seed, options->seconds, config.nodes, config.clients,
                      config.waiting, config.keys, config.think_ms, config.faults ? " --faults" : "",
                      config.orders ? " --orders" : "", config.queues ? " --queues" : "",
+                     config.reads ? " --reads" : "",
                      config.accidents != NULL ? " --accidents " : "",
                      config.accidents != NULL ? config.accidents : "");
         show_nodes(sim);
@@ -252,6 +267,12 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
     sums->seen.entries += report.entries;
     sums->seen.unknown += report.unknown;
     sums->seen.snapshots += report.snapshots;
+    sums->seen.reads += report.reads;
+    sums->reads.at_followers += sim->read_counts.at_followers;
+    sums->reads.deposed += sim->read_counts.deposed;
+    sums->reads.changing += sim->read_counts.changing;
+    sums->reads.four_voters += sim->read_counts.four_voters;
+    sums->reads.five_voters += sim->read_counts.five_voters;
     *out_hash = report.hash;
     sim_destroy(sim);
     if (config.history != NULL) {

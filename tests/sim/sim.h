@@ -89,6 +89,7 @@ struct sim_config {
     bool sealed;               /* nodes speak TLS, and nobody joins without an invitation */
     bool faults;               /* things go wrong while there is load */
     bool orders;               /* and members leave, are removed, replaced, and told to lead */
+    bool reads;                /* and leaders are cut off with one peer, while every node reads */
     const char *accidents;     /* and this one of sim_accidents.h happens, or "all"; NULL: none */
     bool trace;                /* print each event */
     FILE *history;             /* for tests/checker; NULL: none */
@@ -147,6 +148,15 @@ struct sim_logs {
     uint64_t due_ns;
 };
 
+/* Reads that began in each of the situations in which a wrong confirmation would show. */
+struct sim_read_counts {
+    uint64_t at_followers;
+    uint64_t deposed;     /* the node's leader still serves, and so does one of a later term */
+    uint64_t changing;    /* that leader's latest configuration is not committed */
+    uint64_t four_voters; /* in that configuration */
+    uint64_t five_voters;
+};
+
 struct sim {
     struct sim_config config;
     struct fake_clock clock;
@@ -178,6 +188,7 @@ struct sim {
     struct list old_disks;   /* that were lost: their events may still come */
     const char *log_event;   /* borrowed: lines of the nodes' logs that are counted; NULL: none */
     unsigned log_events;     /* so many came */
+    struct sim_read_counts read_counts;
     uint64_t accidents;      /* so many have begun */
     bool accidents_on;       /* more may */
     struct sim_logs logs;    /* of the accident that runs */

@@ -29,6 +29,11 @@
 #define LEAVES_NS_MAX    3000000u
 #define DIES_PER_MILLE   300u /* of those that leave */
 
+/* A client that only reads asks so many times as often as the others. It gives up soon, so that
+ * its reads also begin after the other side of a split has written. */
+#define READER_HASTE  4u
+#define READER_MS_MAX 100u
+
 /* Who waits does so for few keys, and has them for a short time. After a while it is for others:
  * waits that end UNKNOWN pile up, and a key with too many of them can't be judged any more. */
 #define WAIT_KEYS      2u
@@ -52,6 +57,7 @@ struct sim_client {
     unsigned idx;
     unsigned life; /* counts the gateways that had this place */
     bool waits;
+    bool only_reads; /* so it is not stuck in a write when its node is cut off */
     char owners[OWNERS_OF_CLIENT][OWNER_TEXT_LEN];
     struct belief *beliefs; /* owned; of each owner, of each key */
     unsigned owner;         /* of the present call */
@@ -74,6 +80,7 @@ struct sim_client {
 
 static void next_call(void *arg);
 static void choose(struct sim_client *client);
+static void count_read(const struct sim_node *node);
 static void choose_wait(struct sim_client *client);
 static void choose_set(struct sim_client *client, uint64_t dice);
 static void choose_guard(struct sim_client *client);
@@ -108,6 +115,7 @@ void sim_clients_create(struct sim *sim)
         client->sim = sim;
         client->idx = i;
         client->waits = i >= others;
+        client->only_reads = sim->config.reads && i < min_u64(others, sim->config.nodes);
         client->node = &sim->nodes[i % sim->config.nodes];
         size_t beliefs = (size_t)OWNERS_OF_CLIENT * sim->config.keys;
         client->beliefs = calloc(beliefs, sizeof *client->beliefs);
@@ -245,6 +253,7 @@ static void again(struct sim_client *client)
     struct sim *sim = client->sim;
     unsigned think_ms = sim->config.think_ms != 0 ? sim->config.think_ms : THINK_MS_DEFAULT;
     think_ms *= client->waits ? WAIT_THINKS : 1;
+    think_ms = client->only_reads ? 1 + think_ms / READER_HASTE : think_ms;
     sim_at(client->node, sim->clock.now_ns + SOCKET_NS + rng_below(&sim->rng, think_ms * SIM_MS),
            next_call, client);
 }
@@ -266,6 +275,7 @@ static void next_call(void *arg)
     uint64_t deadline_ms =
         rng_chance(&sim->rng, 300) ? SHORT_MS_MIN + rng_below(&sim->rng, 500) : LONG_MS;
     deadline_ms = max_u64(deadline_ms, client->request.wait_ms);
+    deadline_ms = client->only_reads ? min_u64(deadline_ms, READER_MS_MAX) : deadline_ms;
     sim_waits_ask(sim, client->idx, client->node, &client->request);
     client->call = (struct dispatch_call){
         .request = &client->request,
@@ -303,7 +313,7 @@ static void choose(struct sim_client *client)
         choose_wait(client);
         return;
     }
-    uint64_t dice = rng_below(rng, 100);
+    uint64_t dice = client->only_reads ? 0 : rng_below(rng, 100);
     if (dice >= 97) {
         choose_set(client, dice);
         return;
@@ -314,6 +324,7 @@ static void choose(struct sim_client *client)
     }
     if (dice < 20) {
         client->request.method = PROTO_METHOD_OWNER;
+        count_read(client->node);
         return;
     }
     op->owner = slice_text(client->owners[client->owner]);
@@ -340,6 +351,28 @@ static void choose(struct sim_client *client)
         op->ttl_ms = 0;
     }
     choose_guard(client);
+}
+
+/* Counts the situation of the leader that a read at this node will ask. */
+static void count_read(const struct sim_node *node)
+{
+    struct sim *sim = node->sim;
+    for (unsigned i = 0; sim->config.reads && i < sim->config.nodes; i++) {
+        const struct sim_node *asked = &sim->nodes[i];
+        if (asked->replica == NULL || asked->stopped || !asked->view.serving ||
+            asked->node_id != node->view.leader_id) {
+            continue;
+        }
+        int newest = sim_leader(sim);
+        unsigned gone = 0;
+        unsigned voters = sim_voters(asked, &gone);
+        struct sim_read_counts *counts = &sim->read_counts;
+        counts->at_followers += asked != node ? 1 : 0;
+        counts->deposed += newest >= 0 && sim->nodes[newest].view.term > asked->view.term ? 1 : 0;
+        counts->changing += asked->view.changing ? 1 : 0;
+        counts->four_voters += voters == 4 ? 1 : 0;
+        counts->five_voters += voters == 5 ? 1 : 0;
+    }
 }
 
 /* A key that it has is let go first: somebody waits for it. */

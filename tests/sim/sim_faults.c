@@ -21,6 +21,9 @@
 /* Gossip calls somebody isolated after 10 s, and links last for 2 s. */
 #define SECLUDED_MS_MIN 15000u
 
+/* Long enough for the others to elect a leader and to write. */
+#define SPLIT_MS_MIN 500u
+
 /* Entries that are on their way at any time. */
 #define BEHIND_MAX 32u
 
@@ -48,6 +51,7 @@ enum fault_kind {
     FAULT_DISK_LOST,
     FAULT_ROTATION, /* somebody wants other keys, only where nodes speak TLS */
     FAULT_ORDER,    /* about members, only where the configuration asks for them */
+    FAULT_SPLIT,    /* the leader and one peer from all others, only in runs about reads */
     FAULT_COUNT,
 };
 
@@ -79,6 +83,7 @@ static enum fault_kind choose(struct sim *sim);
 static struct sim_node *victim(struct sim *sim);
 static bool begin(struct fault *fault);
 static bool begin_process(struct fault *fault);
+static bool begin_split(struct fault *fault);
 static bool may_lose_disk(const struct sim *sim);
 static void lose_leader(struct sim *sim);
 static bool begin_disk(struct fault *fault);
@@ -287,6 +292,9 @@ static void on_fault(void *arg)
     schedule(sim);
     struct sim_node *node = victim(sim);
     fault->kind = choose(sim);
+    if (fault->kind == FAULT_SPLIT && sim_leader(sim) >= 0) {
+        node = &sim->nodes[sim_leader(sim)];
+    }
     fault->a = node->idx;
     uint64_t others = max_u64(sim->config.nodes, 2) - 1;
     fault->b = (unsigned)((node->idx + 1 + rng_below(&sim->rng, others)) % sim->config.nodes);
@@ -301,11 +309,15 @@ static void on_fault(void *arg)
     uint64_t lasts_ms =
         rng_chance(&sim->rng, 300) ? rng_below(&sim->rng, 5000) : rng_below(&sim->rng, 700);
     lasts_ms += fault->kind == FAULT_SECLUDED ? SECLUDED_MS_MIN : 0;
+    lasts_ms += fault->kind == FAULT_SPLIT ? SPLIT_MS_MIN : 0;
     fake_clock_schedule(&sim->clock, sim->clock.now_ns + (1 + lasts_ms) * SIM_MS, on_end, fault);
 }
 
 static enum fault_kind choose(struct sim *sim)
 {
+    if (sim->config.reads && rng_chance(&sim->rng, 300)) {
+        return FAULT_SPLIT;
+    }
     if (sim->config.orders && rng_chance(&sim->rng, 250)) {
         return FAULT_ORDER;
     }
@@ -378,6 +390,8 @@ static bool begin(struct fault *fault)
         return sim_trust_rotate(&fault->sim->nodes[fault->a]);
     case FAULT_ORDER:
         return sim_members_order(fault->sim);
+    case FAULT_SPLIT:
+        return begin_split(fault);
     case FAULT_COUNT:
         break;
     }
@@ -423,6 +437,23 @@ static bool begin_process(struct fault *fault)
     }
     uint64_t down_ms = rng_chance(&sim->rng, 100) ? LONG_RESTART_MS : RESTART_MS_MAX;
     start_soon(node, 10 + rng_below(&sim->rng, down_ms));
+    return true;
+}
+
+/* The leader may be told to remove a member before it notices the split. Its side then counts by a
+ * configuration that the other side never gets. */
+static bool begin_split(struct fault *fault)
+{
+    struct sim *sim = fault->sim;
+    if (sim_leader(sim) != (int)fault->a || sim->config.nodes < 3) {
+        return false;
+    }
+    begin_network(fault, 1);
+    const struct sim_node *removed = &sim->nodes[rng_below(&sim->rng, sim->config.nodes)];
+    if (removed->idx != fault->a && removed->node_id != 0 && may_lose_disk(sim) &&
+        rng_chance(&sim->rng, 500)) {
+        sim_members_remove(&sim->nodes[fault->a], removed->node_id);
+    }
     return true;
 }
 
@@ -495,7 +526,10 @@ static void begin_network(struct fault *fault, int by)
             bool back = from == fault->b && to == fault->a;
             bool pair = fault->kind == FAULT_CUT || fault->kind == FAULT_STRANDED ||
                         fault->kind == FAULT_FLAPPING;
+            bool across =
+                (from == fault->a || from == fault->b) != (to == fault->a || to == fault->b);
             bool cut = (pair && (there || back)) || (fault->kind == FAULT_ONE_WAY && there) ||
+                       (fault->kind == FAULT_SPLIT && across) ||
                        (fault->kind == FAULT_DEAF && to == fault->a) ||
                        (fault->kind == FAULT_ISOLATE && (from == fault->a || to == fault->a)) ||
                        (fault->kind == FAULT_SECLUDED && !there && !back &&
@@ -561,6 +595,7 @@ static void end(const struct fault *fault)
     case FAULT_DEAF:
     case FAULT_SLOW_WAY:
     case FAULT_CROWDED:
+    case FAULT_SPLIT:
         begin_network(&copy, -1);
         return;
     case FAULT_DISK_STALL:
