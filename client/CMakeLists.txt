@@ -85,6 +85,7 @@ tenure_program(tenure SOURCES
     cli/deadline.c
     cli/default_ttl.c
     cli/commands/dev.c
+    cli/commands/dev_clients.c
     cli/commands/describe.c
     cli/commands/doctor.c
     cli/watchdog.c

@@ -64,7 +64,8 @@ _tenure_words()
         'cluster rotate-keys') echo ;;
         'cluster rotate-authority') echo ;;
         'cluster recover') echo --data=DIR --token-floor= --dry-run --force --yes-i-know ;;
-        'cluster dev') echo --dir=DIR --no-tls --redis --api --stop ;;
+        'cluster dev') echo --dir=DIR --no-tls --redis --api --remote= \
+            --stop ;;
         'access' | 'help access') echo grant revoke bind unbind token \
             remove mode quota show whoami ;;
         'access grant') echo --owner-prefix= ;;

@@ -51,6 +51,7 @@ struct options {
     const char *from;
     const char *state;
     const char *dir;
+    const char *remote;
     const char *data;
     /* The path of the certificate of an existing CA, for `cluster init`. */
     const char *ca_cert;

@@ -127,6 +127,9 @@ const struct cli_option option_table[] = {
      .help = "Serve Redis lock clients on loopback, and print the URL to standard error"},
     {"--api", FLAG(api), .groups = OPTION_GROUP_DEV,
      .help = "Open the network port on loopback, and print its addresses to standard error"},
+    {"--remote", TEXT("IP", remote), .groups = OPTION_GROUP_DEV,
+     .help = "Serve other hosts at this IPv4 address, on ports from 7422. They need "
+             "DIR/client.token, which has the role take in all namespaces"},
     {"--stop", FLAG(stop), .groups = OPTION_GROUP_DEV, .help = "Stop the nodes; their data stays"},
     {"--dry-run", FLAG(dry_run), .groups = OPTION_GROUP_RECOVER | OPTION_GROUP_RECONFIG,
      .help = "Only show what would happen"},

@@ -7,23 +7,23 @@
  * recorded pid counts only while that process's command line names the node's data directory.
  *
  * The first node bootstraps the cluster. Once the existing members run, each node whose data
- * directory shows no membership joins with the token in its file `join-token`. */
+ * directory shows no membership joins with the token in its file `join-token`. With --remote,
+ * DIR/client.token is the token file for clients on other hosts. */
 #include "client/cli/cli.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <netinet/in.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "client/cli/commands/dev_clients.h"
 #include "client/cli/screen.h"
 
 #define NODES_MAX      15u
@@ -35,8 +35,10 @@
 #define VOTERS_WANTED  3u
 #define ENDING_MS_MAX  1000u
 #define TEXT_LEN_MAX   256u
-#define LOOPBACK       "127.0.0.1:"
-#define ANY_PORT       LOOPBACK "0"
+#define LOOPBACK       "127.0.0.1"
+#define ANY_PORT       LOOPBACK ":0"
+#define REMOTE_PORT    7422u /* node 1's network port with --remote; the others follow it */
+#define CLIENT_TOKEN   "client.token"
 
 /* One node of the development cluster, with the paths of its files. */
 struct dev_node {
@@ -72,6 +74,8 @@ struct dev {
     bool no_tls;
     bool redis;
     bool api;
+    const char *remote; /* the IP address of the network ports; NULL without --remote */
+    char client_token[PATH_MAX];
     char program[PATH_MAX]; /* the path of tenured */
     struct dev_node nodes[NODES_MAX];
     unsigned count;
@@ -87,8 +91,8 @@ static bool nodes_start(struct dev *dev, bool joining);
 static enum exit_code invite(struct cli *cli, struct dev *dev);
 static enum exit_code write_tokens(const struct dev *dev, const struct tenure_reply *reply);
 static bool node_start(struct dev *dev, struct dev_node *node);
-static void recall_port(const char *path, char out_address[TEXT_LEN_MAX]);
-static bool is_port_free(const char *address);
+static void choose_port(const char *path, const char *ip, unsigned usual,
+                        char out_address[TEXT_LEN_MAX]);
 static void node_run(const struct dev *dev, const struct dev_node *node);
 static bool node_await(struct dev *dev, struct dev_node *node);
 static bool node_is_running(struct dev_node *node);
@@ -104,6 +108,7 @@ static bool write_line(const char *path, const char *line);
 static void show_log(const struct dev_node *node);
 static void step_wait(void);
 static void show(const struct cli *cli, const struct dev *dev);
+static void show_network_ports(const struct dev *dev);
 static void print_export(const char *socket);
 
 enum exit_code command_cluster_dev(struct cli *cli)
@@ -119,6 +124,11 @@ enum exit_code command_cluster_dev(struct cli *cli)
                count > NODES_MAX) {
         return usage_error(cli, "the number of nodes must be a whole number in 1..15, got",
                            options->arg_count > 0 ? options->args[0] : "nothing");
+    } else if (options->remote != NULL && options->no_tls) {
+        return usage_error(cli, "--remote needs the cluster's certificate; drop --no-tls", NULL);
+    } else if (options->remote != NULL && !dev_ip_is_local(options->remote)) {
+        return usage_error(cli, "--remote must be an IPv4 address of this machine, got",
+                           options->remote);
     }
     struct dev *dev = calloc(1, sizeof *dev);
     if (dev == NULL) {
@@ -128,7 +138,8 @@ enum exit_code command_cluster_dev(struct cli *cli)
     dev->count = (unsigned)count;
     dev->no_tls = options->no_tls;
     dev->redis = options->redis;
-    dev->api = options->api;
+    dev->api = options->api || options->remote != NULL;
+    dev->remote = options->remote;
     enum exit_code code = EXIT_CODE_USAGE;
     if (dev_open(dev, dir, !options->stop)) {
         code = options->stop ? stop(cli, dev) : start(cli, dev);
@@ -178,8 +189,13 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
     for (unsigned i = 1; i < dev->count; i++) {
         (void)unlink(dev->nodes[i].token_file);
     }
-    show(cli, dev);
-    return EXIT_CODE_DONE;
+    if (dev->remote != NULL) {
+        code = dev_token_make(cli, first->client, dev->client_token, dev->until_ns);
+    }
+    if (code == EXIT_CODE_DONE) {
+        show(cli, dev);
+    }
+    return code;
 }
 
 /* Starts the nodes after the first: those that must still join if `joining`, and otherwise the
@@ -289,7 +305,7 @@ static bool dev_open(struct dev *dev, const char *dir, bool create)
             return false;
         }
     }
-    return true;
+    return path_of(dev->client_token, dev->dir, CLIENT_TOKEN);
 }
 
 static bool node_open(struct dev *dev, unsigned number, bool create)
@@ -374,12 +390,14 @@ static bool node_start(struct dev *dev, struct dev_node *node)
     if (!read_line(node->address_file, node->address, sizeof node->address)) {
         memcpy(node->address, ANY_PORT, sizeof ANY_PORT);
     }
-    recall_port(node->http_file, node->http);
+    choose_port(node->http_file, LOOPBACK, 0, node->http);
     if (dev->redis) {
-        recall_port(node->redis_file, node->redis);
+        choose_port(node->redis_file, LOOPBACK, 0, node->redis);
     }
-    if (dev->api) {
-        recall_port(node->api_file, node->api);
+    if (dev->remote != NULL) {
+        choose_port(node->api_file, dev->remote, REMOTE_PORT + node->number - 1, node->api);
+    } else if (dev->api) {
+        choose_port(node->api_file, LOOPBACK, 0, node->api);
     }
     (void)fflush(stdout);
     pid_t pid = fork();
@@ -398,35 +416,18 @@ static bool node_start(struct dev *dev, struct dev_node *node)
     return write_line(node->pid_file, line);
 }
 
-/* Reads the address that a client port had before. If that is taken, lets the kernel choose, since
- * such a port is not worth a failed start. */
-static void recall_port(const char *path, char out_address[TEXT_LEN_MAX])
+/* Chooses the address of a client port on `ip`: the one that it had before, else the port `usual`.
+ * If that is 0 or taken, the kernel chooses, since such a port is not worth a failed start. */
+static void choose_port(const char *path, const char *ip, unsigned usual,
+                        char out_address[TEXT_LEN_MAX])
 {
-    if (!read_line(path, out_address, TEXT_LEN_MAX) || !is_port_free(out_address)) {
-        memcpy(out_address, ANY_PORT, sizeof ANY_PORT);
+    if (read_line(path, out_address, TEXT_LEN_MAX) && dev_address_is_free(out_address, ip)) {
+        return;
     }
-}
-
-/* Returns true if `address` is a loopback address whose TCP port can be bound. */
-static bool is_port_free(const char *address)
-{
-    uint64_t port = 0;
-    if (strncmp(address, LOOPBACK, strlen(LOOPBACK)) != 0 ||
-        !parse_u64(address + strlen(LOOPBACK), &port) || port > UINT16_MAX) {
-        return false;
+    (void)snprintf(out_address, TEXT_LEN_MAX, "%s:%u", ip, usual);
+    if (!dev_address_is_free(out_address, ip)) {
+        (void)snprintf(out_address, TEXT_LEN_MAX, "%s:0", ip);
     }
-    const struct sockaddr_in where = {.sin_family = AF_INET,
-                                      .sin_port = htons((uint16_t)port),
-                                      .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    const int yes = 1;
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
-        return false;
-    }
-    bool is_free = setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) == 0 &&
-                   bind(fd, (const struct sockaddr *)&where, sizeof where) == 0;
-    (void)close(fd);
-    return is_free;
 }
 
 /* Runs in the child: detaches from the terminal, redirects output to the log, and executes
@@ -481,6 +482,10 @@ static bool node_await(struct dev *dev, struct dev_node *node)
     }
     if (dev->api && !status_field(node, "api_address", node->api)) {
         complain("the node runs without a network port; use --stop first", node->directory);
+        return false;
+    }
+    if (dev->remote != NULL && !dev_address_is_on(node->api, dev->remote)) {
+        complain("the node's network port has another address; use --stop first", node->api);
         return false;
     }
     return write_line(node->address_file, address) &&
@@ -729,15 +734,29 @@ static void show(const struct cli *cli, const struct dev *dev)
         print_text(stderr, dev->nodes[0].redis);
         fputs("/0\n", stderr);
     }
-    for (unsigned i = 0; nodes == NULL && dev->api && i < dev->count; i++) {
-        (void)fflush(stdout);
-        fputs(i == 0 ? "network ports: " : ",", stderr);
-        print_text(stderr, dev->nodes[i].api);
-        fputs(i + 1 == dev->count ? "\n" : "", stderr);
+    if (nodes == NULL && dev->api) {
+        show_network_ports(dev);
     }
     if (screen_is_used(cli)) {
         print_export(dev->nodes[0].socket);
     }
+}
+
+static void show_network_ports(const struct dev *dev)
+{
+    (void)fflush(stdout);
+    if (dev->remote != NULL) {
+        fputs("On another host, copy the secret ", stderr);
+        print_text(stderr, dev->client_token);
+        fputs(" and run:\n  export TENURE_SOCKET='tenure://", stderr);
+    } else {
+        fputs("network ports: ", stderr);
+    }
+    for (unsigned i = 0; i < dev->count; i++) {
+        fputs(i == 0 ? "" : ",", stderr);
+        print_text(stderr, dev->nodes[i].api);
+    }
+    fputs(dev->remote != NULL ? "?token_file=" CLIENT_TOKEN "'\n" : "\n", stderr);
 }
 
 /* Prints a line that sets TENURE_SOCKET, quoted so that it can be pasted into a shell whatever the
