@@ -10,6 +10,7 @@ nodes are their process ids needed; the kernel names them for each socket.
 import contextlib
 import json
 import os
+import shlex
 import shutil
 import signal
 import socket
@@ -18,11 +19,23 @@ import subprocess
 import sys
 import tempfile
 import time
+from typing import Any
 
 NODES = 3
 MANY = 10000
 LONG_TTL = "10m"  # of what must still be there at the end
 DEADLINE_S = 30.0
+SUMMARY = """
+You saw:
+  - a lease refused, taken over with a larger fencing token, and freed when its holder fell silent
+  - a quota for each user, and an election, across three nodes
+  - no lease lost when the leader was killed, nor when all three nodes were"""
+NEXT = """
+The demo's nodes have stopped. To see the dashboard, start new ones and open the printed address:
+  export PATH={build}:$PATH
+  tenure cluster dev 3 --dir build/tour
+README.md goes on from there, and docs/recipes.md has more.
+"""
 
 
 class Difference(Exception):
@@ -284,6 +297,63 @@ def play_many(story, nodes):
                  f"included (exit {code})", code == 0 and answer.get("count") == MANY)
 
 
+def play_quota(story: Story, nodes: Nodes) -> None:
+    """A limit for each user, which holds across the nodes."""
+    def start(user: str, job: str, node: int) -> tuple[int, dict[str, Any]]:
+        return nodes.ask("acquire", job, "--owner", job, "--ttl", LONG_TTL,
+                         "--permit", f"user/{user}=2", "--permit", "jobs=100", node=node)
+
+    story.step("a quota of two jobs a user: alice starts one on each node, then bob starts one")
+    answers = [start("alice", f"job-{node}", node) for node in (1, 2, 3)]
+    answers.append(start("bob", "job-4", 3))
+    came = ", ".join(str(outcome_of(answer).get("outcome")) for _, answer in answers)
+    expected = "GRANTED, GRANTED, FULL, GRANTED"
+    story.expect(expected, came, came == expected)
+
+    story.step("alice's first job ends, and she starts the third again")
+    nodes.ask("release", "job-1", "--owner", "job-1")
+    code, answer = start("alice", "job-3", 3)
+    story.expect("GRANTED (exit 0)", words(code, answer), code == 0)
+
+
+def elected(nodes: Nodes, previous: str | None = None) -> dict[str, Any]:
+    """Waits until a candidate other than `previous` leads; returns its lease."""
+    end_s = time.monotonic() + DEADLINE_S
+    while time.monotonic() < end_s:
+        lease = nodes.ask("leader", "scheduler", node=3)[1].get("leader")
+        if lease and lease["owner"] != previous:
+            return lease
+        time.sleep(0.02)
+    raise Difference("no candidate was elected")
+
+
+def play_election(story: Story, nodes: Nodes) -> None:
+    """Two candidates run `tenure elect`, and the second succeeds the first."""
+    with contextlib.ExitStack() as candidates:
+        def campaign(name: str, node: int) -> subprocess.Popen[bytes]:
+            process = candidates.enter_context(subprocess.Popen(
+                [nodes.tenure_path, "elect", "scheduler", "--owner", name, "--socket",
+                 nodes.socket_of(node), "--", "sleep", "300"],
+                stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True))
+            candidates.callback(process.terminate)
+            return process
+
+        story.step("an election: scheduler A campaigns through node 1, then B through node 2")
+        leader = campaign("scheduler-a", 1)
+        elected(nodes)
+        campaign("scheduler-b", 2)
+        first = elected(nodes)
+        story.expect("scheduler-a leads", f"{first['owner']} leads, token {first['token']}",
+                     first["owner"] == "scheduler-a")
+
+        story.step("scheduler A is stopped")
+        leader.terminate()
+        second = elected(nodes, first["owner"])
+        story.expect("scheduler-b leads, with a larger token",
+                     f"{second['owner']} leads, token {second['token']}",
+                     second["owner"] == "scheduler-b" and second["token"] > first["token"])
+
+
 def play_leader_killed(story, nodes):
     """kill -9 of the leader: nothing is lost, and how long nobody answered."""
     leader = nodes.leader()
@@ -360,6 +430,8 @@ def main():
                      f"{time.monotonic() - began_s:.1f} s", len(nodes.pids) == NODES)
         play_owners(story, nodes)
         play_ends(story, nodes)
+        play_quota(story, nodes)
+        play_election(story, nodes)
         play_many(story, nodes)
         play_leader_killed(story, nodes)
         play_all_killed(story, nodes)
@@ -368,10 +440,11 @@ def main():
         print(f"      came      {reason}      <-- DIFFERS")
     finally:
         nodes.end()
-    print(f"\ndemo: {story.steps} steps in {time.monotonic() - began_s:.0f} s, "
+    if not story.differences:
+        print(SUMMARY)
+    print(NEXT.format(build=shlex.quote(os.path.abspath(sys.argv[1]))))
+    print(f"demo: {story.steps} steps in {time.monotonic() - began_s:.0f} s, "
           f"{story.differences} differences")
-    print(f"To use the programs: export PATH={os.path.abspath(sys.argv[1])}:$PATH\n"
-          "README.md has a short tour.")
     sys.exit(1 if story.differences else 0)
 
 
