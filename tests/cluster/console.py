@@ -1,14 +1,16 @@
 """Runs the `console` blocks of a Markdown page as a reader would type them, at a terminal.
 
-A line `$ COMMAND` or `HOST# COMMAND` is a command for that prompt's shell, and the lines below it
-are its output. The command must exit with 0, or with N if its comment says `exit code N`. Its
-output must be what the page shows, apart from numbers, ids, spacing and the order of lines. The
-word TOKEN stands for the join token that was printed last.
+A line `$ COMMAND`, `HOST$ COMMAND` or `HOST# COMMAND` is a command for that prompt's shell, and the
+lines below it are its output. The command must exit with 0, or with N if its comment says `exit
+code N`. Its output must be what the page shows, apart from numbers, ids, spacing and the order of
+lines. The word TOKEN stands for the join token that was printed last. A block whose first line is
+`# NAME.py` or `# NAME.sh` is saved as that file first.
 
 With TENURE_GOLDEN_WRITE set, the page gets the real output instead.
 """
 import dataclasses
 import os
+import pathlib
 import pty
 import re
 import select
@@ -25,11 +27,12 @@ ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 COMMAND_DEADLINE_S = 60
 SETTLE_S = 4  # before a report is recorded: roles are assigned, and dead members noticed, by then
 # Reports that a reader repeats until the cluster has settled.
-REPORT = re.compile(r"tenure (cluster members|status|doctor)\b")
+REPORT = re.compile(r"tenure (cluster members|status|doctor|leader|owner)\b")
 # The page says to repeat it while it exits with 3, which means that nothing was done.
 REMOVAL = "tenure cluster remove "
 WAIT_NOTICE = "tenure: waiting for "  # whether it appears depends on the machine's speed
 JOIN_TOKEN = re.compile(r"tenure-join-1-[\w-]{12,}")
+SAVED_FILE = re.compile(r"^```\w+\n(# (\w+\.(?:py|sh))\n.*?)^```", re.MULTILINE | re.DOTALL)
 VARYING = re.compile(r"tenure-join-1-\S+|\b[0-9a-f-]{16,}\b|(\d[\d.,]*(ms|[smhd])?)+\b")
 
 
@@ -58,7 +61,7 @@ def steps_of(lines):
                 indent = line[:line.index("`")]
         elif line.strip() == "```":
             indent = None
-        elif typed := re.match(r" *(\$|\w+#) (.*)", line):
+        elif typed := re.match(r" *(\w*\$|\w+#) (.*)", line):
             steps.append(Step(heading, typed[1], typed[2], number, indent, []))
         else:
             steps[-1].output.append(line)
@@ -99,7 +102,7 @@ class Shell:
             data += os.read(self.terminal, 65536)
         text, code, _ = data.decode().split("\0")
         text = text.replace(self.folder, "/src/tenure")
-        text = text.replace(f"={socket.gethostname()}:", "=myhost:")
+        text = re.sub(rf"(?<=[= ]){re.escape(socket.gethostname())}:(?=\w{{8}}-)", "myhost:", text)
         return int(code), [line.rstrip() for line in text.splitlines()
                            if not line.startswith(WAIT_NOTICE)]
 
@@ -116,12 +119,19 @@ class Reader:
         self.shells = shells
         self.token = ""
 
-    def follow(self, page, before=None):
-        """Runs a page; `before` maps a heading to what happens before its first command."""
+    def follow(self, page, before=None, wanted=lambda heading: True):
+        """Runs the `wanted` sections of a page.
+
+        `before` maps a heading to what happens before its first command.
+        """
         path = os.path.join(ROOT, page)
         with open(path, encoding="utf-8") as file:
-            lines = file.read().splitlines()
-        steps, before = steps_of(lines), dict(before or {})
+            text = file.read()
+        for content, name in SAVED_FILE.findall(text):
+            for shell in self.shells.values():
+                pathlib.Path(shell.folder, name).write_text(content, encoding="utf-8")
+        lines, before = text.splitlines(), dict(before or {})
+        steps = [step for step in steps_of(lines) if wanted(step.heading)]
         check(steps, f"{page} has no commands")
         recording = "TENURE_GOLDEN_WRITE" in os.environ
         outputs = []
@@ -152,7 +162,7 @@ class Reader:
             check(repeats and time.monotonic() < end_s, "\n".join(
                 [f"{page}:{step.line + 1}: `{step.command}` exits with {code} and prints", *output,
                  f"The page has exit code {step.exit_code()} and", *step.output]))
-            if any(" leader" in line for line in step.output):
+            if step.prompt.endswith("#") and any(" leader" in line for line in step.output):
                 # The pages ask the leader, and a busy machine may have elected another.
                 self.shells[step.prompt].run(f"tenure cluster transfer {step.prompt[:-1]}")
             time.sleep(0.1)

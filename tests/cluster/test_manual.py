@@ -2,30 +2,38 @@
 import contextlib
 import json
 import os
+import pathlib
+import re
 import subprocess
 import tempfile
 
-from console import Reader, Shell
+from console import ROOT, SAVED_FILE, Reader, Shell, steps_of
 from harness import check, wait_until
 from hosts import Network
 
 # A host gets these for itself, so that the pages can use the default paths.
 PRIVATE = ("/var/lib", "/var/log", "/run")
+# A block of code in Markdown: between fences, or indented after an empty line.
+BLOCK = re.compile(r"^ *(?P<fence>```|~~~)(?P<language>[^\n]*)\n(?P<body>.*?)^ *(?P=fence)"
+                   r"|(?<=\n\n) {4}[^\n]*", re.MULTILINE | re.DOTALL)
 
 
 def temporary_folder():
     return tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", "/var/tmp"))
 
 
-def follow_tour(page, cluster_folder):
-    """In a folder that has nothing but what scripts/demo builds; returns the number of commands."""
+@contextlib.contextmanager
+def checkout(cluster_folder, prefix=()):
+    """A shell in a folder that has nothing but the Python package and what scripts/demo builds."""
     build = os.environ["TENURE_BUILD"]
     with temporary_folder() as folder:
         os.mkdir(f"{folder}/build")
         os.symlink(build, f"{folder}/build/dev")
-        shell = Shell([], folder, os.defpath)
+        os.mkdir(f"{folder}/client")
+        os.symlink(f"{ROOT}/client/python", f"{folder}/client/python")
+        shell = Shell(prefix, folder, os.defpath)
         try:
-            return Reader({"$": shell}).follow(page)
+            yield shell
         finally:
             shell.close()
             subprocess.run([f"{build}/tenure", "cluster", "dev", "--stop", "--dir",
@@ -33,7 +41,35 @@ def follow_tour(page, cluster_folder):
                            check=False)
 
 
+def follow_tour(page, cluster_folder):
+    """Returns the number of commands."""
+    with checkout(cluster_folder) as shell:
+        return Reader({"$": shell}).follow(page)
+
+
+def blocks_not_run(text, fresh):
+    """The first lines of the blocks that no test runs.
+
+    A Reader runs `console` blocks, and the saved files that their commands name. `fresh` maps a
+    heading to the number of commands that tests/fresh/run takes from its first `sh` block.
+    """
+    commands = " ".join(step.command for step in steps_of(text.splitlines())).split()
+    missed, fresh = [], dict(fresh)
+    for block in BLOCK.finditer(text):
+        heading = ["", *re.findall(r"^## (.*)", text[:block.start()], re.MULTILINE)][-1]
+        saved = SAVED_FILE.match(block[0])
+        if block["language"] == "console" or (saved and saved[2] in commands):
+            continue
+        if block["language"] != "sh" or fresh.pop(heading, None) != block["body"].count("\n"):
+            missed.append(block[0].strip().splitlines()[:2])
+    return missed
+
+
 def case_readme(_rounds):
+    """The README works, and neither it nor the recipes have a block that no test runs."""
+    for page, fresh in (("README.md", {"Try it": 2, "Install": 2}), ("docs/recipes.md", {})):
+        missed = blocks_not_run(pathlib.Path(ROOT, page).read_text("utf-8"), fresh)
+        check(not missed, f"no test runs these blocks of {page}: {missed}")
     return f"{follow_tour('README.md', 'build/tour')} commands"
 
 
