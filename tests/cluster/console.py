@@ -30,6 +30,7 @@ SETTLE_S = 4  # before a report is recorded: roles are assigned, and dead member
 REPORT = re.compile(r"tenure (cluster members|status|doctor|leader|owner)\b")
 # The page says to repeat it while it exits with 3, which means that nothing was done.
 REMOVAL = "tenure cluster remove "
+BACKGROUND_HOLD = re.compile(r"tenure hold .* 2>(\S+) &$")  # a reader is slower than its start
 WAIT_NOTICE = "tenure: waiting for "  # whether it appears depends on the machine's speed
 JOIN_TOKEN = re.compile(r"tenure-join-1-[\w-]{12,}")
 SAVED_FILE = re.compile(r"^```\w+\n(# (\w+\.(?:py|sh))\n.*?)^```", re.MULTILINE | re.DOTALL)
@@ -166,6 +167,8 @@ class Reader:
                 # The pages ask the leader, and a busy machine may have elected another.
                 self.shells[step.prompt].run(f"tenure cluster transfer {step.prompt[:-1]}")
             time.sleep(0.1)
+        if hold := BACKGROUND_HOLD.match(command):
+            self.shells[step.prompt].run(f"until grep -qs GRANTED {hold[1]}; do sleep 0.05; done")
         if token := JOIN_TOKEN.search("\n".join(output)):
             self.token = token[0]
         return output
