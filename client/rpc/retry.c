@@ -50,7 +50,12 @@ enum retry_action retry_step(struct retry *retry, enum retry_event event, enum s
         retry->connected = false;
         return finish(retry, STATUS_UNKNOWN);
     case RETRY_EVENT_WAITED:
-        return retry->connected ? RETRY_ACTION_SEND : RETRY_ACTION_CONNECT;
+        if (!retry->connected) {
+            return RETRY_ACTION_CONNECT;
+        }
+        /* A caller that wakes too late sends nothing: it could not wait for the answer, and
+         * "not done" would become UNKNOWN. */
+        return now_ns < retry->deadline_ns ? RETRY_ACTION_SEND : finish(retry, retry->status);
     }
     CHECK(false);
     return RETRY_ACTION_FINISH;

@@ -100,6 +100,14 @@ def test_after_a_pause_a_good_connection_is_used_again(
     assert machine.step(Event.WAITED, None, machine.wait_until_ns) is action
 
 
+def test_a_pause_that_ends_after_the_deadline_sends_nothing() -> None:
+    machine = session()
+    for event in (Event.CONNECTED, Event.SENT, Event.ANSWERED):
+        machine.step(event, BUSY, 0)
+    assert machine.step(Event.WAITED, None, END_NS) is Action.FINISH
+    assert machine.error is BUSY
+
+
 def test_a_pooled_connection_that_is_gone_is_replaced_by_a_fresh_one_once() -> None:
     machine = session()
     machine.step(Event.REUSED, None, 0)

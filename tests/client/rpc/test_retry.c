@@ -60,6 +60,17 @@ static void test_retry__what_is_not_done_is_sent_again_on_the_same_connection(vo
     }
 }
 
+static void test_retry__a_pause_that_ends_after_the_deadline_sends_nothing(void **state)
+{
+    (void)state;
+    struct retry session = receiving(false, RETRY_EVENT_CONNECTED);
+    assert_int_equal(retry_step(&session, RETRY_EVENT_ANSWERED, STATUS_NO_LEADER, 1),
+                     RETRY_ACTION_WAIT);
+    assert_int_equal(retry_step(&session, RETRY_EVENT_WAITED, STATUS_OK, DEADLINE_NS),
+                     RETRY_ACTION_FINISH);
+    assert_int_equal(session.status, STATUS_NO_LEADER);
+}
+
 /* P8: no answer after the last byte is UNKNOWN, and the library does not send it again. */
 static void test_retry__a_lost_answer_to_a_write_is_final(void **state)
 {
@@ -169,6 +180,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_retry__an_answer_ends_it),
         cmocka_unit_test(test_retry__what_is_not_done_is_sent_again_on_the_same_connection),
+        cmocka_unit_test(test_retry__a_pause_that_ends_after_the_deadline_sends_nothing),
         cmocka_unit_test(test_retry__a_lost_answer_to_a_write_is_final),
         cmocka_unit_test(test_retry__a_lost_answer_to_a_read_is_asked_again),
         cmocka_unit_test(test_retry__a_dead_pooled_connection_is_replaced_at_once),

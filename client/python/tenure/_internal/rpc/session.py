@@ -153,7 +153,10 @@ class Session:
             self._pooled = event is Event.REUSED
             return Action.SEND if now_ns < self.deadline_ns else Action.FINISH
         if event is Event.WAITED:
-            return Action.SEND if self._connected else Action.CONNECT
+            if not self._connected:
+                return Action.CONNECT
+            # A caller that wakes too late sends nothing, or "not done" would become UNKNOWN.
+            return Action.SEND if now_ns < self.deadline_ns else Action.FINISH
         self._connected = False
         if event is Event.SEND_FAILED and self._pooled and now_ns < self.deadline_ns:
             # The node was restarted since; its successor may be there already.
