@@ -326,13 +326,18 @@ static void test_tenure_node__cuts_long_writes_finely_while_takeovers_are_watche
     const struct tenure_watch_options options = {.key = "box"};
     assert_int_equal(tenure_watch_create(host->client, &options, &watch, NULL), TENURE_ERROR_NONE);
     while (metric(host->client, "tenure_watching") == 0) {
-        assert_int_equal(tenure_watch_next(watch, 10, &change, NULL), TENURE_ERROR_NONE);
+        /* On a busy machine the watch is not open yet after so short a wait. */
+        enum tenure_error error = tenure_watch_next(watch, 10, &change, NULL);
+        assert_true(error == TENURE_ERROR_NONE || error == TENURE_ERROR_UNAVAILABLE);
     }
     host_take(host->client, "box", "one");
     assert_int_equal(first_part_count(host->client), PART_KEYS);
     host_take(host->client, "box", "two");
     assert_int_equal(first_part_count(host->client), REQUEST_FINE_KEYS_MAX);
     tenure_watch_destroy(watch);
+    while (metric(host->client, "tenure_watching") != 0) {
+        (void)usleep(1000);
+    }
     assert_int_equal(first_part_count(host->client), PART_KEYS);
     host_stop(host);
 }

@@ -14,6 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "client/rpc/retry.h"
 #include "tests/client/fake_node.h"
 
 #define ARGS_MAX         16u
@@ -186,6 +187,18 @@ static void test_cli__each_outcome_has_its_exit_code(void **state)
     }
 }
 
+/* The node answers with `status`. If the command asks again, it gets an UNAVAILABLE that ends the
+ * call, so no test needs a deadline that a busy machine could miss. */
+static void script_error(struct fixture *fixture, enum status status)
+{
+    const struct fake_step steps[] = {
+        {.kind = FAKE_STEP_ANSWER, .reply = {.status = status}},
+        {.kind = FAKE_STEP_ANSWER,
+         .reply = {.status = retry_retryable(status) ? STATUS_DEADLINE : status}},
+    };
+    fake_node_script(fixture->node, steps, 2);
+}
+
 static void test_cli__each_error_has_its_exit_code(void **state)
 {
     struct fixture *fixture = *state;
@@ -194,12 +207,9 @@ static void test_cli__each_error_has_its_exit_code(void **state)
         [API_ERROR_DENIED] = 6,  [API_ERROR_INCOMPATIBLE] = 7, [API_ERROR_INTERNAL] = 8};
     for (int i = STATUS_OK + 1; i < STATUS_COUNT; i++) {
         enum status status = (enum status)i;
-        const struct fake_step step = {.kind = FAKE_STEP_ANSWER, .reply = {.status = status}};
-        fake_node_script(fixture->node, &step, 1);
+        script_error(fixture, status);
         enum api_error error = status_api_error(status);
-        /* It is asked again as long as nothing was done. */
-        const char *deadline = error == API_ERROR_UNAVAILABLE ? "30ms" : "5s";
-        struct ran *ran = RUN(fixture, "take", "k", "--deadline", deadline, "--json");
+        struct ran *ran = RUN(fixture, "take", "k", "--deadline", "20s", "--json");
         assert_int_equal(ran->code, codes[error]);
         assert_non_null(strstr(ran->err, api_error_name(error)));
         json_t *object = json_loads(ran->out, 0, NULL);
@@ -389,19 +399,17 @@ static void test_cli__a_holder_has_exit_codes_of_its_own(void **state)
         int code;
     } rows[] = {{STATUS_INVALID, 122}, {STATUS_NO_LEADER, 123}, {STATUS_DENIED, 126}};
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
-        const struct fake_step step = {.kind = FAKE_STEP_ANSWER,
-                                       .reply = {.status = rows[i].status}};
-        fake_node_script(fixture->node, &step, 1);
         for (size_t j = 0; j < 2; j++) {
+            script_error(fixture, rows[i].status);
             const char *verb = j == 0 ? "hold" : "teardown";
-            struct ran *ran = RUN(fixture, verb, "k", "--deadline", "30ms", "--", "echo", "x");
+            struct ran *ran = RUN(fixture, verb, "k", "--deadline", "20s", "--", "echo", "x");
             assert_int_equal(ran->code, rows[i].code);
             assert_string_equal(ran->out, "");
         }
     }
     const struct fake_step silence = {.kind = FAKE_STEP_SILENCE};
     fake_node_script(fixture->node, &silence, 1);
-    assert_int_equal(RUN(fixture, "hold", "k", "--deadline", "30ms", "--", "echo", "x")->code, 124);
+    assert_int_equal(RUN(fixture, "hold", "k", "--deadline", "2s", "--", "echo", "x")->code, 124);
 }
 
 /* D18: a key that somebody else got under the same name, just before, is left to end by itself, as

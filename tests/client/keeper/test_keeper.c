@@ -210,8 +210,9 @@ static void *claim_and_release(void *ctx)
     struct fixture *fixture = ctx;
     struct tenure_failure failure;
     const struct tenure_item item = {.key = "box"};
-    const struct tenure_call call = {.ttl_ms = TTL_MS, .items = &item, .item_count = 1};
-    const struct tenure_call release = {.items = &item, .item_count = 1};
+    const struct tenure_call call = {
+        .ttl_ms = TTL_MS, .deadline_ms = WAIT_MS, .items = &item, .item_count = 1};
+    const struct tenure_call release = {.deadline_ms = WAIT_MS, .items = &item, .item_count = 1};
     for (unsigned i = 0; i < 200; i++) {
         struct tenure_reply *reply = NULL;
         if (tenure_keeper_claim(fixture->keeper, &call, &reply, &failure) != TENURE_ERROR_NONE) {

@@ -118,13 +118,12 @@ static void test_keeper__no_answer_ends_the_renewals_C1(void **state)
 {
     (void)state;
     struct listener listener = {0};
-    struct keyed_outcome outcomes[3];
+    struct keyed_outcome outcomes[4];
     struct fake_step granted = step_of(&outcomes[0], OUTCOME_KIND_GRANTED, 1);
     struct fake_node *node = fake_node_start(&granted, 1);
     struct tenure_client *client = client_of(node);
     struct tenure_keeper *keeper = keep(client, &listener);
     assert_int_equal(acquire(keeper, "box", RESTARTED_TTL_MS), 77);
-    wait_until_told(&listener.safe, 1);
     char path[160];
     (void)snprintf(path, sizeof path, "%s", fake_node_path(node));
     for (unsigned i = 0; i < RESTARTS; i++) {
@@ -140,9 +139,12 @@ static void test_keeper__no_answer_ends_the_renewals_C1(void **state)
         node = fake_node_start_at(path, &renewed, 1);
         wait_until_asked(node, 1);
     }
-    struct fake_step again = step_of(&outcomes[2], OUTCOME_KIND_GRANTED, 100);
-    fake_node_script(node, &again, 1);
-    assert_int_equal(acquire(keeper, "box", 100 * SHORT_TTL_MS), 77);
+    /* A renewal with the short TTL may cross the first claim, and shorten that lease. */
+    for (unsigned i = 0; i < 2; i++) {
+        struct fake_step again = step_of(&outcomes[2 + i], OUTCOME_KIND_GRANTED, 2 + RESTARTS + i);
+        fake_node_script(node, &again, 1);
+        assert_int_equal(acquire(keeper, "box", 100 * SHORT_TTL_MS), 77);
+    }
     assert_true(tenure_keeper_holds(keeper, NULL, "box"));
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);

@@ -66,6 +66,16 @@ static void test_disk__no_file_is_removed_by_a_name_in_a_text(void **state)
     bed_destroy(node);
 }
 
+/* Runs the loop until the truncation that leaves the segment `rest` has ended. */
+static void await_cut(struct disk_bed *node, const char *rest)
+{
+    uint64_t end_ns = uv_hrtime() + ms_to_ns(20000);
+    while (!bed_file_exists(node->dir, rest) || node->disk->cutting) {
+        CHECK(uv_hrtime() < end_ns);
+        (void)uv_run(&node->loop, UV_RUN_ONCE);
+    }
+}
+
 /* Else libraft writes on, and the next start counts that from the end of what was to go. */
 static void cut_what_can_not_be_read(void *arg)
 {
@@ -74,16 +84,10 @@ static void cut_what_can_not_be_read(void *arg)
     bed_write(node, 12, 104);
     struct raft_io *io = &node->disk->io;
     raft_index last = raft_last_index(&node->raft);
-    char whole[64]; /* the first segment has the birth alone */
-    char rest[64];
-    (void)snprintf(whole, sizeof whole, "raft/%016llu-%016llu", 2ull, last);
+    char rest[64]; /* the first segment has the birth alone */
     (void)snprintf(rest, sizeof rest, "raft/%016llu-%016llu", 2ull, last - 1);
     CHECK(io->truncate(io, last) == 0);
-    uint64_t end_ns = uv_hrtime() + ms_to_ns(5000);
-    while ((!bed_file_exists(node->dir, rest) || bed_file_exists(node->dir, whole)) &&
-           uv_hrtime() < end_ns) {
-        (void)uv_run(&node->loop, UV_RUN_ONCE);
-    }
+    await_cut(node, rest);
     CHECK(node->failures == 0);
     bed_file_write(node->dir, rest, "log", 3);
     CHECK(io->truncate(io, last - 1) == 0);
@@ -102,10 +106,7 @@ static void cut_without_descriptors(void *arg)
     CHECK(io->truncate(io, last) == 0);
     char rest[64];
     (void)snprintf(rest, sizeof rest, "raft/%016llu-%016llu", 2ull, last - 1);
-    uint64_t end_ns = uv_hrtime() + ms_to_ns(5000);
-    while (!bed_file_exists(node->dir, rest) && uv_hrtime() < end_ns) {
-        (void)uv_run(&node->loop, UV_RUN_ONCE);
-    }
+    await_cut(node, rest);
     const struct rlimit none = {.rlim_cur = 3, .rlim_max = 3};
     CHECK(setrlimit(RLIMIT_NOFILE, &none) == 0);
     CHECK(io->truncate(io, last - 1) == 0);
