@@ -309,16 +309,16 @@ const struct cli_command command_table[] = {
     {
         .name = "cluster invites",
         .run = command_cluster_invites,
-        .summary = "List the invitations",
-        .description = "Their join tokens are not shown." ADMIN,
+        .summary = "List the join tokens",
+        .description = "It shows their ids, not the secret tokens themselves." ADMIN,
         .example = "tenure cluster invites",
     },
     {
         .name = "cluster revoke",
-        .arguments = "INVITATION",
+        .arguments = "ID",
         .run = command_cluster_revoke,
-        .summary = "Revoke an invitation",
-        .description = "INVITATION is an id from `tenure cluster invites`. Nodes that have joined "
+        .summary = "Revoke a join token",
+        .description = "ID is an id from `tenure cluster invites`. Nodes that have joined "
                        "with it remain members." ADMIN,
         .example = "tenure cluster revoke 5f0c2a9e41d7b386",
     },

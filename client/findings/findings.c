@@ -57,8 +57,8 @@ static const struct rule {
      "Copy all data directories before you change anything. Then see troubleshooting.md, "
      "\"Replicas differ\"."},
     {"members_full", true, "members_full", SIGN_YES, 0, "members",
-     "The cluster has its maximum number of members. A new node must wait until a spare has been "
-     "down for an hour.",
+     "The cluster has its maximum number of members. A new node must wait until a sidecar has "
+     "been down for an hour.",
      "Remove members that will not come back with `tenure cluster remove`."},
     {"name_shared", true, "name_shared", SIGN_FILLED, 0, NULL,
      "Two members have the same name. One of them may refuse its next start with exit code 3.",

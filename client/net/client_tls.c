@@ -206,7 +206,7 @@ static struct client_tls_failure describe_failure(const SSL *ssl, int error)
     } else if (verdict != X509_V_OK) {
         why = X509_verify_cert_error_string(verdict);
     } else if (ERR_GET_REASON(code) == SSL_R_TLSV1_UNRECOGNIZED_NAME) {
-        why = "it has no certificate: it is a spare, or in no cluster yet";
+        why = "it has no certificate: it is a sidecar, or in no cluster yet";
     } else if (ERR_GET_REASON(code) == SSL_R_WRONG_VERSION_NUMBER) {
         why = "it does not speak TLS: is this the port of --api?";
     } else if (error == SSL_ERROR_ZERO_RETURN) {

@@ -18,7 +18,7 @@
 #define PART_POLL_NS (5 * NS_PER_MS)
 
 #define DETAIL_ENCODING "the table is too large to be encoded within the deadline; allow more time"
-#define DETAIL_INVITES  "there are 64 invitations already; revoke one, or wait until one expires"
+#define DETAIL_INVITES  "there are 64 join tokens already; revoke one, or wait until one expires"
 _Static_assert(INVITES_MAX == 64, "the detail above says how many");
 
 #define INVITE_TTL_MS_DEFAULT 3600000u
@@ -490,7 +490,7 @@ static void answer_part(struct service_call *call, uint64_t index)
                               "must be a snapshot that this node still keeps, longer than the "
                               "offset: start the download again");
         } else if (st == STATUS_INVALID) {
-            violation_set(&violation, "node", slice_text("a spare"),
+            violation_set(&violation, "node", slice_text("a sidecar"),
                           "must hold the lease table: ask a voter or a standby");
         }
         call_answer_error(call, st, NULL, &violation);

@@ -15,7 +15,7 @@
 #define JOINERS_MAX 64u
 #define JOINER_NS   (4000 * NS_PER_MS)
 
-#define WHY_USED_UP "the invitation is used up"
+#define WHY_USED_UP "the join token is used up"
 
 struct admission {
     struct context *context;
@@ -173,11 +173,11 @@ static enum status validate_join(struct admission *admission, const struct frame
         return STATUS_NOT_SERVING;
     }
     if (invite == NULL) {
-        *out_why = "there is no such invitation: it was revoked or has expired";
+        *out_why = "there is no such join token: it was revoked or has expired";
         return STATUS_DENIED;
     }
     if (invite_has_expired(invite, keyring_now_s(admission->keyring))) {
-        *out_why = "the invitation has expired";
+        *out_why = "the join token has expired";
         return STATUS_DENIED;
     }
     if (!invite_admits(invite, joiner->node_id)) {

@@ -130,7 +130,7 @@ static const struct spec specs[] = {
     {"api_tls_cert", KIND_PATH, AT(api_tls_cert), 0, CONFIG_PATH_LEN_MAX,
      "must be a path of at most 1023 bytes without control characters", "FILE",
      "Your own certificate chain for that port, in PEM. It and its key are read again when they "
-     "change. Required on a spare and with --no-tls."},
+     "change. Required on a sidecar and with --no-tls."},
     {"api_tls_key", KIND_PATH, AT(api_tls_key), 0, CONFIG_PATH_LEN_MAX,
      "must be a path of at most 1023 bytes without control characters", "FILE",
      "Key of that certificate, in PEM without a passphrase."},

@@ -152,7 +152,7 @@ static const struct root_leaf *on_leaf(void *ctx)
         port->warn_ns = now_ns + WARN_NS;
         LOG_EVENT(context->log, LOG_LEVEL_WARN, "api_certificate_missing",
                   log_text("why", "a client asked for the cluster's certificate, which only voters "
-                                  "and standbys have; a spare needs --api-tls-cert, and its "
+                                  "and standbys have; a sidecar needs --api-tls-cert, and its "
                                   "clients need ca_file"));
     }
     return leaf;

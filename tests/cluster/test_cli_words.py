@@ -84,7 +84,7 @@ def case_cli_reports(_rounds):
         expect(cluster.cli(node, "cluster", "init"), 0, r"^cluster_id: \w{32}$")
         expect(show("cluster", "transfer", "alpha"), 0, r"\Aalpha leads")
         expect(cluster.cli(node, "cluster", "transfer", "alpha"), 0, r"\Atext: \w{16} leads")
-        expect(show("cluster", "invites"), 0, "no invitations")
+        expect(show("cluster", "invites"), 0, "no join tokens")
         cluster.entrance(node, uses=2)
         cluster.cli(node, "cluster", "invite", "--ephemeral")
         expect(show("cluster", "invites"), 0, r"^\w{16} +2 nodes +\d{4}-\d\d-\d\d [\d:]{8} UTC$")

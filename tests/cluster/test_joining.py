@@ -477,7 +477,7 @@ def case_stranger(_rounds):
         node, newcomer = cluster.nodes
         cluster.found()
         token = cluster.entrance(node)
-        expect_refused(newcomer, forged(token), 3, "no such invitation")
+        expect_refused(newcomer, forged(token), 3, "no such join token")
         before = members_of(node)
         cluster_id = bytes.fromhex(node.status()["cluster_id"])
         say_all(node, cluster_id, rng)

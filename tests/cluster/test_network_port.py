@@ -101,7 +101,7 @@ def check_spare(cluster, token_file):
     spare.start(join=cluster.entrance(voter))
     cluster.wait_ready([spare])
     code, out = tenure(cluster, cluster.url([spare], token_file), "count", "--deadline", "2s")
-    check(code != 0 and "it is a spare" in out, f"a spare without a certificate: {out}")
+    check(code != 0 and "it is a sidecar" in out, f"a spare without a certificate: {out}")
     check(spare.status()["api_certificate"] == "none" and "--api-tls-cert" in spare.tail(50),
           "the spare does not say what it lacks")
     certificate, options = own_certificate(cluster.folder)

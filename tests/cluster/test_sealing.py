@@ -70,7 +70,7 @@ def case_seal(rounds):
                 with Caller(witness) as caller:
                     check(node.stop() == 0, "stops in order")
                     if node is others[0]:  # X7: a key that has a member's id is not enough
-                        expect_refused(node, forged(token.strip()), 3, "no such invitation")
+                        expect_refused(node, forged(token.strip()), 3, "no such join token")
                     node.start(join=None if node is founder else token.strip())
                     cluster.wait_ready()
                 calls += caller.count

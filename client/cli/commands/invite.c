@@ -85,7 +85,7 @@ static void print_invites(const struct tenure_reply *invites)
 {
     static const char *const headings[] = {"ID", "ADMITS", "EXPIRES", NULL};
     if (reply_row_count(invites) == 0) {
-        puts("There are no invitations.");
+        puts("There are no join tokens.");
     }
     struct table *table = table_create(headings);
     for (size_t i = 0; i < reply_row_count(invites); i++) {
@@ -132,11 +132,11 @@ enum exit_code command_cluster_revoke(struct cli *cli)
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (options->arg_count != 1) {
-        return usage_error(cli, "name one invitation by its id in `tenure cluster invites`", NULL);
+        return usage_error(cli, "name one join token by its id in `tenure cluster invites`", NULL);
     }
     if (!parse_id(options->args[0], &call.invite_id)) {
         return usage_error(
-            cli, "an invitation must be 16 hex digits as `cluster invites` shows them, got",
+            cli, "a join token's id must be 16 hex digits as `cluster invites` shows them, got",
             options->args[0]);
     }
     if (tenure_cluster_revoke(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
