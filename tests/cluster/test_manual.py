@@ -4,6 +4,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import tempfile
 
@@ -12,7 +13,7 @@ from harness import check, wait_until
 from hosts import Network
 
 # A host gets these for itself, so that the pages can use the default paths.
-PRIVATE = ("/var/lib", "/var/log", "/run")
+PRIVATE = ("/etc", "/var/lib", "/var/log", "/run")
 # A block of code in Markdown: between fences, or indented after an empty line.
 BLOCK = re.compile(r"^ *(?P<fence>```|~~~)(?P<language>[^\n]*)\n(?P<body>.*?)^ *(?P=fence)"
                    r"|(?<=\n\n) {4}[^\n]*", re.MULTILINE | re.DOTALL)
@@ -73,21 +74,33 @@ def case_readme(_rounds):
     return f"{follow_tour('README.md', 'build/tour')} commands"
 
 
+def install_package(etc):
+    """What the package leaves in /etc. Its user is root here, who can read the build anywhere."""
+    (etc / "passwd").write_text("tenure:x:0:0::/:/bin/sh\n")
+    (etc / "group").write_text("tenure:x:0:\n")
+    (etc / "tenure").mkdir()
+    shutil.copy(f"{ROOT}/deploy/debian/tenured.conf", etc / "tenure")
+    shutil.copy("/etc/ld.so.cache", etc)
+
+
 @contextlib.contextmanager
 def getting_started(count):
     """A reader at hosts node1, node2, ... who has followed the getting-started page."""
-    path = f"{os.environ['TENURE_BUILD']}:{os.defpath}"
+    path = f"{os.environ['TENURE_BUILD']}:{ROOT}/tests/cluster/service:{os.defpath}"
     with Network(count) as network, temporary_folder() as folder, contextlib.ExitStack() as stack:
         shells = {}
         for host in range(count):
             home = f"{folder}/node{host + 1}"
             for private in PRIVATE:
                 os.makedirs(home + private)
+            install_package(pathlib.Path(home, "etc"))
             mounts = "".join(f'mount --bind "$0{private}" {private} && ' for private in PRIVATE)
             prefix = [*network.on(host), "unshare", "--mount", "--",
                       "sh", "-c", mounts + 'exec "$@"', home]
             shells[f"node{host + 1}#"] = shell = Shell(prefix, home, path)
             stack.callback(shell.close)
+            started = shell.run("systemctl start tenured")
+            check(started == (0, []), f"the service does not start: {started}")
         reader = Reader(shells)
         reader.follow("docs/getting-started.md")
         yield reader
@@ -101,7 +114,8 @@ def ask(reader, host, command):
 
 def lose(reader, *hosts):
     for host in hosts:
-        reader.shells[f"{host}#"].run("kill -9 %tenured; wait; rm -r /var/lib/tenure")
+        reader.shells[f"{host}#"].run(
+            "kill -9 $(cat /run/tenured.pid); systemctl stop tenured; rm -r /var/lib/tenure")
 
 
 def check_voters(reader, names):

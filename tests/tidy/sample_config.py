@@ -3,8 +3,8 @@
 
 Usage: sample_config.py TENURED
 
-The one block marked `conf` must pass `--check-config`, and must name every option there is, so that
-the documentation cannot fall behind the parser.
+The one block marked `conf` must pass `--check-config`, and the table below it must name every
+option there is, so that the documentation cannot fall behind the parser.
 """
 import os
 import re
@@ -19,7 +19,7 @@ DOCUMENT = os.path.join(os.path.dirname(os.path.abspath(__file__)),
 def main():
     tenured = sys.argv[1]
     with open(DOCUMENT, encoding="utf-8") as file:
-        sample = re.search(r"^```conf\n(.*?)^```", file.read(), re.M | re.S)[1]
+        sample, rest = re.search(r"^```conf\n(.*?)^```(.*?)^## ", file.read(), re.M | re.S).groups()
     with tempfile.NamedTemporaryFile("w", suffix=".conf") as file:
         file.write(sample)
         file.flush()
@@ -30,11 +30,11 @@ def main():
     sys.stdout.write(done.stdout + done.stderr)
     if done.returncode != 0:
         sys.exit(f"the sample is refused with exit {done.returncode}")
-    named = set(re.findall(r"^#?\s*(\w+) = ", sample, re.M))
+    named = set(re.findall(r"`(\w+)`", "".join(re.findall(r"^\|.*", rest, re.M))))
     known = set(re.findall(r"^#?\s*(\w+) = ", done.stdout, re.M))
     known.add("join")  # printed only where it is set
     if named != known:
-        sys.exit(f"only in the sample: {sorted(named - known)}; missing: {sorted(known - named)}")
+        sys.exit(f"only in the table: {sorted(named - known)}; missing: {sorted(known - named)}")
 
 
 if __name__ == "__main__":
