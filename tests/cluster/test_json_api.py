@@ -19,6 +19,7 @@ from test_redis_guards import make_certificate
 OPENAPI_SCHEMA = "/usr/share/openapi-specification/schemas/v3.0/schema.json"
 LEASE = {"owner": "a", "ttl_ms": 600000}
 TAKE = json.dumps({"key": "guarded", **LEASE})
+NO_KEY = '"field":"key","value":"absent","rule":"is required"'
 
 
 def expect(reply, status, *words):
@@ -119,10 +120,12 @@ def check_bad_input(api):
             ("take?ns=other", TAKE, "body of a POST")):
         expect(api.ask("POST", verb, body), 400, "INVALID", word)
     for query, word in (("key=a&key=b", "once"), ("key=a%00b", "control"), ("key=%ff", "UTF-8"),
-                        ("keys=a", "POST"), ("key=a&stale=1", "true or false"), ("", "keys"),
+                        ("keys=a", "POST"), ("key=a&stale=1", "true or false"), ("", NO_KEY),
                         ("key=a&token=b", "not a known parameter")):
         expect(api.ask("GET", f"owner?{query}"), 400, word)
-    expect(api.get("observe"), 400, "keys")
+    expect(api.get("observe"), 400, NO_KEY)
+    expect(api.ask("POST", "take", '{"owner": "a", "ttl_ms": 1000}'), 400, NO_KEY)
+    expect(api.ask("POST", "owner", '{"keys": []}'), 400, "1..10000 keys")
     expect(api.get("watch", **{"from": "abc"}), 400, "resume")
     for verb in "cluster_init", "access_token", "snapshot", "close_channel", "take/", "":
         expect(api.ask("POST", verb, "{}"), 404)

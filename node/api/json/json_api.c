@@ -33,6 +33,7 @@ static bool check_form(struct http_request *request, bool takes_get, bool takes_
 static bool on_any_query(void *ctx, struct slice name, struct slice value);
 static enum status decode_call(struct json_call *call, enum proto_method method,
                                struct violation *out_violation);
+static bool needs_key(enum proto_method method, bool is_post);
 static void start_call(struct json_call *call);
 static bool intercept_watch(struct dispatch_call *dispatch_call);
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply);
@@ -289,7 +290,8 @@ static enum status decode_call(struct json_call *call, enum proto_method method,
                                struct violation *out_violation)
 {
     enum status st;
-    if (strcmp(http_method(call->http), "POST") == 0) {
+    bool is_post = strcmp(http_method(call->http), "POST") == 0;
+    if (is_post) {
         st = json_request_of_body(method, http_body(call->http), &call->message, out_violation);
     } else {
         struct json_query query = {0};
@@ -305,8 +307,25 @@ static enum status decode_call(struct json_call *call, enum proto_method method,
         return st;
     }
     call->decoder = proto_decoder_create();
-    return proto_decode_request(call->decoder, buf_slice(&call->message), 0, &call->request,
-                                out_violation);
+    st = proto_decode_request(call->decoder, buf_slice(&call->message), 0, &call->request,
+                              out_violation);
+    if (st == STATUS_OK && call->request.op.key_count == 0 && needs_key(method, is_post)) {
+        violation_set_text(out_violation, "key", "absent", "is required");
+        return STATUS_INVALID;
+    }
+    return st;
+}
+
+/* Returns true if the call needs `key` and cannot have `keys` in its place, which a URL never can.
+ * The protocol's own check would complain about `keys`. */
+static bool needs_key(enum proto_method method, bool is_post)
+{
+    enum op_kind op = proto_method_op(method);
+    if (op != 0) {
+        return (op_spec(op)->fields & OP_FIELD_KEY) != 0;
+    }
+    return proto_method_takes(method, PROTO_PARAM_KEY) &&
+           !(is_post && proto_method_takes(method, PROTO_PARAM_KEYS));
 }
 
 static void start_call(struct json_call *call)
