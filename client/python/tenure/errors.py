@@ -5,7 +5,7 @@ kinds are those of docs/protocol.md, section 1.4, and nothing else is to be deci
 
     InvalidError       breaks a rule; names field, value and rule
     UnavailableError   certainly not done; trying again may help
-    UnknownError       may have been done; look, through the same node, before trying again
+    UnknownError       may have been done; look, through the same client, before trying again
     DeniedError        this caller may not do that
     IncompatibleError  versions or clusters that cannot work together; names both
     InternalError      a bug or a broken disk; certainly not done
@@ -64,13 +64,13 @@ class UnavailableError(TenureError):
 
 
 class UnknownError(TenureError):
-    """May have been done. The node settles it; look through the same node before trying again."""
+    """May have been done. Read the key through the same client before trying again."""
 
     code = "UNKNOWN"
 
 
 class DeniedError(TenureError):
-    """This caller may not do that. Nothing was done."""
+    """This caller may not do that, or does not trust the node's certificate. Nothing was done."""
 
     code = "DENIED"
 

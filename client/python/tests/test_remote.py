@@ -190,7 +190,8 @@ def test_a_node_is_verified_by_the_root_or_the_ca_file(served, url, token, tmp_p
     secret, _, root = token.read_text().partition("\n")
     (tmp_path / "ca").write_text(root)
     token.write_text(secret)
-    with pytest.raises(IncompatibleError, match="certificate is not trusted"):
+    # Unlike a wrong token, one node's certificate says nothing about the others, so all are tried.
+    with pytest.raises(DeniedError, match="any node .* certificate is not trusted"):
         Client(url).hello()
     by_name = url.replace("127.0.0.1", "localhost")
     assert Client(f"{by_name}&ca_file={tmp_path / 'ca'}").hello()
@@ -305,7 +306,7 @@ def test_a_lost_reply_closes_the_channel_and_harmless_writes_are_repeated(url, s
         with pytest.raises(UnknownError):
             client.renew("ended", ttl_ms=LONG_MS, reestablish=True, if_token=ended.token)
         lose_reply()
-        with pytest.raises(UnknownError):
+        with pytest.raises(UnknownError, match="through the same client"):
             client.take("b", ttl_ms=LONG_MS)
         assert not channels.unclosed and client.owner("b").owner == client.owner_id
         channels._current[None] = first

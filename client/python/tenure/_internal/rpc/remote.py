@@ -102,10 +102,8 @@ class Remote:
                     if now_ns() >= deadline_ns or node is leaderless:
                         continue
                     made = await self._open(runtime, node, used, context, deadline_ns)
-                    if isinstance(made, DeniedError):
-                        return made
                     if isinstance(made, TenureError):
-                        if made.status == "NO_MEMORY":
+                        if _denies_token(made) or made.status == "NO_MEMORY":
                             return made
                         failures.append((host, made))
                     elif not node.leaderless_ns or node is self.nodes.chosen:
@@ -192,11 +190,11 @@ class Remote:
         if failure is None:
             return connection
         connection.close()
-        if isinstance(failure, IncompatibleError) and self._ca_file:
+        if isinstance(failure, _UntrustedError) and self._ca_file:
             self._contexts = {}
         if node.asked_ns and now_ns() >= min(node.asked_ns + SILENCE_NS, silent_ns):
             self.nodes.leave(node)
-        elif now_ns() < deadline_ns and not isinstance(failure, DeniedError):
+        elif now_ns() < deadline_ns and not _denies_token(failure):
             node.asked_ns = 0
             self.nodes.pass_over(node)
         return failure
@@ -386,13 +384,22 @@ class RemoteConnection(TokenConnection):
             self.give_up(number)
 
 
+class _UntrustedError(DeniedError):
+    """The client has refused one node's certificate. Another node's may be trusted."""
+
+
+def _denies_token(error: TenureError) -> bool:
+    """Every other node would deny it too, and count a wrong secret."""
+    return isinstance(error, DeniedError) and not isinstance(error, _UntrustedError)
+
+
 def _timed_out() -> TenureError:
     return UnavailableError("no answer", status="NOT_CONNECTED")
 
 
 def _failure(error: OSError) -> TenureError:
     if isinstance(error, ssl.SSLCertVerificationError):
-        return IncompatibleError(f"its certificate is not trusted: {error.verify_message}")
+        return _UntrustedError(f"its certificate is not trusted: {error.verify_message}")
     reason = error.reason if isinstance(error, ssl.SSLError) else error.strerror
     if reason == "WRONG_VERSION_NUMBER":
         reason = "it does not speak TLS"

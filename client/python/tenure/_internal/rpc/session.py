@@ -30,7 +30,7 @@ ANSWER_GRACE_NS = 50 * NS_PER_MS  # a node that gives up at the deadline says so
 PAUSE_NS_MIN = 5 * NS_PER_MS  # a restarting node is back in tens of ms
 PAUSE_NS_MAX = 500 * NS_PER_MS  # an election fits several times into a deadline
 
-_CHECK_FIRST = "it may or may not have been applied, so check through the same node before a retry"
+_CHECK_FIRST = "it may have been applied, so check through the same client before a retry"
 
 # These last longer than a call: somebody has to do something first.
 _LASTING = frozenset(
