@@ -23,7 +23,7 @@ PREFIX = "/api/v1/namespaces/blue/sandboxes"
 
 
 class Provisioner(http.server.BaseHTTPRequestHandler):
-    """The protocol of docs/sandbox-pool.md. `server.raw` is sent in place of an answer."""
+    """The protocol of sandbox/remote.py. `server.raw` is sent in place of an answer."""
 
     def serve(self):
         server, url = self.server, urllib.parse.urlsplit(self.path)

@@ -37,7 +37,8 @@ class Instance:
     Attributes:
         scope: ``Backend.scope`` of the backend that runs it.
         id: the sandbox id, which is also the key of its lease.
-        incarnation: never used twice, such as a container id or a pod UID.
+        incarnation: never used twice, such as a container id or a pod UID. Like ``id`` it is 1 to
+            128 of ``A-Za-z0-9_.-``. A backend that has no such names gives ``NO_INCARNATION``.
         identity: the digest of (user, thread) that ``create`` was given, 64 hexadecimal digits.
             None: it was made by something else; the pool reaps it and never hands it out.
         url: where it answers; None if it has no address.
@@ -120,7 +121,8 @@ class Backend(Protocol):
     A ``create`` that has the keyword arguments ``user``, ``thread`` and ``spec`` gets them. A
     backend may also have ``check_spec(spec)``, which raises InvalidError for what it cannot create,
     and the coroutines ``negotiate()``, which returns Capabilities, and ``explain(instance)``, which
-    says why a sandbox is not ready.
+    says why a sandbox is not ready. A ``create`` that gets a ``spec`` stores its ``digest``. With a
+    plain ``create(id, identity)`` sandboxes get no specification, and the pool logs one warning.
     """
 
     @property

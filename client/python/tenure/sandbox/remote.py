@@ -1,4 +1,30 @@
-"""The backend for a remote provisioner that speaks JSON over HTTP; see docs/sandbox-pool.md.
+"""The backend for a remote provisioner that speaks JSON over HTTP.
+
+The provisioner serves four routes below ``URL/v1/namespaces/NAMESPACE``::
+
+    GET    /sandboxes                    "sandboxes": a list
+    GET    /sandboxes/ID                 "sandbox": the sandbox, or null
+    PUT    /sandboxes/ID                 "sandbox": the new one, or the one that exists
+    DELETE /sandboxes/ID?incarnation=X   "sandbox": what has the id once X is gone, usually null
+
+An answer looks like this. ``health`` is ``starting``, ``ready`` or ``dead``. The pool asks again
+before every reuse, and follows a changed URL or incarnation::
+
+    {"version": 1, "namespace": "default",
+     "capabilities": {"spec": true, "contract": 1},
+     "sandbox": {"id": "2baf87...", "incarnation": "7c1e9a", "identity": "2baf87...",
+                 "url": "http://10.0.0.7:8080", "health": "ready",
+                 "spec_digest": "9f31c0...", "has_mounts": true}}
+
+The body of a PUT is ``{"identity": "..."}``. ``capabilities`` is optional, and is read from the
+answer to a GET of the id of 32 zeros. A provisioner without ``"spec": true`` there is too old. One
+that has it also gets these fields in a PUT:
+
+    user, thread: any text, so never use them in a path as they are. ``thread`` may be null.
+    spec: ``mounts`` (each with ``source``, ``target``, ``read_only``), ``env`` and ``options``.
+    spec_digest: store it, and return it with the sandbox, beside ``has_mounts``.
+    contract: what the pool last read in ``capabilities``. If it is no longer the provisioner's, it
+        answers 409 and creates nothing.
 
 Only a 200 that names our protocol version and namespace is an answer. So the 404 of a proxy, or a
 provisioner that was pointed at another cluster, is never read as "this sandbox is gone".
