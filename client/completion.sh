@@ -38,10 +38,11 @@ _tenure_words()
         'describe') echo --prefix= --stale --namespace= ;;
         'leader') echo --follow --namespace= ;;
         'list') echo --owner= --prefix= --state=own,del --after= --limit= \
-            --stale --namespace= ;;
-        'count') echo --owner= --prefix= --state=own,del --stale --namespace= ;;
+            --stale --namespace= --all-namespaces ;;
+        'count') echo --owner= --prefix= --state=own,del --stale --namespace= \
+            --all-namespaces ;;
         'namespaces') echo --stale ;;
-        'watch') echo --owner= --prefix= --from= --namespace= ;;
+        'watch') echo --owner= --prefix= --from= --namespace= --all-namespaces ;;
         'status') echo --all --ready --voter ;;
         'doctor') echo ;;
         'members') echo ;;

@@ -108,6 +108,7 @@ struct options {
     bool remove;
     bool keep_access_tokens;
     bool all;
+    bool all_namespaces;
     bool from_stdin;
     bool help;
     /* The values of --permit, which may be repeated, as they were typed. */

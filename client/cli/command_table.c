@@ -208,7 +208,7 @@ const struct cli_command command_table[] = {
         .name = "list",
         .groups = READING | OPTION_GROUP_FILTER | OPTION_GROUP_PAGE,
         .run = command_list,
-        .summary = "List the leases of a namespace",
+        .summary = "List the leases of a namespace, or of all",
         .description = "In key order: a table at a terminal, one line for each lease in a pipe.",
         .example = "tenure list --owner gateway-a --prefix box-",
     },
@@ -216,7 +216,7 @@ const struct cli_command command_table[] = {
         .name = "count",
         .groups = READING | OPTION_GROUP_FILTER,
         .run = command_count,
-        .summary = "Count the leases of a namespace",
+        .summary = "Count the leases of a namespace, or of all",
         .example = "tenure count --state del",
     },
     {

@@ -83,7 +83,8 @@ const struct cli_option option_table[] = {
          "Continue after this `resume` value of an earlier watch with --json (default: from now)"},
     {"--state", TEXT("own|del", state), .groups = OPTION_GROUP_FILTER,
      .help = "Only leases (own) or only teardown markers (del)"},
-    {"--after", TEXT("KEY", after), .groups = OPTION_GROUP_PAGE, .help = "Start after this key"},
+    {"--after", TEXT("KEY", after), .groups = OPTION_GROUP_PAGE,
+     .help = "Start after this key; with --all-namespaces, write NAMESPACE/KEY"},
     {"--limit", NUMBER("N", limit, "a whole number in 1..1000"), .groups = OPTION_GROUP_PAGE,
      .help = "At most this many, 1..1000 (default: all)"},
     {"--follow", FLAG(follow), .groups = OPTION_GROUP_FOLLOW,
@@ -143,6 +144,8 @@ const struct cli_option option_table[] = {
      .letter = "-y"},
     {"--namespace", TEXT("NAME", ns), .groups = OPTION_GROUP_NAMESPACE,
      .help = "The namespace of the keys (default: $TENURE_NAMESPACE, or `default`)"},
+    {"--all-namespaces", FLAG(all_namespaces), .groups = OPTION_GROUP_FILTER | OPTION_GROUP_WATCH,
+     .help = "Every namespace that you may read", .letter = "-A"},
     {"--socket", TEXT("FILE", socket),
      .help = "The node's socket, or tenure://HOST,...?token_file=FILE (default: $TENURE_SOCKET, or "
              "/run/tenure/api.sock)"},
@@ -195,6 +198,9 @@ bool options_parse(struct cli *cli, uint64_t groups, int argc, char **argv)
         } else if (!read_option(&reader)) {
             return false;
         }
+    }
+    if (options->all_namespaces && options->ns != NULL) {
+        return refuse_option(cli, "give either --namespace or --all-namespaces", NULL);
     }
     defaults(options);
     return ranges(cli);

@@ -4,6 +4,7 @@ import json
 import os
 import pty
 import re
+import select
 import subprocess
 
 from harness import Cluster, check, wait_until
@@ -145,6 +146,49 @@ def case_cli_namespaces(_rounds):
             check(listed == {"namespaces": wanted}, f"{words}: {listed}")
         expect(cluster.cli(node, "namespaces"), 0, r"\An00 leases_own=1 leases_del=0\n")
         expect(at_terminal(cluster, node, "namespaces"), 0, r"^n65 +1 +2$")
+
+
+def case_cli_all_namespaces(_rounds):
+    """list, count and watch with --all-namespaces, over more namespaces than one page holds."""
+    with Cluster(1) as cluster, cluster.nodes[0].api() as api:
+        node = cluster.nodes[0]
+
+        def listed(*words):
+            reply = cluster.cli_json(node, "list", "-A", *words)[1]
+            return [f"{one['namespace']}/{one['key']}" for one in reply["leases"]], reply["more"]
+        check(listed() == ([], False), "none yet")
+        expect(cluster.cli(node, "count", "-A"), 0, r"\A0\n\Z")
+        expect(at_terminal(cluster, node, "list", "-A"), 0, "no matching leases in any namespace")
+        sizes = {"big": 1001, **{f"n{number:02}": 2 for number in range(66)}}
+        for ns, size in sizes.items():
+            api.many("claim", [f"k/{n:04}" for n in range(size)], ns=ns, owner=ns, ttl_ms=3_600_000)
+        names = [f"{ns}/k/{n:04}" for ns, size in sizes.items() for n in range(size)]
+        check(listed() == listed("--stale") == (names, False), "all, in order")
+        for limit in (1000, 567, 103):  # the last divides their number
+            pages = [listed(f"--limit={limit}")]
+            while pages[-1][1]:
+                pages.append(listed(f"--limit={limit}", "--after", pages[-1][0][-1]))
+            check([page for page, _ in pages] ==
+                  [names[at:at + limit] for at in range(0, len(names), limit)], f"pages of {limit}")
+        check(listed("--limit=2", "--after=n00/z") == (names[1003:1005], True), "a whole namespace")
+        check(listed("--limit=2", "--owner=n07") == (names[1015:1017], False), "a filter")
+        expect(cluster.cli(node, "count", "-A", "--prefix=k/0001"), 0, r"\A67\n\Z")
+        expect(cluster.cli(node, "list", "-A", "--owner=n65"), 0, r"^k/0000 .*=n65 namespace=n65$")
+        expect(cluster.cli(node, "list", "--namespace=n65"), 0, r"^k/0000 own .* owner=n65$")
+        expect(at_terminal(cluster, node, "list", "-A", "--owner=n65", TENURE_NAMESPACE="big"), 0,
+               r"\ANAMESPACE +KEY .*\nn65 +k/0000 +own")
+        expect(cluster.cli(node, "list", "-A", "--namespace=big"), 2, "give either")
+        for after in ("key", "/key", "n" * 65 + "/key", "BIG/key"):
+            expect(cluster.cli(node, "list", "-A", "--after", after), 2, "must be")
+
+        command = [cluster.program("tenure"), "watch", "-A", "--socket", node.socket_path]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as watch:
+            try:
+                wait_until(lambda: api.take("k", ns="late", owner="a", ttl_ms=3_600_000) and
+                           select.select([watch.stdout], [], [], 0.1)[0], "a change is printed")
+                check((line := watch.stdout.readline()).endswith("=a namespace=late\n"), line)
+            finally:
+                watch.terminate()
 
 
 def case_cli_restore(_rounds):

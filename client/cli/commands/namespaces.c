@@ -1,11 +1,9 @@
 /* namespaces: every namespace that has a lease or a teardown marker, page by page. */
-#include "client/cli/cli.h"
+#include "client/cli/commands/namespaces.h"
 
 #include <inttypes.h>
 
 #include "client/cli/screen.h"
-
-#define NAME_LEN_MAX 64u /* the longest name of a namespace, in bytes */
 
 static void show_namespace(const struct tenure_reply *row, struct table *table, json_t *array);
 
@@ -17,39 +15,47 @@ enum exit_code command_namespaces(struct cli *cli)
     }
     struct table *table = screen_is_used(cli) ? table_create(headings) : NULL;
     json_t *array = cli->options.json ? json_array() : NULL;
-    struct tenure_call call = {.stale = cli->options.stale};
-    struct tenure_failure failure = {0};
-    char after[NAME_LEN_MAX + 1];
-    for (bool more = true; more;) {
-        struct tenure_reply *page = NULL;
-        if (tenure_namespaces(cli->client, &call, &page, &failure) != TENURE_ERROR_NONE) {
-            table_destroy(table);
-            json_decref(array);
-            enum exit_code code = report_failure(cli, &failure);
-            if (code == EXIT_CODE_INCOMPATIBLE || code == EXIT_CODE_INTERNAL) {
-                complain("this node or the leader may be too old to list namespaces", NULL);
-            }
-            return code;
-        }
-        for (size_t i = 0; i < reply_row_count(page); i++) {
-            struct tenure_reply row = reply_row(page, i);
-            show_namespace(&row, table, array);
-            (void)snprintf(after, sizeof after, "%s", reply_text(&row, "namespace"));
-            call.after = after;
-        }
-        more = page->more && reply_row_count(page) > 0 && !ferror(stdout);
-        tenure_reply_free(page);
+    struct namespace_walk walk = {0};
+    while (!ferror(stdout) && namespace_walk_next(cli, &walk)) {
+        show_namespace(&walk.row, table, array);
     }
-    if (table != NULL && call.after == NULL) {
+    tenure_reply_free(walk.page);
+    if (table != NULL && walk.code == EXIT_CODE_DONE && walk.name[0] == '\0') {
         complain("no namespace has a lease", NULL);
     }
     table_destroy(table);
-    if (array != NULL) {
+    if (array != NULL && walk.code == EXIT_CODE_DONE) {
         json_t *object = json_object();
-        json_set(object, "namespaces", array);
+        json_set(object, "namespaces", json_incref(array));
         json_print(object);
     }
-    return EXIT_CODE_DONE;
+    json_decref(array);
+    return walk.code;
+}
+
+bool namespace_walk_next(const struct cli *cli, struct namespace_walk *walk)
+{
+    if (walk->page == NULL || (walk->next_idx == reply_row_count(walk->page) && walk->page->more)) {
+        const struct tenure_call call = {.stale = cli->options.stale,
+                                         .after = walk->name[0] != '\0' ? walk->name : NULL};
+        struct tenure_failure failure;
+        tenure_reply_free(walk->page);
+        walk->page = NULL;
+        walk->next_idx = 0;
+        if (tenure_namespaces(cli->client, &call, &walk->page, &failure) != TENURE_ERROR_NONE) {
+            walk->code = report_failure(cli, &failure);
+            if (walk->code == EXIT_CODE_INCOMPATIBLE || walk->code == EXIT_CODE_INTERNAL) {
+                complain("this node or the leader may be too old to list namespaces", NULL);
+            }
+            return false;
+        }
+    }
+    if (walk->next_idx == reply_row_count(walk->page)) {
+        return false;
+    }
+    walk->row = reply_row(walk->page, walk->next_idx++);
+    (void)snprintf(walk->name, sizeof walk->name, "%s", reply_text(&walk->row, "namespace"));
+    return true;
 }
 
 /* Adds one namespace to `table` or `array` if either is given, and otherwise prints it as a

@@ -4,14 +4,32 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/cli/commands/namespaces.h"
 #include "client/cli/screen.h"
 
-static const char *const lease_headings[] = {
-    "KEY", "STATE", "OWNER", "TOKEN", "EXPIRES", "TTL", "HELD", "META", "IDENTITY", NULL,
+#define JSON_LIST_HEAD "{\"leases\": ["
+
+/* Only a list of all namespaces has the first column. */
+static const char *const headings[] = {
+    "NAMESPACE", "KEY",  "STATE", "OWNER",    "TOKEN", "EXPIRES",
+    "TTL",       "HELD", "META",  "IDENTITY", NULL,
 };
 
-static enum exit_code list_pages(const struct cli *cli, struct tenure_call call,
-                                 struct table *table);
+/* The progress of `list`. */
+struct listing {
+    const struct cli *cli;
+    struct table *table;       /* owned; NULL unless the output is a terminal */
+    struct tenure_reply *last; /* owned; the latest reply */
+    uint64_t count;            /* leases printed */
+    bool more;                 /* matches are left that were not printed */
+};
+
+static enum exit_code list_namespaces(struct listing *listing, struct tenure_call call);
+static enum exit_code list_pages(struct listing *listing, struct tenure_call call);
+static void show_listed(struct listing *listing, const struct tenure_lease *lease,
+                        uint64_t clock_ms);
+static void end_listing(const struct listing *listing);
+static enum exit_code count_namespaces(const struct cli *cli, struct tenure_call call);
 static struct table *lease_table_if_terminal(const struct cli *cli);
 static void add_lease_row(struct table *table, const struct tenure_lease *lease, uint64_t clock_ms);
 static bool filter_of(const struct cli *cli, struct tenure_call *out_call);
@@ -68,13 +86,18 @@ enum exit_code command_owner(struct cli *cli)
 enum exit_code command_list(struct cli *cli)
 {
     const struct options *options = &cli->options;
-    struct tenure_call call = {.after = options->after, .limit = options->limit};
+    struct tenure_call call = {.after = options->after};
     if (!filter_of(cli, &call)) {
         return EXIT_CODE_USAGE;
     }
-    struct table *table = lease_table_if_terminal(cli);
-    enum exit_code code = list_pages(cli, call, table);
-    table_destroy(table);
+    struct listing listing = {.cli = cli, .table = lease_table_if_terminal(cli)};
+    enum exit_code code =
+        options->all_namespaces ? list_namespaces(&listing, call) : list_pages(&listing, call);
+    if (code == EXIT_CODE_DONE) {
+        end_listing(&listing);
+    }
+    table_destroy(listing.table);
+    tenure_reply_free(listing.last);
     return code;
 }
 
@@ -85,6 +108,9 @@ enum exit_code command_count(struct cli *cli)
     struct tenure_failure failure;
     if (!filter_of(cli, &call)) {
         return EXIT_CODE_USAGE;
+    }
+    if (cli->options.all_namespaces) {
+        return count_namespaces(cli, call);
     }
     if (tenure_count(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
@@ -106,72 +132,143 @@ void show_reply_count(const struct cli *cli, const struct tenure_reply *reply)
     }
 }
 
-/* Fetches all pages, or only one with --limit, and prints each as it arrives. */
-static enum exit_code list_pages(const struct cli *cli, struct tenure_call call,
-                                 struct table *table)
+/* Lists the namespaces one after the other. Each is read at a log position of its own. */
+static enum exit_code list_namespaces(struct listing *listing, struct tenure_call call)
 {
-    const struct options *options = &cli->options;
-    char *after = NULL;
-    bool first = true;
-    bool more = true;
-    while (more) {
+    const struct cli *cli = listing->cli;
+    struct namespace_walk walk = {0};
+    enum exit_code code = EXIT_CODE_DONE;
+    call.ns = walk.name;
+    if (call.after != NULL) {
+        size_t len = strcspn(call.after, "/");
+        if (len == 0 || len > NAMESPACE_NAME_LEN_MAX || call.after[len] == '\0') {
+            return usage_error(cli, "with --all-namespaces, --after must be NAMESPACE/KEY, got",
+                               call.after);
+        }
+        memcpy(walk.name, call.after, len);
+        call.after += len + 1;
+        code = list_pages(listing, call);
+        call.after = NULL;
+    }
+    while (code == EXIT_CODE_DONE && !listing->more && namespace_walk_next(cli, &walk)) {
+        code = list_pages(listing, call);
+    }
+    if (listing->last == NULL) {
+        listing->last = walk.page;
+    } else {
+        tenure_reply_free(walk.page);
+    }
+    return code != EXIT_CODE_DONE ? code : walk.code;
+}
+
+/* Fetches the pages of one namespace until --limit is reached, and prints each as it arrives. If
+ * that was reached before, it only finds out whether this namespace has a match. */
+static enum exit_code list_pages(struct listing *listing, struct tenure_call call)
+{
+    const struct options *options = &listing->cli->options;
+    bool is_full = options->has_limit && listing->count == options->limit;
+    call.limit = is_full ? 1 : options->has_limit ? options->limit - listing->count : 0;
+    for (;;) {
         struct tenure_reply *reply = NULL;
         struct tenure_failure failure;
-        if (tenure_list(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-            free(after);
-            return report_failure(cli, &failure);
+        if (tenure_list(listing->cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+            return report_failure(listing->cli, &failure);
         }
-        for (size_t i = 0; i < reply->lease_count; i++) {
-            if (table != NULL) {
-                add_lease_row(table, &reply->leases[i], reply->clock_ms);
-                continue;
-            }
-            if (!options->json) {
-                print_lease(&reply->leases[i]);
-                putchar('\n');
-                continue;
-            }
-            fputs(first ? "{\"leases\": [" : ", ", stdout);
-            first = false;
-            json_t *lease = json_of_lease(&reply->leases[i]);
-            json_write(lease);
-            json_decref(lease);
+        tenure_reply_free(listing->last);
+        listing->last = reply;
+        for (size_t i = 0; i < reply->lease_count && !is_full; i++) {
+            show_listed(listing, &reply->leases[i], reply->clock_ms);
         }
-        if (table != NULL) {
-            table_flush(table);
+        if (listing->table != NULL) {
+            table_flush(listing->table);
         }
-        if (table != NULL && reply->lease_count == 0 && after == NULL) {
-            complain("no matching leases in the namespace",
-                     options->ns != NULL ? options->ns : TENURE_NAMESPACE_DEFAULT);
+        listing->more = reply->more || (is_full && reply->lease_count > 0) || ferror(stdout);
+        if (!reply->more || reply->lease_count == 0 || options->has_limit || ferror(stdout)) {
+            return EXIT_CODE_DONE;
         }
-        more = reply->more && reply->lease_count > 0 && !options->has_limit && !ferror(stdout);
-        if (more) {
-            free(after);
-            after = strdup(reply->leases[reply->lease_count - 1].key);
-            call.after = after;
-        } else if (options->json) {
-            json_t *position = json_object();
-            json_set(position, "more", json_boolean(reply->more));
-            json_set_position(position, reply);
-            char *tail = json_dumps(position, JSON_ENSURE_ASCII);
-            printf("%s], %s\n", first ? "{\"leases\": [" : "", tail == NULL ? "}" : tail + 1);
-            free(tail);
-            json_decref(position);
-        }
-        tenure_reply_free(reply);
+        call.after = reply->leases[reply->lease_count - 1].key;
     }
-    free(after);
-    return EXIT_CODE_DONE;
+}
+
+static void show_listed(struct listing *listing, const struct tenure_lease *lease,
+                        uint64_t clock_ms)
+{
+    const struct options *options = &listing->cli->options;
+    if (listing->table != NULL) {
+        if (options->all_namespaces) {
+            table_add(listing->table, COLOUR_NONE, lease->ns);
+        }
+        add_lease_row(listing->table, lease, clock_ms);
+    } else if (options->json) {
+        fputs(listing->count == 0 ? JSON_LIST_HEAD : ", ", stdout);
+        json_t *object = json_of_lease(lease);
+        json_write(object);
+        json_decref(object);
+    } else {
+        print_lease(lease);
+        if (options->all_namespaces) {
+            fputs(" namespace=", stdout);
+            print_name(stdout, lease->ns);
+        }
+        putchar('\n');
+    }
+    listing->count++;
+}
+
+static void end_listing(const struct listing *listing)
+{
+    const struct options *options = &listing->cli->options;
+    if (options->json) {
+        json_t *position = json_object();
+        json_set(position, "more", json_boolean(listing->more));
+        json_set_position(position, listing->last);
+        char *tail = json_dumps(position, JSON_ENSURE_ASCII);
+        printf("%s], %s\n", listing->count == 0 ? JSON_LIST_HEAD : "",
+               tail == NULL ? "}" : tail + 1);
+        free(tail);
+        json_decref(position);
+    } else if (listing->table != NULL && listing->count == 0 && options->all_namespaces) {
+        complain("no matching leases in any namespace", NULL);
+    } else if (listing->table != NULL && listing->count == 0) {
+        complain("no matching leases in the namespace",
+                 options->ns != NULL ? options->ns : TENURE_NAMESPACE_DEFAULT);
+    }
+}
+
+/* Adds up the counts of all namespaces, and prints the sum with the position of their list. */
+static enum exit_code count_namespaces(const struct cli *cli, struct tenure_call call)
+{
+    struct namespace_walk walk = {0};
+    uint64_t sum = 0;
+    call.ns = walk.name;
+    while (walk.code == EXIT_CODE_DONE && namespace_walk_next(cli, &walk)) {
+        struct tenure_reply *reply = NULL;
+        struct tenure_failure failure;
+        if (tenure_count(cli->client, &call, &reply, &failure) == TENURE_ERROR_NONE) {
+            sum += reply->count;
+            tenure_reply_free(reply);
+        } else {
+            walk.code = report_failure(cli, &failure);
+        }
+    }
+    if (walk.code == EXIT_CODE_DONE) {
+        struct tenure_reply total = *walk.page;
+        total.count = sum;
+        show_reply_count(cli, &total);
+    }
+    tenure_reply_free(walk.page);
+    return walk.code;
 }
 
 static struct table *lease_table_if_terminal(const struct cli *cli)
 {
-    return screen_is_used(cli) ? table_create(lease_headings) : NULL;
+    return screen_is_used(cli) ? table_create(&headings[cli->options.all_namespaces ? 0 : 1])
+                               : NULL;
 }
 
 void show_lease_table(const struct tenure_lease *lease, uint64_t clock_ms)
 {
-    struct table *table = table_create(lease_headings);
+    struct table *table = table_create(&headings[1]);
     add_lease_row(table, lease, clock_ms);
     table_destroy(table);
 }

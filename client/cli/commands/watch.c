@@ -1,7 +1,7 @@
 /* watch: the changes of leases as they happen, a line each. */
 #include "client/cli/cli.h"
 
-static void show(const struct tenure_change *change);
+static void show(const struct tenure_change *change, bool with_namespace);
 static json_t *json_of_change(const struct tenure_change *change, const char *resume);
 
 /* Prints changes until the program is interrupted, the watch fails, or standard output fails. */
@@ -17,6 +17,7 @@ enum exit_code command_watch(struct cli *cli)
         .prefix = options->prefix,
         .owner = options->owner,
         .from = options->from,
+        .all_namespaces = options->all_namespaces,
     };
     struct tenure_watch *watch = NULL;
     struct tenure_failure failure;
@@ -32,7 +33,7 @@ enum exit_code command_watch(struct cli *cli)
         } else if (change != NULL && options->json) {
             json_print(json_of_change(change, tenure_watch_resume(watch)));
         } else if (change != NULL && change->kind != TENURE_CHANGE_LIST_AGAIN) {
-            show(change);
+            show(change, options->all_namespaces);
         } else if (change != NULL && begun) {
             complain("some changes were missed; run `tenure list` for the current leases", NULL);
         }
@@ -43,7 +44,7 @@ enum exit_code command_watch(struct cli *cli)
     return code;
 }
 
-static void show(const struct tenure_change *change)
+static void show(const struct tenure_change *change, bool with_namespace)
 {
     print_key(stdout, change->key);
     printf(" %s token=%llu state=%s owner=", tenure_change_name(change->kind),
@@ -52,6 +53,10 @@ static void show(const struct tenure_change *change)
     if (change->previous_owner != NULL) {
         fputs(" taken_from=", stdout);
         print_name(stdout, change->previous_owner);
+    }
+    if (with_namespace) {
+        fputs(" namespace=", stdout);
+        print_name(stdout, change->ns);
     }
     fputc('\n', stdout);
 }
