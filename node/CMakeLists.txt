@@ -225,6 +225,7 @@ tenure_library(node-server SOURCES
     server/redis_port.c
     server/status.c
     server/status_members.c
+    server/status_sample.c
     server/status_warnings.c
     server/web.c
     LIBS node-api node-http node-dashboard node-json node-resp node-cluster

@@ -152,8 +152,8 @@ static const struct spec specs[] = {
      "must be a path of at most 1023 bytes without control characters", "FILE",
      "Key of that certificate, in PEM without a passphrase."},
     {"http_plaintext", KIND_SWITCH, AT(http_plaintext), 0, 1, "must be true or false", NULL,
-     "Serve the JSON API beyond loopback also without TLS, as behind a proxy that ends TLS. Tokens "
-     "then cross the network unencrypted."},
+     "Accept access tokens, for the JSON API and the dashboard, beyond loopback also without TLS, "
+     "as behind a proxy that ends TLS. They then cross the network unencrypted."},
     {"redis", KIND_PATH, AT(redis), 0, CONFIG_SOCKET_LEN_MAX,
      ADDRESS_RULE ", or the path of a unix socket of at most 107 bytes", "IP:PORT|PATH",
      "Where to serve Redis lock clients, by convention on port 6379; port 0 picks a free one. A "

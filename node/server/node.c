@@ -101,6 +101,7 @@ static void on_part_closed(void *ctx);
 static uint64_t on_now(void *ctx);
 static struct replica_callbacks replica_callbacks_of(struct node *node);
 static struct service_node service_node_of(struct node *node);
+static void on_sample(void *ctx, struct history_sample *out_sample);
 
 /* --- lifecycle */
 
@@ -489,9 +490,9 @@ static enum node_exit open_web(struct node *node)
         return NODE_EXIT_STOPPED;
     }
     char why[WHY_LEN] = "";
-    struct service_node service_node = service_node_of(node);
+    const struct web_sources sources = {service_node_of(node), {on_sample, node}};
     uint32_t descriptors_max = descriptors_take(&node->descriptors, HTTP_DESCRIPTORS_MAX);
-    enum status st = web_open(node->cluster, &service_node, descriptors_max, why, &node->web);
+    enum status st = web_open(node->cluster, &sources, descriptors_max, why, &node->web);
     return st == STATUS_OK ? NODE_EXIT_STOPPED : refuse_start(node, "http_refused", st, why);
 }
 
@@ -590,6 +591,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     dispatch_turn(node->context.dispatch, now_ns);
     status_log_consistency(node->status_log);
     cluster_turn(node->cluster);
+    web_turn(node->web, now_ns);
     if (node->context.phase == NODE_PHASE_TRANSFERRING && !node->leaving && is_succeeded(node)) {
         drain(node);
     }
@@ -821,6 +823,7 @@ static void on_applied(void *ctx, uint64_t index, const struct changes *changes)
     struct node *node = ctx;
     if (node->context.dispatch != NULL) {
         dispatch_on_applied(node->context.dispatch, index, changes);
+        web_on_applied(node->web, changes);
     }
 }
 
@@ -879,6 +882,12 @@ static void on_metrics(void *ctx, struct fields *out_fields)
     struct status_sources sources = sources_of(ctx);
     status_report_metrics(&sources, out_fields);
     access_add_metrics(((struct node *)ctx)->access, out_fields);
+}
+
+static void on_sample(void *ctx, struct history_sample *out_sample)
+{
+    struct status_sources sources = sources_of(ctx);
+    status_report_sample(&sources, out_sample);
 }
 
 static void on_members(void *ctx, struct fields *out_fields, uint32_t *out_row_len)

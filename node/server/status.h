@@ -9,6 +9,7 @@
 struct resp;
 struct api_port;
 struct web;
+struct history_sample;
 
 /* The modules from which a status report is built. They are borrowed for the call. */
 struct status_sources {
@@ -29,6 +30,9 @@ void status_report(const struct status_sources *sources, struct fields *out_fiel
 void status_report_metrics(const struct status_sources *sources, struct fields *out_fields);
 void status_report_members(const struct status_sources *sources, struct fields *out_fields,
                            uint32_t *out_row_len);
+
+/* Sets the node's own figures in a sample of the dashboard's history. */
+void status_report_sample(const struct status_sources *sources, struct history_sample *out_sample);
 
 /* Appends the fields about the cluster's members to a status reply. The next three functions append
  * the members' metrics, the warnings, and the warnings' metrics. */

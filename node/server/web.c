@@ -22,6 +22,8 @@ struct web {
     struct service_node node;
     /* Serves the web dashboard. This struct owns it. */
     struct dashboard *dashboard;
+    struct history *history; /* owned */
+    bool was_ready;          /* the node has been ready since it started */
     void (*on_closed)(void *ctx);
     void *closed_ctx;
 };
@@ -44,10 +46,11 @@ enum status web_check(const struct config *config, char out_why[HTTP_WHY_LEN])
     return st;
 }
 
-enum status web_open(struct cluster *cluster, const struct service_node *node,
+enum status web_open(struct cluster *cluster, const struct web_sources *sources,
                      uint32_t descriptors_max, char out_why[HTTP_WHY_LEN], struct web **out_web)
 {
     struct context *context = cluster->context;
+    const struct service_node *node = &sources->node;
     struct http_config config = http_config_of(&context->config, descriptors_max);
     config.access = node->access;
     struct http *http = NULL;
@@ -66,12 +69,12 @@ enum status web_open(struct cluster *cluster, const struct service_node *node,
         .loop = context->loop,
         .dispatch = context->dispatch,
         .access = node->access,
-        .allows_plaintext = context->config.http_plaintext,
     };
     web->json_api = json_api_create(http, &json_config);
     probes_add_routes(http, &web->node);
     metrics_add_route(http, &web->node);
-    web->dashboard = dashboard_create(http, context->loop, context->dispatch, node);
+    web->history = history_create(&sources->history, loop_now_ns(context->loop));
+    web->dashboard = dashboard_create(http, context->loop, context->dispatch, node, web->history);
     LOG_EVENT(context->log, LOG_LEVEL_INFO, "http_listening",
               log_text("address", http_address(http)));
     *out_web = web;
@@ -84,7 +87,31 @@ void web_close(struct web *web, void (*cb)(void *ctx), void *ctx)
     web->closed_ctx = ctx;
     http_close(web->http, on_http_closed, web);
     dashboard_destroy(web->dashboard);
+    history_destroy(web->history);
     json_api_destroy(web->json_api);
+}
+
+void web_turn(struct web *web, uint64_t now_ns)
+{
+    if (web == NULL) {
+        return;
+    }
+    /* Until it is first ready, a node applies old entries, which would look like recent ones. */
+    if (!web->was_ready) {
+        struct dispatch_view known;
+        dispatch_view(web->cluster->context->dispatch, &known);
+        web->was_ready = known.ready;
+    }
+    if (web->was_ready) {
+        history_turn(web->history, now_ns);
+    }
+}
+
+void web_on_applied(struct web *web, const struct changes *changes)
+{
+    if (web != NULL && web->was_ready && changes != NULL) {
+        history_add_changes(web->history, changes, loop_now_ns(web->cluster->context->loop));
+    }
 }
 
 void web_add_status(const struct web *web, struct fields *out)
@@ -115,6 +142,7 @@ static struct http_config http_config_of(const struct config *config, uint32_t d
         .password_file = config->http_password_file,
         .hosts = config->http_hosts,
         .descriptors_max = descriptors_max,
+        .allows_plaintext = config->http_plaintext,
     };
 }
 

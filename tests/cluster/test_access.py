@@ -4,6 +4,7 @@ import json
 import os
 import re
 import time
+import types
 
 from access_bed import (TTL_MS, Token, as_user, basic, change, denial, grant, http_call,
                         http_connection, http_get, logged, metric, open_cluster, redis_with, spread,
@@ -254,6 +255,14 @@ def check_names_are_hidden(leader, node):
         _, body = http_get(node, "/api/leases?limit=1", headers)
         check([lease["ns"] for lease in json.loads(body)["leases"]] == wanted
               and "private" not in body and "zzz" not in body, f"the dashboard's search: {body}")
+        for path in ("history", "namespaces", "owners", "leases?namespace=zzz"):
+            status, body = http_get(node, f"/api/{path}", headers)
+            check(status == 200 and "private" not in body and "zzz" not in body, f"{path}: {body}")
+        counts = json.loads(http_get(node, "/api/owners", headers)[1])["counts"]
+        check(sum(counts.values()) == len(wanted), f"the owners: {counts}")
+    remote = types.SimpleNamespace(socket_path=leader.cluster.url([leader], token.path))
+    listed = leader.cluster.cli_json(remote, "list", "--all-namespaces")[1]
+    check([lease["namespace"] for lease in listed["leases"]] == ["shown"], f"list: {listed}")
     check(http_get(node, "/api/leases", basic("other", token.secret))[0] == 401, "another name")
     spread([node], grant(leader, "http", "read", "zzz"))
     check("zzz" in http_get(node, "/api/leases")[1], "the principal http")

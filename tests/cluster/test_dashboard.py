@@ -1,4 +1,5 @@
 """The dashboard: its page in a browser, and its routes without one."""
+import collections
 import contextlib
 import http.client
 import json
@@ -7,13 +8,17 @@ import socket
 import time
 import urllib.parse
 
+from access_bed import basic
 from browser import open_browser
 from harness import Cluster, check, check_time, free_port, wait_until
+from http_api import HttpApi
 
 HOUR_MS = 3_600_000
 MARKUP = '<script>window.ran=1</script><img src=x onerror="window.ran=1">'
+PASSWORD = "open-sesame-0123456789"
 SECRET = "s3cret-value"
 EXAMINED_MAX = 32_000  # by one request
+COUNTS_MAX = 1500  # of one reply
 TOKEN_FLOOR = 2**62  # where a double has only every 1024th number
 SHOWN_WITHIN_S = 1.0
 
@@ -74,6 +79,15 @@ def names_of(node, **query):
     return [(lease["ns"], lease["key"]) for lease in search(node, **query)[0]]
 
 
+def counts_of(node, kind):
+    counts, cursor = collections.Counter(), {}
+    while cursor is not None:
+        reply = json.loads(get(node, f"/api/{kind}", **cursor)[1])
+        check(len(reply["counts"]) <= COUNTS_MAX, f"{len(reply['counts'])} names in one reply")
+        counts, cursor = counts + collections.Counter(reply["counts"]), reply["next"]
+    return counts
+
+
 class Events:
     """A stream that is live when the `with` block is entered."""
 
@@ -111,6 +125,13 @@ def metric(node, name):
         return api.result("metrics")["fields"][name]
 
 
+def write_password(cluster):
+    path = pathlib.Path(cluster.folder, "password")
+    path.touch(0o600)
+    path.write_text(f"{PASSWORD}\n", encoding="ascii")
+    return str(path)
+
+
 def take_redis_lock(api, owner):
     api.take("lock", ns="redis:0", owner=owner, meta=SECRET.encode(), identity=SECRET.encode(),
              ttl_ms=HOUR_MS)
@@ -129,6 +150,11 @@ def check_search(node, api):
     check(names_of(node, q="bOX  A+B&") == names[::2], "words in the key")
     check(names_of(node, q="gateway-NS068 ür") == [("ns068", "zürich")], "owner and key")
     check(names_of(node, q="cgateway") == [], "a word matches across two names")
+    check(names_of(node, namespace="ns007", limit=1) == names[14:16], "one namespace")
+    check(names_of(node, owner="Gateway-ns068") == names[-4:-2], "one owner")
+    check(names_of(node, owner="Gateway-ns06") == [], "a part of an owner")
+    check(counts_of(node, "namespaces") == {ns: 2 for ns, _ in names}, "leases by namespace")
+    check(counts_of(node, "owners") == {f"Gateway-{ns}": 2 for ns, _ in names}, "leases by owner")
 
 
 def check_secrets(node, api):
@@ -138,9 +164,11 @@ def check_secrets(node, api):
         told = events.until("transferred", 1)
     leases, _ = search(node, q="redis:")
     check([lease["hidden"] for lease in leases] == [True], f"the lock is listed as {leases}")
-    sent = json.dumps([told, leases]) + get(node, "/api/overview")[1]
+    sent = json.dumps([told, leases, counts_of(node, "owners")])
+    sent += get(node, "/api/overview")[1] + get(node, "/api/history")[1]
     check(SECRET not in sent and SECRET.encode().hex() not in sent, f"a secret in {sent}")
     check(names_of(node, q=SECRET) == [], "a search matches a lock's value")
+    check(names_of(node, owner=f"{SECRET}-2") == [], "a filter matches a lock's value")
 
 
 def fill_queues(node, api):
@@ -178,11 +206,13 @@ def check_queue_routes(node, api):
 def check_refusals(node):
     for query in ({"limit": 0}, {"limit": 101}, {"limit": "1x"}, {"limit": 2**32 + 1},
                   {"state": "gone"}, {"q": "x" * 513}, {"ns": "A"}, {"ns": "n" * 65},
-                  {"after": "key"}, {"ns": "a", "after": b"\xff"}, {"ns": "a", "after": "k" * 513}):
+                  {"after": "key"}, {"ns": "a", "after": b"\xff"}, {"ns": "a", "after": "k" * 513},
+                  {"owner": "o" * 256}, {"owner": ""}, {"namespace": "A"}):
         status, body = get(node, "/api/leases", **query)
         check(status == 400, f"{query}: {status} {body}")
     check(names_of(node, q=b"\xff\x00" * 256) == [], "a query that is no text")
-    for path in ("/", "/app.js", "/api/overview", "/api/leases", "/api/events"):
+    for path in ("/", "/app.js", "/api/overview", "/api/leases", "/api/events", "/api/history",
+                 "/api/owners", "/api/namespaces"):
         status, _ = get(node, path, {"Host": "other.example"})
         check(400 <= status < 500, f"{path} for another host: {status}")
 
@@ -228,6 +258,31 @@ def case_dashboard_flood(rounds):
             f"the last lease found in {search_s:.2f} s, with {requests} requests")
 
 
+def case_dashboard_tokens(_rounds):
+    """Beyond loopback the dashboard takes an access token only as the JSON API does."""
+    with Cluster(1, options=["--http", "0.0.0.0:0"], ready=False) as cluster:
+        node = cluster.nodes[0]
+        node.options = ["--http-password-file", write_password(cluster)]
+        cluster.found()
+        cluster.wait_ready()
+        token_file = cluster.token_file()
+        token = pathlib.Path(token_file).read_text(encoding="ascii").split()[0]
+
+        def ask(secret, tls):
+            with HttpApi(node, token_file, tls=tls) as api:
+                api.connection.request("GET", "/api/leases", headers=basic("tests", secret))
+                reply = api.connection.getresponse()
+                return reply.status, "--http-plaintext" in reply.read().decode()
+
+        check(ask(token, tls=False) == (403, True), "a token in plaintext")
+        check(ask("tenure_" + "0" * 64, tls=False) == (403, True), "an unknown one looks the same")
+        check(ask(token, tls=True)[0] == ask(PASSWORD, tls=False)[0] == 200, "TLS, or the password")
+        node.stop()
+        node.options += ["--http-plaintext"]
+        cluster.restart(node)
+        check(ask(token, tls=False)[0] == 200, "plaintext was asked for")
+
+
 def check_unread_stream(node, api):
     keys = [f"{n:02}" + '"' * 510 for n in range(16)]
     with socket.socket() as idle:
@@ -253,7 +308,7 @@ def time_takeover(browser, api, key):
     api.take(key, owner="gateway-b", ttl_ms=HOUR_MS)
     took_s = wait_until(lambda: browser.run("return window.shownAt"), f"{key} is shown",
                         pause_s=0.1) / 1000 - began_s
-    check("gateway-a→gateway-b" in browser.wait_for("#events li", key), "the owners")
+    check("gateway-a→gateway-b" in browser.wait_for("#events .transferred", key), "the owners")
     check_time(took_s <= SHOWN_WITHIN_S, f"the takeover of {key} was shown after {took_s:.2f} s")
     return took_s
 
@@ -262,12 +317,13 @@ def check_names_stay_text(browser, api):
     api.take(MARKUP, owner="<b>a</b>", ttl_ms=HOUR_MS)
     token = api.take(MARKUP, owner="<i>b\u202e</i>" + "o" * 200, meta=MARKUP.encode(),
                      identity=b"\xff\x00<", ttl_ms=HOUR_MS)["token"]
-    check("<b>a</b>→<i>b\\u{202e}</i>" in browser.wait_for("#events li", MARKUP), "the owners")
+    check("<b>a</b>→<i>b\\u{202e}</i>" in browser.wait_for("#events .transferred", MARKUP),
+          "the owners")
     browser.press("/", "<SCRIPT>")
     wait_until(lambda: browser.texts("td.key") == [MARKUP], "the search finds one key")
     check(token > TOKEN_FLOOR, f"the token {token} would fit a double")
     browser.wait_for("td.token", str(token))
-    browser.press("TAB", "TAB", "TAB", "TAB", "ENTER")
+    browser.press(*["TAB"] * 10, "ENTER")  # past three states and six headings
     browser.wait_for("dialog pre", MARKUP)
     browser.wait_for("dialog pre", "ff 00 3c")
     browser.press("ESCAPE")
@@ -282,6 +338,10 @@ def check_other_changes(browser, api):
     api.claim("doomed", owner="gateway-a", destroy=True, ttl_ms=HOUR_MS)
     take_redis_lock(api, f"{SECRET}-1")
     take_redis_lock(api, f"{SECRET}-2")
+    api.claim("returned", owner="gateway-a", ttl_ms=HOUR_MS)
+    api.one("release", "returned", owner="gateway-a")
+    browser.wait_for("#events .granted", "returned")
+    browser.wait_for("#events .released", "returned")
     browser.wait_for("#events .expired", "short")
     browser.wait_for("#events .teardown", "doomed")
     check("value hidden" in browser.wait_for("#events li", "redis:0"), "the lock's takeover")
@@ -346,19 +406,18 @@ def check_new_node(browser):
     """Behind a password: before it has a cluster, and then with a client of its Redis port."""
     with Cluster(1, ready=False) as cluster:
         node, http_port, redis_port = cluster.nodes[0], free_port(), free_port()
-        password_file = pathlib.Path(cluster.folder, "password")
-        password_file.touch(0o600)
-        password_file.write_text("open-sesame-0123456789\n", encoding="ascii")
         node.options = ["--http", f"127.0.0.1:{http_port}", "--redis", f"127.0.0.1:{redis_port}",
-                        "--http-password-file", str(password_file)]
+                        "--http-password-file", write_password(cluster)]
         node.start()
         wait_until(node.status, "the node answers")
-        browser.driver.get(f"http://me:open-sesame-0123456789@127.0.0.1:{http_port}/")
+        browser.driver.get(f"http://me:{PASSWORD}@127.0.0.1:{http_port}/")
         browser.wait_for("#verdict", "No cluster yet")
         browser.wait_for("#leases-empty", "belongs to no cluster")
         cluster.cli(node, "cluster", "init", "--voters", "1")
         browser.wait_for("#verdict", "Healthy")
         browser.wait_for("#live", "Live")
+        browser.press("/", "report", "ENTER")
+        wait_until(lambda: browser.driver.current_url.endswith("/?q=report"), "the search's URL")
         with socket.create_connection(("127.0.0.1", redis_port), 20) as redis:
             words = ["SET", "report", SECRET, "NX", "PX", "3000"]
             redis.sendall(("*6\r\n" + "".join(f"${len(w)}\r\n{w}\r\n" for w in words)).encode())

@@ -1,6 +1,6 @@
 # The dashboard's routes, with the files of its page compiled in.
-set(page activity.js app.js cluster.js common.js health.js icon.svg index.html leases.js plots.js
-    queues.js stream.js style.css)
+set(page activity.js app.js cluster.js common.js counts.js health.js icon.svg index.html leases.js
+    plots.js queues.js stream.js style.css view.js)
 list(TRANSFORM page PREPEND ${PROJECT_SOURCE_DIR}/node/api/http/page/)
 add_custom_command(OUTPUT page_files.c
     COMMAND ${CMAKE_COMMAND} "-DFILES=${page}" -DOUTPUT=page_files.c
@@ -11,6 +11,7 @@ tenure_library(node-dashboard SOURCES
     dashboard.c
     dashboard_json.c
     event_feed.c
+    history.c
     lease_search.c
     overview.c
     ${CMAKE_CURRENT_BINARY_DIR}/page_files.c

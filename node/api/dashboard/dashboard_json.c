@@ -17,6 +17,7 @@ static json_t *json_of_share(const struct share_view *share, uint64_t clock_ms);
 static void set_amount(json_t *object, const char *name, uint64_t amount);
 static void set_hex(json_t *object, const char *name, struct slice bytes);
 static int on_dump(const char *bytes, size_t len, void *ctx);
+static json_t *json_of_counts(const struct histogram *histogram);
 
 bool dashboard_hides_holders(struct slice ns)
 {
@@ -88,6 +89,21 @@ json_t *dashboard_json_change(const struct change *change)
         dashboard_json_set(object, "owner", dashboard_json_text(change->owner));
         dashboard_json_set(object, "previous_owner", dashboard_json_text(change->previous_owner));
     }
+    return object;
+}
+
+json_t *dashboard_json_sample(const struct history_sample *sample)
+{
+    json_t *object = json_object();
+    dashboard_json_set(object, "at_ms", dashboard_json_u64(sample->at_ms));
+    dashboard_json_set(object, "grants", dashboard_json_u64(sample->grants));
+    dashboard_json_set(object, "releases", dashboard_json_u64(sample->releases));
+    dashboard_json_set(object, "leases", dashboard_json_u64(sample->leases));
+    dashboard_json_set(object, "commands", dashboard_json_u64(sample->commands));
+    dashboard_json_set(object, "calls", dashboard_json_u64(sample->calls));
+    dashboard_json_set(object, "redis_commands", dashboard_json_u64(sample->redis_commands));
+    dashboard_json_set(object, "call_durations", json_of_counts(&sample->call_durations));
+    dashboard_json_set(object, "redis_durations", json_of_counts(&sample->redis_durations));
     return object;
 }
 
@@ -199,4 +215,13 @@ static void set_hex(json_t *object, const char *name, struct slice bytes)
 static int on_dump(const char *bytes, size_t len, void *ctx)
 {
     return buf_write_cb(ctx, bytes, len);
+}
+
+static json_t *json_of_counts(const struct histogram *histogram)
+{
+    json_t *counts = json_array();
+    for (unsigned i = 0; i < HISTOGRAM_BUCKETS; i++) {
+        dashboard_json_append(counts, dashboard_json_u64(histogram->counts[i]));
+    }
+    return counts;
 }

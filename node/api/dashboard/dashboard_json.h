@@ -9,6 +9,7 @@
 #include <jansson.h>
 
 #include "client/protocol/protocol.h"
+#include "node/api/dashboard/history.h"
 #include "node/api/http/http.h"
 
 /* Returns true if the dashboard must hide who holds the leases in `ns`, as it must for the
@@ -25,6 +26,9 @@ json_t *dashboard_json_field(const struct proto_field *field);
  * object has "hidden": true instead of the holder. dashboard_json_change() hides it too. */
 json_t *dashboard_json_lease(const struct lease_view *lease, uint64_t clock_ms);
 json_t *dashboard_json_change(const struct change *change);
+
+/* Returns a sample with the names of its struct. A histogram is an array of its buckets' counts. */
+json_t *dashboard_json_sample(const struct history_sample *sample);
 
 /* One row of a `queues` reply. */
 struct listed_queue {

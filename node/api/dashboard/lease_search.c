@@ -19,6 +19,9 @@
 /* The most requests for leases or namespaces that a search makes to answer one HTTP request. */
 #define STEPS_MAX 64u
 
+/* A search that counts answers once it has this many names, which bounds the reply's size. */
+#define COUNTS_MAX 1000u
+
 #define STEP_MS_MAX   2000u
 #define QUERY_LEN_MAX KEY_LEN_MAX
 
@@ -32,6 +35,7 @@ struct lease_searches {
 struct name {
     uint8_t bytes[NAMESPACE_LEN_MAX];
     size_t len;
+    uint64_t lease_count;
 };
 
 struct search {
@@ -43,6 +47,8 @@ struct search {
     uint8_t query[QUERY_LEN_MAX]; /* the search words, in lower case */
     size_t query_len;
     enum lease_state state; /* only leases in this state match; 0: any state */
+    uint8_t owner[OWNER_LEN_MAX];
+    size_t owner_len; /* 0: any owner */
     uint32_t limit;
 
     /* The namespace that is being searched. The search continues in it behind the key in
@@ -66,16 +72,21 @@ struct search {
     bool calling;
     unsigned steps;
     uint64_t examined;
-    json_t *found; /* owned; JSON array of the leases that matched so far */
+    json_t *found; /* owned; an array of the matches so far, or an object of counts by name */
 };
 
 static const char *read_query(struct search *search, const struct http_request *request);
 static const char *read_cursor(struct search *search, const struct http_request *request);
 static void on_step(void *ctx, uint64_t now_ns);
+static void enter_namespace(struct search *search, const struct name *name);
+static bool may_list_namespace(const struct search *search);
+static bool is_full(const struct search *search);
 static bool may_read_namespace(const struct search *search);
 static void on_reply(struct dispatch_call *call, const struct proto_reply *reply);
 static void take_names(struct search *search, const struct proto_reply *reply);
 static void take_leases(struct search *search, const struct proto_reply *reply);
+static void take_owners(struct search *search, const struct proto_reply *reply);
+static void add_count(struct search *search, struct slice name, uint64_t count);
 static void take_queues(struct search *search, const struct proto_reply *reply);
 static struct listed_queue queue_of_row(const struct proto_reply *reply, size_t idx);
 static void move_cursor(struct search *search, struct slice last_key, uint32_t count,
@@ -109,6 +120,7 @@ void lease_searches_start(struct lease_searches *searches, enum search_kind kind
     }
     struct search *search = xcalloc(1, sizeof *search);
     search->kind = kind;
+    search->names_have_more = true;
     const char *why = read_query(search, request);
     why = why != NULL ? why : read_cursor(search, request);
     if (why != NULL) {
@@ -119,14 +131,14 @@ void lease_searches_start(struct lease_searches *searches, enum search_kind kind
     searches->count++;
     search->searches = searches;
     search->request = request;
-    search->names_have_more = true;
-    search->found = json_array();
+    bool counts = kind == SEARCH_KIND_OWNERS || kind == SEARCH_KIND_NAMESPACES;
+    search->found = counts ? json_object() : json_array();
     search->timer = loop_timer_create(searches->loop, on_step, search);
     loop_timer_set(search->timer, loop_now_ns(searches->loop));
     http_defer(request, &(struct http_callbacks){.ctx = search, .on_gone = search_destroy});
 }
 
-/* Parses the URL's query parameters `q` (the search words), `state` and `limit` into `search`.
+/* Parses the URL's query parameters `q` (the search words), `state`, `owner` and `limit`.
  * Returns NULL on success, or an error message if one is invalid. */
 static const char *read_query(struct search *search, const struct http_request *request)
 {
@@ -139,6 +151,13 @@ static const char *read_query(struct search *search, const struct http_request *
     }
     if (http_query(request, "state", &value) && !lease_state_of(value, &search->state)) {
         return "state must be own or del";
+    }
+    if (http_query(request, "owner", &value)) {
+        if (owner_validate(value, &(struct violation){0}) != STATUS_OK) {
+            return "owner " RULE_OWNER;
+        }
+        memcpy(search->owner, value.base, value.len);
+        search->owner_len = value.len;
     }
     search->limit = LEASE_SEARCH_LIMIT_MAX;
     if (http_query(request, "limit", &value)) {
@@ -155,13 +174,15 @@ static const char *read_cursor(struct search *search, const struct http_request 
 {
     struct violation violation;
     struct slice value;
-    if (http_query(request, "ns", &value) && value.len > 0) {
+    bool is_only = http_query(request, "namespace", &value);
+    if (is_only || (http_query(request, "ns", &value) && value.len > 0)) {
         if (namespace_validate(value, &violation) != STATUS_OK) {
-            return "ns " RULE_NAMESPACE;
+            return is_only ? "namespace " RULE_NAMESPACE : "ns " RULE_NAMESPACE;
         }
         memcpy(search->ns.bytes, value.base, value.len);
         search->ns.len = value.len;
         search->ns_has_more = true;
+        search->names_have_more = !is_only;
     }
     if (search->kind == SEARCH_KIND_SHARES) {
         if (search->ns.len == 0 || !http_query(request, "key", &value) ||
@@ -186,22 +207,19 @@ static const char *read_cursor(struct search *search, const struct http_request 
 static void on_step(void *ctx, uint64_t now_ns)
 {
     struct search *search = ctx;
-    search->ns_has_more = search->ns_has_more && may_read_namespace(search);
+    search->ns_has_more = search->ns_has_more && may_list_namespace(search);
     if (search->kind == SEARCH_KIND_SHARES && !search->ns_has_more) {
         http_reply_text(search->request, 403, "this caller may not read that namespace");
         search_destroy(search);
         return;
     }
     while (!search->ns_has_more && search->name_idx < search->name_count) {
-        search->ns = search->names[search->name_idx++];
-        search->after_len = 0;
-        search->ns_has_more = may_read_namespace(search);
+        enter_namespace(search, &search->names[search->name_idx++]);
     }
     bool has_more = search->ns_has_more || search->names_have_more;
-    size_t missing = search->limit - json_array_size(search->found);
     /* The answer names the namespace in which to go on, so it must be one that the caller sees. */
     if (!has_more ||
-        ((missing == 0 || search->steps++ >= STEPS_MAX) && may_read_namespace(search))) {
+        ((is_full(search) || search->steps++ >= STEPS_MAX) && may_read_namespace(search))) {
         search_answer(search, has_more);
         return;
     }
@@ -219,7 +237,11 @@ static void on_step(void *ctx, uint64_t now_ns)
         search->asked.method =
             search->kind == SEARCH_KIND_QUEUES ? PROTO_METHOD_QUEUES : PROTO_METHOD_LIST;
         search->asked.op.ns = ns;
-        search->asked.limit = all_match ? (uint32_t)missing : STEP_LEASES;
+        search->asked.op.owner = search->owner_len > 0
+                                     ? slice_from(search->owner, search->owner_len)
+                                     : (struct slice){0};
+        search->asked.limit =
+            all_match ? search->limit - (uint32_t)json_array_size(search->found) : STEP_LEASES;
     }
     if (search->kind == SEARCH_KIND_SHARES) {
         search->asked.method = PROTO_METHOD_DESCRIBE;
@@ -243,6 +265,31 @@ static void on_step(void *ctx, uint64_t now_ns)
     }
 }
 
+static void enter_namespace(struct search *search, const struct name *name)
+{
+    search->ns = *name;
+    search->after_len = 0;
+    search->ns_has_more = may_list_namespace(search);
+    if (search->kind == SEARCH_KIND_NAMESPACES && may_read_namespace(search)) {
+        add_count(search, slice_from(name->bytes, name->len), name->lease_count);
+    }
+}
+
+/* Returns true if the search reads the keys of the present namespace. Where owners are hidden, one
+ * that asks about owners must not, or it would confirm a guess. */
+static bool may_list_namespace(const struct search *search)
+{
+    bool asks_owners = search->kind == SEARCH_KIND_OWNERS || search->owner_len > 0;
+    return search->kind != SEARCH_KIND_NAMESPACES && may_read_namespace(search) &&
+           !(asks_owners && dashboard_hides_holders(slice_from(search->ns.bytes, search->ns.len)));
+}
+
+static bool is_full(const struct search *search)
+{
+    return json_is_array(search->found) ? json_array_size(search->found) == search->limit
+                                        : json_object_size(search->found) >= COUNTS_MAX;
+}
+
 static bool may_read_namespace(const struct search *search)
 {
     return access_may_read(search->searches->access, http_caller(search->request),
@@ -255,7 +302,7 @@ static void on_reply(struct dispatch_call *call, const struct proto_reply *reply
     enum status st = reply->status;
     json_t *description = NULL;
     if (st == STATUS_OK && search->asked.method == PROTO_METHOD_LIST) {
-        take_leases(search, reply);
+        (search->kind == SEARCH_KIND_OWNERS ? take_owners : take_leases)(search, reply);
     } else if (st == STATUS_OK && search->asked.method == PROTO_METHOD_QUEUES) {
         take_queues(search, reply);
     } else if (st == STATUS_OK && search->asked.method == PROTO_METHOD_DESCRIBE) {
@@ -282,14 +329,18 @@ static void take_names(struct search *search, const struct proto_reply *reply)
 {
     search->name_idx = 0;
     search->name_count = 0;
-    for (uint32_t i = 0; i < reply->field_count && search->name_count < PROTO_NAMESPACES_MAX; i++) {
+    struct name *name = NULL;
+    for (uint32_t i = 0; i < reply->field_count; i++) {
         const struct proto_field *field = &reply->fields[i];
         struct violation violation;
-        if (slice_equal(field->name, slice_text("namespace")) &&
-            namespace_validate(field->text, &violation) == STATUS_OK) {
-            struct name *name = &search->names[search->name_count++];
+        if (name != NULL && slice_starts_with(field->name, slice_text("leases_"))) {
+            name->lease_count += field->number;
+        } else if (slice_equal(field->name, slice_text("namespace")) &&
+                   search->name_count < PROTO_NAMESPACES_MAX &&
+                   namespace_validate(field->text, &violation) == STATUS_OK) {
+            name = &search->names[search->name_count++];
+            *name = (struct name){.len = field->text.len};
             memcpy(name->bytes, field->text.base, field->text.len);
-            name->len = field->text.len;
         }
     }
     search->names_have_more = reply->more;
@@ -306,6 +357,26 @@ static void take_leases(struct search *search, const struct proto_reply *reply)
     }
     struct slice last = count > 0 ? reply->leases[count - 1].key : (struct slice){0};
     move_cursor(search, last, count, reply->more || count < reply->lease_count);
+}
+
+static void take_owners(struct search *search, const struct proto_reply *reply)
+{
+    struct slice last = {0};
+    for (uint32_t i = 0; i < reply->lease_count; i++) {
+        add_count(search, reply->leases[i].owner, 1);
+        last = reply->leases[i].key;
+    }
+    move_cursor(search, last, reply->lease_count, reply->more);
+}
+
+/* Counts are JSON numbers, since they stay far below 2^53. */
+static void add_count(struct search *search, struct slice name, uint64_t count)
+{
+    json_t *text = dashboard_json_text(name);
+    const char *member = json_string_value(text);
+    json_int_t before = json_integer_value(json_object_get(search->found, member));
+    dashboard_json_set(search->found, member, json_integer(before + (json_int_t)count));
+    json_decref(text);
 }
 
 /* Takes the rows of a `queues` reply. A key is matched as that of a lease without an owner. Every
@@ -403,8 +474,10 @@ static void search_answer(struct search *search, bool has_more)
                            dashboard_json_text(slice_from(search->after, search->after_len)));
     }
     json_t *answer = json_object();
-    dashboard_json_set(answer, search->kind == SEARCH_KIND_QUEUES ? "queues" : "leases",
-                       json_incref(search->found));
+    const char *member = json_is_object(search->found)        ? "counts"
+                         : search->kind == SEARCH_KIND_QUEUES ? "queues"
+                                                              : "leases";
+    dashboard_json_set(answer, member, json_incref(search->found));
     dashboard_json_set(answer, "examined", dashboard_json_u64(search->examined));
     dashboard_json_set(answer, "next", next);
     dashboard_json_reply(search->request, answer);

@@ -7,6 +7,8 @@
  *
  *   q          the words; absent: every lease
  *   state      own or del; absent: both
+ *   owner      only the leases of exactly this owner
+ *   namespace  only those of this namespace
  *   limit      1..LEASE_SEARCH_LIMIT_MAX matches; absent: the maximum
  *   ns, after  begin behind this key of this namespace; absent: at the first lease
  *
@@ -15,6 +17,11 @@
  * A search for queues walks the keys that have permits or tickets in the same way, and answers with
  * "queues". A search for the shares of one key takes `ns` and `key`, and answers with that
  * key's 500 oldest holders and waiters (dashboard_json_description()).
+ *
+ * A search for owners walks the leases too, and answers with "counts": {owner: leases}, for the
+ * part that it has walked; the page adds the parts up. It skips namespaces with hidden owners. A
+ * search for namespaces answers in the same form, but from the table's counters, and reads no
+ * lease.
  *
  * A search leaves out the namespaces that the caller may not read. It uses stale reads, so a node
  * with a lease table answers even while there is no leader. */
@@ -33,6 +40,8 @@ enum search_kind {
     SEARCH_KIND_LEASES,
     SEARCH_KIND_QUEUES,
     SEARCH_KIND_SHARES,
+    SEARCH_KIND_OWNERS,
+    SEARCH_KIND_NAMESPACES,
 };
 
 struct lease_searches;

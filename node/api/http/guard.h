@@ -12,6 +12,7 @@
 struct http_guard {
     struct password password; /* zeroed if no password is configured */
     bool is_loopback;         /* the server listens on this machine only */
+    bool allows_plaintext;    /* access tokens may cross the network without TLS */
     const char *hosts;        /* borrowed; allowed host names besides localhost, comma-separated */
 };
 
@@ -19,7 +20,8 @@ enum guard_verdict {
     GUARD_VERDICT_ALLOWED,
     GUARD_VERDICT_FOREIGN_HOST,
     GUARD_VERDICT_NO_PASSWORD_SET, /* the server listens beyond loopback but has no password */
-    GUARD_VERDICT_WRONG_PASSWORD,  /* the request's password is wrong or missing */
+    GUARD_VERDICT_EXPOSED_TOKEN,  /* an access token came in plaintext; page_login.c decides that */
+    GUARD_VERDICT_WRONG_PASSWORD, /* the request's password is wrong or missing */
 };
 
 #define GUARD_USER_LEN_MAX 256u

@@ -59,6 +59,7 @@ struct http_config {
     const char *hosts;        /* allowed host names, comma-separated; borrowed until http_close() */
     uint32_t descriptors_max; /* how many file descriptors the connections may use */
     uint32_t request_ms;      /* timeout for each phase of a request; 0: HTTP_REQUEST_MS */
+    bool allows_plaintext;    /* access tokens may cross the network without TLS */
     /* Borrowed. Checks tokens, and slows down wrong passwords; if it is NULL, neither happens. */
     struct access *access;
 };
@@ -156,8 +157,9 @@ struct slice http_body(const struct http_request *request);
 /* Returns the client's TCP socket, from which to take its address. */
 int http_client_fd(const struct http_request *request);
 
-/* Returns true if the request came through TLS, or the server listens on loopback only. */
-bool http_is_private(const struct http_request *request);
+/* Returns true if the request may carry an access token: it came through TLS, the server listens on
+ * loopback only, or its configuration allows plaintext. */
+bool http_accepts_token(const struct http_request *request);
 
 /* Returns who asks for a page that is not public. It is valid as long as the request. */
 const struct caller *http_caller(const struct http_request *request);

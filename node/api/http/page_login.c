@@ -32,7 +32,14 @@ bool page_login_passes(struct http_request *request, struct slice host, struct s
     struct guard_basic basic;
     guard_read_basic(authorization, &basic);
     bool decided = true;
-    if (http->access != NULL && access_is_token(basic.secret) && !(has_password && matches)) {
+    bool is_token =
+        http->access != NULL && access_is_token(basic.secret) && !(has_password && matches);
+    if (is_token && !http_accepts_token(request)) {
+        explicit_bzero(&basic, sizeof basic);
+        refuse_page(request, GUARD_VERDICT_EXPOSED_TOKEN);
+        return false;
+    }
+    if (is_token) {
         decided = access_login(http->access, &request->login, &request->caller,
                                basic.name.len > 0 ? basic.name : (struct slice){0}, basic.secret);
     } else if (http->access != NULL && has_password && !(matches && request->gave_password)) {
@@ -87,6 +94,10 @@ static void refuse_page(struct http_request *request, enum guard_verdict verdict
         http_reply_text(request, MHD_HTTP_FORBIDDEN,
                         "This page shows keys and owners, so beyond loopback it needs a password. "
                         "Start the node with --http-password-file FILE.");
+    } else if (verdict == GUARD_VERDICT_EXPOSED_TOKEN) {
+        http_reply_text(request, MHD_HTTP_FORBIDDEN,
+                        "Beyond loopback an access token needs TLS. Use https:// on this port, or "
+                        "start the node with --http-plaintext.");
     } else {
         http_reply_header(request, "WWW-Authenticate", "Basic realm=\"Tenure\", charset=\"UTF-8\"");
         http_reply_text(request, MHD_HTTP_UNAUTHORIZED,

@@ -65,9 +65,10 @@ int http_client_fd(const struct http_request *request)
     return request->client_fd;
 }
 
-bool http_is_private(const struct http_request *request)
+bool http_accepts_token(const struct http_request *request)
 {
-    return request->tunnel != NULL || request->http->guard.is_loopback;
+    return request->tunnel != NULL || request->http->guard.is_loopback ||
+           request->http->guard.allows_plaintext;
 }
 
 const char *http_header(const struct http_request *request, const char *name)

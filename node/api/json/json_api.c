@@ -131,7 +131,7 @@ static void on_request(void *ctx, struct http_request *request)
         send_openapi(api, request);
         return;
     }
-    if (!http_is_private(request) && !api->config.allows_plaintext) {
+    if (!http_accepts_token(request)) {
         on_refused(request, 403,
                    "Beyond loopback the API needs TLS. Use https:// on this port, or start the "
                    "node with --http-plaintext.");

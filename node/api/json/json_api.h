@@ -14,7 +14,6 @@ struct json_api_config {
     struct loop *loop;
     struct dispatch *dispatch;
     struct access *access;
-    bool allows_plaintext; /* tokens may cross the network without TLS */
 };
 
 /* Adds the API to the server. */

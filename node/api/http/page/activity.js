@@ -1,18 +1,20 @@
-// The live stream: changes of leases as the node sends them, and changes of the cluster as the
-// overviews show them. Each group keeps its own newest rows, so a flood in one evicts no other.
-import { $, clockTime, exact, html, isPressed, name, plural, rounded, setPressed, setText }
-  from "./common.js";
+// The activity: changes of leases, first those that the node remembers and then as it sends them,
+// and changes of the cluster as the overviews show them. Each group keeps its own newest rows, so a
+// flood in one evicts no other.
+import { $, askHistory, clockTime, exact, html, isPressed, name, plural, rounded, setPressed,
+  setText } from "./common.js";
 import { nameOf } from "./cluster.js";
 import { listen } from "./stream.js";
 
 const ROWS_MAX = 100; // of a group
 
 const groups = {
-  transferred: { label: "Takeovers", shown: true },
-  teardown: { label: "Teardowns", shown: true },
-  expired: { label: "Expiries", shown: true },
-  other: { label: "Other", shown: false },
-  cluster: { shown: true },
+  granted: { label: "Grants" },
+  released: { label: "Releases" },
+  transferred: { label: "Takeovers" },
+  teardown: { label: "Teardowns" },
+  expired: { label: "Expiries" },
+  cluster: {},
 };
 
 // For each kind of change: its tag, and what stands before the owner.
@@ -33,8 +35,12 @@ let lastOverview = null;
 let wasLive = false;
 let liveState = ["idle", "Connecting"];
 let held = []; // rows that came during a pause: [group, row]
+let past = null; // a promise of the ids of the changes from the node's history, once they are shown
 
-const groupOf = (kind) => (kind in groups ? kind : "other");
+const tagOf = (kind) => WORDS[kind]?.[0] ?? kind;
+const groupOf = (kind) =>
+  (kind in groups ? kind : tagOf(kind) === "granted" ? "granted" : "released");
+const idOf = ({ change, token, ns, key }) => `${change} ${token} ${ns} ${key}`;
 
 function showEmptyState() {
   $("events-empty").hidden = Object.values(groups)
@@ -50,11 +56,11 @@ function insert(group, row) {
   }
 }
 
-function add(groupName, tag, subject, detail) {
+function add(groupName, tag, subject, detail, agoMs = 0) {
   const row = html("li", { class: groupName },
     html("span", { class: "tag" }, tag),
     html("span", { class: "subject" }, ...subject),
-    html("time", {}, clockTime(Date.now())),
+    html("time", {}, clockTime(Date.now() - agoMs)),
     detail && html("span", { class: "detail" }, ...detail));
   const group = groups[groupName];
   if (!isPressed($("pause"))) {
@@ -78,18 +84,33 @@ function holders(change) {
   return [html("span", {}, WORDS[change.change]?.[1]), name(change.owner)];
 }
 
-function onChanges({ changes, counts }) {
-  const tagOf = (kind) => WORDS[kind]?.[0] ?? kind;
-  for (const change of changes) {
-    const ns = change.ns !== "default" && html("span", { class: "ns" }, change.ns);
-    add(groupOf(change.change), tagOf(change.change), [name(change.key), ns], holders(change));
-  }
+function addCount(kind, count) {
+  const group = groups[groupOf(kind)];
+  group.count += count;
+  setText(group.counter, rounded(group.count));
+}
+
+function addChange(change) {
+  const ns = change.ns !== "default" && html("span", { class: "ns" }, change.ns);
+  add(groupOf(change.change), tagOf(change.change), [name(change.key), ns], holders(change),
+    Number(change.ago_ms ?? 0));
+  addCount(change.change, 1);
+}
+
+// Asked for once the stream is open, so that no change falls between the two. Some may be in both.
+async function showPast() {
+  const { changes } = await askHistory();
+  changes.forEach(addChange);
+  return new Set(changes.map(idOf));
+}
+
+async function onChanges({ changes, counts }) {
+  const shown = await (past ??= showPast());
+  changes.filter((change) => !shown.has(idOf(change))).forEach(addChange);
   for (const [kind, count] of Object.entries(counts)) {
-    const group = groups[groupOf(kind)];
-    group.count += Number(count);
-    setText(group.counter, rounded(group.count));
     const more = Number(count) - changes.filter((change) => change.change === kind).length;
     if (more > 0) {
+      addCount(kind, more);
       add(groupOf(kind), tagOf(kind), [html("em", {}, `and ${exact(more)} more`)]);
     }
   }
@@ -103,6 +124,7 @@ function setLive(tone, text) {
 }
 
 function onState({ live, why }) {
+  past ??= showPast();
   if (live && wasLive && liveState[0] !== "good") {
     add("cluster", "gap", ["The stream is back"], ["Changes in between are not shown"]);
   }
@@ -144,7 +166,8 @@ export function noteClusterChanges(now) {
 }
 
 for (const [groupName, group] of Object.entries(groups)) {
-  Object.assign(group, { rows: [], count: 0, counter: html("b", {}, "0") });
+  Object.assign(group, { shown: true, rows: [], count: 0, counter: html("b", {}, "0") });
+  group.counter.title = "Counted from the first one that this page has shown";
   if (group.label) {
     const chip = html("button", { type: "button", class: groupName, "aria-pressed": group.shown },
       group.label, group.counter);

@@ -3,6 +3,7 @@ import { $, ask, duration, html, isPressed, route, setChildren, setPressed, setT
   visible } from "./common.js";
 import { noteClusterChanges } from "./activity.js";
 import { showCluster } from "./cluster.js";
+import { refreshCounts } from "./counts.js";
 import { showHealth, showResting, showUnreachable } from "./health.js";
 import { refreshLeases } from "./leases.js";
 import { addSample } from "./plots.js";
@@ -52,11 +53,11 @@ function showIdentity({ status }) {
     status.tls ? "peers use TLS" : "peers use plaintext",
     `up for ${duration(Number(status.uptime_ms))}`,
     "read-only",
-  ].filter(Boolean).join("  ·  "));
+  ].filter(Boolean).map((part) => part.replaceAll(" ", "\u00a0")).join("  ·  "));
 }
 
 const PARTS = [showHealth, showIdentity, showCluster, addSample, noteClusterChanges, refreshLeases,
-  refreshQueues];
+  refreshQueues, refreshCounts];
 
 async function poll() {
   let version = null;

@@ -44,6 +44,12 @@ export function setChildren(element, ...children) {
   }
 }
 
+// A row stays in place, and with it the keyboard's focus.
+export function showRows(body, rows) {
+  rows.forEach((cells, index) => setChildren(body.rows[index] ?? body.insertRow(), ...cells));
+  [...body.rows].slice(rows.length).forEach((row) => row.remove());
+}
+
 export const isPressed = (button) => button.getAttribute("aria-pressed") === "true";
 export const setPressed = (button, pressed) => button.setAttribute("aria-pressed", pressed);
 
@@ -112,4 +118,18 @@ export async function ask(url) {
       { cause: response.status });
   }
   return JSON.parse(body);
+}
+
+const HISTORY_ATTEMPTS = 4;
+
+// The node's last minutes. Unlike the polls, nothing repeats this request, so it is retried here.
+export async function askHistory() {
+  for (let attempt = 0; attempt < HISTORY_ATTEMPTS; attempt++) {
+    try {
+      return await ask(route("api/history"));
+    } catch {
+      await sleep(500);
+    }
+  }
+  return { samples: [], changes: [] };
 }

@@ -1,13 +1,29 @@
 // The table of leases. The node examines a bounded part of its table for each request, so a search
-// asks again until it has a page. Only a page that took one request refreshes by itself.
+// asks again until it has a page. The node knows only the order of namespace and key. For any
+// other, the page fetches the first SORTED_MAX matches, sorts those, and says so if there are more.
 import { $, ask, duration, exact, html, name, plural, route, setChildren, setPressed, setText,
   visible } from "./common.js";
+import { onView, setView, view } from "./view.js";
 
 const PAGE = 25;
-const REFRESH_MS = 1000;
+const SORTED_MAX = 1000;
+const LIMIT_MAX = 100; // of one request
+const REFRESH_MS = 1000; // for each request that the search has taken
+const REFRESHED_LEASES_MAX = 32000; // a search that examines more is not repeated by itself
 const TYPING_MS = 150;
 
-let state = "";
+const byText = new Intl.Collator("en", { numeric: true }).compare;
+const ORDERS = new Map(Object.entries({
+  key: (a, b) => byText(a.key, b.key),
+  namespace: (a, b) => byText(a.ns, b.ns),
+  owner: (a, b) => byText(a.owner ?? "", b.owner ?? ""),
+  token: (a, b) => Number(BigInt(a.token) - BigInt(b.token)),
+  expires: (a, b) => a.left_ms - b.left_ms,
+  held: (a, b) => a.held_ms - b.held_ms,
+}).flatMap(([column, order]) => [[column, order], [`-${column}`, (a, b) => order(b, a)]]));
+
+const sortButtons = [...$("lease-table").tHead.querySelectorAll("button")];
+
 let starts = [{}]; // where each page up to the shown one begins
 let nextStart = null;
 let leases = [];
@@ -42,11 +58,13 @@ function showRows() {
   const body = $("lease-rows");
   const wanted = new Set(leases.map(idOf));
   [...body.rows].filter((row) => !wanted.has(row.dataset.id)).forEach((row) => row.remove());
+  const rows = new Map([...body.rows].map((row) => [row.dataset.id, row]));
   leases.forEach((lease, index) => {
-    if (body.rows[index]?.dataset.id !== idOf(lease)) {
-      body.insertRow(index).dataset.id = idOf(lease);
+    const row = rows.get(idOf(lease)) ?? html("tr", { "data-id": idOf(lease) });
+    if (body.rows[index] !== row) {
+      body.insertBefore(row, body.rows[index] ?? null);
     }
-    setChildren(body.rows[index], ...cells(lease));
+    setChildren(row, ...cells(lease));
   });
 }
 
@@ -60,15 +78,15 @@ function show(note, title, ...hint) {
   $("next").setAttribute("aria-disabled", !nextStart);
 }
 
-function showResult(query, note) {
+function showResult(note) {
   const first = (starts.length - 1) * PAGE;
   const range = leases.length > 0 && `${exact(first + 1)}–${exact(first + leases.length)}`;
   const count = first === 0 && !nextStart && plural(leases.length, "lease");
   const text = [range && (count || range), note].filter(Boolean).join(" · ");
   if (first > 0) {
     show(text, "No more leases");
-  } else if (query || state) {
-    show(text, "No lease matches",
+  } else if (view.q.trim() || view.state || view.owner || view.namespace) {
+    show(text, "No lease matches", view.q.trim() &&
       html("span", {}, "Each word must stand in the key, the owner or the namespace."));
   } else {
     show(text, "No leases yet", html("span", {}, "The first one takes a single command:"),
@@ -76,28 +94,40 @@ function showResult(query, note) {
   }
 }
 
+// Sets the leases of the present page from all that were found, and where the next page begins.
+function choosePage(found, order) {
+  const first = order ? (starts.length - 1) * PAGE : 0;
+  const all = order ? found.slice(0, SORTED_MAX).sort(order) : found;
+  leases = all.slice(first, first + PAGE);
+  const last = leases.at(-1);
+  nextStart = all.length > first + PAGE ? { ns: last.ns, after: last.key } : null;
+  $("sort-warning").hidden = !order || found.length <= SORTED_MAX;
+}
+
 async function search() {
   const own = ++run;
-  const query = $("search").value.trim();
+  const { sort, ...filter } = { ...view, q: view.q.trim() };
+  const order = ORDERS.get(sort);
+  const wanted = (order ? SORTED_MAX : PAGE) + 1; // one more tells whether there are more
   const found = [];
-  let cursor = starts.at(-1);
+  let cursor = order ? {} : starts.at(-1);
   let examined = 0;
   let requests = 0;
   refreshAt = Infinity;
-  while (cursor && found.length <= PAGE) { // one more tells whether there is a next page
-    if (requests++ > 0 && query) {
-      [leases, nextStart] = [[...found], null];
+  for (; cursor && found.length < wanted; requests++) {
+    if (examined >= REFRESHED_LEASES_MAX) {
+      [leases, nextStart] = [order ? [] : [...found], null];
       show(`Searching: ${plural(examined, "lease")} so far`, "Searching…");
     }
-    const limit = PAGE + 1 - found.length;
-    const reply = await Promise.resolve()
-      .then(() => ask(route("api/leases", { q: query, state, limit, ...cursor })))
+    const limit = Math.min(LIMIT_MAX, wanted - found.length);
+    const reply = await ask(route("api/leases", { ...filter, limit, ...cursor }))
       .catch((error) => ({ error }));
     if (own !== run) {
       return;
     }
     if (reply.error) {
-      [leases, nextStart, refreshAt] = [[], null, Date.now() + REFRESH_MS];
+      choosePage([]);
+      refreshAt = Date.now() + REFRESH_MS;
       show("", "Cannot list the leases", html("span", {}, `Reason: ${reply.error.message}.`));
       return;
     }
@@ -105,10 +135,10 @@ async function search() {
     examined += Number(reply.examined);
     cursor = reply.next;
   }
-  leases = found.slice(0, PAGE);
-  nextStart = found.length > PAGE ? { ns: leases.at(-1).ns, after: leases.at(-1).key } : null;
-  refreshAt = requests === 1 ? Date.now() + REFRESH_MS : Infinity;
-  showResult(query, requests > 1 &&
+  choosePage(found, order);
+  const isLong = examined > REFRESHED_LEASES_MAX;
+  refreshAt = isLong ? Infinity : Date.now() + REFRESH_MS * requests;
+  showResult(isLong &&
     `searched ${plural(examined, "lease")}; Enter in the search field repeats it`);
 }
 
@@ -118,11 +148,23 @@ export function refreshLeases() {
   }
 }
 
-function searchAnew() {
+function showControls() {
   clearTimeout(typing);
-  starts = [{}];
-  search();
+  if ($("search").value !== view.q) {
+    $("search").value = view.q;
+  }
+  [...$("states").children].forEach((button) => setPressed(button, button.value === view.state));
+  for (const { value, parentNode } of sortButtons) {
+    parentNode.ariaSort = view.sort === value ? "ascending"
+      : view.sort === `-${value}` ? "descending" : null;
+  }
+  setChildren($("filters"), ...["namespace", "owner"].map((kind) => view[kind] &&
+    html("button", { type: "button", value: kind, title: "Remove this filter" },
+      kind, name(view[kind]), html("span", { "aria-hidden": true }, "×"))));
 }
+
+// What has been typed counts, also if its timer has not fired yet.
+const changeView = (changes) => setView({ q: $("search").value, ...changes });
 
 // Text where the bytes are UTF-8, else hexadecimal.
 function opaque(hex) {
@@ -155,19 +197,33 @@ function showDetails(lease) {
   $("lease").showModal();
 }
 
+setText($("sort-warning"), `Only the first ${exact(SORTED_MAX)} matches, by namespace and key, ` +
+  "are sorted. Narrow the search to sort all.");
+showControls();
+onView(() => {
+  showControls();
+  starts = [{}];
+  search();
+});
 $("search").addEventListener("input", () => {
   clearTimeout(typing);
-  [starts, refreshAt] = [[{}], Infinity];
-  typing = setTimeout(searchAnew, TYPING_MS);
+  typing = setTimeout(() => setView({ q: $("search").value }, true), TYPING_MS);
 });
-$("search").addEventListener("keydown", (event) => event.key === "Enter" && searchAnew());
+$("search").addEventListener("keydown", (event) => event.key === "Enter" && changeView({}));
 for (const button of $("states").children) {
-  button.addEventListener("click", () => {
-    state = button.value;
-    [...$("states").children].forEach((other) => setPressed(other, other === button));
-    searchAnew();
-  });
+  button.addEventListener("click", () => changeView({ state: button.value }));
 }
+for (const button of sortButtons) {
+  const cycle = [button.value, `-${button.value}`, ""];
+  button.addEventListener("click",
+    () => changeView({ sort: cycle[(cycle.indexOf(view.sort) + 1) % cycle.length] }));
+}
+$("filters").addEventListener("click", (event) => {
+  const button = event.target.closest("button");
+  if (button) {
+    changeView({ [button.value]: "" });
+  }
+});
 $("previous").addEventListener("click", () => {
   if (starts.length > 1) {
     starts.pop();

@@ -1,6 +1,7 @@
-// Rates and latency, from the differences between the node's counters since the page was opened.
-import { $, clockTime, duration, exact, html, plural, rounded, setChildren, setText, svg }
-  from "./common.js";
+// Rates and latency, from the differences between samples of the node's counters. Each overview has
+// a sample, and the node's history has those of the time in which this page did not ask.
+import { $, askHistory, clockTime, duration, exact, html, plural, rounded, setChildren, setText,
+  svg } from "./common.js";
 
 const SAMPLE_MS = 900; // at least; every second poll
 const GAP_MS = 5000; // a longer silence breaks the curves
@@ -8,12 +9,14 @@ const SPAN_MS_MAX = 300000;
 const LATENCY_SAMPLES = 5; // a quantile of one second's calls would mostly be noise
 const PAD = 20; // pixels above the highest value
 
-// In the node's histogram of `metric`, the time in ms below which `share` of what was added
-// between two overviews lies; linear within a bucket, as Prometheus has it. null: nothing was.
-function quantile(before, now, metric, share) {
-  const [old, buckets] = [before.metrics[metric], now.metrics[metric]];
-  const counts = buckets
-    .map(({ count }, index) => Number(BigInt(count) - BigInt(old[index].count)));
+let samples = []; // oldest first; `at` is on this page's clock, and `run` counts restarts
+let latest = null; // the overview of the last sample
+
+// In a histogram of the samples, the time in ms below which `share` of what was added between two
+// of them lies; linear within a bucket, as Prometheus has it. null: nothing was.
+function quantile(before, now, histogram, share) {
+  const buckets = latest.metrics.tenure_request_duration_seconds; // all have these bounds
+  const counts = now[histogram].map((count, index) => count - before[histogram][index]);
   let rank = share * counts.reduce((sum, count) => sum + count, 0);
   let lower = 0;
   for (const [index, count] of counts.entries()) {
@@ -26,10 +29,8 @@ function quantile(before, now, metric, share) {
   return null;
 }
 
-function rate(before, now, metric) {
-  const added = Number(BigInt(now.metrics[metric]) - BigInt(before.metrics[metric]));
-  return added * 1000 / (now.status.uptime_ms - before.status.uptime_ms);
-}
+const rate = (before, now, counter) =>
+  (now[counter] - before[counter]) * 1000 / (now.at_ms - before.at_ms);
 
 const hasTable = ({ status }) =>
   ["voter", "standby"].includes(status.role) && "owners" in status;
@@ -37,7 +38,7 @@ const perSecond = ([value]) => [rounded(value ?? 0), "/s"];
 const timeParts = (ms) => (ms < 999.5 ? [rounded(ms), "ms"] : [rounded(ms / 1000), "s"]);
 const timeText = (ms) => timeParts(ms).join(" ");
 
-// measure(now, recent) gives the value of each curve, or null; `recent` has the overviews before
+// measure(now, recent) gives the value of each curve, or null; `recent` has the samples before
 // `now`, at least one. headline(values) gives a number and its unit, and remark(values, overview)
 // the line below.
 const PLOTS = [
@@ -45,22 +46,30 @@ const PLOTS = [
     id: "leases",
     title: "Leases",
     isOn: hasTable,
-    measure: (now) => [+now.status.leases_own + +now.status.leases_del],
+    measure: (now) => [Number(now.leases)],
     headline: ([count]) => [exact(count)],
-    remark: (_, now) => plural(now.status.owners, "owner"),
+    remark: (_, now) => `${exact(now.status.leases_del)} in teardown`,
+  },
+  {
+    id: "grants",
+    title: "Grants",
+    isOn: hasTable,
+    measure: (now, recent) => ["grants", "releases"].map((of) => rate(recent.at(-1), now, of)),
+    headline: perSecond,
+    remark: ([, releases]) => `releases ${rounded(releases)} /s`,
   },
   {
     id: "commits",
     title: "Cluster writes",
     isOn: hasTable,
-    measure: (now, recent) => [rate(recent.at(-1), now, "tenure_raft_commands_applied_total")],
+    measure: (now, recent) => [rate(recent.at(-1), now, "commands")],
     headline: perSecond,
     remark: (_, now) => `${exact(now.metrics.tenure_raft_commands_applied_total)} applied`,
   },
   {
     id: "calls",
     title: "Local calls",
-    measure: (now, recent) => [rate(recent.at(-1), now, "tenure_calls_total")],
+    measure: (now, recent) => [rate(recent.at(-1), now, "calls")],
     headline: perSecond,
     remark: (_, now) => plural(now.metrics.tenure_api_connections, "connection"),
   },
@@ -68,7 +77,7 @@ const PLOTS = [
     id: "latency",
     title: "Local latency",
     measure: (now, recent) => [0.99, 0.5]
-      .map((share) => quantile(recent[0], now, "tenure_request_duration_seconds", share)),
+      .map((share) => quantile(recent[0], now, "call_durations", share)),
     headline: ([p99]) => (p99 === null ? ["–"] : [timeParts(p99)[0], `${timeParts(p99)[1]} p99`]),
     remark: ([, median]) => (median ? `median ${timeText(median)}` : "no recent requests"),
     label: timeText,
@@ -77,18 +86,25 @@ const PLOTS = [
     id: "redis",
     title: "Redis commands",
     isOn: ({ status }) => Boolean(status.redis_address),
-    measure: (now, recent) => [rate(recent.at(-1), now, "tenure_redis_commands_total")],
+    measure: (now, recent) => [rate(recent.at(-1), now, "redis_commands")],
     headline: perSecond,
     remark: (_, now) => {
-      const p99 = quantile(recent[0] ?? now, now, "tenure_redis_command_duration_seconds", 0.99);
+      const last = samples.at(-1);
+      const [first = last] = samplesBefore(samples.length - 1);
+      const p99 = quantile(first, last, "redis_durations", 0.99);
       const connections = plural(now.metrics.tenure_redis_connections, "connection");
       return p99 === null ? connections : `${connections}, p99 ${timeText(p99)}`;
     },
   },
 ];
 
-let recent = [];
-let latest = null;
+// The samples from which the one at `index` is measured: none behind a restart or a silence.
+function samplesBefore(index) {
+  const { at, run } = samples[index];
+  const recent = samples.slice(Math.max(0, index - LATENCY_SAMPLES), index)
+    .filter((sample) => sample.run === run && at - sample.at <= LATENCY_SAMPLES * GAP_MS);
+  return at - recent.at(-1)?.at <= GAP_MS ? recent : [];
+}
 
 // 1, 2, 3, 4, 5, 6 or 8 times a power of ten.
 function ceiling(value) {
@@ -148,7 +164,7 @@ function draw(plot) {
   if (plot.card.hidden || plot.points.length === 0) {
     return;
   }
-  plot.chosen = plot.points.includes(plot.chosen) ? plot.chosen : null;
+  plot.chosen = plot.points.find((point) => point.at === plot.chosen?.at);
   const point = plot.chosen ?? plot.points.at(-1);
   const [number, unit] = plot.headline(point.values);
   setChildren(plot.value, html("span", {}, number), unit && html("small", {}, unit));
@@ -157,24 +173,44 @@ function draw(plot) {
   drawCurves(plot);
 }
 
-export function addSample(overview) {
-  const at = performance.now();
-  const isSameRun = latest && overview.status.pid === latest.status.pid &&
-    +overview.status.uptime_ms > +latest.status.uptime_ms && at - latest.at <= GAP_MS;
-  if (isSameRun && recent.length > 1 && at - latest.at < SAMPLE_MS) {
-    return;
-  }
-  recent = isSameRun ? recent.slice(-LATENCY_SAMPLES) : [];
-  latest = { ...overview, at };
+function drawAll() {
+  const measured = samples.map((sample, index) => [sample, samplesBefore(index)])
+    .filter(([, recent]) => recent.length > 0);
+  const skewMs = Date.now() - performance.now();
   for (const plot of PLOTS) {
-    plot.card.hidden = plot.isOn ? !plot.isOn(overview) : false;
+    plot.card.hidden = plot.isOn ? !plot.isOn(latest) : false;
   }
-  for (const plot of PLOTS.filter(({ card }) => !card.hidden && recent.length > 0)) {
-    plot.points = plot.points.filter((point) => at - point.at <= SPAN_MS_MAX);
-    plot.points.push({ at, time: Date.now(), values: plot.measure(latest, recent) });
+  for (const plot of PLOTS.filter(({ card }) => !card.hidden)) {
+    plot.points = measured.map(([sample, recent]) =>
+      ({ at: sample.at, time: sample.at + skewMs, values: plot.measure(sample, recent) }));
     draw(plot);
   }
-  recent.push(latest);
+}
+
+// Adds the node's own samples of the time between `sinceAt` and the sample `first`.
+async function fillGap(sinceAt, first) {
+  const missed = (await askHistory()).samples
+    .map((sample) => ({ ...sample, run: first.run, at: first.at - first.at_ms + +sample.at_ms }))
+    .filter(({ at }) => at > sinceAt + SAMPLE_MS && at < first.at - SAMPLE_MS);
+  samples = [...samples, ...missed].sort((a, b) => a.at - b.at);
+  drawAll();
+}
+
+export function addSample(overview) {
+  const at = performance.now();
+  const last = samples.at(-1);
+  const isSameRun = last && overview.status.pid === latest.status.pid &&
+    +overview.sample.at_ms > +last.at_ms;
+  if (isSameRun && samples.length > 1 && at - last.at < SAMPLE_MS) {
+    return;
+  }
+  const sample = { ...overview.sample, at, run: (last?.run ?? 0) + (isSameRun ? 0 : 1) };
+  latest = overview;
+  samples = [...samples.filter((old) => at - old.at <= SPAN_MS_MAX), sample];
+  if (!isSameRun || at - last.at > GAP_MS) {
+    fillGap(last?.at ?? -Infinity, sample);
+  }
+  drawAll();
 }
 
 // The pointer or the arrow keys choose a moment, whose value is shown in place of the latest.

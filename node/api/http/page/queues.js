@@ -1,7 +1,7 @@
 // The keys that have permits or waiters, and who holds and who waits for the chosen one. The card
 // appears with the first such key, and then stays, so that the page does not jump.
-import { $, ask, clockTime, duration, exact, html, name, route, setChildren, setText,
-  visible } from "./common.js";
+import { $, ask, clockTime, duration, exact, html, name, route, setText, showRows, visible }
+  from "./common.js";
 
 const KEYS_MAX = 50;
 const REFRESH_MS = 1000; // for each request that the list of keys has taken
@@ -17,7 +17,7 @@ const isChosen = (queue) => queue.ns === chosen?.ns && queue.key === chosen?.key
 
 // Callers may name different limits; this is the smallest.
 const inUse = ({ used, limit }) =>
-  (used ? `${exact(used)}${limit ? ` of ${exact(limit)}` : ""}` : "all");
+  (used ? `${exact(used)}${limit ? ` of ${exact(limit)}` : ""}` : "locked");
 
 function queueCells(queue) {
   return [
@@ -27,12 +27,6 @@ function queueCells(queue) {
     html("td", { class: "number" }, inUse(queue)),
     html("td", { class: "number" }, exact(queue.waiting)),
   ];
-}
-
-// A row stays in place, and with it the keyboard's focus.
-function showRows(body, rows) {
-  rows.forEach((cells, index) => setChildren(body.rows[index] ?? body.insertRow(), ...cells));
-  [...body.rows].slice(rows.length).forEach((row) => row.remove());
 }
 
 function shareCells(share, place) {
@@ -58,7 +52,8 @@ function showShares({ lease, holding, waiting, shares }) {
   showRows($("share-rows"), [...holders.map((share) => shareCells(share, 0)),
     ...waiters.map((share, index) => shareCells(share, index + 1))]);
   return [
-    `${visible(chosen.key)}: ${inUse(chosen)} in use, ${exact(waiting)} waiting`,
+    `${visible(chosen.key)}: ${inUse(chosen)}${chosen.used ? " in use" : ""}`,
+    `${exact(waiting)} waiting`,
     shares.length < Number(holding) + Number(waiting) &&
       `these are the oldest ${shares.length}; “tenure describe” shows all`,
   ];

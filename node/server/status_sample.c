@@ -1,0 +1,32 @@
+/* Reads the few figures that the dashboard plots. A node does that every other second while nobody
+ * looks, so this avoids status_report_metrics(), which examines every member. */
+#include "node/server/status.h"
+
+#include "fsm/fsm.h"
+#include "node/api/dashboard/history.h"
+#include "node/api/resp/resp.h"
+#include "raft/replica/replica.h"
+
+void status_report_sample(const struct status_sources *sources, struct history_sample *out_sample)
+{
+    struct service_stats service;
+    service_stats(sources->service, &service);
+    out_sample->calls = service.calls;
+    out_sample->call_durations = service.durations;
+
+    struct replica_stats raft;
+    replica_stats(sources->context->replica, &raft);
+    out_sample->commands = raft.commands_applied;
+
+    const struct fsm *fsm = replica_fsm(sources->context->replica);
+    if (fsm != NULL) {
+        struct fsm_stats table;
+        fsm_stats(fsm, &table);
+        out_sample->leases = table.leases_own + table.leases_del;
+    }
+    if (sources->resp != NULL) {
+        const struct resp_stats *redis = resp_stats(sources->resp);
+        out_sample->redis_commands = redis->commands;
+        out_sample->redis_durations = redis->durations;
+    }
+}
