@@ -9,8 +9,8 @@
  *
  *   FROM TO DELAY_MS LOST_PER_MILLE [PROTOCOL]    the way from one host to another, from 0 on
  *
- * 1000 per mille is a cut in that direction. With a protocol (6: TCP, 17: UDP) only its packets get
- * lost. */
+ * The delay may have a fraction. 1000 per mille is a cut in that direction. With a protocol
+ * (6: TCP, 17: UDP) only its packets get lost. */
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/if_tun.h>
@@ -24,6 +24,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
@@ -36,6 +37,7 @@
 #define WAITING_MAX    4096u       /* packets on one slow way; a full one loses what comes */
 #define READ_AT_ONCE   64u
 #define NS_PER_MS      1000000u
+#define NS_PER_S       1000000000u
 
 struct packet {
     uint64_t due_ns;
@@ -64,7 +66,7 @@ static void host_create(struct network *network, unsigned host);
 static void interface_up(const char *name, uint32_t address);
 static void carry(struct network *network, unsigned from);
 static void put(struct network *network, struct way *way, int to, const struct packet *packet);
-static int deliver_due(struct network *network);
+static bool deliver_due(struct network *network, struct timespec *out_wait);
 static bool obey(struct network *network);
 static uint64_t now_ns(void);
 static void network_destroy(struct network *network);
@@ -87,9 +89,11 @@ int main(int argc, char **argv)
     for (unsigned host = 0; host < count; host++) {
         ready[host + 1] = (struct pollfd){.fd = network->hosts[host], .events = POLLIN};
     }
+    (void)prctl(PR_SET_TIMERSLACK, 1ul); /* by default each delay would be 50 us longer */
     for (;;) {
-        int wait_ms = deliver_due(network);
-        if (poll(ready, count + 1, wait_ms) < 0 && errno != EINTR) {
+        struct timespec wait;
+        bool has_waiting = deliver_due(network, &wait);
+        if (ppoll(ready, count + 1, has_waiting ? &wait : NULL, NULL) < 0 && errno != EINTR) {
             fail("poll");
         }
         for (unsigned host = 0; host < count; host++) {
@@ -116,7 +120,7 @@ static uint64_t now_ns(void)
 {
     struct timespec now;
     (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000u * NS_PER_MS + (uint64_t)now.tv_nsec;
+    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
 static void fail(const char *what)
@@ -204,8 +208,8 @@ static void put(struct network *network, struct way *way, int to, const struct p
     way->count++;
 }
 
-/* Delivers what has waited long enough; returns how many ms the next one still has to, or -1. */
-static int deliver_due(struct network *network)
+/* Delivers what has waited long enough; true if more waits, and then how long the next one must. */
+static bool deliver_due(struct network *network, struct timespec *out_wait)
 {
     uint64_t now = now_ns();
     uint64_t next_ns = UINT64_MAX;
@@ -222,7 +226,9 @@ static int deliver_due(struct network *network)
             next_ns = way->waiting[way->first].due_ns;
         }
     }
-    return next_ns == UINT64_MAX ? -1 : (int)((next_ns - now) / NS_PER_MS + 1);
+    *out_wait = (struct timespec){.tv_sec = (time_t)((next_ns - now) / NS_PER_S),
+                                  .tv_nsec = (long)((next_ns - now) % NS_PER_S)};
+    return next_ns != UINT64_MAX;
 }
 
 /* One line; false at the end of the input. */
@@ -240,14 +246,14 @@ static bool obey(struct network *network)
     char *rest = line;
     unsigned long from = strtoul(rest, &rest, 10);
     unsigned long to = strtoul(rest, &rest, 10);
-    unsigned long delay_ms = strtoul(rest, &rest, 10);
+    double delay_ms = strtod(rest, &rest);
     unsigned long lost_per_mille = strtoul(rest, &rest, 10);
     unsigned long lost_protocol = strtoul(rest, &rest, 10);
     if (from >= network->host_count || to >= network->host_count || from == to) {
         errno = EINVAL;
         fail(line);
     }
-    network->ways[from][to].delay_ns = delay_ms * NS_PER_MS;
+    network->ways[from][to].delay_ns = (uint64_t)(delay_ms * NS_PER_MS);
     network->ways[from][to].lost_per_mille = lost_per_mille;
     network->ways[from][to].lost_protocol = lost_protocol;
     (void)printf("ok\n");
