@@ -1,7 +1,7 @@
 /* A closed-loop load generator: each connection sends its next request when the last one is
  * answered. One thread, one epoll. An empty line when the clock starts, a line of JSON at the end.
  *
- * Usage: bench_load WORKLOAD CONNECTIONS SECONDS SOCKET[,SOCKET...] [PERIOD_MS]
+ * Usage: bench_load [-p DEPTH] [-w] WORKLOAD CONNECTIONS SECONDS SOCKET[,SOCKET...] [PERIOD_MS]
  *   take      every request takes one of 10,000 keys (W1 with one connection)
  *   mixed     70 % renew own, 20 % take, 5 % claim (half against a peer), 5 % release (W2)
  *   contend   50 % take, 25 % claim, 25 % release of 100 shared keys, by Zipf's law with 0.99 (W3)
@@ -22,7 +22,11 @@
  *
  * Connections are spread over the sockets in turn; each is an owner with its own share of the keys,
  * taken before the clock starts. With a period, for one connection only, requests are at least so
- * far apart. */
+ * far apart.
+ *
+ * With -p a connection pipelines: it sends DEPTH requests in one write, and the next ones when all
+ * are answered. That is for take, set and owner, and not for a network port. With -w each write to
+ * Redis, or each pipeline of them, has WAIT 1 0 behind it and lasts until that is answered. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -49,9 +53,11 @@
 #define CONNECTIONS_MAX KEYS_COUNT
 #define HOT_KEYS 100u
 #define BATCH_KEYS 1000u
+#define DEPTH_MAX 256u /* so many requests fit into a socket's buffer: a send never blocks */
 #define REMOTE_SCHEME "tenure://"
 #define REDIS_SCHEME "redis://"
 #define REDIS_RELEASE "c3f8721cbb97f72bc19e972846bd7aaf91901658"
+#define REDIS_WAIT "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n"
 #define REDIS_VALUE_LEN 32u
 #define REDIS_DIGEST_LEN 40u
 
@@ -95,6 +101,8 @@ struct connection {
     uint32_t id;
     enum proto_method method;
     uint64_t sent_ns;
+    unsigned sent_count; /* of the requests in the last write, without WAIT */
+    unsigned reply_count; /* of the replies to that write so far */
     struct buf in;
     struct proto_scanner scanner; /* of the reply that is not whole yet */
     char owner[64];
@@ -109,6 +117,8 @@ struct load {
     enum workload workload;
     unsigned connection_count;
     uint64_t period_ns; /* 0: the next request leaves when the last one is answered */
+    unsigned depth; /* requests in one write */
+    bool waits_for_replica;
     struct connection *connections;
     struct key_item *all; /* KEYS_COUNT items, of one owner in renew */
     char (*key_text)[KEY_TEXT_LEN + 1];
@@ -123,6 +133,7 @@ struct load {
     uint64_t errors;
 };
 
+static bool options_parse(struct load *load, int argc, char **argv);
 static uint64_t clock_ns(void);
 static int connect_to(const char *path);
 static int connect_tcp(const char *address);
@@ -132,24 +143,27 @@ static void log_in(struct load *load, struct connection *connection);
 static void scripts_load(struct load *load, struct connection *connection);
 static void take_all(struct load *load);
 static void pace(const struct load *load, const struct connection *connection);
+static void send_next(struct load *load, struct connection *connection);
 static void next_request(struct load *load, struct connection *connection);
 static void mixed_fill(struct load *load, struct connection *connection,
                        struct proto_request *request, unsigned key);
 static void contend_fill(struct load *load, struct proto_request *request);
 static void next_lock(struct load *load, struct connection *connection, unsigned key);
 static void fill_random(struct load *load, char *text, size_t len);
-static void send_redis(struct load *load, struct connection *connection);
+static void encode_redis_lock(struct load *load, struct connection *connection);
 static void encode_redis(struct load *load, struct connection *connection,
                          const struct proto_request *request);
 static void put_count(struct load *load, char kind, size_t count);
 static void put_word(struct load *load, struct slice word);
-static bool receive_redis(struct load *load, struct connection *connection);
+static size_t consume_redis(struct load *load, struct connection *connection, struct slice bytes);
 static bool expects_refusals(const struct load *load);
 static unsigned own_key(struct load *load, const struct connection *connection);
-static void send_request(struct load *load, struct connection *connection,
-                         struct proto_request *request);
+static void encode_request(struct load *load, struct connection *connection,
+                           struct proto_request *request);
+static void send_requests(struct load *load, struct connection *connection, unsigned count);
 static void send_all(struct load *load, struct connection *connection);
-static bool receive_reply(struct load *load, struct connection *connection);
+static bool receive_replies(struct load *load, struct connection *connection);
+static size_t consume_reply(struct load *load, struct connection *connection, struct slice bytes);
 static void judge(struct load *load, const struct proto_reply *reply);
 static void run(struct load *load, uint64_t seconds);
 static void fail(const char *what);
@@ -157,9 +171,15 @@ static void fail(const char *what);
 int main(int argc, char **argv)
 {
     struct load *load = calloc(1, sizeof *load);
-    if (argc < 5 || argc > 6 || load == NULL) {
-        (void)fprintf(stderr, "usage: bench_load WORKLOAD CONNECTIONS SECONDS SOCKET[,SOCKET...] "
-                              "[PERIOD_MS]\n");
+    if (load == NULL) {
+        fail("memory");
+    }
+    bool has_known_options = options_parse(load, argc, argv);
+    argc -= optind - 1;
+    argv += optind - 1;
+    if (!has_known_options || argc < 5 || argc > 6) {
+        (void)fprintf(stderr, "usage: bench_load [-p DEPTH] [-w] WORKLOAD CONNECTIONS SECONDS "
+                              "SOCKET[,SOCKET...] [PERIOD_MS]\n");
         return 2;
     }
     unsigned workload = 0;
@@ -185,6 +205,14 @@ int main(int argc, char **argv)
         (void)fprintf(stderr, "bench_load: a period is for one connection\n");
         return 2;
     }
+    bool can_pipeline = strstr(argv[4], REMOTE_SCHEME) == NULL &&
+                        (load->workload == WORKLOAD_TAKE || load->workload == WORKLOAD_SET ||
+                         load->workload == WORKLOAD_OWNER);
+    if (load->depth < 1 || load->depth > (can_pipeline ? DEPTH_MAX : 1)) {
+        (void)fprintf(stderr, "bench_load: a depth is 1..256, for take, set and owner, and not for "
+                              "a network port\n");
+        return 2;
+    }
     keys_make(load);
     connections_open(load, argv[4]);
     if (load->workload < WORKLOAD_LOCK) {
@@ -207,6 +235,22 @@ int main(int argc, char **argv)
                  (double)histogram_at(&load->histogram, 990) / 1e6,
                  (double)load->histogram.max_ns / 1e6, load->errors, load->outcomes_bad);
     return load->errors == 0 && load->outcomes_bad == 0 ? 0 : 1;
+}
+
+/* False for an unknown option. `optind` is the first other argument afterwards. */
+static bool options_parse(struct load *load, int argc, char **argv)
+{
+    load->depth = 1;
+    for (int option; (option = getopt(argc, argv, "p:w")) != -1;) {
+        if (option == 'p') {
+            load->depth = (unsigned)strtoul(optarg, NULL, 10);
+        } else if (option == 'w') {
+            load->waits_for_replica = true;
+        } else {
+            return false;
+        }
+    }
+    return true;
 }
 
 static uint64_t clock_ns(void)
@@ -298,6 +342,10 @@ static void connections_open(struct load *load, char *sockets)
             errno = EINVAL;
             fail("Redis has no renew_all");
         }
+        if (!connection->speaks_redis && load->waits_for_replica) {
+            errno = EINVAL;
+            fail("-w is for Redis");
+        }
         path += connection->speaks_redis ? strlen(REDIS_SCHEME) : 0;
         bool is_remote = strncmp(path, REMOTE_SCHEME, strlen(REMOTE_SCHEME)) == 0;
         path += is_remote ? strlen(REMOTE_SCHEME) : 0;
@@ -335,11 +383,9 @@ static void log_in(struct load *load, struct connection *connection)
                                         .method = PROTO_METHOD_HELLO,
                                         .token = slice_from(token, strcspn(token, "\n"))};
     connection->method = hello.method;
-    buf_clear(&load->out);
     proto_encode_request(&hello, &load->out);
-    connection->sent_ns = clock_ns();
-    send_all(load, connection);
-    while (!receive_reply(load, connection)) {
+    send_requests(load, connection, 1);
+    while (!receive_replies(load, connection)) {
     }
 }
 
@@ -357,7 +403,6 @@ static void scripts_load(struct load *load, struct connection *connection)
                               "for i = 1, #KEYS do done = done + one(KEYS[i]) end return done"
                             : "local key = KEYS[1] %s",
                        body);
-        buf_clear(&load->out);
         put_count(load, '*', 3);
         put_word(load, slice_text("SCRIPT"));
         put_word(load, slice_text("LOAD"));
@@ -395,8 +440,9 @@ static void take_all(struct load *load)
                 .method = PROTO_METHOD_CLAIM,
                 .op = {.kind = OP_KIND_CLAIM, .keys = items, .key_count = count},
             };
-            send_request(load, connection, &request);
-            while (!receive_reply(load, connection)) {
+            encode_request(load, connection, &request);
+            send_requests(load, connection, 1);
+            while (!receive_replies(load, connection)) {
             }
         }
     }
@@ -413,6 +459,14 @@ static void pace(const struct load *load, const struct connection *connection)
     while (load->period_ns > 0 &&
            clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, NULL) == EINTR) {
     }
+}
+
+static void send_next(struct load *load, struct connection *connection)
+{
+    for (unsigned i = 0; i < load->depth; i++) {
+        next_request(load, connection);
+    }
+    send_requests(load, connection, load->depth);
 }
 
 static void next_request(struct load *load, struct connection *connection)
@@ -460,7 +514,7 @@ static void next_request(struct load *load, struct connection *connection)
         next_lock(load, connection, key);
         return;
     }
-    send_request(load, connection, &request);
+    encode_request(load, connection, &request);
 }
 
 static void mixed_fill(struct load *load, struct connection *connection,
@@ -513,7 +567,7 @@ static void next_lock(struct load *load, struct connection *connection, unsigned
         fill_random(load, connection->key + 4, 16);
     }
     if (connection->speaks_redis) {
-        send_redis(load, connection);
+        encode_redis_lock(load, connection);
         return;
     }
     struct key_item item = {.key = slice_text(connection->key)};
@@ -522,7 +576,7 @@ static void next_lock(struct load *load, struct connection *connection, unsigned
         .op = {.keys = &item, .key_count = 1},
     };
     request.op.kind = proto_method_op(request.method);
-    send_request(load, connection, &request);
+    encode_request(load, connection, &request);
 }
 
 static void fill_random(struct load *load, char *text, size_t len)
@@ -534,14 +588,13 @@ static void fill_random(struct load *load, char *text, size_t len)
     }
 }
 
-static void send_redis(struct load *load, struct connection *connection)
+static void encode_redis_lock(struct load *load, struct connection *connection)
 {
     _Static_assert(KEY_TEXT_LEN == 40 && REDIS_VALUE_LEN == 32 && TTL_MS == 120000, "as below");
     const char *head = connection->locked ? "*6\r\n$3\r\nSET" : "*5\r\n$7\r\nEVALSHA\r\n$40\r\n";
     const char *digest =
         load->workload == WORKLOAD_LOCK_LUA ? load->digests[OP_KIND_RELEASE][0] : REDIS_RELEASE;
     const char *tail = connection->locked ? "\r\n$2\r\nNX\r\n$2\r\nPX\r\n$6\r\n120000\r\n" : "\r\n";
-    buf_clear(&load->out);
     buf_append(&load->out, head, strlen(head));
     if (!connection->locked) {
         buf_append(&load->out, digest, REDIS_DIGEST_LEN);
@@ -554,8 +607,6 @@ static void send_redis(struct load *load, struct connection *connection)
     buf_append(&load->out, tail, strlen(tail));
     (void)snprintf(connection->expected, sizeof connection->expected, "%s",
                    connection->locked ? "+OK\r\n" : ":1\r\n");
-    connection->sent_ns = clock_ns();
-    send_all(load, connection);
 }
 
 static void encode_redis(struct load *load, struct connection *connection,
@@ -614,22 +665,27 @@ static void put_word(struct load *load, struct slice word)
     buf_append(&load->out, "\r\n", 2);
 }
 
-/* Every reply to these commands is short, and written at once. */
-static bool receive_redis(struct load *load, struct connection *connection)
+/* As consume_reply. A reply is one line, or two if it is a string. */
+static size_t consume_redis(struct load *load, struct connection *connection, struct slice bytes)
 {
-    struct slice reply = buf_slice(&connection->in);
-    if (reply.base[reply.len - 1] != '\n') {
-        return false;
+    const uint8_t *end = memchr(bytes.base, '\n', bytes.len);
+    if (end != NULL && bytes.base[0] == '$' && bytes.base[1] != '-') {
+        end = memchr(end + 1, '\n', bytes.len - (size_t)(end + 1 - bytes.base));
     }
-    histogram_add(&load->histogram, clock_ns() - connection->sent_ns);
+    if (end == NULL) {
+        return 0;
+    }
+    struct slice reply = slice_from(bytes.base, (size_t)(end + 1 - bytes.base));
+    bool is_zero = slice_equal(reply, slice_text(":0\r\n"));
     if (reply.base[0] == '-') {
         load->errors++;
+    } else if (connection->reply_count == connection->sent_count) {
+        load->outcomes_bad += is_zero ? 1 : 0; /* WAIT counts the replicas that have the write */
     } else if (!slice_equal(reply, slice_text(connection->expected)) &&
-               !(expects_refusals(load) && slice_equal(reply, slice_text(":0\r\n")))) {
+               !(expects_refusals(load) && is_zero)) {
         load->outcomes_bad++;
     }
-    buf_clear(&connection->in);
-    return true;
+    return reply.len;
 }
 
 static bool expects_refusals(const struct load *load)
@@ -644,8 +700,8 @@ static unsigned own_key(struct load *load, const struct connection *connection)
     return connection->idx + (unsigned)rng_below(&load->rng, share) * load->connection_count;
 }
 
-static void send_request(struct load *load, struct connection *connection,
-                         struct proto_request *request)
+static void encode_request(struct load *load, struct connection *connection,
+                           struct proto_request *request)
 {
     request->id = ++connection->id;
     request->op.ns = slice_text("bench");
@@ -660,12 +716,21 @@ static void send_request(struct load *load, struct connection *connection,
         request->op.channel = request->op.kind != 0 ? connection->channel : request->op.channel;
     }
     connection->method = request->method;
-    buf_clear(&load->out);
     if (connection->speaks_redis) {
         encode_redis(load, connection, request);
     } else {
         proto_encode_request(request, &load->out);
     }
+}
+
+/* Sends the `count` requests that have been encoded. */
+static void send_requests(struct load *load, struct connection *connection, unsigned count)
+{
+    if (load->waits_for_replica) {
+        buf_append(&load->out, REDIS_WAIT, strlen(REDIS_WAIT));
+    }
+    connection->sent_count = count;
+    connection->reply_count = 0;
     connection->sent_ns = clock_ns();
     send_all(load, connection);
 }
@@ -676,6 +741,7 @@ static void send_all(struct load *load, struct connection *connection)
         if (SSL_write(connection->ssl, load->out.base, (int)load->out.len) <= 0) {
             fail("send");
         }
+        buf_clear(&load->out);
         return;
     }
     size_t at = 0;
@@ -686,10 +752,11 @@ static void send_all(struct load *load, struct connection *connection)
         }
         at += len > 0 ? (size_t)len : 0;
     }
+    buf_clear(&load->out);
 }
 
-/* True once the reply is whole and judged. */
-static bool receive_reply(struct load *load, struct connection *connection)
+/* True once all replies to the last write are whole and judged. Each request lasts until then. */
+static bool receive_replies(struct load *load, struct connection *connection)
 {
     uint8_t *into = buf_reserve(&connection->in, 65536);
     if (into == NULL) {
@@ -701,31 +768,49 @@ static bool receive_reply(struct load *load, struct connection *connection)
         fail("connection lost");
     }
     buf_commit(&connection->in, (size_t)len);
-    if (connection->speaks_redis) {
-        return receive_redis(load, connection);
+    uint64_t took_ns = clock_ns() - connection->sent_ns;
+    size_t at = 0;
+    while (at < connection->in.len) {
+        struct slice rest = slice_from(connection->in.base + at, connection->in.len - at);
+        size_t whole = connection->speaks_redis ? consume_redis(load, connection, rest)
+                                                : consume_reply(load, connection, rest);
+        if (whole == 0) {
+            break;
+        }
+        at += whole;
+        connection->reply_count++;
     }
-    size_t whole = 0;
-    enum proto_verdict verdict =
-        proto_scanner_look(&connection->scanner, buf_slice(&connection->in), &whole);
-    if (verdict == PROTO_VERDICT_MORE) {
+    buf_consume(&connection->in, at);
+    if (connection->reply_count < connection->sent_count + (load->waits_for_replica ? 1 : 0)) {
         return false;
     }
-    uint64_t now_ns = clock_ns();
+    for (unsigned i = 0; i < connection->sent_count; i++) {
+        histogram_add(&load->histogram, took_ns);
+    }
+    return true;
+}
+
+/* Judges the first reply in `bytes` and returns its length, or 0 if it is not whole yet. */
+static size_t consume_reply(struct load *load, struct connection *connection, struct slice bytes)
+{
+    size_t whole = 0;
+    enum proto_verdict verdict = proto_scanner_look(&connection->scanner, bytes, &whole);
+    if (verdict == PROTO_VERDICT_MORE) {
+        return 0;
+    }
     struct proto_reply reply;
-    struct slice bytes = slice_from(connection->in.base, whole);
+    bytes.len = whole;
     uint32_t id = 0;
     if (verdict == PROTO_VERDICT_REFUSED || proto_reply_id(bytes, &id) != STATUS_OK ||
-        id != connection->id ||
+        connection->id - id >= connection->sent_count ||
         proto_decode_reply(load->decoder, bytes, connection->method, &reply) != STATUS_OK) {
         fail("malformed reply");
     }
-    histogram_add(&load->histogram, now_ns - connection->sent_ns);
     if (connection->method == PROTO_METHOD_HELLO) {
         connection->channel = (struct client_channel){rng_next(&load->rng) | 1, reply.clock_ms};
     }
     judge(load, &reply);
-    buf_consume(&connection->in, whole);
-    return true;
+    return whole;
 }
 
 static void judge(struct load *load, const struct proto_reply *reply)
@@ -760,7 +845,7 @@ static void run(struct load *load, uint64_t seconds)
     uint64_t end_ns = clock_ns() + seconds * 1000000000u;
     unsigned pending = load->connection_count;
     for (unsigned i = 0; i < load->connection_count; i++) {
-        next_request(load, &load->connections[i]);
+        send_next(load, &load->connections[i]);
     }
     while (pending > 0) {
         struct epoll_event events[256];
@@ -770,12 +855,12 @@ static void run(struct load *load, uint64_t seconds)
         }
         for (int i = 0; i < count; i++) {
             struct connection *connection = events[i].data.ptr;
-            if (!receive_reply(load, connection)) {
+            if (!receive_replies(load, connection)) {
                 continue;
             }
             pace(load, connection);
             if (clock_ns() < end_ns || connection->locked) {
-                next_request(load, connection);
+                send_next(load, connection);
             } else {
                 pending--;
             }
