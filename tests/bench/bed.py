@@ -2,12 +2,15 @@
 import json
 import os
 import subprocess
+import threading
 import time
 
+import release
 from api import Api
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 READY_DEADLINE_S = 30.0
+LOAD_DEADLINE_S = 60.0
 RETENTION_MS = 600_000  # of tombstones, by default
 # All that is measured or measures; linking every test as well would take minutes.
 PROGRAMS = ("tenured", "tenure", "bench_load", "bench_keeper", "bench_queue", "bench_sync",
@@ -18,12 +21,34 @@ def build(targets=PROGRAMS, setup=()):
     """The release build's folder. What a debug build costs says nothing."""
     if "TENURE_BENCH_BUILD" in os.environ:
         return os.path.abspath(os.environ["TENURE_BENCH_BUILD"])
-    for command in (["scripts/setup", *setup], ["cmake", "--preset", "release"],
-                    ["cmake", "--build", "--preset", "release", "--target", *targets]):
+    run_steps(["scripts/setup", *setup], ["cmake", "--preset", "release"],
+              ["cmake", "--build", "--preset", "release", "--target", *targets])
+    return os.path.join(ROOT, "build", "release")
+
+
+def build_release(commit):
+    """The folder of that commit's node and command line, built by its own release preset. A folder
+    that has both stands for itself."""
+    if os.path.isfile(os.path.join(commit, "tenured")):
+        return os.path.abspath(commit)
+    source = release.unpack(commit)
+    folder = os.path.join(os.path.dirname(source), "optimised")
+    run_steps(["cmake", "--preset", "release", "-DTENURE_TESTS=OFF", "-S", source, "-B", folder],
+              ["cmake", "--build", folder, "--target", "tenured", "tenure"])
+    return folder
+
+
+def run_steps(*commands):
+    for command in commands:
         done = subprocess.run(command, cwd=ROOT, check=False, stdout=subprocess.PIPE, text=True)
         if done.returncode != 0:
             raise SystemExit(f"{done.stdout[-4000:]}bench: {' '.join(command)} failed")
-    return os.path.join(ROOT, "build", "release")
+
+
+def load_command(workload, connections, seconds, addresses, *options):
+    """The generator is always that of this tree, whichever release it calls."""
+    return [os.path.join(os.environ["TENURE_BUILD"], "bench_load"), *options, workload,
+            str(connections), str(seconds), ",".join(addresses)]
 
 
 def run_json(*command):
@@ -51,7 +76,7 @@ def memory_mb(pid, name="VmRSS"):
     return proc_number(f"{pid}/status", name) / 1024
 
 
-def measure(command, pids):
+def measure(command, pids, deadline_s=LOAD_DEADLINE_S):
     """The figures of a load generator, with what an operation has cost those processes. The
     generator prints an empty line when its clock starts."""
     def used():
@@ -59,6 +84,8 @@ def measure(command, pids):
                 sum(proc_number(f"{pid}/io", "write_bytes") for pid in pids))
 
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as load:
+        watchdog = threading.Timer(deadline_s, load.kill)
+        watchdog.start()
         try:
             load.stdout.readline()
             before = used()
@@ -66,6 +93,7 @@ def measure(command, pids):
             after = used()
             load.wait(READY_DEADLINE_S)
         finally:
+            watchdog.cancel()
             load.kill()
     if not line:
         raise SystemExit(f"bench: {' '.join(command)[:200]} said nothing")
@@ -120,16 +148,22 @@ class Nodes:
         leader = self.leader_socket()
         return [path for path in self.paths if path != leader]
 
-    def load(self, workload, connections, seconds, addresses=None):
+    def load(self, workload, connections, seconds, addresses=None, depth=1):
         """One connection goes to the leader, more are spread over all nodes."""
         addresses = addresses or (self.paths if connections > 1 else [self.leader_socket()])
-        return measure([os.path.join(self.programs, "bench_load"), workload, str(connections),
-                        str(seconds), ",".join(addresses)], self.pids())
+        return measure(load_command(workload, connections, seconds, addresses, f"-p{depth}"),
+                       self.pids())
 
-    def play(self, *arguments):
+    def play(self, *arguments, **keywords):
         """A load on an empty table."""
         self.clean()
-        return self.load(*arguments)
+        return self.load(*arguments, **keywords)
+
+    def play_at_leader(self, *arguments):
+        return self.play(*arguments, [self.leader_socket()])
+
+    def play_at_follower(self, *arguments):
+        return self.play(*arguments, self.followers()[:1])
 
 
 class Cluster(Nodes):

@@ -30,9 +30,9 @@ FAULTS = {"kill -9": (50, 300, 0), "SIGSTOP": (400, 800, 300), "cut off": (400, 
 class TenureHosts:
     """Three nodes by the harness of tests/cluster."""
 
-    def __init__(self, trial):
+    def __init__(self, trial, programs):
         self.network = trial.enter_context(Network(3))
-        self.cluster = trial.enter_context(Cluster(3, network=self.network))
+        self.cluster = trial.enter_context(Cluster(3, network=self.network, build=programs))
         self.holders = [holders_program(trial.programs), "tenure",
                         ",".join(node.socket_path for node in self.cluster.nodes)]
 
@@ -100,7 +100,8 @@ def play(system, fault):
 
 def case_failover(trial):
     """How long clients are without a leader, beside etcd (W7); from 5 rounds also untuned."""
-    systems = {TENURE: TenureHosts(trial), ETCD: EtcdHosts(trial, *TUNED)}
+    systems = {name: TenureHosts(trial, programs) for name, programs in trial.builds.items()}
+    systems[ETCD] = EtcdHosts(trial, *TUNED)
     if trial.count >= JUDGED_ROUNDS:
         systems["etcd defaults"] = EtcdHosts(trial)
     trial.interleave({fault: {name: functools.partial(play, system, fault)

@@ -1,4 +1,4 @@
-"""The raw figures of all cases, as the page and its plots ask for them."""
+"""The raw figures of all cases, as the page, its plots and the comparison ask for them."""
 import math
 import statistics
 
@@ -19,6 +19,12 @@ def spread(values, unit=""):
         return ""
     low, high = number(min(values)), number(max(values))
     return f"{number(statistics.median(values))}{unit}" + (f" ({low}–{high})" * (low != high))
+
+
+def table(head, rows):
+    """Rows without any figure are left out."""
+    lines = [head, ["---"] + ["---:"] * (len(head) - 1), *(row for row in rows if any(row[1:]))]
+    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 
 class Figures:
@@ -47,6 +53,7 @@ class Figures:
                                                     other) if a and b and name in a and name in b]
         return [a / b if name in HIGHER_IS_BETTER else b / a for a, b in pairs if a and b]
 
-    def sizes(self, kind):
-        """Each N of the rows KIND/N, in order."""
-        return sorted(int(row.split("/")[1]) for row in self.rows if row.startswith(f"{kind}/"))
+    def largest(self, kind):
+        """The largest N of the rows KIND/N, or 0."""
+        return max((int(row.split("/")[1]) for row in self.rows if row.startswith(f"{kind}/")),
+                   default=0)

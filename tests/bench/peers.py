@@ -1,9 +1,11 @@
 """etcd and Redis as they are measured: the programs of Debian's packages, from build/servers."""
+import contextlib
 import functools
 import os
 import subprocess
+import tempfile
 
-from bed import ROOT, measure
+from bed import ROOT, load_command, measure
 from harness import Skip, check, free_port, wait_until
 
 
@@ -53,8 +55,8 @@ class Etcd:
         with open(os.path.join(self.folder, f"{number}.log"), "ab") as log:
             return subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
 
-    def client(self, *arguments, urls=None):
-        return [*self.on(3), self.holders, *map(str, arguments), ",".join(urls or self.urls)]
+    def client(self, *arguments, urls=None, host=3):
+        return [*self.on(host), self.holders, *map(str, arguments), ",".join(urls or self.urls)]
 
     def leader(self):
         number = int(subprocess.check_output(self.client("etcd-leader")))
@@ -69,6 +71,10 @@ class Etcd:
         urls = self.urls if connections > 1 else [self.urls[leader]]
         return measure(self.client(workload, connections, seconds, urls=urls), self.pids())
 
+    def play_at_leader(self, *arguments):
+        leader = self.leader()
+        return measure(self.client(*arguments, urls=[self.urls[leader]], host=leader), self.pids())
+
     def stop(self):
         for process in self.processes:
             process.kill()
@@ -80,16 +86,16 @@ class Redis:
 
     BULK_LOAD = ("renew", 1)
 
-    def __init__(self, folder, programs):
-        self.folder, self.programs = folder, programs
+    def __init__(self, folder, _programs, options=("--port", "0"), prefix=()):
+        self.folder, self.options, self.prefix = folder, options, prefix
         self.path = os.path.join(folder, "redis.sock")
         self.start()
 
     def start(self):
         self.process = subprocess.Popen(
-            [server("redis-server"), "--port", "0", "--unixsocket", self.path, "--dir", self.folder,
+            [*self.prefix, server("redis-server"), "--unixsocket", self.path, "--dir", self.folder,
              "--appendonly", "yes", "--appendfsync", "always", "--save", "",
-             "--auto-aof-rewrite-percentage", "0", "--maxclients", "10100"],
+             "--auto-aof-rewrite-percentage", "0", "--maxclients", "10100", *self.options],
             stdout=subprocess.DEVNULL)
         wait_until(lambda: self.ask("PING") == "PONG", "Redis answers")
 
@@ -103,11 +109,48 @@ class Redis:
     def clean(self):
         self.ask("FLUSHALL")
 
-    def play(self, workload, connections, seconds):
+    def play(self, workload, connections, seconds, depth=1):
         self.clean()
-        return measure([os.path.join(self.programs, "bench_load"), workload, str(connections),
-                        str(seconds), f"redis://{self.path}"], self.pids())
+        return measure(load_command(workload, connections, seconds, [f"redis://{self.path}"],
+                                    f"-p{depth}"), self.pids())
 
     def stop(self):
         self.process.kill()
         self.process.wait()
+
+
+class ReplicatedRedis:
+    """A primary and two replicas, each set up as `Redis` is, on loopback or on hosts 0 to 2 of a
+    network. Clients use the primary's unix socket, and WAIT for one replica: a majority."""
+
+    BULK_LOAD = Redis.BULK_LOAD
+
+    def __init__(self, folder, programs, network=None):
+        hosts = [network.address(number) if network else "127.0.0.1" for number in range(3)]
+        ports = [str(free_port()) for _ in hosts]
+        with contextlib.ExitStack() as stack:
+            self.copies = []
+            for number, (host, port) in enumerate(zip(hosts, ports)):
+                # Protected mode would refuse the replicas on the other hosts of the network.
+                options = ["--bind", host, "--port", port, "--repl-diskless-sync-delay", "0",
+                           *(["--protected-mode", "no"] if network else []),
+                           *(["--replicaof", hosts[0], ports[0]] if number else [])]
+                self.copies.append(Redis(tempfile.mkdtemp(dir=folder), programs, options,
+                                         network.on(number) if network else ()))
+                stack.callback(self.copies[-1].stop)
+            self.primary = self.copies[0]
+            wait_until(self.has_replicas, "Redis has two replicas", pause_s=0.1)
+            self.stop = stack.pop_all().close
+
+    def has_replicas(self):
+        return self.primary.ask("INFO", "replication").count("state=online") == 2
+
+    def play(self, workload, connections, seconds, depth=1):
+        self.primary.clean()
+        figures = measure(load_command(workload, connections, seconds,
+                                       [f"redis://{self.primary.path}"], f"-p{depth}", "-w"),
+                          [copy.process.pid for copy in self.copies])
+        check(self.has_replicas(), "Redis has lost a replica")
+        return figures
+
+    play_at_leader = play

@@ -1,20 +1,16 @@
-"""Cases with a fair queue: the handovers of one lock, and elections. And their part of the page."""
+"""Cases with a fair queue: the handovers of one lock, and elections."""
 import contextlib
 import functools
 import os
-import re
 import select
 import subprocess
 import time
 
 from bed import measure, run_json
-from figures import Figures, spread
 from harness import check, wait_until
 from peers import Etcd
 from trial import ETCD, TENURE
 
-CASES = ("handovers", "waiters", "election")
-HEADING = "## Fair queues and elections"
 PLAIN = "plain claim"
 ELECTION_TTL_MS = 2000
 SILENT_S = 20
@@ -111,52 +107,3 @@ def case_election(trial):
     trial.bound(resigned_ms <= 20, f"a leader 20 ms after a resignation, p50 ({resigned_ms:.1f})")
     trial.bound(killed_ms <= ELECTION_TTL_MS + 100,
                 f"a leader within the TTL + 100 ms of every kill ({killed_ms:.0f})")
-
-
-def section(results):
-    """This part of the page, or nothing. It names its own machine and commit, since it can be
-    measured and written alone."""
-    results = {name: results[name] for name in CASES if name in results}
-    figures = Figures(results)
-    rows = [
-        *((f"One lock, 64 waiters, {who}: {what}", figures.values("handover/64", system, name))
-          for what, name in (("handovers per s", "per_s"),
-                             ("grants of the least served waiter, as a share of the mean",
-                              "least_share"))
-          for who, system in (("`acquire`", TENURE), ("etcd's `concurrency.Mutex`", ETCD),
-                              ("plain `claim`", PLAIN))),
-        ("Handovers of `acquire` over etcd's",
-         figures.ratios("handover/64", TENURE, ETCD, "per_s")),
-        *((f"A handover among {count:,} waiters: {what}",
-           figures.values("waiters", str(count), name))
-          for what, name in (("ms", "handover_ms"), ("CPU of all nodes, µs", "cpu_us"))
-          for count in (100, 1000)),
-        *((f"`tenure elect`, from {event} {what}, ms", figures.values(row, TENURE, name))
-          for event, row in (("the end of the leader's command", "resignation"),
-                             (f"`kill -9` with a TTL of {ELECTION_TTL_MS:,} ms", "kill"))
-          for what, name in (("to the next grant", "elected_ms"),
-                             ("until the next command runs", "runs_ms"))),
-    ]
-    lines = [f"| {label} | {spread(values)} |" for label, values in rows if values]
-    if not lines:
-        return ""
-    cases = ", ".join(f"`{name}` {result['count']}" + " (with failures)" * bool(result["failures"])
-                      for name, result in results.items())
-    machines = "; ".join(dict.fromkeys(
-        "{cores} cores, commit {commit}, {date}".format(**result["machine"])
-        for result in results.values()))
-    return "\n".join([
-        HEADING, "", "| | Median (range) |", "| --- | ---: |", *lines, "",
-        "Waiters are spread over three nodes, and release the lock at once. A leader is killed "
-        f"right after its grant. Cases and counts: {cases}; {machines}."])
-
-
-def write_section(results, source, target):
-    """Copies the page with this section replaced, or added, and all else as it is."""
-    with open(source, encoding="utf-8") as file:
-        page = re.sub(rf"^{HEADING}$.*?(?=^## )", "", file.read(), flags=re.S | re.M)
-    if not (text := section(results)):
-        raise SystemExit(f"bench: none of the cases {', '.join(CASES)} has been measured")
-    at = re.search(r"^## (Growth|Method)$", page, flags=re.M).start()
-    with open(target, "w", encoding="utf-8") as file:
-        file.write(f"{page[:at]}{text}\n\n{page[at:]}")

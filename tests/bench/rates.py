@@ -8,10 +8,11 @@ import sys
 from api import Api
 from bed import ROOT, Cluster, measure, memory_mb
 from harness import check, wait_until
-from peers import Etcd, Redis
-from trial import ETCD, REDIS, TENURE
+from peers import Etcd, Redis, ReplicatedRedis
+from trial import ETCD, REDIS, REPLICATED, TENURE
 
 KEYS = 10000  # of bench_load
+DEPTH = 16  # of a pipeline
 
 
 def three_systems(trial):
@@ -20,33 +21,74 @@ def three_systems(trial):
     return systems
 
 
+def only(systems, *names):
+    return {name: systems[name] for name in names}
+
+
 def case_rates(trial):
-    """Takes, the mixed load and reads, beside etcd and Redis (W1, W2, W5)."""
-    systems, alone = three_systems(trial), trial.start(Cluster, 1)
-    untuned = trial.start(Etcd, tuned=False)
-    trial.warm(alone, untuned)
-    plain = {"Redis SET": systems[REDIS]}
+    """Takes and the mixed load, beside etcd, one Redis, and Redis with replicas."""
+    systems = {REDIS: trial.start(Redis), **trial.clusters(),
+               REPLICATED: trial.start(ReplicatedRedis), ETCD: trial.start(Etcd)}
+    trial.warm(*systems.values())
+    compared = only(systems, REDIS, TENURE, REPLICATED, ETCD)
     trial.interleave({
-        "take/64": (trial.cells(systems | {"etcd defaults": untuned}, "take", 64) |
-                    trial.cells(plain, "set", 64)),
-        "take/1": (trial.cells(systems | {"one voter": alone}, "take", 1) |
-                   trial.cells(plain, "set", 1)),
-        "mixed/64": (trial.cells(systems | {"etcd defaults": untuned}, "mixed", 64) |
-                     trial.cells({"etcd Txn": systems[ETCD]}, "mixed_txn", 64)),
-        "owner/64": trial.cells(systems, "owner", 64),
+        "take/64": (trial.cells({"Redis SET": systems[REDIS]}, "set", 64) |
+                    trial.cells(systems, "take", 64)),
+        "take/1": trial.cells(compared, "take", 1),
+        "take/pipelined": trial.cells(only(systems, REDIS, TENURE, REPLICATED), "take", 64,
+                                      depth=DEPTH),
+        "mixed/64": trial.cells(compared, "mixed", 64),
     })
+    ratio = trial.ratio("take/64", TENURE, REDIS, "per_s")
+    trial.bound(ratio >= 1, f"takes at 64 connections reach one Redis ({ratio:.2f} x)")
     syncs = trial.median("take/1", TENURE, "p50_ms") / trial.median("sync", "disk", "p50_ms")
     trial.bound(syncs <= 2.5, f"a serial take's p50 <= 2.5 x the sync baseline ({syncs:.2f} x)")
     rate = trial.median("mixed/64", TENURE, "per_s")
     trial.bound(rate >= 15000, f"the mixed load at 64 connections >= 15,000 per s ({rate:.0f})")
 
 
+def case_reads(trial):
+    """Linearizable reads, beside etcd and Redis, and at a follower beside the leader."""
+    clusters = trial.clusters()
+    systems = {REDIS: trial.start(Redis), **clusters, ETCD: trial.start(Etcd)}
+    trial.warm(*systems.values())
+    serial = {}
+    for name, play in trial.cells(systems, "owner", 1).items():
+        serial[name] = play
+        if name in clusters:
+            serial[f"{name} follower"] = functools.partial(clusters[name].play_at_follower,
+                                                           "owner", 1, 1)
+    trial.interleave({
+        "owner/64": trial.cells(systems, "owner", 64),
+        "owner/1": serial,
+        "owner/pipelined": trial.cells(only(systems, REDIS, TENURE), "owner", 64, depth=DEPTH),
+    })
+    ratio = trial.ratio("owner/64", TENURE, REDIS, "per_s")
+    trial.bound(ratio >= 0.7, f"reads at 64 connections reach 0.7 of Redis ({ratio:.2f} x)")
+    ratio = trial.ratio("owner/1", f"{TENURE} follower", TENURE, "per_s")
+    trial.bound(ratio >= 1, f"a follower reads as fast as the leader ({ratio:.2f} x)")
+
+
 def case_shapes(trial):
-    """The mixed load at 16 and 256 connections, contention, serial reads (W2, W3, W5)."""
+    """The mixed load at 16 and 256 connections, and contention (W2, W3)."""
     systems = three_systems(trial)
     trial.interleave({f"{workload}/{connections}": trial.cells(systems, workload, connections)
                       for workload, connections in (("mixed", 16), ("mixed", 256),
-                                                    ("contend", 64), ("owner", 1))})
+                                                    ("contend", 64))})
+
+
+def case_variants(trial):
+    """Tenure with one voter, and etcd with its defaults or with renewals that it replicates."""
+    systems = {TENURE: trial.cluster(), ETCD: trial.start(Etcd),
+               "etcd defaults": trial.start(Etcd, tuned=False)}
+    alone = trial.start(Cluster, 1)
+    trial.warm(alone, *systems.values())
+    trial.interleave({
+        "take/64": trial.cells(systems, "take", 64),
+        "take/1": trial.cells({TENURE: systems[TENURE], "one voter": alone}, "take", 1),
+        "mixed/64": (trial.cells(systems, "mixed", 64) |
+                     trial.cells({"etcd Txn": systems[ETCD]}, "mixed_txn", 64)),
+    })
 
 
 def case_connections(trial):
@@ -73,8 +115,17 @@ def running(*command):
 
 def case_renewals(trial):
     """10,000 leases of one owner renewed in one request (W4)."""
-    systems, watched, yielding = three_systems(trial), trial.cluster(), trial.cluster()
-    trial.warm(watched, yielding)
+    systems = three_systems(trial)
+    trial.interleave({"renew": trial.cells(only(systems, TENURE, REDIS), "renew", 1),
+                      "renew_all": trial.cells(only(systems, TENURE, ETCD), "renew_all", 1)})
+    took_ms = trial.median("renew", TENURE, "p50_ms")
+    trial.bound(took_ms <= 20, f"10,000 keys are renewed within 20 ms ({took_ms:.1f})")
+
+
+def case_watched(trial):
+    """A renewal of 10,000 keys alone, with a watcher, and also with recent takeovers."""
+    plain, watched, yielding = trial.cluster(), trial.cluster(), trial.cluster()
+    trial.warm(plain, watched, yielding)
 
     def with_watcher(cluster, takes_over):
         path = cluster.leader_socket()
@@ -85,14 +136,9 @@ def case_renewals(trial):
                     api.call("take", key="box", namespace="bench", owner=owner, ttl_ms=1000)
             return cluster.play("renew", 1, 1)
 
-    trial.interleave({
-        "renew": (trial.cells({name: systems[name] for name in (TENURE, REDIS)}, "renew", 1) |
-                  {"watched": lambda: with_watcher(watched, False),
-                   "yielding": lambda: with_watcher(yielding, True)}),
-        "renew_all": trial.cells({name: systems[name] for name in (TENURE, ETCD)}, "renew_all", 1),
-    })
-    took_ms = trial.median("renew", TENURE, "p50_ms")
-    trial.bound(took_ms <= 20, f"10,000 keys are renewed within 20 ms ({took_ms:.1f})")
+    trial.interleave({"renew": {"alone": lambda: plain.play("renew", 1, 1),
+                                "watched": lambda: with_watcher(watched, False),
+                                "yielding": lambda: with_watcher(yielding, True)}})
 
 
 def case_python(trial):

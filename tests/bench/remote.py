@@ -26,7 +26,6 @@ def case_port_rate(trial):
     play = functools.partial(nodes.play, "take", 64, trial.seconds(2))
     trial.interleave({"port/64": {"socket": play, "port": lambda: play(ports)}})
     ratio = trial.ratio("port/64", "port", "socket", "per_s")
-    trial.add("port/64", "ratio", {"times": ratio})
     trial.bound(ratio >= 0.7, f"the port reaches 0.7 of the socket's rate ({ratio:.2f})",
                 judged_from=3)
 

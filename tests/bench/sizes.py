@@ -36,11 +36,11 @@ def case_footprint(trial):
             node.start()
             wait_until(node.is_ready, "the node is ready", pause_s=0.001)
             trial.add("start", TENURE, {"ready_ms": (time.monotonic() - start_s) * 1000})
-    pids = trial.cluster().pids()
+    builds = {pid: name for name, cluster in trial.clusters().items() for pid in cluster.pids()}
     time.sleep(1)
-    for pid, used in zip(pids, cores_used(pids, lambda: time.sleep(trial.seconds(10)))[0]):
-        trial.add("idle", TENURE, {"cpu_percent": used * 100, "rss_mb": memory_mb(pid),
-                                   "anonymous_mb": memory_mb(pid, "RssAnon")})
+    for pid, used in zip(builds, cores_used(builds, lambda: time.sleep(trial.seconds(10)))[0]):
+        trial.add("idle", builds[pid], {"cpu_percent": used * 100, "rss_mb": memory_mb(pid),
+                                        "anonymous_mb": memory_mb(pid, "RssAnon")})
     for name, text, most in (("rss_mb", "VmRSS", 14), ("anonymous_mb", "RssAnon", 3)):
         largest = max(trial.values("idle", TENURE, name))
         trial.bound(largest <= most, f"idle {text} <= {most} MB ({largest:.1f})")
@@ -50,17 +50,23 @@ def case_footprint(trial):
 
 def play_table(trial, leases):
     """Locks come last: their tombstones would count as memory of the leases."""
-    with large.filled(trial.programs, trial.folder, leases) as cluster:
-        row, pids, waits_ms = f"table/{leases}", cluster.pids(), []
-        for _ in range(trial.count):
-            waits_ms.append(large.waits_over_snapshots(cluster.leader_socket(), cluster.sockets(),
-                                                       1)[-1])
+    def longest_wait(cluster):
+        return {"wait_ms": large.waits_over_snapshots(cluster.leader_socket(), cluster.sockets(),
+                                                      1)[-1]}
+
+    with contextlib.ExitStack() as stack:
+        clusters = {name: stack.enter_context(large.filled(programs, trial.folder, leases))
+                    for name, programs in trial.builds.items()}
+        trial.interleave({f"wait/{leases}": {name: functools.partial(longest_wait, cluster)
+                                             for name, cluster in clusters.items()}})
         time.sleep(trial.seconds(REST_S if leases > 100_000 else 1))
-        trial.add(row, "at rest", {"rss_mb": max(map(memory_mb, pids)),
-                                   "peak_mb": max(memory_mb(pid, "VmHWM") for pid in pids)})
+        for name, cluster in clusters.items():
+            pids = cluster.pids()
+            trial.add(f"memory/{leases}", name, {
+                "rss_mb": max(map(memory_mb, pids)),
+                "peak_mb": max(memory_mb(pid, "VmHWM") for pid in pids)})
         for _ in range(trial.count):
-            trial.attempt(row, TENURE,
-                          lambda: {**cluster.load("lock", 64, 1), "wait_ms": waits_ms.pop()})
+            trial.attempt(f"lock/{leases}", TENURE, lambda: clusters[TENURE].load("lock", 64, 1))
 
 
 def restart_redis(trial, leases):
@@ -75,20 +81,19 @@ def restart_redis(trial, leases):
         redis.start()
         trial.add(f"restart/{leases}", REDIS, {"ready_s": time.monotonic() - start_s})
         check(redis.ask("DBSIZE") == str(leases), "Redis has not all keys after the restart")
-        trial.add(f"table/{leases}", REDIS, {"rss_mb": memory_mb(redis.process.pid)})
+        trial.add(f"memory/{leases}", REDIS, {"rss_mb": memory_mb(redis.process.pid)})
 
 
 def case_large(trial):
-    """10^5 and 10^6 leases: waits over snapshots, memory, and restart to ready."""
-    smaller, larger = (2000, 20_000) if trial.is_short else (100_000, 1_000_000)
-    play_table(trial, smaller)
-    play_table(trial, larger)
+    """10^6 leases: waits over snapshots, memory, and restart to ready."""
+    leases = 20_000 if trial.is_short else 1_000_000
+    play_table(trial, leases)
     for state, times_s in zip(("filled", TENURE),
-                              large.restart(trial.programs, trial.folder, larger, trial.count)):
+                              large.restart(trial.programs, trial.folder, leases, trial.count)):
         for ready_s in times_s:
-            trial.add(f"restart/{larger}", state, {"ready_s": ready_s})
-    restart_redis(trial, larger)
-    rss_mb = trial.median(f"table/{larger}", "at rest", "rss_mb")
+            trial.add(f"restart/{leases}", state, {"ready_s": ready_s})
+    restart_redis(trial, leases)
+    rss_mb = trial.median(f"memory/{leases}", TENURE, "rss_mb")
     trial.bound(rss_mb <= 220, f"a node at rest needs at most 220 MB ({rss_mb:.0f})")
 
 
@@ -98,8 +103,8 @@ def case_backup(trial):
 
 
 def case_small(trial):
-    """Waits, memory and rate at 10^2 to 10^4 leases."""
-    for leases in (100, 1000, 10_000):
+    """Waits, memory and rate at 10^2 to 10^5 leases."""
+    for leases in (100, 1000, 10_000, 100_000):
         play_table(trial, leases)
 
 

@@ -13,25 +13,32 @@ from machine import wait_for_quiet
 
 # What ends one measurement, and need not end the next.
 FAILURES = (SystemExit, TestFailure, ApiError, OSError, subprocess.SubprocessError)
-TENURE, ETCD, REDIS = "Tenure", "etcd", "Redis"
+TENURE, ETCD, REDIS, REPLICATED = "Tenure", "etcd", "Redis", "Redis WAIT"
+RELEASE = "release"  # the Tenure that --against names
 
 
 class Trial(contextlib.ExitStack):
-    """`figures` is {row: {system: [{name: number} or None, for each round]}}."""
+    """`figures` is {row: {system: [{name: number} or None, for each round]}}. `builds` has the
+    folder of the programs of TENURE, and of RELEASE if there is one."""
 
-    def __init__(self, programs, folder, count, is_short):
+    def __init__(self, builds, folder, count, is_short):
         super().__init__()
-        self.programs, self.folder, self.count, self.is_short = programs, folder, count, is_short
+        self.builds, self.programs = builds, builds[TENURE]
+        self.folder, self.count, self.is_short = folder, count, is_short
         self.figures, self.failures, self.missed = {}, [], []
 
-    def start(self, kind, *options, **keywords):
+    def start(self, kind, *options, build=TENURE, **keywords):
         """Starts a system, which runs until the case ends."""
-        system = kind(tempfile.mkdtemp(dir=self.folder), self.programs, *options, **keywords)
+        system = kind(tempfile.mkdtemp(dir=self.folder), self.builds[build], *options, **keywords)
         self.callback(system.stop)
         return system
 
     def cluster(self, *options):
         return self.start(Cluster, 3, *options)
+
+    def clusters(self):
+        """One of each build, by its name."""
+        return {name: self.start(Cluster, 3, build=name) for name in self.builds}
 
     def seconds(self, full):
         return 1 if self.is_short else full
@@ -75,9 +82,10 @@ class Trial(contextlib.ExitStack):
     def sync_baseline(self):
         return run_json(os.path.join(self.programs, "bench_sync"), self.folder, "3", "1")
 
-    def cells(self, systems, workload, connections, seconds=1):
+    def cells(self, systems, workload, connections, seconds=1, **keywords):
         """{system: function} for one row of `interleave`."""
-        return {name: functools.partial(system.play, workload, connections, self.seconds(seconds))
+        return {name: functools.partial(system.play, workload, connections, self.seconds(seconds),
+                                        **keywords)
                 for name, system in systems.items()}
 
     def warm(self, *systems):

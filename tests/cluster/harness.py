@@ -255,12 +255,13 @@ class Cluster:
 
     With a network of hosts.py each node has a host of its own, node 1 the host 0. Nodes prove to
     each other who they are, as everywhere; `tls=False` is for tests that speak with them as one.
-    With `with_api` each has a network port: see `url`.
+    With `with_api` each has a network port: see `url`. `build` is a folder of other programs than
+    those of TENURE_BUILD.
     """
 
     def __init__(self, count=3, options=(), with_proxies=False, ready=True, network=None,
-                 program="tenured", tls=True, with_api=False):
-        self.build = os.environ["TENURE_BUILD"]
+                 program="tenured", tls=True, with_api=False, build=None):
+        self.build = build or os.environ["TENURE_BUILD"]
         self.tls = tls
         self.options = [*options, *([] if tls else
                                     ["--insecure-network"] if network else ["--no-tls"])]

@@ -1,0 +1,53 @@
+"""The table of this tree beside a release, from the rounds in which the two took turns."""
+from failover import FAULTS
+from figures import spread, table
+from sidecars import START_S
+from trial import REDIS, RELEASE, TENURE
+
+
+def quotients(above, below):
+    """Round by round; None stands for a round without a figure."""
+    return [a / b if a is not None and b else None for a, b in zip(above, below)]
+
+
+def rows(figures, build):
+    """{label: that build's figure in each round}."""
+    def each(row, name, system=build):
+        return [one and one[name] for one in figures.rounds(row, system)]
+
+    leases = figures.largest("wait")
+    return {
+        "Idle sidecars and three voters, cores": each("sidecars", "cores"),
+        "Takes at the voters beside them, % of the rate without": each("sidecars",
+                                                                       "beside_percent"),
+        "Takes spread over all members, %": each("sidecars", "spread_percent"),
+        "Sidecars start at once: elections": each("sidecars", "elections"),
+        "The same: longest time without a grant, ms": each("sidecars", "gap_ms"),
+        f"The same: until all are ready, s (followed for {START_S})": each("sidecars", "ready_s"),
+        "The same: sidecars not seen ready by then": each("sidecars", "late"),
+        "Reads at the leader, one connection, per s": each("owner/1", "per_s"),
+        "Reads at a follower, one connection, per s": each("owner/1", "per_s", f"{build} follower"),
+        "The same, over the rate at the leader": quotients(
+            each("owner/1", "per_s", f"{build} follower"), each("owner/1", "per_s")),
+        "Reads, 64 connections, per s": each("owner/64", "per_s"),
+        "The same, over Redis GET": quotients(each("owner/64", "per_s"),
+                                              each("owner/64", "per_s", REDIS)),
+        "Takes, 64 connections, per s": each("take/64", "per_s"),
+        "The same, over one Redis": quotients(each("take/64", "per_s"),
+                                              each("take/64", "per_s", REDIS)),
+        **{f"Failover, {fault}, ms": each(fault, "outage_ms") for fault in FAULTS},
+        f"Longest wait over snapshots, {leases:,} leases, ms": each(f"wait/{leases}", "wait_ms"),
+        f"Memory at rest, {leases:,} leases, MB": each(f"memory/{leases}", "rss_mb"),
+        f"Peak memory, {leases:,} leases, MB": each(f"memory/{leases}", "peak_mb"),
+        "Memory of an idle voter, MB": each("idle", "rss_mb"),
+    }
+
+
+def write(figures, release):
+    def cell(rounds):
+        return spread([value for value in rounds if value is not None])
+
+    old, new = rows(figures, RELEASE), rows(figures, TENURE)
+    return table(["Median (range)", release, "This tree", "This tree over it"], (
+        [label, cell(old[label]), cell(new[label]), cell(quotients(new[label], old[label]))]
+        for label in new))
