@@ -165,9 +165,11 @@ def check_mixed(cluster, builds):
         wait_until(leads, f"node {leader.number} leads")
         for node in cluster.nodes:
             for binaries in builds:
-                for words in (["take", "box"], ["renew", "box"], ["hold", "job", "--", "true"]):
+                for words in (["take", "box"], ["renew", "box"], ["owner", "box"],
+                              ["hold", "job", "--", "true"]):
+                    owner = [] if words[0] == "owner" else ["--owner", "a"]
                     done = subprocess.run(
-                        [os.path.join(binaries, "tenure"), words[0], "--owner", "a", *words[1:]],
+                        [os.path.join(binaries, "tenure"), words[0], *owner, *words[1:]],
                         env={**os.environ, "TENURE_SOCKET": node.socket_path},
                         capture_output=True, text=True, timeout=30, check=False)
                     check(done.returncode == 0, f"on {node.program}: {done}")

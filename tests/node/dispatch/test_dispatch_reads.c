@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "raft/wire/message_codec.h"
 #include "tests/node/dispatch/dispatch_bed.h"
 
 /* Reads that take 2 ms each: three of them are answered in one turn, then everybody has his. */
@@ -93,6 +94,39 @@ static void test_dispatch__only_a_voters_read_needs_no_round(void **state)
     assert_int_equal(rounds_of_read(bed_leader(sim)), 1);
 }
 
+/* The follower learns of a later term in the turn in which it asks, so its route is still the old
+ * one. Its request must not confirm the old leader. */
+static void test_dispatch__a_request_has_the_term_of_this_moment(void **state)
+{
+    struct sim *sim = *state;
+    struct sim_node *leader = bed_leader(sim);
+    struct sim_node *follower = bed_follower(sim);
+    struct sim_node *third = &sim->nodes[3 - leader->idx - follower->idx];
+    bed_run(sim, 2000);
+    sim_pause(third);
+    const struct message heartbeat = {
+        .kind = MESSAGE_KIND_APPEND_ENTRIES,
+        .raft = {.type = RAFT_APPEND_ENTRIES, .append_entries = {.term = leader->view.term + 1}},
+    };
+    struct buf bytes;
+    buf_init(&bytes, 256);
+    message_encode(&heartbeat, &bytes);
+    dispatch_receive(follower->dispatch, third->node_id, FRAME_TYPE_REPLICA, buf_slice(&bytes),
+                     sim_local_ns(follower));
+    buf_deinit(&bytes);
+    struct replica_stats before;
+    replica_stats(leader->replica, &before);
+    struct bed_call owner = bed_call_of(PROTO_METHOD_OWNER, "k", NULL);
+    bed_submit(&owner, follower, 5000);
+    bed_run(sim, 2);
+    struct replica_stats after;
+    replica_stats(leader->replica, &after);
+    assert_int_equal(after.reads - before.reads, 1);
+    assert_int_equal(after.read_rounds - before.read_rounds, 1);
+    sim_resume(third);
+    bed_finish(&owner);
+}
+
 /* While no disk writes nothing ends. A read waits for what is due, and then shows it all the same:
  * as it was by the table's clock, not by the leader's, by which it would be over. */
 static void test_dispatch__what_can_not_end_is_shown_as_it_was(void **state)
@@ -149,6 +183,7 @@ int main(void)
         DISPATCH_TEST(long_reads_do_not_hold_up_the_turn),
         DISPATCH_TEST(f9_a_paused_leader_shows_nothing_old),
         DISPATCH_TEST(only_a_voters_read_needs_no_round),
+        DISPATCH_TEST(a_request_has_the_term_of_this_moment),
         DISPATCH_TEST(what_can_not_end_is_shown_as_it_was),
         DISPATCH_TEST(a_voter_without_a_leader_is_not_without_a_cluster),
     };
