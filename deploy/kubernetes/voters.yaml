@@ -33,6 +33,7 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: tenure}
+      annotations: {kubectl.kubernetes.io/default-container: tenure}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -56,6 +57,18 @@ spec:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch # else each start opens the node's keys to the group
         seccompProfile: {type: RuntimeDefault}
+      initContainers:
+        - name: password # makes this pod's dashboard password unless there is one, and ends
+          image: tenure:0.3.0
+          command: [tenure, cluster, secret, /var/lib/tenure/dashboard-password]
+          resources:
+            requests: {cpu: 10m, memory: 16Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/tenure}
       containers:
         - name: tenure
           image: tenure:0.3.0
@@ -68,7 +81,8 @@ spec:
             - --join=tenure-0.tenure.$(POD_NAMESPACE).svc:7420,tenure-1.tenure.$(POD_NAMESPACE).svc:7420,tenure-2.tenure.$(POD_NAMESPACE).svc:7420
             - --bootstrap-secret-file=/run/tenure-join/secret
             - --data=/var/lib/tenure/node # the volume's root is root's, and may hold lost+found
-            - --http=0.0.0.0:7421
+            - --http=0.0.0.0:7421 # the probes come to the pod's address, a port-forward to loopback
+            - --http-password-file=/var/lib/tenure/dashboard-password
             - --api=0.0.0.0:7422 # lets nobody in until there is a token
           env:
             - name: POD_NAME

@@ -2,6 +2,7 @@
 
 It does only what our manifests need, and raises at a kind of volume or variable that it lacks.
 """
+import base64
 import http.client
 import os
 import re
@@ -121,6 +122,13 @@ class Pod:
         return path
 
     def start(self, container):
+        """Before the pod's first container, runs those init containers that end."""
+        for initial in self.spec.get("initContainers", []):
+            if not self.running and "restartPolicy" not in initial:
+                self._run(initial, "--rm")
+        self.running.append(self._run(container, "-d"))
+
+    def _run(self, container, mode):
         fields = {"metadata.name": self.name, "metadata.namespace": NAMESPACE,
                   "status.podIP": self.address}
         variables = {entry["name"]: fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
@@ -138,10 +146,10 @@ class Pod:
                     + ("ro" if mount.get("readOnly") else "rw")
                     for mount in container["volumeMounts"]]
         name = f"{self.sandbox}-{container['name']}"
-        docker("run", "-d", f"--name={name}", f"--label={self.cluster.name}", "--no-healthcheck",
+        docker("run", mode, f"--name={name}", f"--label={self.cluster.name}", "--no-healthcheck",
                f"--network=container:{self.sandbox}", *options, f"--entrypoint={command[0]}",
                self.cluster.image, *command[1:])
-        self.running.append(name)
+        return name
 
     def port(self, container, port):
         if isinstance(port, int):
@@ -159,6 +167,16 @@ class Pod:
             return False
         finally:
             connection.close()
+
+    def forwarded_get(self, port, path, host, password=None):
+        """The reply to a browser at `host`. As `kubectl port-forward` does, it connects from inside
+        the pod's network to the pod's loopback, and passes the browser's bytes on unchanged."""
+        login = base64.b64encode(f"me:{password}".encode()).decode()
+        request = f"GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n"
+        request += f"Authorization: Basic {login}\r\n" * bool(password)
+        return docker("exec", self.sandbox, "bash", "-c",
+                      f'exec 3<>/dev/tcp/127.0.0.1/{port}; printf "%s\\r\\n" "$0" >&3; cat <&3',
+                      request)
 
     def tenure(self, *arguments):
         """The command line, in the container of the node, which is the first."""
