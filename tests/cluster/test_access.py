@@ -75,6 +75,7 @@ def case_access(_rounds):
             count = play_matrix(cluster, follower, spare)
         check_owner_prefix(leader, spare)
         check_names_are_hidden(leader, spare)
+        check_values_are_hidden(leader)
         slowest_s = max(check_revocation(leader, node, node is not spare)
                         for node in (follower, spare))
         check_restarts(cluster, leader, follower, spare)
@@ -266,6 +267,21 @@ def check_names_are_hidden(leader, node):
     check(http_get(node, "/api/leases", basic("other", token.secret))[0] == 401, "another name")
     spread([node], grant(leader, "http", "read", "zzz"))
     check("zzz" in http_get(node, "/api/leases")[1], "the principal http")
+
+
+def check_values_are_hidden(leader):
+    """A script of a caller without the role `read` does not see the lock. This one would crash its
+    process if it did, which the log would show."""
+    grant(leader, "keeper", "lock", "redis:0")
+    keeper, stranger = Token(leader, "keeper"), Token(leader, "stranger")
+    spread([leader], stranger.version)
+    script = ("if redis.call('get', KEYS[1]) == 'secret' then "
+              "local t = {} for i = 1, 40 do t = {t, t} end cjson.encode(t) end")
+    with redis_with(leader, keeper) as own, redis_with(leader, stranger) as other:
+        check(own.ask("SET", "hidden", "secret", "NX", "PX", TTL_MS) == "OK", "the lock")
+        reply = other.ask("EVAL", script, 1, "hidden")
+    check(is_error(reply, "NOPERM"), f"a script without the role read: {reply}")
+    check(not logged(leader, "redis_lua_lost"), "the script has seen the value")
 
 
 def check_revocation(leader, node, has_network):

@@ -183,6 +183,13 @@ def check_limits(node, wire):
         check(wire.ask("GET", "k") == b"old", f"{script} has changed the key")
 
 
+def check_guess(wire):
+    """The node's own table does not tell the time left, so only the first attempt loops."""
+    script = "while redis.call('pttl', KEYS[1]) > 600000 do end return 1"
+    reply = patiently(wire, "EVAL", script, 1, "k")
+    check(reply == 1, f"a script that ends on the true key: {reply!r}")
+
+
 def check_departures(node):
     """Clients vanish, and then the node stops, while their scripts run or wait."""
     wires = [Wire(node.redis_port) for _ in range(100)]
@@ -251,6 +258,7 @@ def case_redis_script_limits(_rounds):
             check_refusals(node, wire)
             check_isolation(wire)
             check_limits(node, wire)
+            check_guess(wire)
         check_departures(node)
         with Wire(node.redis_port) as wire:
             check_process(node, wire)

@@ -56,6 +56,7 @@ static enum status log_in(struct resp_caller *session_caller, const struct resp_
 static void on_login(struct login *login);
 static void on_policy_change(struct access_listener *listener);
 static bool locate(struct resp_caller *session_caller, struct resp_master *out_master);
+static bool may_read(const struct resp_task *task, struct slice ns);
 static enum status submit_request(struct client *client, uint64_t now_ns, const char **out_detail);
 static void on_done(struct dispatch_call *call, const struct proto_reply *reply);
 static void submit_job(struct client *client);
@@ -88,6 +89,7 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
     list_init(&clients->dirty);
     clients->shared->log_in = log_in;
     clients->shared->on_refusal = on_refusal;
+    clients->shared->table.may_read = may_read;
     clients->lua = lua_pool_open(clients->config->loop, clients->config->log);
     clients->shared->runs_lua = lua_pool_why_down(clients->lua) == NULL;
     clients->shared->sentinel.locate = locate;
@@ -313,6 +315,12 @@ static void on_policy_change(struct access_listener *listener)
             port_note_logout(&client->base);
         }
     }
+}
+
+static bool may_read(const struct resp_task *task, struct slice ns)
+{
+    const struct client *client = CONTAINER_OF_CONST(task, struct client, session.task);
+    return access_may_read(client->clients->config->node.access, &client->caller, ns);
 }
 
 static enum status submit_request(struct client *client, uint64_t now_ns, const char **out_detail)

@@ -79,6 +79,8 @@ struct resp_action {
     uint64_t count;  /* for SCAN: how many keys to examine (COUNT) */
 };
 
+struct resp_task;
+
 /* The state that all Redis commands on a node share. */
 struct resp_table {
     /* Finds the key's lease in this node's copy of the lease table, which may be stale. Returns
@@ -87,6 +89,10 @@ struct resp_table {
 
     bool (*can_swap)(void *ctx); /* returns true if the cluster's format version has `swap` */
     void *ctx;
+
+    /* Returns true if the task's client may read the namespace. Otherwise its script must not see
+     * what `peek` finds, since the time that it runs could tell the value. NULL allows all. */
+    bool (*may_read)(const struct resp_task *task, struct slice ns);
 
     /* Generates SCAN cursors, and the random tags that distinguish one SET NX from another with the
      * same value. Seeded differently on each node. */

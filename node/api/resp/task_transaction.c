@@ -3,10 +3,15 @@
  *
  * The first attempt of a script skips the read, and guesses from this node's own table. If the
  * script writes, the swap checks that guess. If it does not, a read checks it afterwards. Only a
- * script that looks at the time left must always run on a read, which tells the cluster's time. */
+ * script that looks at the time left must always run on a read, which tells the cluster's time.
+ * No refusal stands on a guess either, not even that of a script that has exceeded its limits. */
 #include "node/api/resp/task_internal.h"
 
 #define WHY_LEN_MAX 200u /* of a refusal by the Lua process */
+
+#define ERROR_EXHAUSTED                                                                            \
+    "INVALID the script has crashed, or exceeded its limit of time, instructions or memory; "      \
+    "nothing was done"
 
 static bool guess(struct resp_task *task, struct resp_table *table, struct resp_writer *writer);
 static bool step_after_read(struct resp_task *task, struct resp_table *table,
@@ -57,14 +62,19 @@ bool resp_attempt_ran(struct resp_task *task, struct resp_table *table,
     if (accept_answer(task, answer)) {
         return settle(task, table, writer);
     }
+    if (answer->kind == LUA_KIND_EXHAUSTED) {
+        resp_put_error(&task->draft.replies, ERROR_EXHAUSTED);
+        task->draft.refused = true;
+        task->draft.key.ttl_read = answer->key.ttl_read;
+        return settle(task, table, writer);
+    }
     if (answer->kind == LUA_KIND_LATE) {
         resp_put_error(writer, "TRYAGAIN the script did not finish in time; nothing was done");
     } else if (answer->kind == LUA_KIND_FAILED) {
         resp_put_error(writer, "INVALID " RESP_WHY_NO_LUA);
         task->declined = true;
     } else {
-        resp_put_error(writer, "INVALID the script has crashed, or exceeded its limit of time, "
-                               "instructions or memory; nothing was done");
+        resp_put_error(writer, ERROR_EXHAUSTED);
         task->declined = true;
     }
     return false;
@@ -74,9 +84,10 @@ static bool guess(struct resp_task *task, struct resp_table *table, struct resp_
 {
     struct lease_view lease;
     struct slice key = task->action.key;
+    struct slice ns = resp_namespace(task->action.database);
     task->guessed = key.len > 0;
-    bool found = task->guessed &&
-                 table->peek(table->ctx, resp_namespace(task->action.database), key, &lease);
+    bool found = task->guessed && (table->may_read == NULL || table->may_read(task, ns)) &&
+                 table->peek(table->ctx, ns, key, &lease);
     resp_draft_begin(&task->draft, found ? &lease : NULL, 0, table->unix_ms(), writer->resp3);
     return run_draft(task, table, writer);
 }
