@@ -190,6 +190,18 @@ def check_guess(wire):
     check(reply == 1, f"a script that ends on the true key: {reply!r}")
 
 
+def check_starved(node, wire):
+    """A script whose process gets no processor time has exceeded no limit."""
+    command = ["EVAL", "for i = 1, 50000 do end return 1", 0]
+    check(patiently(wire, *command) == 1, "a script of the large budget")
+    for pid in lua_pids(node):
+        with open(f"/proc/{pid}/cmdline", "rb") as file:
+            if file.read().endswith(b"large\0"):
+                os.kill(pid, signal.SIGSTOP)
+    reply = wire.ask(*command)
+    check(is_error(reply, "TRYAGAIN"), f"a script whose process stands still: {reply!r}")
+
+
 def check_departures(node):
     """Clients vanish, and then the node stops, while their scripts run or wait."""
     wires = [Wire(node.redis_port) for _ in range(100)]
@@ -259,6 +271,7 @@ def case_redis_script_limits(_rounds):
             check_isolation(wire)
             check_limits(node, wire)
             check_guess(wire)
+            check_starved(node, wire)
         check_departures(node)
         with Wire(node.redis_port) as wire:
             check_process(node, wire)

@@ -27,7 +27,7 @@ enum lua_kind {
     LUA_KIND_OTHER_KEY, /* the script wants the key `name` in place of the job's */
     LUA_KIND_REFUSED,   /* the script needs something that is not offered; `body` says what */
     LUA_KIND_EXHAUSTED, /* the script has exceeded the budget of the process */
-    LUA_KIND_LATE,      /* the job's deadline has passed; only the node itself reports this */
+    LUA_KIND_LATE,      /* no answer came in time; only the node itself reports this */
 };
 
 struct lua_message {

@@ -62,7 +62,7 @@ static void flush_worker(struct worker *worker);
 static void start_worker(struct worker *worker);
 static void stop_worker(struct worker *worker);
 static void fail_start(struct worker *worker, struct slice why);
-static void lose_worker(struct worker *worker, const char *why);
+static void lose_worker(struct worker *worker, const char *why, enum lua_kind kind);
 static size_t on_bytes(void *ctx, struct slice bytes);
 static void receive(struct worker *worker, const struct lua_message *message);
 static struct lua_job *pop_sent(struct worker *worker);
@@ -226,9 +226,9 @@ static void fail_start(struct worker *worker, struct slice why)
     }
 }
 
-/* Gives up a process that has died or misbehaves. The job that it was running counts as having
- * exceeded its budget. The others are sent again. */
-static void lose_worker(struct worker *worker, const char *why)
+/* Gives up a process that has died or misbehaves. The job that it was running gets an answer of
+ * this kind. The others are sent again. */
+static void lose_worker(struct worker *worker, const char *why, enum lua_kind kind)
 {
     if (!worker->ready) {
         fail_start(worker, slice_text(why));
@@ -244,7 +244,7 @@ static void lose_worker(struct worker *worker, const char *why)
             list_append(&worker->waiting, &job->link);
         }
     }
-    finish_job(worker, running, &(struct lua_message){.kind = LUA_KIND_EXHAUSTED});
+    finish_job(worker, running, &(struct lua_message){.kind = kind});
 }
 
 static size_t on_bytes(void *ctx, struct slice bytes)
@@ -262,7 +262,8 @@ static size_t on_bytes(void *ctx, struct slice bytes)
         if (verdict == RESP_VERDICT_WHOLE) {
             receive(worker, &message);
         } else {
-            lose_worker(worker, "its messages are malformed, or of another release");
+            lose_worker(worker, "its messages are malformed, or of another release",
+                        LUA_KIND_EXHAUSTED);
         }
         at += len;
     }
@@ -280,7 +281,7 @@ static void receive(struct worker *worker, const struct lua_message *message)
     } else if (worker->sent_count > 0 && message->kind >= LUA_KIND_DONE) {
         finish_job(worker, pop_sent(worker), message);
     } else {
-        lose_worker(worker, "it sent a message that was not due");
+        lose_worker(worker, "it sent a message that was not due", LUA_KIND_EXHAUSTED);
     }
 }
 
@@ -317,7 +318,7 @@ static void on_written(void *ctx, uint64_t position)
 static void on_end(void *ctx, enum status status)
 {
     (void)status;
-    lose_worker(ctx, "it has exited");
+    lose_worker(ctx, "it has exited", LUA_KIND_EXHAUSTED);
 }
 
 static void on_conn_closed(void *ctx)
@@ -345,7 +346,9 @@ static void tick_worker(struct worker *worker, uint64_t now_ns)
     (void)child_reap(&worker->child);
     if (worker->conn != NULL && (!worker->ready || worker->sent_count > 0) &&
         now_ns >= worker->heard_ns + (worker->ready ? SILENCE_NS : START_NS)) {
-        lose_worker(worker, "it does not answer");
+        /* Silence is no fault of the script. The first process can still pass its job on. */
+        lose_worker(worker, "it does not answer",
+                    worker == &worker->pool->small ? LUA_KIND_EXHAUSTED : LUA_KIND_LATE);
     }
     struct list late;
     list_init(&late);
