@@ -148,6 +148,7 @@ tenure_library(node-cluster SOURCES
     cluster/dns.c
     cluster/generation.c
     cluster/join.c
+    cluster/mesh.c
     cluster/rejoin.c
     cluster/seeds.c
     cluster/superseded.c

@@ -35,6 +35,7 @@ struct cluster *cluster_create(struct context *context)
     cluster->book = address_book_create(context);
     cluster->roster = roster_create(context, cluster->book);
     cluster->discovery = discovery_create(context, cluster->book, cluster->roster);
+    cluster->mesh = mesh_create(context, cluster->book, cluster->roster, cluster->discovery);
     cluster->keyring = keyring_create(context, cluster->book, cluster->discovery);
     cluster->rotation = rotation_create(context, cluster->book, cluster->roster, cluster->discovery,
                                         cluster->keyring);
@@ -85,6 +86,7 @@ void cluster_destroy(struct cluster *cluster)
     trust_sync_destroy(cluster->trust_sync);
     rotation_destroy(cluster->rotation);
     keyring_destroy(cluster->keyring);
+    mesh_destroy(cluster->mesh);
     discovery_destroy(cluster->discovery);
     roster_destroy(cluster->roster);
     address_book_destroy(cluster->book);
@@ -129,10 +131,7 @@ void cluster_start(struct cluster *cluster)
 {
     dns_start(cluster->dns);
     seeds_announce_self(cluster->seeds);
-    const struct peer_table *peers = address_book_peers(cluster->book);
-    for (uint32_t i = 0; i < peers->count; i++) {
-        links_add_peer(cluster->context->links, peers->items[i].id, peers->items[i].address);
-    }
+    address_book_start(cluster->book);
     loop_timer_set(cluster->context->tick, loop_now_ns(cluster->context->loop));
 }
 
@@ -207,6 +206,7 @@ void cluster_on_view(struct cluster *cluster)
         dns_refresh(cluster->dns);
     }
     context->view = view;
+    mesh_invalidate(cluster->mesh);
     dispatch_on_view(context->dispatch);
     if (cluster->rival_check != NULL) {
         rival_check_update(cluster->rival_check);
@@ -224,6 +224,7 @@ void cluster_turn(struct cluster *cluster)
     rejoin_turn(cluster->rejoin);
     roster_turn(cluster->roster);
     succession_turn(cluster->succession);
+    mesh_turn(cluster->mesh);
 }
 
 void cluster_tick(struct cluster *cluster, uint64_t now_ns)
@@ -233,6 +234,7 @@ void cluster_tick(struct cluster *cluster, uint64_t now_ns)
         return;
     }
     discovery_tick(cluster->discovery, now_ns);
+    mesh_invalidate(cluster->mesh); /* a new peer causes a tick */
     if (address_book_is_dirty(cluster->book)) {
         discovery_update_peers(cluster->discovery);
         address_book_save(cluster->book);
@@ -315,18 +317,21 @@ static void on_link_up(void *ctx, uint64_t peer_id)
     dispatch_peer_up(cluster->context->dispatch, peer_id, loop_now_ns(cluster->context->loop));
     discovery_set_link(cluster->discovery, peer_id, SWIM_LINK_UP);
     roster_announce_to(cluster->roster, peer_id);
+    mesh_invalidate(cluster->mesh);
 }
 
 static void on_link_down(void *ctx, uint64_t peer_id)
 {
     struct cluster *cluster = ctx;
+    bool unneeded = address_book_is_unneeded(cluster->book, peer_id);
     LOG_EVENT(cluster->context->log,
-              node_id_is_ephemeral(peer_id) ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "link_down",
-              log_id("peer", peer_id));
+              unneeded || node_id_is_ephemeral(peer_id) ? LOG_LEVEL_INFO : LOG_LEVEL_WARN,
+              "link_down", log_id("peer", peer_id));
     if (cluster->context->phase != NODE_PHASE_CLOSING) {
         dispatch_peer_down(cluster->context->dispatch, peer_id,
                            loop_now_ns(cluster->context->loop));
-        discovery_set_link(cluster->discovery, peer_id, SWIM_LINK_DOWN);
+        discovery_set_link(cluster->discovery, peer_id, unneeded ? SWIM_LINK_NONE : SWIM_LINK_DOWN);
+        mesh_invalidate(cluster->mesh);
         dns_refresh(cluster->dns);
     }
     if (node_id_is_ephemeral(peer_id) && cluster->context->view.leader) {
@@ -341,6 +346,15 @@ static void on_link_silent(void *ctx, uint64_t peer_id)
         dispatch_peer_silent(cluster->context->dispatch, peer_id,
                              loop_now_ns(cluster->context->loop));
         discovery_set_link(cluster->discovery, peer_id, SWIM_LINK_DOWN);
+    }
+}
+
+static void on_link_overdue(void *ctx, uint64_t peer_id)
+{
+    struct cluster *cluster = ctx;
+    struct gossip *gossip = discovery_gossip(cluster->discovery);
+    if (gossip != NULL) {
+        gossip_probe(gossip, peer_id);
     }
 }
 
@@ -375,8 +389,12 @@ static void on_frame(void *ctx, uint64_t peer_id, enum frame_type type, struct s
         (context->config.ephemeral && type == FRAME_TYPE_REPLICA)) {
         return;
     }
+    if (type == FRAME_TYPE_ROLE) {
+        links_beat(context->links);
+    }
     if (type == FRAME_TYPE_PEERS) {
         roster_receive(cluster->roster, payload);
+        mesh_invalidate(cluster->mesh);
     } else if (type == FRAME_TYPE_ADMIT) {
         admission_on_admit(cluster->admission, peer_id, payload);
     } else if (type == FRAME_TYPE_ADMIT_REPLY) {
@@ -471,6 +489,7 @@ struct link_callbacks cluster_link_callbacks(struct cluster *cluster)
         .on_up = on_link_up,
         .on_down = on_link_down,
         .on_silent = on_link_silent,
+        .on_overdue = on_link_overdue,
         .on_resumed = on_link_resumed,
         .on_frame = on_frame,
         .on_cluster_met = on_cluster_met,

@@ -14,6 +14,7 @@
 #include "node/cluster/formation/rival_check.h"
 #include "node/cluster/formation/succession.h"
 #include "node/cluster/generation.h"
+#include "node/cluster/mesh.h"
 #include "node/cluster/rejoin.h"
 #include "node/cluster/trust/trust_sync.h"
 #include "node/cluster/twin_guard.h"
@@ -26,6 +27,7 @@ struct cluster {
     struct address_book *book;
     struct roster *roster;
     struct discovery *discovery;
+    struct mesh *mesh;
     struct keyring *keyring;
     struct rotation *rotation;
     struct trust_sync *trust_sync;

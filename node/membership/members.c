@@ -226,7 +226,12 @@ static enum members_reach reach_of(const struct members_view *view,
     if (known == NULL || known->state == MEMBER_STATE_DEAD) {
         return MEMBERS_REACH_DOWN;
     }
-    bool half = known->state == MEMBER_STATE_ALIVE && known->contacted && known->answers;
+    bool alive = known->state == MEMBER_STATE_ALIVE;
+    bool half = alive && known->contacted && known->answers;
+    bool unneeded = configured_member != NULL && configured_member->link_unneeded;
+    if (known->link == SWIM_LINK_INDIRECT ? alive : half && unneeded) {
+        return isolated ? MEMBERS_REACH_ISOLATED : MEMBERS_REACH_UP;
+    }
     return half       ? MEMBERS_REACH_UDP_ONLY
            : isolated ? MEMBERS_REACH_ISOLATED
                       : MEMBERS_REACH_SUSPECT;

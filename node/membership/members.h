@@ -45,6 +45,7 @@ struct configured_member {
     uint64_t match_index;
     bool link_up; /* this node has a working link to the member, or is that member */
     bool one_way; /* the link is up, but this node cannot dial the member's advertised address */
+    bool link_unneeded; /* neither this node nor the member has a log, so no link is missing */
 };
 
 struct members_view {

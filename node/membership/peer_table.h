@@ -12,6 +12,7 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/status.h"
 #include "node/net/gossip/packet.h"
+#include "node/net/transport.h"
 
 #define PEER_TABLE_MAX 1024u
 
@@ -48,6 +49,7 @@ struct peer {
     /* A frame to the peer was dropped. The peer will not ask for it, so this node has to send it
      * again. */
     bool missed;
+    enum link_need need;
 };
 
 struct peer_table {

@@ -8,8 +8,9 @@
 #include "node/net/peer_frame.h"
 
 /* Interval at which the leader announces itself to peers without a log; it is less than half of
- * LEADERSHIP_RECEIVED_NS, after which such a peer stops being ready. */
-#define SEND_NS (400u * NS_PER_MS)
+ * LEADERSHIP_RECEIVED_NS, after which such a peer stops being ready. These notices also serve as
+ * the leader's pings, and set the pace of the others' (links_beat()). */
+#define SEND_NS (250u * NS_PER_MS)
 
 #define NON_MEMBERS_MAX 16u
 

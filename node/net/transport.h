@@ -59,6 +59,13 @@ enum frame_type {
 /* The maximum payload in bytes of any frame. The reply to a query is the largest. */
 #define FRAME_LEN_MAX (9u * 1024u * 1024u)
 
+/* How much a node needs its link to a peer (node/cluster/mesh.h). */
+enum link_need {
+    LINK_NEED_NONE,    /* the node does not dial the peer, but accepts its link */
+    LINK_NEED_RESTING, /* one end has no log, so the link is pinged rarely even under load */
+    LINK_NEED_FULL,
+};
+
 struct transport {
     void *ctx;
 

@@ -66,6 +66,8 @@ static bool is_self_one_way(const struct members_row *row, const struct dispatch
 static void append_name(char names[NAMES_LEN], const struct members_row *row);
 static void add_member(const struct status_sources *sources, const struct member_list *list,
                        const struct members_row *row, struct fields *out);
+static bool is_unlinked_sidecar(const struct status_sources *sources,
+                                const struct members_row *row);
 static const char *reach_name(enum members_reach reach);
 static unsigned count_of(const struct member_list *list, enum members_reach reach);
 static uint64_t wall_differs_ms(const struct status_sources *sources);
@@ -324,10 +326,19 @@ static void add_member(const struct status_sources *sources, const struct member
     }
     fields_add_text(out, "version", row->about == NULL ? "" : row->about->version);
     fields_add_bool(out, "tls",
-                    self ? node_config_uses_tls(&sources->context->config)
-                         : links_peer_uses_tls(sources->context->links, row->id));
+                    self || (row->reach == MEMBERS_REACH_UP && is_unlinked_sidecar(sources, row))
+                        ? node_config_uses_tls(&sources->context->config)
+                        : links_peer_uses_tls(sources->context->links, row->id));
     fields_add_bool(out, "old_keys", has_old_keys(sources, list, row));
     fields_add_bool(out, "ephemeral", node_id_is_ephemeral(row->id));
+}
+
+/* Returns true if this node has no link to the member and needs none. It then has no report of the
+ * member's keys, and takes it to use TLS if this node does. */
+static bool is_unlinked_sidecar(const struct status_sources *sources, const struct members_row *row)
+{
+    return address_book_is_unneeded(sources->cluster->book, row->id) &&
+           !links_peer_up(sources->context->links, row->id);
 }
 
 static const char *reach_name(enum members_reach reach)
@@ -414,7 +425,7 @@ static bool has_old_keys(const struct status_sources *sources, const struct memb
     bool awaited =
         keyring_credentials(sources->cluster->keyring)->ca_rotation != CREDENTIALS_ROTATION_NONE;
     return row->configured && !node_id_is_ephemeral(row->id) && version < newest_trust(sources) &&
-           (version != 0 || awaited);
+           (version != 0 || awaited) && !is_unlinked_sidecar(sources, row);
 }
 
 /* Lists the members with outdated keys, by name or else by id, as many as fit. */

@@ -334,8 +334,12 @@ const char *replica_problem(const struct replica *replica, enum replica_problem 
 
 /* Returns true if the cluster is idle: it has a leader, and no entry was appended for a second, so
  * there are no leases and no waiters. The leader then sends heartbeats every 250 ms instead of
- * every 50 ms. */
+ * every 50 ms. A sidecar's replica is always idle. */
 bool replica_quiet(const struct replica *replica);
+
+/* Sets whether this node is a sidecar: it is sent no entries, so its replica has nothing to do. Its
+ * own log, if it has one, may be too old to show that. */
+void replica_set_sidecar(struct replica *replica, bool sidecar);
 
 /* Stores the members of the current configuration, at most REPLICA_MEMBERS_MAX, in `out_members`,
  * and returns their number. */

@@ -157,6 +157,7 @@ struct replica {
     uint64_t activity_ns;
     raft_index activity_index;
     raft_term activity_term;
+    bool sidecar;
 
     enum replica_standing standing;
     struct replica_lead lead;

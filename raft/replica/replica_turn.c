@@ -177,12 +177,20 @@ bool replica_quiet(const struct replica *replica)
     if (!replica_running(replica)) {
         return false;
     }
+    if (replica->sidecar) {
+        return true;
+    }
     bool led = raft->state == RAFT_LEADER ||
                (raft->state == RAFT_FOLLOWER && raft->follower_state.current_leader.id != 0);
     raft_index last = last_index(replica);
     bool waits = last != raft->last_applied || guard_pending_entries(replica->guard) > 0;
     return led && !waits && last == replica->activity_index &&
            replica->now_ns - replica->activity_ns >= QUIET_AFTER_NS;
+}
+
+void replica_set_sidecar(struct replica *replica, bool sidecar)
+{
+    replica->sidecar = sidecar;
 }
 
 static uint64_t tick_ns(const struct replica *replica)

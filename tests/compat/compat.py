@@ -10,6 +10,7 @@ import sys
 import release
 import test_access_life
 import test_queues
+import test_sidecars
 import test_upgrade
 from cases import SKIPPED, play
 from harness import Cluster, check, leave_on_sigterm, wait_until
@@ -222,6 +223,10 @@ def case_access(_rounds):
 
 def case_queues(_rounds):
     return test_queues.upgrade(os.path.join(release.build("84b4712"), "tenured"))
+
+
+def case_sidecars(_rounds):
+    return test_sidecars.upgrade(os.path.join(release.build("84b4712"), "tenured"))
 
 
 def main():

@@ -211,7 +211,8 @@ bool sim_glue_finds(const struct sim_node *sim_node, const struct sim_node *othe
     bool all = sim_node->node_id == 0 || sim_node->sim->config.sealed;
     bool known = sim_node->seeks && (all || other->idx == named);
     for (uint32_t i = 0; i < peers->count && !known; i++) {
-        known = strcmp(peers->items[i].address, other->address) == 0;
+        known = peers->items[i].need != LINK_NEED_NONE &&
+                strcmp(peers->items[i].address, other->address) == 0;
     }
     return known && other->node_id != 0;
 }

@@ -219,6 +219,24 @@ void links_add_peer(struct links *links, uint64_t peer_id, const char *address)
     sim_network_changed(node_of(links)->sim);
 }
 
+/* A link that neither end needs is closed at once; sim_glue_finds() dials none. */
+void links_set_need(struct links *links, uint64_t peer_id, enum link_need need)
+{
+    struct sim_node *node = node_of(links);
+    const struct sim_node *peer = linked(links, peer_id);
+    if (need == LINK_NEED_NONE && peer != NULL && peer->self != NULL &&
+        address_book_is_unneeded(peer->self->book, node->node_id)) {
+        sim_network_reset(node->sim, node->idx, peer->idx);
+    }
+    sim_network_changed(node->sim);
+}
+
+/* The simulated links need no pings. */
+void links_beat(struct links *links)
+{
+    (void)links;
+}
+
 void links_remove_peer(struct links *links, uint64_t peer_id)
 {
     (void)links;

@@ -24,6 +24,7 @@ struct address_book {
     uint64_t saved_ns;
 };
 
+static void pass_to_links(struct address_book *book, const struct peer *peer);
 static void write_peers(struct address_book *book, struct buf *out);
 static void on_peers_written(void *ctx, int error);
 
@@ -93,6 +94,13 @@ bool address_book_is_dirty(const struct address_book *book)
     return book->dirty;
 }
 
+void address_book_start(struct address_book *book)
+{
+    for (uint32_t i = 0; i < book->peers.count; i++) {
+        pass_to_links(book, &book->peers.items[i]);
+    }
+}
+
 void address_book_learn(struct address_book *book, uint64_t peer_id, const char *address,
                         bool itself)
 {
@@ -102,9 +110,15 @@ void address_book_learn(struct address_book *book, uint64_t peer_id, const char 
         !peer_table_learn(&book->peers, peer_id, slice_text(address), itself)) {
         return;
     }
-    links_add_peer(book->context->links, peer_id, address);
+    pass_to_links(book, peer_table_find(&book->peers, peer_id));
     book->dirty = true;
     context_wake(book->context);
+}
+
+bool address_book_is_unneeded(const struct address_book *book, uint64_t peer_id)
+{
+    const struct peer *peer = peer_table_find(&book->peers, peer_id);
+    return peer != NULL && peer->need == LINK_NEED_NONE;
 }
 
 void address_book_save(struct address_book *book)
@@ -148,6 +162,12 @@ void address_book_send(struct address_book *book, uint64_t peer_id, enum frame_t
 struct atomic_file *address_book_file(const struct address_book *book)
 {
     return book->file;
+}
+
+static void pass_to_links(struct address_book *book, const struct peer *peer)
+{
+    links_add_peer(book->context->links, peer->id, peer->address);
+    links_set_need(book->context->links, peer->id, peer->need);
 }
 
 /* Initializes `out` and encodes the peer table into it. The caller frees the buffer. */

@@ -1,5 +1,6 @@
 /* The peers that this node knows, where they are reached, and the file `peers` that keeps them and
- * the boot counter across restarts. The links dial every peer that is learned here. */
+ * the boot counter across restarts. The links know every peer that is learned here, and dial those
+ * that node/cluster/mesh.h chooses. */
 #ifndef NODE_CLUSTER_BASE_ADDRESS_BOOK_H_
 #define NODE_CLUSTER_BASE_ADDRESS_BOOK_H_
 
@@ -26,10 +27,16 @@ struct peer_table *address_book_peers(struct address_book *book);
 void address_book_mark_dirty(struct address_book *book);
 bool address_book_is_dirty(const struct address_book *book);
 
-/* Records a peer's address and has the transport connect to it. `itself` is true if the peer
+/* Passes the peers from the file to the links. */
+void address_book_start(struct address_book *book);
+
+/* Records a peer's address and passes it to the links. `itself` is true if the peer
  * reported the address itself; if false, the address is used only if none is known yet. */
 void address_book_learn(struct address_book *book, uint64_t peer_id, const char *address,
                         bool itself);
+
+/* Returns true if the peer is known and this node needs no link to it. */
+bool address_book_is_unneeded(const struct address_book *book, uint64_t peer_id);
 
 /* Writes the known peers to the file `peers` in the background. After a failure the book counts as
  * unsaved again. */

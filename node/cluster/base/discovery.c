@@ -2,7 +2,7 @@
  *
  * Gossip uses the links' port number, over UDP. It is notified of which links are up, and members
  * exchange their full member tables over the links (GOSSIP frames), starting as soon as a link
- * comes up. In return, the node dials each peer that gossip finds, at the address that gossip
+ * comes up. In return, the node learns of each peer that gossip finds, at the address that gossip
  * reports. While a link to a peer is up, the address from that link takes precedence.
  *
  * Nothing here touches a lease, a vote or a term. */
@@ -81,6 +81,7 @@ static void receive_trust(struct discovery *discovery, struct peer *peer, uint64
 static uint64_t wall_ms(void);
 static void on_changed(void *ctx, const struct swim_member *member);
 static void log_change(struct discovery *discovery, const struct swim_member *member);
+static void pass_on_without_udp(struct discovery *discovery);
 static void describe(struct discovery *discovery, const struct swim_member *member);
 static void log_foreign(struct discovery *discovery, uint64_t now_ns);
 static void log_udp_lost(struct discovery *discovery);
@@ -417,6 +418,7 @@ static void on_changed(void *ctx, const struct swim_member *member)
     }
     gossip_link(discovery->gossip, member->id, up ? SWIM_LINK_UP : member->link);
     log_change(discovery, member);
+    pass_on_without_udp(discovery);
     if (gone) {
         forget_peer(discovery, member->id);
     }
@@ -441,6 +443,19 @@ static void log_change(struct discovery *discovery, const struct swim_member *me
         LOG_EVENT(discovery->context->log, missed ? LOG_LEVEL_WARN : LOG_LEVEL_INFO,
                   dead ? "member_down" : "member_back", log_id("member", member->id),
                   log_text("name", member->about.name), log_text("address", peer->address));
+    }
+}
+
+/* On the leader, has the next tick send the member table to the peers that UDP does not reach. A
+ * sidecar among them would otherwise learn of a change only at its next periodic exchange. */
+static void pass_on_without_udp(struct discovery *discovery)
+{
+    const struct swim *swim = gossip_swim(discovery->gossip);
+    for (uint32_t i = 0; discovery->context->view.leader && i < swim_count(swim); i++) {
+        const struct swim_member *member = swim_at(swim, i);
+        if (member->link == SWIM_LINK_UP && !member->answers) {
+            peer_table_note_missed(discovery->peers, member->id);
+        }
     }
 }
 
@@ -606,6 +621,7 @@ void discovery_members(const struct discovery *discovery,
             .link_up = members[i].id == view.node_id ||
                        links_peer_up(discovery->context->links, members[i].id),
             .one_way = links_peer_one_way(discovery->context->links, members[i].id),
+            .link_unneeded = address_book_is_unneeded(discovery->book, members[i].id),
         };
     }
     *out_view = (struct members_view){

@@ -295,6 +295,12 @@ void gossip_link(struct gossip *gossip, uint64_t id, enum swim_link link)
     loop_timer_set(gossip->timer, 0);
 }
 
+void gossip_probe(struct gossip *gossip, uint64_t id)
+{
+    swim_probe(gossip->swim, id, loop_now_ns(gossip->loop));
+    loop_timer_set(gossip->timer, 0);
+}
+
 void gossip_write_table(struct gossip *gossip, struct buf *out)
 {
     swim_write_table(gossip->swim, loop_now_ns(gossip->loop), out);

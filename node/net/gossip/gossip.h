@@ -93,6 +93,9 @@ void gossip_know(struct gossip *gossip, uint64_t id, const struct member_about *
 /* Reports the state of the peer link to member `id`. See swim_link(). */
 void gossip_link(struct gossip *gossip, uint64_t id, enum swim_link link);
 
+/* Probes member `id` now. See swim_probe(). */
+void gossip_probe(struct gossip *gossip, uint64_t id);
+
 /* Appends the whole table of members to `out`, for sending over a peer link. */
 void gossip_write_table(struct gossip *gossip, struct buf *out);
 

@@ -39,7 +39,11 @@ static struct swim_entry *relinked(const struct swim *swim);
 static struct swim_entry *successor_due(struct swim *swim);
 static struct swim_entry *next_in_order(struct swim *swim);
 static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns);
-static struct swim_entry *random_member(struct swim *swim, bool dead);
+static struct swim_entry *random_member(struct swim *swim, bool (*fits)(const struct swim_entry *));
+static bool is_dead(const struct swim_entry *entry);
+static bool is_living(const struct swim_entry *entry);
+static bool is_direct(const struct swim_entry *entry);
+static bool needs_probes(const struct swim_entry *entry);
 static void send_news(struct swim *swim);
 static void exchange(struct swim *swim, uint64_t now_ns);
 static bool next_packet(struct swim *swim, uint64_t now_ns, struct swim_effect *out_effect);
@@ -152,6 +156,17 @@ void swim_link(struct swim *swim, uint64_t id, enum swim_link link)
     if (link == SWIM_LINK_UP && entry->member.state != MEMBER_STATE_ALIVE) {
         swim->exchange_id = id; /* the exchange lets it refute the rumour */
     }
+    if (link == SWIM_LINK_INDIRECT) {
+        swim_exchange_soon(swim);
+    }
+}
+
+void swim_probe(struct swim *swim, uint64_t id, uint64_t now_ns)
+{
+    const struct swim_entry *entry = swim_entry(swim, id);
+    if (entry != NULL && entry->member.state == MEMBER_STATE_ALIVE) {
+        (void)probe_begin(swim, id, now_ns);
+    }
 }
 
 void swim_write_table(struct swim *swim, uint64_t now_ns, struct buf *out)
@@ -171,11 +186,18 @@ void swim_read_table(struct swim *swim, uint64_t from_id, struct slice table, ui
         swim->stats.refused++;
         return;
     }
+    bool trusted = !node_id_is_ephemeral(from_id);
+    for (uint32_t i = 0; i < swim->count && trusted; i++) {
+        swim->entries[i]->in_table = false;
+    }
     struct rumour rumour;
     while (packet_read_rumour(&reader, &rumour)) {
         swim_believe(swim, &rumour, now_ns);
         if (rumour.member_id == from_id) {
             swim_introduce(swim, &rumour);
+        }
+        if (trusted) {
+            swim_take_word(swim, &rumour, now_ns);
         }
     }
 }
@@ -199,7 +221,7 @@ void swim_tick(struct swim *swim, uint64_t now_ns)
         send_news(swim);
     }
     if (now_ns >= swim->revive_ns) {
-        struct swim_entry *dead = random_member(swim, true);
+        struct swim_entry *dead = random_member(swim, is_dead);
         swim->revive_ns = dead == NULL ? UINT64_MAX : now_ns + SWIM_REVIVE_NS;
         if (dead != NULL && dead->member.link == SWIM_LINK_UP) {
             swim->exchange_id = dead->member.id;
@@ -435,6 +457,7 @@ static bool links_cover_all(const struct swim *swim)
         const struct swim_entry *entry = swim->entries[i];
         bool known = (entry->misses == 0 && entry->member.answers) || entry->misses >= MISSES_MAX;
         speak = entry->member.state == MEMBER_STATE_DEAD ||
+                entry->member.link == SWIM_LINK_INDIRECT ||
                 (entry->member.link == SWIM_LINK_UP && known);
     }
     return speak;
@@ -487,14 +510,16 @@ static struct swim_entry *successor_due(struct swim *swim)
         return NULL;
     }
     struct swim_entry *successor = swim_successor(swim);
-    return successor != NULL && successor->member.link != SWIM_LINK_UP ? successor : NULL;
+    bool due =
+        successor != NULL && successor->member.link != SWIM_LINK_UP && needs_probes(successor);
+    return due ? successor : NULL;
 }
 
-/* Returns the next member to probe, skipping the dead, or NULL. Each round probes every member once
+/* Returns the next member that needs probes, or NULL. Each round probes every such member once
  * in a new random order, so none waits longer than two rounds (SWIM, section 4.3). */
 static struct swim_entry *next_in_order(struct swim *swim)
 {
-    for (uint32_t tries = 0; tries <= swim->count; tries++) {
+    for (uint32_t tries = 0; tries <= 2 * swim->count; tries++) {
         if (swim->order_at >= swim->count) {
             swim->order_at = 0;
             for (uint32_t i = swim->count; i > 1; i--) {
@@ -504,7 +529,7 @@ static struct swim_entry *next_in_order(struct swim *swim)
                 swim->order[k] = moved;
             }
         }
-        if (swim->count > 0 && swim->order[swim->order_at++]->member.state != MEMBER_STATE_DEAD) {
+        if (swim->count > 0 && needs_probes(swim->order[swim->order_at++])) {
             return swim->order[swim->order_at - 1];
         }
     }
@@ -527,9 +552,8 @@ static void forgive(struct swim *swim, uint64_t late_ns, uint64_t now_ns)
     }
 }
 
-/* Returns a random dead member if `dead`, or else a random member that is not dead. Returns NULL if
- * there is none. */
-static struct swim_entry *random_member(struct swim *swim, bool dead)
+/* Returns a random member that `fits`, or NULL if there is none. */
+static struct swim_entry *random_member(struct swim *swim, bool (*fits)(const struct swim_entry *))
 {
     if (swim->count == 0) {
         return NULL;
@@ -537,11 +561,32 @@ static struct swim_entry *random_member(struct swim *swim, bool dead)
     uint32_t start = (uint32_t)rng_below(&swim->rng, swim->count);
     for (uint32_t i = 0; i < swim->count; i++) {
         struct swim_entry *entry = swim->order[(start + i) % swim->count];
-        if ((entry->member.state == MEMBER_STATE_DEAD) == dead) {
+        if (fits(entry)) {
             return entry;
         }
     }
     return NULL;
+}
+
+static bool is_dead(const struct swim_entry *entry)
+{
+    return entry->member.state == MEMBER_STATE_DEAD;
+}
+
+static bool is_living(const struct swim_entry *entry)
+{
+    return !is_dead(entry);
+}
+
+static bool is_direct(const struct swim_entry *entry)
+{
+    return is_living(entry) && entry->member.link != SWIM_LINK_INDIRECT;
+}
+
+/* Returns true for a living member, unless a linked node watches it for this one. */
+static bool needs_probes(const struct swim_entry *entry)
+{
+    return is_direct(entry) || (is_living(entry) && !entry->in_table);
 }
 
 /* --- spreading rumours */
@@ -549,7 +594,7 @@ static struct swim_entry *random_member(struct swim *swim, bool dead)
 static void send_news(struct swim *swim)
 {
     for (unsigned i = 0; i < NEWS_RECEIVERS; i++) {
-        const struct swim_entry *entry = random_member(swim, false);
+        const struct swim_entry *entry = random_member(swim, is_living);
         if (entry != NULL) {
             swim_send(swim, entry->member.id, PACKET_TYPE_NEWS, 0, 0);
         }
@@ -561,7 +606,7 @@ static void send_news(struct swim *swim)
 static void exchange(struct swim *swim, uint64_t now_ns)
 {
     swim_forget_old(swim, now_ns);
-    const struct swim_entry *entry = random_member(swim, false);
+    const struct swim_entry *entry = random_member(swim, is_direct);
     swim->exchange_id =
         entry == NULL || entry->member.link == SWIM_LINK_DOWN ? 0 : entry->member.id;
     bool early = swim->exchanges++ < EXCHANGES_EARLY;

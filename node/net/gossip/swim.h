@@ -6,6 +6,9 @@
  *
  *   - A node that is reached over its peer link is there, whatever becomes of its packets. The
  *     state of the links is reported (swim_link); a suspect has neither a reply nor a link.
+ *   - A node without a log leaves the members that it has no link to (SWIM_LINK_INDIRECT) to the
+ *     nodes that link to all. It probes such a member only if it is suspect, or if the last table
+ *     from a link did not show it alive. Those tables also correct its name and a wrong death.
  *   - A node in contact with a member ignores rumours of its death, and sends them to it, so
  *     that it can refute them. One witness alone makes nobody dead.
  *   - Among many, every other probe goes to the successor in the ring of ids, so that chance
@@ -69,6 +72,8 @@ enum swim_link {
     SWIM_LINK_NONE, /* this node maintains no link to the member */
     SWIM_LINK_UP,
     SWIM_LINK_DOWN, /* a link is wanted, but is broken or silent */
+    /* This node needs no link to the member, and is linked to a node that keeps one. */
+    SWIM_LINK_INDIRECT,
 };
 
 struct swim_member {
@@ -82,7 +87,8 @@ struct swim_member {
     /* True if the member answers UDP probes. It becomes false after several missed probes or when
      * the member's link breaks, until the member answers again. */
     bool answers;
-    /* The member has answered a probe from this process, which a replayed packet cannot fake. */
+    /* The member has answered a probe from this process, or has SWIM_LINK_INDIRECT and a table
+     * showed it alive. A replayed packet can fake neither. */
     bool confirmed;
     struct member_about about;
 };
@@ -145,6 +151,10 @@ void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint6
 /* Reports the state of the peer link to a member. It is ignored for an unknown member, so report it
  * again when a CHANGED effect announces a new member. */
 void swim_link(struct swim *swim, uint64_t id, enum swim_link link);
+
+/* Probes the member now, because there is a hint that it has failed. Ignored unless it is known and
+ * counts as alive. */
+void swim_probe(struct swim *swim, uint64_t id, uint64_t now_ns);
 
 /* Appends the whole table of members to `out`, for sending over a peer link. */
 void swim_write_table(struct swim *swim, uint64_t now_ns, struct buf *out);

@@ -48,6 +48,7 @@ struct swim_entry {
     bool knows_us;
     /* True if the member has itself sent its details (name, zone and so on) over its TCP link. */
     bool introduced;
+    bool in_table;        /* the last table from a link showed the member alive */
     uint64_t received_ns; /* when the member's last packet arrived */
     /* The node that last reported reaching this member, or 0. It is asked first in an indirect
      * probe. */
@@ -131,6 +132,13 @@ void swim_believe(struct swim *swim, const struct rumour *rumour, uint64_t now_n
  * over its TCP link. UDP packets cannot override these afterwards. Call after swim_believe() for
  * the same rumour. */
 void swim_introduce(struct swim *swim, const struct rumour *rumour);
+
+/* Takes the word of a linked node, from its table, about a member with SWIM_LINK_INDIRECT: that it
+ * is alive, and its name. Call after swim_believe() for the same rumour. */
+void swim_take_word(struct swim *swim, const struct rumour *rumour, uint64_t now_ns);
+
+/* Brings the next exchange of tables forward, to at most a second from now. */
+void swim_exchange_soon(struct swim *swim);
 
 /* Suspects a member because this node's probe of it has failed. */
 void swim_accuse(struct swim *swim, struct swim_entry *entry, uint64_t now_ns);

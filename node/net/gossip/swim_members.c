@@ -172,6 +172,32 @@ void swim_introduce(struct swim *swim, const struct rumour *rumour)
     }
 }
 
+void swim_take_word(struct swim *swim, const struct rumour *rumour, uint64_t now_ns)
+{
+    struct swim_entry *entry = swim_entry(swim, rumour->member_id);
+    /* Incarnation 0 is a member that the sender knows only from its peers file. */
+    if (entry == NULL || rumour->state != MEMBER_STATE_ALIVE || rumour->incarnation == 0) {
+        return;
+    }
+    entry->in_table = true;
+    struct swim_member *member = &entry->member;
+    if (member->link != SWIM_LINK_INDIRECT || rumour->incarnation != member->incarnation) {
+        return;
+    }
+    member->confirmed = true;
+    swim_introduce(swim, rumour);
+    if (member->state == MEMBER_STATE_DEAD) { /* without UDP it could never refute that */
+        entry->unanswered = false;
+        entry->gone_ns = 0;
+        enter_state(swim, entry, MEMBER_STATE_ALIVE, now_ns);
+    }
+}
+
+void swim_exchange_soon(struct swim *swim)
+{
+    swim->exchange_ns = min_u64(swim->exchange_ns, swim->tick_ns + NS_PER_S);
+}
+
 void swim_accuse(struct swim *swim, struct swim_entry *entry, uint64_t now_ns)
 {
     if (entry->member.state != MEMBER_STATE_DEAD) {
@@ -386,6 +412,9 @@ static void live(struct swim *swim, struct swim_entry *entry, const struct rumou
     bool another_boot =
         rumour->incarnation / SWIM_INCARNATIONS != member->incarnation / SWIM_INCARNATIONS;
     entry->knows_us = entry->knows_us && !another_boot;
+    if (another_boot && member->link == SWIM_LINK_INDIRECT) {
+        swim_exchange_soon(swim); /* it may have another name now */
+    }
     member->incarnation = rumour->incarnation;
     entry->accused = false;
     entry->unanswered = false;
@@ -425,6 +454,10 @@ static void suspect(struct swim *swim, struct swim_entry *entry, uint64_t by_id,
     }
     enter_state(swim, entry, MEMBER_STATE_SUSPECT, now_ns);
     list_append(&swim->suspects, &entry->suspect);
+    if (entry->member.link == SWIM_LINK_INDIRECT && by_id != swim->self.member.id) {
+        swim->urgent_id = entry->member.id; /* to be a second witness, as a link would be */
+        swim->period_ns = 0;
+    }
     swim_send(swim, entry->member.id, PACKET_TYPE_NEWS, 0, 0);
 }
 

@@ -108,7 +108,7 @@ void links_step_targets(struct links *links, uint64_t now_ns)
         struct link_target *target =
             i < targets->peer_count ? targets->peers[i] : targets->seeds[i - targets->peer_count];
         bool known = target->id == 0 || links->self.node_id != 0 || links_joining(links);
-        bool done = target->up != NULL && target->reached;
+        bool done = target->need == LINK_NEED_NONE || (target->up != NULL && target->reached);
         if (!known || mute(links, links->tls) || done || target->dial != NULL) {
             continue;
         }

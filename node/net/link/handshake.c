@@ -550,6 +550,7 @@ static void go_up(struct link *link, const struct link_hello *hello)
     link_set_incumbent(link, hello);
     link->received_ns = loop_now_ns(links->loop);
     link->sent_ns = link->received_ns;
+    link->needed_ns = link->received_ns;
     link_move(link, LINK_STATE_UP);
     links->stats.up++;
     links_wake(links, link->received_ns);

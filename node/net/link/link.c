@@ -91,14 +91,29 @@ void link_free(struct link *link)
     }
 }
 
-/* If this node is resting (idle, and pinging less often), makes the link announce that with a REST
+/* If the link is resting (this node pings it less often), makes it announce that with a REST
  * frame at the end of this event loop iteration. Otherwise the peer would report the first long
- * pause as silence. */
+ * pause as silence. The first link with a sidecar also starts the beat (links_beat()). */
 void link_send_rest(struct link *link)
 {
-    if (link->links->rests && link->state == LINK_STATE_UP) {
+    if (link_is_resting(link)) {
         link_mark_dirty(link);
     }
+    if (link_has_sidecar(link) && !link->links->beats) {
+        link->links->beats = true;
+        loop_timer_set(link->links->beat_timer, 0);
+    }
+}
+
+bool link_has_sidecar(const struct link *link)
+{
+    return link->state == LINK_STATE_UP && link->target != NULL &&
+           link->target->need != LINK_NEED_FULL;
+}
+
+bool link_is_resting(const struct link *link)
+{
+    return link_has_sidecar(link) || (link->state == LINK_STATE_UP && link->links->rests);
 }
 
 void links_wake(struct links *links, uint64_t at_ns)

@@ -78,11 +78,13 @@ struct link {
     uint64_t deadline_ns;   /* when the connection is closed, unless it is UP */
     uint64_t received_ns;   /* when bytes were last received */
     uint64_t sent_ns;       /* when bytes were sent last */
+    uint64_t needed_ns;     /* when the owner was last seen to need the link; valid while UP */
     uint64_t written;       /* bytes written so far, for the statistics */
     /* The record of the peer's process, used to detect a second process with the same node id.
      * Valid while the link is up. */
     struct twin_incumbent incumbent;
     bool takes_twin_frames;
+    bool overdue_reported;
     bool silence_reported;
     /* True if the peer's last frame was REST, which announces that it is idle and pings less
      * often. */
@@ -148,6 +150,9 @@ struct links {
     uint64_t step_at_ns;
     uint64_t turned_ns;  /* when the loop was last seen to run */
     uint64_t ping_at_ns; /* no ping is due before this time */
+    uint64_t beat_ns;    /* when the links with sidecars were last pinged (links_beat()) */
+    struct loop_timer *beat_timer;
+    bool beats; /* beat_timer is set, because there is such a link */
     struct rng rng;
     struct buf scratch; /* one frame under construction */
     struct link_stats stats;
@@ -197,6 +202,13 @@ void link_mark_dirty(struct link *link);
 void link_drop_bulk(struct link *link);
 void link_leave(struct link *link);
 void link_send_rest(struct link *link);
+
+/* Returns true if the link is UP and one of its ends has no log. */
+bool link_has_sidecar(const struct link *link);
+
+/* Returns true if the link is UP and this node pings it less often: the node is idle, or one end
+ * has no log. */
+bool link_is_resting(const struct link *link);
 
 /* Frees the links once the server and every link are closed. */
 void links_finish_close(struct links *links);
@@ -271,6 +283,9 @@ void link_write(struct link *link);
 /* Pings every linked peer to which nothing was sent for a while. Called at the end of an event loop
  * iteration. */
 void links_ping(struct links *links, uint64_t now_ns);
+
+/* The callback of links->beat_timer: pings the links with sidecars. */
+void links_on_beat(void *ctx, uint64_t now_ns);
 bool links_send(void *ctx, uint64_t peer_id, enum frame_type type, bool bulk, struct slice payload);
 bool links_wait(void *ctx, uint64_t peer_id);
 

@@ -7,7 +7,8 @@
  *
  * Every frame shows that this node is alive, so a ping is sent only when nothing else was. Pings
  * have no timer, since a wake-up costs more than all that an idle node does in it. They go out at
- * the end of a loop turn, which happens at least every 75 ms, or 300 ms while the node rests. */
+ * the end of a loop turn, which happens at least every 75 ms, or 300 ms while the node rests.
+ * Links with sidecars are the exception: there may be many, so all are pinged at once. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -29,6 +30,12 @@
 /* The ping interval while this node is idle (links_rest()). A quiet cluster exchanges messages
  * every 250 ms. */
 #define REST_PING_NS (200 * NS_PER_MS)
+
+/* The least and the most time between two beats, which ping the links with sidecars. The leader's
+ * notices to sidecars come every 250 ms, and so set the pace. A beat skips a link that has had
+ * output in the last PING_NS. */
+#define BEAT_NS_MIN (180 * NS_PER_MS)
+#define BEAT_NS_MAX (280 * NS_PER_MS)
 
 static size_t on_bytes(void *ctx, struct slice bytes);
 static void on_written(void *ctx, uint64_t position);
@@ -97,7 +104,7 @@ void link_write(struct link *link)
             return;
         }
         moved += move_bulk(link);
-        if (link->links->rests && link->state == LINK_STATE_UP && list_empty(&link->bulk)) {
+        if (link_is_resting(link) && list_empty(&link->bulk)) {
             say(link, FRAME_TYPE_REST);
         }
         channel_flush(link->channel);
@@ -118,10 +125,38 @@ void links_ping(struct links *links, uint64_t now_ns)
     LIST_FOR_EACH(link, after, &links->all)
     {
         struct link *one = CONTAINER_OF(link, struct link, link);
-        if (one->state == LINK_STATE_UP && !ping(one, now_ns)) {
+        if (one->state == LINK_STATE_UP && !link_has_sidecar(one) && !ping(one, now_ns)) {
             links->ping_at_ns = min_u64(links->ping_at_ns, one->sent_ns + ping_ns(links));
         }
     }
+}
+
+void links_beat(struct links *links)
+{
+    if (links->beats && !links->closing &&
+        loop_now_ns(links->loop) - links->beat_ns >= BEAT_NS_MIN) {
+        loop_timer_set(links->beat_timer, 0);
+    }
+}
+
+void links_on_beat(void *ctx, uint64_t now_ns)
+{
+    struct links *links = ctx;
+    links->beat_ns = now_ns;
+    links->beats = false;
+    struct list *at;
+    struct list *after;
+    LIST_FOR_EACH(at, after, &links->all)
+    {
+        struct link *link = CONTAINER_OF(at, struct link, link);
+        links->beats = links->beats || link_has_sidecar(link);
+        if (link_has_sidecar(link) && now_ns - link->sent_ns >= PING_NS &&
+            channel_output_len(link->channel) == 0) {
+            link_mark_dirty(link); /* link_write() sends a REST frame */
+        }
+    }
+    loop_timer_set(links->beat_timer, links->beats ? now_ns + BEAT_NS_MAX : UINT64_MAX);
+    links_wake(links, now_ns); /* checks for silence now, which saves a wake-up for that */
 }
 
 static size_t move_bulk(struct link *link)
@@ -174,6 +209,7 @@ static size_t on_bytes(void *ctx, struct slice bytes)
     size_t used = 0;
     bool rested = link->rests;
     link->rests = false;
+    link->overdue_reported = false;
     link->received_ns = loop_now_ns(links->loop);
     if (link->silence_reported) {
         link->silence_reported = false;
@@ -209,6 +245,9 @@ static size_t on_bytes(void *ctx, struct slice bytes)
         links->stats.bytes_received += len;
         link->rests = frame.type == FRAME_TYPE_REST;
         take_frame(link, &frame);
+    }
+    if (used == LINK_FRAME_HEADER_LEN && link_has_sidecar(link)) { /* a ping, and nothing else */
+        links_beat(links);
     }
     if (rested && !link->rests) {
         links_wake(links, link->received_ns); /* the shorter silence timeout applies again */

@@ -23,6 +23,14 @@
  * long without input. */
 #define REST_SILENT_NS (600 * NS_PER_MS)
 
+/* A ping on a link with a sidecar is overdue after this long. A probe by gossip that begins then
+ * fails just after REST_SILENT_NS, so the rare pings do not delay the news of the peer's death. */
+#define OVERDUE_NS (360 * NS_PER_MS)
+
+/* An unneeded link stays this long, so that the other end learns of the new roles before it is
+ * closed. */
+#define UNNEEDED_NS (2000 * NS_PER_MS)
+
 /* A gap longer than this between two event loop iterations means that this node itself has stalled.
  * An idle node uses REST_STALL_NS instead. */
 #define STALL_NS (200 * NS_PER_MS)
@@ -39,6 +47,7 @@ static bool is_one_way(void *ctx, uint64_t peer_id);
 static void on_server_closed(uv_handle_t *handle);
 static void on_timer(void *ctx, uint64_t now_ns);
 static void step_link(struct link *link, uint64_t now_ns);
+static void watch_overdue(struct link *link, uint64_t now_ns);
 static void see_turn(struct links *links, uint64_t now_ns);
 static bool put_seed(struct links *links, const char *text, bool once);
 
@@ -71,6 +80,7 @@ enum status links_open(struct loop *loop, const struct link_config *config,
     buf_init(&links->join, LINK_FRAME_HELLO_LEN_MAX);
     conn_pool_init(&links->pool, loop, INPUT_LEN_MAX);
     links->timer = loop_timer_create(loop, on_timer, links);
+    links->beat_timer = loop_timer_create(loop, links_on_beat, links);
     links->step_at_ns = UINT64_MAX;
     st = links_bind_server(links, &address, out_why);
     if (st != STATUS_OK) {
@@ -192,6 +202,19 @@ void links_remove_peer(struct links *links, uint64_t peer_id)
     if (up != NULL) {
         link_close(up, false);
     }
+}
+
+void links_set_need(struct links *links, uint64_t peer_id, enum link_need need)
+{
+    struct link_target *target = link_targets_find(&links->targets, peer_id);
+    if (target == NULL || links->closing) {
+        return;
+    }
+    target->need = need;
+    if (target->up != NULL) {
+        link_send_rest(target->up);
+    }
+    links_wake(links, loop_now_ns(links->loop));
 }
 
 void links_add_seed(struct links *links, const char *address)
@@ -342,7 +365,8 @@ void links_close(struct links *links, void (*cb)(void *ctx), void *ctx)
     links->on_closed = cb;
     links->closed_ctx = ctx;
     loop_timer_destroy(links->timer);
-    links->timer = NULL;
+    loop_timer_destroy(links->beat_timer);
+    links->timer = links->beat_timer = NULL;
     struct list *link;
     struct list *after;
     LIST_FOR_EACH(link, after, &links->all)
@@ -393,10 +417,14 @@ static void step_link(struct link *link, uint64_t now_ns)
         return;
     }
     uint64_t silence_ns = now_ns - link->received_ns;
-    if (silence_ns >= LINK_DEAD_NS) {
+    if (!link->dialled || link->target->need != LINK_NEED_NONE) {
+        link->needed_ns = now_ns;
+    }
+    if (silence_ns >= LINK_DEAD_NS || now_ns - link->needed_ns >= UNNEEDED_NS) {
         link_close(link, false);
         return;
     }
+    watch_overdue(link, now_ns);
     uint64_t silent_ns = link->rests ? REST_SILENT_NS : SILENT_NS;
     bool silent = silence_ns >= silent_ns;
     links_wake(links, link->received_ns + (silent ? LINK_DEAD_NS : silent_ns));
@@ -404,6 +432,21 @@ static void step_link(struct link *link, uint64_t now_ns)
         link->silence_reported = true;
         links->callbacks.on_silent(links->callbacks.ctx, link->peer_id);
     }
+}
+
+static void watch_overdue(struct link *link, uint64_t now_ns)
+{
+    struct links *links = link->links;
+    if (link->target->need != LINK_NEED_RESTING || !link->rests || link->overdue_reported ||
+        links->callbacks.on_overdue == NULL) {
+        return;
+    }
+    if (now_ns - link->received_ns < OVERDUE_NS) {
+        links_wake(links, link->received_ns + OVERDUE_NS);
+        return;
+    }
+    link->overdue_reported = true;
+    links->callbacks.on_overdue(links->callbacks.ctx, link->peer_id);
 }
 
 /* Records that the loop is running. If this node has stalled, restarts every link's silence timer,

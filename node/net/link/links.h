@@ -11,6 +11,9 @@
  * back-off up to 1 s. A resting (idle) node sends only every 200 to 500 ms, and announces that by
  * ending what it sends with a REST frame; its silence is then reported after 600 ms.
  *
+ * The owner says how much it needs each link (links_set_need()). A link with a node without a log
+ * always rests (links_beat()). An unneeded link is closed only by the end that dialled it.
+ *
  * A link that the peer dialled does not show that the peer's advertised address is right, and a
  * wrong one would be noticed only when the link breaks. So this node checks the address at once
  * with probes: connections that ask which node is there and are then closed.
@@ -57,6 +60,9 @@ struct link_callbacks {
     /* Nothing has arrived from the peer for 300 ms (600 ms if it has announced that it is idle).
      * Called once per silence. */
     void (*on_silent)(void *ctx, uint64_t peer_id);
+    /* A ping of a peer with LINK_NEED_RESTING is overdue, and on_silent follows in 240 ms unless
+     * it arrives. May be NULL. */
+    void (*on_overdue)(void *ctx, uint64_t peer_id);
     /* The peer has sent something again after on_silent. */
     void (*on_resumed)(void *ctx, uint64_t peer_id);
     void (*on_frame)(void *ctx, uint64_t peer_id, enum frame_type type, struct slice payload);
@@ -174,6 +180,11 @@ NODISCARD bool links_move(struct links *links, const char *address);
 void links_add_peer(struct links *links, uint64_t peer_id, const char *address);
 void links_remove_peer(struct links *links, uint64_t peer_id);
 
+/* Sets how much the link to a known peer is needed; a new peer has LINK_NEED_FULL. With
+ * LINK_NEED_NONE the peer is not dialled, and a link that this node has dialled is closed 2 s
+ * later. */
+void links_set_need(struct links *links, uint64_t peer_id, enum link_need need);
+
 /* Adds a seed: an address whose node id is not known yet. It is dialled until a handshake gives the
  * id. */
 void links_add_seed(struct links *links, const char *address);
@@ -229,6 +240,11 @@ void links_flush(struct links *links);
 /* Turns resting on or off. A resting node pings less often, which suits a node that no request is
  * waiting for. Use together with loop_rest(). */
 void links_rest(struct links *links, bool rests);
+
+/* Pings all links that do not have LINK_NEED_FULL at the end of this event loop iteration, unless
+ * that was done in the last 180 ms. A ping on such a link has the same effect, and so has a pause
+ * of 280 ms. The nodes thus ping in step, and one wake-up handles the pings of many. */
+void links_beat(struct links *links);
 
 struct link_stats {
     uint64_t up;

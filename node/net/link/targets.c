@@ -158,6 +158,7 @@ static struct link_target *create(uint64_t id, const struct address *address, ui
 {
     struct link_target *target = xcalloc(1, sizeof *target);
     target->id = id;
+    target->need = LINK_NEED_FULL;
     target->dial_at_ns = now_ns;
     set_address(target, address);
     return target;

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "fsm/base/rng.h"
+#include "node/net/transport.h"
 #include "node/os/address.h"
 
 #define LINK_SEEDS_MAX   16u
@@ -31,6 +32,7 @@ struct link_target {
     struct address address;
     /* The address to dial, as a string. */
     char text[ADDRESS_TEXT_LEN];
+    enum link_need need;
     uint64_t dial_at_ns;
     unsigned failures; /* failures since the link last came up or a dial found the peer */
     /* A dial from this node has found the peer at `address`. Cleared when the link breaks. */
