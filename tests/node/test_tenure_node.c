@@ -4,6 +4,7 @@
 
 #include <dirent.h>
 #include <malloc.h>
+#include <sched.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -336,7 +337,7 @@ static void test_tenure_node__cuts_long_writes_finely_while_takeovers_are_watche
     assert_int_equal(first_part_count(host->client), REQUEST_FINE_KEYS_MAX);
     tenure_watch_destroy(watch);
     while (metric(host->client, "tenure_watching") != 0) {
-        (void)usleep(1000);
+        (void)sched_yield();
     }
     assert_int_equal(first_part_count(host->client), PART_KEYS);
     host_stop(host);

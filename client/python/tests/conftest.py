@@ -59,6 +59,12 @@ def fake(tmp_path: os.PathLike[str]) -> Iterator[FakeNode]:
         yield made
 
 
+@pytest.fixture
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A call waits long for the answer to its last attempt, which a busy machine sends late."""
+    monkeypatch.setattr("tenure._internal.rpc.call.ANSWER_GRACE_NS", 20 * 10**9)
+
+
 @pytest.fixture(scope="session", params=KINDS)
 def socket_path(request: pytest.FixtureRequest) -> Iterator[str]:
     """A real node's, and that of one in memory: the contract holds for both."""

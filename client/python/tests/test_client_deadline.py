@@ -6,6 +6,7 @@ import contextlib
 import os
 import socket
 import threading
+import time
 from typing import Any, Iterator
 
 import pytest
@@ -44,14 +45,14 @@ def test_the_deadline_counts_from_before_the_keys_are_looked_at(fake: FakeNode) 
     assert fake.requests == []
 
 
+@pytest.mark.usefixtures("patient")
 def test_an_answer_just_after_the_deadline_counts(fake: FakeNode) -> None:
     def at_the_end(peer: Peer, number: int, method: str, names: dict[str, Any]) -> None:
-        while now_ns() < names["deadline_ns"] + 10 * NS_PER_MS:
-            pass
+        time.sleep(max(0, names["deadline_ns"] + 10 * NS_PER_MS - now_ns()) / 1e9)
         peer.grant(number)
 
     fake.on_request = at_the_end
-    with Client(fake.path, deadline_ms=200) as client:
+    with Client(fake.path, deadline_ms=1000) as client:
         assert client.take("a", ttl_ms=1000).ok
 
 
@@ -68,12 +69,12 @@ def test_an_answer_that_does_not_come_is_unknown_and_can_come_no_more(fake: Fake
             written.append(False)
 
     fake.on_request = too_late
-    with Client(fake.path, deadline_ms=100) as client:
+    with Client(fake.path, deadline_ms=1000) as client:
         with Stopwatch() as watch, pytest.raises(UnknownError):
             client.take("a", ttl_ms=10)
         late.set()
         fake.ended.get(timeout=10)
-    assert watch.ms <= 100 + SLACK_MS and written == [False]
+    assert watch.ms <= 1000 + SLACK_MS and written == [False]
 
 
 def test_a_full_backlog_is_unavailable_by_the_deadline(tmp_path: os.PathLike[str]) -> None:

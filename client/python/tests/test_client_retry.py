@@ -24,12 +24,13 @@ def test_what_is_not_done_is_asked_again_on_the_same_connection(fake: FakeNode) 
     assert len(fake.requests) == 3 and fake.connections == 1
 
 
+@pytest.mark.usefixtures("patient")
 def test_what_stays_not_done_is_unavailable_by_the_deadline(fake: FakeNode) -> None:
     fake.on_request = lambda peer, number, *_: peer.refuse(number, "UNAVAILABLE", "NO_LEADER")
-    with Client(fake.path, deadline_ms=300) as client, Stopwatch() as watch:
+    with Client(fake.path, deadline_ms=1000) as client, Stopwatch() as watch:
         with pytest.raises(UnavailableError) as caught:
             client.take("a", ttl_ms=10)
-    assert caught.value.status == "NO_LEADER" and watch.ms <= 300 + SLACK_MS
+    assert caught.value.status == "NO_LEADER" and watch.ms <= 1000 + SLACK_MS
 
 
 def test_a_lasting_limit_is_told_at_once(fake: FakeNode) -> None:

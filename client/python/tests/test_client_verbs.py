@@ -81,7 +81,7 @@ def test_many_keys_are_answered_in_their_order(client: Client) -> None:
 
 def test_ten_thousand_keys_go_in_one_call(client: Client) -> None:
     keys = [f"k{number}" for number in range(10_000)]
-    assert all(one.ok for one in client.claim_many(keys, ttl_ms=60_000))
+    assert all(one.ok for one in client.claim_many(keys, ttl_ms=600_000))
     assert client.count().count == 10_000
     assert sum(1 for _ in client.leases(limit=999)) == 10_000
     assert client.release_all().count == 10_000

@@ -61,6 +61,7 @@ def test_a_leader_that_dies_is_followed_and_knows_that_it_has_lost(threads):
         second.result().release()
 
 
+@pytest.mark.usefixtures("patient")
 def test_an_observer_goes_on_after_an_error_and_after_a_new_cluster():
     with MemoryNode() as node, tenure.Client(node.socket_path, deadline_ms=300) as client:
         with client.election("boss").observe() as observer:

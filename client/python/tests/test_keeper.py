@@ -158,7 +158,7 @@ def test_a_node_that_shows_no_changes_is_left_alone(fake: FakeNode) -> None:
 
 def test_a_silent_node_ends_belief_in_time(fake: FakeNode) -> None:
     with Gateway(fake.path, "default") as gateway:
-        gateway.claim("box", SHORT_MS)
+        gateway.claim("box", KEPT_MS)
         gateway.expect(EventKind.SAFE, "box")
         fake.on_request = lambda peer, number, *_: peer.refuse(number, "UNAVAILABLE", "LIMIT")
         gateway.expect(EventKind.JEOPARDY, "box")

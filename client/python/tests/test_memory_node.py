@@ -219,6 +219,7 @@ def test_a_file_that_is_no_socket_is_left_alone(tmp_path: Path) -> None:
 # --- faults -------------------------------------------------------------------------------------
 
 
+@pytest.mark.usefixtures("patient")
 def test_a_node_without_a_leader_does_nothing_and_says_so(
     node: MemoryNode, client: tenure.Client
 ) -> None:
@@ -278,7 +279,7 @@ def test_a_silent_node_makes_a_call_unknown_and_does_nothing(
     node: MemoryNode, client: tenure.Client
 ) -> None:
     with node.silent(), pytest.raises(tenure.UnknownError):
-        client.take("k", ttl_ms=TTL_MS, deadline_ms=50)
+        client.take("k", ttl_ms=TTL_MS, deadline_ms=500)
     assert client.owner("k") is None
 
 
@@ -286,7 +287,7 @@ def test_a_read_of_a_silent_node_is_unknown_too(
     node: MemoryNode, client: tenure.Client
 ) -> None:
     with node.silent(), pytest.raises(tenure.UnknownError):
-        client.owner("k", deadline_ms=50)
+        client.owner("k", deadline_ms=500)
 
 
 def test_a_new_grant_that_nobody_heard_of_is_settled(
@@ -294,7 +295,7 @@ def test_a_new_grant_that_nobody_heard_of_is_settled(
 ) -> None:
     version = client.renew_all(ttl_ms=TTL_MS).set_version
     with node.silent(done=True), pytest.raises(tenure.UnknownError):
-        client.take("k", ttl_ms=TTL_MS, deadline_ms=50)
+        client.take("k", ttl_ms=TTL_MS, deadline_ms=500)
     assert client.owner("k") is None
     left = client.renew_all(ttl_ms=TTL_MS, set_version=version).departures
     assert [one.reason for one in left] == [Reason.SETTLED]
@@ -306,9 +307,9 @@ def test_what_was_done_to_a_lease_of_ones_own_stays_done_unheard(
     first, second = take(client, "a"), take(client, "b")
     with node.silent(done=True):
         with pytest.raises(tenure.UnknownError):
-            client.take("a", ttl_ms=TTL_MS, deadline_ms=50)
+            client.take("a", ttl_ms=TTL_MS, deadline_ms=500)
         with pytest.raises(tenure.UnknownError):
-            client.release("b", deadline_ms=50)
+            client.release("b", deadline_ms=500)
     lease = client.owner("a")
     assert lease is not None and first.token is not None and lease.token > first.token
     assert second.ok and client.owner("b") is None

@@ -333,6 +333,7 @@ def test_a_renewal_waits_for_a_write_that_could_shorten_its_lease(
         return isinstance(job.result, tenure.Outcomes), True
 
     with Client(url, namespace=space, owner="me") as client:
+        client.owner("a", deadline_ms=30_000)  # connects, which the deadline below has no time for
         with monkeypatch.context() as patch:
             patch.setattr(Channels, "_close_on", fail_to_close)
             lose_reply()

@@ -187,6 +187,7 @@ def test_a_release_of_ours_leaves_the_marker(gateway: Gateway) -> None:
     assert gateway.keeper.release("box").ok
 
 
+@pytest.mark.usefixtures("patient")
 def test_a_teardown_that_could_not_be_claimed_leaves_the_lease() -> None:
     with MemoryNode() as node, Gateway(node.socket_path, "default") as gateway:
         gateway.claim("box")

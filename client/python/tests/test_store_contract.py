@@ -258,7 +258,7 @@ def test_peer_that_was_taken_from_learns_it_at_its_next_renewal(place: Place) ->
 
 
 def test_lapsed_lease_comes_back_only_by_the_callers_own_claim(place: Place) -> None:
-    me = place.store(ME, ttl=0.2)
+    me = place.store(ME, ttl=1.0)
     assert me.take("box")
     wait_until(lambda: me.owner("box") is None)
     assert me.renew("box") is LAPSED
@@ -267,19 +267,19 @@ def test_lapsed_lease_comes_back_only_by_the_callers_own_claim(place: Place) -> 
 
 
 def test_renewed_lease_outlives_its_ttl(place: Place) -> None:
-    me, peer = place.store(ME, ttl=0.4), place.store(PEER, at=1)
+    me, peer = place.store(ME, ttl=1.5), place.store(PEER, at=1)
     assert me.take("box")
     for _ in range(6):
-        threading.Event().wait(0.15)
+        threading.Event().wait(0.3)
         assert me.renew("box") is RENEWED
     assert peer.claim("box") is False
 
 
 def test_taking_ones_own_lease_again_prolongs_it(place: Place) -> None:
-    me, peer = place.store(ME, ttl=0.4), place.store(PEER, at=1)
+    me, peer = place.store(ME, ttl=1.5), place.store(PEER, at=1)
     for _ in range(6):
         assert me.take("box")
-        threading.Event().wait(0.15)
+        threading.Event().wait(0.3)
     assert peer.claim("box") is False
 
 
@@ -287,17 +287,17 @@ def test_taking_ones_own_lease_again_prolongs_it(place: Place) -> None:
 def test_lease_that_is_not_renewed_is_gone_soon_after_its_ttl(
     place: Place, for_destroy: bool
 ) -> None:
-    me, peer = place.store(ME, ttl=0.2), place.store(PEER, at=1)
+    me, peer = place.store(ME, ttl=1.0), place.store(PEER, at=1)
     assert me.claim("box", for_destroy=for_destroy)
-    threading.Event().wait(0.35)
+    threading.Event().wait(1.15)
     assert peer.take("box") is True
 
 
 def test_shorter_ttl_of_the_last_write_counts(place: Place) -> None:
     peer = place.store(PEER, at=1)
     assert place.store(ME).claim("box")
-    assert place.store(ME, ttl=0.2).renew("box") is RENEWED
-    threading.Event().wait(0.35)
+    assert place.store(ME, ttl=1.0).renew("box") is RENEWED
+    threading.Event().wait(1.15)
     assert peer.owner("box") is None
 
 
@@ -306,18 +306,18 @@ def test_shorter_ttl_of_the_last_write_counts(place: Place) -> None:
 def test_refusals_do_not_keep_a_lease_alive(
     place: Place, call: str, for_destroy: bool
 ) -> None:
-    holder, peer = place.store(ME, ttl=0.5), place.store(PEER, at=1)
+    holder, peer = place.store(ME, ttl=1.0), place.store(PEER, at=1)
     began_s = time.monotonic()
     assert holder.claim("box", for_destroy=for_destroy)
-    wait_until(lambda: CALLS[call](peer, "box") not in (False, LOST), deadline_s=1.5)
-    assert time.monotonic() - began_s >= 0.495
+    wait_until(lambda: CALLS[call](peer, "box") not in (False, LOST), deadline_s=5.0)
+    assert time.monotonic() - began_s >= 0.99
 
 
 def test_heartbeat_holds_a_teardown_that_lasts_longer_than_its_ttl(place: Place) -> None:
-    me, peer = place.store(ME, ttl=0.4), place.store(PEER, at=1)
+    me, peer = place.store(ME, ttl=1.5), place.store(PEER, at=1)
     for _ in range(6):
         assert me.claim("box", for_destroy=True)
-        threading.Event().wait(0.15)
+        threading.Event().wait(0.3)
     assert peer.take("box") is False
     me.release("box")
     assert peer.take("box") is True

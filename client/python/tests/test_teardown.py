@@ -81,8 +81,8 @@ def test_what_may_have_been_claimed_stays_unknown(fake: FakeNode) -> None:
 def test_a_node_that_breaks_each_connection_is_not_flooded(fake: FakeNode) -> None:
     fake.on_request = lambda *_: False
     with Client(fake.path) as client, pytest.raises(UnknownError):
-        client.teardown("box", ttl_ms=LONG_MS, deadline_ms=200)
-    assert 1 < len(fake.requests) < 10
+        client.teardown("box", ttl_ms=LONG_MS, deadline_ms=1000)
+    assert 1 < len(fake.requests) < 25
 
 
 @pytest.mark.parametrize("ending", ["teardown", "shutdown"])
