@@ -61,6 +61,15 @@ expect "address" "$address" "$(cat "$dir/2/address")"
 expect "HTTP address" "$http" "$(http_of 2)"
 expect "pid of 1" "${before%% *}" "$(pid_of 1)"
 
+# Asking for fewer nodes than the cluster has gets a warning, but only if one stays stopped.
+"$tenure" cluster dev 2 --dir "$dir" >/dev/null 2>"$folder/err" || fail "fewer: exit $?"
+grep -q quorum "$folder/err" && fail "fewer, all running: $(cat "$folder/err")"
+kill -9 "$(pid_of 3)"
+while grep -q tenured "/proc/$(pid_of 3)/cmdline" 2>/dev/null; do sleep 0.1; done
+"$tenure" cluster dev 2 --dir "$dir" >/dev/null 2>"$folder/err" || fail "fewer: exit $?"
+grep -q 'ask for 3 nodes' "$folder/err" || fail "fewer, one stopped: $(cat "$folder/err")"
+"$tenure" cluster dev 3 --dir "$dir" >/dev/null 2>&1 || fail "all again: exit $?"
+
 "$tenure" cluster dev --stop --dir "$dir" >"$folder/out" || fail "stop: exit $?"
 expect "stop" "stopped 3 nodes" "$(cat "$folder/out")"
 "$tenure" cluster dev --stop --dir "$dir" >"$folder/out" || fail "stop again: exit $?"

@@ -87,6 +87,7 @@ static enum exit_code stop(struct cli *cli, struct dev *dev);
 static bool dev_open(struct dev *dev, const char *dir, bool create);
 static bool node_open(struct dev *dev, unsigned number, bool create);
 static bool path_of(char *out, const char *directory, const char *name);
+static bool warn_of_stopped_members(struct dev *dev);
 static bool nodes_start(struct dev *dev, bool joining);
 static enum exit_code invite(struct cli *cli, struct dev *dev);
 static enum exit_code write_tokens(const struct dev *dev, const struct tenure_reply *reply);
@@ -156,6 +157,9 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
     if (!find_program(dev->program)) {
         return EXIT_CODE_INTERNAL;
     }
+    if (!warn_of_stopped_members(dev)) {
+        return EXIT_CODE_USAGE;
+    }
     dev->until_ns = tenure_now_ns() + START_NS_MAX;
     struct dev_node *first = &dev->nodes[0];
     if (!node_start(dev, first) || !node_await(dev, first)) {
@@ -196,6 +200,27 @@ static enum exit_code start(struct cli *cli, struct dev *dev)
         show(cli, dev);
     }
     return code;
+}
+
+/* Warns if an earlier run made more members than this one starts, since the start may then wait in
+ * vain for a quorum. It is no error, because those members may have been removed. Returns false if
+ * a node cannot be opened. */
+static bool warn_of_stopped_members(struct dev *dev)
+{
+    for (unsigned number = NODES_MAX; number > dev->count; number--) {
+        const struct dev_node *node = &dev->nodes[number - 1];
+        if (!node_open(dev, number, false)) {
+            return false;
+        }
+        if (node->number != 0 && !node->joins && running_pid(node) == 0) {
+            fprintf(stderr,
+                    "tenure: node %u stays stopped, so the cluster may lack a quorum; "
+                    "ask for %u nodes, or use another --dir\n",
+                    number, number);
+            break;
+        }
+    }
+    return true;
 }
 
 /* Starts the nodes after the first: those that must still join if `joining`, and otherwise the
