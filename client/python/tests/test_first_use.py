@@ -3,6 +3,8 @@
 import asyncio
 import os
 import pickle
+import subprocess
+import sys
 
 import pytest
 
@@ -22,6 +24,14 @@ def test_both_clients_take_tenure_socket_unless_a_path_is_given(node, fake, monk
         assert other.take("a", ttl_ms=1000).ok and fake.methods() == ["take"]
     monkeypatch.setenv("TENURE_SOCKET", "")
     assert Client()._core._pool._path == b"/run/tenure/api.sock"
+
+
+def test_a_python_without_msgpack_is_named_with_the_remedy():
+    code = "import sys; sys.modules['msgpack'] = None; import tenure"
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True,
+                          cwd=os.path.dirname(tenure.__path__[0]))
+    assert done.stderr.splitlines()[-1].startswith(
+        f"ModuleNotFoundError: tenure needs msgpack, which {sys.executable} lacks; install it")
 
 
 def test_a_missing_socket_is_named_with_the_reason_and_the_variable(tmp_path):
