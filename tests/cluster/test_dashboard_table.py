@@ -48,7 +48,8 @@ def check_sorting_and_urls(browser, api):
     for column, keys in (("key", [ODD, "k9", "k10"]), ("token", ["k10", "k9", ODD]),
                          ("token", [ODD, "k9", "k10"]), ("expires", ["k10", ODD, "k9"]),
                          ("expires", ["k9", ODD, "k10"])):
-        browser.click(f"th button[value={column}]")
+        # The middle of the wide cell "Key" is beside its button.
+        browser.click("#lease-table th.key" if column == "key" else f"th button[value={column}]")
         shows(browser, keys)
     check(browser.texts("th[aria-sort=descending]") == ["Expires in"], "the sorted column")
     check(not browser.texts("#sort-warning"), "a warning although all is sorted")

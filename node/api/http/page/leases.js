@@ -215,7 +215,7 @@ for (const button of $("states").children) {
 }
 for (const button of sortButtons) {
   const cycle = [button.value, `-${button.value}`, ""];
-  button.addEventListener("click",
+  button.parentNode.addEventListener("click",
     () => changeView({ sort: cycle[(cycle.indexOf(view.sort) + 1) % cycle.length] }));
 }
 $("filters").addEventListener("click", (event) => {
