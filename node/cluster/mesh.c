@@ -137,12 +137,12 @@ static bool keeps_log(const struct survey *survey, uint64_t id)
 static enum link_need need_of(const struct mesh *mesh, struct survey *survey,
                               const struct peer *peer)
 {
-    if (keeps_log(survey, peer->id) || peer->id == survey->leader_id) {
-        return survey->has_log ? LINK_NEED_FULL : LINK_NEED_RESTING;
+    bool peer_has_log = keeps_log(survey, peer->id) || peer->id == survey->leader_id;
+    if (survey->has_log) {
+        return peer_has_log ? LINK_NEED_FULL : LINK_NEED_WATCHING;
     }
     bool older = peer->format_max != 0 && peer->format_max < SPARSE_FORMAT;
-    bool needed =
-        survey->has_log || older || is_namesake(mesh, peer) || search_includes(survey, peer);
+    bool needed = peer_has_log || older || is_namesake(mesh, peer) || search_includes(survey, peer);
     return needed ? LINK_NEED_RESTING : LINK_NEED_NONE;
 }
 

@@ -62,7 +62,9 @@ enum frame_type {
 /* How much a node needs its link to a peer (node/cluster/mesh.h). */
 enum link_need {
     LINK_NEED_NONE,    /* the node does not dial the peer, but accepts its link */
-    LINK_NEED_RESTING, /* one end has no log, so the link is pinged rarely even under load */
+    LINK_NEED_RESTING, /* this node has no log, so the link is pinged rarely even under load */
+    /* The peer has no log. The link rests too, and this node must notice the peer's death early. */
+    LINK_NEED_WATCHING,
     LINK_NEED_FULL,
 };
 

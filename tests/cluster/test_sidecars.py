@@ -1,4 +1,5 @@
 """Sidecars link only to nodes with a log, and still know which members are alive."""
+import os
 import time
 
 from harness import Cluster, Node, check, free_port, wait_until
@@ -155,6 +156,31 @@ def case_sidecars_apart(_rounds):
         for node in (victim, *others):
             wait_state([victim, *others], id_of(node), "up", 60)
     return "down and up again, by the voters' tables"
+
+
+def case_sidecar_searches(_rounds):
+    """A sidecar that has moved, has no UDP and remembers only another sidecar finds the voters."""
+    with Network(VOTERS + 2) as network, Cluster(VOTERS, network=network) as cluster:
+        lost, other = add_sidecars(cluster, 2)
+        path = os.path.join(lost.data, "peers")
+
+        def remembered():
+            with open(path, encoding="ascii") as file:
+                return [line for line in file if not line.startswith("peer ") or
+                        (other.address in line and "wish=1" in line)]
+        wait_until(lambda: remembered()[-1].startswith("peer "), "it has stored its peer")
+        lost.kill()
+        lines = remembered()
+        with open(path, "w", encoding="ascii") as file:
+            file.writelines(lines)
+        network.ways(lost.number - 1, [*range(VOTERS), other.number - 1], lost_per_mille=CUT,
+                     protocol=UDP)
+        lost.port = free_port()
+        cluster.restart(lost)
+        wait_until(lambda: any(id_of(other) in line for line in lines_of(lost, "link_down")),
+                   "it gives up the link that it needed for the search")
+        wait_links([lost, other], VOTERS)
+    return "found through the other sidecar"
 
 
 def upgrade(old):

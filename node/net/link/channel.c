@@ -5,11 +5,16 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/units.h"
+#include "node/os/loop.h"
 
 #define KEEP_CAP 65536u /* a buffer that is empty keeps at most this much memory */
 
 /* The most bytes that are encrypted in one step, which takes about half a millisecond. */
 #define ENCRYPT_LEN_MAX (1u << 20)
+
+/* The time for handshakes in one turn of the event loop. One takes about half of it. */
+#define HANDSHAKES_NS (2 * NS_PER_MS)
 
 struct channel {
     struct conn *conn;
@@ -27,9 +32,14 @@ struct channel {
     struct buf ciphertext;
     enum status verdict; /* the TLS session's error, or STATUS_OK */
     bool ended;
+    struct channel_pacer *pacer; /* NULL: the handshake is never deferred */
+    struct list waiting;         /* in pacer->waiting */
+    struct buf deferred;         /* the input of a deferred handshake; reading is paused */
 };
 
 static size_t on_bytes(void *ctx, struct slice bytes);
+static void shake_hands(struct channel *channel, struct slice bytes);
+static size_t decrypt(struct channel *channel, struct slice bytes);
 static void on_written(void *ctx, uint64_t position);
 static void on_end(void *ctx, enum status status);
 static void on_closed(void *ctx);
@@ -60,7 +70,28 @@ struct channel *channel_create(struct conn_pool *pool, struct tls *tls, bool dia
     buf_init(&channel->input, SIZE_MAX / 2);
     buf_init(&channel->output, SIZE_MAX / 2);
     buf_init(&channel->ciphertext, SIZE_MAX / 2);
+    buf_init(&channel->deferred, SIZE_MAX / 2);
+    list_init(&channel->waiting);
     return channel;
+}
+
+void channel_pace(struct channel *channel, struct channel_pacer *pacer)
+{
+    channel->pacer = pacer;
+}
+
+void channel_pacer_resume(struct channel_pacer *pacer)
+{
+    struct list *first;
+    while ((first = list_pop(&pacer->waiting)) != NULL) {
+        struct channel *channel = CONTAINER_OF(first, struct channel, waiting);
+        conn_read(channel->conn);
+        shake_hands(channel, buf_slice(&channel->deferred));
+        buf_deinit(&channel->deferred);
+        if (pacer->spent_ns >= HANDSHAKES_NS) {
+            return;
+        }
+    }
 }
 
 void channel_allow_plaintext(struct channel *channel)
@@ -211,6 +242,32 @@ static size_t on_bytes(void *ctx, struct slice bytes)
     if (channel->ended) {
         return bytes.len;
     }
+    struct channel_pacer *pacer = channel->pacer;
+    if (pacer == NULL || tls_session_ready(channel->session) || channel->allows_clear) {
+        return decrypt(channel, bytes);
+    }
+    if (pacer->spent_ns < HANDSHAKES_NS && list_empty(&pacer->waiting)) {
+        shake_hands(channel, bytes);
+    } else {
+        conn_pause(channel->conn);
+        buf_append(&channel->deferred, bytes.base, bytes.len);
+        list_remove(&channel->waiting);
+        list_append(&pacer->waiting, &channel->waiting);
+    }
+    return bytes.len;
+}
+
+static void shake_hands(struct channel *channel, struct slice bytes)
+{
+    uint64_t began_ns = loop_clock_ns();
+    size_t used = decrypt(channel, bytes);
+    CHECK(used == bytes.len);
+    channel->pacer->spent_ns += loop_clock_ns() - began_ns;
+}
+
+/* Returns how many bytes were used: all, unless the channel turns out to be plaintext. */
+static size_t decrypt(struct channel *channel, struct slice bytes)
+{
     size_t retained = channel->input.len;
     bool was_ready = tls_session_ready(channel->session);
     enum status status =
@@ -273,6 +330,7 @@ void channel_use_plaintext(struct channel *channel)
 
 void channel_close(struct channel *channel)
 {
+    list_remove(&channel->waiting);
     conn_close(channel->conn);
 }
 
@@ -286,6 +344,7 @@ static void on_closed(void *ctx)
     buf_deinit(&channel->input);
     buf_deinit(&channel->output);
     buf_deinit(&channel->ciphertext);
+    buf_deinit(&channel->deferred);
     free(channel);
     closed(owner);
 }

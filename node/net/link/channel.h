@@ -19,6 +19,20 @@
 
 struct channel;
 
+/* Limits the time that the TLS handshakes of many channels take in one turn of the event loop.
+ * Without it, a leader that many nodes dial at once misses its heartbeats. The owner initializes
+ * `waiting`, and zeroes `spent_ns` after each turn. */
+struct channel_pacer {
+    uint64_t spent_ns;
+    struct list waiting; /* channels whose handshake is deferred, oldest first */
+};
+
+/* Continues the deferred handshakes that fit this turn, at least one. Calls their callbacks. */
+void channel_pacer_resume(struct channel_pacer *pacer);
+
+/* Makes the channel's handshake share the time of `pacer`, which is borrowed. */
+void channel_pace(struct channel *channel, struct channel_pacer *pacer);
+
 /* Creates a channel that uses `tls`, or plaintext if that is NULL. `dialled` is true if this node
  * opens the connection. */
 struct channel *channel_create(struct conn_pool *pool, struct tls *tls, bool dialled,

@@ -230,6 +230,7 @@ static struct link *create_link(struct links *links, enum link_state state, stru
     if (!links->uses_tls) {
         channel_allow_plaintext(link->channel);
     }
+    channel_pace(link->channel, &links->pacer);
     return link;
 }
 

@@ -116,6 +116,7 @@ struct links {
     void (*on_closed)(void *ctx);
     void *closed_ctx;
     struct conn_pool pool;
+    struct channel_pacer pacer;
     struct link_self self;
     /* The request for a certificate that this node sends, as a JOIN frame, to the addresses through
      * which it joins. If it is empty, the node sends an ordinary HELLO. */

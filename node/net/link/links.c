@@ -75,6 +75,7 @@ enum status links_open(struct loop *loop, const struct link_config *config,
     link_targets_init(&links->targets);
     list_init(&links->all);
     list_init(&links->dirty);
+    list_init(&links->pacer.waiting);
     list_init(&links->unauthenticated);
     buf_init(&links->scratch, LINK_FRAME_HELLO_LEN_MAX + LINK_FRAME_HEADER_LEN);
     buf_init(&links->join, LINK_FRAME_HELLO_LEN_MAX);
@@ -336,6 +337,10 @@ void links_flush(struct links *links)
         link_write(CONTAINER_OF(link, struct link, dirty));
     }
     conn_pool_turn(&links->pool);
+    links->pacer.spent_ns = 0;
+    if (!list_empty(&links->pacer.waiting)) {
+        links_wake(links, now_ns);
+    }
 }
 
 void links_rest(struct links *links, bool rests)
@@ -389,6 +394,10 @@ static void on_timer(void *ctx, uint64_t now_ns)
     struct links *links = ctx;
     see_turn(links, now_ns);
     links->step_at_ns = UINT64_MAX;
+    channel_pacer_resume(&links->pacer);
+    if (links->closing) {
+        return;
+    }
     struct list *link;
     struct list *after;
     LIST_FOR_EACH(link, after, &links->all)
@@ -437,7 +446,7 @@ static void step_link(struct link *link, uint64_t now_ns)
 static void watch_overdue(struct link *link, uint64_t now_ns)
 {
     struct links *links = link->links;
-    if (link->target->need != LINK_NEED_RESTING || !link->rests || link->overdue_reported ||
+    if (link->target->need != LINK_NEED_WATCHING || !link->rests || link->overdue_reported ||
         links->callbacks.on_overdue == NULL) {
         return;
     }

@@ -60,7 +60,7 @@ struct link_callbacks {
     /* Nothing has arrived from the peer for 300 ms (600 ms if it has announced that it is idle).
      * Called once per silence. */
     void (*on_silent)(void *ctx, uint64_t peer_id);
-    /* A ping of a peer with LINK_NEED_RESTING is overdue, and on_silent follows in 240 ms unless
+    /* A ping of a peer with LINK_NEED_WATCHING is overdue, and on_silent follows in 240 ms unless
      * it arrives. May be NULL. */
     void (*on_overdue)(void *ctx, uint64_t peer_id);
     /* The peer has sent something again after on_silent. */

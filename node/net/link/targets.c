@@ -69,7 +69,9 @@ void link_targets_put_seed(struct link_targets *targets, const struct address *a
         }
     }
     for (unsigned i = 0; i < targets->peer_count; i++) {
-        if (address_equal(&targets->peers[i]->address, address)) {
+        const struct link_target *peer = targets->peers[i];
+        bool dialled = peer->need != LINK_NEED_NONE || peer->up != NULL;
+        if (address_equal(&peer->address, address) && (dialled || once)) {
             return;
         }
     }

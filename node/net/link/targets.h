@@ -74,7 +74,8 @@ struct link_target *link_targets_put(struct link_targets *targets, uint64_t id,
                                      const struct address *address, uint64_t now_ns);
 
 /* Adds a seed (an address to dial whose node id is not known yet), unless the table already has
- * that address or is full. If `once`, the seed is forgotten after a failed dial. */
+ * that address or is full. If `once`, the seed is forgotten after a failed dial. Otherwise a peer
+ * that is not dialled does not count as having the address. */
 void link_targets_put_seed(struct link_targets *targets, const struct address *address, bool once,
                            uint64_t now_ns);
 

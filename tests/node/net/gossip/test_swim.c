@@ -303,6 +303,62 @@ static void test_swim__one_witness_makes_nobody_dead(void **state)
     swim_destroy(swim);
 }
 
+/* A table from `from_id` shows number 1 alive under that name; with NULL, it lacks number 1. */
+static void show_in_table(struct swim *swim, uint64_t from_id, const char *name, uint64_t now_ns)
+{
+    struct rumour rumour = {.state = MEMBER_STATE_ALIVE,
+                            .member_id = world_id(1),
+                            .incarnation = 5,
+                            .by_id = world_id(1),
+                            .has_about = true,
+                            .about = {.address = "10.0.0.2:7420"}};
+    struct buf table;
+    buf_init(&table, PACKET_TABLE_LEN_MAX);
+    if (name != NULL) {
+        (void)snprintf(rumour.about.name, sizeof rumour.about.name, "%s", name);
+        assert_true(packet_write_rumour(&rumour, &table));
+    }
+    swim_read_table(swim, from_id, buf_slice(&table), now_ns);
+    buf_deinit(&table);
+}
+
+/* Runs the timers between these two seconds. No packet is answered. */
+static const struct swim_member *run_unanswered(struct swim *swim, uint64_t from_s, uint64_t to_s)
+{
+    for (uint64_t now_ns = from_s * SECOND; now_ns < to_s * SECOND; now_ns += SWIM_DIRECT_NS) {
+        swim_tick(swim, now_ns);
+    }
+    return swim_find(swim, world_id(1));
+}
+
+static void test_swim__a_sidecar_leaves_a_member_to_those_that_list_it(void **state)
+{
+    (void)state;
+    struct swim *swim = start_alone(SWIM_LINK_INDIRECT);
+    show_in_table(swim, world_id(2), "one", 10 * SECOND);
+    assert_int_equal(run_unanswered(swim, 10, 40)->state, MEMBER_STATE_ALIVE);
+    assert_false(swim_find(swim, world_id(0))->about.isolated);
+    show_in_table(swim, world_id(2), NULL, 40 * SECOND);
+    assert_int_equal(run_unanswered(swim, 40, 60)->state, MEMBER_STATE_DEAD);
+    swim_destroy(swim);
+}
+
+static void test_swim__a_table_corrects_a_sidecar_unless_its_sender_is_ephemeral(void **state)
+{
+    (void)state;
+    struct swim *swim = start_alone(SWIM_LINK_INDIRECT);
+    show_in_table(swim, world_id(2), "one", 10 * SECOND);
+    assert_int_equal(told(swim, MEMBER_STATE_SUSPECT, 5, world_id(2)), MEMBER_STATE_SUSPECT);
+    const struct swim_member *member = run_unanswered(swim, 10, 30);
+    show_in_table(swim, node_id_ephemeral(3), "forged", 30 * SECOND);
+    assert_int_equal(member->state, MEMBER_STATE_DEAD);
+    assert_string_equal(member->about.name, "one");
+    show_in_table(swim, world_id(2), "renamed", 30 * SECOND);
+    assert_int_equal(member->state, MEMBER_STATE_ALIVE);
+    assert_string_equal(member->about.name, "renamed");
+    swim_destroy(swim);
+}
+
 static void test_swim__who_has_a_link_is_there(void **state)
 {
     (void)state;
@@ -841,6 +897,8 @@ int main(void)
         cmocka_unit_test(test_swim__a_link_brings_back_the_dead),
         cmocka_unit_test(test_swim__no_number_is_too_large_to_refute),
         cmocka_unit_test(test_swim__one_witness_makes_nobody_dead),
+        cmocka_unit_test(test_swim__a_sidecar_leaves_a_member_to_those_that_list_it),
+        cmocka_unit_test(test_swim__a_table_corrects_a_sidecar_unless_its_sender_is_ephemeral),
         cmocka_unit_test(test_swim__who_has_a_link_is_there),
         cmocka_unit_test(test_swim__old_rumours_change_nothing),
         cmocka_unit_test(test_swim__one_way_is_enough),

@@ -56,6 +56,12 @@ static void on_down(void *ctx, uint64_t peer_id)
     CHECK(node->up[peer_id] == node->down[peer_id]);
 }
 
+static void on_overdue(void *ctx, uint64_t peer_id)
+{
+    struct bed_node *node = ctx;
+    node->overdue[peer_id]++;
+}
+
 static void on_silent(void *ctx, uint64_t peer_id)
 {
     struct bed_node *node = ctx;
@@ -237,6 +243,7 @@ struct bed_node *bed_start(struct link_bed *bed, unsigned idx, uint64_t id,
         .ctx = node,
         .on_up = on_up,
         .on_down = on_down,
+        .on_overdue = on_overdue,
         .on_silent = on_silent,
         .on_resumed = on_heard,
         .on_frame = on_frame,

@@ -20,6 +20,7 @@ struct bed_node {
     uint64_t id;
     unsigned up[BED_PEERS];
     unsigned down[BED_PEERS];
+    unsigned overdue[BED_PEERS];
     unsigned silent[BED_PEERS];
     unsigned heard[BED_PEERS];
     unsigned frames;

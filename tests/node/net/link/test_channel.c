@@ -12,6 +12,7 @@
 #include <malloc.h>
 #include <stdlib.h>
 
+#include "fsm/base/units.h"
 #include "tests/node/drive.h"
 #include "tests/node/net/tls/tls_people.h"
 
@@ -263,6 +264,31 @@ static void test_channel__carries_both_ways_sealed_and_knows_the_peer(void **sta
     people_free(&authority);
 }
 
+static bool is_deferred(void *ctx)
+{
+    return !list_empty(&((struct channel_pacer *)ctx)->waiting);
+}
+
+static void test_channel__a_handshake_waits_when_the_turn_has_no_time_left(void **state)
+{
+    (void)state;
+    struct bench bench;
+    struct papers authority = people_found(people_cluster);
+    struct channel_pacer pacer = {.spent_ns = ms_to_ns(1000)};
+    list_init(&pacer.waiting);
+    bench_open(&bench, member(&authority, 5), member(&authority, 6));
+    channel_pace(bench.ends[0].channel, &pacer);
+    assert_true(drive(bench.loop, is_deferred, &pacer));
+    assert_int_equal(channel_peer_id(bench.ends[0].channel), 0);
+    pacer.spent_ns = 0;
+    channel_pacer_resume(&pacer);
+    assert_true(pacer.spent_ns > 0);
+    talk(&bench);
+    assert_int_equal(bench.ends[0].peer_id, 6);
+    bench_close(&bench);
+    people_free(&authority);
+}
+
 static size_t memory_len(void)
 {
     struct mallinfo2 memory = mallinfo2();
@@ -447,6 +473,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_channel__carries_both_ways_in_clear),
         cmocka_unit_test(test_channel__carries_both_ways_sealed_and_knows_the_peer),
+        cmocka_unit_test(test_channel__a_handshake_waits_when_the_turn_has_no_time_left),
         cmocka_unit_test(test_channel__a_queue_that_is_never_empty_keeps_nothing_that_was_sealed),
         cmocka_unit_test(test_channel__a_newcomer_without_a_certificate_has_no_id),
         cmocka_unit_test(test_channel__hears_nothing_of_a_stranger),

@@ -95,6 +95,47 @@ static void test_link__a_peer_that_rests_may_be_silent_for_600_ms(void **state)
     (void)close(fd);
 }
 
+static bool is_overdue(void *ctx)
+{
+    return ((struct bed_node *)ctx)->overdue[BED_STRANGER] > 0;
+}
+
+static void test_link__a_sidecar_is_overdue_once_by_the_time_it_is_silent(void **state)
+{
+    struct link_bed *bed = *state;
+    struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
+    int fd = bed_greet(a);
+    links_set_need(a->links, BED_STRANGER, LINK_NEED_WATCHING);
+    say(fd, FRAME_TYPE_REST);
+    assert_true(drive(bed->loop, is_overdue, a));
+    assert_true(drive(bed->loop, is_silent, a));
+    assert_int_equal(a->overdue[BED_STRANGER], 1);
+    (void)close(fd);
+}
+
+static bool has_lost_second(void *ctx)
+{
+    return ((struct bed_node *)ctx)->down[2] > 0;
+}
+
+static void test_link__only_the_end_that_dialled_closes_an_unneeded_link(void **state)
+{
+    struct link_bed *bed = *state;
+    struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
+    struct bed_node *b = bed_start(bed, 1, 2, &bed_identity);
+    bed_introduce(b, a);
+    links_set_need(b->links, a->id, LINK_NEED_NONE);
+    bed_introduce(a, b);
+    assert_true(bed_linked(a, b));
+    drive_for(bed->loop, 2700);
+    assert_int_equal(a->down[b->id], 0);
+    links_set_need(a->links, b->id, LINK_NEED_NONE);
+    assert_true(drive(bed->loop, has_lost_second, a));
+    drive_for(bed->loop, 300);
+    assert_int_equal(a->up[b->id], 1);
+    assert_int_equal(bed_stats(b).dialled, 0);
+}
+
 /* Each ping wakes somebody. */
 static void test_link__nodes_that_rest_speak_seldom_and_are_not_silent(void **state)
 {
@@ -174,6 +215,8 @@ int main(void)
         LINK_TEST(n3_silence_is_told_after_300_ms_and_ends_after_2_s),
         LINK_TEST(bytes_end_a_silence_and_the_next_one_is_told_again),
         LINK_TEST(a_peer_that_rests_may_be_silent_for_600_ms),
+        LINK_TEST(a_sidecar_is_overdue_once_by_the_time_it_is_silent),
+        LINK_TEST(only_the_end_that_dialled_closes_an_unneeded_link),
         LINK_TEST(nodes_that_rest_speak_seldom_and_are_not_silent),
         LINK_TEST(a_peer_knows_from_the_first_that_a_node_rests),
         LINK_TEST(idle_links_stay_up_and_are_not_silent),
