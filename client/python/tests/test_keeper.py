@@ -12,7 +12,7 @@ import pytest
 
 from client_bed import in_threads
 from fake_node import GRANTED, FakeNode, Peer
-from keeper_bed import KEPT_MS, LONG_MS, SHORT_MS, WAIT_S, Gateway, outlast, wait_for
+from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, Gateway, outlast, wait_for
 from tenure import (
     Client,
     EventKind,
