@@ -890,6 +890,12 @@ bool sim_keeps_log(const struct sim_node *node)
            (view.role == ROLE_VOTER || view.role == ROLE_STANDBY);
 }
 
+bool sim_lacks_link(const struct sim_node *node, const struct sim_node *peer)
+{
+    return node != peer && node->link[peer->idx] == 0 &&
+           (peer->replica == NULL || sim_keeps_log(node) || sim_keeps_log(peer));
+}
+
 static bool at_rest(const struct sim *sim)
 {
     if (!sim_clients_idle(sim) || !sim_watch_at_rest(sim) || sim_leader(sim) < 0) {

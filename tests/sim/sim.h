@@ -273,6 +273,9 @@ int sim_leader(const struct sim *sim);
 /* Of one that runs. A spare may have a log of when it was more, which says so and ends there. */
 bool sim_keeps_log(const struct sim_node *node);
 
+/* Returns true if `node` has no link to `peer` and needs one. Two sidecars need none. */
+bool sim_lacks_link(const struct sim_node *node, const struct sim_node *peer);
+
 /* kill -9, and the start of a process on what the disk has; on an empty disk as a new node. */
 void sim_kill(struct sim_node *node);
 void sim_start(struct sim_node *node);

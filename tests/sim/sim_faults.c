@@ -230,7 +230,7 @@ static bool is_calm(const struct sim *sim)
         for (unsigned b = 0; b < sim->config.nodes; b++) {
             const struct sim_way *way = &sim->network.ways[a][b];
             if (way->cuts > 0 || way->delay_ns > 0 || way->refuses > 0 ||
-                (a != b && node->link[b] == 0)) {
+                sim_lacks_link(node, &sim->nodes[b])) {
                 return false;
             }
         }

@@ -304,7 +304,7 @@ static bool is_settled(const struct sim_node *node, const struct sim_node *leade
     const struct credentials *own = keyring_credentials(node->self->keyring);
     const struct credentials *theirs = keyring_credentials(leader->self->keyring);
     for (unsigned peer = 0; peer < node->sim->config.nodes; peer++) {
-        if (peer != node->idx && node->link[peer] == 0) {
+        if (sim_lacks_link(node, &node->sim->nodes[peer])) {
             return false;
         }
     }
