@@ -9,6 +9,8 @@ from test_gossip import id_of, lines_of, metric, states, wait_state
 VOTERS = 3
 # Four pings a second on each link and a health report, with TLS. Pings every 60 to 135 ms are more.
 IDLE_BYTES_PER_LINK_S = 200
+# A probe a second and some answers; a node that watched the other sidecars would send ten.
+IDLE_PACKETS_S = 4
 
 
 def add_sidecars(cluster, count, options=("--no-vote",), program=None):
@@ -42,18 +44,29 @@ def wait_all_up(cluster):
                    f"node {node.number} sees all members up")
 
 
-def growth_per_s(nodes, name):
-    """The most by which that counter grows on any of these nodes, in the next second or so."""
-    began_s = time.monotonic()
-    before = [metric(node, name) for node in nodes]
-    time.sleep(1)
-    most = max(metric(node, name) - count for node, count in zip(nodes, before))
-    return most / (time.monotonic() - began_s)
+def wait_slow_growth(nodes, limits_per_s, window_s=1):
+    """Waits until each node has had a window in which no counter grew faster than its limit."""
+    waiting = list(nodes)
+
+    def counts(node):
+        return [metric(node, name) for name in limits_per_s]
+
+    def all_slow():
+        began_s = time.monotonic()
+        before = {node: counts(node) for node in waiting}
+        time.sleep(window_s)
+        for node, earlier in before.items():
+            later = counts(node)
+            took_s = time.monotonic() - began_s
+            if all(new - old <= limit * took_s
+                   for old, new, limit in zip(earlier, later, limits_per_s.values())):
+                waiting.remove(node)
+        return not waiting
+    wait_until(all_slow, f"no counter grows faster than {limits_per_s}")
 
 
 def wait_no_dials(nodes):
-    wait_until(lambda: all(growth_per_s(nodes, "link_dialled_total") == 0 for _ in range(3)),
-               "nobody dials")
+    wait_slow_growth(nodes, {"link_dialled_total": 0}, window_s=3)
 
 
 def set_standbys(cluster, count):
@@ -72,11 +85,8 @@ def case_sidecar_links(_rounds):
             wait_all_up(cluster)
             wait_links(cluster.nodes[:VOTERS], len(cluster.nodes) - 1)
             wait_links(sidecars, VOTERS)
-            wait_until(lambda: growth_per_s(sidecars, "link_sent_bytes_total") <=
-                       VOTERS * IDLE_BYTES_PER_LINK_S, "sidecars ping rarely")
-            # A probe a second and some answers; a node that watched the others would send ten.
-            wait_until(lambda: growth_per_s(sidecars, "gossip_sent_total") <= 4,
-                       "sidecars probe rarely")
+            wait_slow_growth(sidecars, {"link_sent_bytes_total": VOTERS * IDLE_BYTES_PER_LINK_S,
+                                        "gossip_sent_total": IDLE_PACKETS_S})
         ids = set(map(id_of, sidecars))
         for node in sidecars:
             linked = [line for line in lines_of(node, "link_up") if any(id in line for id in ids)]
