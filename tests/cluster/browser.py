@@ -14,6 +14,20 @@ class Browser:
 
     def __init__(self, driver):
         self.driver = driver
+        self._console = []
+
+    def open(self, url):
+        """Loads a page. Chromium aborts all requests when a network interface of the host changes,
+        as it does for each container of another test, so the page may have to be loaded again."""
+        def load():
+            self._console += self.driver.get_log("browser")
+            self.driver.get(url)
+            said = self.driver.get_log("browser")
+            if any("ERR_NETWORK_CHANGED" in entry["message"] for entry in said):
+                return False
+            self._console += said
+            return True
+        wait_until(load, f"{url} loads")
 
     def run(self, script, *arguments):
         return self.driver.execute_script(script, *arguments)
@@ -47,7 +61,8 @@ class Browser:
 
     def complaints(self):
         """The console's errors and warnings since the last call."""
-        return self.driver.get_log("browser")
+        said, self._console = self._console + self.driver.get_log("browser"), []
+        return said
 
 
 @contextlib.contextmanager

@@ -410,7 +410,7 @@ def check_new_node(browser):
                         "--http-password-file", write_password(cluster)]
         node.start()
         wait_until(node.status, "the node answers")
-        browser.driver.get(f"http://me:{PASSWORD}@127.0.0.1:{http_port}/")
+        browser.open(f"http://me:{PASSWORD}@127.0.0.1:{http_port}/")
         browser.wait_for("#verdict", "No cluster yet")
         browser.wait_for("#leases-empty", "belongs to no cluster")
         cluster.cli(node, "cluster", "init", "--voters", "1")
@@ -434,7 +434,7 @@ def case_dashboard(rounds):
             cluster_with_http(3, "--token-floor", str(TOKEN_FLOOR)) as cluster:
         node, other = cluster.followers()
         browser.resize(1280, 800)
-        browser.driver.get(f"http://127.0.0.1:{node.http_port}/")
+        browser.open(f"http://127.0.0.1:{node.http_port}/")
         for selector, text in (("#verdict", "Healthy"), ("#live", "Live"),
                                ("#leases-empty", "No leases yet")):
             browser.wait_for(selector, text)

@@ -26,7 +26,7 @@ def check_past(browser, node, api):
     wait_until(lambda: sum(each["releases"] == "1" for each in history(node)["samples"]) >= 2,
                "samples with the release", pause_s=0.2)
     opened_ms = browser.run("return Date.now()")
-    browser.driver.get(f"http://127.0.0.1:{node.http_port}/")
+    browser.open(f"http://127.0.0.1:{node.http_port}/")
     browser.wait_for("#events .released", "early")
     check([text[:8] for text in browser.texts("#events li")] == ["released", "grantede"], "order")
 
@@ -82,7 +82,7 @@ def check_large_table(browser, page, api):
     for at in range(0, len(keys), 5000):
         api.many("claim", keys[at:at + 5000], ns="large", owner="many", ttl_ms=HOUR_MS,
                  deadline_ms=20000)
-    browser.driver.get(f"{page}?namespace=large&sort=-key")
+    browser.open(f"{page}?namespace=large&sort=-key")
     shows(browser, keys[999:974:-1])
     browser.wait_for("#sort-warning", "Only the first 1,000")
     browser.click("#next")
