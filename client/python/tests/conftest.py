@@ -14,6 +14,7 @@ sys.path.insert(0, os.path.join(ROOT, "client", "python"))
 sys.path.insert(0, os.path.join(ROOT, "tests", "cluster"))
 
 import faces  # noqa: E402
+import virtual_time  # noqa: E402
 from fake_node import FakeNode  # noqa: E402
 from harness import Cluster, Node  # noqa: E402
 from keeper_bed import Gateway  # noqa: E402
@@ -24,6 +25,8 @@ from tenure import Client  # noqa: E402
 pytest_generate_tests = faces.parametrize
 pytest_collection_modifyitems = faces.drop_repeats
 face = faces.face
+pytest_pyfunc_call = virtual_time.run_test
+world = virtual_time.world
 
 
 @pytest.fixture(scope="session")

@@ -268,15 +268,18 @@ class MemoryNode:
                 if any(key.data is woken for key, _ in events) and woken.recv(4096) == b"":
                     self._shut(woken)
                     return
-                self._end_silence()
-                # Whoever may be gone first: what it never heard of is settled before others ask.
-                events.sort(key=lambda event: not _is_owed(event[0].data))
-                for key, mask in events:
-                    if key.data is None:
-                        self._accept()
-                    elif isinstance(key.data, _Connection):
-                        self._attend(key.data, mask)
-                self._look()
+                self._take_turn(events)
+
+    def _take_turn(self, events: list[tuple[selectors.SelectorKey, int]]) -> None:
+        self._end_silence()
+        # Whoever may be gone first: what it never heard of is settled before others ask.
+        events.sort(key=lambda event: not _is_owed(event[0].data))
+        for key, mask in events:
+            if key.data is None:
+                self._accept()
+            elif isinstance(key.data, _Connection):
+                self._attend(key.data, mask)
+        self._look()
 
     def _shut(self, woken: socket.socket) -> None:
         assert self._selector is not None and self._listener is not None

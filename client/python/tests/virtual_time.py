@@ -1,0 +1,176 @@
+"""An event loop, the asyncio client and a node in memory on one virtual clock.
+
+An `async def` test that takes the fixture `world` runs on that loop. The clock moves only when
+neither the loop nor the node has work, so calls take no time, sleeps cost nothing, and instants are
+exact. The node looks at its waiters and watchers every 10 ms, as a `MemoryNode` always does.
+
+Everything runs in the test's thread. The clock does not wait for another thread or process, and a
+blocking call never returns.
+"""
+
+import asyncio
+import enum
+import inspect
+import random
+import selectors
+import threading
+import time
+from typing import NamedTuple
+
+import pytest
+
+import tenure.aio
+from tenure import UnavailableError
+from tenure.testing import MemoryNode, answer
+
+NS_PER_MS = 1_000_000
+LOOK_NS = 10 * NS_PER_MS
+HANG_MS = 3_600_000
+
+
+class Fault(enum.Enum):
+    """What the node does with a request in place of serving it."""
+
+    REFUSE = "answers UNAVAILABLE, with a status that no call retries"
+    IGNORE = "does nothing, and keeps the connection"
+    DROP_REQUEST = "does nothing, and closes the connection"
+    DROP_REPLY = "carries it out for good, and closes the connection"
+
+
+class Seen(NamedTuple):
+    """A request that has reached the node."""
+
+    ms: float
+    method: str
+
+
+class Node(MemoryNode):
+    """Serves only in `step`. `fault` maps a request's method to a `Fault` or None."""
+
+    def __init__(self, world):
+        super().__init__()
+        self._world = world
+        self.fault = lambda method: None
+        self.requests = []
+
+    def times(self, method):
+        """When the requests with that method came."""
+        return [seen.ms for seen in self.requests if seen.method == method]
+
+    def fail_next(self, method, *faults):
+        """The next requests with that method meet these faults, in order."""
+        left = list(faults)
+        self.fault = lambda asked: left.pop(0) if asked == method and left else None
+
+    def crash(self):
+        """As `stop`, but no waiter is answered and every ticket stays."""
+        for waiter in self._waiters._waiters:
+            waiter.give_up(self._table, keeps_ticket=True)
+        self._waiters._waiters.clear()
+        self.stop()
+
+    def step(self):
+        """Serves what has come. Returns False if nothing has."""
+        if self._thread is None:
+            return False
+        events = [event for event in self._selector.select(0)
+                  if event[0].data is not event[0].fileobj]
+        self._take_turn(events)
+        return bool(events)
+
+    def _serve(self, woken):
+        while woken.recv(4096):
+            pass
+        self._shut(woken)
+
+    def _handle(self, connection, message):
+        method = message[2].decode()
+        self.requests.append(Seen(self._world.ms, method))
+        fault = self.fault(method)
+        if fault is None:
+            super()._handle(connection, message)
+        elif fault is Fault.REFUSE:
+            error = answer.error_map(UnavailableError("refused", status="LIMIT"))
+            self._put(connection, [1, message[1], error, None], [])
+        elif fault is not Fault.IGNORE:
+            if fault is Fault.DROP_REPLY:
+                self._carry_out(connection, message)
+            raise ConnectionResetError
+
+
+class World(selectors.DefaultSelector):
+    """The clock, which is also the loop's selector, and the node."""
+
+    def __init__(self):
+        super().__init__()
+        # It begins at a whole millisecond, like the node's clock.
+        self.now_ns = self._began_ns = tenure.now_ns() // NS_PER_MS * NS_PER_MS
+        self.loop = asyncio.SelectorEventLoop(self)
+        self.loop.time = lambda: (self.now_ns - self._began_ns) / 1e9
+        self.reported = []
+        """What background work has raised. A test that expects something must remove it."""
+        self.loop.set_exception_handler(
+            lambda _, context: self.reported.append(context.get("exception", context)))
+        self.node = None
+        self._clients = []
+
+    @property
+    def ms(self):
+        """The time since the test began."""
+        return round((self.now_ns - self._began_ns) / NS_PER_MS, 3)
+
+    def client(self, owner="me", **options):
+        """A `tenure.aio.Client` of the node, which is closed with the test."""
+        self._clients.append(tenure.aio.Client(self.node.socket_path, owner=owner, **options))
+        return self._clients[-1]
+
+    async def at(self, ms):
+        """Sleeps until that time, and until all that is due then has happened."""
+        assert ms >= self.ms, f"it is {self.ms} ms already"
+        await asyncio.sleep((ms - self.ms) / 1000 + 1e-8)
+
+    def select(self, timeout=None):
+        while self.node.step():
+            pass
+        ready = super().select(0)
+        if not ready and timeout != 0:
+            assert self.ms < HANG_MS, "the test hangs"
+            step_ns = HANG_MS * NS_PER_MS if timeout is None else max(round(timeout * 1e9), 1)
+            if self.node._is_awaited():
+                step_ns = min(step_ns, LOOK_NS - (self.now_ns - self._began_ns) % LOOK_NS)
+            self.now_ns += step_ns
+        return ready
+
+    async def end(self):
+        while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+        for client in self._clients:
+            await client.close()
+
+
+@pytest.fixture
+def world(monkeypatch):
+    made, thread, read = World(), threading.get_ident(), time.clock_gettime_ns
+    # Threads that other tests have left, such as a shared node's, keep the real clock.
+    monkeypatch.setattr(time, "clock_gettime_ns", lambda clock: (
+        made.now_ns if threading.get_ident() == thread else read(clock)))
+    state = random.getstate()
+    random.seed(0)  # for the pauses between retries
+    with Node(made) as made.node:
+        yield made
+        made.loop.run_until_complete(made.end())
+    made.loop.close()
+    random.setstate(state)
+    assert made.reported == []
+
+
+def run_test(pyfuncitem):
+    """The hook `pytest_pyfunc_call`."""
+    test, given = pyfuncitem.obj, pyfuncitem.funcargs
+    if "world" not in given or not inspect.iscoroutinefunction(test):
+        return None
+    arguments = {name: given[name] for name in inspect.signature(test).parameters}
+    given["world"].loop.run_until_complete(test(**arguments))
+    return True
