@@ -19,27 +19,31 @@ import subprocess
 import sys
 import tempfile
 import time
+import unittest
 
 from api import Api, ApiError, RemoteApi
 from proxy import Proxy
 
 READY_DEADLINE_S = 20.0
-TIME_BOUNDS = bool(os.environ.get("TENURE_TIME_BOUNDS"))  # see tests/bench/bounds.py
+TIME_BOUNDS = bool(os.environ.get("TENURE_TIME_BOUNDS"))  # set by `tests/bench/run bounds`
 
 # Sockets that stand for the ports drawn last; far more than a case uses at a time.
 PORT_CLAIMS = collections.deque(maxlen=128)
+# Apart from the seeded generator, so that a port in use does not change a case's faults.
+PORT_DICE = random.Random()
+os.register_at_fork(after_in_child=PORT_DICE.seed)
 
 
 class TestFailure(Exception):
     """An expectation that did not hold."""
 
 
-class Skip(Exception):
+class Skip(unittest.SkipTest):
     """The case cannot run here, and why."""
 
 
 def leave_on_sigterm():
-    """Ends the program in order when SIGTERM comes, as ctest sends it to what hangs: the nodes must
+    """Ends the program in order when SIGTERM comes, as it does to a test that hangs: the nodes must
     not outlive it. `timeout` sends two, and the second must not end what the first has begun."""
     def leave(*_):
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
@@ -84,7 +88,7 @@ def free_port():
     with open("/proc/sys/net/ipv4/ip_local_port_range", encoding="ascii") as limits:
         first_of_kernel = int(limits.read().split()[0])
     while True:
-        port = random.randrange(10000, max(first_of_kernel, 10001))
+        port = PORT_DICE.randrange(10000, max(first_of_kernel, 10001))
         with (contextlib.suppress(OSError), socket.socket() as links,
               socket.socket(type=socket.SOCK_DGRAM) as gossip):
             links.bind(("127.0.0.1", port))

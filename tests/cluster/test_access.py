@@ -6,6 +6,8 @@ import re
 import time
 import types
 
+import pytest
+
 from access_bed import (TTL_MS, Token, as_user, basic, change, denial, grant, http_call,
                         http_connection, http_get, logged, metric, open_cluster, redis_with, spread,
                         with_token)
@@ -65,7 +67,9 @@ COMMANDS = [
 ]
 
 
-def case_access(_rounds):
+@pytest.mark.time_bound
+@pytest.mark.timeout(180)
+def case_access():
     """One cluster with a spare, through all modes."""
     with open_cluster(4, ["--snapshot-entries", "100"]) as cluster:
         leader, follower, spare = with_spare(cluster)

@@ -21,11 +21,11 @@ GUESSERS = 12
 LEASE = {"key": "k", "owner": "o", "ttl_ms": TTL_MS}
 
 
-def case_manual_access(_rounds):
+def case_manual_access():
     return f"{follow_tour('docs/access.md', 'tenure-dev')} commands"
 
 
-def case_access_guessing(_rounds):
+def case_access_guessing():
     """Many connections and pipelining gain a guesser nothing, and those who are in notice nothing.
     The bounds are from above on answers in a time, so a slow machine only makes them easier."""
     with open_cluster(1) as cluster:
@@ -125,7 +125,7 @@ def guess_tokens(node, token):
                              (b"-WRONGPASS", b"was revoked"), start_s)
 
 
-def case_access_life(_rounds):
+def case_access_life():
     with Cluster(1) as cluster:
         node = cluster.nodes[0]
         token = check_command_line(cluster, node)

@@ -4,6 +4,8 @@ import random
 import threading
 import time
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, check, wait_until
 from log_file import change_entries
@@ -12,6 +14,8 @@ from test_failover import TTL_MS, Load
 STEP = 256  # entries between two comparisons
 
 
+@pytest.mark.rounds(2, long=10)
+@pytest.mark.timeout(180)
 def case_tampered(rounds):
     """One entry of a stopped node's log says something else, under checksums that are right."""
     found = []
@@ -128,6 +132,8 @@ class Watch(threading.Thread):
         check(not self.is_alive(), "the watch ends")
 
 
+@pytest.mark.rounds(15, long=600)
+@pytest.mark.timeout(180)
 def case_kills(rounds):
     """K3: kill -9 each 50..500 ms under load for so many seconds, snapshots every 200 entries."""
     kills = 0

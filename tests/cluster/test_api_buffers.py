@@ -5,6 +5,8 @@ import resource
 import select
 import time
 
+import pytest
+
 import msgpack
 
 from api import ApiError
@@ -32,7 +34,7 @@ def send_evenly(left, keep=0, timeout_s=10.0):
     return True
 
 
-def case_paced_requests(_rounds):
+def case_paced_requests():
     """Requests that together exceed the input pool, sent at one pace, and beside stalled ones."""
     # Nodes ignore a parameter that they do not know; 10,000 keys would only make the case slow.
     request = msgpack.packb([0, 1, "take", {"key": "k", "owner": "o", "ttl_ms": 60000,
@@ -53,7 +55,8 @@ def case_paced_requests(_rounds):
     return f"16 requests of {len(request) / 1e6:.0f} MB"
 
 
-def case_unread_memory(_rounds):
+@pytest.mark.time_bound
+def case_unread_memory():
     """Replies of 1 GB that nobody reads take 256 MiB, also where the node can have little more."""
     with Cluster(1) as cluster, contextlib.ExitStack() as stack:
         node = cluster.nodes[0]

@@ -27,7 +27,7 @@ def btrfs_volume(node):
         subprocess.run(["umount", volume], check=False)
 
 
-def case_full_btrfs(_rounds):
+def case_full_btrfs():
     """As on ext4, the node goes on in the segments that it has allocated, and restarts."""
     with Cluster(1, ready=False, options=["--reserve", "32MiB"]) as cluster, \
             btrfs_volume(cluster.nodes[0]) as volume:

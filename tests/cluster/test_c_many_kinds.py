@@ -2,6 +2,8 @@
 import subprocess
 import time
 
+import pytest
+
 from harness import TIME_BOUNDS, Cluster, check
 
 NAMESPACES = 500
@@ -15,6 +17,8 @@ def ttls_in_cluster(node):
                 for lease in api.result("list", ns=f"ns-{number}")["leases"]}
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(4, long=60)
 def case_c_many_kinds(seconds):
     """For so many seconds none lapses, and in the end each still has its own TTL."""
     leases = 5000 if TIME_BOUNDS else 500  # the larger number needs a share of a core

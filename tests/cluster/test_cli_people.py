@@ -35,7 +35,7 @@ def expect(result, code, pattern):
           f"expected exit {code} and {pattern!r}, got {result}"[:2000])
 
 
-def case_cli_terminal(_rounds):
+def case_cli_terminal():
     """Tables, colour and the question before a purge appear at a terminal, and only there."""
     with Cluster(1) as cluster:
         node = cluster.nodes[0]
@@ -69,7 +69,7 @@ def case_cli_terminal(_rounds):
         check(len(token.split()) == 1 and "tenured --join-file" in hint, f"invite: {hint}")
 
 
-def case_cli_members(_rounds):
+def case_cli_members():
     """The verdict on a new cluster and on one without a voter; members by name and by prefix."""
     with Cluster(3, ready=False) as cluster:
         for node, name in zip(cluster.nodes, ("node1", "node10", "node23")):
@@ -99,7 +99,7 @@ def case_cli_members(_rounds):
         expect(cluster.cli(first, "doctor"), 1, "2 of 3 voters .* If one more fails")
 
 
-def case_cli_input(_rounds):
+def case_cli_input():
     """Keys from standard input, durations, typos, and verbs without an owner."""
     with Cluster(1) as cluster:
         def run(*words, text=None):
@@ -129,7 +129,7 @@ def case_cli_input(_rounds):
         expect(run("--endpoints", "host:7420", "status"), 2, "unknown option: --endpoints")
 
 
-def case_cli_namespaces(_rounds):
+def case_cli_namespaces():
     """More namespaces than one page holds; one whose leases have ended is not listed."""
     with Cluster(1) as cluster:
         node = cluster.nodes[0]
@@ -148,7 +148,7 @@ def case_cli_namespaces(_rounds):
         expect(at_terminal(cluster, node, "namespaces"), 0, r"^n65 +1 +2$")
 
 
-def case_cli_all_namespaces(_rounds):
+def case_cli_all_namespaces():
     """list, count and watch with --all-namespaces, over more namespaces than one page holds."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
         node = cluster.nodes[0]
@@ -191,7 +191,7 @@ def case_cli_all_namespaces(_rounds):
                 watch.terminate()
 
 
-def case_cli_restore(_rounds):
+def case_cli_restore():
     """Save and restore show progress at a terminal only; a restore says what it ended."""
     with Cluster(1) as cluster:
         node = cluster.nodes[0]

@@ -4,6 +4,8 @@ import os
 import stat
 import subprocess
 
+import pytest
+
 from harness import Cluster, check
 from test_hold import Held
 
@@ -24,7 +26,7 @@ NAMES = {
 }
 
 
-def case_cli_names(_rounds):
+def case_cli_names():
     """No name passes for a field or for another name, in any command."""
     with Cluster(1) as cluster:
         node = cluster.nodes[0]
@@ -72,7 +74,7 @@ def check_secrets(cluster):
         check(code != 0 and err and secret not in out + err, f"exit {code}: {out}{err}")
 
 
-def case_cli_large_tokens(_rounds):
+def case_cli_large_tokens():
     """A reader that holds numbers as doubles tells any two tokens apart."""
     def exactly(text):
         return json.loads(text, parse_int=float)
@@ -125,7 +127,8 @@ class Snapshots:
             self.expect_whole(file.read(), name)
 
 
-def case_snapshot_targets(_rounds):
+@pytest.mark.quick
+def case_snapshot_targets():
     """A snapshot is written through whatever is not a regular file, which stays what it is."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
         # More than a pipe holds.

@@ -16,7 +16,7 @@ IGNORABLE = ("\xad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b\u180f\u200b\u200f\u
              "\U0001d17a\U000e0000\U000e0fff")
 
 
-def case_cli_suggestions(_rounds):
+def case_cli_suggestions():
     """A word with another meaning never leads to a command or an option that destroys."""
     with Cluster(1, ready=False) as cluster:
         def run(line):
@@ -51,7 +51,7 @@ def expect_notice(command, words):
             os.close(theirs)
 
 
-def case_cli_waiting(_rounds):
+def case_cli_waiting():
     """Whatever waits says so at a terminal, and not into a pipe."""
     with Cluster(1) as cluster:
         node = cluster.nodes[0]
@@ -69,7 +69,7 @@ def case_cli_waiting(_rounds):
                       f"a node to listen on {node.socket_path}")
 
 
-def case_cli_reports(_rounds):
+def case_cli_reports():
     """At a terminal a command says what it did, with names and dates. Pipes keep their text."""
     with Cluster(1, options=["--name", "alpha", "--reserve", "1MiB"], ready=False) as cluster:
         node = cluster.nodes[0]

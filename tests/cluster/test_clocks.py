@@ -6,6 +6,8 @@ import json
 import subprocess
 import time
 
+import pytest
+
 from clocks import WallClock, give_clocks
 from harness import Cluster, check, check_time, wait_until
 from test_hold import Held
@@ -19,6 +21,9 @@ SHORT_TTL_MS = 300
 KEPT_TTL = "3s"  # over before the last jump, if it is not renewed
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(180)
 def case_wall_clock(rounds):
     """T3: jumps of a year on leader, follower and client change no outcome and no rest of a TTL."""
     steps = 0

@@ -8,6 +8,8 @@ import socket
 import time
 import urllib.parse
 
+import pytest
+
 from access_bed import basic
 from browser import open_browser
 from harness import Cluster, check, check_time, free_port, wait_until
@@ -217,6 +219,8 @@ def check_refusals(node):
         check(400 <= status < 500, f"{path} for another host: {status}")
 
 
+@pytest.mark.quick
+@pytest.mark.rounds(1, long=5)
 def case_dashboard_routes(rounds):
     """On a node with a table and on one without: search, paging, secrets, bad requests."""
     for role in ("voter", "spare") * rounds:
@@ -232,6 +236,8 @@ def case_dashboard_routes(rounds):
                 check(node.stop() == 0, "exit code with an open stream")
 
 
+@pytest.mark.rounds(1, long=25)
+@pytest.mark.timeout(180)
 def case_dashboard_flood(rounds):
     """40,000 leases a round. The stream stays small and shows the one takeover among them, a search
     is cut into bounded requests, and a stream that nobody reads is ended."""
@@ -258,7 +264,7 @@ def case_dashboard_flood(rounds):
             f"the last lease found in {search_s:.2f} s, with {requests} requests")
 
 
-def case_dashboard_tokens(_rounds):
+def case_dashboard_tokens():
     """Beyond loopback the dashboard takes an access token only as the JSON API does."""
     with Cluster(1, options=["--http", "0.0.0.0:0"], ready=False) as cluster:
         node = cluster.nodes[0]
@@ -428,6 +434,9 @@ def check_new_node(browser):
         check(SECRET not in browser.driver.page_source, "the page has a lock's value")
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=10)
+@pytest.mark.timeout(240)
 def case_dashboard(rounds):
     """What a person sees, on a follower's page; ten takeovers a round."""
     with open_browser() as browser, \

@@ -1,6 +1,8 @@
 """The dashboard's past, its counts, and its table: sorted, filtered, and found again by its URL."""
 import json
 
+import pytest
+
 from browser import open_browser
 from harness import check, wait_until
 from test_dashboard import HOUR_MS, cluster_with_http, counts_of, get
@@ -105,7 +107,8 @@ def check_many_owners(node, api):
     check(all(counts[f"o{n}"] == 1 for n in range(1600)), "an owner is missed or counted twice")
 
 
-def case_dashboard_table(_rounds):
+@pytest.mark.timeout(240)
+def case_dashboard_table():
     with open_browser() as browser, cluster_with_http(1, "--voters", "1") as cluster:
         node = cluster.nodes[0]
         browser.resize(1280, 800)

@@ -1,4 +1,6 @@
 """The dashboard claims only what it knows: in many tabs, in a resting tab, and about names."""
+import pytest
+
 from browser import open_browser
 from harness import check, wait_until
 from test_cli_words import IGNORABLE
@@ -34,7 +36,8 @@ def check_shared_stream(browser, node, api):
             driver.close()
 
 
-def case_dashboard_tabs(_rounds):
+@pytest.mark.timeout(240)
+def case_dashboard_tabs():
     with open_browser() as browser, cluster_with_http(1, "--voters", "1") as cluster:
         node = cluster.nodes[0]
         with node.api() as api:

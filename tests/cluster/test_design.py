@@ -1,4 +1,6 @@
 """The cluster becomes what it is told to be: settings that decide who votes."""
+import pytest
+
 from harness import Cluster, check, wait_until
 from test_failover import Load, check_present
 
@@ -12,7 +14,8 @@ DESIGNS = (
 )
 
 
-def case_design(_rounds):
+@pytest.mark.timeout(180)
+def case_design():
     """Voters and standbys follow `cluster set` on any node; no acknowledged lease is lost."""
     with Cluster(5) as cluster:
         expect_roles(cluster, 3, 2)

@@ -4,6 +4,8 @@ import os
 import shutil
 import time
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, check, wait_until
 from test_faulty_disk import flip
@@ -67,6 +69,8 @@ SNAPSHOT_DAMAGES = {
 }
 
 
+@pytest.mark.rounds(2, long=8)
+@pytest.mark.timeout(180)
 def case_damaged_snapshot(rounds):
     """The leader replaces its damaged snapshot, says so, and the follower gets the new one."""
     damages = list(SNAPSHOT_DAMAGES.items())[:rounds]
@@ -138,6 +142,7 @@ def has_ended(node, busy):
     return node.process.poll() is not None
 
 
+@pytest.mark.rounds(6, long=14)
 def case_removed_files(rounds):
     """A node that loses its files stops within seconds, busy or idle, and says which."""
     plays = [(what, True) for what in LOSSES][:rounds] + [("rm -r", False)]
@@ -168,7 +173,7 @@ def expect_end_of_warning(node, name):
     wait_until(lambda: metric(node, f"warning_{name}") == 0, f"{name} ends")
 
 
-def case_retried_work(_rounds):
+def case_retried_work():
     """Work that fails again and again is a warning with its reason, until it succeeds."""
     with Cluster(1, options=["--reserve", "1MiB", "--snapshot-entries", "32"]) as cluster:
         node = cluster.nodes[0]

@@ -3,6 +3,8 @@ import os
 import random
 import subprocess
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, Node, check, free_port, leader_of, wait_until
 from test_formation import empty, voters as forming_voters, wait_formed
@@ -76,6 +78,8 @@ def check_spares(node):
     return len(rows)
 
 
+@pytest.mark.rounds(20, long=200)
+@pytest.mark.timeout(180)
 def case_ephemeral_churn(rounds):
     """So many join and die in turn under one name, while one voter after the other is away."""
     chance = random.Random(rounds)
@@ -126,7 +130,7 @@ def case_ephemeral_churn(rounds):
             f"seats taken, 4 at the end")
 
 
-def case_ephemeral_rejoin(_rounds):
+def case_ephemeral_rejoin():
     """It loses its seat, and misses a CA rotation: the process and its clients' connections stay.
     The token outlives rotations, and ends when it is revoked."""
     with Cluster(3) as cluster:
@@ -168,7 +172,7 @@ def case_ephemeral_rejoin(_rounds):
         check(late.process.wait(20) == 3 and "revoked" in late.tail(), "it is not let in again")
 
 
-def case_ephemeral_formation(_rounds):
+def case_ephemeral_formation():
     """Under --bootstrap-expect the token outlives a rotation, every founder's disk and a recovery,
     and a running sidecar follows."""
     def replace(node):
@@ -222,7 +226,7 @@ def check_older_voter():
               f"exit {code}: {out}{err}")
 
 
-def case_ephemeral_usage(_rounds):
+def case_ephemeral_usage():
     """What does not fit is refused with a sentence; a plaintext cluster needs no token."""
     with Cluster(1) as cluster:
         voter = cluster.nodes[0]

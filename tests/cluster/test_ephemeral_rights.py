@@ -12,6 +12,8 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 import msgpack
 
 import peer
@@ -137,7 +139,8 @@ def reaches_raft(guest, leader):
     return refused() > before
 
 
-def case_ephemeral_rights(_rounds):
+@pytest.mark.quick
+def case_ephemeral_rights():
     """Voters are short, so that any other node would be given the log and the CA's key."""
     if not shutil.which("openssl"):
         raise Skip("there is no openssl command")
@@ -185,7 +188,7 @@ def case_ephemeral_rights(_rounds):
     return f"{len(said)} administrative requests denied"
 
 
-def case_ephemeral_silent(_rounds):
+def case_ephemeral_silent():
     """One that keeps its link and confirms no step holds up a CA rotation once, and briefly."""
     if not shutil.which("openssl"):
         raise Skip("there is no openssl command")

@@ -3,12 +3,17 @@ import random
 import threading
 import time
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, check, wait_until
 
 TTL_MS = 600000
 
 
+@pytest.mark.quick
+@pytest.mark.rounds(15, long=1000, quick=3)
+@pytest.mark.timeout(300)
 def case_failover(rounds):
     """F10: GRANTED received, leader killed at once, the new leader has it with the same token."""
     outages_ms = []
@@ -66,6 +71,8 @@ class Load(threading.Thread):
         check(not self.is_alive(), "the load ends")
 
 
+@pytest.mark.rounds(3, long=50)
+@pytest.mark.timeout(300)
 def case_all_killed(rounds):
     """K9, K11: kill -9 of all three under load; they start every time with equal digests."""
     acknowledged = 0
@@ -103,6 +110,8 @@ def check_present(load, number):
               f"round {number}: {key} was granted {load.granted[key]}, now {lease}")
 
 
+@pytest.mark.rounds(5, long=50)
+@pytest.mark.timeout(300)
 def case_killed_voter(rounds):
     """M11: a voter that is killed in the middle of elections always comes back as a voter."""
     with Cluster(3) as cluster:
@@ -124,6 +133,8 @@ def case_killed_voter(rounds):
     return f"a voter again {rounds} of {rounds}"
 
 
+@pytest.mark.rounds(3, long=20)
+@pytest.mark.timeout(300)
 def case_old_term(rounds):
     """F14: after all were killed a read finds what exists or is refused; it never finds nothing."""
     found = refused = 0

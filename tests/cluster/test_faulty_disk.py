@@ -11,6 +11,8 @@ import re
 import shutil
 import tempfile
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, check, wait_until
 from parallel import play_each
@@ -118,6 +120,8 @@ def play_fault(cluster, sample, fault, ends):
     expect_all(node, tokens, fault)
 
 
+@pytest.mark.rounds(1, long=2)
+@pytest.mark.timeout(300)
 def case_faulty_disk(rounds):
     """EIO, ENOSPC, half a write, a stall: at some calls of a run, and in the long form at each."""
     seed = random.randrange(1 << 32)
@@ -177,6 +181,8 @@ def damages(data, rng, flips):
                        flip(os.path.join(folder, path), offset, bit))
 
 
+@pytest.mark.rounds(1, long=2)
+@pytest.mark.timeout(180)
 def case_damaged_files(rounds):
     """A missing file, or one with a flipped bit, is refused with exit 3, or did not matter."""
     seed = random.randrange(1 << 32)
@@ -255,6 +261,8 @@ def expect_installation(entries):
         cluster.digests()
 
 
+@pytest.mark.rounds(1, long=2)
+@pytest.mark.timeout(180)
 def case_old_files(rounds):
     """K13: the log stays small, and an old file that can't be removed is reported, not fatal.
 

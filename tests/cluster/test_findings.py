@@ -7,6 +7,8 @@ import socket
 import subprocess
 import time
 
+import pytest
+
 from clocks import give_clocks
 from credentials_file import credentials_of, replace_credential
 from harness import Cluster, check, free_port, wait_until
@@ -49,7 +51,8 @@ def wait_for_problems(cluster, node, *expected):
     return {finding["name"]: finding["advice"] for finding in found}
 
 
-def case_sidecar_figures(_rounds):
+@pytest.mark.timeout(180)
+def case_sidecar_figures():
     """A sidecar repeats the cluster's figures, whatever its own settings, and counts no leases."""
     for count in (3, 1):
         with named_cluster(count) as cluster:
@@ -67,7 +70,8 @@ def case_sidecar_figures(_rounds):
             wait_for_problems(cluster, sidecar)
 
 
-def case_finding_per_cause(_rounds):
+@pytest.mark.timeout(180)
+def case_finding_per_cause():
     """One dead voter is one finding, and so are two, on a voter and on a sidecar."""
     with named_cluster() as cluster:
         survivor, (first, second) = cluster.leader(), cluster.followers()
@@ -85,7 +89,8 @@ def case_finding_per_cause(_rounds):
             check("invite" not in advice["no_writes"], f"an invitation needs a quorum: {advice}")
 
 
-def case_wrong_advertise(_rounds):
+@pytest.mark.timeout(180)
+def case_wrong_advertise():
     """A sidecar that advertises an address where it is not blames that address, and not UDP."""
     with named_cluster() as cluster:
         sidecar = Sidecar(cluster, invite(cluster, cluster.leader()), name="lost")
@@ -96,7 +101,8 @@ def case_wrong_advertise(_rounds):
             check("--advertise" in advice["one_way"], f"{advice}")
 
 
-def case_wrong_date_named(_rounds):
+@pytest.mark.timeout(180)
+def case_wrong_date_named():
     """The finding about wall clocks names the member whose clock differs."""
     cluster = named_cluster()
     clocks = give_clocks(cluster)
@@ -105,7 +111,8 @@ def case_wrong_date_named(_rounds):
         wait_for_problems(cluster, cluster.nodes[0], ("wall_clocks", "concerns: node3."))
 
 
-def case_slow_leader(_rounds):
+@pytest.mark.timeout(180)
+def case_slow_leader():
     """A leader whose log writes take 0.7 s hands over, and every node's doctor names its disk."""
     with named_cluster() as cluster:
         slow, *others = cluster.nodes
@@ -133,7 +140,8 @@ def case_slow_leader(_rounds):
             wait_for_problems(cluster, node)
 
 
-def case_hanging_snapshot(_rounds):
+@pytest.mark.timeout(180)
+def case_hanging_snapshot():
     """A snapshot whose write never returns is reported, though the log is written as usual."""
     with Cluster(1, options=["--reserve", "1MiB", "--snapshot-entries", "300"]) as cluster:
         node = cluster.nodes[0]
@@ -145,7 +153,8 @@ def case_hanging_snapshot(_rounds):
         check("the disk is slow: storing a snapshot" in node.tail(), node.tail())
 
 
-def case_refused_certificate(_rounds):
+@pytest.mark.timeout(180)
+def case_refused_certificate():
     """A voter has a certificate of the old CA: doctor quotes the refusal on both sides."""
     with named_cluster() as cluster:
         refused = cluster.followers()[0]
@@ -161,7 +170,8 @@ def case_refused_certificate(_rounds):
             check("do not change the firewall" in advice[name], f"{advice}")
 
 
-def case_old_gossip(_rounds):
+@pytest.mark.timeout(180)
+def case_old_gossip():
     """Packets of a sidecar that arrive after its death, at a restarted voter, do not revive it."""
     with named_cluster() as cluster:
         voter = cluster.followers()[0]
@@ -219,7 +229,8 @@ def cut_power_and_tear(cluster):
     return advice[0]
 
 
-def case_torn_survivor(_rounds):
+@pytest.mark.timeout(180)
+def case_torn_survivor():
     """After a power cut both survivors name the torn log, and both ways out work as printed."""
     with named_cluster() as cluster:
         down, *survivors = cluster.nodes

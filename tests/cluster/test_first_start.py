@@ -29,7 +29,7 @@ def run(command):
     return done.returncode, done.stdout.decode(errors="replace")
 
 
-def case_fresh_host(_rounds):
+def case_fresh_host():
     """With every default path, and with the sample configuration, a node starts and serves."""
     fresh = [*unshare("--map-root-user", "--mount", "--net"), "/usr/bin/python3", "-c", FRESH_HOST]
     for options in (["--advertise", "127.0.0.1:7420"], ["--config", str(SAMPLE)]):
@@ -80,7 +80,7 @@ def refusals(folder, running, token):
     ]
 
 
-def case_refused_start(_rounds):
+def case_refused_start():
     """--check-config refuses what a start does, in the same words, and neither changes a file."""
     with Cluster(2, options=SMALL, ready=False) as cluster, socket.socket(
             type=socket.SOCK_DGRAM) as udp:
@@ -144,7 +144,7 @@ def misplaced(token, folder):
     ]
 
 
-def case_saved_text(_rounds):
+def case_saved_text():
     """Token and configuration files work however they were saved; no error shows a secret."""
     with Cluster(3, options=SMALL, ready=False) as cluster:
         first, second, third = cluster.nodes

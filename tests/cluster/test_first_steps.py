@@ -18,7 +18,7 @@ def saved_as(path, encoding):
     return str(copy)
 
 
-def case_saved_pem(_rounds):
+def case_saved_pem():
     """PEM files work with CR LF and a UTF-8 byte order mark. The refusal of UTF-16 names it."""
     with Cluster(1, options=["--reserve", "1MiB"], ready=False) as cluster:
         node = cluster.nodes[0]
@@ -42,7 +42,7 @@ def case_saved_pem(_rounds):
         expect(init(cert, key), 0, r"\AThis node has created")
 
 
-def case_redis_pipe(_rounds):
+def case_redis_pipe():
     """`redis-cli --pipe` finds the end of its replies by an ECHO of binary bytes."""
     if not shutil.which("redis-cli"):
         raise Skip("no redis-cli; `scripts/setup` installs it")
@@ -62,7 +62,7 @@ def read_until(terminal, words):
         shown += os.read(terminal, 65536)
 
 
-def case_cli_confirmed(_rounds):
+def case_cli_confirmed():
     """A command that has to wait after its question was answered says so."""
     with Cluster(1) as cluster:
         node = cluster.nodes[0]

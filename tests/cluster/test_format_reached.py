@@ -1,10 +1,13 @@
 """A format that the state has reached stays usable, whatever a member reports later."""
+import pytest
+
 from harness import Cluster, check, free_port, wait_until
 from redis_port import is_error
 from test_upgrade import BEFORE, NOW, ask_redis
 
 
-def case_format_reached(_rounds):
+@pytest.mark.timeout(240)
+def case_format_reached():
     """A voter returns on an older release after the first Redis lock. Voters and a spare go on."""
     with Cluster(4, tls=False, ready=False) as cluster:
         *voters, spare = cluster.nodes

@@ -8,6 +8,8 @@ import stat
 import subprocess
 import time
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, TestFailure, check, wait_until
 from hosts import with_file
@@ -89,7 +91,7 @@ def expect_waiting(cluster, node, *words):
     check(not {"charter", "identity"} & set(os.listdir(node.data)), "it has stored a cluster")
 
 
-def case_formation(_rounds):
+def case_formation():
     """Three voters form when the last one comes; an emptied one takes its seat again."""
     with voters() as cluster:
         first, second, third = cluster.nodes
@@ -127,7 +129,7 @@ def case_formation(_rounds):
         expect_held(first, "box", token)
 
 
-def case_formation_sizes(_rounds):
+def case_formation_sizes():
     """One voter; three without names; five under late DNS, of which two are emptied at once."""
     with voters(1) as cluster:
         cluster.nodes[0].start()
@@ -175,7 +177,7 @@ def name_late(cluster, hosts):
         file.writelines(f"127.0.0.1 voter-{node.number}\n" for node in cluster.nodes)
 
 
-def case_formation_mistakes(_rounds):
+def case_formation_mistakes():
     """Each is named, founds nothing, and is over once it is corrected."""
     with voters(3, others=1) as cluster:
         first, second, third, fourth = cluster.nodes
@@ -325,6 +327,7 @@ class Disorder:
             expect_held(self.cluster.nodes[0], key, token)
 
 
+@pytest.mark.rounds(2, long=50)
 def case_formation_orders(rounds):
     """Seeded starts, kills and one emptied disk end in one cluster, with all that was granted."""
     first_seed = int(os.environ.get("TENURE_SEED", random.randrange(1 << 30)))

@@ -6,6 +6,8 @@ that start is configured for something else; or nothing was founded, and asking 
 import signal
 import time
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, check, wait_until
 
@@ -128,6 +130,8 @@ def stopped_meanwhile():
               f"{status}: {node.tail()}")
 
 
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(300)
 def case_founding(rounds):
     """A founding that is killed at each of its writes, or hangs, ends as it was asked for."""
     hanging_disk()

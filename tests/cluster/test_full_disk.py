@@ -8,6 +8,8 @@ import contextlib
 import os
 import time
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, check, check_time, wait_until
 from test_gossip import wait_state
@@ -94,6 +96,9 @@ def expect_refusal_and_return(cluster):
     return took_s
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=3)
+@pytest.mark.timeout(300)
 def case_full_nodes(rounds):
     """K4: one full disk costs nothing, two cost the service, for as long as they are full."""
     back_s = []
@@ -136,7 +141,7 @@ def write_at_last(node, length):
             wait_until(lambda: api.retry(is_written), "there is room by the reserve")
 
 
-def case_reserve(_rounds):
+def case_reserve():
     """K4: all disks are full and what libraft had prepared is used up. In the room of the reserve
     leases are released, and a member that is down is taken out."""
     with Cluster(3, ready=False, options=RESERVE_OPTIONS) as cluster, \

@@ -6,6 +6,8 @@ import shutil
 import socket
 import time
 
+import pytest
+
 from harness import Cluster, check, check_time, free_port, wait_until
 from hosts import CUT, TCP, UDP, Names, Network, with_file
 
@@ -50,6 +52,8 @@ def expect_known_addresses(cluster):
                    f"node {node.number} knows where all are: {there}, not {listed(node)}")
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=20)
 def case_moved(rounds):
     """M13: everybody comes back at another address with the same data; nothing is edited."""
     took_s = []
@@ -82,6 +86,8 @@ def case_moved(rounds):
     return f"all moved: ready after {max(took_s):.1f} s"
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=20)
 def case_renumbered(rounds):
     """M13: every host gets another address, and nobody edits anything.
 
@@ -121,6 +127,7 @@ def case_renumbered(rounds):
     return f"all hosts renumbered: ready after {max(took_s):.1f} s"
 
 
+@pytest.mark.rounds(1, long=10)
 def case_stale_name(rounds):
     """M13: a node comes back at another address while its name stands for the old one. It is linked
     at once, and found where it is soon after the name is right."""
@@ -152,6 +159,7 @@ def case_stale_name(rounds):
     return f"found where it is after {max(took_s):.1f} s"
 
 
+@pytest.mark.rounds(1, long=10)
 def case_silent_name_server(rounds):
     """A node that is told to stop while it looks a name up does not wait for the answer."""
     took_s = []
@@ -187,6 +195,7 @@ def expect_unresolved(nodes, lines):
                    f"node {node.number} has missed {lines} names")
 
 
+@pytest.mark.rounds(2, long=20)
 def case_swapped(rounds):
     """M13: each node comes back where another one was, and nobody is told."""
     with Cluster(VOTERS) as cluster:
@@ -202,6 +211,8 @@ def case_swapped(rounds):
     return f"{rounds} times around"
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(2, long=20)
 def case_any_order(rounds):
     """G9: after a total outage nodes start in any order, and each finds all the others."""
     took_s = []
@@ -229,7 +240,7 @@ def shows_udp_only(status):
     return status["degraded"] and status["voters_up"] == 2 and status["members_udp_only"] == 1
 
 
-def case_half_reached(_rounds):
+def case_half_reached():
     """G4: without UDP nothing is lost but speed; G5: without TCP a member counts as away."""
     with Network(VOTERS) as network, Cluster(VOTERS, network=network) as cluster:
         half = cluster.followers()[0]
@@ -264,7 +275,8 @@ def case_half_reached(_rounds):
     return "tcp-only, then udp-only, then up; no election without UDP"
 
 
-def case_isolated(_rounds):
+@pytest.mark.timeout(180)
+def case_isolated():
     """G3: of five the leader alone reaches one. All see that, steadily, and nobody is down."""
     with Network(VOTERS + 2) as network, Cluster(VOTERS + 2, network=network) as cluster:
         lone, *others = cluster.followers()
@@ -284,7 +296,8 @@ def case_isolated(_rounds):
     return f"seen by all after {took_s:.1f} s"
 
 
-def case_power_off(_rounds):
+@pytest.mark.time_bound
+def case_power_off():
     """O2: a member that is gone without a word is shown so, and what that leaves."""
     with Network(VOTERS) as network, Cluster(VOTERS, network=network) as cluster:
         gone = cluster.followers()[0]
@@ -335,7 +348,8 @@ def expect_apart(cluster, other):
     check(set(states(stranger)) == {id_of(stranger)}, f"the stranger knows {states(stranger)}")
 
 
-def case_two_clusters(_rounds):
+@pytest.mark.timeout(180)
+def case_two_clusters():
     """G6: two clusters meet, with keys and in clear; nobody moves over. G7: the key is named."""
     with contextlib.ExitStack() as stack:
         met = []
@@ -353,7 +367,7 @@ def case_two_clusters(_rounds):
     return "told apart by their keys, which the logs name"
 
 
-def case_old_key(_rounds):
+def case_old_key():
     """G7: a node comes back with a key that was changed without it. The key is refused by its name
     and nothing is saved; the node gets the new one with its first link, and nobody is restarted."""
     with Network(VOTERS) as network, Cluster(VOTERS, network=network) as cluster:
@@ -395,6 +409,7 @@ def metric(node, name):
         return api.result("metrics")["fields"][f"tenure_{name}"]
 
 
+@pytest.mark.rounds(3, long=20)
 def case_uncounted_starts(rounds):
     """A node that can't write down that it has started is heard all the same at its next start."""
     with Cluster(VOTERS) as cluster:
@@ -441,7 +456,7 @@ def name_taken_while_away(cluster, voter, late):
     wait_until(lambda: voter.status()["name_shared"] == "", "it has its name alone")
 
 
-def case_names(_rounds):
+def case_names():
     """G8: one name is one node's; a node that moves keeps its own."""
     with Cluster(VOTERS + 1, ready=False) as cluster:
         for node in cluster.nodes:

@@ -8,6 +8,8 @@ import signal
 import subprocess
 import time
 
+import pytest
+
 from api import ApiError
 from gateway import Gateway, TenureError
 from harness import Cluster, Skip, check, check_time, wait_until
@@ -56,6 +58,9 @@ def grants_elsewhere(nodes, key, until):
     return max(longest_s, time.monotonic() - last_s)
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=10)
+@pytest.mark.timeout(180)
 def case_hanging_leader(rounds):
     """F3: a leader whose writes never return is gone within 3 s, exits with 4, and comes back."""
     outages_s = []
@@ -83,6 +88,9 @@ def cluster_leads_without(nodes):
     return any((node.status() or {}).get("state") == "leader" for node in nodes)
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=10)
+@pytest.mark.timeout(180)
 def case_frozen_leader(rounds):
     """F1, F2: what a leader was doing when its disk froze has no effect when it thaws."""
     renewals = number = 0
@@ -136,6 +144,8 @@ def volume_of(node):
         subprocess.run(["umount", node.data], check=False)
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=5)
 def case_frozen_volume(rounds):
     """F3: a node whose volume is frozen under it hangs up, though the kernel can't end it yet."""
     if os.geteuid() != 0:
@@ -209,6 +219,7 @@ def expect_no_renewal(api, asked, number):
                                   f"of a frozen leader: {outcome}")
 
 
+@pytest.mark.rounds(1, long=5)
 def case_stop_hanging(rounds):
     """A node whose log write hangs ends all the same when it is told to, and says why."""
     slowest_s = 0.0

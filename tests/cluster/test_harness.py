@@ -4,13 +4,15 @@ import random
 import subprocess
 import sys
 
-from harness import check, free_port
+import pytest
+
+from harness import PORT_DICE, check, free_port
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 def draw_here(seed):
-    random.seed(seed)
+    PORT_DICE.seed(seed)
     return free_port()
 
 
@@ -20,6 +22,7 @@ def draw_beside(seed):
     return int(subprocess.check_output([sys.executable, "-B", "-c", program], cwd=HERE, timeout=20))
 
 
+@pytest.mark.rounds(1, long=20)
 def case_ports(rounds):
     """A port that was drawn is nobody else's, though no node listens on it yet."""
     for seed in random.sample(range(2**32), rounds):

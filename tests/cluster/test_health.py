@@ -3,6 +3,8 @@ import contextlib
 import os
 import time
 
+import pytest
+
 from harness import Cluster, check, leader_of, wait_until
 from hosts import CUT, Network
 
@@ -43,6 +45,7 @@ def slow_disk(cluster, node):
     os.unlink(switch)
 
 
+@pytest.mark.rounds(1, long=5)
 def case_slow_disk_not_ready(rounds):
     """A follower whose log writes take 1.2 s is not ready, is no redundancy, and gets no lead."""
     with Cluster(3) as cluster:
@@ -72,6 +75,8 @@ def case_slow_disk_not_ready(rounds):
     return f"not ready at {said['tenure_lag_ms']} ms, {said['tenure_lag_entries']} entries behind"
 
 
+@pytest.mark.quick
+@pytest.mark.rounds(1, long=3)
 def case_cut_from_leader(rounds):
     """With one link cut, doctor blames that link, and the voter that reaches both takes over."""
     with Cluster(3, with_proxies=True) as cluster:
@@ -95,7 +100,7 @@ def case_cut_from_leader(rounds):
     return f"all nodes serve {took_s:.1f} s after the cut"
 
 
-def case_doctor_on_quorum(_rounds):
+def case_doctor_on_quorum():
     """A node that hears nobody does not advise a recovery; one whose peers have stopped does."""
     with Network(3) as network, Cluster(3, network=network) as cluster:
         lonely = cluster.followers()[0]

@@ -13,6 +13,8 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from harness import Cluster, check, check_time, wait_until
 from test_network import cut_off
 from test_waiting import waiting
@@ -88,7 +90,7 @@ def run(cluster, node, *arguments, verb="hold"):
     return done.returncode, done.stdout, done.stderr
 
 
-def case_hold(_rounds):
+def case_hold():
     """Exit codes, environment, signals, the end of its output; and the key is free afterwards."""
     with Cluster(1) as cluster:
         node = cluster.nodes[0]
@@ -226,7 +228,8 @@ def check_end_of_output(cluster):
         check(held.process.wait() == 3, f"exit {held.process.returncode}")
 
 
-def case_hold_queue(_rounds):
+@pytest.mark.time_bound
+def case_hold_queue():
     """They wait at the node, in the order of arrival, until a signal comes; not until it ends."""
     with Cluster(1) as cluster, contextlib.ExitStack() as stack:
         node, queue = cluster.nodes[0], []
@@ -253,6 +256,9 @@ def case_hold_queue(_rounds):
     return f"ended {ended_s * 1000:.0f} ms after a signal"
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=20)
+@pytest.mark.timeout(180)
 def case_hold_lost(rounds):
     """D14: whatever befalls a holder, its command has ended before a peer is granted the key."""
     slack_s = {}
@@ -322,7 +328,7 @@ def check_befallen(cluster, node, api, ways, slack_s):
             wait_until(lambda way=way: not name_of(guards[way]), f"{way}: its second process ends")
 
 
-def case_hold_teardown(_rounds):
+def case_hold_teardown():
     """D3: nobody gets the key while its command runs, which takes longer than the TTL."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
         for code in (0, 3):
@@ -392,7 +398,7 @@ class Typist:
             self.seen = self.seen.partition(text)[2] if text in self.seen else self.seen
 
 
-def case_hold_terminal(_rounds):
+def case_hold_terminal():
     """At a terminal the command is in the foreground: it reads, ^C is its, ^Z stops the job."""
     with Cluster(1) as cluster:
         tenure = cluster.program("tenure")

@@ -5,6 +5,8 @@ import select
 import signal
 import subprocess
 
+import pytest
+
 from harness import Cluster, check, wait_until
 from test_hold import Held, name_of
 
@@ -27,6 +29,7 @@ def send_line(held):
     held.process.stdin.flush()
 
 
+@pytest.mark.rounds(1, long=20)
 def case_hold_turns(rounds):
     """Holds that share an owner and start together take turns."""
     with Cluster(1) as cluster:
@@ -91,7 +94,7 @@ def check_dead_locker(cluster):
             check(after_ms >= 500, f"claimed {after_ms} ms into a lock of 500 ms")
 
 
-def case_teardown_turns(_rounds):
+def case_teardown_turns():
     """A second teardown under one owner is refused or waits, and frees nothing."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
         node = cluster.nodes[0]
@@ -119,7 +122,8 @@ def case_teardown_turns(_rounds):
                     check(third.process.wait() == 0, f"exit {third.process.returncode}")
 
 
-def case_hold_revoked(_rounds):
+@pytest.mark.quick
+def case_hold_revoked():
     """The command ends when the cluster shows the loss, also if `tenure` is stopped or killed."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
         def purge():
@@ -189,7 +193,7 @@ def check_not_a_loss(cluster, api):
         check(held.process.wait() == 0, f"after its own release: exit {held.process.returncode}")
 
 
-def case_renew_default(_rounds):
+def case_renew_default():
     """Without --ttl a renewal gives a lease 30 s, or its own TTL if that is longer."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
         node = cluster.nodes[0]

@@ -39,7 +39,7 @@ def inherited(ignored=(), blocked=()):
             signal.signal(number, handler)
 
 
-def case_hold_signals(_rounds):
+def case_hold_signals():
     """Each signal reaches the command alone, however `hold` was started."""
     with Cluster(1) as cluster:
         check_passed_on(cluster, PASSED)
@@ -93,7 +93,7 @@ def check_closed_descriptors(cluster):
         check(code == 7, f"{verb} with closed descriptors and no terminal: exit {code}")
 
 
-def case_hold_as_init(_rounds):
+def case_hold_as_init():
     """As PID 1 of a container, `hold` passes signals on, and other commands end by them."""
     unshare = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
     if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode != 0:
@@ -117,7 +117,7 @@ def case_hold_as_init(_rounds):
                     parent.kill()
 
 
-def case_hold_early(_rounds):
+def case_hold_early():
     """--wait covers a node that has no socket yet, and then one that is in no cluster yet."""
     with Cluster(1, ready=False) as cluster, contextlib.ExitStack() as stack:
         node = cluster.nodes[0]
@@ -148,7 +148,7 @@ def expect_unavailable(cluster, wait_ms):
         check(code in (123, 124), f"exit {code}: {held.process.stderr.read()}")
 
 
-def case_hold_environment(_rounds):
+def case_hold_environment():
     """A `tenure` inside the command sees the same lease, also from another directory."""
     with Cluster(1) as cluster:
         node, tenure = cluster.nodes[0], os.path.abspath(cluster.program("tenure"))

@@ -7,6 +7,8 @@ import socket
 import struct
 import time
 
+import pytest
+
 import msgpack
 
 from api import Api
@@ -216,7 +218,8 @@ def hoarded_requests(node):
     return most_kib / 1024
 
 
-def case_hostile(_rounds):
+@pytest.mark.time_bound
+def case_hostile():
     """Random bytes, huge lengths, half a HELLO, a foreign cluster, drips, unread replies."""
     with Cluster(1) as cluster:
         node = cluster.nodes[0]

@@ -11,6 +11,8 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from harness import Cluster, check, check_time, free_port, wait_until
 
 HTTP = ["--http", "127.0.0.1:0"]
@@ -48,7 +50,7 @@ def expect_page(node, path, code, words):
     check(reply[0] == code and words in reply[1], f"{path}: {code} with {words!r}, not {reply}")
 
 
-def case_probes(_rounds):
+def case_probes():
     """/readyz follows `status --ready` and says why not; /livez holds without a quorum."""
     with Cluster(4, options=HTTP) as cluster:
         for node in cluster.nodes:
@@ -79,7 +81,8 @@ def expect_shipped_names(samples):
             check(found, f"{path} names {name}, which no node has")
 
 
-def case_metrics(_rounds):
+@pytest.mark.quick
+def case_metrics():
     """/metrics counts what happened, describes each metric, and shows no name of a client."""
     with Cluster(1, options=ALL_PORTS) as cluster:
         node = cluster.nodes[0]
@@ -123,7 +126,7 @@ def expect_refused(node, options, words):
         check(not os.listdir(node.data), "nothing was touched")
 
 
-def case_http_start(_rounds):
+def case_http_start():
     """A bad port or password file stops the start before any write; the log can be JSON."""
     with Cluster(1, ready=False) as cluster:
         node = cluster.nodes[0]
@@ -150,7 +153,7 @@ def case_http_start(_rounds):
         check("http_address" not in wait_until(node.status, "an answer"), "HTTP is off by default")
 
 
-def case_http_password(_rounds):
+def case_http_password():
     """The dashboard wants the password of the file and a known host; probes and metrics don't."""
     with Cluster(1, options=HTTP, ready=False) as cluster:
         node = cluster.nodes[0]
@@ -171,7 +174,7 @@ def case_http_password(_rounds):
         check(scrape(node)["tenure_http_requests_denied_total"] == 3, "refusals are counted")
 
 
-def case_http_descriptors(_rounds):
+def case_http_descriptors():
     """With 128 descriptors, 300 slow connections lock out neither probes nor lease holders."""
     with Cluster(1, options=HTTP, ready=False) as cluster, contextlib.ExitStack() as stack:
         node = cluster.nodes[0]
@@ -215,6 +218,9 @@ def p99(values):
     return sorted(values)[len(values) * 99 // 100]
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(4, long=12)
+@pytest.mark.timeout(180)
 def case_http_slow_clients(rounds):
     """1,000 slow connections to the leader raise the p99 of its renewals by at most 10 ms."""
     with Cluster(3, options=HTTP) as cluster, cluster.leader().api() as api:

@@ -54,7 +54,7 @@ def padded(header, length, lines=""):
     return start + "x" * (length - len(start) - 4) + "\r\n\r\n"
 
 
-def case_http_syntax(_rounds):
+def case_http_syntax():
     with Cluster(1, options=HTTP) as cluster:
         address = address_of(cluster.nodes[0])
         wrong = [(head, codes) for head, code in REQUESTS

@@ -10,6 +10,8 @@ import struct
 import threading
 import time
 
+import pytest
+
 from clocks import give_clocks
 from credentials_file import crc32c, credentials_of, replace_credential
 from harness import Cluster, check, check_time, equal_digests, free_port, wait_until
@@ -53,7 +55,7 @@ def bad_tokens(cluster, member, newcomer):
     expect_refused(newcomer, token, 3, "revoked")
 
 
-def case_join(_rounds):
+def case_join():
     """M4: tokens that are changed, revoked, expired, used up, another cluster's; and good ones."""
     with Cluster(3, options=SMALL, ready=False) as cluster:
         clocks = give_clocks(cluster)
@@ -99,7 +101,7 @@ def case_join(_rounds):
     return "three members, nobody else"
 
 
-def case_one_birth(_rounds):
+def case_one_birth():
     """M4: nodes that can't reach the one that invited them never become a cluster of their own."""
     with Cluster(3, options=SMALL, ready=False) as cluster:
         founder, *half = cluster.nodes
@@ -162,7 +164,7 @@ def killed_joining(cluster, newcomer, point):
     return lived
 
 
-def case_join_killed(_rounds):
+def case_join_killed():
     """Killed at each write from its identity on, a newcomer is a member or can ask again."""
     with Cluster(2, options=SMALL, ready=False) as cluster:
         founder, newcomer = cluster.nodes
@@ -219,7 +221,8 @@ def expect_new_certificates(cluster):
         check(abs(left_s - 30 * DAY_S) < 3600, f"node {node.number}: {left_s} s left")
 
 
-def case_certificates(_rounds):
+@pytest.mark.timeout(180)
+def case_certificates():
     """X6: certificates renew under load without a broken link; who was away too long comes back."""
     with Cluster(4, options=SMALL, ready=False) as cluster:
         clocks = give_clocks(cluster)
@@ -256,6 +259,8 @@ def case_certificates(_rounds):
     return f"{load.count} leases taken meanwhile, no link lost"
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=10)
 def case_wrong_clock(rounds):
     """T3: a node whose wall clock is wrong by years finds the others again, and they it."""
     took_s = []
@@ -283,6 +288,7 @@ def case_wrong_clock(rounds):
 ALONE_S = 4  # longer than a node that has just started looks at no times
 
 
+@pytest.mark.rounds(1, long=5)
 def case_unset_clock(rounds):
     """T3: neither a newcomer nor a member whose clock was never set minds to be the first."""
     for _ in range(rounds):
@@ -303,7 +309,8 @@ def case_unset_clock(rounds):
     return f"{2 * rounds} starts"
 
 
-def case_four_commands(_rounds):
+@pytest.mark.time_bound
+def case_four_commands():
     """From nothing to three voters: start, init, invite, join; under 10 s."""
     with Cluster(3, ready=False) as cluster:
         began_s = time.monotonic()
@@ -323,7 +330,7 @@ def case_four_commands(_rounds):
     return f"three voters after {took_s:.1f} s"
 
 
-def case_key_like_text(_rounds):
+def case_key_like_text():
     """A gossip key that looks like lines of its file is read, handed on and saved as it is."""
     key = b"\n\r\n\0\xff\nkey 1\ncrc 00000000".ljust(32, b"\n")
     with Cluster(2, options=SMALL, ready=False) as cluster:
@@ -339,7 +346,7 @@ def case_key_like_text(_rounds):
     return "read, handed on, saved"
 
 
-def case_leader_without_authority(_rounds):
+def case_leader_without_authority():
     """A leader that can't sign lets nobody in until it hears of a voter that can."""
     with Cluster(4, options=SMALL, ready=False) as cluster:
         founder, *others, newcomer = cluster.nodes
@@ -359,7 +366,7 @@ def case_leader_without_authority(_rounds):
     return "in once the founder was back"
 
 
-def case_own_authority(_rounds):
+def case_own_authority():
     """A cluster may be founded by an authority that there is; not by one whose key is another's."""
     with Cluster(1, options=SMALL) as other:
         there = credentials_of(other.nodes[0])
@@ -387,6 +394,7 @@ def case_own_authority(_rounds):
     return "refused three times, then two members"
 
 
+@pytest.mark.rounds(1, long=10)
 def case_rotated_keys(rounds):
     """G7: gossip gets another key, asked for anywhere; nobody is lost, nor who was away."""
     with Cluster(3) as cluster:
@@ -470,7 +478,7 @@ def send_packets(node, rng, count):
     return 0
 
 
-def case_stranger(_rounds):
+def case_stranger():
     """X7: without certificate, token or key one reads and changes nothing, and costs little."""
     rng = random.Random(SEED)
     with Cluster(2, ready=False) as cluster:

@@ -9,6 +9,8 @@ import socket
 import ssl
 import time
 
+import pytest
+
 import jsonschema
 
 from harness import Cluster, check, check_time, wait_until
@@ -245,7 +247,9 @@ def check_streams(cluster, api):
         check_time(time.monotonic() - began_s < 1, "a revocation ends streams within a second")
 
 
-def case_json_api(_rounds):
+@pytest.mark.quick
+@pytest.mark.time_bound
+def case_json_api():
     """Every route, through TLS with the cluster's root, on a port that serves plaintext too."""
     with Cluster(1, options=HTTP, ready=False) as cluster:
         cluster.found("--token-floor", str(1 << 61))
@@ -270,7 +274,7 @@ def case_json_api(_rounds):
             check(api.token[7:-1] not in log.read(), "the log has a token")
 
 
-def case_json_api_tls(_rounds):
+def case_json_api_tls():
     """Beyond loopback a token needs TLS, or the option; an operator's certificate is renewed."""
     with Cluster(1, options=["--http", "0.0.0.0:0"]) as cluster:
         node, token_file = cluster.nodes[0], cluster.token_file()
@@ -376,7 +380,7 @@ def check_lost_quorum(cluster, token_file):
             check(last[2]["error"]["code"] == "UNAVAILABLE", f"without a leader: {last}")
 
 
-def case_json_api_limits(_rounds):
+def case_json_api_limits():
     """A crowd, a reader that does not read, and a node that loses its quorum."""
     with Cluster(3, options=HTTP, ready=False) as cluster:
         for node in cluster.nodes:

@@ -7,6 +7,8 @@ import signal
 import subprocess
 import time
 
+import pytest
+
 from harness import Cluster, Skip, check, check_time, wait_until
 from http_api import HTTP, port_of
 
@@ -116,7 +118,9 @@ def needs(*programs):
             raise Skip(f"{program} is not installed: scripts/setup --all")
 
 
-def case_json_example_go(_rounds):
+@pytest.mark.time_bound
+@pytest.mark.timeout(180)
+def case_json_example_go():
     # Debian 12's Go comes first: it is the oldest, and has its library compiled already.
     os.environ["PATH"] = f"/usr/lib/go/bin:{os.environ['PATH']}:/usr/local/go/bin"
     needs("go")
@@ -126,13 +130,15 @@ def case_json_example_go(_rounds):
         play(cluster, [program], lambda seconds: [str(seconds)])
 
 
-def case_json_example_node(_rounds):
+@pytest.mark.time_bound
+def case_json_example_node():
     needs("node")
     with Cluster(1, options=HTTP) as cluster:
         play(cluster, ["node", os.path.join(EXAMPLES, "lock.mjs")], lambda seconds: [str(seconds)])
 
 
-def case_json_example_curl(_rounds):
+@pytest.mark.time_bound
+def case_json_example_curl():
     needs("curl", "jq")
     with Cluster(1, options=HTTP) as cluster:
         follow_page(cluster)

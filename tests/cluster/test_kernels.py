@@ -2,6 +2,8 @@
 import os
 import subprocess
 
+import pytest
+
 from harness import Cluster, Skip, check, wait_until
 from test_disk_accidents import snapshots_of, write_entries
 
@@ -55,6 +57,7 @@ def expect_failure(refused):
         check("a write to the log failed: Input/output error" in node.tail(1), node.tail(1))
 
 
+@pytest.mark.rounds(1, long=6)
 def case_refusing_kernel(rounds):
     """Log, snapshots, `hold`, recovery and restart work without what is refused."""
     for refused in KERNELS[:rounds]:

@@ -5,13 +5,17 @@ import signal
 import subprocess
 import time
 
+import pytest
+
 from harness import Cluster, check, check_time, wait_until
 
 HAND_OVERS = 5  # one of them may meet a busy moment of the machine
 GAP_MS_MAX = 300
 
 
-def case_ready(_rounds):
+@pytest.mark.quick
+@pytest.mark.time_bound
+def case_ready():
     """Three nodes become three voters; SIGTERM keeps membership, hands over, exits 0 (M12)."""
     began_s = time.monotonic()
     with Cluster(3) as cluster:
@@ -70,6 +74,8 @@ def roles(node):
         return {member["id"]: member["role"] for member in api.members()}
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=10)
 def case_stopped(rounds):
     """M12: SIGTERM of one, of each and of all changes no membership; a leader's is hardly felt."""
     worst_ms = 0
@@ -99,7 +105,7 @@ def case_stopped(rounds):
     return f"no service for {worst_ms:.0f} ms at worst when a leader stops"
 
 
-def case_voters(_rounds):
+def case_voters():
     """A cluster made for one voter stays so, whatever its nodes are configured for."""
     with Cluster(3, ready=False) as cluster:
         first, *others = cluster.nodes
@@ -128,7 +134,7 @@ def case_voters(_rounds):
     return "one voter of three nodes"
 
 
-def case_one_process(_rounds):
+def case_one_process():
     """K15: a second process on a data directory exits 3 and names the first; kill -9 frees it."""
     with Cluster(1) as cluster:
         node = cluster.nodes[0]

@@ -1,6 +1,8 @@
 """Sidecars whose cluster was rebuilt, or whose token was replaced."""
 import os
 
+import pytest
+
 from harness import Cluster, check, wait_until
 from test_ephemeral import Sidecar, invite
 from test_formation import OPTIONS, empty, log_of
@@ -17,7 +19,8 @@ def expect_exit(node):
     node.process = None
 
 
-def case_sidecar_rebuilt(_rounds):
+@pytest.mark.timeout(240)
+def case_sidecar_rebuilt():
     """With a token file it exits once that names the new cluster; without one, when it is refused.
     A sidecar that has never joined takes the new token as it runs."""
     with Cluster(1, options=OPTIONS) as cluster:
@@ -43,7 +46,8 @@ def case_sidecar_rebuilt(_rounds):
         expect_exit(by_option)
 
 
-def case_sidecar_new_token(_rounds):
+@pytest.mark.timeout(240)
+def case_sidecar_new_token():
     """Its token is revoked and replaced while it runs; it joins again with the new one."""
     with Cluster(1, options=OPTIONS) as cluster:
         voter = cluster.nodes[0]

@@ -5,6 +5,8 @@ import shutil
 import struct
 import time
 
+import pytest
+
 from harness import Cluster, check, leader_of, wait_until
 
 TTL_MS = 600000
@@ -129,6 +131,8 @@ def play_damaged_log(cluster):
     expect_all(cluster.leader(), tokens)  # it votes again
 
 
+@pytest.mark.quick
+@pytest.mark.rounds(1, long=5)
 def case_damaged_log(rounds):
     """A bit flips before good entries: the node waits for the third voter, also after a crash."""
     for _ in range(rounds):
@@ -153,6 +157,7 @@ DAMAGE = {
 }
 
 
+@pytest.mark.rounds(1, long=5)
 def case_damaged_log_forms(rounds):
     """Each form of loss is remembered, also where an offline tool cuts; a sound log is not."""
     for _ in range(rounds):
@@ -196,6 +201,7 @@ def play_torn_everywhere(cluster):
     return took_s
 
 
+@pytest.mark.rounds(1, long=20)
 def case_torn_everywhere(rounds):
     """A power cut tears the last write of all three: the most complete log wins within 5 s."""
     longest_s = 0.0
@@ -225,6 +231,7 @@ def play_rollback_of_one(cluster, grants):
     expect_all(victim, tokens | grant(leader, "later", 3))
 
 
+@pytest.mark.rounds(1, long=10)
 def case_rollback_of_one(rounds):
     """The leader notices a voter's older copy and refills it, by entries or by a snapshot."""
     for _ in range(rounds):
@@ -235,6 +242,7 @@ def case_rollback_of_one(rounds):
     return "refilled"
 
 
+@pytest.mark.rounds(1, long=5)
 def case_rollback_of_founder(rounds):
     """A copy from when the founder was alone elects itself. It stops, and claims no good copy."""
     for _ in range(rounds):
@@ -314,6 +322,7 @@ def play_rollback_of_two(cluster, restarts, later_grants, again=False):
     expect_all(sound, tokens)
 
 
+@pytest.mark.rounds(1, long=5)
 def case_rollback_of_two(rounds):
     """The sound third stops with its entries, and the recovery that it names brings them back."""
     for _ in range(rounds):
@@ -323,6 +332,7 @@ def case_rollback_of_two(rounds):
     return "the committed entries stay"
 
 
+@pytest.mark.rounds(1, long=5)
 def case_rollback_same_term(rounds):
     """The same where terms and indexes of the two histories are alike."""
     for _ in range(rounds):
@@ -332,6 +342,7 @@ def case_rollback_same_term(rounds):
     return "the committed entries stay"
 
 
+@pytest.mark.rounds(1, long=5)
 def case_rollback_by_snapshot(rounds):
     """The same where the leader has compacted its log, and would send a snapshot; and again
     after a restart of all, when no leader knows its log that far back."""

@@ -62,7 +62,7 @@ def metrics(api):
     return api.result("metrics")["fields"]
 
 
-def case_openssl_conf(_rounds):
+def case_openssl_conf():
     """What OpenSSL's configuration forbids is an error with its reason, and touches nothing."""
     with Cluster(1, ready=False) as cluster:
         node = cluster.nodes[0]
@@ -87,7 +87,7 @@ def with_open_files(soft, hard):
     return ["sh", "-c", f'ulimit -Sn {soft} && ulimit -Hn {hard} && exec "$@"', "sh"]
 
 
-def case_open_files(_rounds):
+def case_open_files():
     """Callers at their limit and idle sockets at the peer port leave the disk and the links their
     descriptors: snapshots are written, and a peer that restarts is linked again."""
     with Cluster(2, ready=False, options=["--snapshot-entries", "64"]) as cluster:
@@ -146,7 +146,7 @@ def gossip_received(node):
         return metrics(api)["tenure_gossip_received_total"]
 
 
-def case_address_families(_rounds):
+def case_address_families():
     """Names with IPv6 alone, with IPv4 alone and with both, and a literal IPv6 address, make one
     cluster with TCP and UDP, also where sockets are IPv6-only by default."""
     with (own_network("ip address add fd77::1/128 dev lo", "ip address add 10.77.0.1/32 dev lo",
@@ -166,7 +166,7 @@ def case_address_families(_rounds):
             expect_grant(cluster, node, f"key-{node.number}")
 
 
-def case_ipv6_loopback(_rounds):
+def case_ipv6_loopback():
     """Nodes are found, and joined, by a name that stands for ::1 alone."""
     with own_network() as network, Cluster(2, ready=False, options=["--insecure-network"]) as pair:
         names = Names(os.path.join(pair.folder, "hosts"))
@@ -197,7 +197,7 @@ os.execvp(sys.argv[2], sys.argv[2:])
 SOCKET_CALLS = {"x86_64": 41, "aarch64": 198}
 
 
-def case_no_ipv6(_rounds):
+def case_no_ipv6():
     """On a kernel without IPv6 a node with a name listens on IPv4."""
     if platform.machine() not in SOCKET_CALLS:
         raise Skip("the number of socket(2) is not known for this machine")

@@ -8,6 +8,8 @@ import shutil
 import subprocess
 import tempfile
 
+import pytest
+
 from console import ROOT, SAVED_FILE, Reader, Shell, steps_of
 from harness import check, wait_until
 from hosts import Network
@@ -66,7 +68,8 @@ def blocks_not_run(text, fresh):
     return missed
 
 
-def case_readme(_rounds):
+@pytest.mark.quick
+def case_readme():
     """The README works, and neither it nor the recipes have a block that no test runs."""
     for page, fresh in (("README.md", {"Try it": 2, "Install": 2}), ("docs/recipes.md", {})):
         missed = blocks_not_run(pathlib.Path(ROOT, page).read_text("utf-8"), fresh)
@@ -130,7 +133,8 @@ def leases(reader, host):
             for lease in ask(reader, host, "list")["leases"]]
 
 
-def case_manual_replacing(_rounds):
+@pytest.mark.timeout(180)
+def case_manual_replacing():
     """A dead node is replaced, and the lease of the getting-started page stays."""
     with getting_started(4) as reader:
         held = leases(reader, "node1")
@@ -141,7 +145,8 @@ def case_manual_replacing(_rounds):
     return f"{count} commands"
 
 
-def case_manual_backup(_rounds):
+@pytest.mark.timeout(180)
+def case_manual_backup():
     """A restore ends the leases, a recovery keeps them, and both end with three voters."""
     everybody, held = ["node1", "node2", "node3"], []
 

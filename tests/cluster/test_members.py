@@ -5,6 +5,8 @@ import re
 import shutil
 import time
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, check, check_time, wait_until
 from hosts import CUT, TCP, Network
@@ -85,6 +87,9 @@ def let_go(keepers):
     return check_held(keepers, "at the end")
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(2, long=20)
+@pytest.mark.timeout(180)
 def case_disk_lost(rounds):
     """F12: a voter's disk is destroyed. A standby takes its place by itself, no lease lapses, and
     the machine comes back empty, at the same address, as a new member."""
@@ -117,7 +122,7 @@ def case_disk_lost(rounds):
             f"took {longest_s * 1000:.0f} ms at most")
 
 
-def case_former_voter(_rounds):
+def case_former_voter():
     """A voter that was replaced comes back as a spare. Its log ends where it voted: what it says of
     members and health must not."""
     with Cluster(6) as cluster:
@@ -139,6 +144,9 @@ def case_former_voter(_rounds):
     return "a spare with a voter's log knew the roles, and missed nobody"
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=20)
+@pytest.mark.timeout(180)
 def case_leave(rounds):
     """Voters that leave, the leader first: the others go on, and whoever left can't come back."""
     with Cluster(5) as cluster:
@@ -191,6 +199,8 @@ def ask_in_vain(cluster, removed):
     removed.proxy.heal()
 
 
+@pytest.mark.rounds(1, long=10)
+@pytest.mark.timeout(180)
 def case_removed_returns(rounds):
     """M6: who was removed stays so, after two restarts of everybody else from older snapshots."""
     with Cluster(4, options=["--snapshot-entries", "200"], with_proxies=True) as cluster:
@@ -226,6 +236,7 @@ def case_removed_returns(rounds):
             f"{len(equal)} others agree")
 
 
+@pytest.mark.rounds(1, long=20)
 def case_stillborn(rounds):
     """M7: with two of three up a node joins and never runs again: it counts for nothing."""
     with Cluster(4, ready=False) as cluster:
@@ -250,6 +261,8 @@ def case_stillborn(rounds):
     return f"{rounds} newcomers that never ran: no vote, and taken out by two of three"
 
 
+@pytest.mark.rounds(1, long=10)
+@pytest.mark.timeout(180)
 def case_wrong_address(rounds):
     """M7: with two of three up a node joins that says it is where nobody is. It gets no vote, costs
     none, and can be taken out; one that is where it says takes the place of the dead voter."""
@@ -290,7 +303,8 @@ def case_wrong_address(rounds):
     return f"no vote in {UNLINKED_S} s, {rounds} times; at its address in {took_s:.1f} s"
 
 
-def case_quorum_kept(_rounds):
+@pytest.mark.timeout(180)
+def case_quorum_kept():
     """M1: five voters are lost one at a time: whoever is left over never becomes a majority."""
     with Cluster(5) as cluster:
         order(cluster, cluster.nodes[0], "set", "voters", "5", "replace_after", REPLACE_AFTER)
@@ -323,6 +337,9 @@ def case_quorum_kept(_rounds):
     return "two of five grant nothing, the third makes them whole"
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=10)
+@pytest.mark.timeout(300)
 def case_rolling(rounds):
     """M2: each node is restarted, 3 s apart, twice around: three voters all the time, and nobody
     waits for longer than an election."""
@@ -343,7 +360,8 @@ def case_rolling(rounds):
             f"{longest_s * 1000:.0f} ms at most")
 
 
-def case_unlinked_standby(_rounds):
+@pytest.mark.timeout(180)
+def case_unlinked_standby():
     """G5: a standby that only packets reach takes no voter's place; with a link it does."""
     with Network(4) as network, Cluster(4, network=network) as cluster:
         order(cluster, cluster.nodes[0], "set", "replace_after", REPLACE_AFTER)
@@ -366,7 +384,7 @@ def case_unlinked_standby(_rounds):
     return f"none in {UNLINKED_S} s, then a vote {time.monotonic() - began_s:.1f} s after the heal"
 
 
-def case_wishes(_rounds):
+def case_wishes():
     """Who was told never to vote does not, the founder neither; and voters stand in all zones."""
     with Cluster(6, ready=False) as cluster:
         for node, zone in zip(cluster.nodes, "aaabbc"):
@@ -393,7 +411,7 @@ def case_wishes(_rounds):
     return "three voters in three zones; the founder gave up its vote"
 
 
-def case_full_cluster(_rounds):
+def case_full_cluster():
     """M4: a cluster of 64 lets nobody else in and says so, on both sides. An invitation stays good;
     whoever waits comes in when somebody is taken out."""
     with Cluster(3, tls=False, ready=False) as cluster:
@@ -425,7 +443,7 @@ def case_full_cluster(_rounds):
     return "64 members, nobody else until two were taken out"
 
 
-def case_long_dead(_rounds):
+def case_long_dead():
     """In a full cluster who has been dead for hours makes room for a newcomer, with a token as in
     clear; the others stay."""
     with Cluster(3, tls=False, ready=False) as cluster:

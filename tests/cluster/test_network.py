@@ -1,10 +1,14 @@
 """Pauses and cuts: F8, F9, N3, S1, P6."""
 import time
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, check, check_time, wait_until
 
 
+@pytest.mark.rounds(1, long=10)
+@pytest.mark.timeout(180)
 def case_paused_leader(rounds):
     """F9: the old leader wakes up after an election and never tells what is no longer true."""
     told = 0
@@ -45,6 +49,8 @@ def check_answer(api, key, moved, number):
     return 1
 
 
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(180)
 def case_rejoin(rounds):
     """F8: a follower that was cut off comes back without an election; N3: and within a second.
 
@@ -97,6 +103,9 @@ def drive(node, seconds):
     return failed
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(180)
 def case_black_hole(rounds):
     """N3: a silent link is declared down within 2 s; what waits behind it ends by its deadline."""
     with Cluster(3, with_proxies=True) as cluster:
@@ -123,6 +132,9 @@ def case_black_hole(rounds):
     return f"{rounds} of {rounds}"
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=3)
+@pytest.mark.timeout(180)
 def case_far_behind(rounds):
     """S1: a follower that was away for longer than the log is kept comes back by a snapshot."""
     writes, kept = 6000, 500
@@ -139,6 +151,9 @@ def case_far_behind(rounds):
     return f"{writes} entries behind: caught up in {caught_up_s:.1f} s"
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(180)
 def case_lagging(rounds):
     """S1: a follower that is megabytes behind, all of them in the log, gets them as entries."""
     renewals = 6

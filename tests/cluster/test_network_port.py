@@ -5,12 +5,14 @@ import shutil
 import socket
 import subprocess
 
+import pytest
+
 import msgpack
 
 from access_bed import Token
 from api import ApiError
 from harness import Cluster, Skip, check, wait_until
-from test_remote import Client, metric, tenure, PATIENT_MS, TTL_MS
+from test_remote_client import Client, metric, tenure, PATIENT_MS, TTL_MS
 
 NODE_SCRIPT = """
 const [host, port, ca] = process.argv.slice(1);
@@ -67,7 +69,8 @@ def other_clients(node, token_file):
     return installed
 
 
-def case_port_certificates(_rounds):
+@pytest.mark.timeout(180)
+def case_port_certificates():
     """Other clients accept the root, it outlasts CA rotations, and a spare needs its own."""
     with Cluster(4, with_api=True, options=["--api-names", "balancer.example"]) as cluster:
         token_file = cluster.token_file()
@@ -117,7 +120,7 @@ def check_spare(cluster, token_file):
           "a voter with a certificate of its own no longer has the cluster's")
 
 
-def case_port_other_cluster(_rounds):
+def case_port_other_cluster():
     """A client refuses a restored cluster that has its token and certificate, until its token file
     changes. Plaintext between the nodes does not matter with a certificate of one's own."""
     with Cluster(1, with_api=True, tls=False, ready=False) as cluster:
@@ -188,7 +191,7 @@ def check_after_login(node, token_file):
         check(reply["outcomes"][0]["outcome"] == "HELD", f"a wait: {reply}")
 
 
-def case_port_limits(_rounds):
+def case_port_limits():
     """What the port refuses before and after a login, and when it is full."""
     with Cluster(1, with_api=True, options=["--connections-max", "8"]) as cluster, \
             contextlib.ExitStack() as stack:
@@ -226,11 +229,12 @@ def check_revoked_make_room(node, apis):
         check(apis[1].socket.recv(1) == b"", "a revoked token's connection was not closed")
 
 
-def case_port_memory(count):
+@pytest.mark.rounds(200, long=5000)
+def case_port_memory(rounds):
     """A connected client that has made a call costs the node at most 100 kB."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    if most < 2 * count + 1000:
+    if most < 2 * rounds + 1000:
         raise Skip(f"only {most} open files")
     with Cluster(1, with_api=True) as cluster, contextlib.ExitStack() as stack:
         node, token_file = cluster.nodes[0], cluster.token_file()
@@ -244,10 +248,10 @@ def case_port_memory(count):
 
         node.remote(token_file).close()
         before = resident()
-        for number in range(count):
+        for number in range(rounds):
             api = stack.enter_context(node.remote(token_file))
             api.result("claim", keys=[f"k{number}/{key}" for key in range(10)], owner=f"o{number}",
                        ttl_ms=600_000)
-        each = (resident() - before) / count
+        each = (resident() - before) / rounds
         check(each <= 100_000, f"{each:.0f} bytes a client")
-    return f"{each / 1000:.0f} kB for each of {count} clients with 10 leases"
+    return f"{each / 1000:.0f} kB for each of {rounds} clients with 10 leases"

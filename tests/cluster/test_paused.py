@@ -4,6 +4,8 @@ import signal
 import subprocess
 import time
 
+import pytest
+
 from harness import Cluster, check, check_time
 
 TTL_MS = 1000
@@ -73,6 +75,8 @@ class Holder:
         return self.process.wait()
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=100)
 def case_paused_holder(rounds):
     """T12: stopped for twice its TTL, a holder never believes after waking, and its writes fail.
 

@@ -8,6 +8,8 @@ import os
 import random
 import shutil
 
+import pytest
+
 from harness import Cluster, check, wait_until
 from parallel import play_each
 from power_cut import (OUTCOMES, Disk, damage_one, last_said, read_journal, watermark_of,
@@ -152,6 +154,8 @@ def check_image(cluster, what, image, keys):
     node.kill()
 
 
+@pytest.mark.rounds(1, long=2)
+@pytest.mark.timeout(300)
 def case_power_cut(rounds):
     """K1, K2, K5, S5: a node starts after a power cut at any moment, with all it acknowledged.
 
@@ -201,6 +205,8 @@ def check_damaged(cluster, ends, what, image, keys, safe):
     node.kill()
 
 
+@pytest.mark.rounds(1, long=2)
+@pytest.mark.timeout(180)
 def case_damaged_cut(rounds):
     """K5: after a power cut a file is missing too, or has a flipped bit.
 
@@ -252,6 +258,8 @@ def check_start(cluster, what, image, _keys):
     node.kill()
 
 
+@pytest.mark.rounds(1, long=2)
+@pytest.mark.timeout(180)
 def case_compaction(rounds):
     """S5: log and snapshot meet after a power cut, also while members come and get snapshots."""
     seed = random.randrange(1 << 32)
@@ -309,6 +317,8 @@ def play_truncation(cluster):
     return run
 
 
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(180)
 def case_truncation(rounds):
     """S5, K11: a power cut while a log is cut back leaves the log as it was, or the shorter one."""
     rng, checked = random.Random(0), 0
@@ -320,6 +330,7 @@ def case_truncation(rounds):
     return f"started after {checked} power cuts"
 
 
+@pytest.mark.rounds(1, long=20)
 def case_witness(rounds):
     """K8: the only other node that has a grant loses its power, and still has it afterwards."""
     rng, grants = random.Random(0), 0

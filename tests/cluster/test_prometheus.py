@@ -7,6 +7,8 @@ import subprocess
 import time
 import urllib.parse
 
+import pytest
+
 from clocks import give_clocks
 from harness import Cluster, Skip, check, free_port, wait_until
 from test_full_disk import full, switch_of, write_much
@@ -34,7 +36,7 @@ def promtool(*arguments, text=None):
     check(done.returncode == 0, f"promtool {' '.join(arguments)}: {done.stdout}{done.stderr}")
 
 
-def case_promtool(_rounds):
+def case_promtool():
     """promtool accepts the metrics, the configuration and the rules, and each rule is tested."""
     promtool("check", "rules", os.path.join(DEPLOY, "prometheus", "alerts.yml"))
     promtool("check", "config", os.path.join(DEPLOY, "prometheus", "prometheus.yml"))
@@ -88,6 +90,8 @@ def expect_panels_with_data(query):
             wait_until(lambda e=expression: query(e), f"data for {panel['title']}", 60, 0.2)
 
 
+@pytest.mark.rounds(1, long=2)
+@pytest.mark.timeout(300)
 def case_prometheus(rounds):
     """Prometheus scrapes three nodes, and an alert fires for the one that is killed.
 
@@ -113,7 +117,8 @@ def case_prometheus(rounds):
         return f"TenureNodeDown fired {took_s:.1f} s after the kill"
 
 
-def case_prometheus_full_disks(_rounds):
+@pytest.mark.timeout(400)
+def case_prometheus_full_disks():
     """A critical alert fires while all disks are full, and ends when there is room."""
     with Cluster(3, options=ALL_PORTS) as cluster:
         for node in cluster.nodes:
@@ -128,7 +133,7 @@ def case_prometheus_full_disks(_rounds):
             wait_until(lambda: not query(alert), "TenureWritesFail ends", 120, 0.2)
 
 
-def case_expired_metric(_rounds):
+def case_expired_metric():
     """A spare cannot sign certificates, so its own expires while it is alone."""
     with Cluster(2, options=ALL_PORTS, ready=False) as cluster:
         clock = give_clocks(cluster)[1]

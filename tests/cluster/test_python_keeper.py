@@ -6,18 +6,24 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from harness import TIME_BOUNDS, Cluster, check
 
 PACKAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "client", "python")
 CLAIMERS = 16
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(4, long=60)
 def case_python_many_kinds(seconds):
     """5,000 leases with 5,000 TTLs from 2 to 7 s in 500 namespaces: none lapses."""
     with Cluster() as cluster:
         return hold(cluster, [(f"space-{n % 500}", 2000 + n) for n in numbers(5000)], seconds)
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(4, long=30)
 def case_python_one_each(seconds):
     """1,500 leases with TTLs 1 ms apart, then each in its own namespace: none lapses."""
     with Cluster() as cluster:

@@ -9,6 +9,8 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from harness import Cluster, check, check_time
 from test_network import cut_off
 
@@ -108,6 +110,8 @@ def measure(tenure, cluster, seconds):
     return late_ms <= control_ms + MARGIN_MS, figures
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=20)
 def case_python_loop(seconds):
     """A 10 ms ticker beside the client is as punctual as one without, at the 99th percentile, while
     the node is stopped, cut off, killed and restarted."""

@@ -6,6 +6,8 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from harness import Cluster, check, check_time, wait_until
 from proxy import Proxy
 from test_network import cut_off
@@ -105,6 +107,9 @@ async def play_round(cluster, url, fault, victim, number):
     return max(await asyncio.wait_for(survivals, PATIENCE_S))
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(3, long=100)
+@pytest.mark.timeout(180)
 def case_python_failover(rounds):
     """Both clients keep a lock, a keeper's lease, a watch, a wait and a ticket when their node
     fails. The faults take turns, and so do a follower and the leader."""
@@ -164,6 +169,7 @@ async def take_late(cluster, token_file, package, key):
         proxy.close()
 
 
+@pytest.mark.rounds(1, long=10)
 def case_python_late_take(rounds):
     """A take that reaches its node after the client has failed over takes nothing."""
     async def both(number):

@@ -7,6 +7,8 @@ import signal
 import time
 import types
 
+import pytest
+
 from harness import Cluster, check, check_time, wait_until
 from test_hold import Held, run
 
@@ -212,14 +214,17 @@ def play_checks(cluster, node):
             play(Queues(cluster, node, stack))
 
 
-def case_queue_commands(_rounds):
+@pytest.mark.quick
+@pytest.mark.time_bound
+def case_queue_commands():
     with Cluster(1) as cluster:
         play_checks(cluster, cluster.nodes[0])
         with contextlib.ExitStack() as stack:
             check_outage(Queues(cluster, cluster.nodes[0], stack))
 
 
-def case_queue_remote(_rounds):
+@pytest.mark.time_bound
+def case_queue_remote():
     """The same through the network port."""
     with Cluster(1, with_api=True) as cluster:
         play_checks(cluster, types.SimpleNamespace(socket_path=cluster.url()))

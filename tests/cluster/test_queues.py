@@ -2,6 +2,8 @@
 import contextlib
 import time
 
+import pytest
+
 from harness import Cluster, check, check_time, wait_until
 from test_waiting import with_spare
 
@@ -187,6 +189,9 @@ def outlive_the_leader(cluster, leader, follower, spare):
     cluster.restart(leader)
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(180)
 def case_queues(rounds):
     with Cluster(4, ready=False) as cluster:
         *_, spare = with_spare(cluster)

@@ -6,6 +6,8 @@ import os
 import shutil
 import subprocess
 
+import pytest
+
 from console import ROOT, Reader
 from harness import Skip, check, wait_until
 from hosts import Network
@@ -17,14 +19,16 @@ FENCING = "Fence writes to a database"
 SERVERS = f"{ROOT}/build/servers"
 
 
-def case_recipes(_rounds):
+@pytest.mark.timeout(180)
+def case_recipes():
     """Every section that has no case of its own."""
     with checkout("build/recipes") as shell:
         count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at not in (ELECTION, FENCING))
     return f"{count} commands"
 
 
-def case_recipes_election(_rounds):
+@pytest.mark.timeout(180)
+def case_recipes_election():
     with Network(2) as network, checkout("build/shared", network.on(0)) as first, \
             checkout("build/shared", network.on(1)) as second:
         os.symlink(f"{first.folder}/build/shared/client.token", f"{second.folder}/client.token")
@@ -59,7 +63,8 @@ def postgresql():
                 server.terminate()
 
 
-def case_recipes_fencing(_rounds):
+@pytest.mark.timeout(180)
+def case_recipes_fencing():
     """The page's last command shows that the stale holder's write was refused."""
     with postgresql() as connect, checkout("build/recipes") as shell:
         shell.run(connect)
@@ -69,7 +74,8 @@ def case_recipes_fencing(_rounds):
     return f"{count} commands"
 
 
-def case_dev_remote(_rounds):
+@pytest.mark.timeout(180)
+def case_dev_remote():
     """`cluster dev --remote` refuses what cannot work, and keeps its URL and token on a restart."""
     with Network(2) as network, checkout("dev", network.on(0)) as shell:
         def expect(arguments, code, words):

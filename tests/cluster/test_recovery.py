@@ -5,6 +5,8 @@ import shutil
 import subprocess
 import time
 
+import pytest
+
 from clocks import WallClock
 from harness import Cluster, check, wait_until
 from hosts import CUT, Network
@@ -115,7 +117,7 @@ def refuse_early(cluster, node, running="2 of 3"):
     cluster.restart(node)
 
 
-def case_merely_down(_rounds):
+def case_merely_down():
     """Whoever has a quorum with those that run is to be started, also one that only stands by."""
     with Cluster(2, ready=False) as cluster:
         voter, standby = cluster.nodes
@@ -130,6 +132,7 @@ def case_merely_down(_rounds):
     return "a standby and one of two survivors were not recovered, and went on"
 
 
+@pytest.mark.rounds(1, long=10)
 def case_quorum_lost(rounds):
     """Two of three disks are gone: the most advanced survivor goes on with every lease."""
     with Cluster(3) as cluster:
@@ -178,6 +181,7 @@ def expect_served_elsewhere(node, ledger, name, since_s):
     ledger.note("adopted", expect_grace(node, name, since_s))
 
 
+@pytest.mark.rounds(1, long=10)
 def case_left_behind(rounds):
     """A pair that was left behind serves until it meets the recovered cluster, and no longer."""
     with Cluster(3) as cluster:
@@ -208,6 +212,7 @@ def case_left_behind(rounds):
     return f"{2 * rounds} nodes stopped when they met the new generation, and stayed so"
 
 
+@pytest.mark.rounds(1, long=10)
 def case_recovered_twice(rounds):
     """Both survivors are recovered apart: when they meet, neither goes on before one is chosen."""
     with Cluster(3) as cluster:
@@ -233,6 +238,7 @@ def case_recovered_twice(rounds):
     return f"{rounds} pairs of tables under one name: both stopped, one was chosen"
 
 
+@pytest.mark.rounds(1, long=10)
 def case_recovered_unevenly(rounds):
     """One survivor is recovered twice, the other once and later: the higher generation goes on."""
     with Cluster(3) as cluster:
@@ -255,6 +261,7 @@ def case_recovered_unevenly(rounds):
     return f"{rounds} older tables ended, and their tokens were passed"
 
 
+@pytest.mark.rounds(1, long=10)
 def case_recovered_among_others(rounds):
     """Who never met the other of two recovered clusters goes on, and has heard what ended there."""
     with Network(3) as network, Cluster(3, network=network) as cluster:
@@ -294,6 +301,7 @@ def state_at(cluster, node, member_id):
     return next((member["state"] for member in found["members"] if member["id"] == member_id), None)
 
 
+@pytest.mark.rounds(1, long=10)
 def case_spare_follows(rounds):
     """A node without a log runs on through the recovery of its cluster, and belongs to it."""
     with Cluster(6) as cluster:  # three voters, two standbys
@@ -344,6 +352,7 @@ def save_together(cluster, node, path):
         inspect(cluster, f"{path}-{number}")
 
 
+@pytest.mark.rounds(5, long=100)
 def case_snapshot_saved(rounds):
     """Saved anywhere, it has all that was answered before; kill -9 leaves no half of one."""
     keys = [{"key": f"large-{key}", "meta": bytes(1000)} for key in range(4000)]
@@ -370,6 +379,7 @@ def case_snapshot_saved(rounds):
     return f"{rounds} snapshots of 4 MB, whole after as many kills"
 
 
+@pytest.mark.rounds(1, long=10)
 def case_restored_twice(rounds):
     """One old snapshot becomes two clusters that don't mix, and no token is drawn twice (P5)."""
     with Cluster(3) as cluster:
@@ -423,7 +433,7 @@ def expect_restored(node, number, highest):
     return again["token"]
 
 
-def case_recovery_floor(_rounds):
+def case_recovery_floor():
     """A wall clock that would let tokens go back is refused; a floor by hand is taken (P5)."""
     with Cluster(1, ready=False) as cluster:
         node = cluster.nodes[0]
@@ -452,6 +462,8 @@ def case_recovery_floor(_rounds):
     return "refused twice, then by hand"
 
 
+@pytest.mark.rounds(8, long=200)
+@pytest.mark.timeout(180)
 def case_recovery_killed(rounds):
     """kill -9 in the middle of a recovery, at any time: it is repeated, and nothing is lost."""
     interrupted = 0

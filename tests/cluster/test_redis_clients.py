@@ -11,6 +11,8 @@ import subprocess
 import sys
 import threading
 
+import pytest
+
 from console import ROOT
 from harness import Skip, check, wait_until
 from lock_clients import NAMES, WRAPPERS, LockClient, available
@@ -128,6 +130,8 @@ def check_token(name, port):
     return token
 
 
+@pytest.mark.rounds(1, long=10)
+@pytest.mark.timeout(600)
 def case_redis_clients(rounds):
     """Each client's story on Redis, on Tenure, and on both at once with equal replies. The node
     knows no script but those that are compared so."""
@@ -206,6 +210,8 @@ def check_no_quorum(cluster, names):
             list(pool.map(lambda call: expect_error(*call), calls))
 
 
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(600)
 def case_redis_client_errors(rounds):
     """No TTL, 25 h, two keys, a script on a hash, a wrong password, no quorum: each client raises,
     and none says that the lock is held."""
@@ -227,7 +233,7 @@ def case_redis_client_errors(rounds):
     return f"{len(names)} clients raised every time"
 
 
-def case_manual_redis(_rounds):
+def case_manual_redis():
     """The page's tour, and its program that gets a fencing token."""
     if not shutil.which("redis-cli"):
         raise Skip("no redis-cli; `scripts/setup` installs it")

@@ -6,6 +6,8 @@ import ssl
 import struct
 import time
 
+import pytest
+
 from harness import check, check_time, wait_until
 from redis_port import Wire, await_port, encode, is_error, redis_cluster, redis_server
 from test_redis_guards import make_certificate, metric, tls_option
@@ -70,6 +72,7 @@ def check_client_that_is_gone(node):
         wait_until(lambda: wire.ask("EXISTS", "gone-49") == 1, "the last command is run")
 
 
+@pytest.mark.rounds(1, long=3)
 def case_redis_half_close(rounds):
     """A client that has finished sending gets what Redis answers, over TCP, a socket and TLS."""
     with redis_server() as port:
@@ -122,6 +125,8 @@ def check_failures(wire, count):
           f"{replies}")
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=3)
 def case_redis_health(rounds):
     """A node that cannot grant locks is no master, and fails a whole pipeline at once, also when
     it stops."""

@@ -11,6 +11,8 @@ import subprocess
 import threading
 import time
 
+import pytest
+
 from console import ROOT
 from harness import Skip, check, wait_until
 from lock_clients import LockClient, available
@@ -85,6 +87,7 @@ def check_lagging_follower(cluster, key, is_alone):
     cluster.restart(leader)
 
 
+@pytest.mark.rounds(2, long=100)
 def case_redis_lost_lock(rounds):
     """A lock is acknowledged, then the primary is killed while its replica lags. Redis grants the
     lock a second time; Tenure does not."""
@@ -120,6 +123,7 @@ def check_frozen(cluster, key, frozen_s, loses):
     check(held_s >= 0.99 * ttl_s, f"{key}: a lock of {ttl_s} s was granted after {held_s:.2f} s")
 
 
+@pytest.mark.rounds(2, long=20)
 def case_redis_frozen_node(rounds):
     """A node is frozen after it has forwarded SET NX. The caller leaves, and sees its value at
     another node. The first one wakes, before or after the command's deadline, with or without its
@@ -237,6 +241,8 @@ def build_checker():
     return built.stdout.strip()
 
 
+@pytest.mark.rounds(6, long=180)
+@pytest.mark.timeout(600)
 def case_redis_contention(seconds):
     """Python, Go and scripts contend for keys while leaders are killed and links cut. The checker
     finds the history linearizable: holders never overlap, and tokens rise."""

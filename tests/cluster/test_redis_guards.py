@@ -9,6 +9,8 @@ import ssl
 import subprocess
 import time
 
+import pytest
+
 from harness import Skip, check, free_port, wait_until
 from redis_port import Wire, encode, is_error, redis_cluster
 
@@ -195,6 +197,7 @@ def check_connection_limit(node):
     return limit
 
 
+@pytest.mark.rounds(1, long=3)
 def case_redis_guards(rounds):
     """The password, bad bytes, and whoever is silent, slow or too many."""
     for _ in range(rounds):
@@ -308,6 +311,7 @@ def check_many_handshakes(node, trusting):
         check(all(stranger.recv(99) == b"+OK\r\n" for stranger in strangers), "AUTH after waiting")
 
 
+@pytest.mark.rounds(1, long=5)
 def case_redis_tls(rounds):
     """TLS 1.2 and 1.3, redis-cli, and a renewed certificate."""
     if not shutil.which("redis-cli"):

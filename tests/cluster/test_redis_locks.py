@@ -7,6 +7,8 @@ import random
 import threading
 import time
 
+import pytest
+
 from harness import Skip, check, check_time, wait_until
 from redis_port import Error, Wire, await_port, encode, is_error, redis_cluster, redis_server
 
@@ -116,6 +118,8 @@ def check_any_cut(port):
     return len(stream)
 
 
+@pytest.mark.quick
+@pytest.mark.rounds(1, long=5)
 def case_redis_port(rounds):
     """One node: the mapping to leases, SCAN, any cut of the stream, metrics, and a clean stop."""
     for _ in range(rounds):
@@ -188,6 +192,7 @@ def answer_of(wire, command):
     return reply if isinstance(reply, int) and reply > 1 else wire.last_bytes
 
 
+@pytest.mark.rounds(3, long=200)
 def case_redis_same(rounds):
     """Random commands give the same bytes on Redis and, taking turns, at three nodes."""
     seed = random.randrange(1 << 32)
@@ -247,6 +252,7 @@ async def story_of_redis_py(client):
     return seen
 
 
+@pytest.mark.rounds(1, long=10)
 def case_redis_py(rounds):
     """redis-py's Lock, sync and asyncio, sees the same on Redis and on Tenure."""
     try:
@@ -307,6 +313,7 @@ def check_polling(cluster, wires):
     expect(wires[0], token, "TENURE.TOKEN", "polled", "1")
 
 
+@pytest.mark.rounds(10, long=500)
 def case_redis_one_winner(rounds):
     """Sixteen callers SET NX one value, at three voters and then also at a spare and an ephemeral
     node: one gets it."""
@@ -331,6 +338,8 @@ def case_redis_one_winner(rounds):
     return f"one winner of 16 in each of {2 * rounds} contests"
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=5)
 def case_redis_no_quorum(rounds):
     """Without a quorum every lock command fails in time, none as nil or 0, and the connection
     stays."""

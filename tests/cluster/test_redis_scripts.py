@@ -7,6 +7,8 @@ import signal
 import socket
 import struct
 
+import pytest
+
 from harness import check, wait_until
 from redis_port import Wire, await_port, encode, is_error, redis_cluster, redis_server
 
@@ -116,7 +118,7 @@ def compare(ours, theirs):
     check(not differences, "\n".join(differences))
 
 
-def case_redis_scripts(_rounds):
+def case_redis_scripts():
     """Conversions, errors and the library give Redis's bytes, in RESP2 and RESP3."""
     with redis_cluster(1) as cluster, redis_server() as redis_port:
         await_port(cluster.nodes[0].redis_port)
@@ -260,7 +262,8 @@ def check_without_program(cluster, node):
         wait_until(lambda: wire.ask("EVAL", "return 1", 0) == 1, "the node finds the program")
 
 
-def case_redis_script_limits(_rounds):
+@pytest.mark.timeout(180)
+def case_redis_script_limits():
     """What a script may not do costs only its own call, and the operator learns of it."""
     with redis_cluster(1) as cluster:
         node = cluster.nodes[0]

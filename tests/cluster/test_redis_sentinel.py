@@ -4,6 +4,8 @@ import os
 import socket
 import ssl
 
+import pytest
+
 from harness import check, free_port, wait_until
 from lock_clients import LockClient, available
 from redis_port import Error, Wire, encode, is_error, redis_cluster, redis_server
@@ -64,6 +66,8 @@ def check_last_node(last, other):
         check(b"s_down,o_down,master" in wire.ask("SENTINEL", "MASTERS")[0], "it is listed as up")
 
 
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(300)
 def case_redis_sentinel(rounds):
     """Each node is killed in turn, so every client loses its node while it holds a lock."""
     names = available(CLIENTS)
@@ -149,7 +153,7 @@ def has_ipv6():
     return False
 
 
-def case_redis_sentinel_replies(_rounds):
+def case_redis_sentinel_replies():
     """The commands, and the address that a node names: as dialled, from TLS, or as announced."""
     with redis_cluster(1, ["--redis-master-names", "one,two"]) as cluster:
         node, port = cluster.nodes[0], free_port()

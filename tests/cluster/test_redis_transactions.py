@@ -3,6 +3,8 @@ import concurrent.futures
 import random
 import time
 
+import pytest
+
 from harness import check
 from redis_port import Error, Wire, await_port, is_error, redis_cluster, redis_server
 
@@ -122,6 +124,8 @@ def play(wire, other, key, start, watch, meanwhile, queue, alone):
     return before, (type(reply), reply), state_of(wire, key)
 
 
+@pytest.mark.rounds(400, long=10000)
+@pytest.mark.timeout(600)
 def case_redis_transactions(rounds):
     """Generated scripts and transactions get Redis's replies and leave its state, or are refused
     without a change, which at most 5 % are."""
@@ -176,6 +180,8 @@ def count_up(port, times):
             done += reply is not None and not isinstance(reply, Error)
 
 
+@pytest.mark.rounds(20, long=500)
+@pytest.mark.timeout(300)
 def case_redis_lost_updates(rounds):
     """Clients at three nodes change one key at once, and no change is lost or made twice."""
     with redis_cluster() as cluster:

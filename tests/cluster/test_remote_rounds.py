@@ -14,6 +14,8 @@ import sys
 import threading
 import time
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, TestFailure, check, check_time, wait_until
 from proxy import CHUNK, Proxy
@@ -187,6 +189,9 @@ def play_cluster(numbers):
         return played
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(3, long=100)
+@pytest.mark.timeout(180)
 def case_remote_rounds(rounds):
     count = max(1, min(CLUSTERS_MAX, rounds // 6))
     shares = [range(rounds * i // count, rounds * (i + 1) // count) for i in range(count)]

@@ -4,6 +4,8 @@ import statistics
 import threading
 import time
 
+import pytest
+
 from api import ApiError
 from gateway import Client, Gateway, TenureError
 from harness import Cluster, check, check_time, wait_until
@@ -67,6 +69,9 @@ class Keeper(threading.Thread):
         check(not self.is_alive(), "the renewals end")
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(4, long=20)
+@pytest.mark.timeout(180)
 def case_leader_kills(rounds):
     """F6: a thousand leases of 2 s, renewed each 0.5 s, while leaders are killed: none is lost.
 
@@ -148,6 +153,8 @@ def drive(nodes, seconds):
     return errors, took_ms
 
 
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(180)
 def case_one_way(rounds):
     """N1: a voter that can send and hears nothing raises no term and costs no request.
 
@@ -202,6 +209,9 @@ JUDGED_ROUNDS = 50
 RATIO_MAX = 1.10
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=60)
+@pytest.mark.timeout(180)
 def case_slow_follower(rounds):
     """N5: one of two followers is 500 ms away and loses packets: nobody waits for it.
 
@@ -254,6 +264,7 @@ def catch_up(leader, follower):
     return time.monotonic() - began_s
 
 
+@pytest.mark.rounds(30, long=500)
 def case_link_reset(rounds):
     """The link between a follower and its leader is reset: no new term, no failed request."""
     with Cluster(3, with_proxies=True) as cluster:

@@ -22,7 +22,7 @@ def give_secrets(cluster, contents):
         configure(node, cluster.nodes, str(path))
 
 
-def case_quoted_token(_rounds):
+def case_quoted_token():
     with Cluster(2, options=OPTIONS, ready=False) as cluster:
         first, second = cluster.nodes
         cluster.found()
@@ -37,7 +37,7 @@ def case_quoted_token(_rounds):
         wait_until(second.is_member, "the token in quotes admits the node")
 
 
-def case_saved_secret(_rounds):
+def case_saved_secret():
     """Each voter has the secret in another form. One that has another secret stays out."""
     with Cluster(3, options=OPTIONS, ready=False) as cluster:
         give_secrets(cluster, [*saved_forms(SECRET)[:2], f'"{SECRET[::-1]}"'.encode()])

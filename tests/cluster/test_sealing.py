@@ -4,6 +4,8 @@ import random
 import shutil
 import threading
 
+import pytest
+
 from api import ApiError
 from clocks import give_clocks
 from credentials_file import credentials_of
@@ -46,6 +48,8 @@ class Caller(threading.Thread):
               f"after {self.count} calls through node {self.node.number}: {self.failure}")
 
 
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(240)
 def case_seal(rounds):
     """U5: a cluster that spoke in clear speaks TLS after one restart of each node, and serves."""
     calls = 0
@@ -84,6 +88,8 @@ def case_seal(rounds):
     return f"{rounds} clusters; {calls} calls meanwhile, none failed"
 
 
+@pytest.mark.rounds(1, long=10)
+@pytest.mark.timeout(240)
 def case_other_authority(rounds):
     """U5: authority and gossip keys change under load; who is away is named, and waited for."""
     calls = 0
@@ -107,6 +113,8 @@ def case_other_authority(rounds):
     return f"{3 * rounds} changes, {calls} calls meanwhile, none failed"
 
 
+@pytest.mark.rounds(3, long=100)
+@pytest.mark.timeout(240)
 def case_authority_killed(rounds):
     """U5: whoever is killed while the authority changes, nobody is shut out, and one is left."""
     rng, seen = random.Random(SEED), set()
@@ -131,7 +139,7 @@ def case_authority_killed(rounds):
     return f"{rounds} rounds, {len(seen)} authorities, seed {SEED}"
 
 
-def case_authority_half_told(_rounds):
+def case_authority_half_told():
     """U5: a leader that is lost told a spare alone of the next authority: its key is gone, too."""
     with Cluster(4, ready=False) as cluster:
         *voters, spare = cluster.nodes
@@ -164,7 +172,7 @@ def case_authority_half_told(_rounds):
     return "the spare follows the others"
 
 
-def case_authority_newcomers(_rounds):
+def case_authority_newcomers():
     """U5: who has a certificate and is no member yet is waited for, also behind another one."""
     with Cluster(4, ready=False) as cluster:
         founder, late, other, latest = cluster.nodes

@@ -7,7 +7,7 @@ from test_two_clusters import (CALLS, expect_fenced, expect_reported, grow_from_
                                status_of)
 
 
-def case_founder_left_behind(_rounds):
+def case_founder_left_behind():
     """A recovered cluster still claims the nodes that it gave up, until it has its voters again."""
     with Cluster(3, options=OPTIONS, ready=False) as cluster:
         founder, survivor, third = cluster.nodes
@@ -34,7 +34,7 @@ def case_founder_left_behind(_rounds):
         check(wait_formed(cluster.nodes) == cluster_id, "another cluster")
 
 
-def case_fenced_reports(_rounds):
+def case_fenced_reports():
     """A fenced node names the cause once and counts its refusals, and its sidecar knows too."""
     with voters() as cluster:
         first, second, third = cluster.nodes
@@ -55,7 +55,7 @@ def case_fenced_reports(_rounds):
         wait_until(lambda: status_of(sidecar, "write"), "the sidecar expects writes to work again")
 
 
-def case_sidecar_left_alone(_rounds):
+def case_sidecar_left_alone():
     """A sidecar names no leader that it no longer hears, and a rebuilt cluster is one problem."""
     with Cluster(1, options=OPTIONS) as cluster:
         voter = cluster.nodes[0]

@@ -11,6 +11,8 @@ import signal
 import subprocess
 import time
 
+import pytest
+
 from harness import Cluster, check, wait_until
 
 PROCESSES, LIMIT, TTL_MS = 200, 10, 2000
@@ -145,6 +147,8 @@ def check_nothing_leaked(cluster):
     check(codes == [0] * LIMIT + [1], f"{LIMIT + 1} more callers exit with {codes}")
 
 
+@pytest.mark.rounds(6, long=300)
+@pytest.mark.timeout(180)
 def case_semaphore(rounds):
     """ROUNDS seconds of faults."""
     seed = random.randrange(1 << 32)

@@ -2,6 +2,8 @@
 import os
 import time
 
+import pytest
+
 from harness import Cluster, Node, check, free_port, wait_until
 from hosts import CUT, UDP, Network
 from test_gossip import id_of, lines_of, metric, states, wait_state
@@ -74,7 +76,8 @@ def set_standbys(cluster, count):
                                    str(count))[0] == 0, f"{count} standbys are wanted")
 
 
-def case_sidecar_links(_rounds):
+@pytest.mark.timeout(180)
+def case_sidecar_links():
     """Links, pings and probes of an idle sidecar are the same among 2 and among 8."""
     with Cluster(VOTERS) as cluster:
         with cluster.leader().api() as api:  # with a lease the voters never rest
@@ -97,6 +100,8 @@ def case_sidecar_links(_rounds):
     return f"{VOTERS} links for each of {len(sidecars)} sidecars"
 
 
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(180)
 def case_sidecar_dies(rounds):
     """A sidecar sees another die, hang, and return under a new name and address."""
     with Cluster(VOTERS) as cluster:
@@ -121,6 +126,8 @@ def case_sidecar_dies(rounds):
     return "seen down and up again without a link"
 
 
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(180)
 def case_sidecar_promoted(rounds):
     """A sidecar that gets the log links to all, and gives those links up with the log."""
     with Cluster(VOTERS) as cluster:
@@ -149,7 +156,8 @@ def case_sidecar_promoted(rounds):
     return "links follow the roles"
 
 
-def case_sidecars_apart(_rounds):
+@pytest.mark.timeout(180)
+def case_sidecars_apart():
     """Sidecars that reach only the voters, and those only by TCP, know who is alive."""
     with Network(VOTERS + 3) as network, Cluster(VOTERS, network=network) as cluster:
         hosts = range(VOTERS, VOTERS + 3)
@@ -168,7 +176,8 @@ def case_sidecars_apart(_rounds):
     return "down and up again, by the voters' tables"
 
 
-def case_sidecar_searches(_rounds):
+@pytest.mark.timeout(180)
+def case_sidecar_searches():
     """A sidecar that has moved, has no UDP and remembers only another sidecar finds the voters."""
     with Network(VOTERS + 2) as network, Cluster(VOTERS, network=network) as cluster:
         lost, other = add_sidecars(cluster, 2)

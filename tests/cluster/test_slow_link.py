@@ -3,6 +3,8 @@ import shutil
 import subprocess
 import time
 
+import pytest
+
 from harness import Cluster, Skip, check
 from hosts import Network
 from test_gossip import metric
@@ -25,6 +27,8 @@ def limit_rate(network, from_node, to_node):
             raise Skip("this kernel can't limit the rate of a link")
 
 
+@pytest.mark.rounds(1, long=4)
+@pytest.mark.timeout(180)
 def case_slow_link(rounds):
     """It catches up by one snapshot while the writes go on; the table grows with the rounds."""
     if not shutil.which("tc"):

@@ -38,7 +38,7 @@ def mode_of(path):
     return stat.S_IMODE(os.stat(path).st_mode)
 
 
-def case_socket_removed(_rounds):
+def case_socket_removed():
     """The file or its folder is removed: a new socket, unless another node has taken the path."""
     with Cluster(2, options=[*SMALL, "--socket-mode", "0640"], ready=False) as cluster:
         node, other = cluster.nodes
@@ -72,7 +72,7 @@ def case_socket_removed(_rounds):
     return "three new sockets, none stolen"
 
 
-def case_socket_folder(_rounds):
+def case_socket_folder():
     """A folder that everybody may write to serves if it is allowed, or is a mount point."""
     with Cluster(1, options=SMALL, ready=False) as cluster:
         node = cluster.nodes[0]
@@ -131,7 +131,7 @@ def is_administrator_as(uid, path):
     return answer == b"yes"
 
 
-def case_unmapped_callers(_rounds):
+def case_unmapped_callers():
     """A node runs as 65534 in a user namespace, where all unmapped users have that number too."""
     if os.geteuid() != 0:
         raise Skip("only root can call as other users")

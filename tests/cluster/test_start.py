@@ -9,6 +9,8 @@ import struct
 import subprocess
 import time
 
+import pytest
+
 from harness import Cluster, check, check_time, wait_until
 from peer import link_to, peers
 
@@ -239,7 +241,7 @@ def other_versions(cluster, place):
     cluster.wait_ready()
 
 
-def case_start(_rounds):
+def case_start():
     """Whatever must not start says why in one line, exits 2 or 3 and leaves files as they were."""
     with Cluster(1, options=SMALL) as cluster:
         place = Place(cluster)
@@ -260,7 +262,7 @@ def events(node):
         return [line.split("event=", 1)[1].split()[0] for line in log if "event=" in line]
 
 
-def case_quiet(_rounds):
+def case_quiet():
     """One line for each thing that happened, and none while nothing does."""
     with Cluster(3) as cluster:
         with cluster.leader().api() as api:
@@ -279,7 +281,7 @@ def case_quiet(_rounds):
     return "nothing said while idle"
 
 
-def case_spare(_rounds):
+def case_spare():
     """A spare lists all members with the roles that the leader told last, across a fail-over."""
     with Cluster(6, ready=False) as cluster:
         first, *others, spare = cluster.nodes
@@ -333,7 +335,7 @@ def stop_at_once(node):
     return node.stop()
 
 
-def case_stop_admitting(_rounds):
+def case_stop_admitting():
     """A leader that stops while it admits somebody ends in order."""
     with Cluster(3, options=["--election", "2s"], tls=False) as cluster:
         leader, followers = cluster.leader(), cluster.followers()
@@ -353,7 +355,8 @@ def case_stop_admitting(_rounds):
     return "ends in order"
 
 
-def case_stop_handing_over(_rounds):
+@pytest.mark.time_bound
+def case_stop_handing_over():
     """A leader that hears of new peers while it hands over waits for its successor all the same."""
     with Cluster(3, options=["--election", "2s"], tls=False) as cluster:
         leader, followers = cluster.leader(), cluster.followers()

@@ -17,7 +17,7 @@ def path_of_length(folder, length):
     return os.path.join(folder, "e" * (length - len(folder) - 1))
 
 
-def case_impossible_options(_rounds):
+def case_impossible_options():
     with Cluster(1, ready=False) as cluster:
         place, port = Place(cluster), free_port()
         one, every = f"127.0.0.1:{port}", f"0.0.0.0:{port}"
@@ -52,7 +52,7 @@ def case_impossible_options(_rounds):
     return f"{len(refused)} refused"
 
 
-def case_longest_data_path(_rounds):
+def case_longest_data_path():
     """The longest path that is accepted holds a log and snapshots, and is read again."""
     with Cluster(1, ready=False, options=["--snapshot-entries", "16"]) as cluster:
         node = cluster.nodes[0]
@@ -95,7 +95,7 @@ def play_late_address(ip, host):
             subprocess.run([*second.prefix, "bash", "-c", f": </dev/tcp/{ip}/{port}"], check=True)
 
 
-def case_late_address(_rounds):
+def case_late_address():
     """All ports serve once the host gets their address, as a slow interface does at boot."""
     if subprocess.run(["unshare", "--net", "true"], capture_output=True, check=False).returncode:
         raise Skip("needs root, to make a network namespace")

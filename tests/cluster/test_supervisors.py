@@ -5,6 +5,8 @@ import signal
 import stat
 import subprocess
 
+import pytest
+
 from harness import Cluster, check, wait_until
 from test_socket_file import SMALL, unshare, wait_answers
 
@@ -39,7 +41,8 @@ def mask_nothing():
     os.umask(0)
 
 
-def case_supervisors(_rounds):
+@pytest.mark.quick
+def case_supervisors():
     """However it was started, it serves, survives signals, stops on SIGTERM and keeps its data."""
     states = (mask_everything, mask_nothing, block_signals, ignore_signals, close_standard_files,
               close_log_pipe)
@@ -77,7 +80,7 @@ def is_caught(pid, number):
     return fields["Name"].strip() == "tenured" and int(fields["SigCgt"], 16) >> (number - 1) & 1
 
 
-def case_pid_1(_rounds):
+def case_pid_1():
     """As the first process of a container it stops while it still starts, and reaps orphans."""
     as_init = unshare("--map-root-user", "--pid", "--fork", "--kill-child")
     with Cluster(1, options=SMALL, ready=False) as cluster:

@@ -4,12 +4,16 @@ import random
 import shutil
 import time
 
+import pytest
+
 from harness import Cluster, check
 
 TTL_MS = 600000
 IN_FLIGHT = 64
 
 
+@pytest.mark.rounds(10000, long=200000)
+@pytest.mark.timeout(180)
 def case_destroy_race(rounds):
     """D2: one tears down, another takes; in no order of arrival both have it (P2)."""
     with Cluster(3) as cluster:
@@ -79,6 +83,7 @@ GATEWAYS = 5  # the last one dies with the cluster
 GRACE_MS = 4000
 
 
+@pytest.mark.rounds(1, long=10)
 def case_state_loss(rounds):
     """D13: the cluster is wiped and made anew; nobody adopts what is in use, the dead's is."""
     adopted_s = []

@@ -4,6 +4,8 @@ import os
 import subprocess
 import time
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, Skip, check, check_time, wait_until
 from test_gossip import metric
@@ -12,6 +14,9 @@ from test_gossip import metric
 LATE_MS = 150.0
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(20, long=200)
+@pytest.mark.timeout(180)
 def case_expiry(rounds):
     """A silent lease of 200 ms is gone after 200..350 ms, never early (P3, P4, T4, T10)."""
     latest_ms = 0.0
@@ -59,6 +64,8 @@ SHORT_GONE_MS_MAX = 300.0
 STARVED_PER_CENT_MAX = 5.0
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(3, long=10)
 def case_short_lease(rounds):
     """T8: for so many seconds a lease of 100 ms is renewed beside two busy loops, then it ends.
 
@@ -101,6 +108,8 @@ def busy_loop():
             process.kill()
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=5)
 def case_newcomer(rounds):
     """T10: a node that joins long after an expiry knows its age: no wait, and the exact grace.
 
@@ -200,6 +209,9 @@ def adopt_after_grace(api, due_ms, sent_s, lag):
     return max(late_ms, 0.0)  # asked before the end, and done after it
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(300)
 def case_elections(rounds):
     """T1: leaders die every second; a silent lease of 4 s ends all the same, and never early."""
     ttl_ms, elections, ends_ms = 4000, 0, []
@@ -246,7 +258,8 @@ def claim_anywhere(cluster, key, sent_s):
     return 0.0
 
 
-def case_idle(_rounds):
+@pytest.mark.time_bound
+def case_idle():
     """A cluster without leases appends nothing; with one alive the clock moves each 250 ms."""
     with Cluster(3) as cluster:
         leader = cluster.leader()
@@ -273,6 +286,8 @@ IDLE_S = 30.0
 IDLE_SHARE_MAX = 0.003  # W9, of one core
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=10)
 def case_idle_processor(rounds):
     """W9: three nodes with TLS and gossip and nothing to do use 0.3 % of a core each, at most."""
     with Cluster(3) as cluster:
@@ -357,6 +372,8 @@ class Holders:
         return 0
 
 
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(300)
 def case_outage(rounds):
     """P12: a stopped leader, killed leaders and a full disk on a majority lapse nobody."""
     with Cluster(3) as cluster:
@@ -389,7 +406,8 @@ def lost_quorum(cluster, holders):
         node.resume()
 
 
-def case_full_disk(_rounds):
+@pytest.mark.timeout(300)
+def case_full_disk():
     """P12: 30 s of full disk on a majority; nobody lapses, and service comes back by itself."""
     with Cluster(3, ready=False) as cluster:
         small = cluster.nodes[:2]

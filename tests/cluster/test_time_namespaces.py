@@ -67,7 +67,7 @@ def check_calls(cluster, offsets, plain_offsets):
     check(lease and lease["owner"] == "holder", f"a take was done after its deadline: {lease}")
 
 
-def case_time_namespaces(_):
+def case_time_namespaces():
     """Boot clocks 100 s behind and ahead, and 30 s ahead, where a deadline still looks valid."""
     behind = -int(min(100, time.clock_gettime(time.CLOCK_BOOTTIME)))
     if subprocess.run([*shifted(behind), "true"], capture_output=True, check=False).returncode:

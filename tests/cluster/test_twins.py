@@ -5,6 +5,8 @@ import shutil
 import subprocess
 import time
 
+import pytest
+
 from harness import Cluster, Node, check, free_port, wait_until
 
 REFUSED = 3
@@ -85,6 +87,7 @@ def no_replays(nodes):
     return count() == before
 
 
+@pytest.mark.rounds(2, long=20)
 def case_twin(rounds):
     """Twins of the leader and of a follower stop, whether they find the original or a peer finds
     them, and never get a link."""
@@ -106,6 +109,7 @@ def case_twin(rounds):
     return "two twins stopped"
 
 
+@pytest.mark.rounds(1, long=10)
 def case_twin_of_spare(rounds):
     """A node without a log has an id as well."""
     for _ in range(rounds):
@@ -122,6 +126,7 @@ def case_twin_of_spare(rounds):
             expect_finding(cluster, [first, spare], spare.status()["node_id"])
 
 
+@pytest.mark.rounds(1, long=5)
 def case_twin_supervised(rounds):
     """The twin of a sole voter never serves, however often it is started and while the original
     restarts. Once the original is gone for good, the copy is a move."""
@@ -146,6 +151,7 @@ def case_twin_supervised(rounds):
             check(not os.path.exists(os.path.join(twin.data, "twin")), "the mark is removed")
 
 
+@pytest.mark.rounds(2, long=20)
 def case_twin_of_paused(rounds):
     """While the original is paused its copy passes for a move; it stops when the original is back,
     whose gossip is then heard again."""
@@ -169,6 +175,7 @@ def case_twin_of_paused(rounds):
             wait_until(lambda: no_replays(members), "the original's gossip is heard", 10.0)
 
 
+@pytest.mark.rounds(1, long=20)
 def case_no_twin(rounds):
     """A node is killed behind a cut, so that its peers' links stay half open, and is started at
     once on other ports; then it is killed and restarted in place."""

@@ -52,7 +52,7 @@ def grow_from_one(cluster):
     return wait_formed([first, *others]), token
 
 
-def case_emptied_founder(_rounds):
+def case_emptied_founder():
     """It waits while a voter calls it, with or without a leader, and can join by token."""
     with Cluster(3, options=OPTIONS, ready=False) as cluster:
         first, second, third = cluster.nodes
@@ -71,7 +71,7 @@ def case_emptied_founder(_rounds):
         expect_held(first, "box", token)
 
 
-def case_emptied_founder_unheard(_rounds):
+def case_emptied_founder_unheard():
     """While all members are down it bootstraps. Later both clusters report it, and both serve."""
     with Cluster(3, options=OPTIONS, ready=False) as cluster:
         first, *others = cluster.nodes
@@ -90,7 +90,7 @@ def case_emptied_founder_unheard(_rounds):
         take(others[0], "nor does a foreign certificate")
 
 
-def case_emptied_founder_moved(_rounds):
+def case_emptied_founder_moved():
     """Members that have a leader, and were restarted, find it at the new address of its name."""
     with Cluster(3, options=OPTIONS, ready=False) as cluster:
         first, *others = cluster.nodes
@@ -119,7 +119,7 @@ def write_text(path, text):
         file.write(text)
 
 
-def case_emptied_beside_sidecar(_rounds):
+def case_emptied_beside_sidecar():
     """A sidecar that outlives its only voter does not keep that from forming a new cluster."""
     with voters(1) as cluster:
         first = cluster.nodes[0]
@@ -132,7 +132,7 @@ def case_emptied_beside_sidecar(_rounds):
         check(not status_of(first, "warning_two_clusters"), "a sidecar counts as a cluster")
 
 
-def case_emptied_init(_rounds):
+def case_emptied_init():
     """`cluster init` on an emptied member is refused, with TLS and in plaintext. So is a bootstrap
     with TLS beside members that still use plaintext."""
     for tls in (True, False):
@@ -166,7 +166,7 @@ def restore_on(cluster, nodes):
         check(code == 0, f"snapshot restore: {err}")
 
 
-def case_restored_everywhere(_rounds):
+def case_restored_everywhere():
     """None of three restored nodes grants; with two of them emptied the third goes on."""
     with voters() as cluster:
         first, *others = cluster.nodes
@@ -191,7 +191,7 @@ def case_restored_everywhere(_rounds):
         take(first, "again")
 
 
-def case_restored_on_one(_rounds):
+def case_restored_on_one():
     """One wrong node stops itself, and not the other two."""
     with voters() as cluster:
         first, *others = cluster.nodes
@@ -203,7 +203,7 @@ def case_restored_on_one(_rounds):
             take(node, f"key-{node.number}")
 
 
-def case_restored_on_two(_rounds):
+def case_restored_on_two():
     """The empty third node joins neither; once it has joined one, the other cannot stop that."""
     with voters() as cluster:
         first, second, third = cluster.nodes
@@ -231,7 +231,7 @@ def copy_files(source, target, patterns):
             shutil.copy(os.path.join(source, path), os.path.join(target, path))
 
 
-def case_foreign_files(_rounds):
+def case_foreign_files():
     """A log or a watermark of another node is refused; the node's own files still open."""
     with Cluster(3, options=OPTIONS) as cluster:
         node, neighbour, _ = cluster.nodes

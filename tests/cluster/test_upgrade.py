@@ -7,6 +7,8 @@ import hashlib
 import os
 import subprocess
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, TestFailure, check, free_port, wait_until
 from redis_port import Wire, is_error
@@ -16,6 +18,8 @@ BEFORE = "tenured_before"
 NOW = "tenured"
 
 
+@pytest.mark.rounds(1, long=10)
+@pytest.mark.timeout(300)
 def case_upgrade(rounds):
     """U1, U2: up, down and up again, node by node, under load; what is new waits for the last."""
     compared = refused = 0
@@ -84,7 +88,7 @@ def check_refused(cluster):
     return len(cluster.nodes)
 
 
-def case_older_release(_rounds):
+def case_older_release():
     """U3: an older release does not start on newer data, says why, and leaves every byte alone."""
     with Cluster(1, options=["--snapshot-entries", "200"]) as cluster:
         node = cluster.nodes[0]
@@ -104,7 +108,8 @@ def case_older_release(_rounds):
     return "exit 3 with both versions named, before an entry and before a snapshot"
 
 
-def case_older_newcomer(_rounds):
+@pytest.mark.timeout(180)
+def case_older_newcomer():
     """U2: whoever can't read the log gets none: a spare that serves, and votes once it can."""
     with Cluster(3, ready=False) as cluster:
         first, newcomer, third = cluster.nodes
@@ -127,7 +132,7 @@ def case_older_newcomer(_rounds):
     return "a spare until it could read the log"
 
 
-def case_upgrade_redis(_rounds, before=BEFORE, before_format=1):
+def case_upgrade_redis(before=BEFORE, before_format=1):
     """The Redis port waits for the last old node; until its first write `redis:0` is anybody's."""
     with Cluster(4, program=before, tls=False, ready=False) as cluster:
         *upgraded, last, newcomer = cluster.nodes

@@ -9,7 +9,7 @@ def views(node):
             for line in log_of(node).splitlines() if " event=view " in line]
 
 
-def case_view_log(_rounds):
+def case_view_log():
     """Only a leader logs `serving`: on a follower, `serving=no` would read like a fault."""
     with Cluster(3, options=["--reserve", "1MiB", "--log-level", "info"]) as cluster:
         leader = cluster.leader()

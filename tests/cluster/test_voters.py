@@ -4,6 +4,8 @@ import os
 import subprocess
 import urllib.request
 
+import pytest
+
 from api import ApiError
 from harness import check, free_port, leader_of, wait_until
 from hosts import with_file
@@ -28,7 +30,8 @@ def voter_names(node):
     return None
 
 
-def case_voter_ready(_rounds):
+@pytest.mark.timeout(240)
+def case_voter_ready():
     """Each volume is replaced as soon as the pod before it is a ready voter, on slow disks."""
     slow = {"TRAP_FAULT": "stall/log@1+", "TRAP_STALL_MS": "100"}
     with voters() as cluster:
@@ -62,7 +65,8 @@ def host_name(cluster):
     return ("pod.test", prefix) if allowed else ("localhost", [])
 
 
-def case_votes_return(_rounds):
+@pytest.mark.timeout(240)
+def case_votes_return():
     """Two nodes that are not listed stand in for two that are, and one of them leads."""
     with voters(3, others=2) as cluster:
         listed, others = cluster.nodes[:3], cluster.nodes[3:]
@@ -94,7 +98,8 @@ def case_votes_return(_rounds):
     return f"listed as {name}"
 
 
-def case_expect_raised(_rounds):
+@pytest.mark.timeout(240)
+def case_expect_raised():
     """--bootstrap-expect goes from 1 to 3: `doctor` says what is missing, and its advice works."""
     with voters(1, others=2) as cluster:
         first = cluster.nodes[0]

@@ -2,6 +2,8 @@
 import contextlib
 import time
 
+import pytest
+
 from harness import Cluster, check, check_time, wait_until
 
 WAIT_MS = 20000
@@ -21,7 +23,8 @@ def with_spare(cluster):
     return leader, next(node for node in voters if node is not leader), spare
 
 
-def case_waiting(_rounds):
+@pytest.mark.time_bound
+def case_waiting():
     """Three wait for one key at a leader, a follower and a spare, and get it in their order."""
     longest_s = 0.0
     with Cluster(4, ready=False) as cluster:

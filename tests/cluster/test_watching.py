@@ -45,7 +45,7 @@ class Watcher:
         return [(change["change"], change["key"], change["owner"]) for change in seen]
 
 
-def case_watching(_rounds):
+def case_watching():
     """Each change once and in order, over a change of leader; what was missed comes on resuming."""
     with Cluster(3) as cluster:
         leader, (follower, other) = cluster.leader(), cluster.followers()
@@ -71,7 +71,7 @@ def case_watching(_rounds):
     return "granted, transferred, released, torn down and expired"
 
 
-def case_watching_spare(_rounds):
+def case_watching_spare():
     """A node that keeps no log shows the changes of its leader, and of the next one."""
     with Cluster(4, ready=False) as cluster:
         leader, _, spare = with_spare(cluster)
@@ -91,7 +91,7 @@ def case_watching_spare(_rounds):
     return "through a spare"
 
 
-def case_watching_restart(_rounds):
+def case_watching_restart():
     """`tenure watch` outlives its node, and says so if the next one can't know what was missed."""
     with Cluster(1) as cluster:
         node = cluster.nodes[0]

@@ -2,6 +2,8 @@
 import contextlib
 import time
 
+import pytest
+
 from clocks import give_clocks
 from harness import Cluster, check, wait_until
 from test_formation import OPTIONS, empty, log_of, voters, wait_formed
@@ -48,7 +50,8 @@ def voter_and_spare(shift_s):
         yield cluster, clocks
 
 
-def case_date_at_bootstrap(_rounds):
+@pytest.mark.timeout(240)
+def case_date_at_bootstrap():
     """Three voters form with the date ahead; it is corrected, and one of them restarts."""
     with voters() as cluster:
         clocks = give_clocks(cluster)
@@ -64,14 +67,16 @@ def case_date_at_bootstrap(_rounds):
             wait_until(lambda: has_current_certificate(node), f"node {node.number} renews", 60)
 
 
-def case_date_at_join(_rounds):
+@pytest.mark.timeout(240)
+def case_date_at_join():
     """Bootstrap and join happen ahead, a little behind, and at a date that was never set."""
     for shift_s in (YEAR_S, -40 * DAY_S, 1000 - int(time.time())):
         with voter_and_spare(shift_s) as (cluster, clocks):
             correct_while_down(cluster.nodes, clocks)
 
 
-def case_date_at_rotation(_rounds):
+@pytest.mark.timeout(240)
+def case_date_at_rotation():
     """A new CA and new certificates are made at a wrong date; a new node joins afterwards."""
     with voter_and_spare(0) as (cluster, clocks):
         voter, spare = cluster.nodes
@@ -92,7 +97,8 @@ def spare_id(voter):
         return next(member["id"] for member in api.members() if member["role"] == "spare")
 
 
-def case_date_ends_removed(_rounds):
+@pytest.mark.timeout(240)
+def case_date_ends_removed():
     """The expired certificate of a removed node is still refused, and its `doctor` says why."""
     with voter_and_spare(0) as (cluster, clocks):
         voter, spare = cluster.nodes

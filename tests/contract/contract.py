@@ -1,15 +1,10 @@
 """Every cell of the decision table with every guard and identity, sequences, many keys at once,
 what is INVALID, and the edges, played through every path. Expectations are the literals in
 cells.txt, stories.txt, invalid.txt and edges.txt.
-
-Usage: tests/contract/run [state_machine|api|port|http|cli|all] [ROUNDS]
 """
 import os
 import random
-import sys
 import time
-
-import paths
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 STATES = ("absent", "own/self", "own/peer", "del/self", "del/peer")
@@ -373,70 +368,3 @@ def parse(value):
     if value.startswith("text:"):
         return value[5:]
     return int(value)
-
-
-def cluster_paths(cluster, wanted):
-    """The API of the leader, of a follower and of a node that has no vote; the command line of the
-    same."""
-    from harness import wait_until  # pylint: disable=import-outside-toplevel
-    from http_api import HttpApi  # pylint: disable=import-outside-toplevel
-    leader = cluster.leader()
-
-    def settled():  # roles are given one after the other
-        others = [(node, node.status()["role"]) for node in cluster.followers()]
-        followers = [node for node, role in others if role == "voter"]
-        spares = [node for node, role in others if role in ("none", "spare")]
-        return len(followers) == 2 and len(spares) == 1 and (followers, spares)
-    followers, spares = wait_until(settled, "three voters, two standbys and a spare")
-    for role, node in (("leader", leader), ("follower", followers[0]), ("spare", spares[0])):
-        if wanted in ("api", "all"):
-            yield paths.Socket(f"API of the {role}", node.api())
-        if wanted in ("port", "all") and role != "spare":  # A spare has no certificate.
-            yield paths.Port(f"network port of the {role}", node.remote(cluster.token_file()))
-        if wanted in ("http", "all") and role != "leader":  # a spare has no certificate
-            yield paths.Http(f"HTTP at the {role}",
-                             HttpApi(node, cluster.token_file(), tls=role != "spare"))
-        if wanted in ("cli", "all") and role != "follower":
-            yield paths.CommandLine(f"CLI at the {role}", cluster.program("tenure"),
-                                    node.socket_path)
-
-
-def play(path, totals):
-    player = Player(path)
-    started = time.monotonic()
-    try:
-        player.play()
-    finally:
-        path.close()
-    print(f"{path.name}: {player.checks} checks, {player.wrong} wrong "
-          f"({time.monotonic() - started:.1f} s)")
-    totals["cells"] |= player.cells
-    totals["paths"] += 1
-    totals["checks"] += player.checks
-    totals["wrong"] += player.wrong
-
-
-def main():
-    wanted = sys.argv[1] if len(sys.argv) > 1 else "all"
-    if wanted not in ("state_machine", "api", "port", "http", "cli", "all"):
-        sys.exit(__doc__)
-    rounds = int(sys.argv[2]) if len(sys.argv) > 2 else 1
-    totals = {"cells": set(), "paths": 0, "checks": 0, "wrong": 0}
-    for _ in range(rounds):
-        if wanted in ("state_machine", "all"):
-            play(paths.StateMachine(paths.driver_path()), totals)
-        if wanted != "state_machine":
-            sys.path.insert(0, os.path.join(HERE, "../cluster"))
-            from harness import Cluster  # pylint: disable=import-outside-toplevel
-            # Three voters, two standbys and a spare.
-            with Cluster(6, options=["--http", "127.0.0.1:0"], with_api=True) as cluster:
-                for path in cluster_paths(cluster, wanted):
-                    play(path, totals)
-    lines = {where.rsplit("/", 1)[0] for where in totals["cells"]}
-    print(f"cells x guards x paths = {totals['checks']} checks, {totals['wrong']} wrong "
-          f"({len(lines)} rows, {len(totals['cells'])} cells, {totals['paths']} paths)")
-    return 1 if totals["wrong"] or not totals["checks"] else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -277,8 +277,7 @@ class Runner:
         if suite == "sequences":
             return self._sequences()
         if suite == "extra":
-            return self._pytest(suite, HERE, "-c", os.devnull, "--rootdir", str(ROOT),
-                                str(HERE / "test_injection.py"),
+            return self._pytest(suite, HERE, str(HERE / "test_injection.py"),
                                 str(CLIENT / "tests" / "test_store_contract.py"),
                                 str(CLIENT / "tests" / "test_deerflow.py"))
         if suite == "ledger":

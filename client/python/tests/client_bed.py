@@ -10,7 +10,7 @@ from typing import Callable
 from tenure import now_ns
 
 NS_PER_MS = 1_000_000
-TIME_BOUNDS = bool(os.environ.get("TENURE_TIME_BOUNDS"))  # see tests/bench/bounds.py
+TIME_BOUNDS = bool(os.environ.get("TENURE_TIME_BOUNDS"))  # set by `tests/bench/run bounds`
 # By how much a call may end after its deadline. The larger one only tells a call that hangs.
 SLACK_MS = 100 if TIME_BOUNDS else 2000
 

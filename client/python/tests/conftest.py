@@ -3,24 +3,20 @@
 from __future__ import annotations
 
 import os
-import sys
 import uuid
 from typing import Iterator
 
 import pytest
 
+import faces
+import virtual_time
+from fake_node import FakeNode
+from harness import Cluster, Node
+from keeper_bed import Gateway
+from nodes import KINDS, Wire, running
+from tenure import Client
+
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
-sys.path.insert(0, os.path.join(ROOT, "client", "python"))
-sys.path.insert(0, os.path.join(ROOT, "tests", "cluster"))
-
-import faces  # noqa: E402
-import virtual_time  # noqa: E402
-from fake_node import FakeNode  # noqa: E402
-from harness import Cluster, Node  # noqa: E402
-from keeper_bed import Gateway  # noqa: E402
-from nodes import KINDS, Wire, running  # noqa: E402
-from tenure import Client  # noqa: E402
-
 
 pytest_generate_tests = faces.parametrize
 pytest_collection_modifyitems = faces.drop_repeats
@@ -29,11 +25,13 @@ pytest_pyfunc_call = virtual_time.run_test
 world = virtual_time.world
 
 
+def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
+    pluginmanager.import_plugin("suite")  # tests/suite.py
+
+
 @pytest.fixture(scope="session")
 def cluster() -> Iterator[Cluster]:
     """One real node for the whole run; tests keep apart by their namespaces."""
-    if "TENURE_BUILD" not in os.environ:
-        pytest.skip("TENURE_BUILD names no build")
     with Cluster(1) as born:
         yield born
 

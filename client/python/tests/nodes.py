@@ -7,7 +7,6 @@ reaches the node, and what the node says is seen as it came.
 from __future__ import annotations
 
 import contextlib
-import os
 import select
 import socket
 import sys
@@ -18,7 +17,6 @@ from types import ModuleType
 from typing import Any
 
 import msgpack  # type: ignore[import]
-import pytest
 
 from tenure.testing import MemoryNode
 
@@ -130,7 +128,5 @@ def running(kind: str) -> Iterator[str]:
         with MemoryNode() as node:
             yield node.socket_path
         return
-    if not os.environ.get("TENURE_BUILD"):
-        pytest.skip("TENURE_BUILD names no build directory with a tenured")
     with load("cluster", "harness").Cluster(1) as cluster:
         yield cluster.nodes[0].socket_path

@@ -72,8 +72,6 @@ def test_a_wrong_value_is_no_wrong_type(fake):
 
 @pytest.fixture
 def installed(monkeypatch):
-    if "TENURE_BUILD" not in os.environ:
-        pytest.skip("TENURE_BUILD names no build")
     monkeypatch.setenv("PATH", os.environ["TENURE_BUILD"])
 
 

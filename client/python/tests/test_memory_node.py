@@ -417,9 +417,7 @@ def test_a_namespace_is_purged_on_any_node(kind: str) -> None:
 
 
 def test_the_command_line_talks_to_a_node_in_memory(node: MemoryNode) -> None:
-    program = Path(os.environ.get("TENURE_BUILD", "")) / "tenure"
-    if not program.is_file():
-        pytest.skip("TENURE_BUILD names no build directory with a tenure")
+    program = Path(os.environ["TENURE_BUILD"]) / "tenure"
 
     def run(*arguments: str) -> str:
         command = [str(program), *arguments, "--socket", node.socket_path]

@@ -50,8 +50,6 @@ WRONG_TOKEN = "tenure_" + "5e" * 32
 
 @pytest.fixture(scope="module")
 def served():
-    if "TENURE_BUILD" not in os.environ:
-        pytest.skip("TENURE_BUILD names no build")
     with Cluster(1, with_api=True) as cluster:
         cluster.shared_token = cluster.token_file()
         yield cluster

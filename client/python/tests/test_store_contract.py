@@ -68,8 +68,6 @@ def _places() -> list[str]:
 
 @contextlib.contextmanager
 def _real_node() -> Iterator[list[str]]:
-    if not os.environ.get("TENURE_BUILD"):
-        pytest.skip("TENURE_BUILD names no build directory with a tenured")
     cluster_tests = str(ROOT / "tests" / "cluster")
     sys.path.append(cluster_tests)
     try:

@@ -1,19 +1,19 @@
-"""This commit against each release that has a folder here: `compat.py [CASE [ROUNDS]]`."""
+"""This commit against each release that has a folder here."""
 import glob
 import json
 import os
 import re
 import shutil
 import subprocess
-import sys
+
+import pytest
 
 import release
 import test_access_life
 import test_queues
 import test_sidecars
 import test_upgrade
-from cases import SKIPPED, play
-from harness import Cluster, check, leave_on_sigterm, wait_until
+from harness import Cluster, check, wait_until
 from test_failover import Load, check_present
 from test_saved_secrets import expect_mixed_bootstrap
 
@@ -54,7 +54,8 @@ def check_tokens_grow(node, expected):
     check(granted["token"] > expected["snapshot"]["token"], f"a new grant: {granted}")
 
 
-def case_symbols(_rounds):
+@pytest.mark.quick
+def case_symbols():
     present = set(release.exported(os.environ["TENURE_BUILD"], release.ROOT))
     released = set()
     for commit in RELEASES:
@@ -64,7 +65,8 @@ def case_symbols(_rounds):
     return f"{len(released)} names"
 
 
-def case_python(_rounds):
+@pytest.mark.quick
+def case_python():
     paths = glob.glob(os.path.join(release.HERE, "*", "python.txt"))
     check(paths, "there are no records")
     for path in paths:
@@ -73,7 +75,8 @@ def case_python(_rounds):
     return "every recorded name exists, and every recorded call binds"
 
 
-def case_types(_rounds):
+@pytest.mark.quick
+def case_types():
     released = set().union(*(release.declared(release.unpack(commit)) for commit in RELEASES))
     changed = released - release.declared(release.ROOT)
     check(released and not changed, f"changed, under the same soname: {sorted(changed)}")
@@ -99,7 +102,8 @@ def check_found_by_cmake(folder, version):
     output_of("cmake", "-S", folder, "-B", f"{folder}/build", f"-DCMAKE_PREFIX_PATH={folder}")
 
 
-def case_programs(_rounds):
+@pytest.mark.timeout(600)
+def case_programs():
     new = os.environ["TENURE_BUILD"]
     # A library with sanitizers needs their runtimes loaded first.
     runtimes = re.findall(r"/\S*lib(?:a|t|ub)san\S*", output_of("ldd", f"{new}/libtenure.so"))
@@ -121,7 +125,8 @@ def case_programs(_rounds):
     return "linked programs run, CMake finds the packages"
 
 
-def case_data(_rounds):
+@pytest.mark.quick
+def case_data():
     leases = 0
     for archive, expected in records():
         state = expected["state"]
@@ -138,7 +143,8 @@ def case_data(_rounds):
     return f"{leases} leases as they were stored"
 
 
-def case_snapshots(_rounds):
+@pytest.mark.quick
+def case_snapshots():
     markers = 0
     for archive, expected in records():
         with Cluster(1, ready=False) as cluster:
@@ -180,6 +186,8 @@ def check_mixed(cluster, builds):
         check(node.status()["digest_equal"], f"node {node.number} differs: {node.status()}")
 
 
+@pytest.mark.rounds(1, long=5)
+@pytest.mark.timeout(600)
 def case_mixed(rounds):
     exchanged = 0
     for commit in RELEASES:
@@ -212,37 +220,22 @@ def case_mixed(rounds):
     return f"{exchanged} nodes exchanged under load, no grant lost, digests equal"
 
 
-def case_redis(rounds):
+@pytest.mark.timeout(600)
+def case_redis():
     return test_upgrade.case_upgrade_redis(
-        rounds, os.path.join(release.build("15b29ce"), "tenured"), before_format=2)
+        os.path.join(release.build("15b29ce"), "tenured"), before_format=2)
 
 
-def case_access(_rounds):
+@pytest.mark.timeout(600)
+def case_access():
     return test_access_life.upgrade(os.path.join(release.build("84b4712"), "tenured"))
 
 
-def case_queues(_rounds):
+@pytest.mark.timeout(600)
+def case_queues():
     return test_queues.upgrade(os.path.join(release.build("84b4712"), "tenured"))
 
 
-def case_sidecars(_rounds):
+@pytest.mark.timeout(600)
+def case_sidecars():
     return test_sidecars.upgrade(os.path.join(release.build("84b4712"), "tenured"))
-
-
-def main():
-    leave_on_sigterm()
-    cases = {name.removeprefix("case_"): case for name, case in globals().items()
-             if name.startswith("case_")}
-    name, argument = (sys.argv[1:] + [None, None])[:2]
-    if name == "record" and argument:
-        release.record(argument)
-        return
-    if name and name not in cases:
-        sys.exit(f"usage: tests/compat/run [{'|'.join(cases)} [ROUNDS]] or record COMMIT")
-    states = [play(one, cases[one], int(argument or 1), "compat")
-              for one in ([name] if name else cases)]
-    sys.exit(1 if "FAILED" in states else 0 if "OK" in states else SKIPPED)
-
-
-if __name__ == "__main__":
-    main()

@@ -5,6 +5,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from engines import DockerEngine
 from harness import Cluster, check, free_port, wait_until
 
@@ -23,6 +25,8 @@ def get(port, path):
         return response.status, response.getheader("X-Sandbox"), response.read()
 
 
+@pytest.mark.engine
+@pytest.mark.timeout(180)
 def case_example():
     with DockerEngine() as engine, Cluster(1) as cluster, contextlib.ExitStack() as stack:
         def start(idle_ms):

@@ -11,6 +11,8 @@ import subprocess
 import sys
 import tempfile
 
+import pytest
+
 from tenure.testing import RealNode
 
 PAGES = ("docs/python.md", "docs/sandbox-pool.md", "client/python/README.md")
@@ -59,7 +61,9 @@ def run_example(code, output, folder, environment):
     assert not output or done.stdout == output, f"{code}\nprinted:\n{done.stdout}"
 
 
-def play(root):
+@pytest.mark.timeout(300)
+def case_installed(pytestconfig):
+    root = pytestconfig.rootpath
     examples = []
     for page in PAGES:
         with open(os.path.join(root, page), encoding="utf-8") as text:

@@ -9,12 +9,14 @@ import os
 import shutil
 import subprocess
 import tempfile
-from concurrent.futures import ThreadPoolExecutor
 
-VERSIONS = ("3.10", "3.13", "3.12", "3.11")  # two at a time, the oldest and newest first
+import pytest
+
+VERSIONS = ("3.10", "3.11", "3.12", "3.13")
 PACKAGES = ("python3-msgpack", "python3-pytest", "python3-pluggy", "python3-iniconfig",
             "python3-packaging", "python3-attr", "python3-py", "python3-more-itertools",
-            "python3-exceptiongroup", "python3-tomli")
+            "python3-exceptiongroup", "python3-tomli", "python3-pytest-timeout",
+            "python3-pygments")
 
 
 def interpreter(version):
@@ -37,24 +39,17 @@ def unpack(folder):
     return os.path.join(folder, "usr", "lib", "python3", "dist-packages")
 
 
-def play_version(version, package, modules):
-    path = interpreter(version)
-    if path is None:
-        return None, "no such interpreter"
-    done = subprocess.run(
-        [path, "-W", "ignore", "-m", "pytest", "-q", "-p", "no:cacheprovider", "--tb=short",
-         "tests"], cwd=package, capture_output=True, text=True, check=False,
-        env={**os.environ, "PYTHONPATH": f"{package}:{modules}", "PYTHONDONTWRITEBYTECODE": "1"})
-    if done.returncode != 0:
-        print(f"Python {version}:", done.stdout[-6000:], done.stderr[-2000:])
-    return done.returncode == 0, done.stdout.strip().splitlines()[-1]
-
-
-def play(package):
-    """{version: (passed, last line of pytest)}; passed is None where there is no interpreter."""
+@pytest.mark.long_only
+@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.long_only
+def case_versions(version, pytestconfig):
+    path = interpreter(version) or pytest.skip("no such interpreter")
+    package = pytestconfig.rootpath / "client" / "python"
     with tempfile.TemporaryDirectory(prefix="tenure-") as folder:
         os.chmod(folder, 0o755)  # apt downloads as a user of its own
-        modules = unpack(folder)
-        with ThreadPoolExecutor(2) as runs:  # the tests mostly wait
-            said = runs.map(lambda version: play_version(version, package, modules), VERSIONS)
-            return dict(zip(VERSIONS, said))
+        done = subprocess.run(
+            [path, "-B", "-W", "ignore", "-m", "pytest", "-q", "-p", "no:cacheprovider", "tests"],
+            cwd=package, capture_output=True, text=True, check=False,
+            env={**os.environ, "PYTHONPATH": f"{package}:{unpack(folder)}"})
+    assert done.returncode == 0, f"{done.stdout[-6000:]}{done.stderr[-2000:]}"
+    return done.stdout.strip().splitlines()[-1]

@@ -5,6 +5,8 @@ import os
 import subprocess
 import tempfile
 
+import pytest
+
 from engines import DockerEngine, docker
 from harness import TestFailure, check, wait_until
 from tenure import derive_id
@@ -177,12 +179,16 @@ def play(*steps):
     return f"{len(steps)} behaviours"
 
 
+@pytest.mark.engine
+@pytest.mark.timeout(300)
 def case_health():
     return play(failing_checks_remove_nothing, labels_of_an_image_prove_nothing,
                 a_container_that_was_never_started_is_started,
                 the_error_has_the_exit_code_and_the_log)
 
 
+@pytest.mark.engine
+@pytest.mark.timeout(300)
 def case_specs():
     return play(files_outlive_the_container_and_stay_with_their_user,
                 environment_and_limits_reach_the_container, a_create_that_fails_leaves_nothing,

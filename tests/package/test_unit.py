@@ -9,6 +9,8 @@ import stat
 import subprocess
 import urllib.request
 
+import pytest
+
 from harness import Cluster, Skip, check, free_port, wait_until
 from redis_port import Wire
 
@@ -35,7 +37,8 @@ def start_notified(node, name, join=None):
     check(status and not status["ready"], f"it answers at once, and has no leader: {status}")
 
 
-def case_notify(_rounds):
+@pytest.mark.quick
+def case_notify():
     check(values_of("Type") == ["notify"], "the unit waits for the message")
     with Cluster(3, options=PACKAGED, ready=False) as cluster:
         node = cluster.nodes[0]
@@ -94,7 +97,7 @@ def use_everything(cluster):
         node.stop()
 
 
-def case_filter(_rounds):
+def case_filter():
     for program in ("strace", "systemd-analyze"):
         if not shutil.which(program):
             raise Skip(f"{program} is not installed")

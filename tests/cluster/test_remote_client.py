@@ -8,6 +8,8 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from harness import Cluster, Skip, check, check_time, free_port, wait_until
 from proxy import Proxy
 from test_manual import follow_tour
@@ -109,6 +111,9 @@ def fault(cluster, node, kind):
     cluster.wait_ready()
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(1, long=25)
+@pytest.mark.timeout(180)
 def case_remote_failover(rounds):
     """A renewal resumes at another node whatever happens to the client's, and no lease is lost."""
     slowest = {"kill": 0, "stop": 0, "freeze": 0, "cut": 0}
@@ -129,7 +134,7 @@ def case_remote_failover(rounds):
     return ", ".join(f"{kind} {took:.2f} s" for kind, took in slowest.items())
 
 
-def case_remote_short_deadlines(_rounds):
+def case_remote_short_deadlines():
     """Calls that end before a probe could tell still leave a frozen or leaderless node."""
     with Cluster(3, with_api=True, with_proxies=True) as cluster, \
             Client(cluster, cluster.url()) as client:
@@ -140,7 +145,8 @@ def case_remote_short_deadlines(_rounds):
     return "left a frozen node and one without a leader"
 
 
-def case_remote_commands(_rounds):
+@pytest.mark.timeout(180)
+def case_remote_commands():
     """`hold` keeps its lease, `acquire` its place and `watch` its stream while their node is
     frozen for longer than the TTL."""
     with Cluster(3, with_api=True, with_proxies=True) as cluster, contextlib.ExitStack() as stack:
@@ -176,6 +182,7 @@ def case_remote_commands(_rounds):
     return f"the watch saw {', '.join(change['change'] for change in seen)}"
 
 
+@pytest.mark.rounds(1, long=20)
 def case_remote_late_take(rounds):
     """A take that a load balancer delivers after the failover does not take the key back."""
     with Cluster(1, with_api=True) as cluster:
@@ -196,7 +203,8 @@ def case_remote_late_take(rounds):
     return f"{rounds} late takes changed nothing"
 
 
-def case_remote_queue(_rounds):
+@pytest.mark.timeout(180)
+def case_remote_queue():
     """A waiter keeps its ticket whatever happens to its node, and leaves none when cancelled."""
     def tickets(node):
         with node.api() as api:
@@ -316,7 +324,8 @@ def check_cancelled(cluster, token_file):
         client.expect("UN", "cancel", "busy", TTL_MS, PATIENT_MS, 20_000)
 
 
-def case_remote_client(_rounds):
+@pytest.mark.quick
+def case_remote_client():
     """Token files, errors, threads and forks, a large message, and a token on a unix socket."""
     with Cluster(1, with_api=True) as cluster:
         node, token_file = cluster.nodes[0], cluster.token_file()
@@ -347,7 +356,7 @@ sys.exit(subprocess.run(sys.argv[1:]).returncode)
 """
 
 
-def case_remote_names(_rounds):
+def case_remote_names():
     """Every address of a name is tried, and a silent name server does not hold a call up."""
     if os.geteuid() != 0 or not shutil.which("ip"):
         raise Skip("needs root and iproute2")
@@ -377,5 +386,5 @@ def case_remote_names(_rounds):
     return "both as documented"
 
 
-def case_manual_remote(_rounds):
+def case_manual_remote():
     return f"{follow_tour('docs/remote.md', 'build/remote')} commands"

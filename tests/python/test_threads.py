@@ -13,6 +13,8 @@ import random
 import threading
 import time
 
+import pytest
+
 from harness import Cluster, check, check_time, wait_until
 from tenure import Client, Kind, ListAgain, UnavailableError, UnknownError, now_ns
 
@@ -150,8 +152,9 @@ def kill_leaders(cluster, workers, seconds):
     return kills
 
 
-def play(seconds):
-    """Fails with a TestFailure; returns what was seen."""
+@pytest.mark.time_bound
+@pytest.mark.rounds(5, long=60)
+def case_threads(seconds):
     seed = random.randrange(2**32)
     print(f"    seed {seed}")
     with Cluster(3) as cluster:

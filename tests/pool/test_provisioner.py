@@ -12,7 +12,9 @@ import sys
 import tempfile
 import urllib.request
 
-from containers import error_of
+import pytest
+
+from test_containers import error_of
 from harness import Cluster, TestFailure, check, free_port, wait_until
 from kubernetes_api import KubernetesApi
 from tenure.sandbox import (
@@ -145,8 +147,12 @@ def specifications(api, make_pool, root):
     return found
 
 
-def case_provisioner(checkout, ref):
-    source = source_of(checkout, ref)
+@pytest.mark.long_only
+def case_provisioner(pytestconfig):
+    checkout = pytestconfig.getoption("deerflow")
+    if not checkout:
+        pytest.skip("needs --deerflow CHECKOUT")
+    source = source_of(os.path.abspath(checkout), pytestconfig.getoption("ref"))
     with contextlib.ExitStack() as stack:
         folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
         api, cluster = stack.enter_context(KubernetesApi()), stack.enter_context(Cluster(1))

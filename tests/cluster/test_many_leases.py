@@ -1,4 +1,6 @@
 """One gateway with thousands of leases, as `tests/bench/run keeper` measures it with more."""
+import pytest
+
 from harness import Cluster, check, check_time
 from many_leases import ManyLeases, most_calls
 
@@ -9,6 +11,8 @@ REQUESTS_MAX = 15
 TAKES = 20
 
 
+@pytest.mark.time_bound
+@pytest.mark.rounds(4, long=30)
 def case_keeper(rounds):
     """C13, W8: for so many intervals nothing lapses, few calls are made, and losses are heard long
     before the next renewal."""

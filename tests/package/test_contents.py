@@ -4,10 +4,12 @@ import pathlib
 import subprocess
 import tempfile
 
+import pytest
+
 from harness import check, wait_until
 from redis_port import Wire
-from installed import run
-from unit import ROOT
+from test_debian import run
+from test_unit import ROOT
 
 
 def check_manual(root):
@@ -47,7 +49,9 @@ def check_lease(root, wheel):
     check(node.returncode == 0, f"the node exits with {node.returncode}")
 
 
-def case_contents(_rounds):
+@pytest.mark.long_only
+def case_contents():
+    """TENURE_PACKAGES names a directory with packages that are built already."""
     if "TENURE_PACKAGES" not in os.environ:
         run(ROOT / "scripts" / "package")
     folder = pathlib.Path(os.environ.get("TENURE_PACKAGES", ROOT / "build" / "packages")).resolve()

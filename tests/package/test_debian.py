@@ -5,8 +5,10 @@ import pathlib
 import platform
 import subprocess
 
+import pytest
+
 from harness import Skip, check, wait_until
-from unit import ROOT, values_of
+from test_unit import ROOT, values_of
 
 APT = "apt-get -q -y --no-install-recommends -o Dpkg::Use-Pty=0"
 CONFIG = "/etc/tenure/tenured.conf"
@@ -199,7 +201,10 @@ def check_restore(machine):
     machine.wait_for("tenure renew box --owner gateway --ttl 1h --reestablish")
 
 
-def play(suite):
+@pytest.mark.engine
+@pytest.mark.long_only
+@pytest.mark.parametrize("suite", ["bookworm", "trixie"])
+def case_debian(suite):
     image = f"debian:{suite}-slim"
     if subprocess.run(["sh", "-c", "docker info"], capture_output=True, check=False).returncode:
         raise Skip("`docker info` fails")

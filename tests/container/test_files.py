@@ -1,7 +1,8 @@
 """Checks the Compose files by reading them, since a machine has only one version of Compose."""
 import pathlib
 
-from cases import play
+import pytest
+
 from harness import Skip, check
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -27,7 +28,8 @@ def waits_for(services, name, other):
                                 for needed in services[name]["depends_on"])
 
 
-def case_files(_rounds):
+@pytest.mark.pure
+def case_files():
     """With each overlay, one service builds the image, and all others start after that one."""
     overlays = sorted([*ROOT.glob("deploy/compose/*.yml"), *ROOT.glob("deploy/*/compose.yml")])
     for overlay in [BASE, *overlays]:
@@ -37,7 +39,3 @@ def case_files(_rounds):
         for name in services:
             check(waits_for(services, name, builders[0]), f"{overlay}: {name} may lack the image")
     return f"{len(overlays)} overlays"
-
-
-if __name__ == "__main__":
-    raise SystemExit({"OK": 0, "SKIPPED": 77}.get(play("files", case_files, 1, "container"), 1))

@@ -1,0 +1,152 @@
+"""The pytest plugin of this tree: labels, counts, seeds, the build, and a process for each case."""
+import contextlib
+import inspect
+import os
+import pathlib
+import random
+import signal
+import sys
+import tempfile
+import time
+
+import pytest
+
+from harness import Skip, leave_on_sigterm
+
+ROOT = pathlib.Path(__file__).resolve().parents[1]
+LABELS = ("pure", "real", "engine")
+PASSED, FAILED, SKIPPED = 0, 1, 77
+CLEAN_UP_S = 20
+
+
+def count_or_name(text):
+    if text not in ("quick", "short", "long") and int(text) < 1:
+        raise ValueError(text)
+    return text
+
+
+def pytest_addoption(parser):
+    parser.addoption("--rounds", default="short", type=count_or_name,
+                     help="how long a case runs: quick, short, long or a number")
+    parser.addoption("--seed", default=1, type=int, help="of the faults that a case draws")
+
+
+def pytest_configure():
+    os.environ["TENURE_BUILD"] = os.path.abspath(
+        os.environ.get("TENURE_BUILD") or ROOT / "build" / "dev")
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_collection_modifyitems(config, items):
+    """Completes the markers before `-m` reads them."""
+    choice = config.getoption("rounds")
+    for item in items:
+        if not any(map(item.get_closest_marker, LABELS)):
+            item.add_marker("real")
+        if item.path.is_relative_to(ROOT / "client"):
+            item.add_marker("quick")
+        if choice not in ("quick", "short"):
+            item.add_marker(pytest.mark.timeout(0), append=False)
+    if choice != "long":
+        items[:] = [item for item in items if not item.get_closest_marker("long_only")]
+    yield
+
+
+def require_build():
+    build = pathlib.Path(os.environ["TENURE_BUILD"])
+    if not (build / "tenured").exists():
+        pytest.fail(f"there is no build in {build}: run `cmake --preset dev && cmake --build "
+                    "--preset dev`, or name another in TENURE_BUILD", pytrace=False)
+    return build
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    if not item.get_closest_marker("pure"):
+        require_build()
+
+
+@pytest.fixture(scope="session")
+def build():
+    """The build directory."""
+    return require_build()
+
+
+@pytest.fixture
+def rounds(request):
+    choice = request.config.getoption("rounds")
+    marker = request.node.get_closest_marker("rounds")
+    if choice.isdigit():
+        return int(choice)
+    return marker.kwargs.get(choice, marker.args[0]) if marker else 1
+
+
+@pytest.fixture
+def seconds(rounds):
+    """For a case whose rounds are seconds."""
+    return rounds
+
+
+def run_case(item, verdict):
+    """In the case's own process: writes why it did not pass, and returns the exit code."""
+    os.setpgid(0, 0)
+    leave_on_sigterm()
+    random.seed(f"{item.config.getoption('seed')} {item.name}")
+    names = inspect.signature(item.obj).parameters
+    try:
+        figure = item.obj(**{name: item.funcargs[name] for name in names if name in item.funcargs})
+    except (Skip, pytest.skip.Exception) as reason:
+        verdict.write(str(reason))
+        return SKIPPED
+    except BaseException:
+        failure = pytest.ExceptionInfo.from_current()
+        failure.traceback = failure.traceback[1:]
+        verdict.write(f"{failure.exconly().splitlines()[0]}\n\n{failure.getrepr(style='short')}")
+        return FAILED
+    print(f"    {figure or 'done'}")
+    return PASSED
+
+
+def has_ended(pid):
+    """Leaves the process unreaped, so that no other can get the id of its group."""
+    return os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | os.WNOHANG)
+
+
+def wait_for_case(pid):
+    """Returns the exit code. Also after a timeout or Ctrl-C, nothing of the case stays behind."""
+    try:
+        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+    finally:
+        os.kill(pid, signal.SIGTERM)
+        end_s = time.monotonic() + CLEAN_UP_S
+        while not has_ended(pid) and time.monotonic() < end_s:
+            time.sleep(0.05)
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(pid, signal.SIGKILL)
+        _, status = os.waitpid(pid, 0)
+    return os.waitstatus_to_exitcode(status)
+
+
+def pytest_pyfunc_call(pyfuncitem):
+    """A `case_*` function gets a process of its own, because cases change users, limits, signals
+    and the environment, and leave threads behind when they fail."""
+    if not pyfuncitem.name.startswith("case_"):
+        return None
+    with tempfile.TemporaryFile("w+", errors="replace") as verdict:
+        sys.stdout.flush()
+        if (pid := os.fork()) == 0:
+            code = FAILED
+            try:
+                code = run_case(pyfuncitem, verdict)
+                verdict.flush()
+                sys.stdout.flush()
+            finally:
+                os._exit(code)
+        code = wait_for_case(pid)
+        verdict.seek(0)
+        said = verdict.read()
+    if code == SKIPPED:
+        pytest.skip(said)
+    if code != PASSED:
+        pytest.fail(said or f"the case's process ended with {code}", pytrace=False)
+    return True
