@@ -30,24 +30,24 @@ tenure_library(tenure-net SOURCES
     LIBS fsm-base PkgConfig::OPENSSL Threads::Threads
 )
 tenure_library(tenure-rpc SOURCES
-    rpc/channel_state.c
     rpc/client.c
-    rpc/dial.c
-    rpc/io.c
     rpc/permit_call.c
     rpc/pipeline.c
     rpc/pooled_conn.c
-    rpc/process.c
-    rpc/remote.c
-    rpc/remote_call.c
-    rpc/remote_conn.c
-    rpc/remote_io.c
-    rpc/reply.c
-    rpc/retry.c
-    rpc/sleeper.c
-    rpc/time_namespace.c
     rpc/watch.c
-    rpc/watch_stream.c
+    rpc/base/io.c
+    rpc/base/process.c
+    rpc/base/reply.c
+    rpc/base/retry.c
+    rpc/base/sleeper.c
+    rpc/base/time_namespace.c
+    rpc/base/watch_stream.c
+    rpc/remote/channel_state.c
+    rpc/remote/dial.c
+    rpc/remote/remote.c
+    rpc/remote/remote_call.c
+    rpc/remote/remote_conn.c
+    rpc/remote/remote_io.c
     LIBS tenure-protocol tenure-net Threads::Threads
 )
 tenure_library(tenure-client SOURCES
@@ -70,47 +70,47 @@ tenure_library(tenure-findings
     SOURCES findings/findings.c findings/member_findings.c findings/report.c
     LIBS fsm-base)
 tenure_program(tenure SOURCES
-    cli/acquire_lock.c
-    cli/commands/access.c
-    cli/commands/bulk.c
-    cli/commands/cluster.c
     cli/command_table.c
+    cli/deadline.c
+    cli/default_ttl.c
     cli/help.c
     cli/help_files.c
     cli/key_input.c
-    cli/screen.c
-    cli/commands/members.c
-    cli/commands/namespaces.c
-    cli/commands/status_summary.c
-    cli/deadline.c
-    cli/default_ttl.c
-    cli/commands/dev.c
-    cli/commands/dev_clients.c
-    cli/commands/describe.c
-    cli/commands/doctor.c
-    cli/watchdog.c
-    cli/commands/hold.c
-    cli/held_key.c
-    cli/commands/invite.c
-    cli/commands/leader.c
-    cli/commands/lease.c
-    cli/loss_watch.c
-    cli/main.c
-    cli/commands/offline.c
     cli/options.c
     cli/output.c
     cli/output_file.c
     cli/permit_options.c
+    cli/screen.c
+    cli/socket_url.c
+    cli/terminal.c
+    cli/wait_notice.c
+    cli/commands/access.c
+    cli/commands/bulk.c
+    cli/commands/cluster.c
+    cli/commands/describe.c
+    cli/commands/dev.c
+    cli/commands/dev_clients.c
+    cli/commands/doctor.c
+    cli/commands/hold.c
+    cli/commands/invite.c
+    cli/commands/leader.c
+    cli/commands/lease.c
+    cli/commands/main.c
+    cli/commands/members.c
+    cli/commands/namespaces.c
+    cli/commands/offline.c
     cli/commands/read.c
-    cli/run_child.c
     cli/commands/secret.c
     cli/commands/settings.c
     cli/commands/snapshot.c
     cli/commands/status.c
-    cli/socket_url.c
-    cli/terminal.c
-    cli/wait_notice.c
+    cli/commands/status_summary.c
     cli/commands/watch.c
+    cli/hold/acquire_lock.c
+    cli/hold/held_key.c
+    cli/hold/loss_watch.c
+    cli/hold/run_child.c
+    cli/hold/watchdog.c
     LIBS tenure-client tenure-derive tenure-findings PkgConfig::JANSSON
 )
 

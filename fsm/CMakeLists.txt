@@ -14,14 +14,9 @@ tenure_library(fsm-base SOURCES
     base/tree.c
     base/utf8.c
     base/violation.c
-    types.c
+    codec/types.c
 )
 tenure_library(fsm SOURCES
-    changes.c
-    channels.c
-    command.c
-    command_codec.c
-    expiry.c
     fsm.c
     fsm_admin.c
     fsm_describe.c
@@ -33,24 +28,29 @@ tenure_library(fsm SOURCES
     fsm_queue.c
     fsm_sets.c
     fsm_swap.c
-    invariants.c
-    invariants_permits.c
-    invites.c
-    key_index.c
-    key_order.c
-    lease_table.c
-    marks.c
-    operations.c
-    origin_table.c
-    owner_index.c
-    policy.c
-    result.c
-    semaphores.c
-    snapshot.c
-    snapshot_load.c
-    snapshot_permits.c
-    snapshot_rows.c
-    tally.c
-    tickets.c
+    codec/changes.c
+    codec/command.c
+    codec/command_codec.c
+    codec/operations.c
+    codec/policy.c
+    codec/result.c
+    snapshot/invariants.c
+    snapshot/invariants_permits.c
+    snapshot/snapshot.c
+    snapshot/snapshot_load.c
+    snapshot/snapshot_permits.c
+    snapshot/snapshot_rows.c
+    tables/channels.c
+    tables/expiry.c
+    tables/invites.c
+    tables/key_index.c
+    tables/key_order.c
+    tables/lease_table.c
+    tables/marks.c
+    tables/origin_table.c
+    tables/owner_index.c
+    tables/semaphores.c
+    tables/tally.c
+    tables/tickets.c
     LIBS fsm-base
 )

@@ -12,7 +12,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
-#include "fsm/digest.h"
+#include "fsm/codec/digest.h"
 #include "fsm/fsm_state.h"
 
 /* Limit in bytes of the buffers for a command's encoded result and for the keys that it granted. It

@@ -13,10 +13,10 @@
 
 #include "fsm/base/buf.h"
 #include "fsm/base/hash.h"
-#include "fsm/changes.h"
-#include "fsm/command.h"
-#include "fsm/result.h"
-#include "fsm/types.h"
+#include "fsm/codec/changes.h"
+#include "fsm/codec/command.h"
+#include "fsm/codec/result.h"
+#include "fsm/codec/types.h"
 
 struct fsm;
 struct invites;

@@ -4,15 +4,15 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/buf.h"
-#include "fsm/channels.h"
+#include "fsm/codec/policy.h"
 #include "fsm/fsm.h"
-#include "fsm/invites.h"
-#include "fsm/lease_table.h"
-#include "fsm/marks.h"
-#include "fsm/origin_table.h"
-#include "fsm/owner_index.h"
-#include "fsm/policy.h"
-#include "fsm/tickets.h"
+#include "fsm/tables/channels.h"
+#include "fsm/tables/invites.h"
+#include "fsm/tables/lease_table.h"
+#include "fsm/tables/marks.h"
+#include "fsm/tables/origin_table.h"
+#include "fsm/tables/owner_index.h"
+#include "fsm/tables/tickets.h"
 
 struct fsm {
     /* The replicated state starts here: the snapshot and the digest cover each field from here to

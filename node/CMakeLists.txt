@@ -132,12 +132,12 @@ tenure_library(node-trust SOURCES
 )
 tenure_library(node-formation SOURCES
     cluster/formation/bootstrap_record.c
-    cluster/formation/formation.c
-    cluster/formation/bootstrap_store.c
-    cluster/formation/member_claims.c
-    cluster/formation/bootstrap_state.c
-    cluster/formation/rival_check.c
     cluster/formation/bootstrap_round.c
+    cluster/formation/bootstrap_state.c
+    cluster/formation/bootstrap_store.c
+    cluster/formation/formation.c
+    cluster/formation/member_claims.c
+    cluster/formation/rival_check.c
     cluster/formation/succession.c
     LIBS node-trust
 )
@@ -157,24 +157,24 @@ tenure_library(node-cluster SOURCES
 )
 tenure_library(node-api SOURCES
     api/access.c
-    api/api.c
-    api/api_network.c
-    api/api_peer.c
-    api/api_socket.c
     api/authorize.c
     api/fields.c
     api/front_end.c
-    api/listener.c
-    api/policy_text.c
-    api/port.c
-    api/service.c
-    api/service_access.c
-    api/service_call.c
-    api/service_task.c
-    api/service_watch.c
-    api/shared_owners.c
     api/throttle.c
     api/validate.c
+    api/native/api.c
+    api/native/api_network.c
+    api/native/api_peer.c
+    api/native/policy_text.c
+    api/native/service.c
+    api/native/service_access.c
+    api/native/service_call.c
+    api/native/service_task.c
+    api/native/service_watch.c
+    api/native/shared_owners.c
+    api/port/api_socket.c
+    api/port/listener.c
+    api/port/port.c
     LIBS node-dispatch node-os node-tls tenure-rpc
 )
 tenure_library(node-http SOURCES
@@ -199,21 +199,21 @@ tenure_library(node-resp SOURCES
     api/resp/connection.c
     api/resp/draft.c
     api/resp/eval.c
-    api/resp/lua_message.c
     api/resp/lua_pool.c
-    api/resp/names.c
-    api/resp/refusals.c
     api/resp/resp.c
     api/resp/scan.c
-    api/resp/script_cache.c
     api/resp/scripts.c
     api/resp/sentinel.c
     api/resp/session.c
-    api/resp/string_key.c
     api/resp/task.c
     api/resp/task_transaction.c
     api/resp/transaction.c
-    api/resp/wire.c
+    api/resp/core/lua_message.c
+    api/resp/core/names.c
+    api/resp/core/refusals.c
+    api/resp/core/script_cache.c
+    api/resp/core/string_key.c
+    api/resp/core/wire.c
     LIBS node-api node-config
 )
 tenure_library(node-server SOURCES
@@ -236,9 +236,9 @@ tenure_library(node-server SOURCES
 # A node inside another process: `node-embedded` is what tests link, `libtenure-node` the same code
 # for users.
 tenure_library(node-embedded SOURCES
-    api/inproc.c
-    os/exit_hook.c
     tenure_node.c
+    api/native/inproc.c
+    os/exit_hook.c
     LIBS node-server tenure-client
 )
 
@@ -258,7 +258,7 @@ set_property(SOURCE os/child.c APPEND PROPERTY COMPILE_DEFINITIONS
 # --- libtenure-node: with the whole client, everything of ours and libraft inside, and nothing but
 # tenure_* to be seen. Shared only: a static one would hand its users libraft's archive. It is never
 # unloaded: exit() calls it.
-add_library(tenure-node SHARED api/inproc.c os/exit_hook.c os/pic_shim.c tenure_node.c)
+add_library(tenure-node SHARED api/native/inproc.c os/exit_hook.c os/pic_shim.c tenure_node.c)
 target_link_libraries(tenure-node PRIVATE
     tenure-client tenure-derive node-server)
 set_property(TARGET tenure-node PROPERTY

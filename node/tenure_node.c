@@ -16,12 +16,12 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "client/rpc/base/reply.h"
+#include "client/rpc/base/sleeper.h"
 #include "client/rpc/client.h"
-#include "client/rpc/reply.h"
-#include "client/rpc/sleeper.h"
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
-#include "node/api/inproc.h"
+#include "node/api/native/inproc.h"
 #include "node/cluster/base/context.h"
 #include "node/config/options.h"
 #include "node/os/exit_hook.h"

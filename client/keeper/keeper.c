@@ -10,10 +10,10 @@
 #include "client/keeper/kept_permits.h"
 #include "client/keeper/outcome_map.h"
 #include "client/keeper/partial_call.h"
+#include "client/rpc/base/process.h"
+#include "client/rpc/base/reply.h"
 #include "client/rpc/client.h"
 #include "client/rpc/pooled_conn.h"
-#include "client/rpc/process.h"
-#include "client/rpc/reply.h"
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 

@@ -6,8 +6,8 @@
 #include <stdatomic.h>
 
 #include "client/lease/lease_set.h"
+#include "client/rpc/base/sleeper.h"
 #include "client/rpc/client.h"
-#include "client/rpc/sleeper.h"
 #include "client/tenure.h"
 
 /* A keeper runs three threads. The renewer sends renewals and waits for the node. The notifier

@@ -6,8 +6,8 @@
 #include "client/keeper/outcome_map.h"
 #include "client/keeper/partial_call.h"
 #include "client/lease/lease_release.h"
+#include "client/rpc/base/reply.h"
 #include "client/rpc/pooled_conn.h"
-#include "client/rpc/reply.h"
 #include "fsm/base/alloc.h"
 
 /* The state of one tenure_keeper_release() call. Each array has one element for each item. */

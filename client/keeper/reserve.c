@@ -6,8 +6,8 @@
 #include "client/keeper/keeper.h"
 #include "client/keeper/outcome_map.h"
 #include "client/keeper/teardown.h"
-#include "client/rpc/process.h"
-#include "client/rpc/reply.h"
+#include "client/rpc/base/process.h"
+#include "client/rpc/base/reply.h"
 
 #define RULE_NO_KEYS "must be none: it is the key that was reserved"
 

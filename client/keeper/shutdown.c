@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "client/keeper/keeper.h"
+#include "client/rpc/base/process.h"
 #include "client/rpc/client.h"
 #include "client/rpc/pipeline.h"
-#include "client/rpc/process.h"
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 

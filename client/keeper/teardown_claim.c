@@ -13,10 +13,10 @@
 #include <stdio.h>
 #include <sys/random.h>
 
+#include "client/rpc/base/reply.h"
 #include "client/rpc/client.h"
-#include "client/rpc/reply.h"
 #include "fsm/base/units.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 #define PAUSE_NS (50 * NS_PER_MS) /* pause before repeating a request whose reply was lost */
 

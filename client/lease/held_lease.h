@@ -26,7 +26,7 @@
 #ifndef CLIENT_LEASE_HELD_LEASE_H_
 #define CLIENT_LEASE_HELD_LEASE_H_
 
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 /* The most writes (acquires and renewals) of unknown effect that are tracked per lease. Beyond this
  * number, the two oldest are merged into one. */

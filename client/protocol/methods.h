@@ -3,9 +3,9 @@
 #ifndef CLIENT_PROTOCOL_METHODS_H_
 #define CLIENT_PROTOCOL_METHODS_H_
 
-#include "fsm/access_role.h"
 #include "fsm/base/check.h"
-#include "fsm/types.h"
+#include "fsm/codec/access_role.h"
+#include "fsm/codec/types.h"
 
 /* The methods of the local API. Messages carry a method's name, so the numbers and their order mean
  * nothing. */

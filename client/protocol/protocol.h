@@ -18,7 +18,7 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/mp_scan.h"
 #include "fsm/base/violation.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 #define PROTOCOL_VERSION   1u
 #define PROTOCOL_DEPTH_MAX 8u

@@ -10,12 +10,12 @@
 
 #include "client/net/url.h"
 #include "client/protocol/protocol.h"
+#include "client/rpc/base/process.h"
+#include "client/rpc/base/reply.h"
+#include "client/rpc/base/retry.h"
 #include "client/rpc/pooled_conn.h"
-#include "client/rpc/process.h"
-#include "client/rpc/remote.h"
-#include "client/rpc/remote_conn.h"
-#include "client/rpc/reply.h"
-#include "client/rpc/retry.h"
+#include "client/rpc/remote/remote.h"
+#include "client/rpc/remote/remote_conn.h"
 #include "client/tenure_admin.h"
 #include "fsm/base/alloc.h"
 

@@ -5,7 +5,7 @@
 #include <stdatomic.h>
 
 #include "client/protocol/protocol.h"
-#include "client/rpc/io.h"
+#include "client/rpc/base/io.h"
 #include "client/tenure.h"
 #include "fsm/base/units.h"
 

@@ -5,8 +5,8 @@
  * the next one to continue it. */
 #include <string.h>
 
+#include "client/rpc/base/reply.h"
 #include "client/rpc/client.h"
-#include "client/rpc/reply.h"
 
 #define WAIT_MS_MAX 50000u /* of one request, which leaves its node time to answer */
 #define PAUSE_MS    100u   /* after a failed request, before the next */

@@ -6,11 +6,11 @@
 
 #include <stdlib.h>
 
+#include "client/rpc/base/reply.h"
+#include "client/rpc/base/retry.h"
 #include "client/rpc/client.h"
 #include "client/rpc/pooled_conn.h"
-#include "client/rpc/remote.h"
-#include "client/rpc/reply.h"
-#include "client/rpc/retry.h"
+#include "client/rpc/remote/remote.h"
 #include "fsm/base/alloc.h"
 
 #define WINDOW_CALLS 1024u

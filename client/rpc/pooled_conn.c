@@ -1,9 +1,9 @@
 /* The pool is an array of atomic pointers, so it has no lock that a fork could leave held in the
  * child. */
 #include "client/rpc/pooled_conn.h"
-#include "client/rpc/process.h"
-#include "client/rpc/remote.h"
-#include "client/rpc/time_namespace.h"
+#include "client/rpc/base/process.h"
+#include "client/rpc/base/time_namespace.h"
+#include "client/rpc/remote/remote.h"
 #include "fsm/base/alloc.h"
 
 #include <stdlib.h>

@@ -12,8 +12,8 @@
 #define CLIENT_RPC_POOLED_CONN_H_
 
 #include "client/protocol/protocol.h"
+#include "client/rpc/base/retry.h"
 #include "client/rpc/client.h"
-#include "client/rpc/retry.h"
 
 #define POOLED_CONN_BULK_KEYS_MIN 1024u
 

@@ -3,12 +3,12 @@
  * continues where the last one stopped, however short its own deadline. */
 #include <stdlib.h>
 
+#include "client/rpc/base/process.h"
+#include "client/rpc/base/reply.h"
+#include "client/rpc/base/retry.h"
+#include "client/rpc/base/watch_stream.h"
 #include "client/rpc/client.h"
-#include "client/rpc/process.h"
-#include "client/rpc/remote.h"
-#include "client/rpc/reply.h"
-#include "client/rpc/retry.h"
-#include "client/rpc/watch_stream.h"
+#include "client/rpc/remote/remote.h"
 #include "fsm/base/alloc.h"
 #include "fsm/base/digits.h"
 

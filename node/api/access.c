@@ -10,7 +10,7 @@
 #include <sys/socket.h>
 
 #include "fsm/base/alloc.h"
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "node/api/authorize.h"
 #include "node/net/tls/digest.h"
 

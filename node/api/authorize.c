@@ -3,7 +3,7 @@
  * table, so the state machine enforces it. */
 #include "node/api/authorize.h"
 
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 
 #define SOCKET_CALLERS (CALLER_ADMIN | CALLER_EPHEMERAL_ADMIN | CALLER_LOCAL)
 

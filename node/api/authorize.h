@@ -4,7 +4,7 @@
 #define NODE_API_AUTHORIZE_H_
 
 #include "client/protocol/protocol.h"
-#include "fsm/policy.h"
+#include "fsm/codec/policy.h"
 #include "node/api/caller.h"
 
 #define AUTHORIZE_DETAIL_TOKEN "the token is wrong or was revoked"

@@ -2,7 +2,7 @@
  * the bootstrap of a cluster are here. */
 #include "node/api/validate.h"
 
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "node/dispatch/queue_reply.h"
 #include "node/router/watchers.h"
 

@@ -7,7 +7,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
-#include "fsm/invites.h"
+#include "fsm/tables/invites.h"
 #include "node/net/peer_frame.h"
 #include "node/net/tls/join_token.h"
 

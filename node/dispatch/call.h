@@ -4,7 +4,7 @@
 
 #include "client/protocol/protocol.h"
 #include "fsm/base/list.h"
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "node/router/waiters.h"
 #include "node/router/watchers.h"
 

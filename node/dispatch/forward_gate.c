@@ -173,8 +173,8 @@ static uint32_t place_of(const struct forward_gate *gate, uint64_t peer_id)
 }
 
 /* Returns OK if the peer may forward this encoded command. It must decode, have a format that the
- * cluster supports, and have a row in fsm/operations.c that allows this peer. An ephemeral peer may
- * forward no administrative command, and no peer a bootstrap, restore or recovery. */
+ * cluster supports, and have a row in fsm/codec/operations.c that allows this peer. An ephemeral
+ * peer may forward no administrative command, and no peer a bootstrap, restore or recovery. */
 static enum status validate_command(struct forward_gate *gate, uint64_t peer_id, struct slice bytes,
                                     const struct forward_gate_self *self)
 {

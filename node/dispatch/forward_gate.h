@@ -16,7 +16,7 @@
 #ifndef NODE_DISPATCH_FORWARD_GATE_H_
 #define NODE_DISPATCH_FORWARD_GATE_H_
 
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 #include "node/net/peer_frame.h"
 
 #define FORWARD_GATE_PEERS_MAX 1024u

@@ -1,4 +1,4 @@
-/* Keeps this node's copy of the access policy (fsm/policy.h) current.
+/* Keeps this node's copy of the access policy (fsm/codec/policy.h) current.
  *
  * The leader sends its policy to every linked peer: when it begins to lead, when a link comes up,
  * and after each change. So a spare has one too, and a revocation reaches a follower that lags. A
@@ -7,7 +7,7 @@
 #ifndef NODE_DISPATCH_POLICY_SYNC_H_
 #define NODE_DISPATCH_POLICY_SYNC_H_
 
-#include "fsm/policy.h"
+#include "fsm/codec/policy.h"
 #include "node/dispatch/deps.h"
 
 struct policy_sync;

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 #include "node/dispatch/policy_sync.h"
 
 #define POOL_MAX 4096u /* most freed proposals kept for reuse */

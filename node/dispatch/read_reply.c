@@ -7,7 +7,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/digits.h"
-#include "fsm/invites.h"
+#include "fsm/tables/invites.h"
 
 #define NAMESPACE_ROW_LEN 3u
 

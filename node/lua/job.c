@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "node/api/resp/names.h"
+#include "node/api/resp/core/names.h"
 #include "node/lua/budget.h"
 #include "node/lua/library.h"
 #include "node/lua/values.h"

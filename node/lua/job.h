@@ -2,7 +2,7 @@
 #ifndef NODE_LUA_JOB_H_
 #define NODE_LUA_JOB_H_
 
-#include "node/api/resp/lua_message.h"
+#include "node/api/resp/core/lua_message.h"
 
 /* The state of the job that is running. One struct serves all jobs. */
 struct job {

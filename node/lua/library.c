@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/api/resp/refusals.h"
+#include "node/api/resp/core/refusals.h"
 #include "node/lua/budget.h"
 #include "node/lua/job.h"
 #include "node/lua/values.h"

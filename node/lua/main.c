@@ -1,6 +1,6 @@
 /* tenured-lua: the process in which a node runs the Lua scripts of Redis clients. The node starts
- * it with a socket as its standard input, and sends it jobs (node/api/resp/lua_message.h). It has
- * none of the node's secrets, and is confined before it reads the first job. */
+ * it with a socket as its standard input, and sends it jobs (node/api/resp/core/lua_message.h). It
+ * has none of the node's secrets, and is confined before it reads the first job. */
 #include <stdio.h>
 #include <sys/resource.h>
 #include <unistd.h>

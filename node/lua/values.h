@@ -4,7 +4,7 @@
 
 #include <lua.h>
 
-#include "node/api/resp/wire.h"
+#include "node/api/resp/core/wire.h"
 
 /* Pushes the value for a reply of string_key.h, given in RESP2. `resp3` says that the script has
  * called redis.setresp(3), here and below. */

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "fsm/base/units.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 static uint32_t known_count(const struct members_view *view)
 {

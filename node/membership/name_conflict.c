@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 static bool has_given_name(const struct members_row *row);
 

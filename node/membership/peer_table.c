@@ -16,7 +16,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 #define FIRST_LINE     "tenure-peers 2"
 #define FIRST_LINE_OLD "tenure-peers 1"

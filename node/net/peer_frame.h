@@ -12,7 +12,7 @@
 #include "fsm/base/buf.h"
 #include "fsm/base/slice.h"
 #include "fsm/base/status.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 /* The maximum size in bytes of a command that a node forwards to the leader. A command must fit one
  * log entry. */

@@ -11,7 +11,7 @@
 
 #include "fsm/base/buf.h"
 #include "fsm/base/byte_cursor.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 /* Append the index with which a frame begins, and one wake-up. */
 void wakeup_frame_begin(uint64_t index, struct buf *out);

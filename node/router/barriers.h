@@ -7,7 +7,7 @@
 #ifndef NODE_ROUTER_BARRIERS_H_
 #define NODE_ROUTER_BARRIERS_H_
 
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 /* A multiset of hashed names (owners, namespaces, keys). Requests that use one of these names must
  * wait, because an earlier command with an unknown outcome may still take effect. */

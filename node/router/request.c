@@ -10,7 +10,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 
 /* Most bytes that an encoded number takes in a command (command_codec.c). The header of a byte
  * string or an array takes at most 5. */

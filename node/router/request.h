@@ -22,8 +22,8 @@
 #include "client/protocol/protocol.h"
 #include "fsm/base/heap.h"
 #include "fsm/base/list.h"
-#include "fsm/result.h"
-#include "fsm/types.h"
+#include "fsm/codec/result.h"
+#include "fsm/codec/types.h"
 
 /* Bytes of result stored inside struct request: enough for one key with the longest owner. */
 #define REQUEST_BYTES_INLINE 448u

@@ -41,7 +41,7 @@
 #ifndef NODE_ROUTER_ROUTER_H_
 #define NODE_ROUTER_ROUTER_H_
 
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "node/router/leadership.h"
 #include "node/router/read_queue.h"
 #include "node/router/request.h"

@@ -47,8 +47,8 @@
 #define NODE_ROUTER_WAITERS_H_
 
 #include "client/protocol/protocol.h"
-#include "fsm/changes.h"
-#include "fsm/types.h"
+#include "fsm/codec/changes.h"
+#include "fsm/codec/types.h"
 
 #define WAITERS_MAX 16384u /* most waiting requests; equal to ROUTER_WAITING_MAX */
 

@@ -42,8 +42,8 @@
 #define NODE_ROUTER_WATCHERS_H_
 
 #include "fsm/base/list.h"
-#include "fsm/changes.h"
-#include "fsm/types.h"
+#include "fsm/codec/changes.h"
+#include "fsm/codec/types.h"
 
 #define WATCHERS_HISTORY_MAX 65536u /* most changes kept in the history */
 

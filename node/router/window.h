@@ -8,7 +8,7 @@
 #ifndef NODE_ROUTER_WINDOW_H_
 #define NODE_ROUTER_WINDOW_H_
 
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 struct window {
     /* Every sequence number up to this one is confirmed: this node no longer needs the results of

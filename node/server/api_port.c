@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "fsm/base/alloc.h"
-#include "node/api/listener.h"
+#include "node/api/port/listener.h"
 
 #define BACKLOG 1024
 #define WARN_NS (60 * NS_PER_S) /* the interval between warnings about a missing certificate */

@@ -1,10 +1,10 @@
 /* Opens the network port (--api) from the node's options, and reports its status and metrics. Its
- * connections belong to the same API as those of the unix socket (node/api/api.h). */
+ * connections belong to the same API as those of the unix socket (node/api/native/api.h). */
 #ifndef NODE_SERVER_API_PORT_H_
 #define NODE_SERVER_API_PORT_H_
 
-#include "node/api/api.h"
 #include "node/api/fields.h"
+#include "node/api/native/api.h"
 #include "node/cluster/cluster.h"
 #include "node/net/tls/server_tls.h"
 

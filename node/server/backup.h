@@ -2,7 +2,7 @@
 #ifndef NODE_SERVER_BACKUP_H_
 #define NODE_SERVER_BACKUP_H_
 
-#include "node/api/service.h"
+#include "node/api/service_node.h"
 #include "node/cluster/base/context.h"
 
 struct backup;

@@ -17,7 +17,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
-#include "node/api/api_socket.h"
+#include "node/api/port/api_socket.h"
 #include "node/cluster/superseded.h"
 #include "node/config/options.h"
 #include "node/net/tls/self_test.h"
@@ -321,7 +321,7 @@ static enum node_exit check_addresses(struct node *node)
     struct api_config config;
     st = configure_api(node, &config, why);
     if (st == STATUS_OK) {
-        st = api_socket_check(&config, why);
+        st = api_socket_check(&config.socket, why);
     }
     if (st != STATUS_OK && !(preflight_is_socket(node->context.config.socket) &&
                              preflight_is_locked(node->context.config.data))) {
@@ -555,11 +555,11 @@ static enum status configure_api(const struct node *node, struct api_config *out
                            ? node->context.config.connections_max
                            : API_CONNECTIONS_MAX;
     *out_config = (struct api_config){
-        .path = node->context.config.socket,
-        .mode = node->context.config.socket_mode,
-        .gid = gid,
+        .socket.path = node->context.config.socket,
+        .socket.mode = node->context.config.socket_mode,
+        .socket.gid = gid,
+        .socket.insecure_directory = node->context.config.insecure_socket_folder,
         .connections_max = (uint32_t)min_u64(callers, node->descriptors.callers),
-        .insecure_directory = node->context.config.insecure_socket_folder,
         .log = node->context.log,
     };
     return STATUS_OK;

@@ -18,7 +18,7 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/digits.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/snapshot.h"
 #include "node/cluster/superseded.h"
 #include "node/cluster/trust/credentials.h"
 #include "node/config/config.h"

@@ -1,7 +1,7 @@
 /* The port sees the node through the dispatcher, except for two looks at the local table. */
 #include "node/server/redis_port.h"
 
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 
 static bool on_peek(void *ctx, struct slice ns, struct slice key, struct lease_view *out_lease);
 static bool has_format(void *ctx);

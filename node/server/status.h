@@ -3,7 +3,7 @@
 #ifndef NODE_SERVER_STATUS_H_
 #define NODE_SERVER_STATUS_H_
 
-#include "node/api/service.h"
+#include "node/api/native/service.h"
 #include "node/cluster/cluster.h"
 
 struct resp;

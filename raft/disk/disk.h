@@ -28,7 +28,7 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/histogram.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 #include "raft/fsck/fsck.h"
 
 _Static_assert(RAFT_VERSION_NUMBER == 2201, "files and failure texts are those of libraft 0.22.1");

@@ -30,8 +30,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "fsm/command_codec.h"
-#include "fsm/snapshot.h"
+#include "fsm/codec/command_codec.h"
+#include "fsm/snapshot/snapshot.h"
 #include "raft/fsck/disk_error.h"
 #include "raft/recovery/offline_disk.h"
 #include "raft/wire/message_codec.h"

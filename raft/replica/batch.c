@@ -7,7 +7,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 
 #define SPARE_MAX        (BATCH_IN_FLIGHT_MAX + 1u)
 #define HANDOVER_CALLERS 2u /* the caller that released a lock, and the waiter that this woke */

@@ -31,7 +31,7 @@
 
 #include "fsm/base/buf.h"
 #include "fsm/base/list.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 #include "raft/replica/replica.h"
 
 #define BATCH_LINGER_COUNT_MIN 4u

@@ -9,7 +9,7 @@
 #include <stdio.h>
 
 #include "fsm/base/check.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/snapshot.h"
 
 #define DETAIL_LEN 256u
 

@@ -13,9 +13,9 @@
 #include <raft.h>
 
 #include "fsm/base/buf.h"
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 #include "fsm/fsm.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/snapshot.h"
 #include "raft/replica/table_copy.h"
 
 struct fsm_adapter_hooks {

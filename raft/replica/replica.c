@@ -25,7 +25,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/snapshot.h"
 #include "raft/replica/no_disk.h"
 #include "raft/wrap/log_memory.h"
 

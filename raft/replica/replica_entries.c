@@ -14,7 +14,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 
 /* The interval between entries that carry the leader's cluster time (stamps). A leader must commit
  * one every 250 ms while anything depends on time (docs/protocol.md, Time); the other 50 ms allow

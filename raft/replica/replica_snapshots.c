@@ -13,7 +13,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/snapshot.h"
 #include "raft/guard/guard_internal.h"
 #include "raft/replica/replica_internal.h"
 #include "raft/wrap/log_memory.h"

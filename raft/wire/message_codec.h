@@ -18,7 +18,7 @@
 #include <raft.h>
 
 #include "fsm/base/buf.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 #define MESSAGE_FORMAT_VERSION 1u
 

@@ -21,10 +21,10 @@
 #include "client/protocol/protocol.h"
 #include "fsm/base/check.h"
 #include "fsm/base/rng.h"
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
+#include "fsm/codec/result.h"
 #include "fsm/fsm.h"
-#include "fsm/result.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/snapshot.h"
 #include "raft/wrap/crc32.h"
 
 #define LEASES 10000u

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <sys/socket.h>
 
-#include "client/rpc/io.h"
+#include "client/rpc/base/io.h"
 
 #define GIVE_UP_NS (50 * NS_PER_MS) /* a node says at the deadline what it knows */
 

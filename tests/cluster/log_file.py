@@ -2,7 +2,7 @@
 
 The layout is libraft's: a segment has 8 bytes of format and then batches; a batch has checksums of
 its header and of its data, the number of entries, 16 bytes for each (the last 4: its length), and
-the entries. A command entry is ours (fsm/command_codec.c) and has a checksum of its own.
+the entries. A command entry is ours (fsm/codec/command_codec.c) and has a checksum of its own.
 """
 import os
 import re

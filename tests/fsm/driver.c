@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
-#include "fsm/invariants.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/invariants.h"
+#include "fsm/snapshot/snapshot.h"
 
 #define FILL_PER_COMMAND 400u
 

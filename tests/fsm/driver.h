@@ -5,9 +5,9 @@
 #ifndef TESTS_FSM_DRIVER_H_
 #define TESTS_FSM_DRIVER_H_
 
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
+#include "fsm/codec/result.h"
 #include "fsm/fsm.h"
-#include "fsm/result.h"
 
 #define DRIVER_TTL_MS 1000u /* where a verb names none */
 

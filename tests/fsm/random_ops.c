@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "fsm/result.h"
+#include "fsm/codec/result.h"
 #include "tests/fsm/driver.h"
 
 static const char *const owners[] = {"A", "B", "C", "host:1|x"};

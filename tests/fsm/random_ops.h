@@ -4,7 +4,7 @@
 #define TESTS_FSM_RANDOM_OPS_H_
 
 #include "fsm/base/rng.h"
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 
 #define RANDOM_KEYS_MAX 4u
 #define RANDOM_PERMITS_MAX 3u

@@ -3,8 +3,8 @@
 #ifndef TESTS_FSM_SAMPLES_H_
 #define TESTS_FSM_SAMPLES_H_
 
-#include "fsm/command.h"
-#include "fsm/result.h"
+#include "fsm/codec/command.h"
+#include "fsm/codec/result.h"
 
 struct sample_command {
     const char *name;

@@ -1,5 +1,5 @@
 /* What is added comes back in order, as a copy, until it is cleared. */
-#include "fsm/changes.h"
+#include "fsm/codec/changes.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

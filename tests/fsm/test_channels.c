@@ -1,6 +1,6 @@
 /* Channels of remote clients: a write that arrives after its channel was closed is refused, however
  * late it is. */
-#include "fsm/channels.h"
+#include "fsm/tables/channels.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Every rule at both sides of its edge, on every kind of operation, in the same words (T5). */
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Round trips, and bytes that are well-formed MessagePack but not a command. */
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

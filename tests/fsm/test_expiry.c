@@ -1,6 +1,6 @@
 /* The queue of what is due: order with ties, moves, removals, rebuilding, and visiting what is
  * due. */
-#include "fsm/expiry.h"
+#include "fsm/tables/expiry.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
-#include "fsm/invariants.h"
-#include "fsm/invites.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/invariants.h"
+#include "fsm/snapshot/snapshot.h"
+#include "fsm/tables/invites.h"
 #include "tests/fsm/driver.h"
 
 static const uint8_t secret_hash[INVITE_HASH_LEN] = {0xab, 0xcd};

@@ -9,8 +9,8 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
-#include "fsm/invariants.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/invariants.h"
+#include "fsm/snapshot/snapshot.h"
 #include "tests/fsm/driver.h"
 #include "tests/fsm/random_ops.h"
 

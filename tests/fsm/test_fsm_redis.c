@@ -7,8 +7,8 @@
 #include <cmocka.h>
 
 #include "fsm/fsm_state.h"
-#include "fsm/invariants.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/invariants.h"
+#include "fsm/snapshot/snapshot.h"
 #include "tests/fsm/driver.h"
 #include "tests/golden/golden.h"
 

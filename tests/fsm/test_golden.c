@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
-#include "fsm/command_codec.h"
-#include "fsm/result.h"
+#include "fsm/codec/command_codec.h"
+#include "fsm/codec/result.h"
 #include "tests/fsm/samples.h"
 #include "tests/golden/golden.h"
 

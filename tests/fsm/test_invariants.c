@@ -1,6 +1,6 @@
 /* Invariants notice what they must: each planted inconsistency is told, and undone it is gone. A
  * checker that nothing can fail proves nothing. */
-#include "fsm/invariants.h"
+#include "fsm/snapshot/invariants.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* Invitations count nodes, not questions, and come through a snapshot as they were. */
-#include "fsm/invites.h"
+#include "fsm/tables/invites.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

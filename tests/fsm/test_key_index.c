@@ -1,6 +1,6 @@
 /* The index of keys: what is in is found and nothing else is, at every size on the way up and down;
  * growth and shrinking go in steps of a bucket or two. */
-#include "fsm/key_index.h"
+#include "fsm/tables/key_index.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

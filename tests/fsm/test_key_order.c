@@ -1,5 +1,5 @@
 /* The order of keys against a plain array: walks from every place, through splits and joins. */
-#include "fsm/key_order.h"
+#include "fsm/tables/key_order.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,7 +1,7 @@
 /* The tables by themselves: namespaces come and go, leases in three orders, attachments, tombstones
  * and the marks of what is forgotten, owners and departures, marks over owners and namespaces; and
  * all sums and estimates are back at zero when everything is gone. */
-#include "fsm/lease_table.h"
+#include "fsm/tables/lease_table.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
-#include "fsm/marks.h"
-#include "fsm/owner_index.h"
+#include "fsm/tables/marks.h"
+#include "fsm/tables/owner_index.h"
 
 struct tables {
     struct lease_table table;

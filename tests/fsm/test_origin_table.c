@@ -1,5 +1,5 @@
 /* What is kept per origin: order, confirmation, the order of silence, grants, sums. */
-#include "fsm/origin_table.h"
+#include "fsm/tables/origin_table.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /* The access policy in the state machine: its changes, limits and quotas, and its snapshots. */
-#include "fsm/policy.h"
+#include "fsm/codec/policy.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

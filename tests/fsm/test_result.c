@@ -1,5 +1,5 @@
 /* Round trips of results, their upper bound, malformed ones, and the words of the protocol. */
-#include "fsm/result.h"
+#include "fsm/codec/result.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

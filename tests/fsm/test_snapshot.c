@@ -12,8 +12,8 @@
 #include "fsm/base/hash.h"
 #include "fsm/base/rng.h"
 #include "fsm/fsm_state.h"
-#include "fsm/invariants.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/invariants.h"
+#include "fsm/snapshot/snapshot.h"
 #include "tests/fsm/permit_verbs.h"
 #include "tests/golden/golden.h"
 

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/snapshot.h"
 #include "tests/fsm/driver.h"
 #include "tests/fsm/random_ops.h"
 

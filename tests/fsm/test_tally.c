@@ -6,8 +6,8 @@
 #include <cmocka.h>
 
 #include "fsm/base/rng.h"
-#include "fsm/tally.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
+#include "fsm/tables/tally.h"
 
 #define NODES 100u
 

@@ -7,9 +7,9 @@
 #include <stdlib.h>
 
 #include "fsm/base/hash.h"
-#include "fsm/command_codec.h"
-#include "fsm/invariants.h"
-#include "fsm/result.h"
+#include "fsm/codec/command_codec.h"
+#include "fsm/codec/result.h"
+#include "fsm/snapshot/invariants.h"
 
 #define ORIGIN_TOKEN_FLOOR 7u /* the origin is 8, the lease's token 9 */
 

@@ -1,8 +1,8 @@
-/* Fuzz target: what a node reads from its Lua process (node/api/resp/lua_message.h). Whatever that
- * says, the client gets one reply for its script, and every request is valid and allowed. */
+/* Fuzz target: what a node reads from its Lua process (node/api/resp/core/lua_message.h). Whatever
+ * that says, the client gets one reply for its script, and every request is valid and allowed. */
 #include <stdlib.h>
 
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "node/api/authorize.h"
 #include "node/api/resp/session.h"
 #include "node/api/validate.h"

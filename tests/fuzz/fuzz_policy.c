@@ -1,6 +1,6 @@
 /* Reads the input as a policy, and as a series of changes, each behind a byte with its length.
  * Every change that decodes must apply, and must change nothing when it is repeated. */
-#include "fsm/policy.h"
+#include "fsm/codec/policy.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 

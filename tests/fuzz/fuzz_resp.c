@@ -4,7 +4,7 @@
  * or no Lua process (`n`). */
 #include <stdlib.h>
 
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "node/api/authorize.h"
 #include "node/api/resp/session.h"
 #include "node/api/validate.h"

@@ -7,8 +7,8 @@
 #include <stdlib.h>
 
 #include "fsm/base/hash.h"
-#include "fsm/invariants.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/invariants.h"
+#include "fsm/snapshot/snapshot.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -7,11 +7,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
+#include "fsm/codec/result.h"
 #include "fsm/fsm.h"
-#include "fsm/invariants.h"
-#include "fsm/result.h"
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/invariants.h"
+#include "fsm/snapshot/snapshot.h"
 
 #define COMMANDS_MAX 4096u
 #define SNAPSHOT_LEN_MAX ((size_t)1 << 30)

@@ -15,8 +15,8 @@
 #include <time.h>
 
 #include "fsm/base/check.h"
-#include "fsm/command_codec.h"
-#include "fsm/result.h"
+#include "fsm/codec/command_codec.h"
+#include "fsm/codec/result.h"
 
 #define RESERVE_LEN 1048576u /* less than the default: no test is about it */
 

@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <uv.h>
 
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "raft/replica/replica.h"
 
 struct disk_node {

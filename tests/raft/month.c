@@ -20,7 +20,7 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 #include "tests/raft/disk_node.h"
 
 #define SEGMENT_LEN     (8u * MIB)

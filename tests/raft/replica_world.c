@@ -8,7 +8,7 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 #include "raft/wire/message_codec.h"
 
 #define LATENCY_NS_MIN 100000u

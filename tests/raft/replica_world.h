@@ -12,7 +12,7 @@
 #define TESTS_RAFT_REPLICA_WORLD_H_
 
 #include "fsm/base/rng.h"
-#include "fsm/result.h"
+#include "fsm/codec/result.h"
 #include "node/membership/members.h"
 #include "raft/replica/replica.h"
 #include "tests/raft/fake_clock.h"

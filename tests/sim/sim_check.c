@@ -7,7 +7,7 @@
 
 #include "fsm/base/check.h"
 #include "fsm/base/hash.h"
-#include "fsm/invariants.h"
+#include "fsm/snapshot/invariants.h"
 #include "tests/sim/sim_clients.h"
 #include "tests/sim/sim_faults.h"
 #include "tests/sim/sim_queue_check.h"

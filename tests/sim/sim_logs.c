@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 #include "raft/wire/message_codec.h"
 #include "tests/sim/sim_accidents.h"
 #include "tests/sim/sim_faults.h"

@@ -1,4 +1,5 @@
-/* See the header. What `tenure cluster invite` does (node/api/service.c) stands here once more. */
+/* See the header. What `tenure cluster invite` does (node/api/native/service.c) stands here once
+ * more. */
 #include "tests/sim/sim_trust.h"
 
 #include <stdlib.h>

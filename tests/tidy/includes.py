@@ -12,27 +12,33 @@ import re
 # that the table cannot have a cycle.
 BELOW = {
     "fsm/base": [],
-    "fsm": ["fsm/base"],
+    "fsm/codec": ["fsm/base"],
+    "fsm/tables": ["fsm/codec"],
+    "fsm": ["fsm/tables"],
+    "fsm/snapshot": ["fsm"],
 
-    "raft/wrap": ["fsm"],
-    "raft/wire": ["fsm"],
-    "raft/guard": ["fsm"],
+    "raft/wrap": ["fsm/snapshot"],
+    "raft/wire": ["fsm/snapshot"],
+    "raft/guard": ["fsm/snapshot"],
     "raft/fsck": ["raft/wrap"],
     "raft/disk": ["raft/fsck", "raft/wire"],
     "raft/recovery": ["raft/disk"],
     "raft/replica": ["raft/disk", "raft/guard"],
 
     "client": [],  # the installed headers
-    "client/protocol": ["fsm"],
-    "client/lease": ["fsm"],
+    "client/protocol": ["fsm/codec"],
+    "client/lease": ["fsm/codec"],
     "client/net": ["fsm/base"],
-    "client/rpc": ["client/protocol", "client/net", "client"],
+    "client/rpc/base": ["client/protocol", "client/net", "client"],
+    "client/rpc/remote": ["client/rpc/base"],
+    "client/rpc": ["client/rpc/remote"],
     "client/keeper": ["client/rpc", "client/lease"],
     "client/findings": ["client"],
     "client/cli": ["client/findings", "fsm/base"],
-    "client/cli/commands": ["client/cli"],
+    "client/cli/hold": ["client/cli"],
+    "client/cli/commands": ["client/cli/hold"],
 
-    "node/os": ["fsm"],
+    "node/os": ["fsm/codec"],
     "node/router": ["client/protocol"],
     "node/net": ["node/os", "client/protocol"],
     "node/net/tls": ["node/os"],
@@ -45,14 +51,17 @@ BELOW = {
     "node/cluster/trust": ["node/cluster/base"],
     "node/cluster/formation": ["node/cluster/trust"],
     "node/cluster": ["node/cluster/formation"],
-    "node/api": ["node/dispatch", "node/net/tls", "client/rpc"],
-    "node/api/http": ["node/api", "node/config"],
+    "node/api": ["node/dispatch", "node/net/tls"],
+    "node/api/port": ["node/api"],
+    "node/api/native": ["node/api/port", "client/rpc"],
+    "node/api/http": ["node/api/port", "node/config"],
     "node/api/dashboard": ["node/api/http", "client/findings"],
     "node/api/json": ["node/api/http"],
-    "node/api/resp": ["node/api", "node/config"],
-    "node/lua": ["node/api/resp"],
-    "node/server": ["node/api/resp", "node/api/dashboard", "node/api/json", "node/cluster",
-                    "raft/recovery"],
+    "node/api/resp/core": ["node/api"],
+    "node/api/resp": ["node/api/resp/core", "node/api/port", "node/config"],
+    "node/lua": ["node/api/resp/core"],
+    "node/server": ["node/api/native", "node/api/resp", "node/api/dashboard", "node/api/json",
+                    "node/cluster", "raft/recovery"],
     "node": ["node/server"],
 }
 
@@ -62,17 +71,17 @@ FACES = [
     (r"raft/replica/replica\.h", r"node/(server|cluster|dispatch|membership)/.*"),
     (r"raft/recovery/recovery\.h", r"node/server/offline\.c"),
     (r"raft/.*", r""),
-    (r"client/rpc/(process|time_namespace)\.h", r"node/api/.*"),
-    (r"client/rpc/.*", r"node/tenure_node\.c|node/api/inproc\.[ch]"),
-    (r"fsm/(base/\w+|types|access_role)\.h", r".*"),
-    (r"fsm/(command|operations|policy|result|changes)\.h", r"(raft|node)/.*"),
+    (r"client/rpc/base/(process|time_namespace)\.h", r"node/api/.*"),
+    (r"client/rpc/.*", r"node/tenure_node\.c|node/api/native/inproc\.[ch]"),
+    (r"fsm/(base/\w+|codec/types|codec/access_role)\.h", r".*"),
+    (r"fsm/codec/(command|operations|policy|result|changes)\.h", r"(raft|node)/.*"),
     (r"fsm/.*", r"raft/.*|node/(server|cluster|dispatch|membership)/.*"),
 ]
 
 # Third-party headers and the only files that may include them.
 LIBRARIES = [
-    (r"msgpack(/.*)?\.h", r"fsm/\w*codec\.[ch]|fsm/(result|snapshot)\.c|client/protocol/\w+\.c"
-                          r"|client/protocol/slots\.h"
+    (r"msgpack(/.*)?\.h", r"fsm/codec/\w*codec\.[ch]|fsm/(codec/result|snapshot/snapshot)\.c"
+                          r"|client/protocol/(\w+\.c|slots\.h)"
                           r"|node/net/gossip/packet\.c|node/api/json/json_(request|reply)\.c"),
     (r"raft(/.*)?\.h", r"raft/(?!replica/replica\.h).*"),
     (r"uv\.h", r"raft/(disk|fsck|guard|recovery)/.*|node/(?!dispatch/|membership/|router/).*"),
@@ -90,12 +99,12 @@ LIBRARIES = [
 # Files that decide and do nothing else.
 PURE = (r"(node/router/\w+|node/config/config\w*|node/os/(address|endpoint)"
         r"|node/net/(transport|peer_frame)|node/net/link/(link_frame|targets|twin)"
-        r"|node/net/gossip/(swim\w*|packet|seal)|node/api/(validate|shared_owners)"
-        r"|node/api/(authorize|caller|resp/wire|resp/scan)"
+        r"|node/net/gossip/(swim\w*|packet|seal)|node/api/(validate|native/shared_owners)"
+        r"|node/api/(authorize|caller|resp/core/wire|resp/scan)"
         r"|node/cluster/formation/(muster|charter)"
         r"|node/membership/(roles|members|health|reconfig_plan)"
         r"|node/dispatch/(digest_vote|forward_gate|queue_reply|read_reply)"
-        r"|client/(protocol|lease)/\w+|client/rpc/retry|raft/wire/message_codec"
+        r"|client/(protocol|lease)/\w+|client/rpc/base/retry|raft/wire/message_codec"
         r"|raft/replica/(replica(?=\.h)|batch|cluster_clock|read_index|change_rules))\.[ch]")
 
 FREESTANDING = {"stdbool.h", "stddef.h", "stdint.h", "limits.h", "stdarg.h", "stdalign.h",

@@ -14,10 +14,10 @@ FILES = {
     "enum": ["client/protocol/methods.h"],
     "table": ["client/protocol/methods.c"],
     "manual": ["docs/protocol.md"],
-    "c": ["client/tenure.h", "client/tenure_admin.h", "client/rpc/watch_stream.c",
-          "client/rpc/remote_conn.c"],
-    "kinds": ["fsm/types.h"],
-    "operations": ["fsm/operations.c"],
+    "c": ["client/tenure.h", "client/tenure_admin.h", "client/rpc/base/watch_stream.c",
+          "client/rpc/remote/remote_conn.c"],
+    "kinds": ["fsm/codec/types.h"],
+    "operations": ["fsm/codec/operations.c"],
 }
 
 # How the C client sends the methods that have no public call of their own name. The library sends
@@ -85,7 +85,7 @@ def method_findings(constant, sources):
 def findings(sources):
     found = [finding for constant in constants(sources["enum"], "proto_method", "PROTO_METHOD_")
              for finding in method_findings(constant, sources)]
-    return found + [f"{constant}: no row in fsm/operations.c"
+    return found + [f"{constant}: no row in fsm/codec/operations.c"
                     for constant in constants(sources["kinds"], "op_kind", "OP_KIND_")
                     if f"[{constant}] =" not in sources["operations"]]
 

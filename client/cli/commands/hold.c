@@ -9,8 +9,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "client/cli/held_key.h"
-#include "client/cli/run_child.h"
+#include "client/cli/hold/held_key.h"
+#include "client/cli/hold/run_child.h"
 #include "client/cli/socket_url.h"
 
 /* `elect` starts its command at most once in this time, however quickly it loses the lease. */

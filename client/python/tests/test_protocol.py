@@ -577,7 +577,7 @@ def test_incompatible_names_both_versions() -> None:
 def words_of_the_node() -> dict[str, str]:
     """Every rule that stands in C, by its name."""
     words = {}
-    for name in ("client/protocol/protocol.h", "fsm/types.h", "client/protocol/request.c",
+    for name in ("client/protocol/protocol.h", "fsm/codec/types.h", "client/protocol/request.c",
                  "client/rpc/client.c"):
         with open(os.path.join(ROOT, name), encoding="utf-8") as file:
             found = re.findall(r'#define (?:PROTO_)?(RULE_\w+)[\s\\]+"([^"]+)"', file.read())

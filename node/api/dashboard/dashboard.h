@@ -12,7 +12,7 @@
 
 #include "node/api/dashboard/history.h"
 #include "node/api/http/http.h"
-#include "node/api/service.h"
+#include "node/api/service_node.h"
 
 struct dashboard;
 

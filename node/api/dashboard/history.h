@@ -9,7 +9,7 @@
 #define NODE_API_DASHBOARD_HISTORY_H_
 
 #include "fsm/base/histogram.h"
-#include "fsm/changes.h"
+#include "fsm/codec/changes.h"
 
 #define HISTORY_SPAN_MS     300000u
 #define HISTORY_PERIOD_MS   2000u /* the least time between two samples */

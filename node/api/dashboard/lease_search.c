@@ -8,7 +8,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/digits.h"
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "node/api/dashboard/dashboard_json.h"
 #include "node/api/front_end.h"
 

@@ -4,7 +4,7 @@
 
 #include <jansson.h>
 
-#include "node/api/service.h"
+#include "node/api/service_node.h"
 
 /* Returns the dashboard's overview of this node and its cluster, as a new JSON object. Its
  * "status", "metrics" and "members" use the field names of the local API, and "findings" are those

@@ -16,7 +16,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 #include "node/api/http/http_internal.h"
-#include "node/api/listener.h"
+#include "node/api/port/listener.h"
 #include "node/os/close_on_fork.h"
 
 /* The memory that libmicrohttpd gets for each connection. It reads the request into one half. The

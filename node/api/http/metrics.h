@@ -3,7 +3,7 @@
 #define NODE_API_HTTP_METRICS_H_
 
 #include "node/api/http/http.h"
-#include "node/api/service.h"
+#include "node/api/service_node.h"
 
 /* Registers the route /metrics. `node` must stay valid until the server is closed. */
 void metrics_add_route(struct http *http, struct service_node *node);

@@ -3,7 +3,7 @@
 #define NODE_API_HTTP_PROBES_H_
 
 #include "node/api/http/http.h"
-#include "node/api/service.h"
+#include "node/api/service_node.h"
 
 /* Registers /livez and /readyz. `node` must stay valid until the server is closed. */
 void probes_add_routes(struct http *http, struct service_node *node);

@@ -2,7 +2,7 @@
  * as instants of the node's clock, and a token in the body or the URL. */
 #include "node/api/json/json_params.h"
 
-#include "fsm/operations.h"
+#include "fsm/codec/operations.h"
 
 #define SAME(name, type, id)          name, name, JSON_PARAM_TYPE_##type, PROTO_PARAM_##id
 #define AS(name, wire_name, type, id) name, wire_name, JSON_PARAM_TYPE_##type, PROTO_PARAM_##id

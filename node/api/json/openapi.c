@@ -4,7 +4,7 @@
 #include <jansson.h>
 #include <stdio.h>
 
-#include "fsm/operations.h"
+#include "fsm/codec/operations.h"
 #include "node/api/json/json_params.h"
 
 #define ABOUT                                                                                      \

@@ -4,7 +4,7 @@
 #define NODE_API_RESP_CLIENT_H_
 
 #include "node/api/access.h"
-#include "node/api/port.h"
+#include "node/api/port/port.h"
 #include "node/api/resp/lua_pool.h"
 #include "node/api/resp/resp.h"
 

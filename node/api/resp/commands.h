@@ -5,7 +5,7 @@
 #define NODE_API_RESP_COMMANDS_H_
 
 #include "fsm/base/histogram.h"
-#include "node/api/resp/refusals.h"
+#include "node/api/resp/core/refusals.h"
 #include "node/api/resp/scripts.h"
 #include "node/api/resp/sentinel.h"
 #include "node/config/password.h"

@@ -8,7 +8,7 @@
 #define NODE_API_RESP_LUA_POOL_H_
 
 #include "fsm/base/list.h"
-#include "node/api/resp/lua_message.h"
+#include "node/api/resp/core/lua_message.h"
 #include "node/os/log.h"
 #include "node/os/loop.h"
 

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "fsm/base/alloc.h"
-#include "node/api/listener.h"
+#include "node/api/port/listener.h"
 #include "node/api/resp/client.h"
 #include "node/config/options.h"
 #include "node/net/tls/server_tls.h"
@@ -261,7 +261,7 @@ static enum status bind_port(struct resp *resp, bool checks_only, char *out_why,
         address_format(&resp->address, resp->address_text);
         return st;
     }
-    struct api_config config = {
+    struct api_socket_config config = {
         .path = options->redis,
         .mode = options->socket_mode,
         .insecure_directory = options->insecure_socket_folder,

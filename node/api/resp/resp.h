@@ -16,9 +16,9 @@
 #ifndef NODE_API_RESP_RESP_H_
 #define NODE_API_RESP_RESP_H_
 
-#include "node/api/port.h"
+#include "node/api/port/port.h"
 #include "node/api/resp/commands.h"
-#include "node/api/service.h"
+#include "node/api/service_node.h"
 #include "node/config/config.h"
 #include "node/dispatch/dispatch.h"
 #include "node/os/log.h"

@@ -7,7 +7,7 @@
 #define NODE_API_RESP_SCAN_H_
 
 #include "fsm/base/rng.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 #define RESP_SCANS_MAX 256u
 

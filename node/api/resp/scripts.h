@@ -3,7 +3,7 @@
 #ifndef NODE_API_RESP_SCRIPTS_H_
 #define NODE_API_RESP_SCRIPTS_H_
 
-#include "node/api/resp/script_cache.h"
+#include "node/api/resp/core/script_cache.h"
 #include "node/api/resp/task.h"
 
 #define RESP_SCRIPTS_MAX     64u /* limit on scripts added with --redis-scripts */

@@ -9,7 +9,7 @@
 #ifndef NODE_API_RESP_SENTINEL_H_
 #define NODE_API_RESP_SENTINEL_H_
 
-#include "node/api/resp/wire.h"
+#include "node/api/resp/core/wire.h"
 #include "node/os/endpoint.h"
 
 #define RESP_MASTER_NAME_LEN_MAX 128u

@@ -2,7 +2,7 @@
  * They would be one owner and all be granted the lock, but since their identities differ, the
  * second one gets MISMATCH. */
 #include "fsm/base/hash.h"
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "node/api/resp/task_internal.h"
 
 /* The length of `own:` (owned) and `del:` (being torn down), one of which DeerFlow's Lua scripts

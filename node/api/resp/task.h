@@ -15,8 +15,8 @@
 #define NODE_API_RESP_TASK_H_
 
 #include "client/protocol/protocol.h"
+#include "node/api/resp/core/lua_message.h"
 #include "node/api/resp/draft.h"
-#include "node/api/resp/lua_message.h"
 #include "node/api/resp/scan.h"
 
 /* How often a transaction runs again because another client changed its key meanwhile. */

@@ -8,8 +8,8 @@
 #ifndef NODE_API_RESP_TRANSACTION_H_
 #define NODE_API_RESP_TRANSACTION_H_
 
-#include "node/api/resp/names.h"
-#include "node/api/resp/string_key.h"
+#include "node/api/resp/core/names.h"
+#include "node/api/resp/core/string_key.h"
 
 /* Limits on the commands between MULTI and EXEC: their number, and their bytes in all. */
 #define RESP_QUEUED_MAX     64u

@@ -18,7 +18,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "node/membership/name_conflict.h"
 #include "node/net/peer_frame.h"
 #include "node/os/address.h"

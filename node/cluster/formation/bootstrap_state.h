@@ -20,7 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 #define BOOTSTRAP_MEMBERS_MAX 5u
 

@@ -20,8 +20,8 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
 #include "fsm/base/units.h"
-#include "fsm/invites.h"
-#include "fsm/policy.h"
+#include "fsm/codec/policy.h"
+#include "fsm/tables/invites.h"
 
 #define CALLERS_MAX 64u
 

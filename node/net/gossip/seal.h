@@ -19,7 +19,7 @@
 #define NODE_NET_GOSSIP_SEAL_H_
 
 #include "fsm/base/buf.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 #define SEAL_KEY_LEN  32u
 #define SEAL_KEYS_MAX 3u

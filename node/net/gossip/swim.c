@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 #include "node/net/gossip/swim_internal.h"
 
 #define OTHERS_ASKED   3u

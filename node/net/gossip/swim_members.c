@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "fsm/base/alloc.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 #include "node/net/gossip/swim_internal.h"
 
 /* A packet counts as proof that its sender is alive for this long. */

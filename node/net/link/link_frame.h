@@ -22,7 +22,7 @@
 #define NODE_NET_LINK_LINK_FRAME_H_
 
 #include "fsm/base/buf.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 #include "node/net/transport.h"
 
 #define LINK_FRAME_HEADER_LEN  8u

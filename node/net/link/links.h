@@ -32,7 +32,7 @@
 #ifndef NODE_NET_LINK_LINKS_H_
 #define NODE_NET_LINK_LINKS_H_
 
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 #include "node/net/transport.h"
 #include "node/os/loop.h"
 

@@ -17,7 +17,7 @@
 
 #include "fsm/base/buf.h"
 #include "fsm/base/status.h"
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 
 /* The maximum length in bytes of a PEM string, even one that holds several certificates. */
 #define CERTIFICATE_TEXT_LEN_MAX    8192u

@@ -14,7 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "client/rpc/retry.h"
+#include "client/rpc/base/retry.h"
 #include "tests/client/fake_node.h"
 
 #define ARGS_MAX         16u

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "tests/client/protocol/protocol_bed.h"
 
 static void test_protocol__methods_are_those_of_the_state_machine(void **state)

@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "fsm/result.h"
+#include "fsm/codec/result.h"
 #include "tests/client/protocol/protocol_bed.h"
 
 static void test_protocol__every_status_travels(void **state)

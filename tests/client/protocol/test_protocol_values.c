@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "fsm/command.h"
+#include "fsm/codec/command.h"
 #include "tests/client/protocol/protocol_bed.h"
 
 enum value {

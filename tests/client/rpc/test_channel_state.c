@@ -7,8 +7,8 @@
 
 #include <cmocka.h>
 
-#include "client/rpc/channel_state.h"
-#include "client/rpc/remote_internal.h"
+#include "client/rpc/remote/channel_state.h"
+#include "client/rpc/remote/remote_internal.h"
 
 static void test_channel_state__spoiled_channel_is_replaced_and_closed(void **unused)
 {

@@ -1,6 +1,6 @@
 /* Which memory a client keeps between calls. */
+#include "client/rpc/base/process.h"
 #include "client/rpc/pooled_conn.h"
-#include "client/rpc/process.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

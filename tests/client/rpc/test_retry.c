@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "client/rpc/retry.h"
+#include "client/rpc/base/retry.h"
 
 #define DEADLINE_NS (1000 * NS_PER_MS)
 

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "client/rpc/watch_stream.h"
+#include "client/rpc/base/watch_stream.h"
 
 #define TEXT(literal)                                                                              \
     {                                                                                              \

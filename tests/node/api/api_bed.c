@@ -120,7 +120,7 @@ enum status bed_listen(struct api_bed *bed, struct api_config config, char *out_
         .on_written = on_written,
         .on_taken = on_taken,
     };
-    config.path = config.path != NULL ? config.path : bed->path;
+    config.socket.path = config.socket.path != NULL ? config.socket.path : bed->path;
     out_why[0] = '\0';
     return api_open(bed->loop, &config, &callbacks, out_why, &bed->api);
 }

@@ -4,7 +4,7 @@
 #define TESTS_NODE_API_API_BED_H_
 
 #include "fsm/base/buf.h"
-#include "node/api/api.h"
+#include "node/api/native/api.h"
 #include "tests/node/drive.h"
 
 #define BED_REPLY_LEN_MAX (9u * 1024u * 1024u)

@@ -1,6 +1,6 @@
 /* The local API on a real socket: order and batching of replies, bounds, hostile bytes (I1, I2,
  * I4), connections over the limit (I8), callers that do not read (I9). */
-#include "node/api/api.h"
+#include "node/api/native/api.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -26,7 +26,7 @@ static int setup(void **state)
     buf_init(&in, 64u * 1024u * 1024u);
     /* These tests leave replies unread while they copy hundreds of megabytes, which a busy machine
      * does slowly. test_api_age.c tests the time limit. */
-    const struct api_config config = {.mode = 0600, .gid = -1, .unread_ms_max = 600000};
+    const struct api_config config = {.socket = {.mode = 0600, .gid = -1}, .unread_ms_max = 600000};
     assert_int_equal(bed_listen(&bed, config, why), STATUS_OK);
     return 0;
 }
@@ -565,7 +565,7 @@ static void test_api__i8_over_the_limit_a_newcomer_is_told_busy(void **state)
     (void)state;
     char why[256];
     bed_close_api(&bed);
-    struct api_config config = {.mode = 0600, .gid = -1, .connections_max = 3};
+    struct api_config config = {.socket = {.mode = 0600, .gid = -1}, .connections_max = 3};
     assert_int_equal(bed_listen(&bed, config, why), STATUS_OK);
     int fds[3];
     for (unsigned i = 0; i < 3; i++) {
@@ -613,7 +613,7 @@ static void test_api__many_newcomers_at_once_are_all_told(void **state)
     (void)state;
     char why[256];
     bed_close_api(&bed);
-    struct api_config config = {.mode = 0600, .gid = -1, .connections_max = 1};
+    struct api_config config = {.socket = {.mode = 0600, .gid = -1}, .connections_max = 1};
     assert_int_equal(bed_listen(&bed, config, why), STATUS_OK);
     int first = bed_connect(&bed);
     assert_true(connections(1));

@@ -36,8 +36,8 @@ static void test_api__i8_a_message_that_drips_in_is_ended_by_its_age(void **stat
     char why[256];
     bed_open(&bed);
     buf_init(&in, 1000);
-    assert_int_equal(bed_listen(&bed, (struct api_config){.mode = 0600, .gid = -1}, why),
-                     STATUS_OK);
+    assert_int_equal(
+        bed_listen(&bed, (struct api_config){.socket = {.mode = 0600, .gid = -1}}, why), STATUS_OK);
     int bad = bed_connect(&bed);
     int good = bed_connect(&bed);
     bed_message(1, 100, &in);
@@ -89,8 +89,8 @@ static void test_api__i9_a_reply_that_nobody_reads_is_ended_by_its_age(void **st
     char why[256];
     bed_open(&bed);
     buf_init(&in, 1000);
-    assert_int_equal(bed_listen(&bed, (struct api_config){.mode = 0600, .gid = -1}, why),
-                     STATUS_OK);
+    assert_int_equal(
+        bed_listen(&bed, (struct api_config){.socket = {.mode = 0600, .gid = -1}}, why), STATUS_OK);
     bed.reply_len = 6u * 1024u * 1024u;
     bed_message(1, 0, &in);
     int slow = bed_connect(&bed);

@@ -1,6 +1,6 @@
 /* Callers of the same process: they pass no socket, and for the API's owner they are like others.
  */
-#include "node/api/api.h"
+#include "node/api/native/api.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -39,8 +39,8 @@ static int setup(void **state)
     buf_init(&in, 1000);
     listens = true;
     ends = 0;
-    assert_int_equal(bed_listen(&bed, (struct api_config){.mode = 0600, .gid = -1}, why),
-                     STATUS_OK);
+    assert_int_equal(
+        bed_listen(&bed, (struct api_config){.socket = {.mode = 0600, .gid = -1}}, why), STATUS_OK);
     conn = api_direct_open(bed.api, &(struct api_direct){.on_reply = on_reply, .on_end = on_end});
     return 0;
 }

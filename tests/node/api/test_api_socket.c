@@ -1,6 +1,6 @@
 /* Games with the socket's path (X5): what is replaced, what is refused, modes, and what is
  * removed. */
-#include "node/api/api_socket.h"
+#include "node/api/port/api_socket.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -36,7 +36,8 @@ static int teardown(void **state)
 
 static enum status listen_at(const char *path)
 {
-    return bed_listen(&bed, (struct api_config){.path = path, .mode = 0600, .gid = -1}, why);
+    return bed_listen(&bed, (struct api_config){.socket = {.path = path, .mode = 0600, .gid = -1}},
+                      why);
 }
 
 static void refuses_at(const char *path, enum status status, const char *sentence)
@@ -77,7 +78,7 @@ static void test_api_socket__x5_has_its_mode_whatever_the_umask(void **state)
         for (unsigned j = 0; j < 3; j++) {
             mode_t before = umask(umasks[j]);
             assert_int_equal(
-                bed_listen(&bed, (struct api_config){.mode = modes[i], .gid = -1}, why),
+                bed_listen(&bed, (struct api_config){.socket = {.mode = modes[i], .gid = -1}}, why),
                 STATUS_OK);
             assert_int_equal(umask(before), umasks[j]);
             assert_int_equal(mode_of(bed.path), modes[i]);
@@ -160,8 +161,9 @@ static void test_api_socket__x5_leaves_the_socket_of_another_user_alone(void **s
     refuses_at(NULL, STATUS_INVALID, "/api.sock: is the socket of another user");
     assert_int_equal(unlink(bed.path), 0);
 
-    assert_int_equal(bed_listen(&bed, (struct api_config){.mode = 0660, .gid = 12345}, why),
-                     STATUS_OK);
+    assert_int_equal(
+        bed_listen(&bed, (struct api_config){.socket = {.mode = 0660, .gid = 12345}}, why),
+        STATUS_OK);
     struct stat about;
     assert_int_equal(lstat(bed.path, &about), 0);
     assert_int_equal(about.st_gid, 12345);

@@ -1,6 +1,6 @@
 /* The replies of a loop turn, written together through io_uring or one by one where that fails:
  * each arrives once, and the owner learns exactly which were written completely. */
-#include "node/api/api.h"
+#include "node/api/native/api.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -75,7 +75,7 @@ static int setup(void **state)
     bed.hold = true;
     buf_init(&expected, SIZE_MAX / 2);
     buf_init(&received, SIZE_MAX / 2);
-    const struct api_config config = {.mode = 0600, .gid = -1, .unread_ms_max = 600000};
+    const struct api_config config = {.socket = {.mode = 0600, .gid = -1}, .unread_ms_max = 600000};
     assert_int_equal(bed_listen(&bed, config, why), STATUS_OK);
     for (unsigned i = 0; i < CALLERS_MAX; i++) {
         fds[i] = bed_connect(&bed);

@@ -1,6 +1,6 @@
 /* Clients of the process that a node runs in: as an io they are like those of the system, and no
  * socket is made. */
-#include "node/api/inproc.h"
+#include "node/api/native/inproc.h"
 
 #include <pthread.h>
 #include <setjmp.h>
@@ -26,8 +26,8 @@ static int setup(void **state)
     char why[256];
     bed_open(&bed);
     buf_init(&in, 2u * 1024u * 1024u);
-    assert_int_equal(bed_listen(&bed, (struct api_config){.mode = 0600, .gid = -1}, why),
-                     STATUS_OK);
+    assert_int_equal(
+        bed_listen(&bed, (struct api_config){.socket = {.mode = 0600, .gid = -1}}, why), STATUS_OK);
     direct = inproc_create(bed.loop, bed.api);
     io = inproc_io(direct);
     return 0;

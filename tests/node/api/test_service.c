@@ -1,6 +1,6 @@
 /* What the service asks of the node as a whole, on a real socket: hand-overs of leadership and
  * foundings that are answered, refused, late, or asked for by somebody who left. */
-#include "node/api/service.h"
+#include "node/api/native/service.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -142,7 +142,7 @@ static int setup(void **state)
         .admin_uid = (uint32_t)geteuid(),
     });
     struct api_callbacks callbacks = service_api_callbacks(service);
-    struct api_config config = {.path = bed.path, .mode = 0600, .gid = -1};
+    struct api_config config = {.socket = {.path = bed.path, .mode = 0600, .gid = -1}};
     assert_int_equal(api_open(bed.loop, &config, &callbacks, why, &bed.api), STATUS_OK);
     service_set_api(service, bed.api);
     return 0;

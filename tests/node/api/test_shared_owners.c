@@ -1,5 +1,5 @@
 /* Which owners a node takes for shared between processes (hazard D18). */
-#include "node/api/shared_owners.h"
+#include "node/api/native/shared_owners.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 
 static void born(struct bed *bed);
 static bool withdraw(void *ctx, void *proposal);

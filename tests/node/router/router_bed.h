@@ -8,8 +8,8 @@
 #ifndef TESTS_NODE_ROUTER_ROUTER_BED_H_
 #define TESTS_NODE_ROUTER_ROUTER_BED_H_
 
+#include "fsm/codec/result.h"
 #include "fsm/fsm.h"
-#include "fsm/result.h"
 #include "node/router/router.h"
 
 #define BED_MS 1000000ull

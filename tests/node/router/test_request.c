@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 
 struct keys {
     struct key_item items[KEYS_MAX];

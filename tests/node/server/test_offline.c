@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/snapshot.h"
 #include "node/cluster/superseded.h"
 #include "node/cluster/trust/credentials.h"
 #include "node/os/atomic_file.h"

@@ -18,7 +18,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "fsm/snapshot.h"
+#include "fsm/snapshot/snapshot.h"
 #include "raft/disk/disk.h"
 #include "raft/wire/message_codec.h"
 #include "tests/raft/disk_node.h"

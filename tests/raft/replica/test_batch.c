@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 
 static uint8_t zeros[ENTRY_LEN_MAX];
 static struct replica_proposal waiters[512];

@@ -22,7 +22,7 @@
 #include <uv.h>
 
 #include "fsm/base/check.h"
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 #include "raft/disk/disk.h"
 #include "tests/raft/disk_node.h"
 

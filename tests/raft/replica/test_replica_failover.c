@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "fsm/base/check.h"
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 
 static void test_replica_failover__leader_dies_and_what_was_granted_is_there(void **state)
 {

@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "fsm/command_codec.h"
+#include "fsm/codec/command_codec.h"
 #include "raft/wire/message_codec.h"
 
 static void test_replica__restarts_from_disk_with_the_same_digest(void **state)

@@ -1,5 +1,5 @@
 /* The parser of RESP, at both sides of each limit and cut at every byte; and the replies' bytes. */
-#include "node/api/resp/wire.h"
+#include "node/api/resp/core/wire.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

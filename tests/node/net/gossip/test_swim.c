@@ -9,7 +9,7 @@
 
 #include <stdio.h>
 
-#include "fsm/types.h"
+#include "fsm/codec/types.h"
 #include "tests/gossip/gossip_world.h"
 
 #define SECOND NS_PER_S

@@ -3,7 +3,7 @@
 A rule is checked here before anything is sent, and by the node again; whoever finds it broken names
 the same field, the same value and the same rule. Numbers are exact: True, 3.0 and "3" are no
 numbers; only a duration may be a whole float or a timedelta, which is sent as a number.
-The words stand in fsm/types.h and client/protocol/request.c, too; a test compares them.
+The words stand in fsm/codec/types.h and client/protocol/request.c, too; a test compares them.
 """
 
 from __future__ import annotations

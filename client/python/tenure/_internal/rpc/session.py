@@ -13,7 +13,7 @@ the code of an error, and by nothing else:
              ^           |          +---lost: unknown---+
              +-----------+ a pooled connection that is gone: a fresh one, at once
 
-The same machine as client/rpc/retry.h.
+The same machine as client/rpc/base/retry.h.
 """
 
 from __future__ import annotations

@@ -1,0 +1,44 @@
+/* Serializes the acquisition of a key among `hold` processes that may share an owner name.
+ *
+ * The cluster grants a claim to the key's present owner, so a claim alone does not keep two such
+ * processes apart. Each checks that the key is free and claims it while it holds this lock: a short
+ * lease on the same key in the namespace `tenure.hold`, under an owner that no other process has.
+ * The key's own lease stays an ordinary one, and a node of any release can serve the lock.
+ *
+ * A process that waits in the fair queue cannot lock out other owners for that long. Its lock
+ * stands for the key and its own owner name, and it keeps that lock until it ends. */
+#ifndef CLIENT_CLI_HOLD_ACQUIRE_LOCK_H_
+#define CLIENT_CLI_HOLD_ACQUIRE_LOCK_H_
+
+#include "client/cli/cli.h"
+
+struct acquire_lock;
+
+/* Creates, but does not take, the lock that keeps `hold` processes with the same owner name from
+ * claiming `key` at the same time. The lock borrows `key`. Its calls end early once `cancel_fd` is
+ * readable. Returns NULL if out of memory. */
+struct acquire_lock *acquire_lock_create(const struct options *options, const char *key,
+                                         int cancel_fd);
+
+/* Frees the lock. It is released if it came from acquire_lock_keep(), and otherwise expires with
+ * its TTL. Accepts NULL. */
+void acquire_lock_destroy(struct acquire_lock *lock);
+
+/* Waits for the lock, in order of arrival. Returns false, with the reason in *out_failure, if the
+ * lock was not granted. */
+bool acquire_lock_take(struct acquire_lock *lock, struct tenure_failure *out_failure);
+
+/* Acquires the lock for the key and `owner`, unless this process has it already, and renews it from
+ * then on. `timing` gives the TTL, the wait and the deadline. Returns false if the lock was not
+ * granted; out_failure->error is then TENURE_ERROR_NONE only if another process has it. */
+bool acquire_lock_keep(struct acquire_lock *lock, const char *owner,
+                       const struct tenure_call *timing, struct tenure_failure *out_failure);
+
+/* Returns the timeout for a call that must end before the lock expires, or 0 if too little time is
+ * left for a call. */
+uint64_t acquire_lock_left_ms(const struct acquire_lock *lock);
+
+/* Releases the lock. If that request fails, the lock expires with its TTL. */
+void acquire_lock_release(struct acquire_lock *lock);
+
+#endif

@@ -1,0 +1,579 @@
+/* A plain wait repeats `claim`. A fair wait is one tenure_keeper_acquire(), which keeps the place
+ * in the queue for as long as it takes. Both begin with an attempt that does not wait, so that the
+ * user sees who is in the way, or that there is no node. */
+#include "client/cli/hold/held_key.h"
+
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <sys/signalfd.h>
+#include <time.h>
+
+#include "client/cli/hold/acquire_lock.h"
+#include "client/cli/hold/run_child.h"
+#include "client/cli/permit_options.h"
+#include "client/cli/socket_url.h"
+#include "client/cli/wait_notice.h"
+
+/* The shortest pause between attempts to acquire the key, even if the holder's lease is about to
+ * expire. */
+#define ASK_MS_MIN 10u
+#define ASK_MS_MAX 100u
+/* A repeated claim's timeout is cut to what is left of --wait, but not below this, so that the node
+ * can still answer. */
+#define ANSWER_MS_MIN 1000u
+/* The longest that one claim waits at the node for the key. The call's timeout is 5 s longer. */
+#define WAIT_MS_MAX 55000u
+#define UNSEEN_MS   1000u /* the timeout of release_unseen_grant() */
+#define END_MS_MIN  100u
+/* A fair wait reports its errors at most once in this time. */
+#define WARNING_NS_MIN (30u * NS_PER_S)
+
+/* The key that this command acquires and holds: through a keeper, or as a teardown marker. */
+struct held_key {
+    struct cli *cli;
+    struct tenure_item item;
+    uint64_t ttl_ms;
+    uint64_t token;
+    bool destroys;
+    bool is_fair; /* true if the process waits in the cluster's queue, and not at its node */
+    struct permit_list permits;
+    char private_key[255 + 1]; /* the lease's key with --limit or --shared */
+    /* When the next wait for the key may begin; 0 before the first one. */
+    uint64_t first_ask_ns;
+    uint64_t next_warning_ns; /* before this, warn_of_retry() prints nothing */
+    /* True once an outcome was printed. Later refusals because the key is held or being torn down
+     * are then not printed. */
+    bool reported;
+    /* True if the next claim may wait in the node's queue for the key, which it does only after a
+     * refusal. */
+    bool queues;
+    /* True if an earlier attempt may have left this process a lease on the key, as when its reply
+     * was lost. */
+    bool unsettled;
+    /* An eventfd that the keeper's callback signals when the lease is lost. */
+    int news_fd;
+    /* A signalfd that is readable while a signal that ends the wait for the key is pending. */
+    int signal_fd;
+    struct tenure_keeper *keeper;
+    /* The teardown marker that `tenure teardown` holds; NULL until it is granted. */
+    struct tenure_teardown *teardown;
+    /* Keeps `hold` processes with the same owner name from claiming the key at the same time. NULL
+     * unless other processes may share the name. */
+    struct acquire_lock *lock;
+    sigset_t signals; /* the signals that end the wait for the key */
+};
+
+/* The result of one attempt to acquire the key. */
+struct answer {
+    enum exit_code code;
+    bool busy; /* true if the key or the node is unavailable now, so a later attempt may succeed */
+    uint64_t holder_ms_left;
+    struct tenure_failure failure; /* why the call failed, if it got no outcome */
+};
+
+static bool make_private_key(struct held_key *held);
+static bool start(struct held_key *held, bool named);
+static bool start_keeper(struct held_key *held);
+static void on_event(void *ctx, const struct tenure_event *event);
+static bool obtain(struct held_key *held, enum exit_code *out_code);
+static void warn_of_retry(void *ctx, const struct tenure_failure *failure);
+static uint64_t wait_end_ns(const struct held_key *held);
+static uint64_t ask_again_ns(const struct answer *answer, uint64_t asked_ns);
+static bool pause_until(const struct held_key *held, uint64_t until_ns, enum exit_code *out_code);
+static struct answer ask(struct held_key *held, bool again, uint64_t end_ns);
+static struct answer claim_under_lock(struct held_key *held, uint64_t deadline_ms);
+static struct answer look_up_holder(struct held_key *held, uint64_t deadline_ms,
+                                    bool only_namesake);
+static struct answer claim(struct held_key *held, uint64_t wait_ms, uint64_t deadline_ms);
+static struct answer read_failure(struct held_key *held, const struct tenure_failure *failure);
+static struct answer read_answer(struct held_key *held, const struct tenure_outcome *outcome,
+                                 const struct tenure_reply *reply);
+static struct answer give_back(struct held_key *held);
+static struct answer ask_in_turn(struct held_key *held, uint64_t end_ns, uint64_t deadline_ms);
+static void release_grant(struct held_key *held, bool by_token);
+static void release_unseen_grant(struct held_key *held);
+static bool let_go(struct held_key *held);
+
+enum exit_code held_key_create(struct cli *cli, enum held_key_kind kind, struct held_key **out_held)
+{
+    const struct options *options = &cli->options;
+    struct held_key *held = calloc(1, sizeof *held); /* a keeper thread may outlive the stack */
+    if (held == NULL) {
+        complain("INTERNAL: out of memory", NULL);
+        return EXIT_CODE_INTERNAL;
+    }
+    *held = (struct held_key){
+        .cli = cli,
+        .item = {.key = options->args[0],
+                 .meta = options->meta,
+                 .meta_len = options->meta == NULL ? 0 : strlen(options->meta),
+                 .identity = options->identity,
+                 .identity_len = options->identity == NULL ? 0 : strlen(options->identity)},
+        .ttl_ms = options->has_ttl ? options->ttl_ms : TTL_MS_DEFAULT,
+        .destroys = kind == HELD_KEY_MARKER,
+        .news_fd = -1,
+    };
+    if (!permit_list_parse(cli, &held->permits)) {
+        free(held);
+        return EXIT_CODE_USAGE;
+    }
+    held->is_fair = kind == HELD_KEY_LEADERSHIP || options->fair || held->permits.count > 0;
+    const char *given = getenv("TENURE_OWNER");
+    bool named = options->owner != NULL || (given != NULL && given[0] != '\0');
+    bool shares = options_share_key(options);
+    if ((shares && !make_private_key(held)) || !start(held, named && !shares)) {
+        complain("INTERNAL: out of threads or file descriptors; check `ulimit -u -n`", NULL);
+        held_key_destroy(held);
+        return EXIT_CODE_INTERNAL;
+    }
+    *out_held = held;
+    return EXIT_CODE_DONE;
+}
+
+bool held_key_obtain(struct held_key *held, struct held_key_grant *out_grant,
+                     enum exit_code *out_code)
+{
+    bool obtained = obtain(held, out_code);
+    if (!held->is_fair) {
+        acquire_lock_destroy(held->lock);
+        held->lock = NULL;
+    }
+    *out_grant = (struct held_key_grant){.key = held->item.key,
+                                         .token = held->token,
+                                         .ttl_ms = held->ttl_ms,
+                                         .is_final = held->destroys || held->permits.count > 0,
+                                         .news_fd = held->news_fd};
+    return obtained;
+}
+
+uint64_t held_key_until_ns(void *ctx)
+{
+    const struct held_key *held = ctx;
+    return held->destroys ? tenure_teardown_until_ns(held->teardown)
+                          : tenure_keeper_until_ns(held->keeper, NULL, held->item.key);
+}
+
+void held_key_start_over(struct held_key *held, uint64_t again_ns)
+{
+    release_grant(held, false);
+    held->first_ask_ns = again_ns;
+    held->reported = false;
+    held->queues = false;
+}
+
+void held_key_destroy(struct held_key *held)
+{
+    release_unseen_grant(held);
+    bool is_idle = let_go(held);
+    acquire_lock_destroy(held->lock);
+    if (is_idle) {
+        free(held);
+    }
+}
+
+/* Gives the lease a key of its own. A generated owner name serves, since no other process has it,
+ * even if all of them were given the same --owner. */
+static bool make_private_key(struct held_key *held)
+{
+    struct tenure_client *namer = NULL;
+    if (tenure_client_create(NULL, &namer, NULL) != TENURE_ERROR_NONE) {
+        return false;
+    }
+    (void)snprintf(held->private_key, sizeof held->private_key, "%s", tenure_client_owner(namer));
+    held->item.key = held->private_key;
+    tenure_client_destroy(namer);
+    return true;
+}
+
+static bool start(struct held_key *held, bool named)
+{
+    ending_signals(&held->signals);
+    block_passed_signals();
+    held->signal_fd = signalfd(-1, &held->signals, SFD_CLOEXEC);
+    if (held->signal_fd < 0 || held->destroys) {
+        return held->signal_fd >= 0;
+    }
+    if (named) {
+        held->lock = acquire_lock_create(&held->cli->options, held->item.key, held->signal_fd);
+        if (held->lock == NULL) {
+            return false;
+        }
+    }
+    held->news_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    return held->news_fd >= 0 && start_keeper(held);
+}
+
+static bool start_keeper(struct held_key *held)
+{
+    const struct tenure_keeper_options options = {.on_event = on_event, .ctx = held};
+    return tenure_keeper_create(held->cli->client, &options, &held->keeper, NULL) ==
+           TENURE_ERROR_NONE;
+}
+
+/* Runs on the keeper's thread, and wakes the main thread when the lease is lost. */
+static void on_event(void *ctx, const struct tenure_event *event)
+{
+    const struct held_key *held = ctx;
+    if (event->kind == TENURE_EVENT_LOST) {
+        (void)eventfd_write(held->news_fd, 1);
+    }
+}
+
+/* --- getting the key -------------------------------------------------------------------------- */
+
+/* Tries to acquire the key until the wait is over. Returns true if it was granted. Returns false,
+ * with the exit code in *out_code, if it was not or a signal ended the wait. */
+static bool obtain(struct held_key *held, enum exit_code *out_code)
+{
+    bool is_first_wait = held->first_ask_ns == 0;
+    if (!is_first_wait && !pause_until(held, held->first_ask_ns, out_code)) {
+        return false;
+    }
+    uint64_t end_ns = wait_end_ns(held);
+    bool failed_before = false;
+    for (bool again = false;; again = true) {
+        uint64_t asked_ns = tenure_now_ns();
+        struct answer answer = ask(held, again, end_ns);
+        bool failed = answer.failure.error != TENURE_ERROR_NONE;
+        /* Without --wait a node that was never there is an error, not a reason to wait for ever. */
+        bool gives_up = failed && !again && is_first_wait && !held->cli->options.has_wait;
+        bool last = !answer.busy || gives_up || tenure_now_ns() >= end_ns;
+        if (!last && (!again || failed != failed_before)) {
+            wait_notice_print(failed ? "the cluster to answer; Ctrl-C gives up"
+                                     : "the key to become free; Ctrl-C gives up");
+        }
+        failed_before = failed;
+        bool queued = held->queues;
+        held->queues = held->is_fair || (!failed && held->lock == NULL);
+        bool at_once = last || (held->queues && !queued);
+        uint64_t again_ns = at_once ? 0 : ask_again_ns(&answer, asked_ns);
+        if (!pause_until(held, again_ns < end_ns ? again_ns : end_ns, out_code)) {
+            return false;
+        }
+        if (last) {
+            if (failed) {
+                (void)report_failure(held->cli, &answer.failure);
+            }
+            *out_code = answer.code;
+            return answer.code == EXIT_CODE_DONE;
+        }
+        if (failed && held->is_fair) {
+            warn_of_retry(held, &answer.failure);
+        }
+    }
+}
+
+/* Reports an error that a fair wait outlasts. Otherwise the log of a standby would not show that it
+ * has lost its node, and so cannot take over. */
+static void warn_of_retry(void *ctx, const struct tenure_failure *failure)
+{
+    struct held_key *held = ctx;
+    uint64_t now_ns = tenure_now_ns();
+    if (now_ns >= held->next_warning_ns) {
+        held->next_warning_ns = now_ns + WARNING_NS_MIN;
+        complain("still waiting for the key after an error", failure->message);
+    }
+}
+
+/* Returns when the wait for the key ends. Without --wait, `hold` waits forever and `teardown` not
+ * at all, since a sandbox that is in use is likely to stay so. */
+static uint64_t wait_end_ns(const struct held_key *held)
+{
+    const struct options *options = &held->cli->options;
+    uint64_t now_ns = tenure_now_ns();
+    if (!options->has_wait) {
+        return held->destroys ? now_ns : UINT64_MAX;
+    }
+    bool fits = options->wait_ms < (UINT64_MAX - now_ns) / NS_PER_MS;
+    return fits ? now_ns + options->wait_ms * NS_PER_MS : UINT64_MAX;
+}
+
+/* Returns when to try again after the attempt made at `asked_ns`: when the holder's lease expires,
+ * but within 10 to 100 ms of that attempt, since the holder may release it early. If the attempt
+ * waited at the node, the result is already in the past. */
+static uint64_t ask_again_ns(const struct answer *answer, uint64_t asked_ns)
+{
+    uint64_t ms = answer->holder_ms_left < ASK_MS_MAX ? answer->holder_ms_left : ASK_MS_MAX;
+    return asked_ns + (ms > ASK_MS_MIN ? ms : ASK_MS_MIN) * NS_PER_MS;
+}
+
+/* Sleeps until `until_ns`. Returns false, with the exit code set, if a signal ends the wait for the
+ * key. That signal stays blocked and pending, so that the process can still die of it. */
+static bool pause_until(const struct held_key *held, uint64_t until_ns, enum exit_code *out_code)
+{
+    uint64_t now_ns = tenure_now_ns();
+    uint64_t length_ns = until_ns > now_ns ? until_ns - now_ns : 0;
+    const struct timespec length = {.tv_sec = (time_t)(length_ns / NS_PER_S),
+                                    .tv_nsec = (long)(length_ns % NS_PER_S)};
+    int signal_number = sigtimedwait(&held->signals, NULL, &length);
+    if (signal_number > 0) {
+        (void)raise(signal_number);
+        held->cli->own_code = CODE_SIGNALLED + signal_number;
+        *out_code = EXIT_CODE_DONE;
+    }
+    return signal_number <= 0;
+}
+
+/* Makes one attempt to acquire the key. After an earlier refusal, the claim waits in the node's
+ * queue for the key, until `end_ns` and for at most WAIT_MS_MAX. If other processes may share the
+ * owner name, it never waits there, because the node would grant the key to every waiter with that
+ * name. */
+static struct answer ask(struct held_key *held, bool again, uint64_t end_ns)
+{
+    uint64_t left_ms = ms_until(end_ns) + 1;
+    if (held->queues && !held->is_fair) {
+        uint64_t wait_ms = left_ms < WAIT_MS_MAX ? left_ms : WAIT_MS_MAX;
+        return claim(held, wait_ms, deadline_for_wait_ms(wait_ms));
+    }
+    uint64_t deadline_ms = deadline_of_command_ms(&held->cli->options);
+    uint64_t limit_ms = left_ms > ANSWER_MS_MIN ? left_ms : ANSWER_MS_MIN;
+    deadline_ms = again && limit_ms < deadline_ms ? limit_ms : deadline_ms;
+    if (held->is_fair) {
+        return ask_in_turn(held, held->queues ? end_ns : 0, deadline_ms);
+    }
+    if (held->lock == NULL) {
+        return claim(held, 0, deadline_ms);
+    }
+    struct answer answer = look_up_holder(held, deadline_ms, false); /* waiters need not write */
+    return answer.code == EXIT_CODE_DONE ? claim_under_lock(held, deadline_ms) : answer;
+}
+
+/* Acquires the key in the fair queue, waiting until `end_ns`. The cluster gives an owner one place
+ * in a queue, and grants it its own lease at once. So of the processes that may share an owner
+ * name, only the one with the lock asks, and only while that name does not hold the key. */
+static struct answer ask_in_turn(struct held_key *held, uint64_t end_ns, uint64_t deadline_ms)
+{
+    if (held->lock != NULL) {
+        const struct tenure_call call = {.ttl_ms = held->ttl_ms,
+                                         .wait_ms = end_ns == 0 ? 0 : ms_until(end_ns) + 1,
+                                         .deadline_ms = deadline_ms};
+        struct tenure_failure failure;
+        bool has_lock =
+            acquire_lock_keep(held->lock, tenure_client_owner(held->cli->client), &call, &failure);
+        if (failure.error != TENURE_ERROR_NONE) {
+            return read_failure(held, &failure);
+        }
+        struct answer answer = look_up_holder(held, deadline_ms, has_lock);
+        if (answer.code != EXIT_CODE_DONE) {
+            return answer;
+        }
+        if (!has_lock) {
+            if (!held->reported) {
+                complain("REFUSED: another process waits for the key under the same owner name",
+                         held->item.key);
+            }
+            held->reported = true;
+            return (struct answer){.code = EXIT_CODE_REFUSED, .busy = true};
+        }
+    }
+    return claim(held, end_ns == 0 ? 0 : ms_until(end_ns) + 1, deadline_ms);
+}
+
+/* Reads the key and claims it if it is free, both under a short lock (acquire_lock.h), so that no
+ * other `tenure hold` can acquire it in between. The read is needed because a claim would take the
+ * key from a process with the same owner name. */
+static struct answer claim_under_lock(struct held_key *held, uint64_t deadline_ms)
+{
+    static const struct tenure_failure late = {
+        .error = TENURE_ERROR_UNAVAILABLE,
+        .status = "DEADLINE",
+        .message = "the deadline passed before the key could be claimed"};
+    struct tenure_failure failure;
+    if (!acquire_lock_take(held->lock, &failure)) {
+        return read_failure(held, &failure);
+    }
+    struct answer answer = look_up_holder(held, deadline_ms, false);
+    if (answer.code == EXIT_CODE_DONE) {
+        uint64_t left_ms = acquire_lock_left_ms(held->lock);
+        answer = left_ms == 0 ? read_failure(held, &late)
+                              : claim(held, 0, left_ms < deadline_ms ? left_ms : deadline_ms);
+    }
+    if (answer.code != EXIT_CODE_UNKNOWN) { /* else the claim may still be on its way */
+        acquire_lock_release(held->lock);
+    }
+    return answer;
+}
+
+/* Reads the key's lease without claiming it. The result's `code` is EXIT_CODE_DONE if the key is
+ * free. If it is held, the result is the refusal that another owner's claim would get. With
+ * `only_namesake`, a key that is held under another owner name counts as free. */
+static struct answer look_up_holder(struct held_key *held, uint64_t deadline_ms, bool only_namesake)
+{
+    const struct tenure_item item = {.key = held->item.key}; /* a read takes no metadata */
+    const struct tenure_call call = {
+        .deadline_ms = deadline_ms, .cancel_fd = held->signal_fd, .items = &item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    if (tenure_owner(held->cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+        return read_failure(held, &failure);
+    }
+    const struct tenure_lease *lease = &reply->leases[0];
+    const struct tenure_outcome refusal = {.key = held->item.key,
+                                           .kind = TENURE_OUTCOME_HELD,
+                                           .holder = {.owner = lease->owner,
+                                                      .state = lease->state,
+                                                      .token = lease->token,
+                                                      .ms_left = lease->ms_left}};
+    struct answer answer = {.code = EXIT_CODE_DONE};
+    if (lease->key != NULL &&
+        (!only_namesake || strcmp(lease->owner, tenure_client_owner(held->cli->client)) == 0)) {
+        answer = read_answer(held, &refusal, NULL);
+    }
+    tenure_reply_free(reply);
+    return answer;
+}
+
+static struct answer claim(struct held_key *held, uint64_t wait_ms, uint64_t deadline_ms)
+{
+    const struct tenure_call call = {.ttl_ms = held->ttl_ms,
+                                     .wait_ms = wait_ms,
+                                     .deadline_ms = deadline_ms,
+                                     .cancel_fd = held->signal_fd,
+                                     .items = &held->item,
+                                     .item_count = 1};
+    const struct tenure_permit_call in_turn = {.call = call,
+                                               .permits = held->permits.permits,
+                                               .permit_count = held->permits.count,
+                                               .never_reestablish = held->permits.count > 0,
+                                               .on_retry = warn_of_retry,
+                                               .ctx = held};
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    enum tenure_error error =
+        held->destroys
+            ? tenure_teardown_begin(held->cli->client, &call, &held->teardown, &reply, &failure)
+        : held->is_fair ? tenure_keeper_acquire(held->keeper, &in_turn, &reply, &failure)
+                        : tenure_keeper_claim(held->keeper, &call, &reply, &failure);
+    if (error != TENURE_ERROR_NONE) {
+        return read_failure(held, &failure);
+    }
+    struct answer answer = read_answer(held, &reply->outcomes[0], reply);
+    tenure_reply_free(reply);
+    return answer.code == EXIT_CODE_DONE && held_key_until_ns(held) == 0 ? give_back(held) : answer;
+}
+
+/* Converts a failed call into the result of an attempt. After UNAVAILABLE or UNKNOWN another
+ * attempt may succeed. After UNKNOWN the key may have been granted, so the next attempt accepts an
+ * existing lease of this owner as its own, unless other processes may share the owner name. */
+static struct answer read_failure(struct held_key *held, const struct tenure_failure *failure)
+{
+    bool unknown = failure->error == TENURE_ERROR_UNKNOWN;
+    held->unsettled = held->unsettled || (unknown && held->lock == NULL);
+    return (struct answer){.code = exit_code_of(failure->error),
+                           .busy = unknown || failure->error == TENURE_ERROR_UNAVAILABLE,
+                           .holder_ms_left = ASK_MS_MAX,
+                           .failure = *failure};
+}
+
+/* Converts the node's outcome into the result of an attempt, and prints it. If the key is held,
+ * full or being torn down, only the first such refusal is printed. */
+static struct answer read_answer(struct held_key *held, const struct tenure_outcome *outcome,
+                                 const struct tenure_reply *reply)
+{
+    struct answer answer = {
+        .code = exit_code_of_outcome(outcome->kind),
+        .busy = outcome->kind == TENURE_OUTCOME_HELD || outcome->kind == TENURE_OUTCOME_TEARDOWN ||
+                outcome->kind == TENURE_OUTCOME_FULL,
+        .holder_ms_left = outcome->holder.owner != NULL ? outcome->holder.ms_left : ASK_MS_MAX,
+    };
+    if (!answer.busy || !held->reported) {
+        held->reported = true;
+        struct tenure_outcome shown = *outcome;
+        shown.key = held->cli->options.args[0]; /* not the private key, which nobody knows */
+        fputs("tenure: ", stderr);
+        print_outcome(stderr, held->cli, &shown, reply);
+    }
+    /* A fair wait repeats a request whose reply was lost, and so may find its own grant. */
+    bool may_be_ours = held->unsettled || (held->is_fair && held->lock == NULL);
+    if (outcome->held_before && !may_be_ours && !held->destroys) {
+        /* A process that takes no lock acquired the key between the read and the claim. It stops
+         * when it learns of our claim, at the latest when its lease ends. The command must not
+         * start before that, so our lease is left to expire. */
+        complain("REFUSED: another process holds the key under the same owner name", outcome->key);
+        tenure_keeper_destroy(held->keeper);
+        held->keeper = NULL;
+        answer.code = EXIT_CODE_REFUSED;
+        answer.busy = held->is_fair && start_keeper(held);
+    }
+    held->token = outcome->token;
+    return answer;
+}
+
+/* Releases a grant that expired before its reply was read, as after ^Z during the wait. Otherwise
+ * the next attempt could mistake what is left of it for another process's lease. */
+static struct answer give_back(struct held_key *held)
+{
+    complain("LOST: the lease expired before the grant arrived; use a longer --ttl",
+             held->cli->options.args[0]);
+    if (held->destroys) {
+        (void)tenure_teardown_end(held->teardown, END_MS_MIN, NULL);
+        held->teardown = NULL;
+    } else {
+        release_grant(held, true);
+    }
+    return (struct answer){.code = EXIT_CODE_LOST, .busy = true};
+}
+
+/* --- releasing it ----------------------------------------------------------------------------- */
+
+/* Releases the lease of the last grant's token or, without `by_token`, the one that the keeper has
+ * now, which it may have re-established. The keeper gives it up even if the node does not answer.
+ */
+static void release_grant(struct held_key *held, bool by_token)
+{
+    const struct tenure_item item = {
+        .key = held->item.key, .has_if_token = by_token, .if_token = held->token};
+    const struct tenure_call call = {.cancel_fd = held->signal_fd, .items = &item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    if (tenure_keeper_release(held->keeper, &call, &reply, NULL) == TENURE_ERROR_NONE) {
+        tenure_reply_free(reply);
+    }
+    held->unsettled = held->lock == NULL;
+}
+
+/* A wait that a signal ended may have been granted at that moment. A local node takes such a grant
+ * back by itself, but a remote one leaves that to the client. */
+static void release_unseen_grant(struct held_key *held)
+{
+    if (!held->unsettled || held->keeper == NULL || !is_url(held->cli->options.socket) ||
+        held_key_until_ns(held) != 0) {
+        return;
+    }
+    const struct tenure_item item = {.key = held->item.key};
+    const struct tenure_call call = {.deadline_ms = UNSEEN_MS, .items = &item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    if (tenure_release(held->cli->client, &call, &reply, NULL) == TENURE_ERROR_NONE) {
+        tenure_reply_free(reply);
+    }
+}
+
+/* Releases the lease or marker, trying no longer than it would last anyway. Returns false if a call
+ * still hangs; its client and thread are then left to the imminent exit of the process. */
+static bool let_go(struct held_key *held)
+{
+    struct tenure_client **client = &held->cli->client;
+    bool there = held->keeper != NULL || held->teardown != NULL;
+    uint64_t end_ns = there ? held_key_until_ns(held) : 0;
+    uint64_t now_ns = tenure_now_ns();
+    uint64_t left_ms = end_ns > now_ns ? (end_ns - now_ns) / NS_PER_MS : 0;
+    uint64_t ms = left_ms < TENURE_DEADLINE_MS_DEFAULT ? left_ms : TENURE_DEADLINE_MS_DEFAULT;
+    const struct tenure_shutdown how = {.deadline_ms = ms > END_MS_MIN ? ms : END_MS_MIN};
+    bool left = false;
+    if (held->keeper != NULL) {
+        left = tenure_client_shutdown(client, &held->keeper, &how) > 0;
+        there = held->keeper != NULL;
+    } else if (held->teardown != NULL && end_ns != 0) {
+        left = tenure_teardown_end(held->teardown, how.deadline_ms, NULL) != TENURE_ERROR_NONE;
+        there = false;
+    }
+    if (left) {
+        complain("could not release the key; it stays held until its TTL runs out",
+                 held->cli->options.args[0]);
+    }
+    if (there) {
+        *client = NULL;
+    }
+    return !there;
+}

@@ -1,0 +1,55 @@
+/* Runs a command for as long as a lease lasts.
+ *
+ * The command gets its own process group, and the terminal if this process had it. It is sent
+ * SIGTERM shortly before the lease would expire, and its whole group is killed when the lease has
+ * ended. A watchdog process (watchdog.h) does that even if this process cannot. Signals sent to
+ * this process are passed on to the command. */
+#ifndef CLIENT_CLI_HOLD_RUN_CHILD_H_
+#define CLIENT_CLI_HOLD_RUN_CHILD_H_
+
+#include <signal.h>
+
+#include "client/cli/cli.h"
+#include "client/cli/hold/loss_watch.h"
+
+struct run_plan {
+    char *const *argv; /* the command and its arguments, NULL-terminated */
+    uint64_t ttl_ms;
+    /* Returns when the lease expires (see tenure_now_ns()), or 0 if it is lost. */
+    uint64_t (*until_ns)(void *ctx);
+    void *ctx;
+    /* An eventfd that becomes readable when the lease's state changes, so that until_ns() must be
+     * called at once; -1 if there is none. */
+    int news_fd;
+    bool nested; /* true if this process itself runs under another `hold` or `teardown` */
+    const struct watched_lease *lease;
+    /* NULL if the command runs only once. Otherwise this process keeps its standard input and
+     * output for the next run, and sets the flag if it passes on a signal that asks it to end. */
+    bool *out_asked_to_end;
+};
+
+/* Fills *out_signals with the signals that ask a program to end, such as SIGTERM and SIGINT, except
+ * those that this process ignores. */
+void ending_signals(sigset_t *out_signals);
+
+/* Blocks the signals that run_child() passes on to the command, except the job control signals, so
+ * that none of them kills this process while it waits for its lease. */
+void block_passed_signals(void);
+
+/* Returns how long before its lease expires a command is sent SIGTERM: a sixth of the TTL, but at
+ * most 5 s. */
+uint64_t ahead_ns_of(uint64_t ttl_ms);
+
+/* Runs the command and waits until it and its process group have ended. The caller must have called
+ * block_passed_signals(). This process gives up its standard input and output to the command.
+ *
+ * Returns EXIT_CODE_DONE and sets *out_code to the command's exit code: 128 + N if signal N ended
+ * it, and 126 or 127 if it could not be run. Returns EXIT_CODE_LOST if the command was signalled
+ * because the lease ended, and EXIT_CODE_INTERNAL if the watchdog could not start or was killed.
+ *
+ * If SIGINT ended the command, SIGINT is pending for this process on return. If it came from ^C,
+ * which reached only the command's group, it is sent to this process's whole group, so that a
+ * calling script stops too. */
+enum exit_code run_child(const struct run_plan *plan, int *out_code);
+
+#endif

@@ -1,0 +1,279 @@
+/* The watchdog is forked without exec from a process that has threads, so it calls nothing that may
+ * need a lock which one of them held.
+ *
+ * If its parent dies, nothing renews the lease. The command still gets the rest of the lease's
+ * time, and any processes that it leaves behind are killed when it exits. Under an outer lease the
+ * command is killed at once, because the outer watchdog kills only the parent's group, which the
+ * command has left. */
+#include "client/cli/hold/watchdog.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/pidfd.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/timerfd.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "client/cli/cli.h"
+
+/* The exit code of the watchdog process. */
+enum verdict {
+    VERDICT_IDLE,
+    /* The watchdog signalled the command, because the lease was expiring or lost. */
+    VERDICT_ACTED,
+    VERDICT_BROKEN,
+};
+
+/* A message to the watchdog: either a new deadline or a signal to send. If both fields are 0, the
+ * watchdog kills the group and exits. */
+struct instruction {
+    uint64_t until_ns;
+    uint64_t signal_number;
+};
+
+struct watchdog_state {
+    struct watchdog_plan plan;
+    int control_fd; /* socket to the parent; -1 once the parent has gone */
+    int timer_fd;
+    int leader_fd; /* pidfd, readable once the command has exited; -1 if unsupported */
+    /* The socket of the child process that reports a loss of the lease (loss_watch.h); -1 if that
+     * process has ended or did not start. */
+    int loss_fd;
+    pid_t loss_pid;
+    bool warned; /* true once SIGTERM was sent for the current deadline */
+    bool killed;
+    bool acted;
+};
+
+static void give(const struct watchdog *watchdog, struct instruction instruction);
+__attribute__((noreturn)) static void run(int control_fd, const struct watchdog_plan *plan);
+static void change_name(char *const *argv);
+static bool pin(pid_t group);
+static bool open_files(struct watchdog_state *watch);
+static bool step(struct watchdog_state *watch);
+static void read_loss_report(struct watchdog_state *watch);
+static bool obey(struct watchdog_state *watch);
+static void look_at_clock(struct watchdog_state *watch);
+static void act(struct watchdog_state *watch, int signal_number);
+
+bool watchdog_start(struct watchdog *watchdog, const struct watchdog_plan *plan)
+{
+    int ends[2];
+    char ready = 0;
+    *watchdog = (struct watchdog){.control_fd = -1};
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
+        return false;
+    }
+    pid_t pid = fork();
+    if (pid == 0) {
+        run(ends[1], plan);
+    }
+    (void)close(ends[1]);
+    if (pid > 0 && recv(ends[0], &ready, sizeof ready, 0) == sizeof ready) {
+        *watchdog = (struct watchdog){.pid = pid, .control_fd = ends[0]};
+        return true;
+    }
+    (void)close(ends[0]);
+    if (pid > 0) {
+        (void)waitpid(pid, NULL, 0);
+    }
+    return false;
+}
+
+bool watchdog_await_watch(const struct watchdog *watchdog, int timeout_ms)
+{
+    return poll(&(struct pollfd){.fd = watchdog->control_fd, .events = POLLIN}, 1, timeout_ms) > 0;
+}
+
+void watchdog_extend(const struct watchdog *watchdog, uint64_t until_ns)
+{
+    give(watchdog, (struct instruction){.until_ns = until_ns});
+}
+
+void watchdog_signal(const struct watchdog *watchdog, int signal_number)
+{
+    give(watchdog, (struct instruction){.signal_number = (uint64_t)signal_number});
+}
+
+bool watchdog_end(struct watchdog *watchdog)
+{
+    int status = 0;
+    give(watchdog, (struct instruction){0});
+    bool ended = watchdog->pid != 0 && waitpid(watchdog->pid, &status, 0) == watchdog->pid;
+    if (watchdog->control_fd >= 0) {
+        (void)close(watchdog->control_fd);
+    }
+    *watchdog = (struct watchdog){.control_fd = -1};
+    return ended && WIFEXITED(status) && WEXITSTATUS(status) == VERDICT_ACTED;
+}
+
+/* Sends an instruction to the watchdog. Does nothing if the watchdog has exited. */
+static void give(const struct watchdog *watchdog, struct instruction instruction)
+{
+    (void)!send(watchdog->control_fd, &instruction, sizeof instruction, MSG_NOSIGNAL);
+}
+
+/* --- the process ------------------------------------------------------------------------------ */
+
+__attribute__((noreturn)) static void run(int control_fd, const struct watchdog_plan *plan)
+{
+    struct watchdog_state watch = {.plan = *plan, .control_fd = control_fd, .loss_fd = -1};
+    sigset_t all;
+    char ready = 1;
+    (void)sigfillset(&all);
+    (void)sigprocmask(SIG_SETMASK, &all, NULL);
+    change_name(plan->argv);
+    if (!pin(plan->group) || setsid() < 0 || !open_files(&watch) ||
+        send(watch.control_fd, &ready, sizeof ready, MSG_NOSIGNAL) != sizeof ready) {
+        _exit(VERDICT_BROKEN);
+    }
+    watch.loss_pid = loss_watch_start(plan->lease, &watch.loss_fd);
+    if (watch.loss_pid < 0) {
+        (void)!send(watch.control_fd, &ready, sizeof ready, MSG_NOSIGNAL);
+    }
+    (void)!chdir("/"); /* only now, since the socket's path may be relative */
+    while (step(&watch)) {
+    }
+    if (watch.loss_pid > 0) {
+        (void)kill(watch.loss_pid, SIGKILL);
+    }
+    while (wait(NULL) > 0) { /* also reaps the child of pin(): no more signals go to the group */
+    }
+    _exit(watch.acted ? VERDICT_ACTED : VERDICT_IDLE);
+}
+
+/* Renames the process and overwrites its command line, so that killing or stopping the parent by
+ * name or by command line does not hit the watchdog too. */
+static void change_name(char *const *argv)
+{
+    static const char name[] = "lease-guard";
+    char *line = program_invocation_name; /* the arguments follow it in memory */
+    const char *end = line;
+    for (size_t i = 0; argv[i] != NULL; i++) {
+        end = argv[i] + strlen(argv[i]);
+    }
+    (void)prctl(PR_SET_NAME, name);
+    if (end > line + sizeof name) {
+        memset(line, 0, (size_t)(end - line));
+        memcpy(line, name, sizeof name);
+    }
+}
+
+/* Keeps the group id from being reused, by leaving an unreaped child in the group. It must run
+ * before setsid(), since a process can join a group only in its own session. Returns false on
+ * failure. */
+static bool pin(pid_t group)
+{
+    siginfo_t info = {0};
+    pid_t member = fork();
+    if (member == 0) {
+        _exit(setpgid(0, group) == 0 ? 0 : 1);
+    }
+    return member > 0 && waitid(P_PID, (id_t)member, &info, WEXITED | WNOWAIT) == 0 &&
+           info.si_code == CLD_EXITED && info.si_status == 0;
+}
+
+/* Closes the inherited descriptors, which could keep a pipe's reader from seeing its end, and opens
+ * the timer and the pidfd. Returns false on failure. */
+static bool open_files(struct watchdog_state *watch)
+{
+    watch->control_fd = dup2(watch->control_fd, 0);
+    closefrom(1); /* unlike close_range, this works before Linux 5.9 */
+    watch->timer_fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
+    watch->leader_fd = pidfd_open(watch->plan.group, 0);
+    return watch->control_fd >= 0 && watch->timer_fd >= 0;
+}
+
+/* Waits for the next event and handles it. Returns false when the watchdog has no command left to
+ * guard. */
+static bool step(struct watchdog_state *watch)
+{
+    bool orphaned = watch->control_fd < 0;
+    uint64_t at_ns = watch->plan.until_ns - (watch->warned ? 0 : watch->plan.ahead_ns);
+    const struct itimerspec timer = {
+        .it_value = {.tv_sec = (time_t)(at_ns / NS_PER_S), .tv_nsec = (long)(at_ns % NS_PER_S)}};
+    struct pollfd files[] = {{.fd = watch->killed ? -1 : watch->timer_fd, .events = POLLIN},
+                             {.fd = watch->control_fd, .events = POLLIN},
+                             {.fd = orphaned ? watch->leader_fd : -1, .events = POLLIN},
+                             {.fd = watch->loss_fd, .events = POLLIN}};
+    (void)timerfd_settime(watch->timer_fd, TFD_TIMER_ABSTIME, &timer, NULL);
+    (void)poll(files, sizeof files / sizeof files[0], -1);
+    if (files[2].revents != 0 || (files[1].revents != 0 && !obey(watch))) {
+        (void)kill(-watch->plan.group, SIGKILL);
+        return false;
+    }
+    if (files[3].revents != 0) {
+        read_loss_report(watch);
+    }
+    look_at_clock(watch);
+    return !watch->killed || watch->control_fd >= 0;
+}
+
+static void read_loss_report(struct watchdog_state *watch)
+{
+    char report = 0;
+    if (read(watch->loss_fd, &report, sizeof report) != sizeof report) {
+        (void)close(watch->loss_fd);
+        watch->loss_fd = -1;
+    } else if (report == LOSS_REPORT_LOST && !watch->killed) {
+        watch->killed = true;
+        act(watch, SIGKILL);
+    }
+    /* Any report, and the end of the watch too, ends the parent's watchdog_await_watch(). */
+    (void)!send(watch->control_fd, &report, sizeof report, MSG_NOSIGNAL | MSG_DONTWAIT);
+}
+
+/* Carries out all pending instructions, so that the clock is then compared with the newest
+ * deadline. Returns false if the watchdog must kill the group and exit. */
+static bool obey(struct watchdog_state *watch)
+{
+    struct instruction instruction;
+    ssize_t len = 0;
+    while ((len = recv(watch->control_fd, &instruction, sizeof instruction, MSG_DONTWAIT)) ==
+           sizeof instruction) {
+        if (instruction.signal_number != 0) {
+            (void)kill(-watch->plan.group, (int)instruction.signal_number);
+        } else if (instruction.until_ns != 0) {
+            watch->plan.until_ns = instruction.until_ns;
+            watch->warned = false;
+        } else {
+            return false;
+        }
+    }
+    if (len >= 0 || errno != EAGAIN) {
+        (void)close(watch->control_fd);
+        watch->control_fd = -1;
+        return !watch->plan.nested;
+    }
+    return true;
+}
+
+static void look_at_clock(struct watchdog_state *watch)
+{
+    uint64_t now_ns = tenure_now_ns();
+    if (watch->killed) {
+        return;
+    }
+    if (now_ns >= watch->plan.until_ns) {
+        watch->killed = true;
+        act(watch, SIGKILL);
+    } else if (!watch->warned && now_ns >= watch->plan.until_ns - watch->plan.ahead_ns) {
+        watch->warned = true;
+        act(watch, SIGTERM);
+        (void)kill(-watch->plan.group, SIGCONT); /* a stopped process would not handle it */
+    }
+}
+
+/* Sends a signal to the command's process group. If the command itself is still running, and not
+ * just processes that it left behind, records that the watchdog has acted, which the watchdog's
+ * exit code reports. */
+static void act(struct watchdog_state *watch, int signal_number)
+{
+    struct pollfd leader = {.fd = watch->leader_fd, .events = POLLIN};
+    watch->acted = watch->acted || poll(&leader, 1, 0) == 0;
+    (void)kill(-watch->plan.group, signal_number);
+}

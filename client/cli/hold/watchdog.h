@@ -1,0 +1,62 @@
+/* The watchdog of a command that runs under a lease: a small process that kills the command's
+ * process group when the lease ends. It works even if the process that renews the lease is stopped,
+ * killed or cut off from its node, because nothing may act as the owner after the deadline.
+ *
+ *       deadline ──► SIGTERM `ahead_ns` before it ──► SIGKILL at it
+ *          ▲                       │
+ *          └── lease is renewed ◄──┘
+ *
+ * It also sends SIGKILL as soon as the cluster shows that the lease is lost (loss_watch.h).
+ *
+ * The watchdog has its own session, so neither ^Z nor a signal to its parent's group reaches it,
+ * and it holds none of the command's files. All signals to the command's group go through it,
+ * because only it can be sure that the group id has not been reused: it keeps an unreaped child of
+ * its own in that group. */
+#ifndef CLIENT_CLI_HOLD_WATCHDOG_H_
+#define CLIENT_CLI_HOLD_WATCHDOG_H_
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+#include "client/cli/hold/loss_watch.h"
+
+struct watchdog {
+    pid_t pid; /* the watchdog process, a child of this one; 0 if there is none */
+    int control_fd;
+};
+
+struct watchdog_plan {
+    /* The command's process group. It must be in this process's session, and its leader must not
+     * have been reaped. */
+    pid_t group;
+    uint64_t until_ns; /* when the lease expires (see tenure_now_ns()) */
+    uint64_t ahead_ns; /* how long before `until_ns` the group is sent SIGTERM */
+    /* The command's arguments. They are the tail of this process's own argv, which the watchdog
+     * overwrites to rename itself. */
+    char *const *argv;
+    /* True if this process runs under an outer lease, whose watchdog may kill it. The command is
+     * then killed as soon as this process dies. */
+    bool nested;
+    const struct watched_lease *lease;
+};
+
+/* Starts the watchdog: a process that kills the command's process group when the lease ends.
+ * Returns true once it is running, and false if a process or a descriptor cannot be created. */
+bool watchdog_start(struct watchdog *watchdog, const struct watchdog_plan *plan);
+
+/* Waits until the watchdog's child process (loss_watch.h) has begun to watch the key for a loss of
+ * the lease, or has failed to. Returns false if the timeout passes first. */
+bool watchdog_await_watch(const struct watchdog *watchdog, int timeout_ms);
+
+/* Tells the watchdog that the lease now lasts until `until_ns`. */
+void watchdog_extend(const struct watchdog *watchdog, uint64_t until_ns);
+
+/* Has the watchdog send the signal to the command's process group. */
+void watchdog_signal(const struct watchdog *watchdog, int signal_number);
+
+/* Kills what is left of the command's group, then ends the watchdog and reaps it. Returns true if
+ * the watchdog had signalled the command because the lease was expiring or lost. */
+bool watchdog_end(struct watchdog *watchdog);
+
+#endif

@@ -1,0 +1,46 @@
+/* The stamp is the pid and a fork generation. The generation lies in a page that the kernel clears
+ * in every child, however that was made (MADV_WIPEONFORK, Linux 4.14); without that, a fork handler
+ * clears it. A process that finds it cleared draws the next number from a counter that it has
+ * inherited. */
+#include "client/rpc/base/process.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "fsm/base/check.h"
+
+static _Atomic uint32_t last_generation;
+/* Points to a number that tells this process from those that it was forked from. A fork resets the
+ * number to 0, and process_stamp() then assigns a new one. */
+static _Atomic uint32_t *generation;
+
+static void clear_generation(void)
+{
+    atomic_store(generation, 0);
+}
+
+static void map_generation(void)
+{
+    void *page =
+        mmap(NULL, sizeof *generation, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    CHECK(page != MAP_FAILED);
+    (void)madvise(page, sizeof *generation, MADV_WIPEONFORK);
+    generation = page;
+    CHECK(pthread_atfork(NULL, NULL, clear_generation) == 0);
+}
+
+uint64_t process_stamp(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    CHECK(pthread_once(&once, map_generation) == 0);
+    uint32_t seen = atomic_load(generation);
+    if (seen == 0) {
+        uint32_t drawn = atomic_fetch_add(&last_generation, 1) + 1;
+        if (atomic_compare_exchange_strong(generation, &seen, drawn)) {
+            seen = drawn;
+        }
+    }
+    return (uint64_t)seen << 32 | (uint32_t)getpid();
+}

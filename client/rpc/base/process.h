@@ -1,0 +1,12 @@
+/* Tells a process from its descendants. The pid alone does not: a child in a new PID namespace may
+ * have its parent's, and a grandchild may be given one that has become free. */
+#ifndef CLIENT_RPC_BASE_PROCESS_H_
+#define CLIENT_RPC_BASE_PROCESS_H_
+
+#include <stdint.h>
+
+/* Returns a number that identifies the calling process: it is the same in all its threads, and
+ * differs in every forked descendant. It is never 0. Takes no lock after the first call. */
+uint64_t process_stamp(void);
+
+#endif

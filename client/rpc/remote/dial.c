@@ -1,0 +1,447 @@
+/* An attempt goes through these stages. A lookup ends by adding its addresses to the queue.
+ *
+ *   LOOKUP ──► (queue) ──► CONNECT ──► HANDSHAKE ──► LOGIN ──► winner, or fallback
+ *                   a unix socket ────────────────────┘ */
+#include "client/rpc/remote/dial.h"
+
+#include <errno.h>
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "client/rpc/base/io.h"
+#include "client/rpc/base/process.h"
+#include "fsm/base/alloc.h"
+#include "fsm/base/rng.h"
+#include "fsm/base/units.h"
+
+#define ATTEMPTS_MAX 16u
+#define REPEATS_MAX  2u /* see may_repeat() */
+#define QUEUE_MAX    (URL_NODES_MAX * LOOKUP_ADDRESSES_MAX + 1)
+
+#define STAGGER_NS (500 * NS_PER_MS) /* how long an attempt runs alone */
+
+/* How long the last attempt may take if another has failed, which may succeed in a new search. */
+#define PATIENCE_NS (2 * NS_PER_S)
+
+/* How long it may take otherwise. A busy node has a queue of handshakes, and a new search would
+ * only join its end. */
+#define PATIENCE_NS_MAX (10 * NS_PER_S)
+
+enum stage {
+    STAGE_FREE,
+    STAGE_LOOKUP,
+    STAGE_CONNECT,
+    STAGE_HANDSHAKE,
+    STAGE_LOGIN,
+};
+
+struct attempt {
+    enum stage stage;
+    struct dial_target target;
+    struct lookup *lookup;
+    int fd; /* the socket in STAGE_CONNECT; later it belongs to `conn` */
+    struct remote_conn *conn;
+};
+
+struct dial {
+    struct dial_plan plan;
+    uint64_t process;
+    struct rng rng;
+    unsigned nodes_begun; /* the URL's nodes whose lookup has begun */
+    bool last_begun;      /* true once plan.last was tried, or if there is none */
+    struct dial_target queue[QUEUE_MAX];
+    unsigned queue_head;
+    unsigned queue_count;
+    struct dial_target latest; /* of the latest attempt to connect */
+    unsigned repeats;
+    struct attempt attempts[ATTEMPTS_MAX];
+    uint64_t begun_ns;       /* when the latest attempt began */
+    bool may_begin;          /* true if the next attempt need not wait for its turn */
+    struct dial_result best; /* the winner, or else the first node that answered */
+    bool settled;            /* true if there is a winner, or the token was refused */
+    enum status failure;     /* sums up the failed attempts; OK if there are none */
+    char why[DIAL_WHY_LEN];
+};
+
+static void begin_attempts(struct dial *dial);
+static bool begin_next(struct dial *dial, struct attempt *attempt);
+static void begin_connect(struct dial *dial, struct attempt *attempt, struct dial_target target);
+static void begin_unix(struct dial *dial, struct attempt *attempt);
+static bool has_more(const struct dial *dial);
+static bool may_repeat(const struct dial *dial);
+static uint64_t next_step_ns(const struct dial *dial);
+static bool await_attempts(struct dial *dial, uint64_t until_ns, const int interrupt_fds[2]);
+static void finish_lookup(struct dial *dial, struct attempt *attempt);
+static void finish_connect(struct dial *dial, struct attempt *attempt);
+static void advance_login(struct dial *dial, struct attempt *attempt);
+static void judge_node(struct dial *dial, struct attempt *attempt);
+static void fail_attempt(struct dial *dial, struct attempt *attempt, enum status status,
+                         const char *why);
+static void end_attempt(const struct dial *dial, struct attempt *attempt);
+static void add_reason(const struct url *url, unsigned node, const char *why, char *out_why);
+
+struct dial *dial_create(const struct dial_plan *plan)
+{
+    struct dial *dial = xcalloc(1, sizeof *dial);
+    dial->plan = *plan;
+    (void)client_login_share(plan->login);
+    dial->process = process_stamp();
+    rng_init(&dial->rng, io_system()->now(NULL) ^ dial->process);
+    dial->last_begun = plan->last.address.any.sa_family == 0 && plan->url->node_count > 0;
+    dial->may_begin = true;
+    return dial;
+}
+
+void dial_destroy(struct dial *dial)
+{
+    if (dial == NULL) {
+        return;
+    }
+    for (unsigned i = 0; i < ATTEMPTS_MAX; i++) {
+        end_attempt(dial, &dial->attempts[i]);
+    }
+    remote_conn_destroy(dial->best.conn);
+    client_login_drop(dial->plan.login);
+    free(dial);
+}
+
+enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrupt_fds[2],
+                     struct dial_result *out_result)
+{
+    for (;;) {
+        begin_attempts(dial);
+        if (!await_attempts(dial, min_u64(next_step_ns(dial), deadline_ns), interrupt_fds)) {
+            return STATUS_DEADLINE;
+        }
+        uint64_t now_ns = io_system()->now(NULL);
+        if (may_repeat(dial) && now_ns >= next_step_ns(dial)) {
+            dial->queue[dial->queue_count++] = dial->latest;
+            dial->repeats++;
+        }
+        if (dial->settled || (!has_more(dial) && now_ns >= next_step_ns(dial)) ||
+            now_ns >= dial->begun_ns + PATIENCE_NS_MAX) {
+            break;
+        }
+        if (now_ns >= deadline_ns) {
+            return STATUS_DEADLINE;
+        }
+    }
+    if (dial->best.conn != NULL && (dial->best.conn->has_leader || !dial->plan.needs_leader)) {
+        *out_result = dial->best;
+        dial->best.conn = NULL;
+        return STATUS_OK;
+    }
+    for (unsigned i = 0; i < ATTEMPTS_MAX && !dial->settled; i++) {
+        if (dial->attempts[i].stage != STAGE_FREE) {
+            return STATUS_NOT_CONNECTED;
+        }
+    }
+    return dial->failure != STATUS_OK ? dial->failure : STATUS_NOT_CONNECTED;
+}
+
+void dial_explain(const struct dial *dial, char out_why[DIAL_WHY_LEN])
+{
+    memcpy(out_why, dial->why, DIAL_WHY_LEN);
+    for (unsigned i = 0; i < ATTEMPTS_MAX && !dial->settled; i++) {
+        const struct attempt *attempt = &dial->attempts[i];
+        if (attempt->stage != STAGE_FREE) {
+            add_reason(dial->plan.url, attempt->target.node,
+                       attempt->stage == STAGE_LOOKUP ? "no answer from DNS" : "no answer",
+                       out_why);
+        }
+    }
+}
+
+/* Begins the attempts whose turn it is. One that ends at once passes its turn to the next. */
+static void begin_attempts(struct dial *dial)
+{
+    uint64_t now_ns = io_system()->now(NULL);
+    dial->may_begin = dial->may_begin || now_ns >= dial->begun_ns + STAGGER_NS;
+    for (unsigned i = 0; i < ATTEMPTS_MAX && dial->may_begin && !dial->settled;) {
+        if (dial->attempts[i].stage != STAGE_FREE) {
+            i++;
+            continue;
+        }
+        dial->may_begin = false;
+        if (begin_next(dial, &dial->attempts[i])) {
+            dial->begun_ns = now_ns;
+        }
+    }
+}
+
+/* Returns false if there is nothing to begin now. */
+static bool begin_next(struct dial *dial, struct attempt *attempt)
+{
+    const struct dial_plan *plan = &dial->plan;
+    const struct url *url = plan->url;
+    bool others = dial->queue_head < dial->queue_count || dial->nodes_begun < url->node_count;
+    if (!dial->last_begun && (!plan->avoids_last || !others)) {
+        dial->last_begun = true;
+        if (url->node_count == 0) {
+            begin_unix(dial, attempt);
+        } else {
+            begin_connect(dial, attempt, plan->last);
+        }
+    } else if (dial->queue_head < dial->queue_count) {
+        begin_connect(dial, attempt, dial->queue[dial->queue_head++]);
+    } else if (others) {
+        unsigned first = plan->last.node + (plan->avoids_last ? 1 : 0);
+        unsigned node = (first + dial->nodes_begun++) % url->node_count;
+        *attempt = (struct attempt){.stage = STAGE_LOOKUP,
+                                    .target = {.node = node},
+                                    .lookup = lookup_start(&url->nodes[node])};
+        finish_lookup(dial, attempt);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static void begin_connect(struct dial *dial, struct attempt *attempt, struct dial_target target)
+{
+    const union lookup_address *address = &target.address;
+    socklen_t len = address->any.sa_family == AF_INET ? sizeof address->v4 : sizeof address->v6;
+    int fd = socket(address->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    *attempt = (struct attempt){.target = target, .fd = fd};
+    dial->latest = target;
+    if (fd >= 0) {
+        int yes = 1;
+        io_system_adopt(fd);
+        attempt->stage = STAGE_CONNECT;
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &yes, sizeof yes);
+    }
+    if (fd < 0 || (connect(fd, &address->any, len) != 0 && errno != EINPROGRESS)) {
+        fail_attempt(dial, attempt, STATUS_NOT_CONNECTED, strerror(errno));
+    }
+}
+
+static void begin_unix(struct dial *dial, struct attempt *attempt)
+{
+    int fd = -1;
+    *attempt = (struct attempt){0};
+    enum status st = io_system()->connect(NULL, dial->plan.url->socket, &fd);
+    if (st != STATUS_OK) {
+        fail_attempt(dial, attempt, st,
+                     st == STATUS_DENIED ? "this user has no permission to open the socket"
+                                         : "no node answers");
+        return;
+    }
+    attempt->stage = STAGE_HANDSHAKE;
+    attempt->conn = remote_conn_create(fd, NULL);
+    advance_login(dial, attempt);
+}
+
+static bool has_more(const struct dial *dial)
+{
+    return !dial->last_begun || dial->queue_head < dial->queue_count ||
+           dial->nodes_begun < dial->plan.url->node_count;
+}
+
+/* Returns true if the URL's only host is silent. It may be a load balancer, which would hand
+ * another connection to another node. The earlier attempts go on meanwhile. */
+static bool may_repeat(const struct dial *dial)
+{
+    return dial->plan.url->node_count == 1 && dial->latest.address.any.sa_family != 0 &&
+           !has_more(dial) && dial->failure == STATUS_OK && dial->best.conn == NULL &&
+           dial->repeats < REPEATS_MAX;
+}
+
+/* Returns when the next attempt begins, or else when the search ends. */
+static uint64_t next_step_ns(const struct dial *dial)
+{
+    unsigned running = 0;
+    for (unsigned i = 0; i < ATTEMPTS_MAX; i++) {
+        running += dial->attempts[i].stage != STAGE_FREE ? 1 : 0;
+    }
+    if (running == 0 || dial->settled) {
+        return 0;
+    }
+    if (running == ATTEMPTS_MAX) {
+        return dial->begun_ns + PATIENCE_NS_MAX;
+    }
+    if (has_more(dial) || dial->best.conn != NULL) {
+        return dial->begun_ns + STAGGER_NS;
+    }
+    bool has_choice = dial->failure != STATUS_OK || may_repeat(dial);
+    return dial->begun_ns + (has_choice ? PATIENCE_NS : PATIENCE_NS_MAX);
+}
+
+/* Waits for the attempts and advances those that are ready. Returns false if interrupted. */
+static bool await_attempts(struct dial *dial, uint64_t until_ns, const int interrupt_fds[2])
+{
+    struct pollfd files[ATTEMPTS_MAX + 2];
+    nfds_t count = 0;
+    struct attempt *polled[ATTEMPTS_MAX];
+    for (unsigned i = 0; i < ATTEMPTS_MAX; i++) {
+        struct attempt *attempt = &dial->attempts[i];
+        if (attempt->stage != STAGE_FREE) {
+            polled[count] = attempt;
+            files[count++] =
+                (struct pollfd){.fd = attempt->stage == STAGE_LOOKUP    ? lookup_fd(attempt->lookup)
+                                      : attempt->stage == STAGE_CONNECT ? attempt->fd
+                                                                        : attempt->conn->fd,
+                                .events = attempt->stage == STAGE_CONNECT ? POLLOUT : POLLIN};
+        }
+    }
+    for (unsigned i = 0; i < 2; i++) {
+        files[count + i] =
+            (struct pollfd){.fd = interrupt_fds[i] > 0 ? interrupt_fds[i] : -1, .events = POLLIN};
+    }
+    (void)io_system_poll(files, (unsigned)count + 2, until_ns);
+    for (unsigned i = 0; i < count && !dial->settled; i++) {
+        if (files[i].revents == 0) {
+            continue;
+        }
+        if (polled[i]->stage == STAGE_LOOKUP) {
+            finish_lookup(dial, polled[i]);
+        } else if (polled[i]->stage == STAGE_CONNECT) {
+            finish_connect(dial, polled[i]);
+        } else {
+            (void)remote_conn_read(polled[i]->conn);
+            advance_login(dial, polled[i]);
+        }
+    }
+    return files[count].revents == 0 && files[count + 1].revents == 0;
+}
+
+/* Queues the node's addresses in random order, since one name may stand for all nodes. */
+static void finish_lookup(struct dial *dial, struct attempt *attempt)
+{
+    const struct lookup_result *result = lookup_result(attempt->lookup);
+    if (result == NULL) {
+        return;
+    }
+    if (result->count == 0) {
+        fail_attempt(dial, attempt, STATUS_NOT_CONNECTED, result->why);
+        return;
+    }
+    unsigned first = dial->queue_count;
+    for (unsigned i = 0; i < result->count; i++) {
+        const union lookup_address *address = &result->addresses[i];
+        if (memcmp(&address->v6, &dial->plan.last.address.v6, sizeof address->v6) != 0) {
+            unsigned at = first + (unsigned)rng_below(&dial->rng, dial->queue_count - first + 1);
+            dial->queue[dial->queue_count++] = dial->queue[at];
+            dial->queue[at] = (struct dial_target){attempt->target.node, *address};
+        }
+    }
+    end_attempt(dial, attempt);
+    dial->may_begin = true;
+}
+
+static void finish_connect(struct dial *dial, struct attempt *attempt)
+{
+    int error = 0;
+    socklen_t len = sizeof error;
+    if (getsockopt(attempt->fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0 || error != 0) {
+        fail_attempt(dial, attempt, STATUS_NOT_CONNECTED, strerror(error != 0 ? error : errno));
+        return;
+    }
+    const struct client_login *login = dial->plan.login;
+    const char *host = dial->plan.url->nodes[attempt->target.node].host;
+    struct client_tls_session *tls =
+        client_tls_connect(login->tls, client_login_server_name(login, host));
+    if (tls == NULL) {
+        fail_attempt(dial, attempt, STATUS_DENIED, "no certificate can have this name");
+        return;
+    }
+    attempt->stage = STAGE_HANDSHAKE;
+    attempt->conn = remote_conn_create(attempt->fd, tls);
+    advance_login(dial, attempt);
+}
+
+static void advance_login(struct dial *dial, struct attempt *attempt)
+{
+    struct remote_conn *conn = attempt->conn;
+    const struct client_login *login = dial->plan.login;
+    if (attempt->stage == STAGE_HANDSHAKE && conn->why_broken == NULL &&
+        (conn->tls == NULL || client_tls_ready(conn->tls))) {
+        attempt->stage = STAGE_LOGIN;
+        remote_conn_send_hello(conn, slice_from(login->token, sizeof login->token));
+    }
+    if (conn->hello.answered) {
+        judge_node(dial, attempt);
+    } else if (conn->why_broken != NULL) {
+        fail_attempt(dial, attempt, conn->untrusted ? STATUS_DENIED : STATUS_NOT_CONNECTED,
+                     conn->why_broken);
+    }
+}
+
+/* Decides about a node that has answered `hello`. */
+static void judge_node(struct dial *dial, struct attempt *attempt)
+{
+    struct remote_conn *conn = attempt->conn;
+    enum status st = conn->hello.status;
+    const char *expected = dial->plan.cluster_id;
+    if (st == STATUS_DENIED) {
+        /* The other nodes would say the same, and each would count a wrong secret. */
+        dial->settled = true;
+        dial->failure = STATUS_OK;
+        dial->why[0] = '\0';
+        remote_conn_destroy(dial->best.conn);
+        dial->best.conn = NULL;
+    }
+    if (st != STATUS_OK) {
+        bool telling = st == STATUS_DENIED || st == STATUS_OVERLOADED || st == STATUS_INCOMPATIBLE;
+        fail_attempt(dial, attempt, telling ? st : STATUS_NOT_CONNECTED,
+                     conn->hello.detail[0] != '\0' ? conn->hello.detail : status_text(st));
+        return;
+    }
+    if (expected[0] != '\0' && strcmp(expected, conn->cluster_id) != 0) {
+        fail_attempt(dial, attempt, STATUS_INCOMPATIBLE,
+                     "it belongs to another cluster than the node that this client used first");
+        return;
+    }
+    if (conn->has_leader || dial->best.conn == NULL) {
+        remote_conn_destroy(dial->best.conn);
+        dial->best = (struct dial_result){conn, attempt->target, dial->plan.login->files_hash};
+        dial->settled = conn->has_leader;
+        attempt->conn = NULL;
+    }
+    end_attempt(dial, attempt);
+    dial->may_begin = true;
+}
+
+/* The search's status stays that of its attempts only while they all agree. Otherwise it is one
+ * that allows a retry. */
+static void fail_attempt(struct dial *dial, struct attempt *attempt, enum status status,
+                         const char *why)
+{
+    bool agrees = dial->failure == STATUS_OK || dial->failure == status;
+    dial->failure = agrees ? status : STATUS_NOT_CONNECTED;
+    add_reason(dial->plan.url, attempt->target.node, why, dial->why);
+    end_attempt(dial, attempt);
+    dial->may_begin = true;
+}
+
+static void end_attempt(const struct dial *dial, struct attempt *attempt)
+{
+    if (attempt->stage == STAGE_CONNECT) {
+        io_system()->close(NULL, attempt->fd, dial->process == process_stamp());
+    }
+    lookup_abandon(attempt->lookup);
+    remote_conn_destroy(attempt->conn);
+    *attempt = (struct attempt){0};
+}
+
+/* Appends "HOST:PORT: why" to `out_why`, unless it is there already. */
+static void add_reason(const struct url *url, unsigned node, const char *why, char *out_why)
+{
+    char reason[DIAL_WHY_LEN];
+    const char *host = url->nodes[node].host;
+    bool v6 = strchr(host, ':') != NULL;
+    if (url->node_count == 0) {
+        (void)snprintf(reason, sizeof reason, "%s: %.140s", url->socket, why);
+    } else {
+        (void)snprintf(reason, sizeof reason, "%s%.80s%s:%u: %.160s", v6 ? "[" : "", host,
+                       v6 ? "]" : "", (unsigned)url->nodes[node].port, why);
+    }
+    size_t len = strlen(out_why);
+    if (strstr(out_why, reason) == NULL &&
+        snprintf(out_why + len, DIAL_WHY_LEN - len, "%s%s", len > 0 ? "; " : "", reason) < 0) {
+        out_why[len] = '\0';
+    }
+}

@@ -1,0 +1,58 @@
+/* One search for a node: resolves names, connects, shakes hands and logs in.
+ *
+ * It tries the addresses in turn, and begins with the next one when an attempt has failed or is
+ * slow, as in Happy Eyeballs (RFC 8305). So a dead node costs no time, and a frozen one half a
+ * second. The first node that has a leader wins. If none has, the first that answered does.
+ *
+ * A search that reaches its caller's deadline can be continued by the next caller. Otherwise calls
+ * with short deadlines would never get through a handshake over a slow network. */
+#ifndef CLIENT_RPC_REMOTE_DIAL_H_
+#define CLIENT_RPC_REMOTE_DIAL_H_
+
+#include "client/net/client_login.h"
+#include "client/net/lookup.h"
+#include "client/rpc/remote/remote_conn.h"
+
+#define DIAL_WHY_LEN 256u
+
+/* One address of one of the URL's nodes. It is all zero if there is none, or for a unix socket. */
+struct dial_target {
+    unsigned node; /* an index of url.nodes */
+    union lookup_address address;
+};
+
+struct dial_plan {
+    const struct url *url;      /* borrowed; its nodes are tried in order */
+    struct client_login *login; /* the search takes a reference of its own */
+
+    /* The address that the client has used last. It is tried first, without a lookup, or last if
+     * `avoids_last`. */
+    struct dial_target last;
+    bool avoids_last;
+
+    bool needs_leader;                       /* a node without a leader will not do */
+    char cluster_id[REMOTE_CONN_ID_LEN + 1]; /* the cluster to expect; empty: any */
+};
+
+struct dial;
+
+struct dial *dial_create(const struct dial_plan *plan);
+void dial_destroy(struct dial *dial);
+
+struct dial_result {
+    struct remote_conn *conn; /* logged in; the caller takes it over */
+    struct dial_target target;
+    uint64_t files_hash; /* of the login that was used */
+};
+
+/* Continues the search. Returns DEADLINE if `deadline_ns` has passed or one of `interrupt_fds` (0:
+ * none) is readable; it may then be called again. Any other status is final: OK with *out_result;
+ * DENIED for a wrong token, or if no node's certificate is trusted; INCOMPATIBLE if every node is
+ * of another cluster or too old; OVERLOADED; or NOT_CONNECTED. */
+NODISCARD enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrupt_fds[2],
+                               struct dial_result *out_result);
+
+/* Says what became of each node so far, such as "a:7422: Connection refused; b:7422: ...". */
+void dial_explain(const struct dial *dial, char out_why[DIAL_WHY_LEN]);
+
+#endif

@@ -1,0 +1,419 @@
+/* Chooses the client's node, and keeps its login and its table of connections. Files are read and
+ * nodes are dialled outside the lock. */
+#include "client/rpc/remote/remote.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+#include "client/net/fork_lock.h"
+#include "client/rpc/base/process.h"
+#include "client/rpc/remote/remote_internal.h"
+#include "fsm/base/alloc.h"
+
+/* How long an interrupted search may rest before its connections are too old to be trusted. */
+#define PARKED_NS (2 * NS_PER_S)
+
+/* How long the reason of a failed search outranks the "no answer" of one that a deadline cut short.
+ * A call's last attempt begins only just before its deadline. */
+#define FAILURE_NS NS_PER_S
+
+/* The pauses between searches for a leader. They grow, so that thousands of clients do not keep a
+ * cluster without a quorum busy with handshakes. */
+#define SEARCH_PAUSE_NS_MIN (250 * NS_PER_MS)
+#define SEARCH_PAUSE_NS_MAX (4 * NS_PER_S)
+
+#define RULE_DIRECTORY "must have absolute paths, since the working directory cannot be named"
+
+_Static_assert(REMOTE_WHY_LEN == DIAL_WHY_LEN, "a search's reason is kept whole");
+_Static_assert(REMOTE_WHY_LEN == CLIENT_LOGIN_WHY_LEN, "and so is a file's");
+
+static bool make_absolute(char path[URL_PATH_LEN_MAX + 1]);
+static void shuffle_nodes(struct url *url);
+static bool refresh_login(struct remote *remote, uint64_t *out_files_hash);
+static struct dial *create_dial(struct remote *remote, bool needs_leader);
+static struct dial *unpark_dial(struct remote *remote);
+static void adopt_node(struct remote *remote, const struct dial_result *result);
+static int add_link(struct remote *remote, const struct dial_result *result);
+static void set_leaderless(struct remote *remote, bool leaderless);
+static bool take_search_turn(struct remote *remote);
+
+struct remote *remote_create(const char *url, const char **out_rule)
+{
+    struct remote *remote = xcalloc(1, sizeof *remote);
+    *out_rule = url_parse(url, &remote->url);
+    if (*out_rule == NULL &&
+        (!make_absolute(remote->url.token_file) || !make_absolute(remote->url.ca_file))) {
+        *out_rule = RULE_DIRECTORY;
+    }
+    if (*out_rule != NULL) {
+        free(remote);
+        return NULL;
+    }
+    shuffle_nodes(&remote->url);
+    remote_io_init(remote);
+    return remote;
+}
+
+void remote_destroy(struct remote *remote)
+{
+    if (remote == NULL) {
+        return;
+    }
+    uint64_t deadline_ns = io_system()->now(NULL) + REMOTE_FAREWELL_NS;
+    int conn = -1;
+    if (remote_must_close(remote) && remote_connect(remote, deadline_ns, 0, &conn) == STATUS_OK) {
+        enum status st = remote_close_channel(remote, conn, deadline_ns, 0);
+        (void)st; /* nobody is left to tell */
+        remote_link_close(remote, conn);
+    }
+    dial_destroy(remote->parked);
+    client_login_drop(remote->login);
+    free((void *)remote->links);
+    free(remote);
+}
+
+const struct io *remote_io(struct remote *remote)
+{
+    return &remote->io;
+}
+
+enum status remote_connect(struct remote *remote, uint64_t deadline_ns, int cancel_fd,
+                           int *out_conn)
+{
+    uint64_t files_hash = 0;
+    struct dial *dial = unpark_dial(remote);
+    if (dial == NULL && !refresh_login(remote, &files_hash)) {
+        return STATUS_INVALID;
+    }
+    dial = dial != NULL ? dial : create_dial(remote, false);
+    struct dial_result result;
+    enum status st = dial_run(dial, deadline_ns, (const int[2]){cancel_fd, 0}, &result);
+    uint64_t now_ns = io_system()->now(NULL);
+    remote_lock(remote);
+    if (st == STATUS_OK) {
+        adopt_node(remote, &result);
+        *out_conn = add_link(remote, &result);
+    } else if (st != STATUS_DEADLINE || now_ns >= remote->failed_ns + FAILURE_NS) {
+        dial_explain(dial, remote->why);
+        remote->failed_ns = st != STATUS_DEADLINE ? now_ns : 0;
+    }
+    if (st == STATUS_DEADLINE && remote->parked == NULL) {
+        remote->parked = dial;
+        remote->parked_ns = now_ns;
+        dial = NULL;
+    }
+    remote_unlock();
+    dial_destroy(dial);
+    return st == STATUS_DEADLINE ? STATUS_NOT_CONNECTED : st;
+}
+
+void remote_explain(struct remote *remote, char out_why[REMOTE_WHY_LEN])
+{
+    remote_lock(remote);
+    (void)snprintf(out_why, REMOTE_WHY_LEN, "%s",
+                   remote->why[0] != '\0' ? remote->why : "the connection broke");
+    remote_unlock();
+}
+
+bool remote_is_current(struct remote *remote, int conn)
+{
+    remote_lock(remote);
+    if (take_search_turn(remote)) {
+        remote->target_failed = true;
+        remote->epoch++;
+    }
+    bool current = remote->links[conn]->epoch == remote->epoch;
+    remote_unlock();
+    return current;
+}
+
+bool remote_note_answer(struct remote *remote, int conn, enum status status)
+{
+    struct remote_link *link = remote_link_of(remote, conn);
+    uint64_t files_hash = 0;
+    if (status == STATUS_DENIED) {
+        return refresh_login(remote, &files_hash) && files_hash != link->files_hash;
+    }
+    if (link->conn->tls == NULL) {
+        return false;
+    }
+    if (status == STATUS_CLOSING || status == STATUS_QUARANTINED ||
+        status == STATUS_UNINITIALISED) {
+        remote_move_on(remote, link->epoch);
+        return true;
+    }
+    if (status == STATUS_NO_LEADER || status == STATUS_NO_QUORUM ||
+        status_class(status) == STATUS_CLASS_MAYBE) {
+        remote_note_leader(remote, link, false);
+    }
+    return false;
+}
+
+void remote_lock(struct remote *remote)
+{
+    uint64_t process = process_stamp();
+    fork_lock_take(FORK_LOCK_REMOTE);
+    if (remote->process != process) {
+        remote->process = process;
+        remote->channel = (struct channel_state){0};
+        remote->parked_ns = 0;
+    }
+}
+
+void remote_unlock(void)
+{
+    fork_lock_release(FORK_LOCK_REMOTE);
+}
+
+void remote_set_why(struct remote *remote, const char *why)
+{
+    remote_lock(remote);
+    (void)snprintf(remote->why, sizeof remote->why, "%s", why);
+    remote_unlock();
+}
+
+struct remote_link *remote_link_of(struct remote *remote, int conn)
+{
+    fork_lock_take(FORK_LOCK_REMOTE);
+    CHECK(conn >= 0 && (unsigned)conn < remote->link_cap && remote->links[conn] != NULL);
+    struct remote_link *link = remote->links[conn];
+    fork_lock_release(FORK_LOCK_REMOTE);
+    return link;
+}
+
+void remote_link_close(struct remote *remote, int conn)
+{
+    remote_lock(remote);
+    struct remote_link *link = remote->links[conn];
+    remote->links[conn] = NULL;
+    remote_unlock();
+    if (link->conn->why_broken != NULL) {
+        remote_set_why(remote, link->conn->why_broken);
+        remote_move_on(remote, link->epoch);
+    }
+    remote_conn_destroy(link->conn);
+    free(link);
+}
+
+void remote_move_on(struct remote *remote, uint64_t epoch)
+{
+    remote_lock(remote);
+    if (epoch == remote->epoch) {
+        remote->target_failed = true;
+        remote->epoch++;
+    }
+    remote_unlock();
+}
+
+void remote_note_leader(struct remote *remote, struct remote_link *link, bool has_leader)
+{
+    if (has_leader || link->leaderless_ns == 0) {
+        link->leaderless_ns = has_leader ? 0 : io_system()->now(NULL);
+    }
+    remote_lock(remote);
+    if (link->epoch == remote->epoch) {
+        set_leaderless(remote, !has_leader);
+    }
+    remote_unlock();
+}
+
+bool remote_find_leader(struct remote *remote, const struct remote_link *link, uint64_t until_ns,
+                        int cancel_fd)
+{
+    remote_lock(remote);
+    bool found = link->epoch != remote->epoch && !remote->target_failed &&
+                 remote->leaderless_ns == 0; /* by another thread */
+    set_leaderless(remote, !found);
+    bool searches = !found && take_search_turn(remote);
+    remote_unlock();
+    if (!searches) {
+        return found;
+    }
+    struct dial *dial = create_dial(remote, true);
+    struct dial_result result;
+    if (dial_run(dial, until_ns, (const int[2]){cancel_fd, link->conn->fd}, &result) == STATUS_OK) {
+        found = strcmp(result.conn->node_id, link->conn->node_id) != 0;
+        if (found) {
+            remote_lock(remote);
+            remote->epoch++; /* behind a load balancer the address stays the same */
+            adopt_node(remote, &result);
+            remote_unlock();
+        }
+        remote_conn_destroy(result.conn);
+    }
+    dial_destroy(dial);
+    return found;
+}
+
+/* Puts the working directory in front of a relative path, since the program may change it. */
+static bool make_absolute(char path[URL_PATH_LEN_MAX + 1])
+{
+    if (path[0] == '\0' || path[0] == '/') {
+        return true;
+    }
+    char *directory = getcwd(NULL, 0);
+    size_t len = directory != NULL ? strlen(directory) : URL_PATH_LEN_MAX;
+    bool fits = len + 1 + strlen(path) <= URL_PATH_LEN_MAX;
+    if (fits && directory != NULL) {
+        memmove(path + len + 1, path, strlen(path) + 1);
+        memcpy(path, directory, len);
+        path[len] = '/';
+    }
+    free(directory);
+    return fits;
+}
+
+static void shuffle_nodes(struct url *url)
+{
+    uint64_t seed = 0;
+    CHECK(getrandom(&seed, sizeof seed, 0) == (ssize_t)sizeof seed);
+    struct rng rng;
+    rng_init(&rng, seed);
+    for (unsigned count = url->node_count; count > 1; count--) {
+        struct url_node *drawn = &url->nodes[rng_below(&rng, count)];
+        struct url_node last = url->nodes[count - 1];
+        url->nodes[count - 1] = *drawn;
+        *drawn = last;
+    }
+}
+
+/* Reads the token file again. A new login retires the idle connections, and may be for another
+ * cluster, as after a restore. Returns false if the client has no login. */
+static bool refresh_login(struct remote *remote, uint64_t *out_files_hash)
+{
+    remote_lock(remote);
+    struct client_login *known = client_login_share(remote->login);
+    remote_unlock();
+    char why[CLIENT_LOGIN_WHY_LEN] = "";
+    struct client_login *login = client_login_read(&remote->url, known, why);
+    client_login_drop(known);
+    remote_lock(remote);
+    bool usable = login != NULL;
+    *out_files_hash = usable ? login->files_hash : 0;
+    if (!usable) {
+        memcpy(remote->why, why, sizeof why);
+    } else if (remote->login == NULL || remote->login->files_hash != login->files_hash) {
+        struct client_login *old = remote->login;
+        remote->login = login;
+        login = old;
+        remote->cluster_id[0] = '\0';
+        remote->epoch++;
+    }
+    remote_unlock();
+    client_login_drop(login);
+    return usable;
+}
+
+static struct dial *create_dial(struct remote *remote, bool needs_leader)
+{
+    remote_lock(remote);
+    struct dial_plan plan = {
+        .url = &remote->url,
+        .login = remote->login,
+        .last = remote->target,
+        .avoids_last = remote->target_failed || needs_leader,
+        .needs_leader = needs_leader,
+    };
+    memcpy(plan.cluster_id, remote->cluster_id, sizeof plan.cluster_id);
+    struct dial *dial = dial_create(&plan);
+    remote_unlock();
+    return dial;
+}
+
+/* Returns the interrupted search if there is a recent one. After an older one the client tries
+ * another node first, since the one with which that search began did not answer in time. */
+static struct dial *unpark_dial(struct remote *remote)
+{
+    remote_lock(remote);
+    struct dial *dial = remote->parked;
+    remote->parked = NULL;
+    bool old = dial != NULL && io_system()->now(NULL) - remote->parked_ns > PARKED_NS;
+    if (old && remote->url.node_count > 0) {
+        unsigned next = (remote->target.node + 1) % remote->url.node_count;
+        remote->target = (struct dial_target){.node = next};
+        remote->target_failed = false;
+    }
+    remote_unlock();
+    if (old) {
+        dial_destroy(dial);
+    }
+    return old ? NULL : dial;
+}
+
+/* Makes the result of a search the client's node. The caller holds the lock. */
+static void adopt_node(struct remote *remote, const struct dial_result *result)
+{
+    const struct sockaddr_in6 *address = &result->target.address.v6;
+    if (memcmp(address, &remote->target.address.v6, sizeof *address) != 0) {
+        remote->epoch++;
+    }
+    remote->target = result->target;
+    remote->target_failed = false;
+    remote->why[0] = '\0';
+    remote->failed_ns = 0;
+    if (remote->cluster_id[0] == '\0' && result->files_hash == remote->login->files_hash) {
+        memcpy(remote->cluster_id, result->conn->cluster_id, sizeof remote->cluster_id);
+    }
+    if (result->conn->hello.clock_ms != 0) {
+        remote->channel.clock_ms = result->conn->hello.clock_ms;
+    }
+    set_leaderless(remote, !result->conn->has_leader && result->conn->tls != NULL);
+}
+
+/* Enters a new connection into the table, and returns its number. The caller holds the lock. A
+ * socket's own number would not do: a forked child reuses those of its parent's connections. */
+static int add_link(struct remote *remote, const struct dial_result *result)
+{
+    unsigned idx = 0;
+    while (idx < remote->link_cap && remote->links[idx] != NULL) {
+        idx++;
+    }
+    if (idx == remote->link_cap) {
+        remote->link_cap = 2 * idx + 4;
+        struct remote_link **links =
+            (struct remote_link **)xcalloc(remote->link_cap, sizeof(void *));
+        for (unsigned i = 0; i < idx; i++) {
+            links[i] = remote->links[i];
+        }
+        free((void *)remote->links);
+        remote->links = links;
+    }
+    struct remote_conn *conn = result->conn;
+    conn->hello.answered = false;
+    remote->links[idx] = xmalloc(sizeof(struct remote_link));
+    *remote->links[idx] = (struct remote_link){
+        .conn = conn,
+        .epoch = remote->epoch,
+        .files_hash = result->files_hash,
+        .round_trip_ns = conn->hello.round_trip_ns,
+        .leaderless_ns = conn->has_leader ? 0 : conn->heard_ns,
+    };
+    return (int)idx;
+}
+
+/* The caller of this function and the next holds the lock. */
+static void set_leaderless(struct remote *remote, bool leaderless)
+{
+    if (!leaderless) {
+        remote->leaderless_ns = 0;
+    } else if (remote->leaderless_ns == 0) {
+        remote->leaderless_ns = io_system()->now(NULL);
+        remote->search_ns = remote->leaderless_ns + REMOTE_LEADERLESS_NS;
+    }
+}
+
+/* Returns true if it is time to look for a node with a leader, and schedules the next time. */
+static bool take_search_turn(struct remote *remote)
+{
+    uint64_t now_ns = remote->leaderless_ns != 0 ? io_system()->now(NULL) : 0;
+    if (now_ns == 0 || now_ns < remote->search_ns) {
+        return false;
+    }
+    uint64_t pause_ns = (now_ns - remote->leaderless_ns) / 4;
+    remote->search_ns =
+        now_ns + min_u64(max_u64(pause_ns, SEARCH_PAUSE_NS_MIN), SEARCH_PAUSE_NS_MAX);
+    return true;
+}

@@ -1,0 +1,96 @@
+/* What a client needs if it has a URL instead of a socket's path (docs/protocol.md, 3.1 and 3.2).
+ *
+ * It is a struct io whose connections have logged in. While a caller waits on one, it probes the
+ * node, and breaks the connection if the node is frozen, or has no leader while another has. The
+ * caller then connects again, and gets the next node. Calls and pipelines also pass each request
+ * and its result through the remote_call_*() functions, which look after deadline and channel.
+ *
+ * All functions are thread-safe, but a connection has one user at a time. */
+#ifndef CLIENT_RPC_REMOTE_REMOTE_H_
+#define CLIENT_RPC_REMOTE_REMOTE_H_
+
+#include "client/protocol/protocol.h"
+#include "client/rpc/base/io.h"
+#include "client/rpc/base/retry.h"
+
+#define REMOTE_WHY_LEN 256u
+
+/* How long a call that is cancelled or lost, or a client that is destroyed, tries to close its
+ * channel. */
+#define REMOTE_FAREWELL_NS NS_PER_S
+
+struct remote;
+
+/* Reads no file and opens no connection. Returns NULL, with the broken rule in *out_rule, if `url`
+ * is invalid. */
+struct remote *remote_create(const char *url, const char **out_rule);
+
+/* Tries to close a channel with a write whose outcome is unknown, so that the
+ * write cannot take effect after the program has ended. All connections must be closed. */
+void remote_destroy(struct remote *remote);
+
+/* Returns the io for the connections. Its `connect` is NULL: use remote_connect(). */
+const struct io *remote_io(struct remote *remote);
+
+/* Opens a connection to the client's node, or else to another. Returns OK, a status of dial_run()
+ * other than DEADLINE, or INVALID if the token file cannot be used. remote_explain() then says
+ * why. */
+NODISCARD enum status remote_connect(struct remote *remote, uint64_t deadline_ns, int cancel_fd,
+                                     int *out_conn);
+void remote_explain(struct remote *remote, char out_why[REMOTE_WHY_LEN]);
+
+/* Returns false if an idle connection should not be used again, because the client has moved on
+ * from its node or token, or should look for a node that has a leader. */
+bool remote_is_current(struct remote *remote, int conn);
+
+/* Tells the client that a request on `conn` was answered with `status`. Returns true if that made
+ * it move on, to another node or a new token, with which the request may succeed. */
+bool remote_note_answer(struct remote *remote, int conn, enum status status);
+
+/* The state of one call across its attempts. */
+struct remote_call {
+    const struct proto_request *request; /* borrowed */
+    uint64_t wait_until_ns; /* when the request's wait_ms is over; 0 if it does not wait */
+    uint64_t channel_id;    /* the channel of the last attempt; 0 if it had none */
+    uint64_t epoch;         /* the client's choice of node at the last attempt */
+    bool lost;              /* an attempt may have taken effect, and its reply was lost */
+    bool moved;             /* the call has been repeated once after remote_note_answer() */
+};
+
+/* Starts a call, and lets `retry` repeat the request after a lost reply if that is safe. */
+void remote_call_begin(struct remote *remote, struct remote_call *call,
+                       const struct proto_request *request, struct retry *retry);
+
+/* Returns true if remote_close_channel() must succeed before the request's next attempt. */
+bool remote_call_waits_for_close(struct remote *remote, const struct proto_request *request);
+
+/* Returns true if the client has an old channel to close. */
+bool remote_must_close(struct remote *remote);
+
+/* Closes the client's old channel through `conn`, if it has one. After a status other than OK,
+ * `conn` must be closed. */
+NODISCARD enum status remote_close_channel(struct remote *remote, int conn, uint64_t deadline_ns,
+                                           int cancel_fd);
+
+/* Appends the request to `out`, as it is to be sent on `conn` now. */
+void remote_call_encode(struct remote *remote, struct remote_call *call, int conn,
+                        const struct proto_request *request, struct buf *out);
+
+/* Ends a write that its caller has cancelled, by closing its channel through its own connection. A
+ * grant that came before the close has then arrived, and none can come later. */
+void remote_call_cancel(struct remote *remote, const struct remote_call *call, int conn,
+                        uint64_t deadline_ns);
+
+/* What became of one step of a call. */
+struct remote_step {
+    enum retry_event event;
+    enum status status;
+    int conn;                        /* the connection, or -1 if it is closed */
+    const struct proto_reply *reply; /* for RETRY_EVENT_ANSWERED */
+};
+
+/* Like retry_step(), for a remote call. */
+enum retry_action remote_call_step(struct remote *remote, struct remote_call *call,
+                                   struct retry *retry, const struct remote_step *step);
+
+#endif

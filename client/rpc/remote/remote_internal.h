@@ -1,0 +1,83 @@
+/* The structs and functions that remote.c, remote_io.c and remote_call.c share. */
+#ifndef CLIENT_RPC_REMOTE_REMOTE_INTERNAL_H_
+#define CLIENT_RPC_REMOTE_REMOTE_INTERNAL_H_
+
+#include "client/rpc/remote/channel_state.h"
+#include "client/rpc/remote/dial.h"
+#include "client/rpc/remote/remote.h"
+
+/* How long a node may have no leader before the client looks for another. */
+#define REMOTE_LEADERLESS_NS NS_PER_S
+
+/* An open connection. Only its user touches it. */
+struct remote_link {
+    struct remote_conn *conn;
+    uint64_t epoch;         /* remote.epoch when it was opened */
+    uint64_t files_hash;    /* of the login with which it was opened */
+    uint64_t round_trip_ns; /* of its first `hello` */
+    uint64_t sent_ns;       /* when its user last sent something */
+    uint64_t leaderless_ns; /* since when its node has had no leader; 0 if it has one */
+    bool has_calls;         /* it serves calls, and not a watch */
+};
+
+struct remote {
+    struct io io;
+    struct url url; /* with shuffled nodes and absolute paths */
+
+    /* FORK_LOCK_REMOTE guards the fields from here on. */
+    uint64_t process; /* process_stamp() of the process that `channel` belongs to */
+    struct channel_state channel;
+    struct client_login *login;              /* NULL until the files have been read */
+    char cluster_id[REMOTE_CONN_ID_LEN + 1]; /* empty until a node has accepted that login */
+
+    /* The client's node. `epoch` grows whenever the client moves on, which retires the idle
+     * connections, and lets only the first of many failures on one node count. */
+    struct dial_target target;
+    bool target_failed;
+    uint64_t epoch;
+
+    uint64_t leaderless_ns; /* since when the client's node has had no leader; 0 if it has one */
+    uint64_t search_ns;     /* when to look for a node that has one */
+
+    struct dial *parked; /* a search that its caller's deadline has interrupted, or NULL */
+    uint64_t parked_ns;
+
+    struct remote_link **links; /* indexed by the io's number for a connection; NULL if unused */
+    unsigned link_cap;
+    char why[REMOTE_WHY_LEN]; /* why the last attempt to connect has failed */
+    uint64_t failed_ns; /* when a search last ran to its end and failed; 0 if `why` is from none */
+};
+
+/* --- remote.c */
+
+/* Take and release FORK_LOCK_REMOTE. A forked child's first lock drops its parent's channels. */
+void remote_lock(struct remote *remote);
+void remote_unlock(void);
+
+/* Sets what remote_explain() says. */
+void remote_set_why(struct remote *remote, const char *why);
+
+struct remote_link *remote_link_of(struct remote *remote, int conn);
+void remote_link_close(struct remote *remote, int conn);
+
+/* Gives up the client's node, unless the client has moved on since `epoch`. */
+void remote_move_on(struct remote *remote, uint64_t epoch);
+
+/* Records whether the link's node has a leader. */
+void remote_note_leader(struct remote *remote, struct remote_link *link, bool has_leader);
+
+/* For a link whose node has had no leader for a while: returns true if another node has one, which
+ * is then the client's. It may search until `until_ns`, but stops when the link or `cancel_fd`
+ * becomes readable. */
+bool remote_find_leader(struct remote *remote, const struct remote_link *link, uint64_t until_ns,
+                        int cancel_fd);
+
+/* --- remote_io.c */
+
+void remote_io_init(struct remote *remote);
+
+/* Like io.await(). With `for_close` it also returns READABLE once `close_channel` is answered. */
+enum io_event remote_await(struct remote *remote, struct remote_link *link, bool for_close,
+                           uint64_t until_ns, int cancel_fd);
+
+#endif

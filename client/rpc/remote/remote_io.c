@@ -1,0 +1,153 @@
+/* The struct io of a client with a URL. It has no thread: a node is probed by the thread that waits
+ * for it, and an idle connection costs nothing. */
+#include <sys/socket.h>
+
+#include "client/rpc/remote/remote_internal.h"
+
+/* How long a node may be silent before it is probed: while a call waits, while it has no leader,
+ * and during a watch. Every keeper has a watch, so a node gets many of the last kind. */
+#define QUIET_CALL_NS       (500 * NS_PER_MS)
+#define QUIET_LEADERLESS_NS (250 * NS_PER_MS)
+#define QUIET_WATCH_NS      (2 * NS_PER_S)
+
+#define PROBE_NS (2 * NS_PER_S) /* the time that a node has to answer a probe */
+
+static enum status link_send(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
+                             int cancel_fd);
+static enum status link_receive(void *ctx, int conn, struct buf *in, uint64_t deadline_ns);
+static void link_close(void *ctx, int conn, bool ours);
+static enum io_event link_await(void *ctx, int conn, int cancel_fd, uint64_t until_ns);
+static bool read_link(struct remote *remote, struct remote_link *link);
+static uint64_t probe_due_ns(const struct remote_link *link);
+static void probe_node(struct remote *remote, struct remote_link *link, uint64_t until_ns,
+                       int cancel_fd);
+
+void remote_io_init(struct remote *remote)
+{
+    remote->io = (struct io){
+        .ctx = remote,
+        .send = link_send,
+        .receive = link_receive,
+        .close = link_close,
+        .now = io_system()->now,
+        .await = link_await,
+    };
+}
+
+enum io_event remote_await(struct remote *remote, struct remote_link *link, bool for_close,
+                           uint64_t until_ns, int cancel_fd)
+{
+    const struct io *io = io_system();
+    const struct remote_conn *conn = link->conn;
+    bool late = false;
+    while (conn->ready_len == 0 && conn->why_broken == NULL &&
+           !(for_close && conn->close.sent_ns == 0)) {
+        if (late) {
+            return IO_EVENT_TIME;
+        }
+        enum io_event event =
+            io->await(NULL, conn->fd, cancel_fd, min_u64(until_ns, probe_due_ns(link)));
+        if (event == IO_EVENT_CANCELLED) {
+            return event;
+        }
+        late = io->now(NULL) >= until_ns;
+        if (event == IO_EVENT_READABLE) {
+            (void)read_link(remote, link);
+        } else if (!late) {
+            probe_node(remote, link, until_ns, cancel_fd);
+        }
+    }
+    return IO_EVENT_READABLE;
+}
+
+static enum status link_send(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
+                             int cancel_fd)
+{
+    struct remote_link *link = remote_link_of(ctx, conn);
+    enum status st = remote_conn_send(link->conn, bytes, deadline_ns, cancel_fd);
+    link->sent_ns = io_system()->now(NULL);
+    return st;
+}
+
+static enum status link_receive(void *ctx, int conn, struct buf *in, uint64_t deadline_ns)
+{
+    struct remote_link *link = remote_link_of(ctx, conn);
+    struct remote_conn *stream = link->conn;
+    bool gives_up =
+        deadline_ns != 0 && remote_await(ctx, link, false, deadline_ns, 0) == IO_EVENT_TIME;
+    if (gives_up && stream->tls == NULL) {
+        (void)shutdown(stream->fd, SHUT_RD); /* so that the node settles what it cannot deliver */
+    }
+    bool more = true;
+    while (stream->ready_len == 0 && more) {
+        more = read_link(ctx, link) && gives_up;
+    }
+    if (remote_conn_deliver(stream, in)) {
+        return STATUS_OK;
+    }
+    bool broken = stream->why_broken != NULL || stream->ready_len > 0;
+    return broken && !gives_up ? STATUS_NOT_CONNECTED : STATUS_DEADLINE;
+}
+
+static void link_close(void *ctx, int conn, bool ours)
+{
+    (void)ours; /* the connection knows its process */
+    remote_link_close(ctx, conn);
+}
+
+static enum io_event link_await(void *ctx, int conn, int cancel_fd, uint64_t until_ns)
+{
+    return conn < 0 ? io_system()->await(NULL, -1, cancel_fd, until_ns)
+                    : remote_await(ctx, remote_link_of(ctx, conn), false, until_ns, cancel_fd);
+}
+
+/* Reads once, and acts on the replies to the library's own requests. */
+static bool read_link(struct remote *remote, struct remote_link *link)
+{
+    struct remote_conn *conn = link->conn;
+    bool got = remote_conn_read(conn);
+    if (conn->hello.answered) {
+        conn->hello.answered = false;
+        remote_note_leader(remote, link, conn->has_leader);
+    }
+    if (conn->close.answered && conn->close.status == STATUS_OK) {
+        remote_lock(remote);
+        remote->channel.clock_ms = conn->close.clock_ms;
+        channel_state_note_closed(&remote->channel, conn->closed_channel);
+        remote_unlock();
+    }
+    conn->close.answered = false;
+    return got;
+}
+
+/* Returns when to send a probe, or to give up waiting for its reply. */
+static uint64_t probe_due_ns(const struct remote_link *link)
+{
+    const struct remote_conn *conn = link->conn;
+    if (conn->tls == NULL) {
+        return UINT64_MAX; /* a unix socket leads to one node only */
+    }
+    if (conn->hello.sent_ns != 0) {
+        return max_u64(conn->hello.sent_ns, conn->heard_ns) + PROBE_NS;
+    }
+    uint64_t quiet_ns = !link->has_calls           ? QUIET_WATCH_NS
+                        : link->leaderless_ns != 0 ? QUIET_LEADERLESS_NS
+                                                   : QUIET_CALL_NS;
+    return max_u64(link->sent_ns, conn->heard_ns) + quiet_ns;
+}
+
+static void probe_node(struct remote *remote, struct remote_link *link, uint64_t until_ns,
+                       int cancel_fd)
+{
+    struct remote_conn *conn = link->conn;
+    bool leaderless = link->leaderless_ns != 0 && !conn->has_leader &&
+                      io_system()->now(NULL) - link->leaderless_ns >= REMOTE_LEADERLESS_NS;
+    if (conn->hello.sent_ns != 0) {
+        conn->why_broken = "it does not answer";
+    } else if (leaderless && remote_find_leader(remote, link, until_ns, cancel_fd)) {
+        (void)read_link(remote, link); /* a reply that has come meanwhile still counts */
+        conn->why_broken = "it has no leader";
+    } else {
+        remote_conn_send_hello(conn, (struct slice){0});
+    }
+}

@@ -1,0 +1,150 @@
+/* Commands as they are stored in a log entry, and the validation of operations.
+ *
+ * A command is an operation plus the (origin, sequence) pair that identifies it, and the sequence
+ * up to which the origin has confirmed its results (origin_table.h). Every path (API, forwarded
+ * frame, log entry) calls op_validate(), so that each rule and its error message exist only
+ * once. */
+#ifndef FSM_CODEC_COMMAND_H_
+#define FSM_CODEC_COMMAND_H_
+
+#include "fsm/base/violation.h"
+#include "fsm/codec/operations.h"
+
+/* The newest format of entries and snapshots that this build knows. It reads all older ones too.
+ * Each entry or snapshot is written in the oldest format that can express it, so that a cluster
+ * can mix two releases, and can be downgraded as long as it has used no new feature.
+ *
+ *   1  the first one
+ *   2  configure, invite, admit, revoke, loss, and what they change in the state
+ *   3  operations with flags (enum op_flag), and what they change in the state
+ *   4  permits and tickets, the access policy, and the channels of remote clients
+ *
+ * Tests build a node of an older release by defining FORMAT_VERSION. */
+#define FORMAT_FIRST 1u
+#ifndef FORMAT_VERSION
+#define FORMAT_VERSION 4u
+#endif
+
+/* An operation, with the origin (the sending node's session) and the sequence number by which a
+ * retry is recognized. For open_origin, settle, bootstrap, restore and recover, `origin`,
+ * `sequence` and `confirmed` are 0. */
+struct command {
+    uint64_t origin;
+    /* The command's number within its origin (the sending node's session), counted from 1. */
+    uint64_t sequence;
+    /* The sending node has received the results of all its commands up to this sequence number, so
+     * the state machine may drop them. Less than `sequence`. */
+    uint64_t confirmed;
+    struct op op;
+};
+
+/* A decoded Raft log entry for the state machine. An entry without commands only advances the
+ * cluster clock. */
+struct entry {
+    /* The leader's cluster clock when it finished batching commands into this entry. */
+    uint64_t stamp_ms;
+    const struct command *commands;
+    uint32_t command_count;
+};
+
+/* Returns the oldest format version that has this kind of operation, or 0 if the kind is
+ * unknown. */
+static inline uint32_t op_kind_format(uint64_t kind)
+{
+    return kind <= OP_KIND_LAST ? op_specs[kind].format : 0;
+}
+
+/* The bits that encode the optional fields of struct op, which formats 1 and 2 cannot express. The
+ * values are stored in the log. */
+enum op_flag {
+    OP_FLAG_REDIS = 1,
+    OP_FLAG_ADD = 2,
+    OP_FLAG_EPHEMERAL = 4,
+    OP_FLAG_PERMITS = 8,
+    OP_FLAG_TICKET = 16,
+    OP_FLAG_REMOTE = 32,
+    OP_FLAG_CHANNEL = 64,
+};
+
+/* The flags that format 3 can hold. The others need format 4. */
+#define OP_FLAGS_FORMAT_3 ((uint32_t)(OP_FLAG_REDIS | OP_FLAG_ADD | OP_FLAG_EPHEMERAL))
+
+static inline uint32_t op_flags(const struct op *op)
+{
+    /* Most operations have no flag, and every write asks several times. So test them all at once.
+     */
+    uint8_t switches = (uint8_t)(op->redis + op->add + op->ephemeral + op->ticket + op->remote);
+    if ((switches | op->permit_count | op->channel.id) == 0) {
+        return 0;
+    }
+    return (op->redis ? OP_FLAG_REDIS : 0u) | (op->add ? OP_FLAG_ADD : 0u) |
+           (op->ephemeral ? OP_FLAG_EPHEMERAL : 0u) |
+           (op->permit_count != 0 ? OP_FLAG_PERMITS : 0u) | (op->ticket ? OP_FLAG_TICKET : 0u) |
+           (op->remote ? OP_FLAG_REMOTE : 0u) | (op->channel.id != 0 ? OP_FLAG_CHANNEL : 0u);
+}
+
+/* Returns the oldest format version in which this operation can be written, or 0 for a read that
+ * sets no enum op_flag. */
+static inline uint32_t op_format(const struct op *op)
+{
+    if ((op_flags(op) & ~OP_FLAGS_FORMAT_3) != 0 ||
+        op->settings_given >> FORMAT_2_SETTINGS_COUNT != 0) {
+        return 4;
+    }
+    return (uint32_t)max_u64(op_flags(op) != 0 ? 3 : 0, op_kind_format(op->kind));
+}
+
+/* Returns true if this operation's grant may be revoked when its reply does not reach the caller (a
+ * settle). It may not if the caller can learn of the grant in another way: a remote or Redis client
+ * may read the key at another node. */
+static inline bool op_grant_is_revocable(const struct op *op)
+{
+    return !op->redis && !op->remote;
+}
+
+/* Returns true if an operation that carries an identity (opaque bytes that must match the lease's)
+ * gets MISMATCH even from a lease that has none. Redis SET NX supplies a new identity, and must not
+ * be granted a lease that already exists. */
+static inline bool op_matches_identity_strictly(const struct op *op)
+{
+    return op->redis;
+}
+
+/* True for "redis:0" to "redis:15", the databases of the Redis port. */
+bool redis_namespace(struct slice ns);
+
+/* Validates the fields of an operation. Returns STATUS_OK, or STATUS_INVALID with *out_violation
+ * filled in. Does not check for duplicate keys: the code that splits a request into commands has
+ * already merged them. */
+NODISCARD enum status op_validate(const struct op *op, struct violation *out_violation);
+
+/* Each of these validates one field as op_validate() does, for reads and other callers that have no
+ * complete operation. */
+NODISCARD enum status namespace_validate(struct slice ns, struct violation *out_violation);
+NODISCARD enum status key_validate(struct slice key, struct violation *out_violation);
+NODISCARD enum status owner_validate(struct slice owner, struct violation *out_violation);
+/* Validates the permits that the lease of `key` asks for. */
+NODISCARD enum status permits_validate(struct slice key, const struct permit *permits,
+                                       uint32_t count, struct violation *out_violation);
+NODISCARD enum status settings_validate(const struct settings *settings,
+                                        struct violation *out_violation);
+
+/* Returns how many of the settings this format version can hold. */
+static inline unsigned settings_count(uint32_t format)
+{
+    return format < 2   ? INITIAL_SETTINGS_COUNT
+           : format < 4 ? FORMAT_2_SETTINGS_COUNT
+                        : SETTINGS_COUNT;
+}
+
+/* Returns the default settings of a new cluster. */
+struct settings settings_default(void);
+
+/* Returns true if commands of this kind carry an origin (the sending node's session) and a sequence
+ * number, so that a retry is executed only once. */
+static inline bool op_kind_numbered(enum op_kind kind)
+{
+    return op_spec(kind)->numbered;
+}
+
+#endif

@@ -1,0 +1,656 @@
+/* Each kind of timeout (enum port_wait) has one list of clients, in the order in which their
+ * timeouts started. All timeouts of a kind are equally long, so one timer that checks the heads of
+ * the lists serves every connection. */
+#include "node/api/port/port.h"
+
+#include <netinet/tcp.h>
+#include <stdlib.h>
+#include <uv.h>
+
+#include "fsm/base/alloc.h"
+#include "node/net/tls/server_tls.h"
+#include "node/os/close_on_fork.h"
+
+#define BACKLOG     1024
+#define KEEPALIVE_S 300u     /* idle time before TCP keep-alive probes; Redis's default */
+#define RENEW_NS    NS_PER_S /* minimum interval between checks for a new certificate */
+
+/* The time budget for TLS handshakes in one loop turn. Each handshake costs a signature, and any
+ * client can start one without a password. */
+#define HANDSHAKES_NS (2 * NS_PER_MS)
+
+/* Queued output is encrypted once there is this much of it: the most that a TLS record holds. */
+#define RECORD_LEN 16384u
+
+union server {
+    uv_handle_t handle;
+    uv_stream_t stream;
+    uv_tcp_t tcp;
+    uv_pipe_t pipe;
+};
+
+struct port {
+    struct port_config config;
+    struct conn_callbacks conn_callbacks;
+    struct conn_pool pool;
+    struct port_stats stats;
+    union server *server; /* the listening handle; freed by its close callback */
+    struct list clients;
+    struct list waits[PORT_WAIT_NONE];
+    struct list handshakes; /* clients whose TLS handshake is deferred, oldest first */
+    struct loop_timer *timer;
+    uint64_t timer_ns; /* the time for which the port's timer is set */
+
+    /* When to check next that the unix socket's file has not been removed or replaced. */
+    uint64_t look_ns;
+
+    uint64_t renew_ns; /* earliest time of the next check for a new certificate */
+
+    /* Time spent on TLS handshakes in this turn of the event loop. Beyond HANDSHAKES_NS, further
+     * handshakes are deferred. */
+    uint64_t handshakes_ns;
+
+    struct buf plaintext;  /* scratch buffer for decrypted input */
+    struct buf ciphertext; /* scratch buffer for encrypted output */
+    uint32_t unauthenticated_count;
+    uint32_t handle_count; /* listeners and connections that libuv has not closed yet */
+
+    /* True while a connection that was refused because the port is full is being closed. */
+    bool refusing;
+
+    /* True if a new connection is left unaccepted: until the previous one, which was refused
+     * because the port is full, has closed, or until there is room for another unauthenticated one.
+     */
+    bool accept_waits;
+
+    /* The callback given to port_close(), called when the port has closed; NULL before that. */
+    void (*on_closed)(void *ctx);
+
+    void *closed_ctx;
+};
+
+static void start_listening(struct port *port);
+static void on_connection(uv_stream_t *server, int st);
+static void renew_certificate(struct port *port);
+static void accept_client(struct port *port);
+static void watch_peer(const struct port *port, uv_tcp_t *tcp);
+static void refuse_connection(struct port *port);
+static void on_refused_end(void *ctx, enum status status);
+static void on_refused_closed(void *ctx);
+static size_t on_bytes(void *ctx, struct slice bytes);
+static void on_ciphertext(void *ctx, struct slice bytes);
+static void decrypt_input(struct port_client *client, struct slice bytes);
+static void seal(struct port_client *client, struct slice bytes);
+static void write_raw(struct port_client *client, struct slice bytes);
+static void on_written(void *ctx, uint64_t position);
+static void on_eof(void *ctx);
+static void on_end(void *ctx, enum status status);
+static void on_conn_closed(void *ctx);
+static void update_wait(struct port_client *client, enum port_wait wait, bool progress,
+                        bool waiting);
+static void end_login_wait(struct port_client *client);
+static void on_timer(void *ctx, uint64_t now_ns);
+static void wake_at(struct port *port, uint64_t at_ns);
+static struct port_client *oldest_waiting(struct port *port, enum port_wait wait);
+static void on_server_closed(uv_handle_t *handle);
+static void release_handle(struct port *port);
+
+struct port *port_open(const struct port_config *config)
+{
+    struct port *port = xcalloc(1, sizeof *port);
+    CHECK(config->client_size >= sizeof(struct port_client));
+    port->config = *config;
+    port->conn_callbacks = (struct conn_callbacks){
+        .on_bytes = on_bytes,
+        .on_ciphertext = config->tls != NULL ? on_ciphertext : NULL,
+        .on_written = on_written,
+        .on_end = on_end,
+        .on_eof = config->callbacks->on_input_end != NULL ? on_eof : NULL,
+        .on_closed = on_conn_closed,
+    };
+    conn_pool_init(&port->pool, config->loop, config->input_len_max);
+    list_init(&port->clients);
+    list_init(&port->handshakes);
+    for (enum port_wait wait = 0; wait < PORT_WAIT_NONE; wait++) {
+        list_init(&port->waits[wait]);
+    }
+    buf_init(&port->plaintext, SIZE_MAX / 2);
+    buf_init(&port->ciphertext, SIZE_MAX / 2);
+    port->timer = loop_timer_create(config->loop, on_timer, port);
+    port->timer_ns = UINT64_MAX;
+    port->look_ns =
+        config->socket != NULL ? loop_now_ns(config->loop) + API_SOCKET_LOOK_NS : UINT64_MAX;
+    wake_at(port, port->look_ns);
+    start_listening(port);
+    return port;
+}
+
+void port_turn(struct port *port)
+{
+    port->handshakes_ns = 0;
+    while (port->handshakes_ns < HANDSHAKES_NS && !list_empty(&port->handshakes)) {
+        struct list *link = list_pop(&port->handshakes);
+        struct port_client *client = CONTAINER_OF(link, struct port_client, handshake_link);
+        conn_read(client->conn);
+        decrypt_input(client, buf_slice(&client->deferred));
+        buf_deinit(&client->deferred);
+        /* For the other handshakes, and for any command that arrived too. */
+        loop_turn_again(port->config.loop);
+    }
+    if (port->accept_waits && !port->refusing) {
+        port->accept_waits = false;
+        on_connection(&port->server->stream, 0);
+    }
+    conn_pool_turn(&port->pool);
+}
+
+const struct port_stats *port_stats(const struct port *port)
+{
+    return &port->stats;
+}
+
+const struct conn_pool *port_pool(const struct port *port)
+{
+    return &port->pool;
+}
+
+struct list *port_clients(struct port *port)
+{
+    return &port->clients;
+}
+
+void port_close(struct port *port, void (*cb)(void *ctx), void *ctx)
+{
+    CHECK(port->on_closed == NULL);
+    port->on_closed = cb;
+    port->closed_ctx = ctx;
+    if (port->config.socket != NULL) {
+        api_socket_unlink(port->config.socket);
+    }
+    close_on_fork_close_handle(&port->server->handle, on_server_closed);
+    for (struct list *link; (link = list_first(&port->clients)) != NULL;) {
+        port_client_close(CONTAINER_OF(link, struct port_client, link));
+    }
+    loop_timer_destroy(port->timer);
+}
+
+void port_write(struct port_client *client, struct slice bytes, bool last)
+{
+    struct buf *ciphertext = &client->port->ciphertext;
+    if (client->tls != NULL) {
+        buf_clear(ciphertext);
+        if (!server_tls_send(client->tls, bytes, last, ciphertext)) {
+            port_client_close(client);
+            return;
+        }
+        bytes = buf_slice(ciphertext);
+    }
+    write_raw(client, bytes);
+}
+
+void port_queue(struct port_client *client, struct slice bytes)
+{
+    if (client->tls == NULL) {
+        conn_send(client->conn, bytes);
+        return;
+    }
+    if (client->unsealed.len + bytes.len > RECORD_LEN) {
+        port_seal(client);
+    }
+    if (bytes.len > RECORD_LEN) {
+        seal(client, bytes);
+    } else {
+        buf_append(&client->unsealed, bytes.base, bytes.len);
+    }
+}
+
+void port_seal(struct port_client *client)
+{
+    if (client->unsealed.len > 0) {
+        seal(client, buf_slice(&client->unsealed));
+        buf_deinit(&client->unsealed);
+    }
+}
+
+void port_flush(struct port_client *client)
+{
+    port_seal(client);
+    conn_flush(client->conn);
+    update_wait(client, PORT_WAIT_READ, false, conn_output_len(client->conn) > 0);
+}
+
+void port_note_input(struct port_client *client, bool progress, bool incomplete)
+{
+    update_wait(client, PORT_WAIT_MESSAGE, progress, incomplete);
+}
+
+void port_note_login(struct port_client *client)
+{
+    if (client->tls == NULL || server_tls_ready(client->tls)) {
+        end_login_wait(client);
+    }
+}
+
+void port_note_logout(struct port_client *client)
+{
+    end_login_wait(client);
+    update_wait(client, PORT_WAIT_LOGIN, false, true);
+    if (list_linked(&client->wait_links[PORT_WAIT_LOGIN])) {
+        client->port->unauthenticated_count++;
+    }
+}
+
+void port_client_drop(struct port_client *client, const char *why)
+{
+    if (!conn_closing(client->conn)) {
+        client->port->config.callbacks->on_drop(client, PORT_WAIT_NONE, why);
+        port_client_close(client);
+    }
+}
+
+void port_client_close(struct port_client *client)
+{
+    struct port *port = client->port;
+    if (conn_closing(client->conn)) {
+        return;
+    }
+    client->final_position = conn_written_position(client->conn);
+    conn_close(client->conn);
+    port->stats.connections--;
+    end_login_wait(client);
+    list_remove(&client->wait_links[PORT_WAIT_MESSAGE]);
+    list_remove(&client->wait_links[PORT_WAIT_READ]);
+    list_remove(&client->handshake_link);
+    list_remove(&client->link);
+    if (port->config.callbacks->on_closing != NULL) {
+        port->config.callbacks->on_closing(client);
+    }
+}
+
+static void start_listening(struct port *port)
+{
+    uv_loop_t *loop = loop_uv(port->config.loop);
+    int fd = port->config.socket != NULL ? port->config.socket->fd : port->config.tcp_fd;
+    port->server = xmalloc(sizeof *port->server);
+    if (port->config.socket != NULL) {
+        CHECK(uv_pipe_init(loop, &port->server->pipe, 0) == 0);
+        CHECK(uv_pipe_open(&port->server->pipe, fd) == 0);
+    } else {
+        CHECK(uv_tcp_init(loop, &port->server->tcp) == 0);
+        CHECK(uv_tcp_open(&port->server->tcp, fd) == 0);
+    }
+    port->server->handle.data = port;
+    port->handle_count++;
+    port->accept_waits = false;
+    close_on_fork_add(fd);
+    CHECK(uv_listen(&port->server->stream, BACKLOG, on_connection) == 0); /* it listens already */
+    port->config.callbacks->on_listening(port->config.ctx);
+}
+
+/* Accepts a new connection. If the port is full, the connection is accepted only to send it an
+ * error and close it. Only one connection is refused at a time; the next is left unaccepted
+ * meanwhile, which makes libuv stop polling the listening socket. */
+static void on_connection(uv_stream_t *server, int st)
+{
+    struct port *port = server->data;
+    if (st != 0 || port->on_closed != NULL) {
+        return;
+    }
+    renew_certificate(port);
+    /* Unauthenticated clients must not lock out clients that have the password. */
+    struct port_client *oldest = oldest_waiting(port, PORT_WAIT_LOGIN);
+    if (oldest != NULL && (port->stats.connections >= port->config.connections_max ||
+                           port->unauthenticated_count >= port->config.unauthenticated_max)) {
+        uint64_t due_ns = oldest->wait_since_ns[PORT_WAIT_LOGIN] + port->config.login_grace_ns;
+        if (loop_now_ns(port->config.loop) < due_ns) {
+            port->accept_waits = true; /* port_turn() tries again */
+            wake_at(port, due_ns);
+            return;
+        }
+        port_client_drop(oldest,
+                         "it had not authenticated, and another connection needed its place");
+    }
+    if (port->stats.connections < port->config.connections_max) {
+        accept_client(port);
+    } else if (!port->refusing) {
+        refuse_connection(port);
+    } else {
+        port->accept_waits = true;
+    }
+}
+
+static void renew_certificate(struct port *port)
+{
+    const struct port_config *config = &port->config;
+    uint64_t now_ns = loop_now_ns(config->loop);
+    if (config->tls == NULL || now_ns < port->renew_ns) {
+        return;
+    }
+    port->renew_ns = now_ns + RENEW_NS;
+    char why[SERVER_TLS_WHY_LEN];
+    enum server_tls_renewal renewal = server_tls_renew(config->tls, why);
+    if (renewal == SERVER_TLS_RENEWAL_DONE) {
+        log_event(config->log, LOG_LEVEL_INFO, config->certificate_renewed_event);
+    } else if (renewal == SERVER_TLS_RENEWAL_FAILED) {
+        LOG_EVENT(config->log, LOG_LEVEL_WARN, config->certificate_retained_event,
+                  log_text("why", why));
+    }
+}
+
+static void accept_client(struct port *port)
+{
+    const struct port_config *config = &port->config;
+    enum conn_kind kind = config->socket != NULL ? CONN_KIND_UNIX : CONN_KIND_TCP;
+    struct port_client *client = xcalloc(1, config->client_size);
+    client->port = port;
+    client->conn = conn_create(&port->pool, kind, &port->conn_callbacks, client);
+    list_init(&client->link);
+    list_init(&client->handshake_link);
+    buf_init(&client->deferred, CONN_READ_LEN);
+    buf_init(&client->unsealed, RECORD_LEN);
+    for (enum port_wait wait = 0; wait < PORT_WAIT_NONE; wait++) {
+        list_init(&client->wait_links[wait]);
+    }
+    list_append(&port->clients, &client->link);
+    port->handle_count++;
+    port->stats.connections++;
+    uv_stream_t *stream = conn_stream(client->conn);
+    int error = uv_accept(&port->server->stream, stream);
+    if (!config->callbacks->on_open(config->ctx, client) || error != 0) {
+        port_client_close(client);
+        return;
+    }
+    port->stats.accepted++;
+    if (kind == CONN_KIND_TCP) {
+        (void)uv_tcp_nodelay((uv_tcp_t *)stream, 1);
+        watch_peer(port, (uv_tcp_t *)stream);
+    }
+    client->tls = config->tls != NULL ? server_tls_accept(config->tls) : NULL;
+    if (config->tls != NULL || config->needs_password) {
+        port->unauthenticated_count++;
+        update_wait(client, PORT_WAIT_LOGIN, false, true);
+    }
+    conn_read(client->conn);
+}
+
+/* Has the kernel end the connection if its peer is gone. Keep-alive probes begin after half of the
+ * allowed time, and TCP_USER_TIMEOUT limits both them and retransmissions. */
+static void watch_peer(const struct port *port, uv_tcp_t *tcp)
+{
+    uint32_t limit_s = port->config.dead_peer_s;
+    (void)uv_tcp_keepalive(tcp, 1, limit_s > 0 ? limit_s / 2 : KEEPALIVE_S);
+    uv_os_fd_t fd = -1;
+    if (limit_s > 0 && uv_fileno((uv_handle_t *)tcp, &fd) == 0) {
+        int interval_s = (int)max_u64(limit_s / 6, 1);
+        int limit_ms = (int)(limit_s * MS_PER_S);
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof interval_s);
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &limit_ms, sizeof limit_ms);
+    }
+}
+
+static void refuse_connection(struct port *port)
+{
+    static const struct conn_callbacks callbacks = {.on_end = on_refused_end,
+                                                    .on_closed = on_refused_closed};
+    const struct port_config *config = &port->config;
+    enum conn_kind kind = config->socket != NULL ? CONN_KIND_UNIX : CONN_KIND_TCP;
+    struct conn *conn = conn_create(&port->pool, kind, &callbacks, port);
+    port->handle_count++;
+    port->refusing = true;
+    port->stats.refused++;
+    if (config->callbacks->on_refused != NULL) {
+        config->callbacks->on_refused(config->ctx);
+    }
+    if (uv_accept(&port->server->stream, conn_stream(conn)) == 0 && config->tls == NULL) {
+        conn_send(conn, config->full_reply);
+        conn_flush(conn);
+    }
+    conn_close(conn);
+}
+
+static void on_refused_end(void *ctx, enum status status)
+{
+    (void)ctx;
+    (void)status;
+}
+
+static void on_refused_closed(void *ctx)
+{
+    struct port *port = ctx;
+    port->refusing = false;
+    if (port->accept_waits && port->on_closed == NULL) {
+        port->accept_waits = false;
+        on_connection(&port->server->stream, 0);
+    }
+    release_handle(port);
+}
+
+static size_t on_bytes(void *ctx, struct slice bytes)
+{
+    struct port_client *client = ctx;
+    struct port *port = client->port;
+    if (client->input_ended) {
+        return bytes.len;
+    }
+    if (client->tls != NULL) {
+        return port->config.callbacks->on_bytes(client, bytes);
+    }
+    client->received_len += bytes.len;
+    size_t used = port->config.callbacks->on_bytes(client, bytes);
+    client->received_len -= bytes.len - used; /* the rest is offered again */
+    return used;
+}
+
+static void on_ciphertext(void *ctx, struct slice bytes)
+{
+    struct port_client *client = ctx;
+    struct port *port = client->port;
+    if (client->input_ended) {
+        return;
+    }
+    if (!server_tls_ready(client->tls) && port->handshakes_ns >= HANDSHAKES_NS) {
+        conn_pause(client->conn);
+        buf_append(&client->deferred, bytes.base, bytes.len);
+        list_append(&port->handshakes, &client->handshake_link);
+        return;
+    }
+    decrypt_input(client, bytes);
+}
+
+static void decrypt_input(struct port_client *client, struct slice bytes)
+{
+    struct port *port = client->port;
+    if (client->received_len == 0 && bytes.base[0] == port->config.plaintext_lead) {
+        write_raw(client, port->config.plaintext_reply);
+        port_client_drop(client, "it speaks plaintext, and this port needs TLS");
+        return;
+    }
+    client->received_len += bytes.len;
+    const char *why = NULL;
+    buf_clear(&port->plaintext);
+    buf_clear(&port->ciphertext);
+    bool shakes_hands = !server_tls_ready(client->tls);
+    uint64_t began_ns = shakes_hands ? loop_clock_ns() : 0;
+    bool goes_on =
+        server_tls_receive(client->tls, bytes, &port->plaintext, &port->ciphertext, &why);
+    port->handshakes_ns += shakes_hands ? loop_clock_ns() - began_ns : 0;
+    write_raw(client, buf_slice(&port->ciphertext));
+    if (why != NULL) {
+        port_client_drop(client, why);
+    }
+    if (!conn_closing(client->conn)) {
+        conn_offer(client->conn, buf_slice(&port->plaintext));
+    }
+    if (!goes_on) {
+        on_eof(client); /* close_notify */
+    }
+}
+
+/* Encrypts `bytes` and appends them to the connection's output, in pieces that keep the scratch
+ * buffer small. */
+static void seal(struct port_client *client, struct slice bytes)
+{
+    struct buf *ciphertext = &client->port->ciphertext;
+    for (size_t at = 0; at < bytes.len && !conn_closing(client->conn); at += RECORD_LEN) {
+        struct slice piece = slice_from(bytes.base + at, min_u64(bytes.len - at, RECORD_LEN));
+        buf_clear(ciphertext);
+        if (server_tls_send(client->tls, piece, false, ciphertext)) {
+            conn_send(client->conn, buf_slice(ciphertext));
+        } else {
+            port_client_close(client);
+        }
+    }
+}
+
+static void write_raw(struct port_client *client, struct slice bytes)
+{
+    if (bytes.len == 0 || client->broken || conn_closing(client->conn)) {
+        return;
+    }
+    size_t taken = 0;
+    if (conn_output_len(client->conn) == 0) {
+        union {
+            const uint8_t *bytes;
+            char *for_uv;
+        } base = {.bytes = bytes.base};
+        uv_buf_t part = uv_buf_init(base.for_uv, (unsigned)bytes.len);
+        int len = uv_try_write(conn_stream(client->conn), &part, 1);
+        taken = len > 0 ? (size_t)len : 0;
+    }
+    if (taken < bytes.len) {
+        conn_send(client->conn, slice_from(bytes.base + taken, bytes.len - taken));
+        port_flush(client); /* which also finds a broken socket */
+    }
+}
+
+static void on_written(void *ctx, uint64_t position)
+{
+    struct port_client *client = ctx;
+    client->port->config.callbacks->on_written(client, position);
+    update_wait(client, PORT_WAIT_READ, true, conn_output_len(client->conn) > 0);
+}
+
+static void on_eof(void *ctx)
+{
+    struct port_client *client = ctx;
+    client->input_ended = true;
+    if (client->port->config.callbacks->on_input_end == NULL) {
+        port_client_close(client);
+    } else if (!conn_closing(client->conn)) {
+        client->port->config.callbacks->on_input_end(client);
+    }
+}
+
+static void on_end(void *ctx, enum status status)
+{
+    (void)status;
+    struct port_client *client = ctx;
+    client->broken = true;
+    list_remove(&client->wait_links[PORT_WAIT_READ]);
+    on_eof(client);
+}
+
+static void on_conn_closed(void *ctx)
+{
+    struct port_client *client = ctx;
+    struct port *port = client->port;
+    port->config.callbacks->on_closed(client);
+    server_tls_session_destroy(client->tls);
+    buf_deinit(&client->deferred);
+    buf_deinit(&client->unsealed);
+    free(client);
+    release_handle(port);
+}
+
+/* Starts the client's timeout of kind `wait` if `waiting`, and cancels it otherwise. A timeout that
+ * is already running restarts only if `progress` is true. */
+static void update_wait(struct port_client *client, enum port_wait wait, bool progress,
+                        bool waiting)
+{
+    struct port *port = client->port;
+    struct list *link = &client->wait_links[wait];
+    if (progress || !waiting) {
+        list_remove(link);
+    }
+    if (waiting && !list_linked(link) && !client->broken && !conn_closing(client->conn)) {
+        client->wait_since_ns[wait] = loop_now_ns(port->config.loop);
+        list_append(&port->waits[wait], link);
+        wake_at(port, client->wait_since_ns[wait] + port->config.wait_ns[wait]);
+    }
+}
+
+static void end_login_wait(struct port_client *client)
+{
+    if (list_linked(&client->wait_links[PORT_WAIT_LOGIN])) {
+        list_remove(&client->wait_links[PORT_WAIT_LOGIN]);
+        client->port->unauthenticated_count--;
+    }
+}
+
+static void on_timer(void *ctx, uint64_t now_ns)
+{
+    static const char *const reasons[PORT_WAIT_NONE] = {
+        [PORT_WAIT_LOGIN] = "it did not authenticate in time",
+        [PORT_WAIT_MESSAGE] = "its command stayed incomplete",
+        [PORT_WAIT_READ] = "it does not read its replies",
+    };
+    struct port *port = ctx;
+    if (now_ns >= port->look_ns) {
+        port->look_ns = now_ns + API_SOCKET_LOOK_NS;
+        if (api_socket_restore(port->config.socket, port->config.log)) {
+            close_on_fork_close_handle(&port->server->handle, on_server_closed);
+            start_listening(port);
+        }
+    }
+    port->timer_ns = UINT64_MAX;
+    wake_at(port, port->look_ns);
+    for (enum port_wait wait = 0; wait < PORT_WAIT_NONE; wait++) {
+        for (struct port_client *client; (client = oldest_waiting(port, wait)) != NULL;) {
+            uint64_t end_ns = client->wait_since_ns[wait] + port->config.wait_ns[wait];
+            if (end_ns > now_ns) {
+                wake_at(port, end_ns);
+                break;
+            }
+            port->config.callbacks->on_drop(client, wait, reasons[wait]);
+            port_client_close(client);
+        }
+    }
+}
+
+static void wake_at(struct port *port, uint64_t at_ns)
+{
+    if (at_ns < port->timer_ns) {
+        port->timer_ns = at_ns;
+        loop_timer_set(port->timer, at_ns);
+    }
+}
+
+static struct port_client *oldest_waiting(struct port *port, enum port_wait wait)
+{
+    struct list *link = list_first(&port->waits[wait]);
+    return link == NULL ? NULL : CONTAINER_OF(link - wait, struct port_client, wait_links);
+}
+
+static void on_server_closed(uv_handle_t *handle)
+{
+    struct port *port = handle->data;
+    free(handle);
+    release_handle(port);
+}
+
+/* Counts one of the port's libuv handles as closed. After the last one, frees the port and calls
+ * the callback given to port_close(). That cannot happen before port_close(), because the listening
+ * socket is one of the handles. */
+static void release_handle(struct port *port)
+{
+    if (--port->handle_count > 0) {
+        return;
+    }
+    void (*cb)(void *ctx) = port->on_closed;
+    void *ctx = port->closed_ctx;
+    conn_pool_deinit(&port->pool);
+    buf_deinit(&port->plaintext);
+    buf_deinit(&port->ciphertext);
+    free(port);
+    cb(ctx);
+}
