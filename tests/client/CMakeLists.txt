@@ -15,10 +15,9 @@ tenure_test(lease/test_lease_set_batch LIBS tenure-client)
 tenure_test(lease/test_lease_set_taken LIBS tenure-client)
 tenure_test(lease/test_lease_set_overtaken LIBS tenure-client)
 tenure_test(lease/test_lease_set_races LIBS tenure-client)
-file(GLOB traces CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/tests/golden/keeper/*.trace)
-tenure_test(lease/test_lease_set_traces LIBS tenure-client ARGS ${traces})
+tenure_test(lease/test_lease_set_traces LIBS tenure-client)
 tenure_test(lease/test_lease_set_unheard LIBS tenure-client)
-tenure_test(net/test_url LIBS tenure-net ARGS ${PROJECT_SOURCE_DIR}/tests/golden/urls.txt)
+tenure_test(net/test_url LIBS tenure-net)
 tenure_test(rpc/test_channel_state LIBS tenure-client)
 tenure_test(rpc/test_derive LIBS tenure-derive golden)
 tenure_test(rpc/test_permit_call SOURCES fake_node.c LIBS tenure-client)
@@ -32,17 +31,14 @@ tenure_test(rpc/test_watch_silent LIBS tenure-client)
 tenure_test(keeper/test_teardown SOURCES fake_node.c LIBS tenure-client LABELS unit threads)
 tenure_test(rpc/test_malformed SOURCES fake_node.c LIBS tenure-client)
 tenure_test(rpc/test_client SOURCES fake_node.c samples.c LIBS tenure-client LABELS unit threads)
-tenure_test(rpc/test_forked SOURCES fake_node.c LIBS tenure-client ${CMAKE_DL_LIBS}
-    ARGS $<TARGET_FILE:tenure-shared>)
-tenure_test(cli/test_cli SOURCES fake_node.c samples.c LIBS tenure-client PkgConfig::JANSSON
-    ARGS $<TARGET_FILE:tenure>)
-tenure_test(cli/test_doctor SOURCES fake_node.c LIBS tenure-client PkgConfig::JANSSON
-    ARGS $<TARGET_FILE:tenure>)
+tenure_test(rpc/test_forked SOURCES fake_node.c LIBS tenure-client ${CMAKE_DL_LIBS})
+tenure_test(cli/test_cli SOURCES fake_node.c samples.c LIBS tenure-client PkgConfig::JANSSON)
+tenure_test(cli/test_doctor SOURCES fake_node.c LIBS tenure-client PkgConfig::JANSSON)
 foreach(test IN ITEMS keeper/test_crowds keeper/test_keeper keeper/test_keeper_hazards
     keeper/test_keeper_latency keeper/test_keeper_permits keeper/test_keeper_release
     keeper/test_keeper_renew keeper/test_reserve keeper/test_shutdown keeper/test_teardown_claim)
     tenure_test(${test} SOURCES keeper/keeper_bed.c fake_node.c LIBS tenure-client
-        ARGS $<TARGET_FILE:tenured> LABELS unit threads)
+        LABELS unit threads)
 endforeach()
 add_dependencies(threads tenured)
 # The flags of a sanitizer must be the user's, too.

@@ -1,10 +1,6 @@
 /* The base that every folder stands on: buf, list, heap, hash, rng, utf8, mp_scan, units, status,
  * violation. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/base/buf.h"
 #include "fsm/base/hash.h"
@@ -17,10 +13,10 @@
 #include "fsm/base/units.h"
 #include "fsm/base/utf8.h"
 #include "fsm/base/violation.h"
+#include "tests/unit.h"
 
-static void test_base__slices_compare_by_bytes_then_length(void **state)
+UNIT(test_base__slices_compare_by_bytes_then_length)
 {
-    (void)state;
     assert_true(slice_compare(slice_text("a"), slice_text("b")) < 0);
     assert_true(slice_compare(slice_text("ab"), slice_text("a")) > 0);
     assert_true(slice_compare(slice_text(""), slice_text("a")) < 0);
@@ -32,9 +28,8 @@ static void test_base__slices_compare_by_bytes_then_length(void **state)
     assert_false(slice_starts_with(slice_text("ab"), slice_text("abc")));
 }
 
-static void test_base__buf_grows_up_to_its_maximum_and_no_further(void **state)
+UNIT(test_base__buf_grows_up_to_its_maximum_and_no_further)
 {
-    (void)state;
     struct buf buf;
     buf_init(&buf, 1000);
     buf_append_zeros(&buf, 999);
@@ -55,9 +50,8 @@ static void test_base__buf_grows_up_to_its_maximum_and_no_further(void **state)
     buf_deinit(&buf);
 }
 
-static void test_base__buf_integers_are_little_endian(void **state)
+UNIT(test_base__buf_integers_are_little_endian)
 {
-    (void)state;
     static const uint8_t expected[] = {0x02, 0x01, 0x06, 0x05, 0x04, 0x03, 0x0e,
                                        0x0d, 0x0c, 0x0b, 0x0a, 0x09, 0x08, 0x07};
     struct buf buf;
@@ -70,9 +64,8 @@ static void test_base__buf_integers_are_little_endian(void **state)
     buf_deinit(&buf);
 }
 
-static void test_base__buf_reserve_commit_and_consume(void **state)
+UNIT(test_base__buf_reserve_commit_and_consume)
 {
-    (void)state;
     struct buf buf;
     buf_init(&buf, 10);
     uint8_t *room = buf_reserve(&buf, 6);
@@ -94,9 +87,8 @@ struct element {
     int value;
 };
 
-static void test_base__list_keeps_order_and_survives_removal(void **state)
+UNIT(test_base__list_keeps_order_and_survives_removal)
 {
-    (void)state;
     struct list head;
     struct element elements[4];
     list_init(&head);
@@ -139,9 +131,8 @@ static bool weight_before(const struct heap_node *a, const struct heap_node *b)
            ((const struct weight *)(const void *)b)->value;
 }
 
-static void test_base__heap_yields_the_smallest_first(void **state)
+UNIT(test_base__heap_yields_the_smallest_first)
 {
-    (void)state;
     enum { COUNT = 500 };
     static struct weight weights[COUNT];
     struct heap heap;
@@ -177,9 +168,8 @@ static void test_base__heap_yields_the_smallest_first(void **state)
 }
 
 /* RFC 3720, appendix B.4, and the check value of the catalogue of CRCs. */
-static void test_base__crc32c_has_its_published_values(void **state)
+UNIT(test_base__crc32c_has_its_published_values)
 {
-    (void)state;
     uint8_t bytes[32];
     assert_int_equal(crc32c(0, "123456789", 9), 0xe3069283);
     memset(bytes, 0, sizeof bytes);
@@ -201,18 +191,16 @@ static void test_base__crc32c_has_its_published_values(void **state)
     assert_int_equal(crc32c(0, "", 0), 0);
 }
 
-static void test_base__crc32c_continues_where_it_stopped(void **state)
+UNIT(test_base__crc32c_continues_where_it_stopped)
 {
-    (void)state;
     const char *text = "123456789";
     for (size_t cut = 0; cut <= 9; cut++) {
         assert_int_equal(crc32c(crc32c(0, text, cut), text + cut, 9 - cut), 0xe3069283);
     }
 }
 
-static void test_base__hash64_depends_on_seed_bytes_and_length(void **state)
+UNIT(test_base__hash64_depends_on_seed_bytes_and_length)
 {
-    (void)state;
     assert_int_equal(hash64(1, "abc", 3), hash64(1, "abc", 3));
     assert_int_not_equal(hash64(1, "abc", 3), hash64(2, "abc", 3));
     assert_int_not_equal(hash64(1, "abc", 3), hash64(1, "abd", 3));
@@ -221,9 +209,8 @@ static void test_base__hash64_depends_on_seed_bytes_and_length(void **state)
 }
 
 /* Low bits must spread too: they choose the bucket. */
-static void test_base__hash64_spreads_over_buckets(void **state)
+UNIT(test_base__hash64_spreads_over_buckets)
 {
-    (void)state;
     unsigned buckets[64] = {0};
     for (uint32_t i = 0; i < 6400; i++) {
         buckets[hash64(0, &i, sizeof i) & 63]++;
@@ -235,9 +222,8 @@ static void test_base__hash64_spreads_over_buckets(void **state)
 
 /* As the hash of CPython 3.12, which is SipHash-1-3 too, has them for the bytes 0, 1, 2, ... under
  * PYTHONHASHSEED=1. */
-static void test_base__hash64_keyed_is_siphash_1_3(void **state)
+UNIT(test_base__hash64_keyed_is_siphash_1_3)
 {
-    (void)state;
     static const struct hash_key key = {{0xaed66ce184be2329u, 0xebe9bbf1f1499052u}};
     static const struct {
         size_t len;
@@ -256,18 +242,16 @@ static void test_base__hash64_keyed_is_siphash_1_3(void **state)
     }
 }
 
-static void test_base__hash64_keyed_depends_on_both_words_of_the_key(void **state)
+UNIT(test_base__hash64_keyed_depends_on_both_words_of_the_key)
 {
-    (void)state;
     static const struct hash_key keys[] = {{{0, 0}}, {{1, 0}}, {{0, 1}}};
     assert_true(hash64_keyed(&keys[0], "abc", 3) != hash64_keyed(&keys[1], "abc", 3));
     assert_true(hash64_keyed(&keys[0], "abc", 3) != hash64_keyed(&keys[2], "abc", 3));
     assert_true(hash64_keyed(&keys[0], NULL, 0) != hash64_keyed(&keys[0], "\0", 1));
 }
 
-static void test_base__rng_repeats_from_its_seed(void **state)
+UNIT(test_base__rng_repeats_from_its_seed)
 {
-    (void)state;
     struct rng a;
     struct rng b;
     rng_init(&a, 7);
@@ -280,9 +264,8 @@ static void test_base__rng_repeats_from_its_seed(void **state)
 }
 
 /* The generator of the paper: state {1, 2, 3, 4} yields these first. */
-static void test_base__rng_is_xoshiro256_star_star(void **state)
+UNIT(test_base__rng_is_xoshiro256_star_star)
 {
-    (void)state;
     struct rng rng = {.s = {1, 2, 3, 4}};
     assert_int_equal(rng_next(&rng), 11520);
     assert_int_equal(rng_next(&rng), 0);
@@ -290,9 +273,8 @@ static void test_base__rng_is_xoshiro256_star_star(void **state)
     assert_int_equal(rng_next(&rng), 1215971899390074240);
 }
 
-static void test_base__rng_stays_below_its_bound(void **state)
+UNIT(test_base__rng_stays_below_its_bound)
 {
-    (void)state;
     struct rng rng;
     rng_init(&rng, 1);
     bool seen[3] = {false};
@@ -310,9 +292,8 @@ static void test_base__rng_stays_below_its_bound(void **state)
     assert_in_range(hits, 400, 600);
 }
 
-static void test_base__utf8_follows_the_table_of_well_formed_sequences(void **state)
+UNIT(test_base__utf8_follows_the_table_of_well_formed_sequences)
 {
-    (void)state;
     static const char *const fine[] = {"", "a~ ", "\xc2\xa0", "\xdf\xbf", "\xe0\xa0\x80",
                                        "\xed\x9f\xbf", "\xee\x80\x80", "\xef\xbf\xbf",
                                        "\xf0\x90\x80\x80", "\xf4\x8f\xbf\xbf"};
@@ -338,9 +319,8 @@ static void test_base__utf8_follows_the_table_of_well_formed_sequences(void **st
 }
 
 /* Plain text is looked at in words: every byte value at every place of texts of every length. */
-static void test_base__utf8_sees_each_byte_at_each_place(void **state)
+UNIT(test_base__utf8_sees_each_byte_at_each_place)
 {
-    (void)state;
     uint8_t text[26];
     for (size_t len = 1; len <= sizeof text; len++) {
         for (size_t at = 0; at < len; at++) {
@@ -356,9 +336,8 @@ static void test_base__utf8_sees_each_byte_at_each_place(void **state)
     }
 }
 
-static void test_base__utf8_names_control_characters(void **state)
+UNIT(test_base__utf8_names_control_characters)
 {
-    (void)state;
     static const char *const controls[] = {"\x01", "\x1f", "\x7f", "\xc2\x80", "\xc2\x9f", "a\nb"};
     for (size_t i = 0; i < sizeof controls / sizeof controls[0]; i++) {
         assert_int_equal(utf8_check(slice_text(controls[i])), UTF8_CONTROL);
@@ -379,9 +358,8 @@ static enum mp_scan_verdict scan(const void *bytes, size_t len, size_t *out_len)
     return mp_scanner_look(&scanner, slice_from(bytes, len), out_len);
 }
 
-static void test_base__mp_scan_finds_the_end_of_each_type(void **state)
+UNIT(test_base__mp_scan_finds_the_end_of_each_type)
 {
-    (void)state;
     static const struct {
         const char *bytes;
         size_t len;
@@ -405,17 +383,15 @@ static void test_base__mp_scan_finds_the_end_of_each_type(void **state)
     }
 }
 
-static void test_base__mp_scan_stops_at_the_first_object(void **state)
+UNIT(test_base__mp_scan_stops_at_the_first_object)
 {
-    (void)state;
     size_t len = 0;
     assert_int_equal(scan("\x01\x02", 2, &len), MP_SCAN_WHOLE);
     assert_int_equal(len, 1);
 }
 
-static void test_base__mp_scan_refuses_what_is_beyond_a_limit_I1(void **state)
+UNIT(test_base__mp_scan_refuses_what_is_beyond_a_limit_I1)
 {
-    (void)state;
     size_t len = 0;
     assert_int_equal(scan("\x91\x91\x91\x01", 4, &len), MP_SCAN_WHOLE);
     assert_int_equal(scan("\x91\x91\x91\x91\x01", 5, &len), MP_SCAN_REFUSED);
@@ -434,9 +410,8 @@ static void test_base__mp_scan_refuses_what_is_beyond_a_limit_I1(void **state)
 }
 
 /* What a message costs must not depend on how it is cut: the scanner goes on where it stopped. */
-static void test_base__mp_scanner_resumes_at_any_cut(void **state)
+UNIT(test_base__mp_scanner_resumes_at_any_cut)
 {
-    (void)state;
     /* [1, {"ab": bin 4, 300: [nil, -1.0]}, "tail"] */
     static const uint8_t object[] = {0x93, 0x01, 0x82, 0xa2, 'a',  'b',  0xc4, 0x04, 1,    2,   3,
                                      4,    0xcd, 0x01, 0x2c, 0x92, 0xc0, 0xcb, 0xbf, 0xf0, 0,   0,
@@ -460,9 +435,8 @@ static void test_base__mp_scanner_resumes_at_any_cut(void **state)
     }
 }
 
-static void test_base__mp_scan_refuses_unused_and_extension_types(void **state)
+UNIT(test_base__mp_scan_refuses_unused_and_extension_types)
 {
-    (void)state;
     static const uint8_t leads[] = {0xc1, 0xc7, 0xc8, 0xc9, 0xd4, 0xd5, 0xd6, 0xd7, 0xd8};
     for (size_t i = 0; i < sizeof leads; i++) {
         uint8_t bytes[20] = {leads[i], 1};
@@ -471,9 +445,8 @@ static void test_base__mp_scan_refuses_unused_and_extension_types(void **state)
     }
 }
 
-static void test_base__units_convert_and_never_wrap(void **state)
+UNIT(test_base__units_convert_and_never_wrap)
 {
-    (void)state;
     assert_int_equal(ms_to_ns(3), 3000000);
     assert_int_equal(ns_to_ms_floor(1999999), 1);
     assert_int_equal(ns_to_ms_ceil(1000001), 2);
@@ -491,9 +464,8 @@ static void test_base__units_convert_and_never_wrap(void **state)
     assert_int_equal(max_u64(1, 2), 2);
 }
 
-static void test_base__every_status_has_name_text_class_and_error(void **state)
+UNIT(test_base__every_status_has_name_text_class_and_error)
 {
-    (void)state;
     for (int i = 0; i < STATUS_COUNT; i++) {
         enum status st = (enum status)i;
         assert_true(strlen(status_name(st)) > 0);
@@ -516,9 +488,8 @@ static void test_base__every_status_has_name_text_class_and_error(void **state)
     assert_string_equal(api_error_name(API_ERROR_INTERNAL), "INTERNAL");
 }
 
-static void test_base__a_violation_shows_its_value_printable_and_cut(void **state)
+UNIT(test_base__a_violation_shows_its_value_printable_and_cut)
 {
-    (void)state;
     struct violation violation;
     violation_set(&violation, "key", slice_from("a\0\\\x1b[2J\xc3\xa4", 9), "rule");
     assert_string_equal(violation.field, "key");
@@ -538,37 +509,4 @@ static void test_base__a_violation_shows_its_value_printable_and_cut(void **stat
     assert_string_equal(violation.value, "0");
     violation_set_text(&violation, "ttl_ms", "a float", "rule");
     assert_string_equal(violation.value, "a float");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_base__slices_compare_by_bytes_then_length),
-        cmocka_unit_test(test_base__buf_grows_up_to_its_maximum_and_no_further),
-        cmocka_unit_test(test_base__buf_integers_are_little_endian),
-        cmocka_unit_test(test_base__buf_reserve_commit_and_consume),
-        cmocka_unit_test(test_base__list_keeps_order_and_survives_removal),
-        cmocka_unit_test(test_base__heap_yields_the_smallest_first),
-        cmocka_unit_test(test_base__crc32c_has_its_published_values),
-        cmocka_unit_test(test_base__crc32c_continues_where_it_stopped),
-        cmocka_unit_test(test_base__hash64_depends_on_seed_bytes_and_length),
-        cmocka_unit_test(test_base__hash64_spreads_over_buckets),
-        cmocka_unit_test(test_base__hash64_keyed_is_siphash_1_3),
-        cmocka_unit_test(test_base__hash64_keyed_depends_on_both_words_of_the_key),
-        cmocka_unit_test(test_base__rng_repeats_from_its_seed),
-        cmocka_unit_test(test_base__rng_is_xoshiro256_star_star),
-        cmocka_unit_test(test_base__rng_stays_below_its_bound),
-        cmocka_unit_test(test_base__utf8_follows_the_table_of_well_formed_sequences),
-        cmocka_unit_test(test_base__utf8_sees_each_byte_at_each_place),
-        cmocka_unit_test(test_base__utf8_names_control_characters),
-        cmocka_unit_test(test_base__mp_scan_finds_the_end_of_each_type),
-        cmocka_unit_test(test_base__mp_scan_stops_at_the_first_object),
-        cmocka_unit_test(test_base__mp_scan_refuses_what_is_beyond_a_limit_I1),
-        cmocka_unit_test(test_base__mp_scan_refuses_unused_and_extension_types),
-        cmocka_unit_test(test_base__mp_scanner_resumes_at_any_cut),
-        cmocka_unit_test(test_base__units_convert_and_never_wrap),
-        cmocka_unit_test(test_base__every_status_has_name_text_class_and_error),
-        cmocka_unit_test(test_base__a_violation_shows_its_value_printable_and_cut),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,9 @@
 /* What is added comes back in order, as a copy, until it is cleared. */
 #include "fsm/codec/changes.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
-
-static void test_changes__starts_empty_and_clears(void **state)
+UNIT(test_changes__starts_empty_and_clears)
 {
-    (void)state;
     struct changes *changes = changes_create();
     assert_int_equal(changes_count(changes), 0);
     struct change change = {.kind = CHANGE_KIND_GRANTED, .ns = slice_text("n"),
@@ -20,9 +15,8 @@ static void test_changes__starts_empty_and_clears(void **state)
     changes_destroy(changes);
 }
 
-static void test_changes__keeps_order_and_every_field(void **state)
+UNIT(test_changes__keeps_order_and_every_field)
 {
-    (void)state;
     struct changes *changes = changes_create();
     struct change granted = {.kind = CHANGE_KIND_GRANTED, .position = {.index = 9, .place = 1},
                              .ns = slice_text("n"), .key = slice_text("k1"),
@@ -51,9 +45,8 @@ static void test_changes__keeps_order_and_every_field(void **state)
     changes_destroy(changes);
 }
 
-static void test_changes__copies_what_it_is_given(void **state)
+UNIT(test_changes__copies_what_it_is_given)
 {
-    (void)state;
     struct changes *changes = changes_create();
     char key[] = "before";
     for (uint64_t i = 0; i < 1000; i++) { /* enough to move the memory several times */
@@ -71,14 +64,4 @@ static void test_changes__copies_what_it_is_given(void **state)
         assert_int_equal(change.key.base[1], 'e');
     }
     changes_destroy(changes);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_changes__starts_empty_and_clears),
-        cmocka_unit_test(test_changes__keeps_order_and_every_field),
-        cmocka_unit_test(test_changes__copies_what_it_is_given),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

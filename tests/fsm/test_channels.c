@@ -2,12 +2,8 @@
  * late it is. */
 #include "fsm/tables/channels.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
-
 #include "tests/fsm/driver.h"
+#include "tests/unit.h"
 
 static struct driver *driver;
 
@@ -60,9 +56,8 @@ static void assert_holder(const char *owner)
     assert_true(slice_equal(view.owner, slice_text(owner)));
 }
 
-static void test_channels__a_late_take_does_not_take_the_key_back(void **state)
+UNIT_WITH(test_channels__a_late_take_does_not_take_the_key_back, setup, teardown)
 {
-    (void)state;
     close_channel(opened(1));
     close_channel(opened(1));
     (void)TAKE(driver, .owner = "near", .key = "k");
@@ -73,9 +68,8 @@ static void test_channels__a_late_take_does_not_take_the_key_back(void **state)
     assert_int_equal(fsm_format(driver->fsm), 4);
 }
 
-static void test_channels__a_repeat_gets_its_stored_result_after_the_close(void **state)
+UNIT_WITH(test_channels__a_repeat_gets_its_stored_result_after_the_close, setup, teardown)
 {
-    (void)state;
     struct op op = take_op(opened(1));
     uint64_t token = driver_run(driver, &op).outcomes[0].token;
     uint64_t sequence = driver->sequence;
@@ -85,9 +79,8 @@ static void test_channels__a_repeat_gets_its_stored_result_after_the_close(void 
     assert_int_equal(again.outcomes[0].token, token);
 }
 
-static void test_channels__settling_leaves_a_remote_grant_alone(void **state)
+UNIT_WITH(test_channels__settling_leaves_a_remote_grant_alone, setup, teardown)
 {
-    (void)state;
     assert_int_equal(take((struct client_channel){0}), STATUS_OK);
     struct result settled = driver_settle(driver, driver->sequence);
     assert_true(settled.settled_applied);
@@ -95,9 +88,8 @@ static void test_channels__settling_leaves_a_remote_grant_alone(void **state)
     assert_holder("far");
 }
 
-static void test_channels__a_forgotten_channel_stays_closed(void **state)
+UNIT_WITH(test_channels__a_forgotten_channel_stays_closed, setup, teardown)
 {
-    (void)state;
     struct client_channel idle = opened(1);
     driver_pass(driver, 1);
     struct client_channel closed = opened(2);
@@ -114,9 +106,8 @@ static void test_channels__a_forgotten_channel_stays_closed(void **state)
     assert_int_equal(take(younger), STATUS_OK);
 }
 
-static void test_channels__a_date_in_the_future_harms_nobody_else(void **state)
+UNIT_WITH(test_channels__a_date_in_the_future_harms_nobody_else, setup, teardown)
 {
-    (void)state;
     struct client_channel future = {.id = 1, .opened_ms = CLOCK_MS_MAX};
     assert_int_equal(take(future), STATUS_CHANNEL_CLOSED);
     close_channel(future);
@@ -127,9 +118,8 @@ static void test_channels__a_date_in_the_future_harms_nobody_else(void **state)
     assert_int_equal(take(opened(4)), STATUS_OK);
 }
 
-static void test_channels__a_recovery_closes_those_from_before(void **state)
+UNIT_WITH(test_channels__a_recovery_closes_those_from_before, setup, teardown)
 {
-    (void)state;
     struct client_channel before = opened(1);
     assert_int_equal(take(before), STATUS_OK);
     driver_pass(driver, 1);
@@ -140,9 +130,8 @@ static void test_channels__a_recovery_closes_those_from_before(void **state)
     assert_int_equal(take(opened(2)), STATUS_OK);
 }
 
-static void test_channels__no_more_than_the_limit_are_remembered(void **state)
+UNIT_WITH(test_channels__no_more_than_the_limit_are_remembered, setup, teardown)
 {
-    (void)state;
     struct channels channels;
     channels_init(&channels);
     const uint64_t last = CHANNELS_MAX + 10;
@@ -156,20 +145,4 @@ static void test_channels__no_more_than_the_limit_are_remembered(void **state)
     }
     assert_true(channels_is_open(&channels, (struct client_channel){last + 1, 11}, last));
     channels_deinit(&channels);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(test_channels__##name, setup, teardown)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(a_late_take_does_not_take_the_key_back),
-        TEST(a_repeat_gets_its_stored_result_after_the_close),
-        TEST(settling_leaves_a_remote_grant_alone),
-        TEST(a_forgotten_channel_stays_closed),
-        TEST(a_date_in_the_future_harms_nobody_else),
-        TEST(a_recovery_closes_those_from_before),
-        TEST(no_more_than_the_limit_are_remembered),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,13 @@
 /* A failed CHECK says where it is and ends the process, whatever its standard error is like. */
 #include <fcntl.h>
-#include <setjmp.h>
 #include <signal.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "fsm/base/check.h"
+#include "tests/unit.h"
 
 enum { CHECK_LINE = __LINE__ + 3 };
 static void check_voters(int voter_count)
@@ -39,9 +34,8 @@ static void expect_trap(int stderr_fd)
     assert_true(WTERMSIG(how) == SIGILL || WTERMSIG(how) == SIGTRAP);
 }
 
-static void test_check__writes_file_line_and_condition(void **state)
+UNIT(test_check__writes_file_line_and_condition)
 {
-    (void)state;
     int ends[2];
     assert_int_equal(pipe(ends), 0);
     expect_trap(ends[1]);
@@ -57,9 +51,8 @@ static void test_check__writes_file_line_and_condition(void **state)
     assert_string_equal(said, expected);
 }
 
-static void test_check__traps_when_stderr_is_full_or_has_no_reader(void **state)
+UNIT(test_check__traps_when_stderr_is_full_or_has_no_reader)
 {
-    (void)state;
     int ends[2];
     assert_int_equal(pipe2(ends, O_NONBLOCK), 0);
     const char page[4096] = "";
@@ -70,13 +63,4 @@ static void test_check__traps_when_stderr_is_full_or_has_no_reader(void **state)
     close(ends[0]);
     expect_trap(ends[1]);
     close(ends[1]);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_check__writes_file_line_and_condition),
-        cmocka_unit_test(test_check__traps_when_stderr_is_full_or_has_no_reader),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,8 @@
 /* Every rule at both sides of its edge, on every kind of operation, in the same words (T5). */
 #include "fsm/codec/command.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
-
 #include "tests/fsm/samples.h"
+#include "tests/unit.h"
 
 static const char text_of_a[KEY_LEN_MAX + META_LEN_MAX] = {0}; /* NULs: fine as meta */
 static char text_of_x[META_LEN_MAX + 1];
@@ -52,9 +48,8 @@ static void assert_refused(const struct op *op, const char *field, const char *v
     assert_string_equal(violation.rule, rule);
 }
 
-static void test_command__samples_of_every_kind_are_valid(void **state)
+UNIT(test_command__samples_of_every_kind_are_valid)
 {
-    (void)state;
     size_t count = 0;
     const struct sample_command *samples = sample_commands(&count);
     bool seen[OP_KIND_LAST + 1] = {false};
@@ -68,9 +63,8 @@ static void test_command__samples_of_every_kind_are_valid(void **state)
 }
 
 /* T5: the same range and the same words on every operation that has a TTL. */
-static void test_command__ttl_has_one_range_everywhere_T5(void **state)
+UNIT(test_command__ttl_has_one_range_everywhere_T5)
 {
-    (void)state;
     static const enum op_kind kinds[] = {OP_KIND_TAKE, OP_KIND_CLAIM, OP_KIND_RENEW,
                                          OP_KIND_HEARTBEAT, OP_KIND_RENEW_ALL};
     struct key_item item;
@@ -95,9 +89,8 @@ static void test_command__ttl_has_one_range_everywhere_T5(void **state)
     assert_refused(&op, "ttl_ms", "1000", RULE_NOT_HERE);
 }
 
-static void test_command__namespace_is_1_to_64_of_its_alphabet(void **state)
+UNIT(test_command__namespace_is_1_to_64_of_its_alphabet)
 {
-    (void)state;
     struct violation violation;
     assert_int_equal(namespace_validate(slice_text("a"), &violation), STATUS_OK);
     assert_int_equal(namespace_validate(slice_text("az09._:-"), &violation), STATUS_OK);
@@ -113,9 +106,8 @@ static void test_command__namespace_is_1_to_64_of_its_alphabet(void **state)
     }
 }
 
-static void test_command__key_is_1_to_512_bytes_of_text(void **state)
+UNIT(test_command__key_is_1_to_512_bytes_of_text)
 {
-    (void)state;
     struct key_item item;
     struct op op = valid_op(OP_KIND_TAKE, &item);
     item.key = x_times(1);
@@ -140,9 +132,8 @@ static void test_command__key_is_1_to_512_bytes_of_text(void **state)
     assert_string_equal(violation.field, "key");
 }
 
-static void test_command__owner_is_1_to_255_bytes_of_text(void **state)
+UNIT(test_command__owner_is_1_to_255_bytes_of_text)
 {
-    (void)state;
     struct violation violation;
     assert_int_equal(owner_validate(x_times(255), &violation), STATUS_OK);
     assert_int_equal(owner_validate(x_times(256), &violation), STATUS_INVALID);
@@ -158,9 +149,8 @@ static void test_command__owner_is_1_to_255_bytes_of_text(void **state)
     assert_refused(&op, "owner", "gw", RULE_NOT_HERE);
 }
 
-static void test_command__meta_and_identity_have_their_lengths(void **state)
+UNIT(test_command__meta_and_identity_have_their_lengths)
 {
-    (void)state;
     struct key_item item;
     struct violation violation;
     struct op op = valid_op(OP_KIND_CLAIM, &item);
@@ -181,9 +171,8 @@ static void test_command__meta_and_identity_have_their_lengths(void **state)
     assert_string_equal(violation.rule, RULE_IDENTITY);
 }
 
-static void test_command__meta_goes_only_where_something_is_written(void **state)
+UNIT(test_command__meta_goes_only_where_something_is_written)
 {
-    (void)state;
     for (int kind = OP_KIND_TAKE; kind <= OP_KIND_RELEASE; kind++) {
         struct key_item item;
         struct op op = valid_op((enum op_kind)kind, &item);
@@ -210,9 +199,8 @@ static void test_command__meta_goes_only_where_something_is_written(void **state
     assert_ok(&op);
 }
 
-static void test_command__if_token_goes_only_with_guarded_operations(void **state)
+UNIT(test_command__if_token_goes_only_with_guarded_operations)
 {
-    (void)state;
     for (int kind = OP_KIND_TAKE; kind <= OP_KIND_RELEASE; kind++) {
         struct key_item item;
         struct op op = valid_op((enum op_kind)kind, &item);
@@ -235,9 +223,8 @@ static void test_command__if_token_goes_only_with_guarded_operations(void **stat
     assert_refused(&op, "if_token", "0", RULE_IF_TOKEN);
 }
 
-static void test_command__flags_go_only_with_their_operation(void **state)
+UNIT(test_command__flags_go_only_with_their_operation)
 {
-    (void)state;
     for (int kind = OP_KIND_TAKE; kind <= OP_KIND_PURGE; kind++) {
         struct key_item item;
         struct op op = valid_op((enum op_kind)kind, &item);
@@ -265,9 +252,8 @@ static void test_command__flags_go_only_with_their_operation(void **state)
     }
 }
 
-static void test_command__grace_is_at_most_the_longest_retention(void **state)
+UNIT(test_command__grace_is_at_most_the_longest_retention)
 {
-    (void)state;
     struct key_item item;
     struct op op = valid_op(OP_KIND_CLAIM, &item);
     op.adopt = true;
@@ -278,9 +264,8 @@ static void test_command__grace_is_at_most_the_longest_retention(void **state)
     assert_refused(&op, "grace_ms", "86400001", RULE_GRACE_MS);
 }
 
-static void test_command__key_counts(void **state)
+UNIT(test_command__key_counts)
 {
-    (void)state;
     static struct key_item items[KEYS_MAX + 1];
     for (size_t i = 0; i < sizeof items / sizeof items[0]; i++) {
         items[i].key = slice_text("k");
@@ -309,9 +294,8 @@ static void test_command__key_counts(void **state)
     assert_refused(&op, "keys", "1", RULE_NOT_HERE);
 }
 
-static void test_command__the_last_of_many_keys_is_checked_too(void **state)
+UNIT(test_command__the_last_of_many_keys_is_checked_too)
 {
-    (void)state;
     struct key_item items[3] = {
         {.key = slice_text("a")}, {.key = slice_text("b")}, {.key = slice_text("c\n")}};
     struct op op = {.kind = OP_KIND_RELEASE, .ns = slice_text("n"), .owner = slice_text("o"),
@@ -319,9 +303,8 @@ static void test_command__the_last_of_many_keys_is_checked_too(void **state)
     assert_refused(&op, "key", "c\\x0a", RULE_KEY);
 }
 
-static void test_command__settings_have_ranges(void **state)
+UNIT(test_command__settings_have_ranges)
 {
-    (void)state;
     struct violation violation;
     struct settings fine = settings_default();
     assert_int_equal(settings_validate(&fine, &violation), STATUS_OK);
@@ -375,9 +358,8 @@ static void test_command__settings_have_ranges(void **state)
     }
 }
 
-static void test_command__voters_wanted_are_one_three_or_five(void **state)
+UNIT(test_command__voters_wanted_are_one_three_or_five)
 {
-    (void)state;
     struct violation violation;
     struct settings settings = settings_default();
     for (uint64_t voters = 0; voters <= 8; voters++) {
@@ -393,9 +375,8 @@ static void test_command__voters_wanted_are_one_three_or_five(void **state)
     }
 }
 
-static void test_command__cluster_operations_need_an_identity(void **state)
+UNIT(test_command__cluster_operations_need_an_identity)
 {
-    (void)state;
     static const enum op_kind kinds[] = {OP_KIND_BOOTSTRAP, OP_KIND_RESTORE, OP_KIND_RECOVER};
     for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
         struct op op = {.kind = kinds[i], .settings = settings_default(),
@@ -420,9 +401,8 @@ static void test_command__cluster_operations_need_an_identity(void **state)
     assert_refused(&settle, "origin", "0", RULE_AT_LEAST_1);
 }
 
-static void test_command__configure_says_what_it_changes(void **state)
+UNIT(test_command__configure_says_what_it_changes)
 {
-    (void)state;
     const uint32_t standbys = 1u << 9;
     struct op op = {.kind = OP_KIND_CONFIGURE};
     assert_refused(&op, "settings", "0", "must name what to change");
@@ -439,9 +419,8 @@ static void test_command__configure_says_what_it_changes(void **state)
     assert_ok(&op);
 }
 
-static void test_command__a_birth_sets_what_the_first_format_has(void **state)
+UNIT(test_command__a_birth_sets_what_the_first_format_has)
 {
-    (void)state;
     struct op op = {.kind = OP_KIND_BOOTSTRAP,
                     .settings = settings_default(),
                     .identity = {.id = {1}, .generation = 1}};
@@ -451,9 +430,8 @@ static void test_command__a_birth_sets_what_the_first_format_has(void **state)
     assert_refused(&op, "standbys_wanted", "3", RULE_NOT_HERE);
 }
 
-static void test_command__invitations_have_a_hash_an_end_and_uses(void **state)
+UNIT(test_command__invitations_have_a_hash_an_end_and_uses)
 {
-    (void)state;
     static const uint8_t hash[INVITE_HASH_LEN] = {1};
     struct op op = {.kind = OP_KIND_INVITE,
                     .invite = slice_from(hash, sizeof hash),
@@ -485,18 +463,16 @@ static void test_command__invitations_have_a_hash_an_end_and_uses(void **state)
     assert_ok(&op);
 }
 
-static void test_command__an_unknown_kind_is_refused(void **state)
+UNIT(test_command__an_unknown_kind_is_refused)
 {
-    (void)state;
     struct op op = {.kind = (enum op_kind)31};
     assert_refused(&op, "operation", "31", "must be one of the known operations");
     op.kind = (enum op_kind)0;
     assert_refused(&op, "operation", "0", "must be one of the known operations");
 }
 
-static void test_command__kinds_have_names_and_know_who_is_numbered(void **state)
+UNIT(test_command__kinds_have_names_and_know_who_is_numbered)
 {
-    (void)state;
     assert_string_equal(op_spec(OP_KIND_TAKE)->name, "take");
     assert_string_equal(op_spec(OP_KIND_RELEASE_ALL)->name, "release_all");
     assert_string_equal(op_spec(OP_KIND_RECOVER)->name, "recover");
@@ -509,31 +485,4 @@ static void test_command__kinds_have_names_and_know_who_is_numbered(void **state
     assert_int_equal(op_kind_format(OP_KIND_LAST + 1), 0);
     assert_int_equal(op_kind_format(OP_KIND_ACQUIRE), 4);
     assert_int_equal(op_kind_format(OP_KIND_WITHDRAW), 4);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_command__samples_of_every_kind_are_valid),
-        cmocka_unit_test(test_command__ttl_has_one_range_everywhere_T5),
-        cmocka_unit_test(test_command__namespace_is_1_to_64_of_its_alphabet),
-        cmocka_unit_test(test_command__key_is_1_to_512_bytes_of_text),
-        cmocka_unit_test(test_command__owner_is_1_to_255_bytes_of_text),
-        cmocka_unit_test(test_command__meta_and_identity_have_their_lengths),
-        cmocka_unit_test(test_command__meta_goes_only_where_something_is_written),
-        cmocka_unit_test(test_command__if_token_goes_only_with_guarded_operations),
-        cmocka_unit_test(test_command__flags_go_only_with_their_operation),
-        cmocka_unit_test(test_command__grace_is_at_most_the_longest_retention),
-        cmocka_unit_test(test_command__key_counts),
-        cmocka_unit_test(test_command__the_last_of_many_keys_is_checked_too),
-        cmocka_unit_test(test_command__settings_have_ranges),
-        cmocka_unit_test(test_command__voters_wanted_are_one_three_or_five),
-        cmocka_unit_test(test_command__cluster_operations_need_an_identity),
-        cmocka_unit_test(test_command__configure_says_what_it_changes),
-        cmocka_unit_test(test_command__a_birth_sets_what_the_first_format_has),
-        cmocka_unit_test(test_command__invitations_have_a_hash_an_end_and_uses),
-        cmocka_unit_test(test_command__an_unknown_kind_is_refused),
-        cmocka_unit_test(test_command__kinds_have_names_and_know_who_is_numbered),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

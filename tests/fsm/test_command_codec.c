@@ -1,13 +1,9 @@
 /* Round trips, and bytes that are well-formed MessagePack but not a command. */
 #include "fsm/codec/command_codec.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
-
 #include "fsm/base/hash.h"
 #include "tests/fsm/samples.h"
+#include "tests/unit.h"
 
 static void assert_slice_equal(struct slice a, struct slice b)
 {
@@ -65,9 +61,8 @@ static void assert_command_equal(const struct command *a, const struct command *
     assert_op_equal(&a->op, &b->op);
 }
 
-static void test_command_codec__every_sample_survives_a_round_trip(void **state)
+UNIT(test_command_codec__every_sample_survives_a_round_trip)
 {
-    (void)state;
     struct command_decoder *decoder = command_decoder_create();
     struct buf bytes;
     buf_init(&bytes, ENTRY_LEN_MAX);
@@ -85,9 +80,8 @@ static void test_command_codec__every_sample_survives_a_round_trip(void **state)
 }
 
 /* The leader chooses an entry's format by the kind byte alone, so that byte must not lie. */
-static void test_command_codec__the_kind_byte_tells_the_format(void **state)
+UNIT(test_command_codec__the_kind_byte_tells_the_format)
 {
-    (void)state;
     struct command_decoder *decoder = command_decoder_create();
     struct buf bytes;
     buf_init(&bytes, ENTRY_LEN_MAX);
@@ -105,9 +99,8 @@ static void test_command_codec__the_kind_byte_tells_the_format(void **state)
     command_decoder_destroy(decoder);
 }
 
-static void test_command_codec__the_most_keys_survive_a_round_trip(void **state)
+UNIT(test_command_codec__the_most_keys_survive_a_round_trip)
 {
-    (void)state;
     static char texts[KEYS_MAX][8];
     static struct key_item items[KEYS_MAX];
     for (uint32_t i = 0; i < KEYS_MAX; i++) {
@@ -133,9 +126,8 @@ static void test_command_codec__the_most_keys_survive_a_round_trip(void **state)
     buf_deinit(&bytes);
 }
 
-static void test_command_codec__an_entry_keeps_all_commands_in_order(void **state)
+UNIT(test_command_codec__an_entry_keeps_all_commands_in_order)
 {
-    (void)state;
     struct buf body;
     struct buf bytes;
     buf_init(&body, ENTRY_LEN_MAX);
@@ -164,9 +156,8 @@ static void test_command_codec__an_entry_keeps_all_commands_in_order(void **stat
     buf_deinit(&bytes);
 }
 
-static void test_command_codec__an_empty_entry_only_moves_the_clock(void **state)
+UNIT(test_command_codec__an_empty_entry_only_moves_the_clock)
 {
-    (void)state;
     struct buf bytes;
     buf_init(&bytes, ENTRY_LEN_MAX);
     entry_encode(77, &(struct entry_body){.format = FORMAT_FIRST}, &bytes);
@@ -190,9 +181,8 @@ static void seal(struct buf *entry, size_t body_len)
     }
 }
 
-static void test_command_codec__another_version_is_named(void **state)
+UNIT(test_command_codec__another_version_is_named)
 {
-    (void)state;
     struct buf bytes;
     buf_init(&bytes, ENTRY_LEN_MAX);
     entry_encode(77, &(struct entry_body){.format = FORMAT_FIRST}, &bytes);
@@ -208,9 +198,8 @@ static void test_command_codec__another_version_is_named(void **state)
     buf_deinit(&bytes);
 }
 
-static void test_command_codec__an_entry_with_a_right_checksum_is_still_checked(void **state)
+UNIT(test_command_codec__an_entry_with_a_right_checksum_is_still_checked)
 {
-    (void)state;
     struct buf body;
     struct buf bytes;
     buf_init(&body, ENTRY_LEN_MAX);
@@ -253,9 +242,8 @@ static enum status decode_bytes(const void *bytes, size_t len)
     return st;
 }
 
-static void test_command_codec__types_and_counts_are_exact(void **state)
+UNIT(test_command_codec__types_and_counts_are_exact)
 {
-    (void)state;
     /* purge: [8, origin, sequence, confirmed, ns] */
     static const uint8_t fine[] = {0x95, 8, 1, 2, 1, 0xc4, 1, 'n'};
     assert_int_equal(decode_bytes(fine, sizeof fine), STATUS_OK);
@@ -284,9 +272,8 @@ static void test_command_codec__types_and_counts_are_exact(void **state)
     assert_int_equal(decode_bytes("", 0), STATUS_MALFORMED);
 }
 
-static void test_command_codec__numbers_are_in_order(void **state)
+UNIT(test_command_codec__numbers_are_in_order)
 {
-    (void)state;
     static const uint8_t origin_0[] = {0x95, 8, 0, 2, 1, 0xc4, 1, 'n'};
     assert_int_equal(decode_bytes(origin_0, sizeof origin_0), STATUS_MALFORMED);
     static const uint8_t sequence_0[] = {0x95, 8, 1, 0, 0, 0xc4, 1, 'n'};
@@ -295,9 +282,8 @@ static void test_command_codec__numbers_are_in_order(void **state)
     assert_int_equal(decode_bytes(confirmed_self, sizeof confirmed_self), STATUS_MALFORMED);
 }
 
-static void test_command_codec__rules_are_applied_after_decoding(void **state)
+UNIT(test_command_codec__rules_are_applied_after_decoding)
 {
-    (void)state;
     static const uint8_t bad_namespace[] = {0x95, 8, 1, 2, 1, 0xc4, 1, 'N'};
     assert_int_equal(decode_bytes(bad_namespace, sizeof bad_namespace), STATUS_INVALID);
     /* claim with no keys at all */
@@ -313,9 +299,8 @@ static void test_command_codec__rules_are_applied_after_decoding(void **state)
 }
 
 /* I1: five bytes that announce four billion elements cost nothing. */
-static void test_command_codec__announced_counts_reserve_nothing_I1(void **state)
+UNIT(test_command_codec__announced_counts_reserve_nothing_I1)
 {
-    (void)state;
     static const uint8_t array[] = {0xdd, 0xff, 0xff, 0xff, 0xff};
     assert_int_equal(decode_bytes(array, sizeof array), STATUS_MALFORMED);
     static const uint8_t map[] = {0xdf, 0xff, 0xff, 0xff, 0xff};
@@ -326,22 +311,4 @@ static void test_command_codec__announced_counts_reserve_nothing_I1(void **state
     assert_int_equal(decode_bytes(deep, sizeof deep), STATUS_MALFORMED);
     static const uint8_t ext[] = {0x91, 0xd4, 1, 1};
     assert_int_equal(decode_bytes(ext, sizeof ext), STATUS_MALFORMED);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_command_codec__every_sample_survives_a_round_trip),
-        cmocka_unit_test(test_command_codec__the_kind_byte_tells_the_format),
-        cmocka_unit_test(test_command_codec__the_most_keys_survive_a_round_trip),
-        cmocka_unit_test(test_command_codec__an_entry_keeps_all_commands_in_order),
-        cmocka_unit_test(test_command_codec__an_empty_entry_only_moves_the_clock),
-        cmocka_unit_test(test_command_codec__another_version_is_named),
-        cmocka_unit_test(test_command_codec__an_entry_with_a_right_checksum_is_still_checked),
-        cmocka_unit_test(test_command_codec__types_and_counts_are_exact),
-        cmocka_unit_test(test_command_codec__numbers_are_in_order),
-        cmocka_unit_test(test_command_codec__rules_are_applied_after_decoding),
-        cmocka_unit_test(test_command_codec__announced_counts_reserve_nothing_I1),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,6 @@
 /* CRC-32C from tables, as processors other than x86-64 compute it. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include "fsm/base/hash.h"
+#include "tests/unit.h"
 
 /* By the definition. */
 static uint32_t crc_bit_by_bit(uint32_t crc, const uint8_t *bytes, size_t len)
@@ -21,9 +15,8 @@ static uint32_t crc_bit_by_bit(uint32_t crc, const uint8_t *bytes, size_t len)
     return ~crc;
 }
 
-static void test_crc32c__every_entry_of_the_tables_is_right(void **state)
+UNIT(test_crc32c__every_entry_of_the_tables_is_right)
 {
-    (void)state;
     assert_int_equal(crc32c_portable(0, "123456789", 9), 0xe3069283);
     for (unsigned at = 0; at < 8; at++) {
         for (unsigned value = 0; value < 256; value++) {
@@ -34,9 +27,8 @@ static void test_crc32c__every_entry_of_the_tables_is_right(void **state)
     }
 }
 
-static void test_crc32c__all_ways_agree_at_any_length_and_alignment(void **state)
+UNIT(test_crc32c__all_ways_agree_at_any_length_and_alignment)
 {
-    (void)state;
     uint8_t bytes[80];
     for (size_t idx = 0; idx < sizeof bytes; idx++) {
         bytes[idx] = (uint8_t)hash64(idx, "", 0);
@@ -50,13 +42,4 @@ static void test_crc32c__all_ways_agree_at_any_length_and_alignment(void **state
             crc = expected;
         }
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_crc32c__every_entry_of_the_tables_is_right),
-        cmocka_unit_test(test_crc32c__all_ways_agree_at_any_length_and_alignment),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

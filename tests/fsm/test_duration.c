@@ -1,12 +1,6 @@
 /* Durations as text, in both directions. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include "fsm/base/duration.h"
+#include "tests/unit.h"
 
 static uint64_t parsed(const char *text)
 {
@@ -15,9 +9,8 @@ static uint64_t parsed(const char *text)
     return ms;
 }
 
-static void test_duration__units_fractions_and_sums_are_parsed(void **state)
+UNIT(test_duration__units_fractions_and_sums_are_parsed)
 {
-    (void)state;
     assert_int_equal(parsed("0s"), 0);
     assert_int_equal(parsed("007ms"), 7);
     assert_int_equal(parsed("1.1s"), 1100);
@@ -28,9 +21,8 @@ static void test_duration__units_fractions_and_sums_are_parsed(void **state)
     assert_int_equal(parsed("18446744073709551615ms"), UINT64_MAX);
 }
 
-static void test_duration__malformed_text_is_refused(void **state)
+UNIT(test_duration__malformed_text_is_refused)
 {
-    (void)state;
     static const char *const texts[] = {
         "",    "30",   "s",    "-1s",   "+1s",  "1 s",   "1s ",     "1S",     "1.s",
         ".5s", "1,5s", "1m30", "30s1m", "1s1s", "0.5ms", "1.0001s", "1.2.3s", "1e3s",
@@ -45,9 +37,8 @@ static void test_duration__malformed_text_is_refused(void **state)
     assert_int_equal(ms, 7);
 }
 
-static void test_duration__exact_text_reads_back(void **state)
+UNIT(test_duration__exact_text_reads_back)
 {
-    (void)state;
     assert_string_equal(duration_exact(0).text, "0s");
     assert_string_equal(duration_exact(999).text, "999ms");
     assert_string_equal(duration_exact(1050).text, "1.05s");
@@ -60,24 +51,12 @@ static void test_duration__exact_text_reads_back(void **state)
     }
 }
 
-static void test_duration__rough_text_is_rounded_down(void **state)
+UNIT(test_duration__rough_text_is_rounded_down)
 {
-    (void)state;
     assert_string_equal(duration_rough(850).text, "850ms");
     assert_string_equal(duration_rough(9999).text, "9.9s");
     assert_string_equal(duration_rough(29999).text, "29s");
     assert_string_equal(duration_rough(3599999).text, "59m59s");
     assert_string_equal(duration_rough(3719999).text, "1h1m");
     assert_string_equal(duration_rough(2591999999).text, "29d23h");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_duration__units_fractions_and_sums_are_parsed),
-        cmocka_unit_test(test_duration__malformed_text_is_refused),
-        cmocka_unit_test(test_duration__exact_text_reads_back),
-        cmocka_unit_test(test_duration__rough_text_is_rounded_down),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

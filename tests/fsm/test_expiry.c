@@ -2,14 +2,9 @@
  * due. */
 #include "fsm/tables/expiry.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
 #include "fsm/base/list.h"
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 #define ELEMENTS 300u
 
@@ -75,9 +70,8 @@ static unsigned count_due(const struct element *elements)
     return count;
 }
 
-static void test_expiry__first_is_first_under_random_changes(void **state)
+UNIT(test_expiry__first_is_first_under_random_changes)
 {
-    (void)state;
     static struct element elements[ELEMENTS];
     for (uint64_t seed = 1; seed <= 4; seed++) {
         struct rng rng;
@@ -107,9 +101,8 @@ static void test_expiry__first_is_first_under_random_changes(void **state)
     }
 }
 
-static void test_expiry__many_moves_at_once(void **state)
+UNIT(test_expiry__many_moves_at_once)
 {
-    (void)state;
     static struct element elements[ELEMENTS];
     struct rng rng;
     struct expiry expiry;
@@ -139,9 +132,8 @@ static void test_expiry__many_moves_at_once(void **state)
     expiry_deinit(&expiry);
 }
 
-static void test_expiry__visiting_stops_when_told_and_at_the_edge(void **state)
+UNIT(test_expiry__visiting_stops_when_told_and_at_the_edge)
 {
-    (void)state;
     static struct element elements[ELEMENTS];
     struct expiry expiry;
     expiry_init(&expiry, before);
@@ -157,14 +149,4 @@ static void test_expiry__visiting_stops_when_told_and_at_the_edge(void **state)
     expiry_visit_due(&expiry, 50, on_due_stop, &count);
     assert_int_equal(count, 2);
     expiry_deinit(&expiry);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_expiry__first_is_first_under_random_changes),
-        cmocka_unit_test(test_expiry__many_moves_at_once),
-        cmocka_unit_test(test_expiry__visiting_stops_when_told_and_at_the_edge),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,10 @@
 /* R8 in full: what exactly-once costs stays bounded by what is unconfirmed and by an hour of nodes'
  * starts, whatever a node sends and however often it starts; what is too old is never carried out
  * again; and all of it is part of snapshots. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 
-#include <cmocka.h>
-
 #include "tests/fsm/driver.h"
+#include "tests/unit.h"
 
 #define REQUESTS      1000000u
 #define IN_FLIGHT     64u /* of one node: what it has sent last is not confirmed */
@@ -50,9 +45,8 @@ static void load_from_snapshot(struct driver *driver)
     driver->fsm = loaded;
 }
 
-static void test_dedupe__a_million_requests_of_one_node_leave_what_is_unconfirmed(void **state)
+UNIT(test_dedupe__a_million_requests_of_one_node_leave_what_is_unconfirmed)
 {
-    (void)state;
     struct driver *driver = driver_create(NULL);
     driver->unchecked = true;
     struct key_item item;
@@ -76,9 +70,8 @@ static void test_dedupe__a_million_requests_of_one_node_leave_what_is_unconfirme
     driver_destroy(driver);
 }
 
-static void test_dedupe__ten_thousand_starts_leave_an_hour_of_origins(void **state)
+UNIT(test_dedupe__ten_thousand_starts_leave_an_hour_of_origins)
 {
-    (void)state;
     struct driver *driver = driver_create(NULL);
     driver->unchecked = true;
     uint64_t hour = ORIGIN_RETENTION_MS_DEFAULT / START_MS;
@@ -106,13 +99,4 @@ static void test_dedupe__ten_thousand_starts_leave_an_hour_of_origins(void **sta
     driver->origin = origins[STARTS - hour / 2];
     check_too_old(driver, 1, STATUS_OK);
     driver_destroy(driver);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_dedupe__a_million_requests_of_one_node_leave_what_is_unconfirmed),
-        cmocka_unit_test(test_dedupe__ten_thousand_starts_leave_an_hour_of_origins),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,7 @@
 /* What is forgotten by age is forgotten by comparison: how far removal came never shows. Here it
  * comes one step per entry, and questions are asked in between. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/fsm/driver.h"
+#include "tests/unit.h"
 
 #define RETENTION_MS 100u
 #define ORIGIN_RETENTION_MS 1000u
@@ -61,7 +56,7 @@ static uint64_t three_ends(struct driver *driver)
 
 /* The tombstone of "a" is removed, those of leases with larger tokens wait for it: they are
  * forgotten all the same, so that nobody can tell whether "a" had another owner since. */
-static void test_forget__a_guard_meets_what_waits_for_removal(void **state)
+UNIT_WITH(test_forget__a_guard_meets_what_waits_for_removal, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = three_ends(driver);
@@ -81,7 +76,7 @@ static void test_forget__a_guard_meets_what_waits_for_removal(void **state)
 }
 
 /* So it is in the very entry that moves the clock, before anything is removed. */
-static void test_forget__commands_come_before_removal_and_notice_nothing(void **state)
+UNIT_WITH(test_forget__commands_come_before_removal_and_notice_nothing, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = three_ends(driver);
@@ -92,7 +87,7 @@ static void test_forget__commands_come_before_removal_and_notice_nothing(void **
                      OUTCOME_KIND_LAPSED);
 }
 
-static void test_forget__unowned_since_meets_what_waits_for_removal(void **state)
+UNIT_WITH(test_forget__unowned_since_meets_what_waits_for_removal, setup, teardown)
 {
     struct driver *driver = *state;
     (void)three_ends(driver);
@@ -106,7 +101,7 @@ static void test_forget__unowned_since_meets_what_waits_for_removal(void **state
 }
 
 /* A longer retention brings nothing back. */
-static void test_forget__what_was_due_once_stays_forgotten(void **state)
+UNIT_WITH(test_forget__what_was_due_once_stays_forgotten, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = three_ends(driver);
@@ -132,7 +127,7 @@ static void test_forget__what_was_due_once_stays_forgotten(void **state)
     assert_true(fsm_next_due_ms(driver->fsm) > driver->clock_ms);
 }
 
-static void test_forget__a_shorter_retention_forgets_at_once(void **state)
+UNIT_WITH(test_forget__a_shorter_retention_forgets_at_once, setup, teardown)
 {
     struct driver *driver = *state;
     (void)three_ends(driver);
@@ -144,7 +139,7 @@ static void test_forget__a_shorter_retention_forgets_at_once(void **state)
 }
 
 /* A lease that ended longer ago than tombstones are kept, and is stored still. */
-static void test_forget__a_late_end_is_forgotten_when_it_is_made(void **state)
+UNIT_WITH(test_forget__a_late_end_is_forgotten_when_it_is_made, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "a", .ttl_ms = 10);
@@ -166,7 +161,7 @@ static void test_forget__a_late_end_is_forgotten_when_it_is_made(void **state)
 }
 
 /* A purge that is due moves the mark as its removal would, also where a second one comes first. */
-static void test_forget__an_old_purge_is_not_lost_by_a_new_one(void **state)
+UNIT_WITH(test_forget__an_old_purge_is_not_lost_by_a_new_one, setup, teardown)
 {
     struct driver *driver = *state;
     driver->clock_ms = 10;
@@ -179,7 +174,7 @@ static void test_forget__an_old_purge_is_not_lost_by_a_new_one(void **state)
     assert_int_equal(unowned_since(driver, "never"), 10);
 }
 
-static void test_forget__purges_that_wait_for_removal_count(void **state)
+UNIT_WITH(test_forget__purges_that_wait_for_removal_count, setup, teardown)
 {
     struct driver *driver = *state;
     driver->clock_ms = 10;
@@ -191,7 +186,7 @@ static void test_forget__purges_that_wait_for_removal_count(void **state)
 }
 
 /* Leases under a mark that was set longer ago than tombstones are kept. */
-static void test_forget__leases_under_an_old_mark_count(void **state)
+UNIT_WITH(test_forget__leases_under_an_old_mark_count, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "x", .ttl_ms = 5000);
@@ -208,7 +203,7 @@ static void test_forget__leases_under_an_old_mark_count(void **state)
 }
 
 /* What was found at one clock is not what is true at the next. */
-static void test_forget__waiting_is_looked_at_again_when_the_clock_moves(void **state)
+UNIT_WITH(test_forget__waiting_is_looked_at_again_when_the_clock_moves, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = three_ends(driver); /* of "b" and "c": one and two more */
@@ -230,7 +225,7 @@ static struct command from_origin(uint64_t origin, uint64_t sequence, const stru
     return (struct command){.origin = origin, .sequence = sequence, .op = *op};
 }
 
-static void test_forget__silent_origins_are_unknown_before_they_are_removed(void **state)
+UNIT_WITH(test_forget__silent_origins_are_unknown_before_they_are_removed, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t origins[3];
@@ -252,7 +247,7 @@ static void test_forget__silent_origins_are_unknown_before_they_are_removed(void
 }
 
 /* A longer retention does not bring a silent origin back either. */
-static void test_forget__a_silent_origin_stays_unknown(void **state)
+UNIT_WITH(test_forget__a_silent_origin_stays_unknown, setup, teardown)
 {
     struct driver *driver = *state;
     driver->clock_ms = ORIGIN_RETENTION_MS + 1;
@@ -271,7 +266,7 @@ static void test_forget__a_silent_origin_stays_unknown(void **state)
 }
 
 /* A lower limit of departures holds for the next answer, not only for the next departure. */
-static void test_forget__fewer_departures_are_named_at_once(void **state)
+UNIT_WITH(test_forget__fewer_departures_are_named_at_once, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "stays");
@@ -290,26 +285,4 @@ static void test_forget__fewer_departures_are_named_at_once(void **state)
     result = RENEW_ALL(driver, .owner = "A", .has_set_version = true, .set_version = version);
     assert_true(result.list_again);
     assert_int_equal(result.departure_count, 0);
-}
-
-#define CASE(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        CASE(test_forget__a_guard_meets_what_waits_for_removal),
-        CASE(test_forget__commands_come_before_removal_and_notice_nothing),
-        CASE(test_forget__unowned_since_meets_what_waits_for_removal),
-        CASE(test_forget__what_was_due_once_stays_forgotten),
-        CASE(test_forget__a_shorter_retention_forgets_at_once),
-        CASE(test_forget__a_late_end_is_forgotten_when_it_is_made),
-        CASE(test_forget__an_old_purge_is_not_lost_by_a_new_one),
-        CASE(test_forget__purges_that_wait_for_removal_count),
-        CASE(test_forget__leases_under_an_old_mark_count),
-        CASE(test_forget__waiting_is_looked_at_again_when_the_clock_moves),
-        CASE(test_forget__silent_origins_are_unknown_before_they_are_removed),
-        CASE(test_forget__a_silent_origin_stays_unknown),
-        CASE(test_forget__fewer_departures_are_named_at_once),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,7 @@
 /* The decision table cell by cell, with expectations as literals of docs/protocol.md; guards,
  * identities, metadata, grace and limits (hazards D1, D5, D7, D8, T4, T10). */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
 #include "tests/fsm/driver.h"
+#include "tests/unit.h"
 
 /* Where a key stands before a cell is tried. */
 enum before {
@@ -131,9 +126,8 @@ static void check_written(const struct driver *driver, const struct row *row,
     assert_true(outcome->token >= token_before);
 }
 
-static void test_fsm__every_cell_of_the_decision_table(void **state)
+UNIT(test_fsm__every_cell_of_the_decision_table)
 {
-    (void)state;
     unsigned checks = 0;
     for (size_t r = 0; r < sizeof rows / sizeof rows[0]; r++) {
         for (enum before before = BEFORE_ABSENT; before < BEFORE_COUNT; before++) {
@@ -169,7 +163,7 @@ static void test_fsm__every_cell_of_the_decision_table(void **state)
     assert_int_equal(checks, 45);
 }
 
-static void test_fsm__a_takeover_names_whom_it_was_taken_from(void **state)
+UNIT_WITH(test_fsm__a_takeover_names_whom_it_was_taken_from, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "B", .key = "k", .ttl_ms = 600).token;
@@ -183,7 +177,7 @@ static void test_fsm__a_takeover_names_whom_it_was_taken_from(void **state)
 }
 
 /* Both sides of the edge: there at its expiry, gone one millisecond later (P3, P4). */
-static void test_fsm__a_lease_lives_up_to_its_expiry_and_not_longer(void **state)
+UNIT_WITH(test_fsm__a_lease_lives_up_to_its_expiry_and_not_longer, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "k", .ttl_ms = 100);
@@ -194,7 +188,7 @@ static void test_fsm__a_lease_lives_up_to_its_expiry_and_not_longer(void **state
     assert_int_equal(CLAIM(driver, .owner = "B", .key = "k").kind, GRANTED);
 }
 
-static void test_fsm__a_writer_sets_its_own_ttl_shorter_or_longer(void **state)
+UNIT_WITH(test_fsm__a_writer_sets_its_own_ttl_shorter_or_longer, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "k", .ttl_ms = 1000);
@@ -203,7 +197,7 @@ static void test_fsm__a_writer_sets_its_own_ttl_shorter_or_longer(void **state)
     assert_int_equal(CLAIM(driver, .owner = "A", .key = "k", .ttl_ms = 20).expiry_ms, 20);
 }
 
-static void test_fsm__since_is_kept_by_the_same_owner_only(void **state)
+UNIT_WITH(test_fsm__since_is_kept_by_the_same_owner_only, setup, teardown)
 {
     struct driver *driver = *state;
     struct lease_view view;
@@ -226,7 +220,7 @@ static void test_fsm__since_is_kept_by_the_same_owner_only(void **state)
 
 /* --- Guards. */
 
-static void test_fsm__a_guard_with_another_token_is_stale_and_changes_nothing(void **state)
+UNIT_WITH(test_fsm__a_guard_with_another_token_is_stale_and_changes_nothing, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "A", .key = "k").token;
@@ -250,7 +244,7 @@ static void test_fsm__a_guard_with_another_token_is_stale_and_changes_nothing(vo
     assert_true(view.token == token && view.state == LEASE_STATE_OWN);
 }
 
-static void test_fsm__a_guard_with_the_right_token_passes(void **state)
+UNIT_WITH(test_fsm__a_guard_with_the_right_token_passes, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "A", .key = "k").token;
@@ -274,7 +268,7 @@ static void test_fsm__a_guard_with_the_right_token_passes(void **state)
                      RELEASED);
 }
 
-static void test_fsm__a_guard_speaks_on_the_callers_marker_too(void **state)
+UNIT_WITH(test_fsm__a_guard_speaks_on_the_callers_marker_too, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t own = TAKE(driver, .owner = "A", .key = "k").token;
@@ -290,7 +284,7 @@ static void test_fsm__a_guard_speaks_on_the_callers_marker_too(void **state)
     assert_true(renew.holder.token == del);
 }
 
-static void test_fsm__a_guard_says_nothing_about_a_peers_lease(void **state)
+UNIT_WITH(test_fsm__a_guard_says_nothing_about_a_peers_lease, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "B", .key = "k").token;
@@ -302,7 +296,7 @@ static void test_fsm__a_guard_says_nothing_about_a_peers_lease(void **state)
     assert_int_equal(driver_ask(driver, OP_KIND_CLAIM, &ask).kind, HELD);
 }
 
-static void test_fsm__destroy_with_a_guard_needs_a_lease(void **state)
+UNIT_WITH(test_fsm__destroy_with_a_guard_needs_a_lease, setup, teardown)
 {
     struct driver *driver = *state;
     assert_int_equal(
@@ -322,7 +316,7 @@ static enum outcome_kind reestablish(struct driver *driver, uint64_t if_token)
         .kind;
 }
 
-static void test_fsm__reestablish_does_not_revive_what_was_released(void **state)
+UNIT_WITH(test_fsm__reestablish_does_not_revive_what_was_released, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t first = TAKE(driver, .owner = "A", .key = "k").token;
@@ -335,7 +329,7 @@ static void test_fsm__reestablish_does_not_revive_what_was_released(void **state
                      REESTABLISHED);
 }
 
-static void test_fsm__reestablish_revives_what_expired(void **state)
+UNIT_WITH(test_fsm__reestablish_revives_what_expired, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "A", .key = "k", .ttl_ms = 100).token;
@@ -343,7 +337,7 @@ static void test_fsm__reestablish_revives_what_expired(void **state)
     assert_int_equal(reestablish(driver, token), REESTABLISHED);
 }
 
-static void test_fsm__reestablish_yields_to_another_owner_since(void **state)
+UNIT_WITH(test_fsm__reestablish_yields_to_another_owner_since, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "A", .key = "k").token;
@@ -352,7 +346,7 @@ static void test_fsm__reestablish_yields_to_another_owner_since(void **state)
     assert_int_equal(reestablish(driver, token), LAPSED);
 }
 
-static void test_fsm__reestablish_yields_to_the_callers_own_later_teardown(void **state)
+UNIT_WITH(test_fsm__reestablish_yields_to_the_callers_own_later_teardown, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "A", .key = "k").token;
@@ -361,7 +355,7 @@ static void test_fsm__reestablish_yields_to_the_callers_own_later_teardown(void 
     assert_int_equal(reestablish(driver, token), LAPSED);
 }
 
-static void test_fsm__reestablish_ignores_the_tombstone_of_an_older_lease(void **state)
+UNIT_WITH(test_fsm__reestablish_ignores_the_tombstone_of_an_older_lease, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "B", .key = "k").token;
@@ -369,9 +363,8 @@ static void test_fsm__reestablish_ignores_the_tombstone_of_an_older_lease(void *
     assert_int_equal(reestablish(driver, token + 1), REESTABLISHED);
 }
 
-static void test_fsm__reestablish_yields_where_a_larger_token_was_forgotten(void **state)
+UNIT(test_fsm__reestablish_yields_where_a_larger_token_was_forgotten)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.tombstones_max = 1;
     struct driver *driver = driver_create(&settings);
@@ -386,9 +379,8 @@ static void test_fsm__reestablish_yields_where_a_larger_token_was_forgotten(void
 }
 
 /* Past its retention a tombstone says nothing any more, removed or not. */
-static void test_fsm__a_tombstone_past_its_retention_forbids_nothing(void **state)
+UNIT(test_fsm__a_tombstone_past_its_retention_forbids_nothing)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.tombstone_retention_ms = 100;
     settings.removal_slice = 1;
@@ -409,7 +401,7 @@ static void test_fsm__a_tombstone_past_its_retention_forbids_nothing(void **stat
 
 /* --- Identity and metadata. */
 
-static void test_fsm__another_identity_is_a_mismatch(void **state)
+UNIT_WITH(test_fsm__another_identity_is_a_mismatch, setup, teardown)
 {
     struct driver *driver = *state;
     struct slice one = slice_text("one");
@@ -428,7 +420,7 @@ static void test_fsm__another_identity_is_a_mismatch(void **state)
     assert_int_equal(TAKE(driver, .owner = "A", .key = "k").kind, GRANTED);
 }
 
-static void test_fsm__stale_goes_before_mismatch(void **state)
+UNIT_WITH(test_fsm__stale_goes_before_mismatch, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "A", .key = "k", .identity = slice_text("one")).token;
@@ -443,7 +435,7 @@ static void test_fsm__stale_goes_before_mismatch(void **state)
     assert_int_equal(driver_ask(driver, OP_KIND_CLAIM, &ask).kind, MISMATCH);
 }
 
-static void test_fsm__metadata_and_identity_stay_with_the_lease_and_end_with_it(void **state)
+UNIT_WITH(test_fsm__metadata_and_identity_stay_with_the_lease_and_end_with_it, setup, teardown)
 {
     struct driver *driver = *state;
     struct lease_view view;
@@ -467,7 +459,7 @@ static void test_fsm__metadata_and_identity_stay_with_the_lease_and_end_with_it(
     assert_null(view.identity.base);
 }
 
-static void test_fsm__a_renewal_that_reestablishes_nothing_writes_no_metadata(void **state)
+UNIT_WITH(test_fsm__a_renewal_that_reestablishes_nothing_writes_no_metadata, setup, teardown)
 {
     struct driver *driver = *state;
     struct lease_view view;
@@ -480,7 +472,7 @@ static void test_fsm__a_renewal_that_reestablishes_nothing_writes_no_metadata(vo
 
 /* --- Adoption. */
 
-static void test_fsm__adoption_counts_from_the_end_of_the_lease(void **state)
+UNIT_WITH(test_fsm__adoption_counts_from_the_end_of_the_lease, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "k", .ttl_ms = 100);
@@ -493,7 +485,7 @@ static void test_fsm__adoption_counts_from_the_end_of_the_lease(void **state)
                      GRANTED);
 }
 
-static void test_fsm__adoption_of_an_unknown_key_counts_from_birth(void **state)
+UNIT_WITH(test_fsm__adoption_of_an_unknown_key_counts_from_birth, setup, teardown)
 {
     struct driver *driver = *state;
     driver->clock_ms = 70;
@@ -514,9 +506,8 @@ static void test_fsm__adoption_of_an_unknown_key_counts_from_birth(void **state)
     assert_int_equal(view.state, LEASE_STATE_DEL);
 }
 
-static void test_fsm__adoption_counts_from_what_was_forgotten(void **state)
+UNIT(test_fsm__adoption_counts_from_what_was_forgotten)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.tombstones_max = 1;
     struct driver *driver = driver_create(&settings);
@@ -535,7 +526,7 @@ static void test_fsm__adoption_counts_from_what_was_forgotten(void **state)
     driver_destroy(driver);
 }
 
-static void test_fsm__a_grace_beyond_the_retention_is_invalid(void **state)
+UNIT_WITH(test_fsm__a_grace_beyond_the_retention_is_invalid, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item item;
@@ -551,9 +542,8 @@ static void test_fsm__a_grace_beyond_the_retention_is_invalid(void **state)
 
 /* --- Limits. */
 
-static void test_fsm__the_table_takes_no_more_leases_than_it_may(void **state)
+UNIT(test_fsm__the_table_takes_no_more_leases_than_it_may)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.leases_max = 2;
     struct driver *driver = driver_create(&settings);
@@ -571,9 +561,8 @@ static void test_fsm__the_table_takes_no_more_leases_than_it_may(void **state)
     driver_destroy(driver);
 }
 
-static void test_fsm__a_namespace_takes_no_more_leases_than_it_may(void **state)
+UNIT(test_fsm__a_namespace_takes_no_more_leases_than_it_may)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.leases_per_namespace_max = 1;
     struct driver *driver = driver_create(&settings);
@@ -587,9 +576,8 @@ static void test_fsm__a_namespace_takes_no_more_leases_than_it_may(void **state)
     driver_destroy(driver);
 }
 
-static void test_fsm__leases_under_a_mark_count_against_no_limit(void **state)
+UNIT(test_fsm__leases_under_a_mark_count_against_no_limit)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.leases_max = 3;
     settings.leases_per_namespace_max = 3;
@@ -608,7 +596,7 @@ static void test_fsm__leases_under_a_mark_count_against_no_limit(void **state)
 
 /* --- Many keys. */
 
-static void test_fsm__each_key_of_a_command_is_decided_by_itself(void **state)
+UNIT_WITH(test_fsm__each_key_of_a_command_is_decided_by_itself, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "B", .key = "2");
@@ -631,7 +619,7 @@ static void test_fsm__each_key_of_a_command_is_decided_by_itself(void **state)
     assert_true(result.outcomes[2].token > result.outcomes[0].token);
 }
 
-static void test_fsm__keys_of_different_namespaces_never_meet(void **state)
+UNIT_WITH(test_fsm__keys_of_different_namespaces_never_meet, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "k", .ns = "one");
@@ -641,7 +629,7 @@ static void test_fsm__keys_of_different_namespaces_never_meet(void **state)
 }
 
 /* D7: a destroyer that crashed. */
-static void test_fsm__a_markers_tombstone_says_what_it_was(void **state)
+UNIT_WITH(test_fsm__a_markers_tombstone_says_what_it_was, setup, teardown)
 {
     struct driver *driver = *state;
     (void)CLAIM(driver, .owner = "A", .key = "k", .destroy = true, .ttl_ms = 100);
@@ -655,64 +643,4 @@ static void test_fsm__a_markers_tombstone_says_what_it_was(void **state)
     assert_true(slice_equal(view.owner, slice_text("A")));
     assert_int_equal(
         CLAIM(driver, .owner = "B", .key = "k", .adopt = true, .grace_ms = 10).grace_ms_left, 9);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_fsm__every_cell_of_the_decision_table),
-        cmocka_unit_test_setup_teardown(test_fsm__a_takeover_names_whom_it_was_taken_from, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__a_lease_lives_up_to_its_expiry_and_not_longer,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__a_writer_sets_its_own_ttl_shorter_or_longer,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__since_is_kept_by_the_same_owner_only, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(
-            test_fsm__a_guard_with_another_token_is_stale_and_changes_nothing, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__a_guard_with_the_right_token_passes, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__a_guard_speaks_on_the_callers_marker_too, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__a_guard_says_nothing_about_a_peers_lease, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__destroy_with_a_guard_needs_a_lease, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__reestablish_does_not_revive_what_was_released,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__reestablish_revives_what_expired, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__reestablish_yields_to_another_owner_since, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(
-            test_fsm__reestablish_yields_to_the_callers_own_later_teardown, setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            test_fsm__reestablish_ignores_the_tombstone_of_an_older_lease, setup, teardown),
-        cmocka_unit_test(test_fsm__reestablish_yields_where_a_larger_token_was_forgotten),
-        cmocka_unit_test(test_fsm__a_tombstone_past_its_retention_forbids_nothing),
-        cmocka_unit_test_setup_teardown(test_fsm__another_identity_is_a_mismatch, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__stale_goes_before_mismatch, setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            test_fsm__metadata_and_identity_stay_with_the_lease_and_end_with_it, setup, teardown),
-        cmocka_unit_test_setup_teardown(
-            test_fsm__a_renewal_that_reestablishes_nothing_writes_no_metadata, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__adoption_counts_from_the_end_of_the_lease, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__adoption_of_an_unknown_key_counts_from_birth,
-                                        setup, teardown),
-        cmocka_unit_test(test_fsm__adoption_counts_from_what_was_forgotten),
-        cmocka_unit_test_setup_teardown(test_fsm__a_grace_beyond_the_retention_is_invalid, setup,
-                                        teardown),
-        cmocka_unit_test(test_fsm__the_table_takes_no_more_leases_than_it_may),
-        cmocka_unit_test(test_fsm__a_namespace_takes_no_more_leases_than_it_may),
-        cmocka_unit_test(test_fsm__leases_under_a_mark_count_against_no_limit),
-        cmocka_unit_test_setup_teardown(test_fsm__each_key_of_a_command_is_decided_by_itself,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__keys_of_different_namespaces_never_meet, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_fsm__a_markers_tombstone_says_what_it_was, setup,
-                                        teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

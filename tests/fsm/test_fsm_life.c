@@ -1,17 +1,13 @@
 /* Birth, configuration, restore and recovery; the clock, what is due and when; the changes of an
  * entry; the digest (hazards D13, T1). */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/snapshot/invariants.h"
 #include "fsm/snapshot/snapshot.h"
 #include "fsm/tables/invites.h"
 #include "tests/fsm/driver.h"
+#include "tests/unit.h"
 
 static const uint8_t secret_hash[INVITE_HASH_LEN] = {0xab, 0xcd};
 
@@ -41,9 +37,8 @@ static uint64_t grace_left(struct driver *driver, const char *key)
 
 /* --- Birth and configuration. */
 
-static void test_life__before_birth_everything_is_refused(void **state)
+UNIT(test_life__before_birth_everything_is_refused)
 {
-    (void)state;
     struct driver *born = driver_create(NULL);
     struct driver driver = *born;
     driver.fsm = fsm_create();
@@ -75,9 +70,8 @@ static void test_life__before_birth_everything_is_refused(void **state)
     driver_destroy(born);
 }
 
-static void test_life__birth_sets_identity_settings_and_token_floor(void **state)
+UNIT(test_life__birth_sets_identity_settings_and_token_floor)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.leases_max = 77;
     settings.voters_wanted = 5;
@@ -93,7 +87,7 @@ static void test_life__birth_sets_identity_settings_and_token_floor(void **state
     driver_destroy(driver);
 }
 
-static void test_life__a_second_birth_is_refused_and_changes_nothing(void **state)
+UNIT_WITH(test_life__a_second_birth_is_refused_and_changes_nothing, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "k");
@@ -122,9 +116,8 @@ static uint64_t digest_with(const struct settings *settings)
     return digest;
 }
 
-static void test_life__digest_and_snapshot_cover_every_setting(void **state)
+UNIT(test_life__digest_and_snapshot_cover_every_setting)
 {
-    (void)state;
     const struct settings fine = settings_default();
     const size_t count = sizeof fine / sizeof(uint64_t);
     for (size_t i = 0; i < count; i++) {
@@ -137,7 +130,7 @@ static void test_life__digest_and_snapshot_cover_every_setting(void **state)
     }
 }
 
-static void test_life__configure_changes_what_it_names(void **state)
+UNIT_WITH(test_life__configure_changes_what_it_names, setup, teardown)
 {
     struct driver *driver = *state;
     struct op op = {.kind = OP_KIND_CONFIGURE, .settings_given = 1u << 9};
@@ -172,7 +165,7 @@ static struct op invite_op(enum op_kind kind, uint64_t now_s)
     return op;
 }
 
-static void test_life__an_invitation_admits_a_node_once_and_ends(void **state)
+UNIT_WITH(test_life__an_invitation_admits_a_node_once_and_ends, setup, teardown)
 {
     struct driver *driver = *state;
     struct op invite = invite_op(OP_KIND_INVITE, 1000);
@@ -197,7 +190,7 @@ static void test_life__an_invitation_admits_a_node_once_and_ends(void **state)
     assert_int_equal(driver_run(driver, &admit).status, STATUS_DENIED);
 }
 
-static void test_life__there_are_only_so_many_invitations(void **state)
+UNIT_WITH(test_life__there_are_only_so_many_invitations, setup, teardown)
 {
     struct driver *driver = *state;
     uint8_t hash[INVITE_HASH_LEN] = {0};
@@ -216,7 +209,7 @@ static void test_life__there_are_only_so_many_invitations(void **state)
 }
 
 /* A join token names its cluster, and a restored one is another. */
-static void test_life__only_recovery_keeps_invitations(void **state)
+UNIT_WITH(test_life__only_recovery_keeps_invitations, setup, teardown)
 {
     struct driver *driver = *state;
     struct op invite = invite_op(OP_KIND_INVITE, 1000);
@@ -231,7 +224,7 @@ static void test_life__only_recovery_keeps_invitations(void **state)
 
 /* U1: until something new is used a state is to an older release what it always was, and from then
  * on it says that it is not. */
-static void test_life__a_state_is_of_the_oldest_format_that_can_hold_it_U1(void **state)
+UNIT_WITH(test_life__a_state_is_of_the_oldest_format_that_can_hold_it_U1, setup, teardown)
 {
     struct driver *driver = *state;
     struct op revoke = invite_op(OP_KIND_REVOKE, 1000);
@@ -246,7 +239,7 @@ static void test_life__a_state_is_of_the_oldest_format_that_can_hold_it_U1(void 
     }
 }
 
-static void test_life__lower_limits_are_reached_in_slices(void **state)
+UNIT_WITH(test_life__lower_limits_are_reached_in_slices, setup, teardown)
 {
     struct driver *driver = *state;
     for (unsigned i = 0; i < 6; i++) {
@@ -280,7 +273,7 @@ static void test_life__lower_limits_are_reached_in_slices(void **state)
 
 /* --- Restore and recovery. */
 
-static void test_life__restore_ends_own_leases_and_gives_markers_a_full_ttl(void **state)
+UNIT_WITH(test_life__restore_ends_own_leases_and_gives_markers_a_full_ttl, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "A", .key = "own", .ttl_ms = 500).token;
@@ -307,7 +300,7 @@ static void test_life__restore_ends_own_leases_and_gives_markers_a_full_ttl(void
 }
 
 /* D13: nobody adopts before a whole grace has passed; the owner comes back at once. */
-static void test_life__restore_forgets_origins_and_counts_as_a_loss_of_state(void **state)
+UNIT_WITH(test_life__restore_forgets_origins_and_counts_as_a_loss_of_state, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item item;
@@ -339,7 +332,7 @@ static void test_life__restore_forgets_origins_and_counts_as_a_loss_of_state(voi
     assert_true(driver_owner(driver, "k", &view));
 }
 
-static void test_life__recovery_keeps_leases_and_gives_each_a_full_ttl(void **state)
+UNIT_WITH(test_life__recovery_keeps_leases_and_gives_each_a_full_ttl, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "A", .key = "own", .ttl_ms = 500).token;
@@ -366,7 +359,7 @@ static void test_life__recovery_keeps_leases_and_gives_each_a_full_ttl(void **st
 }
 
 /* A pair that a recovery has left behind may have served others until this moment. */
-static void test_life__the_end_of_another_table_begins_every_grace_anew_D13(void **state)
+UNIT_WITH(test_life__the_end_of_another_table_begins_every_grace_anew_D13, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = TAKE(driver, .owner = "A", .key = "k", .ttl_ms = 5000).token;
@@ -387,7 +380,7 @@ static void test_life__the_end_of_another_table_begins_every_grace_anew_D13(void
 
 /* --- Time. */
 
-static void test_time__the_clock_never_goes_back(void **state)
+UNIT_WITH(test_time__the_clock_never_goes_back, setup, teardown)
 {
     struct driver *driver = *state;
     driver_pass(driver, 100);
@@ -396,7 +389,7 @@ static void test_time__the_clock_never_goes_back(void **state)
     assert_int_equal(fsm_clock_ms(driver->fsm), 100);
 }
 
-static void test_time__an_idle_machine_depends_on_no_clock(void **state)
+UNIT_WITH(test_time__an_idle_machine_depends_on_no_clock, setup, teardown)
 {
     struct driver *driver = *state;
     assert_false(fsm_timed(driver->fsm));
@@ -419,9 +412,8 @@ static void test_time__an_idle_machine_depends_on_no_clock(void **state)
     assert_true(fsm_next_due_ms(driver->fsm) == UINT64_MAX);
 }
 
-static void test_time__due_leases_go_in_order_and_in_slices(void **state)
+UNIT_WITH(test_time__due_leases_go_in_order_and_in_slices, setup, teardown)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.removal_slice = 2;
     struct driver *driver = driver_create(&settings);
@@ -449,7 +441,7 @@ static void test_time__due_leases_go_in_order_and_in_slices(void **state)
     driver_destroy(driver);
 }
 
-static void test_time__the_largest_stamp_is_a_time_like_any_other(void **state)
+UNIT_WITH(test_time__the_largest_stamp_is_a_time_like_any_other, setup, teardown)
 {
     struct driver *driver = *state;
     driver->clock_ms = CLOCK_MS_MAX;
@@ -482,7 +474,7 @@ static void expect_change(const struct driver *driver, enum change_kind kind,
     }
 }
 
-static void test_changes__tell_each_step_of_a_lease(void **state)
+UNIT_WITH(test_changes__tell_each_step_of_a_lease, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "k");
@@ -515,7 +507,7 @@ static void test_changes__tell_each_step_of_a_lease(void **state)
 
 /* --- Digest. */
 
-static void test_digest__every_write_changes_it(void **state)
+UNIT_WITH(test_digest__every_write_changes_it, setup, teardown)
 {
     struct driver *driver = *state;
     struct driver *other = driver_create(NULL);
@@ -529,32 +521,4 @@ static void test_digest__every_write_changes_it(void **state)
     driver_pass(driver, 0);
     assert_true(fsm_digest(driver->fsm) != before); /* the index */
     driver_destroy(other);
-}
-
-int main(void)
-{
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_life__before_birth_everything_is_refused),
-        cmocka_unit_test(test_life__birth_sets_identity_settings_and_token_floor),
-        cmocka_unit_test(test_life__digest_and_snapshot_cover_every_setting),
-        CASE(test_life__a_second_birth_is_refused_and_changes_nothing),
-        CASE(test_life__configure_changes_what_it_names),
-        CASE(test_life__an_invitation_admits_a_node_once_and_ends),
-        CASE(test_life__there_are_only_so_many_invitations),
-        CASE(test_life__only_recovery_keeps_invitations),
-        CASE(test_life__a_state_is_of_the_oldest_format_that_can_hold_it_U1),
-        CASE(test_life__lower_limits_are_reached_in_slices),
-        CASE(test_life__restore_ends_own_leases_and_gives_markers_a_full_ttl),
-        CASE(test_life__restore_forgets_origins_and_counts_as_a_loss_of_state),
-        CASE(test_life__recovery_keeps_leases_and_gives_each_a_full_ttl),
-        CASE(test_life__the_end_of_another_table_begins_every_grace_anew_D13),
-        CASE(test_time__the_clock_never_goes_back),
-        CASE(test_time__an_idle_machine_depends_on_no_clock),
-        CASE(test_time__due_leases_go_in_order_and_in_slices),
-        CASE(test_time__the_largest_stamp_is_a_time_like_any_other),
-        CASE(test_changes__tell_each_step_of_a_lease),
-        CASE(test_digest__every_write_changes_it),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,10 @@
 /* Exactly once: repeats, confirmation, unknown origins, void numbers, settling, and the bounds of
  * what is kept (hazards R1, R2, R8, D12). */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "tests/fsm/driver.h"
+#include "tests/unit.h"
 
 static int setup(void **state)
 {
@@ -42,7 +38,7 @@ static uint64_t outcomes(const struct driver *driver)
 }
 
 /* R1: A takes, the reply is lost, B takes, A's node sends the same number again. */
-static void test_once__a_repeated_take_steals_nothing_back(void **state)
+UNIT_WITH(test_once__a_repeated_take_steals_nothing_back, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item item;
@@ -64,7 +60,7 @@ static void test_once__a_repeated_take_steals_nothing_back(void **state)
     assert_int_equal(RENEW(driver, .owner = "A", .key = "k").kind, OUTCOME_KIND_LOST);
 }
 
-static void test_once__a_repeat_is_answered_with_the_same_bytes_also_from_a_snapshot(void **state)
+UNIT_WITH(test_once__a_repeat_is_answered_with_the_same_bytes_also_from_a_snapshot, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item item;
@@ -81,7 +77,7 @@ static void test_once__a_repeat_is_answered_with_the_same_bytes_also_from_a_snap
     assert_true(slice_equal(slice_from(bytes, len), buf_slice(&driver->bytes)));
 }
 
-static void test_once__a_confirmed_number_is_never_carried_out(void **state)
+UNIT_WITH(test_once__a_confirmed_number_is_never_carried_out, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item item;
@@ -99,7 +95,7 @@ static void test_once__a_confirmed_number_is_never_carried_out(void **state)
     assert_false(driver_owner(driver, "k", &view));
 }
 
-static void test_once__numbers_may_arrive_in_any_order(void **state)
+UNIT_WITH(test_once__numbers_may_arrive_in_any_order, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item item;
@@ -121,7 +117,7 @@ static void test_once__numbers_may_arrive_in_any_order(void **state)
     assert_int_equal(outcomes(driver), 4);
 }
 
-static void test_once__an_unknown_origin_is_refused(void **state)
+UNIT_WITH(test_once__an_unknown_origin_is_refused, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item item;
@@ -133,7 +129,7 @@ static void test_once__an_unknown_origin_is_refused(void **state)
     assert_int_equal(driver_settle(driver, 1).status, STATUS_ORIGIN_UNKNOWN);
 }
 
-static void test_once__every_asking_makes_another_origin(void **state)
+UNIT_WITH(test_once__every_asking_makes_another_origin, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t first = open_origin(driver);
@@ -142,7 +138,7 @@ static void test_once__every_asking_makes_another_origin(void **state)
 }
 
 /* R8: silent for longer than the retention, both sides of the edge. */
-static void test_once__a_silent_origin_is_forgotten(void **state)
+UNIT_WITH(test_once__a_silent_origin_is_forgotten, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item item;
@@ -157,9 +153,8 @@ static void test_once__a_silent_origin_is_forgotten(void **state)
     assert_int_equal(outcomes(driver), 0);
 }
 
-static void test_once__the_longest_silent_origin_makes_room(void **state)
+UNIT(test_once__the_longest_silent_origin_makes_room)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.origins_max = 2;
     struct driver *driver = driver_create(&settings);
@@ -178,7 +173,7 @@ static void test_once__the_longest_silent_origin_makes_room(void **state)
     driver_destroy(driver);
 }
 
-static void test_once__an_origin_keeps_no_more_outcomes_than_it_may(void **state)
+UNIT_WITH(test_once__an_origin_keeps_no_more_outcomes_than_it_may, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item item;
@@ -202,7 +197,7 @@ static void test_once__an_origin_keeps_no_more_outcomes_than_it_may(void **state
     assert_int_equal(outcomes(driver), UNCONFIRMED_MAX);
 }
 
-static void test_once__an_origin_keeps_no_more_bytes_than_it_may(void **state)
+UNIT_WITH(test_once__an_origin_keeps_no_more_bytes_than_it_may, setup, teardown)
 {
     struct driver *driver = *state;
     driver->unchecked = true;
@@ -236,7 +231,7 @@ static void test_once__an_origin_keeps_no_more_bytes_than_it_may(void **state)
 
 /* --- Settling. */
 
-static void test_settle__a_number_not_applied_is_void_for_ever(void **state)
+UNIT_WITH(test_settle__a_number_not_applied_is_void_for_ever, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item item;
@@ -286,9 +281,8 @@ static void check_settle(enum op_kind kind, const struct ask *ask, bool held, bo
     driver_destroy(driver);
 }
 
-static void test_settle__takes_back_only_what_was_given_anew(void **state)
+UNIT(test_settle__takes_back_only_what_was_given_anew)
 {
-    (void)state;
     struct ask ask = {.owner = "A", .key = "k"};
     struct ask destroy = {.owner = "A", .key = "k", .destroy = true};
     struct ask reestablish = {.owner = "A", .key = "k", .reestablish = true};
@@ -302,7 +296,7 @@ static void test_settle__takes_back_only_what_was_given_anew(void **state)
     check_settle(OP_KIND_RENEW, &ask, true, false);
 }
 
-static void test_settle__a_takeover_is_taken_back_and_given_to_nobody(void **state)
+UNIT_WITH(test_settle__a_takeover_is_taken_back_and_given_to_nobody, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "B", .key = "k");
@@ -312,7 +306,7 @@ static void test_settle__a_takeover_is_taken_back_and_given_to_nobody(void **sta
     assert_false(driver_owner(driver, "k", &view));
 }
 
-static void test_settle__a_lease_written_since_is_kept(void **state)
+UNIT_WITH(test_settle__a_lease_written_since_is_kept, setup, teardown)
 {
     struct driver *driver = *state;
     struct lease_view view;
@@ -334,7 +328,7 @@ static void test_settle__a_lease_written_since_is_kept(void **state)
                 driver_owner(driver, "taken", &view));
 }
 
-static void test_settle__a_lease_that_ended_by_itself_is_not_ended_again(void **state)
+UNIT_WITH(test_settle__a_lease_that_ended_by_itself_is_not_ended_again, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "k", .ttl_ms = 10);
@@ -347,7 +341,7 @@ static void test_settle__a_lease_that_ended_by_itself_is_not_ended_again(void **
     assert_int_equal(end.reason, END_REASON_EXPIRED);
 }
 
-static void test_settle__each_key_of_many_by_itself_also_from_a_snapshot(void **state)
+UNIT_WITH(test_settle__each_key_of_many_by_itself_also_from_a_snapshot, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "held");
@@ -374,7 +368,7 @@ static void test_settle__each_key_of_many_by_itself_also_from_a_snapshot(void **
 }
 
 /* Positions are ordered by place inside an entry. */
-static void test_settle__the_place_in_the_entry_counts(void **state)
+UNIT_WITH(test_settle__the_place_in_the_entry_counts, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item first;
@@ -400,7 +394,7 @@ static void test_settle__the_place_in_the_entry_counts(void **state)
 }
 
 /* A settle in the very entry of the command, before it and behind it. */
-static void test_settle__in_the_entry_of_the_command(void **state)
+UNIT_WITH(test_settle__in_the_entry_of_the_command, setup, teardown)
 {
     struct driver *driver = *state;
     struct key_item item;
@@ -424,38 +418,11 @@ static void test_settle__in_the_entry_of_the_command(void **state)
 }
 
 /* A recovery gives every lease a full TTL, which is no write of its holder. */
-static void test_settle__a_recovery_is_no_write(void **state)
+UNIT_WITH(test_settle__a_recovery_is_no_write, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "k");
     struct op recover = {.kind = OP_KIND_RECOVER, .identity = driver_identity(1, 2)};
     assert_int_equal(driver_run(driver, &recover).status, STATUS_OK);
     assert_true(driver_settle(driver, driver->sequence).settled_ended);
-}
-
-int main(void)
-{
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        CASE(test_once__a_repeated_take_steals_nothing_back),
-        CASE(test_once__a_repeat_is_answered_with_the_same_bytes_also_from_a_snapshot),
-        CASE(test_once__a_confirmed_number_is_never_carried_out),
-        CASE(test_once__numbers_may_arrive_in_any_order),
-        CASE(test_once__an_unknown_origin_is_refused),
-        CASE(test_once__every_asking_makes_another_origin),
-        CASE(test_once__a_silent_origin_is_forgotten),
-        cmocka_unit_test(test_once__the_longest_silent_origin_makes_room),
-        CASE(test_once__an_origin_keeps_no_more_outcomes_than_it_may),
-        CASE(test_once__an_origin_keeps_no_more_bytes_than_it_may),
-        CASE(test_settle__a_number_not_applied_is_void_for_ever),
-        cmocka_unit_test(test_settle__takes_back_only_what_was_given_anew),
-        CASE(test_settle__a_takeover_is_taken_back_and_given_to_nobody),
-        CASE(test_settle__a_lease_written_since_is_kept),
-        CASE(test_settle__a_lease_that_ended_by_itself_is_not_ended_again),
-        CASE(test_settle__each_key_of_many_by_itself_also_from_a_snapshot),
-        CASE(test_settle__the_place_in_the_entry_counts),
-        CASE(test_settle__in_the_entry_of_the_command),
-        CASE(test_settle__a_recovery_is_no_write),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

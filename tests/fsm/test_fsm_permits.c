@@ -1,11 +1,6 @@
 /* Permits: limits, exclusion, and what ends, moves or keeps them. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
 #include "tests/fsm/permit_verbs.h"
+#include "tests/unit.h"
 
 #define SLOT(limit) WITH(PERMIT("pool", 1, limit))
 #define READING     WITH(PERMIT("lock", 1, 0))
@@ -26,7 +21,7 @@ static int tear_down(void **state)
     return 0;
 }
 
-static void test_permits__are_granted_all_or_none(void **state)
+UNIT_WITH(test_permits__are_granted_all_or_none, set_up, tear_down)
 {
     struct driver *driver = *state;
     assert_kind(CLAIM(driver, PRIVATE("a"), WITH(PERMIT("user", 1, 3), PERMIT("all", 2, 3))),
@@ -46,7 +41,7 @@ static void test_permits__are_granted_all_or_none(void **state)
     assert_int_equal(describe(driver, "all").used, 3);
 }
 
-static void test_permits__exclude_a_lease_on_their_key(void **state)
+UNIT_WITH(test_permits__exclude_a_lease_on_their_key, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)CLAIM(driver, PRIVATE("first"), READING);
@@ -68,7 +63,7 @@ static void test_permits__exclude_a_lease_on_their_key(void **state)
     assert_int_equal(CLAIM(driver, PRIVATE("first"), READING).blocked.used, PERMIT_ALL);
 }
 
-static void test_permits__follow_a_takeover_and_a_teardown(void **state)
+UNIT_WITH(test_permits__follow_a_takeover_and_a_teardown, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)CLAIM(driver, .owner = "A", .key = "box", SLOT(1));
@@ -81,7 +76,7 @@ static void test_permits__follow_a_takeover_and_a_teardown(void **state)
     assert_kind(CLAIM(driver, PRIVATE("next"), SLOT(1)), GRANTED);
 }
 
-static void test_permits__are_replaced_by_a_grant_that_names_others(void **state)
+UNIT_WITH(test_permits__are_replaced_by_a_grant_that_names_others, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)CLAIM(driver, PRIVATE("a"), WITH(PERMIT("pool", 2, 3), PERMIT("old", 1, 0)));
@@ -94,7 +89,7 @@ static void test_permits__are_replaced_by_a_grant_that_names_others(void **state
 }
 
 /* A counter beside the holders drifts when one of the ways to end a lease forgets it. */
-static void test_permits__end_with_their_lease_however_it_ends(void **state)
+UNIT_WITH(test_permits__end_with_their_lease_however_it_ends, set_up, tear_down)
 {
     struct driver *driver = *state;
     for (unsigned way = 0; way < 6; way++) {
@@ -123,7 +118,7 @@ static void test_permits__end_with_their_lease_however_it_ends(void **state)
     }
 }
 
-static void test_permits__callers_may_disagree_on_the_limit(void **state)
+UNIT_WITH(test_permits__callers_may_disagree_on_the_limit, set_up, tear_down)
 {
     struct driver *driver = *state;
     assert_kind(CLAIM(driver, PRIVATE("new-1"), SLOT(3)), GRANTED);
@@ -135,7 +130,7 @@ static void test_permits__callers_may_disagree_on_the_limit(void **state)
     assert_int_equal(describe(driver, "pool").used, 3);
 }
 
-static void test_permits__a_reader_neither_shortens_nor_renews_another(void **state)
+UNIT_WITH(test_permits__a_reader_neither_shortens_nor_renews_another, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)CLAIM(driver, PRIVATE("long"), .ttl_ms = 5000, READING);
@@ -149,7 +144,7 @@ static void test_permits__a_reader_neither_shortens_nor_renews_another(void **st
     assert_kind(CLAIM(driver, .owner = "w", .key = "lock"), GRANTED);
 }
 
-static void test_permits__a_writer_cannot_reestablish_across_a_reader(void **state)
+UNIT_WITH(test_permits__a_writer_cannot_reestablish_across_a_reader, set_up, tear_down)
 {
     struct driver *driver = *state;
     struct ask again = {.owner = "w", .key = "lock", .reestablish = true, .guarded = true};
@@ -163,7 +158,7 @@ static void test_permits__a_writer_cannot_reestablish_across_a_reader(void **sta
     assert_kind(driver_ask(driver, OP_KIND_RENEW, &again), LAPSED);
 }
 
-static void test_permits__forbid_reestablishing_a_lease_that_left_no_tombstone(void **state)
+UNIT_WITH(test_permits__forbid_reestablishing_a_lease_that_left_no_tombstone, set_up, tear_down)
 {
     struct driver *driver = *state;
     struct ask again = {.owner = "w", .key = "lock", .reestablish = true, .guarded = true};
@@ -175,7 +170,7 @@ static void test_permits__forbid_reestablishing_a_lease_that_left_no_tombstone(v
     assert_kind(driver_ask(driver, OP_KIND_RENEW, &again), LAPSED);
 }
 
-static void test_permits__of_a_key_are_limited_in_number(void **state)
+UNIT_WITH(test_permits__of_a_key_are_limited_in_number, set_up, tear_down)
 {
     struct driver *driver = *state;
     struct settings settings = *fsm_settings(driver->fsm);
@@ -193,9 +188,8 @@ static void test_permits__of_a_key_are_limited_in_number(void **state)
     assert_kind(CLAIM(driver, PRIVATE("a"), WITH(PERMIT("lock", 2, 0))), GRANTED);
 }
 
-static void test_permits__that_break_a_rule_are_invalid(void **state)
+UNIT_WITH(test_permits__that_break_a_rule_are_invalid, set_up, tear_down)
 {
-    (void)state;
     const struct permit nine[PERMITS_MAX + 1] = {0};
     const struct {
         enum op_kind kind;
@@ -230,24 +224,4 @@ static void test_permits__that_break_a_rule_are_invalid(void **state)
         assert_string_equal(violation.field, rows[i].field);
         assert_string_equal(violation.rule, rows[i].rule);
     }
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(test_permits__##name, set_up, tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(are_granted_all_or_none),
-        TEST(exclude_a_lease_on_their_key),
-        TEST(follow_a_takeover_and_a_teardown),
-        TEST(are_replaced_by_a_grant_that_names_others),
-        TEST(end_with_their_lease_however_it_ends),
-        TEST(callers_may_disagree_on_the_limit),
-        TEST(a_reader_neither_shortens_nor_renews_another),
-        TEST(a_writer_cannot_reestablish_across_a_reader),
-        TEST(forbid_reestablishing_a_lease_that_left_no_tombstone),
-        TEST(of_a_key_are_limited_in_number),
-        TEST(that_break_a_rule_are_invalid),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* Reads: one key, lists with every filter, counts, what is due, what is shown of the dead. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
-#include <cmocka.h>
 
 #include "fsm/base/hash.h"
 #include "tests/fsm/driver.h"
+#include "tests/unit.h"
 
 /* Keys of a listing, joined. */
 struct listing {
@@ -66,7 +62,7 @@ static struct fsm_filter all(void)
     return (struct fsm_filter){.ns = slice_text(NAMESPACE_DEFAULT)};
 }
 
-static void test_query__owner_shows_the_whole_lease(void **state)
+UNIT_WITH(test_query__owner_shows_the_whole_lease, setup, teardown)
 {
     struct driver *driver = *state;
     struct lease_view view;
@@ -85,7 +81,7 @@ static void test_query__owner_shows_the_whole_lease(void **state)
     assert_false(fsm_query_owner(driver->fsm, slice_text("ghost"), slice_text("b"), 0, &view));
 }
 
-static void test_query__a_read_ahead_of_the_table_hides_what_is_due_and_says_so(void **state)
+UNIT_WITH(test_query__a_read_ahead_of_the_table_hides_what_is_due_and_says_so, setup, teardown)
 {
     struct driver *driver = *state;
     struct lease_view view;
@@ -105,7 +101,7 @@ static void test_query__a_read_ahead_of_the_table_hides_what_is_due_and_says_so(
     assert_false(fsm_query_shows_due(driver->fsm, ns, key, true, 11));
 }
 
-static void test_query__lists_in_the_order_of_bytes(void **state)
+UNIT_WITH(test_query__lists_in_the_order_of_bytes, setup, teardown)
 {
     struct driver *driver = *state;
     struct fsm_filter filter = all();
@@ -116,7 +112,7 @@ static void test_query__lists_in_the_order_of_bytes(void **state)
     check_list(driver, &filter, "");
 }
 
-static void test_query__lists_by_prefix_owner_and_state(void **state)
+UNIT_WITH(test_query__lists_by_prefix_owner_and_state, setup, teardown)
 {
     struct driver *driver = *state;
     struct fsm_filter filter = all();
@@ -141,7 +137,7 @@ static void test_query__lists_by_prefix_owner_and_state(void **state)
     check_list(driver, &filter, "");
 }
 
-static void test_query__pages_go_on_after_a_key_that_may_be_gone(void **state)
+UNIT_WITH(test_query__pages_go_on_after_a_key_that_may_be_gone, setup, teardown)
 {
     struct driver *driver = *state;
     struct fsm_filter filter = all();
@@ -163,7 +159,7 @@ static void test_query__pages_go_on_after_a_key_that_may_be_gone(void **state)
     check_list(driver, &filter, "");
 }
 
-static void test_query__a_listing_stops_when_told(void **state)
+UNIT_WITH(test_query__a_listing_stops_when_told, setup, teardown)
 {
     struct driver *driver = *state;
     struct fsm_filter filter = all();
@@ -176,9 +172,8 @@ static void test_query__a_listing_stops_when_told(void **state)
     assert_string_equal(listing.keys, "a b ");
 }
 
-static void test_query__hides_what_is_due_or_under_a_mark(void **state)
+UNIT(test_query__hides_what_is_due_or_under_a_mark)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.removal_slice = 1;
     struct driver *driver = driver_create(&settings);
@@ -206,7 +201,7 @@ static void test_query__hides_what_is_due_or_under_a_mark(void **state)
     driver_destroy(driver);
 }
 
-static void test_query__tombstones_of_live_and_unknown_keys_are_none(void **state)
+UNIT_WITH(test_query__tombstones_of_live_and_unknown_keys_are_none, setup, teardown)
 {
     struct driver *driver = *state;
     struct tombstone_view view;
@@ -314,9 +309,8 @@ static void check_filters(const struct driver *driver, uint64_t now_ms)
 
 /* A has many leases, B few, C some of which are torn down: every way to find them is taken, while
  * nothing is dead, some are due and waiting for removal, and some are under marks. */
-static void test_query__every_filter_finds_what_a_plain_walk_finds(void **state)
+UNIT(test_query__every_filter_finds_what_a_plain_walk_finds)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.removal_slice = 1;
     struct driver *driver = driver_create(&settings);
@@ -374,9 +368,8 @@ static uint64_t cost_ns(const struct driver *driver, const struct fsm_filter *fi
 }
 
 /* The dashboard counts and lists every second, also while a million leases await their removal. */
-static void test_query__what_is_under_a_mark_is_not_walked(void **state)
+UNIT(test_query__what_is_under_a_mark_is_not_walked)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.removal_slice = 1;
     for (unsigned purges = 0; purges < 2; purges++) {
@@ -400,22 +393,4 @@ static void test_query__what_is_under_a_mark_is_not_walked(void **state)
         assert_true(cost_ns(driver, &filter, purges ? "y " : "g y ") < walk_ns / 10);
         driver_destroy(driver);
     }
-}
-
-int main(void)
-{
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        CASE(test_query__owner_shows_the_whole_lease),
-        CASE(test_query__a_read_ahead_of_the_table_hides_what_is_due_and_says_so),
-        CASE(test_query__lists_in_the_order_of_bytes),
-        CASE(test_query__lists_by_prefix_owner_and_state),
-        CASE(test_query__pages_go_on_after_a_key_that_may_be_gone),
-        CASE(test_query__a_listing_stops_when_told),
-        cmocka_unit_test(test_query__hides_what_is_due_or_under_a_mark),
-        cmocka_unit_test(test_query__every_filter_finds_what_a_plain_walk_finds),
-        cmocka_unit_test(test_query__what_is_under_a_mark_is_not_walked),
-        CASE(test_query__tombstones_of_live_and_unknown_keys_are_none),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

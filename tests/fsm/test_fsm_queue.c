@@ -1,12 +1,8 @@
 /* Tickets: the order of a queue, wake-ups, the end of a ticket, and what `describe` shows. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
-#include <cmocka.h>
 
 #include "tests/fsm/permit_verbs.h"
+#include "tests/unit.h"
 
 #define LOCK(name)           .owner = (name), .key = "lock"
 #define SLOTS(weight, limit) WITH(PERMIT("pool", weight, limit))
@@ -60,7 +56,7 @@ static void assert_woken(const struct driver *driver, const char *owners)
     assert_string_equal(names.text, owners);
 }
 
-static void test_queue__a_lock_goes_to_the_oldest_ticket(void **state)
+UNIT_WITH(test_queue__a_lock_goes_to_the_oldest_ticket, set_up, tear_down)
 {
     struct driver *driver = *state;
     assert_kind(WAIT(driver, LOCK("A")), GRANTED);
@@ -88,7 +84,7 @@ static void test_queue__a_lock_goes_to_the_oldest_ticket(void **state)
     assert_woken(driver, "C ");
 }
 
-static void test_queue__readers_wait_behind_a_writer_and_enter_together(void **state)
+UNIT_WITH(test_queue__readers_wait_behind_a_writer_and_enter_together, set_up, tear_down)
 {
     struct driver *driver = *state;
     assert_kind(WAIT(driver, PRIVATE("r1"), WITH(PERMIT("lock", 1, 0))), GRANTED);
@@ -108,7 +104,7 @@ static void test_queue__readers_wait_behind_a_writer_and_enter_together(void **s
     assert_int_equal(describe(driver, "lock").waiting, 0);
 }
 
-static void test_queue__a_waiter_that_has_died_wins_nothing(void **state)
+UNIT_WITH(test_queue__a_waiter_that_has_died_wins_nothing, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)WAIT(driver, LOCK("A"), LONG);
@@ -122,7 +118,7 @@ static void test_queue__a_waiter_that_has_died_wins_nothing(void **state)
     assert_kind(WAIT(driver, LOCK("B")), GRANTED);
 }
 
-static void test_queue__dead_waiters_expire_together_and_live_ones_stay(void **state)
+UNIT_WITH(test_queue__dead_waiters_expire_together_and_live_ones_stay, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)WAIT(driver, LOCK("A"));
@@ -140,7 +136,7 @@ static void test_queue__dead_waiters_expire_together_and_live_ones_stay(void **s
     assert_kind(WAIT(driver, LOCK("live")), GRANTED);
 }
 
-static void test_queue__asking_again_needs_no_wakeup_and_may_raise_the_limit(void **state)
+UNIT_WITH(test_queue__asking_again_needs_no_wakeup_and_may_raise_the_limit, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)WAIT(driver, PRIVATE("A"), SLOTS(1, 1));
@@ -150,7 +146,7 @@ static void test_queue__asking_again_needs_no_wakeup_and_may_raise_the_limit(voi
     assert_woken(driver, "C ");
 }
 
-static void test_queue__other_weights_start_at_the_back(void **state)
+UNIT_WITH(test_queue__other_weights_start_at_the_back, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)WAIT(driver, PRIVATE("A"), SLOTS(2, 2));
@@ -160,7 +156,7 @@ static void test_queue__other_weights_start_at_the_back(void **state)
     assert_int_equal(describe(driver, "pool").waiting, 2);
 }
 
-static void test_queue__a_waiter_does_not_block_the_keys_behind_its_refusal(void **state)
+UNIT_WITH(test_queue__a_waiter_does_not_block_the_keys_behind_its_refusal, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)WAIT(driver, PRIVATE("a1"), WITH(PERMIT("alice", 1, 1), PERMIT("all", 1, 2)));
@@ -172,7 +168,7 @@ static void test_queue__a_waiter_does_not_block_the_keys_behind_its_refusal(void
 
 /* If each queue were ordered by when a ticket joined it, each of these two would be the second in
  * the other's first queue. */
-static void test_queue__opposite_orders_of_two_locks_do_not_deadlock(void **state)
+UNIT_WITH(test_queue__opposite_orders_of_two_locks_do_not_deadlock, set_up, tear_down)
 {
     struct driver *driver = *state;
     const struct ask older = {PRIVATE("older"), .ticket = true,
@@ -192,7 +188,7 @@ static void test_queue__opposite_orders_of_two_locks_do_not_deadlock(void **stat
     assert_kind(driver_ask(driver, OP_KIND_ACQUIRE, &older), GRANTED);
 }
 
-static void test_queue__small_weights_do_not_starve_a_large_one(void **state)
+UNIT_WITH(test_queue__small_weights_do_not_starve_a_large_one, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)WAIT(driver, PRIVATE("small-1"), SLOTS(1, 4));
@@ -203,7 +199,7 @@ static void test_queue__small_weights_do_not_starve_a_large_one(void **state)
     assert_kind(WAIT(driver, PRIVATE("large"), SLOTS(4, 4)), GRANTED);
 }
 
-static void test_queue__large_limits_do_not_starve_a_small_one(void **state)
+UNIT_WITH(test_queue__large_limits_do_not_starve_a_small_one, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)WAIT(driver, PRIVATE("A"), SLOTS(1, 10));
@@ -213,7 +209,7 @@ static void test_queue__large_limits_do_not_starve_a_small_one(void **state)
     assert_int_equal(full.blocked.limit, 1);
 }
 
-static void test_queue__an_entry_wakes_a_batch_and_its_grants_wake_the_rest(void **state)
+UNIT_WITH(test_queue__an_entry_wakes_a_batch_and_its_grants_wake_the_rest, set_up, tear_down)
 {
     struct driver *driver = *state;
     driver->unchecked = true;
@@ -229,7 +225,7 @@ static void test_queue__an_entry_wakes_a_batch_and_its_grants_wake_the_rest(void
     assert_woken(driver, "r256 r257 ");
 }
 
-static void test_queue__a_settled_grant_does_not_give_the_place_back(void **state)
+UNIT_WITH(test_queue__a_settled_grant_does_not_give_the_place_back, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)WAIT(driver, LOCK("A"));
@@ -243,7 +239,7 @@ static void test_queue__a_settled_grant_does_not_give_the_place_back(void **stat
     assert_kind(WAIT(driver, LOCK("B")), FULL);
 }
 
-static void test_queue__tickets_are_limited_in_number(void **state)
+UNIT_WITH(test_queue__tickets_are_limited_in_number, set_up, tear_down)
 {
     struct driver *driver = *state;
     struct settings settings = *fsm_settings(driver->fsm);
@@ -264,7 +260,7 @@ static void test_queue__tickets_are_limited_in_number(void **state)
     assert_true(WAIT(driver, .owner = "B", .key = "k00002").queued);
 }
 
-static void test_queue__a_ticket_alone_keeps_the_clock_running(void **state)
+UNIT_WITH(test_queue__a_ticket_alone_keeps_the_clock_running, set_up, tear_down)
 {
     struct driver *driver = *state;
     struct settings settings = settings_default();
@@ -285,7 +281,7 @@ static void test_queue__a_ticket_alone_keeps_the_clock_running(void **state)
     assert_int_equal(stats.tickets + stats.namespaces, 0);
 }
 
-static void test_queue__recovery_and_restore_drop_the_tickets(void **state)
+UNIT_WITH(test_queue__recovery_and_restore_drop_the_tickets, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)CLAIM(driver, PRIVATE("box"), SLOTS(1, 2));
@@ -315,7 +311,7 @@ static bool on_queue(void *ctx, struct slice key, const struct key_view *view)
     return true;
 }
 
-static void test_queue__reads_show_the_live_holders_and_waiters_in_pages(void **state)
+UNIT_WITH(test_queue__reads_show_the_live_holders_and_waiters_in_pages, set_up, tear_down)
 {
     struct driver *driver = *state;
     struct slice ns = slice_text(NAMESPACE_DEFAULT);
@@ -349,29 +345,4 @@ static void test_queue__reads_show_the_live_holders_and_waiters_in_pages(void **
     struct fsm_filter rest = {.ns = ns, .prefix = slice_text("p"), .after = slice_text("part")};
     fsm_query_queues(driver->fsm, &rest, 11, on_queue, &names);
     assert_string_equal(names.text, "pool? ");
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(test_queue__##name, set_up, tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(a_lock_goes_to_the_oldest_ticket),
-        TEST(readers_wait_behind_a_writer_and_enter_together),
-        TEST(a_waiter_that_has_died_wins_nothing),
-        TEST(dead_waiters_expire_together_and_live_ones_stay),
-        TEST(asking_again_needs_no_wakeup_and_may_raise_the_limit),
-        TEST(other_weights_start_at_the_back),
-        TEST(a_waiter_does_not_block_the_keys_behind_its_refusal),
-        TEST(opposite_orders_of_two_locks_do_not_deadlock),
-        TEST(small_weights_do_not_starve_a_large_one),
-        TEST(large_limits_do_not_starve_a_small_one),
-        TEST(an_entry_wakes_a_batch_and_its_grants_wake_the_rest),
-        TEST(a_settled_grant_does_not_give_the_place_back),
-        TEST(tickets_are_limited_in_number),
-        TEST(a_ticket_alone_keeps_the_clock_running),
-        TEST(recovery_and_restore_drop_the_tickets),
-        TEST(reads_show_the_live_holders_and_waiters_in_pages),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

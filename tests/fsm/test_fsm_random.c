@@ -2,17 +2,13 @@
  * entry: state, bytes, digests and results must be the same at every step (P10, hazard R8). And: a
  * replica that removes one due thing per entry answers as one that removes all at once. */
 #include <inttypes.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/snapshot/invariants.h"
 #include "fsm/snapshot/snapshot.h"
 #include "tests/fsm/driver.h"
 #include "tests/fsm/random_ops.h"
+#include "tests/unit.h"
 
 #define SEEDS 12u
 #define STEPS 2500u
@@ -88,9 +84,8 @@ static void run_with_snapshots(uint64_t seed)
     driver_destroy(reloads);
 }
 
-static void test_fsm_random__a_replica_from_a_snapshot_is_the_same_replica(void **state)
+UNIT(test_fsm_random__a_replica_from_a_snapshot_is_the_same_replica)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
         run_with_snapshots(seed);
     }
@@ -286,29 +281,17 @@ static void run_twins(uint64_t seed, uint64_t retention_ms, uint64_t origin_rete
     driver_destroy(fast.driver);
 }
 
-static void test_fsm_random__slices_of_removal_never_show(void **state)
+UNIT(test_fsm_random__slices_of_removal_never_show)
 {
-    (void)state;
     for (uint64_t seed = 101; seed <= 100 + SEEDS; seed++) {
         run_twins(seed, TOMBSTONE_RETENTION_MS_DEFAULT, ORIGIN_RETENTION_MS_DEFAULT);
     }
 }
 
 /* With periods so short that most of what is asked for waits for removal, or was removed. */
-static void test_fsm_random__slices_of_forgetting_never_show(void **state)
+UNIT(test_fsm_random__slices_of_forgetting_never_show)
 {
-    (void)state;
     for (uint64_t seed = 301; seed <= 300 + SEEDS; seed++) {
         run_twins(seed, 20 + seed % 7 * 60, 100 + seed % 5 * 400);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_fsm_random__a_replica_from_a_snapshot_is_the_same_replica),
-        cmocka_unit_test(test_fsm_random__slices_of_removal_never_show),
-        cmocka_unit_test(test_fsm_random__slices_of_forgetting_never_show),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

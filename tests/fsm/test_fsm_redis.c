@@ -1,16 +1,12 @@
 /* What the state machine does for the Redis port. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
-
-#include <cmocka.h>
 
 #include "fsm/fsm_state.h"
 #include "fsm/snapshot/invariants.h"
 #include "fsm/snapshot/snapshot.h"
 #include "tests/fsm/driver.h"
 #include "tests/golden/golden.h"
+#include "tests/unit.h"
 
 #define DB   "redis:0"
 #define PORT .redis = true, .ns = DB, .key = "k"
@@ -20,6 +16,8 @@
 #define CYCLES          1000000u
 #define CYCLES_OF_ENTRY 250u
 #define VALUE_LEN       32u
+
+static bool million; /* set by the option --million */
 
 static int set_up(void **state)
 {
@@ -55,7 +53,7 @@ static void reload(struct driver *driver)
     driver->fsm = loaded;
 }
 
-static void test_redis__set_nx_of_an_equal_value_changes_nothing(void **state)
+UNIT_WITH(test_redis__set_nx_of_an_equal_value_changes_nothing, set_up, tear_down)
 {
     struct driver *driver = *state;
     struct outcome first = SET_NX(driver, "1", "nonce-a");
@@ -67,14 +65,14 @@ static void test_redis__set_nx_of_an_equal_value_changes_nothing(void **state)
     assert_int_equal(lock_of(driver).expiry_ms, first.expiry_ms);
 }
 
-static void test_redis__set_nx_does_not_get_a_lease_without_identity(void **state)
+UNIT_WITH(test_redis__set_nx_does_not_get_a_lease_without_identity, set_up, tear_down)
 {
     struct driver *driver = *state;
     assert_int_equal(TAKE(driver, PORT, .owner = "1").kind, OUTCOME_KIND_GRANTED);
     assert_int_equal(SET_NX(driver, "1", "nonce").kind, OUTCOME_KIND_MISMATCH);
 }
 
-static void test_redis__set_if_absent_or_mine(void **state)
+UNIT_WITH(test_redis__set_if_absent_or_mine, set_up, tear_down)
 {
     struct driver *driver = *state;
     struct outcome first =
@@ -91,7 +89,7 @@ static void test_redis__set_if_absent_or_mine(void **state)
     assert_int_equal(driver_ask(driver, OP_KIND_RENEW, &ask).kind, OUTCOME_KIND_REESTABLISHED);
 }
 
-static void test_redis__release_tells_absent_from_another_holder(void **state)
+UNIT_WITH(test_redis__release_tells_absent_from_another_holder, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)SET_NX(driver, "a", "x");
@@ -104,7 +102,7 @@ static void test_redis__release_tells_absent_from_another_holder(void **state)
     assert_null(outcome.holder.owner.base);
 }
 
-static void test_redis__a_key_is_free_however_its_lease_ended(void **state)
+UNIT_WITH(test_redis__a_key_is_free_however_its_lease_ended, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)CLAIM(driver, PORT, .owner = "a", .destroy = true);
@@ -117,7 +115,7 @@ static void test_redis__a_key_is_free_however_its_lease_ended(void **state)
     assert_int_equal(SET_NX(driver, "a", "z").kind, OUTCOME_KIND_GRANTED);
 }
 
-static void test_redis__additions_add_up_to_24_hours(void **state)
+UNIT_WITH(test_redis__additions_add_up_to_24_hours, set_up, tear_down)
 {
     struct driver *driver = *state;
     uint64_t token = SET_NX(driver, "a", "x").token;
@@ -136,7 +134,7 @@ static void test_redis__additions_add_up_to_24_hours(void **state)
     assert_int_equal(driver_ask(driver, OP_KIND_RENEW, &ask).kind, OUTCOME_KIND_LAPSED);
 }
 
-static void test_redis__a_settle_voids_but_takes_nothing_back(void **state)
+UNIT_WITH(test_redis__a_settle_voids_but_takes_nothing_back, set_up, tear_down)
 {
     struct driver *driver = *state;
     uint64_t token = SET_NX(driver, "a", "x").token;
@@ -150,7 +148,7 @@ static void test_redis__a_settle_voids_but_takes_nothing_back(void **state)
     assert_int_equal(lock_of(driver).token, token);
 }
 
-static void test_redis__the_first_write_reserves_the_namespaces(void **state)
+UNIT_WITH(test_redis__the_first_write_reserves_the_namespaces, set_up, tear_down)
 {
     struct driver *driver = *state;
     const struct ask native = {.ns = DB, .key = "k", .owner = "a"};
@@ -174,9 +172,8 @@ static void test_redis__the_first_write_reserves_the_namespaces(void **state)
     assert_int_equal(PURGE(driver, .ns = DB).count, 1);
 }
 
-static void test_redis__has_sixteen_namespaces(void **state)
+UNIT_WITH(test_redis__has_sixteen_namespaces, set_up, tear_down)
 {
-    (void)state;
     char name[24];
     for (unsigned i = 0; i < 120; i++) {
         (void)snprintf(name, sizeof name, "redis:%u", i);
@@ -188,9 +185,8 @@ static void test_redis__has_sixteen_namespaces(void **state)
     }
 }
 
-static void test_redis__flags_go_with_few_operations(void **state)
+UNIT_WITH(test_redis__flags_go_with_few_operations, set_up, tear_down)
 {
-    (void)state;
     static const struct {
         enum op_kind kind;
         struct ask ask;
@@ -216,7 +212,7 @@ static void test_redis__flags_go_with_few_operations(void **state)
 }
 
 /* Else a busy port would keep every orphan of every other namespace in its grace. */
-static void test_redis__ended_locks_restart_no_grace_elsewhere(void **state)
+UNIT_WITH(test_redis__ended_locks_restart_no_grace_elsewhere, set_up, tear_down)
 {
     struct driver *driver = *state;
     driver_pass(driver, 5000);
@@ -282,14 +278,14 @@ static void expect_flat_memory(uint32_t cycles, bool one_key)
     driver_destroy(driver);
 }
 
-static void test_redis__random_values_leave_memory_flat(void **state)
+UNIT(test_redis__random_values_leave_memory_flat)
 {
-    const uint32_t *cycles = *state;
-    expect_flat_memory(*cycles, true);
-    expect_flat_memory(*cycles, false);
+    const uint32_t cycles = million ? CYCLES : CYCLES / 50;
+    expect_flat_memory(cycles, true);
+    expect_flat_memory(cycles, false);
 }
 
-static void test_redis__a_snapshot_has_its_bytes_and_keeps_the_reservation(void **state)
+UNIT_WITH(test_redis__a_snapshot_has_its_bytes_and_keeps_the_reservation, set_up, tear_down)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .ns = DB, .key = "native", .owner = "a");
@@ -309,7 +305,7 @@ static void test_redis__a_snapshot_has_its_bytes_and_keeps_the_reservation(void 
                      STATUS_DENIED);
 }
 
-static void test_redis__the_reservation_is_in_digest_and_invariants(void **state)
+UNIT_WITH(test_redis__the_reservation_is_in_digest_and_invariants, set_up, tear_down)
 {
     struct driver *driver = *state;
     driver->fsm->redis_token = 1;
@@ -322,27 +318,9 @@ static void test_redis__the_reservation_is_in_digest_and_invariants(void **state
     assert_non_null(invariants_check(driver->fsm));
 }
 
-#define TEST(name) cmocka_unit_test_setup_teardown(test_redis__##name, set_up, tear_down)
-
 /* With `--million` the memory test makes a million cycles instead of 20,000. */
 int main(int argc, char **argv)
 {
-    uint32_t cycles = argc > 1 && strcmp(argv[1], "--million") == 0 ? CYCLES : CYCLES / 50;
-    const struct CMUnitTest tests[] = {
-        TEST(set_nx_of_an_equal_value_changes_nothing),
-        TEST(set_nx_does_not_get_a_lease_without_identity),
-        TEST(set_if_absent_or_mine),
-        TEST(release_tells_absent_from_another_holder),
-        TEST(a_key_is_free_however_its_lease_ended),
-        TEST(additions_add_up_to_24_hours),
-        TEST(a_settle_voids_but_takes_nothing_back),
-        TEST(the_first_write_reserves_the_namespaces),
-        TEST(has_sixteen_namespaces),
-        TEST(flags_go_with_few_operations),
-        TEST(ended_locks_restart_no_grace_elsewhere),
-        TEST(a_snapshot_has_its_bytes_and_keeps_the_reservation),
-        TEST(the_reservation_is_in_digest_and_invariants),
-        cmocka_unit_test_prestate(test_redis__random_values_leave_memory_flat, &cycles),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    million = argc > 1 && strcmp(argv[1], "--million") == 0;
+    return unit_main(million ? 1 : argc, argv);
 }

@@ -1,12 +1,7 @@
 /* renew_all with set versions and departures, release_all and purge with their marks: what has
  * left, what is absent though still stored, and how it is removed in slices. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
 #include "tests/fsm/driver.h"
+#include "tests/unit.h"
 
 static int setup(void **state)
 {
@@ -43,7 +38,7 @@ static void assert_departure(const struct result *result, uint32_t idx, const ch
 
 /* --- renew_all. */
 
-static void test_renew_all__renews_own_leases_only(void **state)
+UNIT_WITH(test_renew_all__renews_own_leases_only, setup, teardown)
 {
     struct driver *driver = *state;
     struct lease_view view;
@@ -60,7 +55,7 @@ static void test_renew_all__renews_own_leases_only(void **state)
     assert_true(driver_owner(driver, "4", &view) && view.expiry_ms == 100);
 }
 
-static void test_renew_all__of_few_leases_among_many_keeps_the_queue_in_order(void **state)
+UNIT_WITH(test_renew_all__of_few_leases_among_many_keeps_the_queue_in_order, setup, teardown)
 {
     struct driver *driver = *state;
     driver_fill(driver, &(struct ask){.owner = "B", .key = "b", .ttl_ms = 200}, 100);
@@ -72,7 +67,7 @@ static void test_renew_all__of_few_leases_among_many_keeps_the_queue_in_order(vo
     assert_int_equal(stored(driver), 2);
 }
 
-static void test_renew_all__an_unchanged_set_keeps_its_version(void **state)
+UNIT_WITH(test_renew_all__an_unchanged_set_keeps_its_version, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "1");
@@ -86,7 +81,7 @@ static void test_renew_all__an_unchanged_set_keeps_its_version(void **state)
     assert_false(result.list_again);
 }
 
-static void test_renew_all__names_every_way_to_leave(void **state)
+UNIT_WITH(test_renew_all__names_every_way_to_leave, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t tokens[6];
@@ -120,7 +115,7 @@ static void test_renew_all__names_every_way_to_leave(void **state)
     assert_departure(&result, 0, "4", tokens[3], END_REASON_PURGED);
 }
 
-static void test_renew_all__only_what_left_since_the_version_is_named(void **state)
+UNIT_WITH(test_renew_all__only_what_left_since_the_version_is_named, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "1");
@@ -139,7 +134,7 @@ static void test_renew_all__only_what_left_since_the_version_is_named(void **sta
 }
 
 /* A due lease that its owner takes again has left, removed or not. */
-static void test_renew_all__a_due_lease_taken_again_is_a_departure(void **state)
+UNIT_WITH(test_renew_all__a_due_lease_taken_again_is_a_departure, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t first = TAKE(driver, .owner = "A", .key = "1", .ttl_ms = 10).token;
@@ -152,7 +147,7 @@ static void test_renew_all__a_due_lease_taken_again_is_a_departure(void **state)
     assert_true(second > first && result.set_version > version);
 }
 
-static void test_renew_all__of_due_leases_renews_none(void **state)
+UNIT_WITH(test_renew_all__of_due_leases_renews_none, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "1", .ttl_ms = 10);
@@ -164,9 +159,8 @@ static void test_renew_all__of_due_leases_renews_none(void **state)
     assert_int_equal(stored(driver), 0);
 }
 
-static void test_renew_all__says_list_again_when_it_no_longer_remembers(void **state)
+UNIT(test_renew_all__says_list_again_when_it_no_longer_remembers)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.departures_max = 2;
     struct driver *driver = driver_create(&settings);
@@ -185,7 +179,7 @@ static void test_renew_all__says_list_again_when_it_no_longer_remembers(void **s
     driver_destroy(driver);
 }
 
-static void test_renew_all__a_version_of_the_future_says_list_again(void **state)
+UNIT_WITH(test_renew_all__a_version_of_the_future_says_list_again, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "k");
@@ -193,9 +187,8 @@ static void test_renew_all__a_version_of_the_future_says_list_again(void **state
     assert_true(renew_all_since(driver, version + 1).list_again);
 }
 
-static void test_renew_all__an_owner_that_was_forgotten_says_list_again(void **state)
+UNIT(test_renew_all__an_owner_that_was_forgotten_says_list_again)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.tombstone_retention_ms = 100;
     struct driver *driver = driver_create(&settings);
@@ -223,9 +216,8 @@ static void test_renew_all__an_owner_that_was_forgotten_says_list_again(void **s
 
 /* --- release_all. */
 
-static void test_release_all__ends_own_leases_at_once_and_removes_them_in_slices(void **state)
+UNIT(test_release_all__ends_own_leases_at_once_and_removes_them_in_slices)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.removal_slice = 2;
     struct driver *driver = driver_create(&settings);
@@ -258,9 +250,8 @@ static void test_release_all__ends_own_leases_at_once_and_removes_them_in_slices
     driver_destroy(driver);
 }
 
-static void test_release_all__what_was_due_before_has_expired(void **state)
+UNIT(test_release_all__what_was_due_before_has_expired)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.removal_slice = 1;
     struct driver *driver = driver_create(&settings);
@@ -277,7 +268,7 @@ static void test_release_all__what_was_due_before_has_expired(void **state)
     driver_destroy(driver);
 }
 
-static void test_release_all__of_nothing_sets_no_mark(void **state)
+UNIT_WITH(test_release_all__of_nothing_sets_no_mark, setup, teardown)
 {
     struct driver *driver = *state;
     uint64_t token = fsm_token(driver->fsm);
@@ -288,9 +279,8 @@ static void test_release_all__of_nothing_sets_no_mark(void **state)
     assert_true(fsm_next_due_ms(driver->fsm) > driver->clock_ms);
 }
 
-static void test_release_all__twice_counts_each_lease_once(void **state)
+UNIT(test_release_all__twice_counts_each_lease_once)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.removal_slice = 1;
     struct driver *driver = driver_create(&settings);
@@ -314,9 +304,8 @@ static void test_release_all__twice_counts_each_lease_once(void **state)
 
 /* --- purge. */
 
-static void test_purge__ends_every_lease_of_the_namespace_markers_too(void **state)
+UNIT(test_purge__ends_every_lease_of_the_namespace_markers_too)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.removal_slice = 1;
     struct driver *driver = driver_create(&settings);
@@ -340,7 +329,7 @@ static void test_purge__ends_every_lease_of_the_namespace_markers_too(void **sta
     driver_destroy(driver);
 }
 
-static void test_purge__is_a_loss_of_state_for_the_namespace(void **state)
+UNIT_WITH(test_purge__is_a_loss_of_state_for_the_namespace, setup, teardown)
 {
     struct driver *driver = *state;
     (void)TAKE(driver, .owner = "A", .key = "old");
@@ -360,9 +349,8 @@ static void test_purge__is_a_loss_of_state_for_the_namespace(void **state)
         OUTCOME_KIND_GRANTED);
 }
 
-static void test_purge__of_an_unknown_namespace_counts_until_a_grace_has_passed(void **state)
+UNIT(test_purge__of_an_unknown_namespace_counts_until_a_grace_has_passed)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.tombstone_retention_ms = 100;
     struct driver *driver = driver_create(&settings);
@@ -387,9 +375,8 @@ static void test_purge__of_an_unknown_namespace_counts_until_a_grace_has_passed(
     driver_destroy(driver);
 }
 
-static void test_purge__after_release_all_keeps_what_ended_first(void **state)
+UNIT(test_purge__after_release_all_keeps_what_ended_first)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.removal_slice = 1;
     struct driver *driver = driver_create(&settings);
@@ -415,30 +402,4 @@ static void test_purge__after_release_all_keeps_what_ended_first(void **state)
     assert_true(fsm_query_tombstone(driver->fsm, ns, slice_text("a00003"), &end));
     assert_int_equal(end.reason, END_REASON_RELEASED);
     driver_destroy(driver);
-}
-
-int main(void)
-{
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        CASE(test_renew_all__renews_own_leases_only),
-        CASE(test_renew_all__of_few_leases_among_many_keeps_the_queue_in_order),
-        CASE(test_renew_all__an_unchanged_set_keeps_its_version),
-        CASE(test_renew_all__names_every_way_to_leave),
-        CASE(test_renew_all__only_what_left_since_the_version_is_named),
-        CASE(test_renew_all__a_due_lease_taken_again_is_a_departure),
-        CASE(test_renew_all__of_due_leases_renews_none),
-        CASE(test_renew_all__a_version_of_the_future_says_list_again),
-        cmocka_unit_test(test_renew_all__says_list_again_when_it_no_longer_remembers),
-        cmocka_unit_test(test_renew_all__an_owner_that_was_forgotten_says_list_again),
-        cmocka_unit_test(test_release_all__ends_own_leases_at_once_and_removes_them_in_slices),
-        cmocka_unit_test(test_release_all__what_was_due_before_has_expired),
-        CASE(test_release_all__of_nothing_sets_no_mark),
-        cmocka_unit_test(test_release_all__twice_counts_each_lease_once),
-        cmocka_unit_test(test_purge__ends_every_lease_of_the_namespace_markers_too),
-        CASE(test_purge__is_a_loss_of_state_for_the_namespace),
-        cmocka_unit_test(test_purge__of_an_unknown_namespace_counts_until_a_grace_has_passed),
-        cmocka_unit_test(test_purge__after_release_all_keeps_what_ended_first),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,6 @@
 /* swap: the compare-and-set of the Redis port. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
-
 #include "tests/fsm/driver.h"
+#include "tests/unit.h"
 
 static struct driver *driver;
 
@@ -47,9 +43,8 @@ static struct outcome swap(struct outcome seen, const char *value, uint64_t ttl_
 
 static const struct outcome absent;
 
-static void test_fsm_swap__creates_renews_replaces_and_ends(void **state)
+UNIT_WITH(test_fsm_swap__creates_renews_replaces_and_ends, setup, teardown)
 {
-    (void)state;
     struct outcome created = swap(absent, "a", 1000);
     assert_int_equal(created.kind, OUTCOME_KIND_GRANTED);
     assert_int_equal(fsm_format(driver->fsm), 4);
@@ -66,9 +61,8 @@ static void test_fsm_swap__creates_renews_replaces_and_ends(void **state)
     assert_int_equal(swap(absent, "c", 10).kind, OUTCOME_KIND_GRANTED);
 }
 
-static void test_fsm_swap__any_change_since_the_read_refuses_it(void **state)
+UNIT_WITH(test_fsm_swap__any_change_since_the_read_refuses_it, setup, teardown)
 {
-    (void)state;
     struct outcome first = swap(absent, "same", 1000);
     assert_int_equal(swap(absent, "same", 1000).kind, OUTCOME_KIND_LAPSED);
     assert_int_equal(swap(first, NULL, 0).kind, OUTCOME_KIND_RELEASED);
@@ -81,18 +75,16 @@ static void test_fsm_swap__any_change_since_the_read_refuses_it(void **state)
     assert_int_equal(swap(renewed, NULL, 5000).kind, OUTCOME_KIND_LAPSED);
 }
 
-static void test_fsm_swap__a_teardown_marker_is_not_replaced(void **state)
+UNIT_WITH(test_fsm_swap__a_teardown_marker_is_not_replaced, setup, teardown)
 {
-    (void)state;
     struct outcome marker =
         CLAIM(driver, .ns = "redis:0", .key = "k", .owner = "gw", .destroy = true, .redis = true);
     assert_int_equal(swap(marker, "other", 1000).kind, OUTCOME_KIND_TEARDOWN);
     assert_int_equal(swap(swap(marker, NULL, 5000), NULL, 0).kind, OUTCOME_KIND_RELEASED);
 }
 
-static void test_fsm_swap__a_full_table_refuses_only_new_keys(void **state)
+UNIT_WITH(test_fsm_swap__a_full_table_refuses_only_new_keys, setup, teardown)
 {
-    (void)state;
     struct outcome held = swap(absent, "a", 1000);
     (void)CLAIM(driver, .key = "other", .owner = "gw");
     struct settings settings = settings_default();
@@ -103,17 +95,4 @@ static void test_fsm_swap__a_full_table_refuses_only_new_keys(void **state)
     assert_int_equal(held.kind, OUTCOME_KIND_GRANTED);
     assert_int_equal(swap(held, NULL, 0).kind, OUTCOME_KIND_RELEASED);
     assert_int_equal(swap(absent, "a", 1000).kind, OUTCOME_KIND_UNAVAILABLE);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(test_fsm_swap__##name, setup, teardown)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(creates_renews_replaces_and_ends),
-        TEST(any_change_since_the_read_refuses_it),
-        TEST(a_teardown_marker_is_not_replaced),
-        TEST(a_full_table_refuses_only_new_keys),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,12 @@
 /* Bytes of commands, entries and results against the golden files, and what decoders do with every
  * truncation and every flipped byte of them: a status, never a crash (hazards I1, X5). */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/codec/command_codec.h"
 #include "fsm/codec/result.h"
 #include "tests/fsm/samples.h"
 #include "tests/golden/golden.h"
+#include "tests/unit.h"
 
 #define STAMP_MS 1234567890123ull
 
@@ -50,9 +47,8 @@ static void encode_entry(const struct entry_range *range, struct buf *out)
     buf_deinit(&body);
 }
 
-static void test_golden__commands_have_their_bytes(void **state)
+UNIT(test_golden__commands_have_their_bytes)
 {
-    (void)state;
     struct golden *golden = golden_open("commands.hex");
     struct buf bytes;
     buf_init(&bytes, ENTRY_LEN_MAX);
@@ -69,9 +65,8 @@ static void test_golden__commands_have_their_bytes(void **state)
     assert_true(fine);
 }
 
-static void test_golden__entries_have_their_bytes(void **state)
+UNIT(test_golden__entries_have_their_bytes)
 {
-    (void)state;
     struct golden *golden = golden_open("entries.hex");
     struct buf bytes;
     buf_init(&bytes, ENTRY_LEN_MAX);
@@ -86,9 +81,8 @@ static void test_golden__entries_have_their_bytes(void **state)
     assert_true(fine);
 }
 
-static void test_golden__results_have_their_bytes(void **state)
+UNIT(test_golden__results_have_their_bytes)
 {
-    (void)state;
     struct golden *golden = golden_open("results.hex");
     struct buf bytes;
     buf_init(&bytes, MESSAGE_LEN_MAX);
@@ -160,9 +154,8 @@ static enum status decode_result(void *decoder, struct slice bytes)
     return result_decode(decoder, bytes, &result);
 }
 
-static void test_golden__a_damaged_command_yields_a_status(void **state)
+UNIT(test_golden__a_damaged_command_yields_a_status)
 {
-    (void)state;
     struct command_decoder *decoder = command_decoder_create();
     size_t count = 0;
     (void)sample_commands(&count);
@@ -176,9 +169,8 @@ static void test_golden__a_damaged_command_yields_a_status(void **state)
     command_decoder_destroy(decoder);
 }
 
-static void test_golden__a_damaged_entry_is_always_refused(void **state)
+UNIT(test_golden__a_damaged_entry_is_always_refused)
 {
-    (void)state;
     struct command_decoder *decoder = command_decoder_create();
     for (size_t i = 0; i < sizeof ranges / sizeof ranges[0]; i++) {
         struct buf bytes;
@@ -190,9 +182,8 @@ static void test_golden__a_damaged_entry_is_always_refused(void **state)
     command_decoder_destroy(decoder);
 }
 
-static void test_golden__a_damaged_result_yields_a_status(void **state)
+UNIT(test_golden__a_damaged_result_yields_a_status)
 {
-    (void)state;
     struct result_decoder *decoder = result_decoder_create();
     size_t count = 0;
     const struct sample_result *samples = sample_results(&count);
@@ -204,17 +195,4 @@ static void test_golden__a_damaged_result_yields_a_status(void **state)
         buf_deinit(&bytes);
     }
     result_decoder_destroy(decoder);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_golden__commands_have_their_bytes),
-        cmocka_unit_test(test_golden__entries_have_their_bytes),
-        cmocka_unit_test(test_golden__results_have_their_bytes),
-        cmocka_unit_test(test_golden__a_damaged_command_yields_a_status),
-        cmocka_unit_test(test_golden__a_damaged_entry_is_always_refused),
-        cmocka_unit_test(test_golden__a_damaged_result_yields_a_status),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,13 +2,10 @@
  * copy of the state machine, compiled so that every call of a function is counted. That count is
  * the same on a busy machine as on an idle one. */
 #include <inttypes.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
-#include <cmocka.h>
 
 #include "tests/fsm/permit_verbs.h"
+#include "tests/unit.h"
 
 #define HANDOVERS 100u
 
@@ -71,27 +68,16 @@ static uint64_t cost(unsigned slots, unsigned waiters)
     return each;
 }
 
-static void test_handover__of_a_lock_costs_the_same_with_many_waiters(void **state)
+UNIT(test_handover__of_a_lock_costs_the_same_with_many_waiters)
 {
-    (void)state;
     uint64_t few = cost(0, 100);
     assert_true(cost(0, 1000) <= few * 13 / 10);
     assert_true(cost(0, 10000) <= few * 16 / 10);
 }
 
-static void test_handover__of_a_slot_costs_the_same_with_many_waiters_or_holders(void **state)
+UNIT(test_handover__of_a_slot_costs_the_same_with_many_waiters_or_holders)
 {
-    (void)state;
     uint64_t few = cost(100, 100);
     assert_true(cost(100, 1000) <= few * 13 / 10);
     assert_true(cost(1000, 100) <= few * 13 / 10);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_handover__of_a_lock_costs_the_same_with_many_waiters),
-        cmocka_unit_test(test_handover__of_a_slot_costs_the_same_with_many_waiters_or_holders),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,14 +2,9 @@
  * checker that nothing can fail proves nothing. */
 #include "fsm/snapshot/invariants.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
 #include "fsm/fsm_state.h"
 #include "tests/fsm/driver.h"
+#include "tests/unit.h"
 
 static struct driver *full(void)
 {
@@ -48,9 +43,8 @@ static void check_noticed(struct fsm *fsm, uint64_t *value, uint64_t wrong)
     assert_null(invariants_check(fsm));
 }
 
-static void test_invariants__notice_scalars_and_sums(void **state)
+UNIT(test_invariants__notice_scalars_and_sums)
 {
-    (void)state;
     struct driver *driver = full();
     struct fsm *fsm = driver->fsm;
     check_noticed(fsm, &fsm->lost_ms, 11);
@@ -82,9 +76,8 @@ static void test_invariants__notice_scalars_and_sums(void **state)
     driver_destroy(driver);
 }
 
-static void test_invariants__notice_broken_records(void **state)
+UNIT(test_invariants__notice_broken_records)
 {
-    (void)state;
     struct driver *driver = full();
     struct fsm *fsm = driver->fsm;
     struct lease_namespace *space = space_of(fsm);
@@ -122,9 +115,8 @@ static void test_invariants__notice_broken_records(void **state)
     driver_destroy(driver);
 }
 
-static void test_invariants__notice_broken_links(void **state)
+UNIT(test_invariants__notice_broken_links)
 {
-    (void)state;
     struct driver *driver = full();
     struct fsm *fsm = driver->fsm;
     struct lease_namespace *space = space_of(fsm);
@@ -149,9 +141,8 @@ static void test_invariants__notice_broken_links(void **state)
     driver_destroy(driver);
 }
 
-static void test_invariants__of_two_states_in_order(void **state)
+UNIT(test_invariants__of_two_states_in_order)
 {
-    (void)state;
     struct driver *driver = full();
     struct fsm *before = driver_round_trip(driver);
     assert_null(invariants_check_step(before, driver->fsm));
@@ -185,15 +176,4 @@ static void test_invariants__of_two_states_in_order(void **state)
     assert_string_equal(invariants_check_step(driver->fsm, before), "the bootstrap was undone");
     fsm_destroy(before);
     driver_destroy(driver);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_invariants__notice_scalars_and_sums),
-        cmocka_unit_test(test_invariants__notice_broken_records),
-        cmocka_unit_test(test_invariants__notice_broken_links),
-        cmocka_unit_test(test_invariants__of_two_states_in_order),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

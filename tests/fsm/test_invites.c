@@ -1,15 +1,10 @@
 /* Invitations count nodes, not questions, and come through a snapshot as they were. */
 #include "fsm/tables/invites.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <string.h>
 
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 static void hash_of(unsigned number, uint8_t out_hash[INVITE_HASH_LEN])
 {
@@ -37,9 +32,8 @@ static bool round_trip(const struct invites *invites, struct invites *out_again)
     return good;
 }
 
-static void test_invites__counts_each_node_once(void **state)
+UNIT(test_invites__counts_each_node_once)
 {
-    (void)state;
     struct invites invites;
     uint8_t hash[INVITE_HASH_LEN];
     hash_of(1, hash);
@@ -63,9 +57,8 @@ static void test_invites__counts_each_node_once(void **state)
     invites_deinit(&invites);
 }
 
-static void test_invites__end_with_their_last_second(void **state)
+UNIT(test_invites__end_with_their_last_second)
 {
-    (void)state;
     struct invites invites;
     uint8_t hash[INVITE_HASH_LEN];
     invites_init(&invites);
@@ -86,9 +79,8 @@ static void test_invites__end_with_their_last_second(void **state)
     invites_deinit(&invites);
 }
 
-static void test_invites__for_ephemeral_nodes_admit_only_those_and_never_end(void **state)
+UNIT(test_invites__for_ephemeral_nodes_admit_only_those_and_never_end)
 {
-    (void)state;
     struct invites invites;
     struct invites again;
     uint8_t hash[INVITE_HASH_LEN];
@@ -109,9 +101,8 @@ static void test_invites__for_ephemeral_nodes_admit_only_those_and_never_end(voi
     invites_deinit(&invites);
 }
 
-static void test_invites__survive_a_snapshot(void **state)
+UNIT(test_invites__survive_a_snapshot)
 {
-    (void)state;
     struct invites invites;
     struct invites again;
     struct rng rng;
@@ -144,15 +135,4 @@ static void test_invites__survive_a_snapshot(void **state)
     assert_false(round_trip(&invites, &again));
     invites_deinit(&again);
     invites_deinit(&invites);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_invites__counts_each_node_once),
-        cmocka_unit_test(test_invites__end_with_their_last_second),
-        cmocka_unit_test(test_invites__survive_a_snapshot),
-        cmocka_unit_test(test_invites__for_ephemeral_nodes_admit_only_those_and_never_end),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

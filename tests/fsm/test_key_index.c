@@ -2,15 +2,11 @@
  * growth and shrinking go in steps of a bucket or two. */
 #include "fsm/tables/key_index.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/base/list.h"
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 #define ELEMENTS 10000u /* beyond two segments of buckets */
 
@@ -71,9 +67,8 @@ static void check_all(const struct key_index *index, struct element *elements)
     }
 }
 
-static void test_key_index__nothing_is_in_an_empty_one(void **state)
+UNIT(test_key_index__nothing_is_in_an_empty_one)
 {
-    (void)state;
     struct key_index index;
     key_index_init(&index, &hash_key, key_of_node);
     struct element element = {.number = 1};
@@ -88,9 +83,8 @@ static void test_key_index__nothing_is_in_an_empty_one(void **state)
     assert_null(index.segments);
 }
 
-static void test_key_index__an_insertion_adds_one_bucket_at_most(void **state)
+UNIT(test_key_index__an_insertion_adds_one_bucket_at_most)
 {
-    (void)state;
     struct element *elements = make_elements();
     struct key_index index;
     key_index_init(&index, &hash_key, key_of_node);
@@ -110,9 +104,8 @@ static void test_key_index__an_insertion_adds_one_bucket_at_most(void **state)
     free(elements);
 }
 
-static void test_key_index__counts_the_memory_that_it_has(void **state)
+UNIT(test_key_index__counts_the_memory_that_it_has)
 {
-    (void)state;
     struct element *elements = make_elements();
     struct key_index index;
     key_index_init(&index, &hash_key, key_of_node);
@@ -138,9 +131,8 @@ static void test_key_index__counts_the_memory_that_it_has(void **state)
     free(elements);
 }
 
-static void test_key_index__a_removal_takes_two_buckets_away_at_most(void **state)
+UNIT(test_key_index__a_removal_takes_two_buckets_away_at_most)
 {
-    (void)state;
     struct element *elements = make_elements();
     struct key_index index;
     key_index_init(&index, &hash_key, key_of_node);
@@ -162,9 +154,8 @@ static void test_key_index__a_removal_takes_two_buckets_away_at_most(void **stat
     free(elements);
 }
 
-static void test_key_index__what_comes_and_goes_moves_nothing(void **state)
+UNIT(test_key_index__what_comes_and_goes_moves_nothing)
 {
-    (void)state;
     struct element *elements = make_elements();
     struct key_index index;
     key_index_init(&index, &hash_key, key_of_node);
@@ -183,9 +174,8 @@ static void test_key_index__what_comes_and_goes_moves_nothing(void **state)
 }
 
 /* Up and down over powers of two and the edges of segments, removals in the midst of growth. */
-static void test_key_index__random_changes_match_a_plain_array(void **state)
+UNIT(test_key_index__random_changes_match_a_plain_array)
 {
-    (void)state;
     struct element *elements = make_elements();
     struct rng rng;
     rng_init(&rng, 5);
@@ -209,9 +199,8 @@ static void test_key_index__random_changes_match_a_plain_array(void **state)
     free(elements);
 }
 
-static void test_key_index__one_that_is_filled_at_once_grows_and_shrinks_like_another(void **state)
+UNIT(test_key_index__one_that_is_filled_at_once_grows_and_shrinks_like_another)
 {
-    (void)state;
     static struct key_index_node *nodes[ELEMENTS];
     static const unsigned counts[] = {1, 8, 9, 16, 17, 4096, 4097, ELEMENTS - 1};
     for (size_t i = 0; i < sizeof counts / sizeof counts[0]; i++) {
@@ -236,9 +225,8 @@ static void test_key_index__one_that_is_filled_at_once_grows_and_shrinks_like_an
 }
 
 /* The longest chain of what is stored under one key stays short under another. */
-static void test_key_index__keys_made_for_one_hash_key_are_scattered_by_another(void **state)
+UNIT(test_key_index__keys_made_for_one_hash_key_are_scattered_by_another)
 {
-    (void)state;
     struct element *elements = make_elements();
     static const struct hash_key other = {{1, 3}};
     struct key_index index;
@@ -266,9 +254,8 @@ static void test_key_index__keys_made_for_one_hash_key_are_scattered_by_another(
     free(elements);
 }
 
-static void test_key_index__a_misplaced_element_or_a_wrong_count_is_not_sound(void **state)
+UNIT(test_key_index__a_misplaced_element_or_a_wrong_count_is_not_sound)
 {
-    (void)state;
     struct element elements[20];
     struct key_index index;
     key_index_init(&index, &hash_key, key_of_node);
@@ -284,20 +271,4 @@ static void test_key_index__a_misplaced_element_or_a_wrong_count_is_not_sound(vo
     index.count--;
     assert_true(key_index_consistent(&index));
     key_index_deinit(&index);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_key_index__nothing_is_in_an_empty_one),
-        cmocka_unit_test(test_key_index__an_insertion_adds_one_bucket_at_most),
-        cmocka_unit_test(test_key_index__counts_the_memory_that_it_has),
-        cmocka_unit_test(test_key_index__a_removal_takes_two_buckets_away_at_most),
-        cmocka_unit_test(test_key_index__what_comes_and_goes_moves_nothing),
-        cmocka_unit_test(test_key_index__random_changes_match_a_plain_array),
-        cmocka_unit_test(test_key_index__one_that_is_filled_at_once_grows_and_shrinks_like_another),
-        cmocka_unit_test(test_key_index__keys_made_for_one_hash_key_are_scattered_by_another),
-        cmocka_unit_test(test_key_index__a_misplaced_element_or_a_wrong_count_is_not_sound),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,10 @@
 /* The order of keys against a plain array: walks from every place, through splits and joins. */
 #include "fsm/tables/key_order.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 
-#include <cmocka.h>
-
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 #define ELEMENTS 1500u
 #define KEY_LEN  12u /* longer than the prefix of a tree node */
@@ -70,9 +65,8 @@ static void check_all(const struct key_order *order)
     assert_null(key_order_next(&all));
 }
 
-static void test_key_order__random_changes_match_a_plain_array(void **state)
+UNIT(test_key_order__random_changes_match_a_plain_array)
 {
-    (void)state;
     struct key_order order;
     struct rng rng;
     begin(&order);
@@ -88,9 +82,8 @@ static void test_key_order__random_changes_match_a_plain_array(void **state)
     key_order_deinit(&order);
 }
 
-static void test_key_order__ascending_keys_fill_their_runs(void **state)
+UNIT(test_key_order__ascending_keys_fill_their_runs)
 {
-    (void)state;
     struct key_order order;
     begin(&order);
     for (unsigned idx = 0; idx < ELEMENTS; idx++) {
@@ -102,9 +95,8 @@ static void test_key_order__ascending_keys_fill_their_runs(void **state)
     assert_int_equal(order.memory_len, 0);
 }
 
-static void test_key_order__memory_follows_removals_in_either_direction(void **state)
+UNIT(test_key_order__memory_follows_removals_in_either_direction)
 {
-    (void)state;
     for (unsigned descending = 0; descending < 2; descending++) {
         struct key_order order;
         begin(&order);
@@ -125,9 +117,8 @@ static void test_key_order__memory_follows_removals_in_either_direction(void **s
     }
 }
 
-static void test_key_order__a_misplaced_element_or_a_wrong_count_is_not_sound(void **state)
+UNIT(test_key_order__a_misplaced_element_or_a_wrong_count_is_not_sound)
 {
-    (void)state;
     struct key_order order;
     begin(&order);
     for (unsigned idx = 0; idx < 200; idx++) {
@@ -141,15 +132,4 @@ static void test_key_order__a_misplaced_element_or_a_wrong_count_is_not_sound(vo
     order.count++;
     assert_false(key_order_consistent(&order));
     key_order_deinit(&order);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_key_order__random_changes_match_a_plain_array),
-        cmocka_unit_test(test_key_order__ascending_keys_fill_their_runs),
-        cmocka_unit_test(test_key_order__memory_follows_removals_in_either_direction),
-        cmocka_unit_test(test_key_order__a_misplaced_element_or_a_wrong_count_is_not_sound),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,15 +3,11 @@
  * all sums and estimates are back at zero when everything is gone. */
 #include "fsm/tables/lease_table.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/tables/marks.h"
 #include "fsm/tables/owner_index.h"
+#include "tests/unit.h"
 
 struct tables {
     struct lease_table table;
@@ -81,7 +77,7 @@ static void tidy(struct tables *tables)
     lease_table_tidy(&tables->table);
 }
 
-static void test_lease_table__a_namespace_lives_as_long_as_something_is_in_it(void **state)
+UNIT_WITH(test_lease_table__a_namespace_lives_as_long_as_something_is_in_it, setup, teardown)
 {
     struct tables *tables = *state;
     struct lease *lease = add(tables, "ns", "A", "k", 10);
@@ -104,7 +100,7 @@ static void test_lease_table__a_namespace_lives_as_long_as_something_is_in_it(vo
     assert_true(tables->owners.owner_digest == 0 && tables->owners.memory_len == 0);
 }
 
-static void test_lease_table__first_due_is_by_expiry_then_namespace_then_key(void **state)
+UNIT_WITH(test_lease_table__first_due_is_by_expiry_then_namespace_then_key, setup, teardown)
 {
     struct tables *tables = *state;
     struct lease *order[] = {
@@ -124,7 +120,7 @@ static void test_lease_table__first_due_is_by_expiry_then_namespace_then_key(voi
 }
 
 /* More than one size of the index, and neither digest nor order depends on how it is keyed. */
-static void test_lease_table__leases_are_found_whatever_the_hash_key(void **state)
+UNIT_WITH(test_lease_table__leases_are_found_whatever_the_hash_key, setup, teardown)
 {
     struct tables *tables = *state;
     static const struct hash_key hash_keys[] = {{{0, 0}}, {{7, 9}}};
@@ -155,7 +151,7 @@ static void test_lease_table__leases_are_found_whatever_the_hash_key(void **stat
     assert_true(digests[0] == digests[1]);
 }
 
-static void test_lease_table__a_regrant_moves_to_the_end_of_the_tokens(void **state)
+UNIT_WITH(test_lease_table__a_regrant_moves_to_the_end_of_the_tokens, setup, teardown)
 {
     struct tables *tables = *state;
     struct lease *first = add(tables, "ns", "A", "1", 10);
@@ -178,7 +174,7 @@ static void test_lease_table__a_regrant_moves_to_the_end_of_the_tokens(void **st
     assert_ptr_equal(tokens->prev, &third->token_link);
 }
 
-static void test_lease_table__attachments_are_replaced_one_by_one(void **state)
+UNIT_WITH(test_lease_table__attachments_are_replaced_one_by_one, setup, teardown)
 {
     struct tables *tables = *state;
     struct lease *lease = add(tables, "ns", "A", "k", 10);
@@ -204,7 +200,7 @@ static void test_lease_table__attachments_are_replaced_one_by_one(void **state)
     assert_non_null(lease_identity(lease).base);
 }
 
-static void test_lease_table__the_oldest_tombstone_is_forgotten_first(void **state)
+UNIT_WITH(test_lease_table__the_oldest_tombstone_is_forgotten_first, setup, teardown)
 {
     struct tables *tables = *state;
     struct lease_namespace *space = namespace_get(&tables->table, slice_text("ns"));
@@ -232,7 +228,7 @@ static void test_lease_table__the_oldest_tombstone_is_forgotten_first(void **sta
 
 /* --- Owners. */
 
-static void test_owner_index__an_owner_made_anew_starts_at_what_was_forgotten(void **state)
+UNIT_WITH(test_owner_index__an_owner_made_anew_starts_at_what_was_forgotten, setup, teardown)
 {
     struct tables *tables = *state;
     struct lease *lease = add(tables, "ns", "A", "k", 10);
@@ -253,7 +249,7 @@ static void test_owner_index__an_owner_made_anew_starts_at_what_was_forgotten(vo
     assert_int_equal(lease->owner->forgotten_version, 5);
 }
 
-static void test_owner_index__departures_are_forgotten_oldest_first(void **state)
+UNIT_WITH(test_owner_index__departures_are_forgotten_oldest_first, setup, teardown)
 {
     struct tables *tables = *state;
     struct lease *a = add(tables, "ns", "A", "k", 10);
@@ -291,7 +287,7 @@ static void set_mark(struct tables *tables, struct lease_namespace *space, struc
     marks_set(&tables->marks, &scope);
 }
 
-static void test_marks__a_lease_belongs_to_the_mark_that_was_set_first(void **state)
+UNIT_WITH(test_marks__a_lease_belongs_to_the_mark_that_was_set_first, setup, teardown)
 {
     struct tables *tables = *state;
     struct lease *a1 = add(tables, "ns", "A", "1", 10);
@@ -328,7 +324,7 @@ static void test_marks__a_lease_belongs_to_the_mark_that_was_set_first(void **st
     assert_false(lease_marked(a3));
 }
 
-static void test_marks__a_mark_goes_with_its_last_lease_whatever_the_order(void **state)
+UNIT_WITH(test_marks__a_mark_goes_with_its_last_lease_whatever_the_order, setup, teardown)
 {
     struct tables *tables = *state;
     struct lease *one = add(tables, "ns", "A", "1", 10);
@@ -343,7 +339,7 @@ static void test_marks__a_mark_goes_with_its_last_lease_whatever_the_order(void 
     assert_int_equal(tables->marks.count, 0);
 }
 
-static void test_marks__of_release_all_spare_markers(void **state)
+UNIT_WITH(test_marks__of_release_all_spare_markers, setup, teardown)
 {
     struct tables *tables = *state;
     struct lease *own = add(tables, "ns", "A", "1", 10);
@@ -356,23 +352,4 @@ static void test_marks__of_release_all_spare_markers(void **state)
     assert_true(lease_marked(own));
     assert_false(lease_marked(del));
     assert_null(mark_of(del));
-}
-
-int main(void)
-{
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        CASE(test_lease_table__a_namespace_lives_as_long_as_something_is_in_it),
-        CASE(test_lease_table__first_due_is_by_expiry_then_namespace_then_key),
-        CASE(test_lease_table__leases_are_found_whatever_the_hash_key),
-        CASE(test_lease_table__a_regrant_moves_to_the_end_of_the_tokens),
-        CASE(test_lease_table__attachments_are_replaced_one_by_one),
-        CASE(test_lease_table__the_oldest_tombstone_is_forgotten_first),
-        CASE(test_owner_index__an_owner_made_anew_starts_at_what_was_forgotten),
-        CASE(test_owner_index__departures_are_forgotten_oldest_first),
-        CASE(test_marks__a_lease_belongs_to_the_mark_that_was_set_first),
-        CASE(test_marks__a_mark_goes_with_its_last_lease_whatever_the_order),
-        CASE(test_marks__of_release_all_spare_markers),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,10 @@
 /* Our own MessagePack against msgpack-c: the same bytes are written, the same values read; and what
  * is cut off, of the wrong type or announced without being there fails. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <msgpack.h>
 #include <stdlib.h>
 
 #include "fsm/base/mp_codec.h"
+#include "tests/unit.h"
 
 #define LEN_MAX 200000u
 
@@ -33,9 +28,8 @@ static void assert_written_as(const struct buf *ours, const msgpack_sbuffer *the
     assert_memory_equal(ours->base, theirs->data, theirs->size);
 }
 
-static void test_mp_codec__numbers_are_written_as_msgpack_c_does(void **state)
+UNIT(test_mp_codec__numbers_are_written_as_msgpack_c_does)
 {
-    (void)state;
     for (size_t i = 0; i < sizeof edges / sizeof edges[0]; i++) {
         struct buf ours;
         buf_init(&ours, LEN_MAX);
@@ -64,9 +58,8 @@ static void test_mp_codec__numbers_are_written_as_msgpack_c_does(void **state)
     }
 }
 
-static void test_mp_codec__arrays_and_bytes_are_written_as_msgpack_c_does(void **state)
+UNIT(test_mp_codec__arrays_and_bytes_are_written_as_msgpack_c_does)
 {
-    (void)state;
     for (size_t i = 0; i < sizeof lens / sizeof lens[0]; i++) {
         struct buf ours;
         buf_init(&ours, 4 * LEN_MAX);
@@ -109,9 +102,8 @@ static void write_some(struct buf *out)
 }
 
 /* At every maximum that is too small the buffer says so; at the exact one it does not. */
-static void test_mp_codec__a_buffer_that_is_too_small_overflows(void **state)
+UNIT(test_mp_codec__a_buffer_that_is_too_small_overflows)
 {
-    (void)state;
     struct buf whole;
     buf_init(&whole, LEN_MAX);
     write_some(&whole);
@@ -139,9 +131,8 @@ static void read_some(struct mp_reader *reader)
     assert_true(mp_read_bin(reader).len == 300 || reader->failed);
 }
 
-static void test_mp_codec__every_cut_fails_and_nothing_is_read_behind_it(void **state)
+UNIT(test_mp_codec__every_cut_fails_and_nothing_is_read_behind_it)
 {
-    (void)state;
     struct buf whole;
     buf_init(&whole, LEN_MAX);
     write_some(&whole);
@@ -165,9 +156,8 @@ struct form {
     uint64_t value;
 };
 
-static void test_mp_codec__numbers_are_read_in_any_form_of_theirs(void **state)
+UNIT(test_mp_codec__numbers_are_read_in_any_form_of_theirs)
 {
-    (void)state;
     static const struct form forms[] = {
         {{0x05}, 1, true, 5},
         {{0xcc, 5}, 2, true, 5},
@@ -204,9 +194,8 @@ static void test_mp_codec__numbers_are_read_in_any_form_of_theirs(void **state)
     }
 }
 
-static void test_mp_codec__other_types_fail(void **state)
+UNIT(test_mp_codec__other_types_fail)
 {
-    (void)state;
     for (unsigned lead = 0; lead < 256; lead++) {
         const uint8_t bytes[32] = {(uint8_t)lead};
         struct slice all = slice_from(bytes, sizeof bytes);
@@ -227,9 +216,8 @@ static void test_mp_codec__other_types_fail(void **state)
 }
 
 /* I1: what is announced is believed only as far as there are bytes for it. */
-static void test_mp_codec__announced_counts_need_bytes_I1(void **state)
+UNIT(test_mp_codec__announced_counts_need_bytes_I1)
 {
-    (void)state;
     static const uint8_t three[] = {0x93, 1, 2};
     static const uint8_t many[] = {0xdc, 0, 3, 1, 2};
     static const uint8_t most[] = {0xdd, 0xff, 0xff, 0xff, 0xff, 1, 2};
@@ -255,9 +243,8 @@ static void test_mp_codec__announced_counts_need_bytes_I1(void **state)
     assert_true(reader.failed);
 }
 
-static void test_mp_codec__ranges_and_what_stands_for_a_failure(void **state)
+UNIT(test_mp_codec__ranges_and_what_stands_for_a_failure)
 {
-    (void)state;
     static const uint8_t five[] = {5};
     struct slice all = slice_from(five, sizeof five);
     struct mp_reader reader = mp_reader_of(all);
@@ -279,19 +266,4 @@ static void test_mp_codec__ranges_and_what_stands_for_a_failure(void **state)
     assert_false(mp_read_lead(&reader, 0));
     (void)mp_read_bin(&reader);
     assert_true(reader.failed);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_mp_codec__numbers_are_written_as_msgpack_c_does),
-        cmocka_unit_test(test_mp_codec__arrays_and_bytes_are_written_as_msgpack_c_does),
-        cmocka_unit_test(test_mp_codec__a_buffer_that_is_too_small_overflows),
-        cmocka_unit_test(test_mp_codec__every_cut_fails_and_nothing_is_read_behind_it),
-        cmocka_unit_test(test_mp_codec__numbers_are_read_in_any_form_of_theirs),
-        cmocka_unit_test(test_mp_codec__other_types_fail),
-        cmocka_unit_test(test_mp_codec__announced_counts_need_bytes_I1),
-        cmocka_unit_test(test_mp_codec__ranges_and_what_stands_for_a_failure),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,9 @@
 /* What is kept per origin: order, confirmation, the order of silence, grants, sums. */
 #include "fsm/tables/origin_table.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
 #include "fsm/base/buf.h"
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 static struct position at(uint64_t index)
 {
@@ -26,9 +21,8 @@ static void keep(struct origin_table *table, struct origin *origin, uint64_t seq
     origin_keep(table, origin, &record);
 }
 
-static void test_origin_table__finds_what_is_kept_whatever_the_order(void **state)
+UNIT(test_origin_table__finds_what_is_kept_whatever_the_order)
 {
-    (void)state;
     struct origin_table table;
     struct rng rng;
     rng_init(&rng, 3);
@@ -69,9 +63,8 @@ static void test_origin_table__finds_what_is_kept_whatever_the_order(void **stat
     assert_true(table.origin_digest == 0 && table.memory_len == 0);
 }
 
-static void test_origin_table__the_longest_silent_comes_first(void **state)
+UNIT(test_origin_table__the_longest_silent_comes_first)
 {
-    (void)state;
     struct origin_table table;
     origin_table_init(&table);
     assert_null(origin_table_longest_silent(&table));
@@ -86,9 +79,8 @@ static void test_origin_table__the_longest_silent_comes_first(void **state)
     origin_table_deinit(&table);
 }
 
-static void test_origin_table__numbers_are_in_their_order(void **state)
+UNIT(test_origin_table__numbers_are_in_their_order)
 {
-    (void)state;
     struct origin_table table;
     origin_table_init(&table);
     const uint64_t numbers[] = {UINT64_MAX, 1, 256, 255, 1ull << 40};
@@ -107,9 +99,8 @@ static void test_origin_table__numbers_are_in_their_order(void **state)
     origin_table_deinit(&table);
 }
 
-static void test_origin_table__is_full_by_count_and_by_bytes(void **state)
+UNIT(test_origin_table__is_full_by_count_and_by_bytes)
 {
-    (void)state;
     struct origin_table table;
     origin_table_init(&table);
     struct origin *origin = origin_open(&table, 1, 0, at(1));
@@ -133,9 +124,8 @@ static void test_origin_table__is_full_by_count_and_by_bytes(void **state)
     origin_table_deinit(&table);
 }
 
-static void test_origin_table__grants_survive_their_encoding(void **state)
+UNIT(test_origin_table__grants_survive_their_encoding)
 {
-    (void)state;
     struct buf bytes;
     buf_init(&bytes, KIB);
     const struct origin_grant grants[] = {{.token = 0x0102030405060708, .key = slice_text("k")},
@@ -162,9 +152,8 @@ static void test_origin_table__grants_survive_their_encoding(void **state)
     buf_deinit(&bytes);
 }
 
-static void test_origin_table__settling_ends_the_grants_and_keeps_the_result(void **state)
+UNIT(test_origin_table__settling_ends_the_grants_and_keeps_the_result)
 {
-    (void)state;
     struct origin_table table;
     struct buf grants;
     origin_table_init(&table);
@@ -195,17 +184,4 @@ static void test_origin_table__settling_ends_the_grants_and_keeps_the_result(voi
     origin_table_deinit(&table);
     assert_true(table.outcome_digest == 0 && table.memory_len == 0);
     buf_deinit(&grants);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_origin_table__finds_what_is_kept_whatever_the_order),
-        cmocka_unit_test(test_origin_table__the_longest_silent_comes_first),
-        cmocka_unit_test(test_origin_table__numbers_are_in_their_order),
-        cmocka_unit_test(test_origin_table__is_full_by_count_and_by_bytes),
-        cmocka_unit_test(test_origin_table__grants_survive_their_encoding),
-        cmocka_unit_test(test_origin_table__settling_ends_the_grants_and_keeps_the_result),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

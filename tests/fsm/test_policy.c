@@ -1,14 +1,10 @@
 /* The access policy in the state machine: its changes, limits and quotas, and its snapshots. */
 #include "fsm/codec/policy.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 
-#include <cmocka.h>
-
 #include "tests/fsm/driver.h"
+#include "tests/unit.h"
 
 static struct driver *driver;
 
@@ -59,9 +55,8 @@ static struct policy_record token(const char *principal, unsigned number)
         POLICY_KIND_TOKEN, slice_text(principal), slice_text(hash), {0}, 0};
 }
 
-static void test_policy__only_a_real_change_raises_the_version(void **state)
+UNIT_WITH(test_policy__only_a_real_change_raises_the_version, setup, teardown)
 {
-    (void)state;
     assert_true(fsm_format(driver->fsm) < POLICY_FORMAT);
     assert_int_equal(change(false, rule("a", "x*", ACCESS_ROLE_TAKE)).set_version, 1);
     assert_int_equal(fsm_format(driver->fsm), POLICY_FORMAT);
@@ -72,9 +67,8 @@ static void test_policy__only_a_real_change_raises_the_version(void **state)
     assert_int_equal(fsm_policy(driver->fsm)->records[0].number, ACCESS_ROLE_READ);
 }
 
-static void test_policy__removing_a_principal_leaves_the_others(void **state)
+UNIT_WITH(test_policy__removing_a_principal_leaves_the_others, setup, teardown)
 {
-    (void)state;
     const char *const names[] = {"ab", "a", "abc"};
     for (unsigned i = 0; i < 3; i++) {
         struct slice name = slice_text(names[i]);
@@ -93,9 +87,8 @@ static void test_policy__removing_a_principal_leaves_the_others(void **state)
     assert_int_equal(policy->count, 5);
 }
 
-static void test_policy__a_change_beyond_a_limit_changes_nothing(void **state)
+UNIT_WITH(test_policy__a_change_beyond_a_limit_changes_nothing, setup, teardown)
 {
-    (void)state;
     char name[16];
     for (unsigned i = 0; i <= POLICY_TOKENS_MAX; i++) {
         assert_int_equal(change(false, token("p0", i)).status,
@@ -115,9 +108,8 @@ static void test_policy__a_change_beyond_a_limit_changes_nothing(void **state)
     assert_int_equal(change(false, rule("p0", "*", ACCESS_ROLE_TAKE)).status, STATUS_OK);
 }
 
-static void test_policy__a_quota_overrides_the_setting(void **state)
+UNIT_WITH(test_policy__a_quota_overrides_the_setting, setup, teardown)
 {
-    (void)state;
     struct settings settings = settings_default();
     settings.leases_per_namespace_max = 1;
     struct op configure = driver_configure(&settings);
@@ -133,9 +125,8 @@ static void test_policy__a_quota_overrides_the_setting(void **state)
 }
 
 /* Checks during apply have let the replicas of other systems diverge, and stopped their expiry. */
-static void test_policy__applying_an_entry_never_looks_at_rules(void **state)
+UNIT_WITH(test_policy__applying_an_entry_never_looks_at_rules, setup, teardown)
 {
-    (void)state;
     (void)change(false,
                  (struct policy_record){.kind = POLICY_KIND_MODE, .number = POLICY_MODE_ENFORCE});
     assert_int_equal(TAKE(driver, .owner = "o", .key = "a", .ttl_ms = 100).kind,
@@ -146,9 +137,8 @@ static void test_policy__applying_an_entry_never_looks_at_rules(void **state)
     assert_int_equal(stats.leases_own, 0);
 }
 
-static void test_policy__the_digest_covers_it(void **state)
+UNIT_WITH(test_policy__the_digest_covers_it, setup, teardown)
 {
-    (void)state;
     (void)change(false, token("a", 1));
     uint64_t digest = fsm_digest(driver->fsm);
     fsm_drop_access_tokens(driver->fsm);
@@ -156,9 +146,8 @@ static void test_policy__the_digest_covers_it(void **state)
 }
 
 /* These bytes are in logs and snapshots, so they must never change. */
-static void test_policy__its_bytes_are_pinned(void **state)
+UNIT_WITH(test_policy__its_bytes_are_pinned, setup, teardown)
 {
-    (void)state;
     struct policy_record record = rule("a", "x*", ACCESS_ROLE_LOCK);
     record.owner_prefix = slice_text("h");
     struct buf bytes;
@@ -177,9 +166,8 @@ static void test_policy__its_bytes_are_pinned(void **state)
     buf_deinit(&bytes);
 }
 
-static void test_policy__damaged_bytes_are_refused(void **state)
+UNIT_WITH(test_policy__damaged_bytes_are_refused, setup, teardown)
 {
-    (void)state;
     (void)change(false, rule("a", "x", ACCESS_ROLE_READ));
     (void)change(false, rule("b", "x", ACCESS_ROLE_READ));
     uint8_t bytes[64];
@@ -194,21 +182,4 @@ static void test_policy__damaged_bytes_are_refused(void **state)
     assert_int_equal(policy_load(&copy, whole), STATUS_OK);
     assert_int_equal(copy.digest, fsm_policy(driver->fsm)->digest);
     policy_deinit(&copy);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(test_policy__##name, setup, teardown)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(only_a_real_change_raises_the_version),
-        TEST(removing_a_principal_leaves_the_others),
-        TEST(a_change_beyond_a_limit_changes_nothing),
-        TEST(a_quota_overrides_the_setting),
-        TEST(applying_an_entry_never_looks_at_rules),
-        TEST(the_digest_covers_it),
-        TEST(its_bytes_are_pinned),
-        TEST(damaged_bytes_are_refused),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

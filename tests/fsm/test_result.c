@@ -1,13 +1,10 @@
 /* Round trips of results, their upper bound, malformed ones, and the words of the protocol. */
 #include "fsm/codec/result.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "tests/fsm/samples.h"
+#include "tests/unit.h"
 
 static void assert_outcome_equal(const struct outcome *a, const struct outcome *b)
 {
@@ -54,9 +51,8 @@ static void assert_result_equal(const struct result *a, const struct result *b)
     }
 }
 
-static void test_result__every_sample_survives_a_round_trip(void **state)
+UNIT(test_result__every_sample_survives_a_round_trip)
 {
-    (void)state;
     struct result_decoder *decoder = result_decoder_create();
     struct buf bytes;
     buf_init(&bytes, MESSAGE_LEN_MAX);
@@ -73,9 +69,8 @@ static void test_result__every_sample_survives_a_round_trip(void **state)
     result_decoder_destroy(decoder);
 }
 
-static void test_result__no_result_is_longer_than_its_bound(void **state)
+UNIT(test_result__no_result_is_longer_than_its_bound)
 {
-    (void)state;
     static char owner[OWNER_LEN_MAX];
     static struct outcome outcomes[KEYS_MAX];
     memset(owner, 'o', sizeof owner);
@@ -104,9 +99,8 @@ static void test_result__no_result_is_longer_than_its_bound(void **state)
     }
 }
 
-static void test_result__the_most_departures_stay_below_the_bound(void **state)
+UNIT(test_result__the_most_departures_stay_below_the_bound)
 {
-    (void)state;
     static char key[KEY_LEN_MAX];
     static struct departure departures[DEPARTURES_MAX_MAX];
     memset(key, 'k', sizeof key);
@@ -132,9 +126,8 @@ static void test_result__the_most_departures_stay_below_the_bound(void **state)
     buf_deinit(&bytes);
 }
 
-static void test_result__short_results_have_short_bounds(void **state)
+UNIT(test_result__short_results_have_short_bounds)
 {
-    (void)state;
     struct buf bytes;
     buf_init(&bytes, MESSAGE_LEN_MAX);
     size_t count = 0;
@@ -160,9 +153,8 @@ static enum status decode_bytes(const void *bytes, size_t len)
     return st;
 }
 
-static void test_result__malformed_bytes_are_refused(void **state)
+UNIT(test_result__malformed_bytes_are_refused)
 {
-    (void)state;
     static const uint8_t fine[] = {0x96, 0, 5, 1, 0, 1, 0x91, 0x91, 9}; /* release: RELEASED */
     assert_int_equal(decode_bytes(fine, sizeof fine), STATUS_OK);
     static const uint8_t status_8[] = {0x95, 8, 5, 1, 0, 1};
@@ -198,9 +190,8 @@ static void test_result__malformed_bytes_are_refused(void **state)
     assert_int_equal(decode_bytes(huge, sizeof huge), STATUS_MALFORMED);
 }
 
-static void test_result__words_of_the_protocol(void **state)
+UNIT(test_result__words_of_the_protocol)
 {
-    (void)state;
     static const char *const outcomes[] = {
         "GRANTED", "HELD", "TEARDOWN", "GRACE", "RENEWED", "LAPSED", "LOST", "REESTABLISHED",
         "RELEASED", "NOT_OWNER", "STALE", "MISMATCH", "UNAVAILABLE", "UNKNOWN", "FULL"};
@@ -225,9 +216,8 @@ static void test_result__words_of_the_protocol(void **state)
     assert_string_equal(limit_kind_name(LIMIT_KIND_LEASES_PER_NAMESPACE), "leases_per_namespace");
 }
 
-static void test_result__other_words_mean_nothing(void **state)
+UNIT(test_result__other_words_mean_nothing)
 {
-    (void)state;
     static const char *const words[] = {"", "granted", "GRANTE", "RELEASED ", "regranted"};
     for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
         enum outcome_kind kind = OUTCOME_KIND_HELD;
@@ -240,18 +230,4 @@ static void test_result__other_words_mean_nothing(void **state)
         assert_false(lease_state_of(slice_text(words[i]), &lease));
         assert_false(limit_kind_of(slice_text(words[i]), &limit));
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_result__every_sample_survives_a_round_trip),
-        cmocka_unit_test(test_result__no_result_is_longer_than_its_bound),
-        cmocka_unit_test(test_result__the_most_departures_stay_below_the_bound),
-        cmocka_unit_test(test_result__short_results_have_short_bounds),
-        cmocka_unit_test(test_result__malformed_bytes_are_refused),
-        cmocka_unit_test(test_result__words_of_the_protocol),
-        cmocka_unit_test(test_result__other_words_mean_nothing),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

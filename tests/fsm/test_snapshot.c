@@ -1,12 +1,7 @@
 /* Snapshots: round trips with everything in them, every byte damaged, every length cut, other
  * versions, and contents that a correct checksum does not excuse. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/base/bytes.h"
 #include "fsm/base/hash.h"
@@ -16,6 +11,7 @@
 #include "fsm/snapshot/snapshot.h"
 #include "tests/fsm/permit_verbs.h"
 #include "tests/golden/golden.h"
+#include "tests/unit.h"
 
 #define HEADER_LEN 24u
 
@@ -109,17 +105,15 @@ static enum status decode(struct slice bytes, const char **out_why)
     return st;
 }
 
-static void test_snapshot__of_an_empty_machine_round_trips(void **state)
+UNIT(test_snapshot__of_an_empty_machine_round_trips)
 {
-    (void)state;
     struct driver *driver = driver_create(NULL);
     fsm_destroy(driver_round_trip(driver));
     driver_destroy(driver);
 }
 
-static void test_snapshot__carries_everything(void **state)
+UNIT(test_snapshot__carries_everything)
 {
-    (void)state;
     struct driver *driver = full();
     struct fsm *loaded = driver_round_trip(driver);
     struct fsm_stats before;
@@ -170,17 +164,15 @@ static void damage_every_byte(struct driver *driver)
     driver_destroy(driver);
 }
 
-static void test_snapshot__damage_to_any_byte_is_detected(void **state)
+UNIT(test_snapshot__damage_to_any_byte_is_detected)
 {
-    (void)state;
     damage_every_byte(full());
     damage_every_byte(invited());
     damage_every_byte(invited_ephemeral());
 }
 
-static void test_snapshot__any_other_length_is_detected(void **state)
+UNIT(test_snapshot__any_other_length_is_detected)
 {
-    (void)state;
     struct driver *driver = full();
     struct buf bytes;
     encode(driver, &bytes);
@@ -194,9 +186,8 @@ static void test_snapshot__any_other_length_is_detected(void **state)
     driver_destroy(driver);
 }
 
-static void test_snapshot__another_version_is_named(void **state)
+UNIT(test_snapshot__another_version_is_named)
 {
-    (void)state;
     struct driver *driver = full();
     struct buf bytes;
     encode(driver, &bytes);
@@ -256,9 +247,8 @@ static void damage_and_reseal(struct driver *driver)
     driver_destroy(driver);
 }
 
-static void test_snapshot__nothing_is_trusted_even_with_a_fitting_checksum(void **state)
+UNIT(test_snapshot__nothing_is_trusted_even_with_a_fitting_checksum)
 {
-    (void)state;
     damage_and_reseal(full());
     damage_and_reseal(queued());
 }
@@ -293,9 +283,8 @@ static void check_refused(const char *from, const char *to, const char *why_expe
     driver_destroy(driver);
 }
 
-static void test_snapshot__validates_what_it_loads(void **state)
+UNIT(test_snapshot__validates_what_it_loads)
 {
-    (void)state;
     /* P1: a key twice in a namespace. */
     check_refused("key-a2", "key-a1", "the leases are not in order");
     check_refused("key-a1", "key-\x01" "1", "a lease is malformed");
@@ -306,9 +295,8 @@ static void test_snapshot__validates_what_it_loads(void **state)
 }
 
 /* A counter at its end would stop the node at its next grant. */
-static void test_snapshot__counters_near_their_end_are_refused(void **state)
+UNIT(test_snapshot__counters_near_their_end_are_refused)
 {
-    (void)state;
     struct driver *driver = full();
     struct buf bytes;
     const char *why = NULL;
@@ -324,9 +312,8 @@ static void test_snapshot__counters_near_their_end_are_refused(void **state)
     driver_destroy(driver);
 }
 
-static void test_snapshot__garbage_is_refused(void **state)
+UNIT(test_snapshot__garbage_is_refused)
 {
-    (void)state;
     struct rng rng;
     rng_init(&rng, 42);
     uint8_t bytes[256];
@@ -340,9 +327,8 @@ static void test_snapshot__garbage_is_refused(void **state)
     }
 }
 
-static void test_snapshot__is_appended(void **state)
+UNIT(test_snapshot__is_appended)
 {
-    (void)state;
     struct driver *driver = full();
     struct buf bytes;
     buf_init(&bytes, MIB);
@@ -356,9 +342,8 @@ static void test_snapshot__is_appended(void **state)
 
 /* Bytes and digests are compared between nodes of different releases: they change only together
  * with the format version. */
-static void test_snapshot__has_its_bytes_and_its_digest(void **state)
+UNIT(test_snapshot__has_its_bytes_and_its_digest)
 {
-    (void)state;
     struct golden *golden = golden_open("snapshots.hex");
     struct driver *drivers[] = {driver_create(NULL), full(), invited(), invited_ephemeral(),
                                 queued()};
@@ -393,9 +378,8 @@ static void expect_hash_key(const struct fsm *fsm, const struct hash_key *hash_k
 }
 
 /* And not under one that follows from the identity, which peers know. */
-static void test_snapshot__is_loaded_under_the_hash_key_of_the_process(void **state)
+UNIT(test_snapshot__is_loaded_under_the_hash_key_of_the_process)
 {
-    (void)state;
     static const struct hash_key hash_keys[] = {{{0, 0}}, {{5, 6}}};
     struct driver *driver = full();
     expect_hash_key(driver->fsm, &no_hash_key);
@@ -419,23 +403,4 @@ static void test_snapshot__is_loaded_under_the_hash_key_of_the_process(void **st
     }
     buf_deinit(&bytes);
     driver_destroy(driver);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_snapshot__of_an_empty_machine_round_trips),
-        cmocka_unit_test(test_snapshot__carries_everything),
-        cmocka_unit_test(test_snapshot__is_loaded_under_the_hash_key_of_the_process),
-        cmocka_unit_test(test_snapshot__damage_to_any_byte_is_detected),
-        cmocka_unit_test(test_snapshot__any_other_length_is_detected),
-        cmocka_unit_test(test_snapshot__another_version_is_named),
-        cmocka_unit_test(test_snapshot__nothing_is_trusted_even_with_a_fitting_checksum),
-        cmocka_unit_test(test_snapshot__validates_what_it_loads),
-        cmocka_unit_test(test_snapshot__counters_near_their_end_are_refused),
-        cmocka_unit_test(test_snapshot__garbage_is_refused),
-        cmocka_unit_test(test_snapshot__is_appended),
-        cmocka_unit_test(test_snapshot__has_its_bytes_and_its_digest),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

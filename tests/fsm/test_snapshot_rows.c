@@ -1,17 +1,12 @@
 /* A snapshot that is written in slices, while commands change the table, has the bytes of one that
  * was written at once at its start. */
 #include <inttypes.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
-
-#include <cmocka.h>
 
 #include "fsm/snapshot/snapshot.h"
 #include "tests/fsm/driver.h"
 #include "tests/fsm/random_ops.h"
+#include "tests/unit.h"
 
 #define WRITERS 3u /* at one time, as the log's and a backup's may be */
 
@@ -83,9 +78,8 @@ static void bed_end(struct bed *bed)
     driver_destroy(bed->driver);
 }
 
-static void test_snapshot_rows__every_kind_of_command_leaves_the_slices_alone(void **state)
+UNIT(test_snapshot_rows__every_kind_of_command_leaves_the_slices_alone)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 24; seed++) {
         struct settings settings = random_settings(1 + seed % 3);
         struct bed bed = {.driver = driver_create(&settings), .seed = seed};
@@ -136,9 +130,8 @@ static void change_something(struct bed *bed)
     bed->driver->confirmed = bed->driver->sequence;
 }
 
-static void test_snapshot_rows__so_do_commands_on_a_table_of_many_runs(void **state)
+UNIT(test_snapshot_rows__so_do_commands_on_a_table_of_many_runs)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 4; seed++) {
         struct settings settings = settings_default();
         settings.tombstone_retention_ms = 200;
@@ -156,9 +149,8 @@ static void test_snapshot_rows__so_do_commands_on_a_table_of_many_runs(void **st
     }
 }
 
-static void test_snapshot_rows__a_step_writes_no_more_than_a_record_beyond_its_length(void **state)
+UNIT(test_snapshot_rows__a_step_writes_no_more_than_a_record_beyond_its_length)
 {
-    (void)state;
     struct driver *driver = driver_create(NULL);
     driver->unchecked = true;
     driver_fill(driver, &(struct ask){.owner = "A", .key = "k"}, 5000);
@@ -176,9 +168,8 @@ static void test_snapshot_rows__a_step_writes_no_more_than_a_record_beyond_its_l
 }
 
 /* Otherwise a client that takes ascending keys fast enough could keep it from ever ending. */
-static void test_snapshot_rows__new_keys_behind_the_last_one_are_not_walked(void **state)
+UNIT(test_snapshot_rows__new_keys_behind_the_last_one_are_not_walked)
 {
-    (void)state;
     struct driver *driver = driver_create(NULL);
     driver->unchecked = true;
     (void)TAKE(driver, .owner = "A", .key = "a");
@@ -187,15 +178,4 @@ static void test_snapshot_rows__new_keys_behind_the_last_one_are_not_walked(void
     driver_fill(driver, &(struct ask){.owner = "A", .key = "k"}, 1000);
     assert_true(sliced_step(&sliced, 100, 0));
     driver_destroy(driver);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_snapshot_rows__every_kind_of_command_leaves_the_slices_alone),
-        cmocka_unit_test(test_snapshot_rows__so_do_commands_on_a_table_of_many_runs),
-        cmocka_unit_test(test_snapshot_rows__a_step_writes_no_more_than_a_record_beyond_its_length),
-        cmocka_unit_test(test_snapshot_rows__new_keys_behind_the_last_one_are_not_walked),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

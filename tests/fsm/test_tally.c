@@ -1,19 +1,13 @@
 /* The sums of a tally against plain counting, through random insertions and removals. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
-
 #include "fsm/base/rng.h"
 #include "fsm/codec/types.h"
 #include "fsm/tables/tally.h"
+#include "tests/unit.h"
 
 #define NODES 100u
 
-static void test_tally__sums_equal_those_of_a_count(void **state)
+UNIT(test_tally__sums_equal_those_of_a_count)
 {
-    (void)state;
     static struct tally_node nodes[NODES];
     struct tally tally = {0};
     struct rng rng;
@@ -52,12 +46,4 @@ static void test_tally__sums_equal_those_of_a_count(void **state)
         assert_memory_equal(&sum, &expected, sizeof sum);
         assert_ptr_equal(tally_first_expired(&tally, now_ms), expired);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_tally__sums_equal_those_of_a_count),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

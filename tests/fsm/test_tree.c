@@ -2,16 +2,12 @@
  * and keys that differ where prefixes do not. */
 #include "fsm/base/tree.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "fsm/base/list.h"
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 #define ELEMENTS 600u
 
@@ -75,9 +71,8 @@ static void check_order(const struct tree *tree, const struct element *elements)
     assert_null(node);
 }
 
-static void test_tree__stays_ordered_and_balanced_under_random_changes(void **state)
+UNIT(test_tree__stays_ordered_and_balanced_under_random_changes)
 {
-    (void)state;
     static struct element elements[ELEMENTS];
     for (uint64_t seed = 1; seed <= 6; seed++) {
         struct rng rng;
@@ -114,9 +109,8 @@ static void test_tree__stays_ordered_and_balanced_under_random_changes(void **st
     }
 }
 
-static void test_tree__ascending_insertions_stay_flat(void **state)
+UNIT(test_tree__ascending_insertions_stay_flat)
 {
-    (void)state;
     enum { COUNT = 4096 };
     struct element *elements = calloc(COUNT, sizeof *elements);
     struct tree tree;
@@ -135,9 +129,8 @@ static void test_tree__ascending_insertions_stay_flat(void **state)
     free(elements);
 }
 
-static void test_tree__an_empty_tree_has_nothing(void **state)
+UNIT(test_tree__an_empty_tree_has_nothing)
 {
-    (void)state;
     struct tree tree;
     tree_init(&tree);
     assert_null(tree_first(&tree));
@@ -147,9 +140,8 @@ static void test_tree__an_empty_tree_has_nothing(void **state)
     assert_true(tree_consistent(&tree));
 }
 
-static void test_tree__the_empty_prefix_is_before_everything(void **state)
+UNIT(test_tree__the_empty_prefix_is_before_everything)
 {
-    (void)state;
     struct tree tree;
     struct tree_node node;
     tree_init(&tree);
@@ -159,9 +151,8 @@ static void test_tree__the_empty_prefix_is_before_everything(void **state)
     assert_null(tree_find_from(&tree, slice_from("\0\0", 2)));
 }
 
-static void test_tree__disorder_is_noticed(void **state)
+UNIT(test_tree__disorder_is_noticed)
 {
-    (void)state;
     struct tree tree;
     struct tree_node nodes[3];
     uint8_t keys[3] = {'a', 'b', 'c'};
@@ -178,16 +169,4 @@ static void test_tree__disorder_is_noticed(void **state)
     tree.count = 3;
     nodes[1].height = 3;
     assert_false(tree_consistent(&tree));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_tree__stays_ordered_and_balanced_under_random_changes),
-        cmocka_unit_test(test_tree__ascending_insertions_stay_flat),
-        cmocka_unit_test(test_tree__an_empty_tree_has_nothing),
-        cmocka_unit_test(test_tree__the_empty_prefix_is_before_everything),
-        cmocka_unit_test(test_tree__disorder_is_noticed),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,12 +5,8 @@
 #include <dirent.h>
 #include <malloc.h>
 #include <sched.h>
-#include <setjmp.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,11 +14,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "node/router/request.h"
 #include "tests/node/host_bed.h"
 #include "tests/node/silent_name.h"
+#include "tests/unit.h"
 
 #define CYCLES 10u
 #define WARM   2u /* until libuv's pool and the libraries have what they keep */
@@ -93,9 +88,8 @@ static void play_a_cycle(unsigned cycle)
     host_stop(b);
 }
 
-static void test_tenure_node__ten_starts_of_two_leave_no_thread_no_file_no_byte(void **state)
+UNIT_WITH(test_tenure_node__ten_starts_of_two_leave_no_thread_no_file_no_byte, setup, teardown)
 {
-    (void)state;
     struct remains before = {0};
     for (unsigned cycle = 0; cycle < WARM + CYCLES; cycle++) {
         if (cycle == WARM) {
@@ -128,9 +122,8 @@ static void note_handlers(void (*out_handlers[NSIG])(int number))
     }
 }
 
-static void test_tenure_node__signals_are_the_hosts(void **state)
+UNIT_WITH(test_tenure_node__signals_are_the_hosts, setup, teardown)
 {
-    (void)state;
     void (*before[NSIG])(int number);
     void (*during[NSIG])(int number);
     (void)signal(SIGTERM, on_signal);
@@ -146,9 +139,8 @@ static void test_tenure_node__signals_are_the_hosts(void **state)
     (void)signal(SIGTERM, SIG_DFL);
 }
 
-static void test_tenure_node__standard_error_is_the_hosts(void **state)
+UNIT_WITH(test_tenure_node__standard_error_is_the_hosts, setup, teardown)
 {
-    (void)state;
     FILE *file = tmpfile();
     int kept = dup(STDERR_FILENO);
     assert_true(file != NULL && kept >= 0 && dup2(fileno(file), STDERR_FILENO) >= 0);
@@ -175,9 +167,8 @@ static void refuses(const char *const *arguments, enum tenure_error error, const
     }
 }
 
-static void test_tenure_node__a_refusal_says_why(void **state)
+UNIT_WITH(test_tenure_node__a_refusal_says_why, setup, teardown)
 {
-    (void)state;
     struct host_node *host = host_start(folder, "a", NULL);
     char socket[96];
     (void)snprintf(socket, sizeof socket, "%s/b.sock", folder);
@@ -208,9 +199,8 @@ static uint64_t metric(struct tenure_client *client, const char *name)
     return value;
 }
 
-static void test_tenure_node__a_child_uses_the_socket_and_its_parent_does_not(void **state)
+UNIT_WITH(test_tenure_node__a_child_uses_the_socket_and_its_parent_does_not, setup, teardown)
 {
-    (void)state;
     struct host_node *host = host_start(folder, "a", NULL);
     host_found(host);
     host_take(host->client, "box", "one");
@@ -233,9 +223,8 @@ static void test_tenure_node__a_child_uses_the_socket_and_its_parent_does_not(vo
 }
 
 /* Somebody may still be waiting in it when the node is stopped: a keeper that hangs, say. */
-static void test_tenure_node__a_client_may_outlive_it(void **state)
+UNIT_WITH(test_tenure_node__a_client_may_outlive_it, setup, teardown)
 {
-    (void)state;
     struct host_node *host = host_start(folder, "a", NULL);
     host_found(host);
     pthread_t askers[HOST_ASKERS];
@@ -246,18 +235,16 @@ static void test_tenure_node__a_client_may_outlive_it(void **state)
     host_stop(host);
 }
 
-static void test_tenure_node__stops_while_a_name_server_is_silent(void **state)
+UNIT_WITH(test_tenure_node__stops_while_a_name_server_is_silent, setup, teardown)
 {
-    (void)state;
     struct host_node *host = host_start(folder, "a", SILENT_NAME ":7420");
     silent_name_wait();
     host_stop(host);
     silent_name_answer();
 }
 
-static void test_tenure_node__a_keeper_needs_no_socket_either(void **state)
+UNIT_WITH(test_tenure_node__a_keeper_needs_no_socket_either, setup, teardown)
 {
-    (void)state;
     struct host_node *host = host_start(folder, "a", NULL);
     host_found(host);
     struct tenure_keeper *keeper = NULL;
@@ -316,9 +303,8 @@ static unsigned first_part_count(struct tenure_client *client)
     return count;
 }
 
-static void test_tenure_node__cuts_long_writes_finely_while_takeovers_are_watched(void **state)
+UNIT_WITH(test_tenure_node__cuts_long_writes_finely_while_takeovers_are_watched, setup, teardown)
 {
-    (void)state;
     struct host_node *host = host_start(folder, "a", NULL);
     host_found(host);
     assert_int_equal(first_part_count(host->client), PART_KEYS);
@@ -343,9 +329,8 @@ static void test_tenure_node__cuts_long_writes_finely_while_takeovers_are_watche
     host_stop(host);
 }
 
-static void test_tenure_node__who_watches_hears_of_a_takeover(void **state)
+UNIT_WITH(test_tenure_node__who_watches_hears_of_a_takeover, setup, teardown)
 {
-    (void)state;
     struct host_node *host = host_start(folder, "a", NULL);
     host_found(host);
     struct watcher watcher = {0};
@@ -363,9 +348,8 @@ static void test_tenure_node__who_watches_hears_of_a_takeover(void **state)
     host_stop(host);
 }
 
-static void test_tenure_node__two_of_a_process_are_a_cluster_until_one_leaves(void **state)
+UNIT_WITH(test_tenure_node__two_of_a_process_are_a_cluster_until_one_leaves, setup, teardown)
 {
-    (void)state;
     struct host_node *a = host_start(folder, "a", NULL);
     host_found(a);
     struct host_node *b = host_start(folder, "b", a->address);
@@ -385,12 +369,9 @@ static void test_tenure_node__two_of_a_process_are_a_cluster_until_one_leaves(vo
     host_stop(a);
 }
 
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-
 /* A shutdown releases them with one request for each namespace, all in one write. */
-static void test_tenure_node__serves_requests_that_are_sent_together(void **state)
+UNIT_WITH(test_tenure_node__serves_requests_that_are_sent_together, setup, teardown)
 {
-    (void)state;
     struct host_node *a = host_start(folder, "a", NULL);
     struct tenure_keeper *keeper = NULL;
     const struct tenure_item item = {.key = "box"};
@@ -411,7 +392,6 @@ static void test_tenure_node__serves_requests_that_are_sent_together(void **stat
 
 int main(int argc, char **argv)
 {
-    (void)argc;
     /* What threads keep for themselves of freed memory would count as used, and each of the pool's
      * has something of the C library from its first work on. What is freed is overwritten, so that
      * who still uses it fails. */
@@ -421,19 +401,5 @@ int main(int argc, char **argv)
         (void)execv("/proc/self/exe", argv);
         return 1;
     }
-    const struct CMUnitTest tests[] = {
-        TEST(test_tenure_node__ten_starts_of_two_leave_no_thread_no_file_no_byte),
-        TEST(test_tenure_node__signals_are_the_hosts),
-        TEST(test_tenure_node__standard_error_is_the_hosts),
-        TEST(test_tenure_node__a_refusal_says_why),
-        TEST(test_tenure_node__a_child_uses_the_socket_and_its_parent_does_not),
-        TEST(test_tenure_node__a_client_may_outlive_it),
-        TEST(test_tenure_node__stops_while_a_name_server_is_silent),
-        TEST(test_tenure_node__a_keeper_needs_no_socket_either),
-        TEST(test_tenure_node__serves_requests_that_are_sent_together),
-        TEST(test_tenure_node__cuts_long_writes_finely_while_takeovers_are_watched),
-        TEST(test_tenure_node__who_watches_hears_of_a_takeover),
-        TEST(test_tenure_node__two_of_a_process_are_a_cluster_until_one_leaves),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return unit_main(argc, argv);
 }

@@ -3,19 +3,14 @@
 
 #include <dirent.h>
 #include <fcntl.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "tests/node/host_bed.h"
+#include "tests/unit.h"
 
 /* The segment in use can't be written to any more. Not the next ones: where they are still being
  * prepared the node would fail by itself, before it is asked. */
@@ -37,9 +32,8 @@ static void break_files_below(const char *path)
     (void)close(broken);
 }
 
-static void test_tenure_node__k12_a_failed_disk_ends_the_node_and_not_the_process(void **state)
+UNIT(test_tenure_node__k12_a_failed_disk_ends_the_node_and_not_the_process)
 {
-    (void)state;
     char folder[64];
     host_open(folder);
     struct host_node *host = host_start(folder, "a", NULL);
@@ -79,9 +73,8 @@ static void test_tenure_node__k12_a_failed_disk_ends_the_node_and_not_the_proces
 }
 
 /* A gateway that waits a whole deadline for each call and each lease would seem to hang. */
-static void test_tenure_node__clients_of_a_failed_node_do_not_wait_for_it(void **state)
+UNIT(test_tenure_node__clients_of_a_failed_node_do_not_wait_for_it)
 {
-    (void)state;
     char folder[64];
     host_open(folder);
     struct host_node *host = host_start(folder, "a", NULL);
@@ -129,9 +122,8 @@ static void fail_at_the_end_and_exit(const char *folder)
     exit(broken && !stopped && !host->ended ? 7 : 1);
 }
 
-static void test_tenure_node__its_host_can_exit_with_a_thread_held_in_the_pool(void **state)
+UNIT(test_tenure_node__its_host_can_exit_with_a_thread_held_in_the_pool)
 {
-    (void)state;
     char folder[64];
     host_open(folder);
     (void)fflush(NULL);
@@ -144,14 +136,4 @@ static void test_tenure_node__its_host_can_exit_with_a_thread_held_in_the_pool(v
     assert_true(WIFEXITED(status));
     assert_int_equal(WEXITSTATUS(status), 7);
     host_close(folder);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_tenure_node__its_host_can_exit_with_a_thread_held_in_the_pool),
-        cmocka_unit_test(test_tenure_node__k12_a_failed_disk_ends_the_node_and_not_the_process),
-        cmocka_unit_test(test_tenure_node__clients_of_a_failed_node_do_not_wait_for_it),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

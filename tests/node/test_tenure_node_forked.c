@@ -3,20 +3,15 @@
 #include "node/tenure_node.h"
 
 #include <fcntl.h>
-#include <setjmp.h>
 #include <signal.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "tests/node/host_bed.h"
+#include "tests/unit.h"
 
 #define FILES 256 /* more than are open here */
 
@@ -84,9 +79,8 @@ static void be_a_host(int end)
     _exit(0);
 }
 
-static void test_tenure_node__a_child_keeps_nothing_of_a_host_that_has_died(void **state)
+UNIT_WITH(test_tenure_node__a_child_keeps_nothing_of_a_host_that_has_died, setup, teardown)
 {
-    (void)state;
     int ends[2];
     char address[64];
     char path[96];
@@ -110,9 +104,8 @@ static void test_tenure_node__a_child_keeps_nothing_of_a_host_that_has_died(void
 }
 
 /* Nothing of ours runs in a child that was made past fork(), so it has copies of everything. */
-static void test_tenure_node__a_child_past_fork_keeps_neither_lock_nor_connections(void **state)
+UNIT_WITH(test_tenure_node__a_child_past_fork_keeps_neither_lock_nor_connections, setup, teardown)
 {
-    (void)state;
     struct host_node *host = host_start(folder, "a", NULL);
     host_found(host);
     struct tenure_client *client = connect_to(host->socket);
@@ -126,9 +119,8 @@ static void test_tenure_node__a_child_past_fork_keeps_neither_lock_nor_connectio
     assert_int_equal(waitpid(child, NULL, 0), child);
 }
 
-static void test_tenure_node__a_program_that_is_executed_inherits_nothing(void **state)
+UNIT_WITH(test_tenure_node__a_program_that_is_executed_inherits_nothing, setup, teardown)
 {
-    (void)state;
     bool before[FILES];
     for (int fd = 0; fd < FILES; fd++) {
         before[fd] = fcntl(fd, F_GETFD) >= 0;
@@ -142,16 +134,4 @@ static void test_tenure_node__a_program_that_is_executed_inherits_nothing(void *
     }
     tenure_client_destroy(client);
     host_stop(host);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(test_tenure_node__a_child_keeps_nothing_of_a_host_that_has_died),
-        TEST(test_tenure_node__a_child_past_fork_keeps_neither_lock_nor_connections),
-        TEST(test_tenure_node__a_program_that_is_executed_inherits_nothing),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

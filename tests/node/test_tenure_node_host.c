@@ -2,16 +2,12 @@
 #include "node/tenure_node.h"
 
 #include <poll.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "tests/node/host_bed.h"
+#include "tests/unit.h"
 
 static char folder[64];
 
@@ -29,9 +25,8 @@ static int teardown(void **state)
     return 0;
 }
 
-static void test_tenure_node_host__no_file_of_the_node_gets_a_standard_descriptor(void **state)
+UNIT_WITH(test_tenure_node_host__no_file_of_the_node_gets_a_standard_descriptor, setup, teardown)
 {
-    (void)state;
     assert_int_equal(close(STDIN_FILENO), 0);
     struct host_node *host = host_start(folder, "a", NULL);
     struct stat null;
@@ -42,9 +37,8 @@ static void test_tenure_node_host__no_file_of_the_node_gets_a_standard_descripto
     host_stop(host);
 }
 
-static void test_tenure_node_host__a_relative_socket_does_not_follow_the_host(void **state)
+UNIT_WITH(test_tenure_node_host__a_relative_socket_does_not_follow_the_host, setup, teardown)
 {
-    (void)state;
     assert_int_equal(chdir(folder), 0);
     assert_int_equal(mkdir("elsewhere", 0700), 0);
     char data[96];
@@ -60,15 +54,4 @@ static void test_tenure_node_host__a_relative_socket_does_not_follow_the_host(vo
     assert_int_equal(chdir(folder), 0);
     assert_true(tenure_node_stop(node));
     assert_int_equal(chdir("/"), 0);
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(test_tenure_node_host__no_file_of_the_node_gets_a_standard_descriptor),
-        TEST(test_tenure_node_host__a_relative_socket_does_not_follow_the_host),
-    };
-#undef TEST
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

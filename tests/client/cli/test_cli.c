@@ -1,11 +1,6 @@
 /* The command line against a node that does what a script says: exit codes (O8), options (I11, T7),
  * printing (I5), JSON. Its program is named by the first argument. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -16,10 +11,10 @@
 
 #include "client/rpc/base/retry.h"
 #include "tests/client/fake_node.h"
+#include "tests/unit.h"
 
 #define ARGS_MAX         16u
 #define OUTPUT_LEN_MAX   65536u
-#define PROGRAM_VARIABLE "TENURE_TEST_PROGRAM"
 #define TEXT(literal)                                                                              \
     {                                                                                              \
         .base = (const uint8_t *)(literal), .len = sizeof(literal) - 1                             \
@@ -87,7 +82,7 @@ static int tear_down(void **state)
 __attribute__((noreturn)) static void become(const char *const *args, enum sink sink, int out,
                                              int err)
 {
-    const char *argv[ARGS_MAX + 2] = {getenv(PROGRAM_VARIABLE)};
+    const char *argv[ARGS_MAX + 2] = {unit_build_path("tenure")};
     for (size_t i = 0; i < ARGS_MAX && args[i] != NULL; i++) {
         argv[i + 1] = args[i];
     }
@@ -159,7 +154,7 @@ static struct ran *run_into(struct fixture *fixture, enum sink sink, const char 
 
 /* --- exit codes */
 
-static void test_cli__each_outcome_has_its_exit_code(void **state)
+UNIT_WITH(test_cli__each_outcome_has_its_exit_code, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct {
@@ -199,7 +194,7 @@ static void script_error(struct fixture *fixture, enum status status)
     fake_node_script(fixture->node, steps, 2);
 }
 
-static void test_cli__each_error_has_its_exit_code(void **state)
+UNIT_WITH(test_cli__each_error_has_its_exit_code, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const int codes[] = {
@@ -220,7 +215,7 @@ static void test_cli__each_error_has_its_exit_code(void **state)
     }
 }
 
-static void test_cli__of_several_keys_the_worst_decides(void **state)
+UNIT_WITH(test_cli__of_several_keys_the_worst_decides, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct {
@@ -244,7 +239,7 @@ static void test_cli__of_several_keys_the_worst_decides(void **state)
 }
 
 /* O8: what cannot be told has not succeeded. */
-static void test_cli__an_output_that_takes_nothing_is_an_error(void **state)
+UNIT_WITH(test_cli__an_output_that_takes_nothing_is_an_error, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const enum sink sinks[] = {SINK_FULL, SINK_BROKEN_PIPE, SINK_CLOSED};
@@ -264,7 +259,7 @@ static void test_cli__an_output_that_takes_nothing_is_an_error(void **state)
     assert_int_equal(run_into(fixture, SINK_FULL, (const char *const[]){"--help", NULL})->code, 8);
 }
 
-static void test_cli__no_node_is_unavailable(void **state)
+UNIT_WITH(test_cli__no_node_is_unavailable, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     struct ran *ran = RUN(fixture, "take", "k", "--socket", "/nowhere", "--deadline", "50ms");
@@ -344,7 +339,7 @@ static const char *const unusable[][6] = {
     {"snapshot", "restore", "a", "--yes-i-know"},
 };
 
-static void test_cli__usage_is_refused_before_anything_is_asked(void **state)
+UNIT_WITH(test_cli__usage_is_refused_before_anything_is_asked, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     for (size_t i = 0; i < sizeof unusable / sizeof unusable[0]; i++) {
@@ -357,7 +352,7 @@ static void test_cli__usage_is_refused_before_anything_is_asked(void **state)
 }
 
 /* Of `cluster` there are two dozen, of which the first word says nothing. */
-static void test_cli__half_a_command_is_told_how_it_goes_on(void **state)
+UNIT_WITH(test_cli__half_a_command_is_told_how_it_goes_on, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     struct ran *ran = RUN(fixture, "cluster", "frobnicate");
@@ -373,7 +368,7 @@ static void test_cli__half_a_command_is_told_how_it_goes_on(void **state)
 }
 
 /* What hold and teardown fail of can't be taken for the exit code of a command. */
-static void test_cli__a_holder_has_exit_codes_of_its_own(void **state)
+UNIT_WITH(test_cli__a_holder_has_exit_codes_of_its_own, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const char *const misused[][8] = {
@@ -414,7 +409,7 @@ static void test_cli__a_holder_has_exit_codes_of_its_own(void **state)
 
 /* D18: a key that somebody else got under the same name, just before, is left to end by itself, as
  * that one's command will. */
-static void test_cli__a_holder_runs_nothing_beside_its_namesake(void **state)
+UNIT_WITH(test_cli__a_holder_runs_nothing_beside_its_namesake, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct keyed_outcome granted[] = {
@@ -432,7 +427,7 @@ static void test_cli__a_holder_runs_nothing_beside_its_namesake(void **state)
 }
 
 /* As after ^Z while it waited: what was granted has ended before anybody here heard of it. */
-static void test_cli__a_holder_that_hears_too_late_asks_again(void **state)
+UNIT_WITH(test_cli__a_holder_that_hears_too_late_asks_again, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     enum { GRANTS = 8 }; /* some of which are renewals */
@@ -458,7 +453,7 @@ static void test_cli__a_holder_that_hears_too_late_asks_again(void **state)
 }
 
 /* Without `--wait` that is for ever. What a node may have granted before it hung up is ours. */
-static void test_cli__a_holder_waits_on_while_the_node_is_away(void **state)
+UNIT_WITH(test_cli__a_holder_waits_on_while_the_node_is_away, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct keyed_outcome taken[] = {{.outcome = {.kind = OUTCOME_KIND_HELD}}};
@@ -479,7 +474,7 @@ static void test_cli__a_holder_waits_on_while_the_node_is_away(void **state)
 }
 
 /* D18: nor does it claim what its namesake may have, only since nobody says so. */
-static void test_cli__a_holder_looks_for_namesakes_again(void **state)
+UNIT_WITH(test_cli__a_holder_looks_for_namesakes_again, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct lease_view ours = {
@@ -511,7 +506,7 @@ static void test_cli__a_holder_looks_for_namesakes_again(void **state)
 }
 
 /* T7: field, value and rule in one line. */
-static void test_cli__a_bad_number_is_told_in_one_line(void **state)
+UNIT_WITH(test_cli__a_bad_number_is_told_in_one_line, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     struct ran *ran = RUN(fixture, "take", "k", "--ttl", "1e300");
@@ -530,7 +525,7 @@ static void test_cli__a_bad_number_is_told_in_one_line(void **state)
     assert_string_equal(ran->err, "tenure: INVALID: key " RULE_KEY ", got: a\\x01\n");
 }
 
-static void test_cli__options_reach_the_node(void **state)
+UNIT_WITH(test_cli__options_reach_the_node, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     assert_int_equal(RUN(fixture, "claim", "--ttl", "500ms", "--destroy", "--adopt", "--grace=2m",
@@ -558,7 +553,7 @@ static void test_cli__options_reach_the_node(void **state)
     assert_int_equal(fake_node_seen(fixture->node).op.ttl_ms, 9);
 }
 
-static void test_cli__the_environment_stands_in_for_options(void **state)
+UNIT_WITH(test_cli__the_environment_stands_in_for_options, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     assert_int_equal(setenv("TENURE_OWNER", "from-environment", 1), 0);
@@ -573,7 +568,7 @@ static void test_cli__the_environment_stands_in_for_options(void **state)
     assert_string_equal(fixture->ran.out, "3\n");
 }
 
-static void test_cli__each_call_makes_its_own_owner(void **state)
+UNIT_WITH(test_cli__each_call_makes_its_own_owner, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     char owners[2][256];
@@ -589,7 +584,7 @@ static void test_cli__each_call_makes_its_own_owner(void **state)
 
 /* --- output */
 
-static void test_cli__a_refusal_names_the_holder(void **state)
+UNIT_WITH(test_cli__a_refusal_names_the_holder, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     struct keyed_outcome outcome[] = {{.outcome = {.kind = OUTCOME_KIND_LOST, .holder = HOLDER},
@@ -617,7 +612,7 @@ static void test_cli__a_refusal_names_the_holder(void **state)
 }
 
 /* I5 */
-static void test_cli__no_key_can_drive_a_terminal(void **state)
+UNIT_WITH(test_cli__no_key_can_drive_a_terminal, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct {
@@ -676,7 +671,7 @@ static void test_cli__no_key_can_drive_a_terminal(void **state)
     }
 }
 
-static void test_cli__a_list_goes_through_its_pages(void **state)
+UNIT_WITH(test_cli__a_list_goes_through_its_pages, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct lease_view leases[] = {
@@ -705,7 +700,7 @@ static void test_cli__a_list_goes_through_its_pages(void **state)
     json_decref(object);
 }
 
-static void test_cli__nobody_is_null(void **state)
+UNIT_WITH(test_cli__nobody_is_null, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct lease_view nobody = {.ns = {0}};
@@ -720,7 +715,7 @@ static void test_cli__nobody_is_null(void **state)
     json_decref(object);
 }
 
-static void test_cli__ready_is_an_exit_code(void **state)
+UNIT_WITH(test_cli__ready_is_an_exit_code, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct {
@@ -755,7 +750,7 @@ static void test_cli__ready_is_an_exit_code(void **state)
     assert_int_equal(RUN(fixture, "status", "--ready")->code, 1); /* not said is not ready */
 }
 
-static void test_cli__members_are_rows(void **state)
+UNIT_WITH(test_cli__members_are_rows, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct proto_field fields[] = {
@@ -777,7 +772,7 @@ static void test_cli__members_are_rows(void **state)
                         "{\"id\": \"00000000000000bb\", \"lag\": 0}]}\n");
 }
 
-static void test_cli__a_name_in_a_table_is_one_cell(void **state)
+UNIT_WITH(test_cli__a_name_in_a_table_is_one_cell, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct proto_field fields[] = {
@@ -793,7 +788,7 @@ static void test_cli__a_name_in_a_table_is_one_cell(void **state)
 }
 
 /* Without --ttl there is a request for each TTL, and a later one may fail. */
-static void test_cli__a_renewal_that_fails_halfway_says_for_which_keys(void **state)
+UNIT_WITH(test_cli__a_renewal_that_fails_halfway_says_for_which_keys, set_up, tear_down)
 {
     struct fixture *fixture = *state;
 #define LEASE(name, ttl)                                                                           \
@@ -820,7 +815,7 @@ static void test_cli__a_renewal_that_fails_halfway_says_for_which_keys(void **st
     assert_int_equal(fake_node_seen(fixture->node).method, PROTO_METHOD_OWNER); /* and no renewal */
 }
 
-static void test_cli__settings_are_set_by_name(void **state)
+UNIT_WITH(test_cli__settings_are_set_by_name, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     const struct fake_step step = {.kind = FAKE_STEP_ANSWER};
@@ -839,7 +834,7 @@ static void test_cli__settings_are_set_by_name(void **state)
     assert_int_equal(RUN(fixture, "cluster", "set", "colour", "3")->code, 2);
 }
 
-static void test_cli__an_invitation_is_a_word_to_hand_on(void **state)
+UNIT_WITH(test_cli__an_invitation_is_a_word_to_hand_on, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct proto_field fields[] = {
@@ -861,7 +856,7 @@ static void test_cli__an_invitation_is_a_word_to_hand_on(void **state)
 }
 
 /* It holds an address at which everybody finds only himself. */
-static void test_cli__an_invitation_for_this_machine_only_says_so(void **state)
+UNIT_WITH(test_cli__an_invitation_for_this_machine_only_says_so, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const char *const addresses[] = {"127.0.0.1:7420", "[::1]:7420", "10.0.0.1:7420"};
@@ -881,7 +876,7 @@ static void test_cli__an_invitation_for_this_machine_only_says_so(void **state)
     }
 }
 
-static void test_cli__whole_sets_are_counted(void **state)
+UNIT_WITH(test_cli__whole_sets_are_counted, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct departure left = {TEXT("gone"), 5, END_REASON_TAKEN};
@@ -900,7 +895,7 @@ static void test_cli__whole_sets_are_counted(void **state)
 }
 
 /* Its end is that of what is to be seen. */
-static void test_cli__changes_are_lines(void **state)
+UNIT_WITH(test_cli__changes_are_lines, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct change changes[] = {{.kind = CHANGE_KIND_TRANSFERRED,
@@ -962,7 +957,7 @@ static unsigned files_in(const char *folder)
 }
 
 /* Of several parts, and never half a file (K1). */
-static void test_cli__a_snapshot_is_saved_whole_or_not_at_all(void **state)
+UNIT_WITH(test_cli__a_snapshot_is_saved_whole_or_not_at_all, set_up, tear_down)
 {
     struct fixture *fixture = *state;
     static const struct proto_field fields[] = {
@@ -1002,47 +997,4 @@ static void test_cli__a_snapshot_is_saved_whole_or_not_at_all(void **state)
     assert_int_equal(files_in(folder), 1);
     (void)unlink(path);
     fake_folder_remove(folder);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(test_cli__##name, set_up, tear_down)
-
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(each_outcome_has_its_exit_code),
-        TEST(each_error_has_its_exit_code),
-        TEST(of_several_keys_the_worst_decides),
-        TEST(an_output_that_takes_nothing_is_an_error),
-        TEST(no_node_is_unavailable),
-        TEST(usage_is_refused_before_anything_is_asked),
-        TEST(half_a_command_is_told_how_it_goes_on),
-        TEST(a_holder_has_exit_codes_of_its_own),
-        TEST(a_holder_runs_nothing_beside_its_namesake),
-        TEST(a_holder_that_hears_too_late_asks_again),
-        TEST(a_holder_waits_on_while_the_node_is_away),
-        TEST(a_holder_looks_for_namesakes_again),
-        TEST(a_bad_number_is_told_in_one_line),
-        TEST(options_reach_the_node),
-        TEST(the_environment_stands_in_for_options),
-        TEST(each_call_makes_its_own_owner),
-        TEST(a_refusal_names_the_holder),
-        TEST(no_key_can_drive_a_terminal),
-        TEST(a_list_goes_through_its_pages),
-        TEST(nobody_is_null),
-        TEST(ready_is_an_exit_code),
-        TEST(members_are_rows),
-        TEST(a_name_in_a_table_is_one_cell),
-        TEST(a_renewal_that_fails_halfway_says_for_which_keys),
-        TEST(settings_are_set_by_name),
-        TEST(an_invitation_is_a_word_to_hand_on),
-        TEST(an_invitation_for_this_machine_only_says_so),
-        TEST(whole_sets_are_counted),
-        TEST(changes_are_lines),
-        TEST(a_snapshot_is_saved_whole_or_not_at_all),
-    };
-    if (argc != 2 || setenv(PROGRAM_VARIABLE, argv[1], 1) != 0) {
-        fprintf(stderr, "usage: test_cli PROGRAM\n");
-        return 2;
-    }
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,5 @@
 /* `tenure doctor` against a node that says what a script tells it to: what it finds, what it
  * advises, and its exit code. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,11 +8,11 @@
 
 #include "fsm/base/check.h"
 #include "tests/client/fake_node.h"
+#include "tests/unit.h"
 
 #define OUTPUT_LEN_MAX 8192u
 #define FIELDS_MAX     32u
 
-static const char *program;
 static char output[OUTPUT_LEN_MAX];
 
 /* A healthy voter of three, with `others` in the place of its values of those names, or beside
@@ -67,7 +61,7 @@ static int ask_with(const struct proto_field *others, size_t other_count, const 
     };
     struct fake_node *node = fake_node_start(&step, 1);
     char command[1024];
-    (void)snprintf(command, sizeof command, "%s doctor --socket %s %s", program,
+    (void)snprintf(command, sizeof command, "%s doctor --socket %s %s", unit_build_path("tenure"),
                    fake_node_path(node), options);
     FILE *pipe = popen(command, "r");
     CHECK(pipe != NULL);
@@ -82,18 +76,16 @@ static int ask(const struct proto_field *other, const char *options)
     return ask_with(other, other != NULL ? 1 : 0, options);
 }
 
-static void test_doctor__finds_nothing_where_nothing_is_wrong(void **state)
+UNIT(test_doctor__finds_nothing_where_nothing_is_wrong)
 {
-    (void)state;
     assert_int_equal(ask(NULL, ""), 0);
     assert_string_equal(output, "Nothing is wrong.\n");
     assert_int_equal(ask(NULL, "--json"), 0);
     assert_string_equal(output, "{\"healthy\": true, \"findings\": []}\n");
 }
 
-static void test_doctor__says_what_is_wrong_and_what_to_do(void **state)
+UNIT(test_doctor__says_what_is_wrong_and_what_to_do)
 {
-    (void)state;
     const struct {
         struct proto_field field;
         int code;
@@ -131,9 +123,8 @@ static void test_doctor__says_what_is_wrong_and_what_to_do(void **state)
     }
 }
 
-static void test_doctor__findings_are_objects_in_json(void **state)
+UNIT(test_doctor__findings_are_objects_in_json)
 {
-    (void)state;
     const struct proto_field down = NUMBER("members_down", 2);
     assert_int_equal(ask(&down, "--json"), 1);
     json_t *object = json_loads(output, 0, NULL);
@@ -149,9 +140,8 @@ static void test_doctor__findings_are_objects_in_json(void **state)
 
 #define TEXT(name, value) {NAMED(name), .kind = PROTO_VALUE_KIND_TEXT, .text = slice_text(value)}
 
-static void test_doctor__advises_recovery_only_without_a_quorum(void **state)
+UNIT(test_doctor__advises_recovery_only_without_a_quorum)
 {
-    (void)state;
     const struct {
         struct proto_field field;
         const char *said;
@@ -177,29 +167,11 @@ static void test_doctor__advises_recovery_only_without_a_quorum(void **state)
     assert_non_null(strstr(output, "Recover from a lost quorum"));
 }
 
-static void test_doctor__a_warning_of_the_node_is_a_finding(void **state)
+UNIT(test_doctor__a_warning_of_the_node_is_a_finding)
 {
-    (void)state;
     const struct proto_field fields[] = {TEXT("warning_hot", "At 90 \x1b degrees."),
                                          TEXT("advice_hot", "Cool it.")};
     assert_int_equal(ask_with(fields, 2, ""), 1);
     assert_string_equal(output,
                         "problem hot\n    At 90 \\x1b degrees.\n    Cool it.\nSee above.\n");
-}
-
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_doctor__finds_nothing_where_nothing_is_wrong),
-        cmocka_unit_test(test_doctor__says_what_is_wrong_and_what_to_do),
-        cmocka_unit_test(test_doctor__findings_are_objects_in_json),
-        cmocka_unit_test(test_doctor__advises_recovery_only_without_a_quorum),
-        cmocka_unit_test(test_doctor__a_warning_of_the_node_is_a_finding),
-    };
-    if (argc != 2) {
-        (void)fprintf(stderr, "usage: test_doctor PROGRAM\n");
-        return 2;
-    }
-    program = argv[1];
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -77,8 +77,9 @@ void gateway_start_node(struct fixture *fixture)
 #ifdef __SANITIZE_THREAD__ /* it does not know a node's libraries: tests/node/host_bed */
         (void)setenv("TSAN_OPTIONS", "report_bugs=0", 1);
 #endif
-        (void)execl(getenv(GATEWAY_PROGRAM), "tenured", "--data", data, "--socket", fixture->socket,
-                    "--listen", "127.0.0.1:0", "--reserve", "1MiB", "--connections-max",
+        (void)execl(unit_build_path("tenured"), "tenured", "--data", data, "--socket",
+                    fixture->socket, "--listen", "127.0.0.1:0", "--reserve", "1MiB",
+                    "--connections-max",
                     fixture->connections_max != NULL ? fixture->connections_max : "0",
                     (char *)NULL);
         _exit(127);

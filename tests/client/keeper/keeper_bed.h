@@ -8,7 +8,6 @@
 
 #include "client/tenure.h"
 
-#define GATEWAY_PROGRAM "TENURE_TEST_PROGRAM" /* the variable that names the node's program */
 #define TTL_MS          1500u  /* a machine that is busy may stand still for a second */
 #define WAIT_MS         20000u /* for hangs */
 #define EVENTS_MAX      64u

@@ -1,11 +1,4 @@
 /* No number of callers starves a renewal. The first argument names the node's program. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -15,8 +8,8 @@
 #include <unistd.h>
 
 #include "tests/client/keeper/keeper_bed.h"
+#include "tests/unit.h"
 
-#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
 #define WAITERS         80u
 #define FILES_MAX       64u
 #define CONNECTIONS_MAX "16"
@@ -93,12 +86,14 @@ static void hold_among_waiters(struct fixture *fixture, rlim_t files_max)
     assert_int_equal(ended, TENURE_ERROR_NONE);
 }
 
-static void test_crowds__holders_renew_when_waiters_take_every_descriptor(void **state)
+UNIT_WITH(test_crowds__holders_renew_when_waiters_take_every_descriptor,
+          gateway_set_up, gateway_tear_down)
 {
     hold_among_waiters(*state, FILES_MAX);
 }
 
-static void test_crowds__holders_renew_at_the_connection_limit_of_the_node(void **state)
+UNIT_WITH(test_crowds__holders_renew_at_the_connection_limit_of_the_node,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     assert_int_equal(kill(fixture->node, SIGTERM), 0);
@@ -110,16 +105,4 @@ static void test_crowds__holders_renew_at_the_connection_limit_of_the_node(void 
     assert_int_equal(tenure_count(fixture->client, &patient, &reply, NULL), TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     hold_among_waiters(fixture, FILES_MAX + WAITERS);
-}
-
-int main(int argc, char **argv)
-{
-    if (argc > 1) {
-        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
-    }
-    const struct CMUnitTest tests[] = {
-        WITH_NODE(test_crowds__holders_renew_when_waiters_take_every_descriptor),
-        WITH_NODE(test_crowds__holders_renew_at_the_connection_limit_of_the_node),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,6 @@
 /* The keeper against a real node of its own, whose program is named by the first argument: what a
  * gateway's process sees while leases are renewed, lost, taken by others, and while the node is
  * stopped. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -21,8 +14,9 @@
 #include "client/rpc/client.h"
 #include "tests/client/fake_node.h"
 #include "tests/client/keeper/keeper_bed.h"
+#include "tests/unit.h"
 
-static void test_keeper__a_lease_outlives_its_ttl(void **state)
+UNIT_WITH(test_keeper__a_lease_outlives_its_ttl, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     uint64_t token = claim(fixture, "box");
@@ -47,7 +41,7 @@ static void test_keeper__a_lease_outlives_its_ttl(void **state)
 }
 
 /* What another process may be told, which has to act at that time by itself. */
-static void test_keeper__says_until_when_a_lease_is_ours(void **state)
+UNIT_WITH(test_keeper__says_until_when_a_lease_is_ours, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     uint64_t ttl_ns = TTL_MS * 1000000ull;
@@ -73,7 +67,8 @@ static void count_up(void *ctx)
     (*(unsigned *)ctx)++;
 }
 
-static void test_keeper__says_who_was_taken_away_and_whose_verdict_counts(void **state)
+UNIT_WITH(test_keeper__says_who_was_taken_away_and_whose_verdict_counts,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     unsigned drops = 0;
@@ -99,7 +94,7 @@ static void test_keeper__says_who_was_taken_away_and_whose_verdict_counts(void *
 }
 
 /* W8: long before the next renewal, whether the keeper watches already or not yet. */
-static void test_keeper__a_loss_is_told_when_it_happens(void **state)
+UNIT_WITH(test_keeper__a_loss_is_told_when_it_happens, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     const struct tenure_item item = {.key = "box"};
@@ -117,7 +112,7 @@ static void test_keeper__a_loss_is_told_when_it_happens(void **state)
 }
 
 /* D18: likewise when another process acquires it under our name. Our own acquires are none. */
-static void test_keeper__a_grant_to_our_name_elsewhere_is_a_loss(void **state)
+UNIT_WITH(test_keeper__a_grant_to_our_name_elsewhere_is_a_loss, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     const struct tenure_item item = {.key = "box"};
@@ -144,7 +139,7 @@ static void test_keeper__a_grant_to_our_name_elsewhere_is_a_loss(void **state)
 
 /* C3, D14: the node stands still: the deadline passes without it, and when it is back so is the
  * lease. */
-static void test_keeper__a_silent_node_ends_belief_in_time(void **state)
+UNIT_WITH(test_keeper__a_silent_node_ends_belief_in_time, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     (void)claim(fixture, "box");
@@ -159,7 +154,7 @@ static void test_keeper__a_silent_node_ends_belief_in_time(void **state)
 
 /* D18: two processes have one owner's name. The node can't tell them apart, but their tokens do:
  * whoever was granted the key last has it, and the other one hears of that once. */
-static void test_keeper__of_two_namesakes_the_last_one_holds(void **state)
+UNIT_WITH(test_keeper__of_two_namesakes_the_last_one_holds, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_client *namesake = gateway_connect(fixture, "gateway-a");
@@ -188,7 +183,7 @@ static void test_keeper__of_two_namesakes_the_last_one_holds(void **state)
 }
 
 /* A peer takes the key and lets it go between two renewals: it is lost all the same, at once. */
-static void test_keeper__a_loss_that_nobody_saw_is_found(void **state)
+UNIT_WITH(test_keeper__a_loss_that_nobody_saw_is_found, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     (void)claim(fixture, "box");
@@ -229,7 +224,7 @@ static void *claim_and_release(void *ctx)
 }
 
 /* D12: whatever crosses, nobody believes in what the table has not, and nothing is left there. */
-static void test_keeper__claims_and_releases_do_not_cross(void **state)
+UNIT_WITH(test_keeper__claims_and_releases_do_not_cross, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     pthread_t threads[4];
@@ -297,7 +292,7 @@ static void *claim_and_release_anew(void *ctx)
 }
 
 /* D12, as the node sees it: of all that was released nothing is renewed any more, nor there. */
-static void test_keeper__what_was_released_is_left_alone(void **state)
+UNIT_WITH(test_keeper__what_was_released_is_left_alone, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     atomic_uint renewals = 0;
@@ -349,7 +344,7 @@ static void *wait_for_box(void *ctx)
 }
 
 /* It has to come after the claim, and that one may wait for long. */
-static void test_keeper__a_release_ends_at_its_deadline(void **state)
+UNIT_WITH(test_keeper__a_release_ends_at_its_deadline, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -396,7 +391,8 @@ static void claim_while_dropping(void *ctx)
     (void)close(call.cancel_fd);
 }
 
-static void test_keeper__an_acquire_that_waits_for_its_key_ends_at_its_deadline(void **state)
+UNIT_WITH(test_keeper__an_acquire_that_waits_for_its_key_ends_at_its_deadline,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     (void)claim(fixture, "box");
@@ -411,7 +407,7 @@ static void test_keeper__an_acquire_that_waits_for_its_key_ends_at_its_deadline(
 }
 
 /* What a child of the gateway does must not cost its parent anything. */
-static void test_keeper__a_child_process_holds_nothing(void **state)
+UNIT_WITH(test_keeper__a_child_process_holds_nothing, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     (void)claim(fixture, "box");
@@ -434,7 +430,7 @@ static void test_keeper__a_child_process_holds_nothing(void **state)
     assert_true(holds(fixture, "box"));
 }
 
-static void test_keeper__refuses_what_it_can_not_keep(void **state)
+UNIT_WITH(test_keeper__refuses_what_it_can_not_keep, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -469,7 +465,7 @@ static struct tenure_teardown *begin_teardown(struct fixture *fixture)
 }
 
 /* D3: the stop takes four times the TTL. */
-static void test_teardown__keeps_everybody_out_until_it_ends(void **state)
+UNIT_WITH(test_teardown__keeps_everybody_out_until_it_ends, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_teardown *teardown = begin_teardown(fixture);
@@ -485,7 +481,7 @@ static void test_teardown__keeps_everybody_out_until_it_ends(void **state)
     assert_int_equal(tenure_teardown_end(NULL, 0, NULL), TENURE_ERROR_NONE);
 }
 
-static void test_teardown__refuses_what_the_node_refuses(void **state)
+UNIT_WITH(test_teardown__refuses_what_the_node_refuses, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -507,7 +503,7 @@ static void test_teardown__refuses_what_the_node_refuses(void **state)
 }
 
 /* D3: who tears down hears of it when others may be let in, and its end is bounded. */
-static void test_teardown__ends_by_itself_when_the_node_is_silent(void **state)
+UNIT_WITH(test_teardown__ends_by_itself_when_the_node_is_silent, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_teardown *teardown = begin_teardown(fixture);
@@ -553,47 +549,15 @@ static unsigned expect_unknown(const struct fake_step *steps, size_t count, uint
     return requests;
 }
 
-static void test_teardown__what_may_have_been_claimed_stays_unknown(void **state)
+UNIT(test_teardown__what_may_have_been_claimed_stays_unknown)
 {
-    (void)state;
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_HANG_UP}, {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_LIMIT}}};
     assert_int_equal(expect_unknown(steps, 2, 0), 2);
 }
 
-static void test_teardown__a_node_that_breaks_each_connection_is_not_flooded(void **state)
+UNIT(test_teardown__a_node_that_breaks_each_connection_is_not_flooded)
 {
-    (void)state;
     const struct fake_step hang_up = {.kind = FAKE_STEP_HANG_UP};
     assert_in_range(expect_unknown(&hang_up, 1, 1000), 2, 25);
-}
-
-int main(int argc, char **argv)
-{
-#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
-    const struct CMUnitTest tests[] = {
-        WITH_NODE(test_keeper__a_lease_outlives_its_ttl),
-        WITH_NODE(test_keeper__says_until_when_a_lease_is_ours),
-        WITH_NODE(test_keeper__says_who_was_taken_away_and_whose_verdict_counts),
-        WITH_NODE(test_keeper__a_loss_is_told_when_it_happens),
-        WITH_NODE(test_keeper__a_grant_to_our_name_elsewhere_is_a_loss),
-        WITH_NODE(test_keeper__a_silent_node_ends_belief_in_time),
-        WITH_NODE(test_keeper__of_two_namesakes_the_last_one_holds),
-        WITH_NODE(test_keeper__a_loss_that_nobody_saw_is_found),
-        WITH_NODE(test_keeper__claims_and_releases_do_not_cross),
-        WITH_NODE(test_keeper__what_was_released_is_left_alone),
-        WITH_NODE(test_keeper__a_release_ends_at_its_deadline),
-        WITH_NODE(test_keeper__an_acquire_that_waits_for_its_key_ends_at_its_deadline),
-        WITH_NODE(test_keeper__a_child_process_holds_nothing),
-        WITH_NODE(test_keeper__refuses_what_it_can_not_keep),
-        WITH_NODE(test_teardown__keeps_everybody_out_until_it_ends),
-        WITH_NODE(test_teardown__refuses_what_the_node_refuses),
-        WITH_NODE(test_teardown__ends_by_itself_when_the_node_is_silent),
-        cmocka_unit_test(test_teardown__what_may_have_been_claimed_stays_unknown),
-        cmocka_unit_test(test_teardown__a_node_that_breaks_each_connection_is_not_flooded),
-    };
-    if (argc > 1) {
-        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
-    }
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

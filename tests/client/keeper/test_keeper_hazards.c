@@ -1,12 +1,5 @@
 /* What has gone wrong with other people's lease clients, played with ours; each test names its
  * hazard. A real node, whose program is named by the first argument, where a fake one won't do. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <dirent.h>
 #include <inttypes.h>
 #include <pthread.h>
@@ -22,6 +15,7 @@
 #include "client/rpc/client.h"
 #include "tests/client/fake_node.h"
 #include "tests/client/keeper/keeper_bed.h"
+#include "tests/unit.h"
 
 #define HOLDER   "holder" /* the first argument of a process that only holds a lease */
 #define SLACK_NS (1000 * NS_PER_MS)
@@ -114,9 +108,8 @@ static struct tenure_client *client_of(const struct fake_node *node)
 #define RESTARTED_TTL_MS 40u /* asked again after 2 ms; that it ends meanwhile is no matter */
 
 /* Whatever the node says or does, the keeper asks again; the same handle can take the key again. */
-static void test_keeper__no_answer_ends_the_renewals_C1(void **state)
+UNIT(test_keeper__no_answer_ends_the_renewals_C1)
 {
-    (void)state;
     struct listener listener = {0};
     struct keyed_outcome outcomes[4];
     struct fake_step granted = step_of(&outcomes[0], OUTCOME_KIND_GRANTED, 1);
@@ -152,9 +145,8 @@ static void test_keeper__no_answer_ends_the_renewals_C1(void **state)
 }
 
 /* The node is there and can't reach its cluster: the loss comes from our own clock. */
-static void test_keeper__a_cut_cluster_ends_belief_in_time_C3(void **state)
+UNIT(test_keeper__a_cut_cluster_ends_belief_in_time_C3)
 {
-    (void)state;
     struct listener listener = {0};
     struct keyed_outcome outcome;
     const struct fake_step steps[] = {
@@ -178,9 +170,8 @@ static void test_keeper__a_cut_cluster_ends_belief_in_time_C3(void **state)
 
 /* It is acquired again with a longer TTL during a renewal, whose answer comes last: by that the
  * lease is as short as before, and has to be renewed as soon. */
-static void test_keeper__a_renewal_counts_by_the_ttl_that_it_asked_for(void **state)
+UNIT(test_keeper__a_renewal_counts_by_the_ttl_that_it_asked_for)
 {
-    (void)state;
     struct listener listener = {0};
     struct keyed_outcome outcomes[4];
     struct fake_step steps[] = {step_of(&outcomes[0], OUTCOME_KIND_GRANTED, 1),
@@ -206,9 +197,8 @@ static void test_keeper__a_renewal_counts_by_the_ttl_that_it_asked_for(void **st
 
 /* It was established again, which nobody heard of before the deadline: it is lost, and must not
  * keep everybody out. */
-static void test_keeper__lets_go_what_came_back_too_late(void **state)
+UNIT(test_keeper__lets_go_what_came_back_too_late)
 {
-    (void)state;
     struct listener listener = {0};
     struct keyed_outcome outcomes[4];
     const struct fake_step steps[] = {step_of(&outcomes[0], OUTCOME_KIND_GRANTED, 1),
@@ -296,7 +286,7 @@ static uint64_t token_of(const struct fixture *fixture, const char *key)
 
 /* Stopped for twice its TTL, while a peer is granted the key: the first thing that it asks
  * tells it so, and what it guards by its token is refused. */
-static void test_keeper__who_was_paused_does_not_believe_T12(void **state)
+UNIT_WITH(test_keeper__who_was_paused_does_not_believe_T12, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     pid_t child = 0;
@@ -378,7 +368,8 @@ static void on_lost(void *ctx, const struct tenure_event *event)
     }
 }
 
-static void test_keeper__everything_can_be_called_from_its_events_C8(void **state)
+UNIT_WITH(test_keeper__everything_can_be_called_from_its_events_C8,
+          gateway_set_up, gateway_tear_down)
 {
     struct caller caller = {.fixture = *state};
     const struct tenure_keeper_options options = {.on_event = on_lost, .ctx = &caller};
@@ -439,7 +430,8 @@ static int try_everything(struct fixture *fixture, struct tenure_teardown *teard
 
 /* It inherits no lease, no marker and no thread; it can have its own, and ends as any process
  * does. Its parent notices nothing. */
-static void test_keeper__a_child_process_costs_its_parent_nothing_C7(void **state)
+UNIT_WITH(test_keeper__a_child_process_costs_its_parent_nothing_C7,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -492,7 +484,8 @@ static unsigned entries_of(const char *path)
     return count;
 }
 
-static void test_keeper__keepers_and_teardowns_leave_nothing_behind_C10(void **state)
+UNIT_WITH(test_keeper__keepers_and_teardowns_leave_nothing_behind_C10,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct listener listener = {0};
@@ -523,7 +516,7 @@ static void test_keeper__keepers_and_teardowns_leave_nothing_behind_C10(void **s
 
 /* A peer takes the key and lets it go at once: the loser is told once, and tries nothing by itself;
  * who wants the key again gets it as a new lease. */
-static void test_keeper__a_loser_stops_and_may_come_back_C11_C12(void **state)
+UNIT_WITH(test_keeper__a_loser_stops_and_may_come_back_C11_C12, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     uint64_t token = claim(fixture, "box");
@@ -561,7 +554,7 @@ static enum status count_and_send(void *ctx, int conn, struct slice bytes, uint6
 }
 
 /* W8: a loss that is seen costs no call, behind which it would wait while thousands are renewed. */
-static void test_keeper__a_takeover_is_believed_unasked(void **state)
+UNIT_WITH(test_keeper__a_takeover_is_believed_unasked, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct listener listener = {0};
@@ -594,7 +587,7 @@ static void test_keeper__a_takeover_is_believed_unasked(void **state)
 }
 
 /* The short form: a fifth of the leases, for two of their lives. */
-static void test_keeper__many_leases_cost_few_calls_C13(void **state)
+UNIT_WITH(test_keeper__many_leases_cost_few_calls_C13, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct listener listener = {0};
@@ -670,7 +663,7 @@ static int compare_tokens(const void *a, const void *b)
 
 /* A lease is the process's: each take of a thread is a grant of its own, and in the end nothing is
  * held that the table has not. */
-static void test_keeper__a_crowd_shares_one_key_C16(void **state)
+UNIT_WITH(test_keeper__a_crowd_shares_one_key_C16, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct member *members = calloc(CROWD, sizeof *members);
@@ -700,26 +693,8 @@ static void test_keeper__a_crowd_shares_one_key_C16(void **state)
 
 int main(int argc, char **argv)
 {
-#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_keeper__no_answer_ends_the_renewals_C1),
-        cmocka_unit_test(test_keeper__a_cut_cluster_ends_belief_in_time_C3),
-        cmocka_unit_test(test_keeper__a_renewal_counts_by_the_ttl_that_it_asked_for),
-        cmocka_unit_test(test_keeper__lets_go_what_came_back_too_late),
-        WITH_NODE(test_keeper__who_was_paused_does_not_believe_T12),
-        WITH_NODE(test_keeper__everything_can_be_called_from_its_events_C8),
-        WITH_NODE(test_keeper__a_child_process_costs_its_parent_nothing_C7),
-        WITH_NODE(test_keeper__keepers_and_teardowns_leave_nothing_behind_C10),
-        WITH_NODE(test_keeper__a_loser_stops_and_may_come_back_C11_C12),
-        WITH_NODE(test_keeper__a_takeover_is_believed_unasked),
-        WITH_NODE(test_keeper__many_leases_cost_few_calls_C13),
-        WITH_NODE(test_keeper__a_crowd_shares_one_key_C16),
-    };
     if (argc > 2 && strcmp(argv[1], HOLDER) == 0) {
         return hold(argv[2]);
     }
-    if (argc > 1) {
-        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
-    }
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return unit_main(argc, argv);
 }

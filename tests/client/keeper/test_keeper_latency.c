@@ -1,12 +1,5 @@
 /* A keeper whose requests take 15 ms to reach a real node, whose program the first argument names.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -15,8 +8,8 @@
 #include "client/rpc/client.h"
 #include "fsm/base/units.h"
 #include "tests/client/keeper/keeper_bed.h"
+#include "tests/unit.h"
 
-#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
 #define LATENCY_MS      15u
 #define KINDS           300u /* one after the other they would take 4.5 s */
 
@@ -68,7 +61,8 @@ static void open_gateway(struct gateway *gateway, unsigned kinds, uint64_t ttl_m
     atomic_store(&gateway->far, true);
 }
 
-static void test_keeper_latency__many_kinds_are_held_each_with_its_own_ttl(void **state)
+UNIT_WITH(test_keeper_latency__many_kinds_are_held_each_with_its_own_ttl,
+          gateway_set_up, gateway_tear_down)
 {
     struct gateway gateway = {.fixture = *state};
     unsigned held = 0;
@@ -90,7 +84,8 @@ static void test_keeper_latency__many_kinds_are_held_each_with_its_own_ttl(void 
     assert_int_equal(held, KINDS);
 }
 
-static void test_keeper_latency__shutdown_releases_all_namespaces_at_once(void **state)
+UNIT_WITH(test_keeper_latency__shutdown_releases_all_namespaces_at_once,
+          gateway_set_up, gateway_tear_down)
 {
     struct gateway gateway = {.fixture = *state};
     const struct tenure_shutdown how = {.deadline_ms = KINDS * LATENCY_MS - 500};
@@ -112,7 +107,8 @@ static void stop_slowly(void *ctx, const char *ns, const char *key, uint64_t dea
     gateway->peer = claimed_by_other(gateway->fixture, key);
 }
 
-static void test_keeper_latency__a_stop_beyond_the_deadline_keeps_its_marker(void **state)
+UNIT_WITH(test_keeper_latency__a_stop_beyond_the_deadline_keeps_its_marker,
+          gateway_set_up, gateway_tear_down)
 {
     struct gateway gateway = {.fixture = *state};
     const struct tenure_shutdown how = {.deadline_ms = 1000, .stop = stop_slowly, .ctx = &gateway};
@@ -122,7 +118,8 @@ static void test_keeper_latency__a_stop_beyond_the_deadline_keeps_its_marker(voi
 }
 
 /* A refresh may last a third of the TTL, which is 2 s here. */
-static void test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refresh(void **state)
+UNIT_WITH(test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refresh,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_teardown *teardown = NULL;
@@ -137,18 +134,4 @@ static void test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refres
     uint64_t began_ns = tenure_now_ns();
     assert_int_not_equal(tenure_teardown_end(teardown, 50, NULL), TENURE_ERROR_NONE);
     assert_in_range(tenure_now_ns() - began_ns, 0, 1300 * NS_PER_MS);
-}
-
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        WITH_NODE(test_keeper_latency__many_kinds_are_held_each_with_its_own_ttl),
-        WITH_NODE(test_keeper_latency__shutdown_releases_all_namespaces_at_once),
-        WITH_NODE(test_keeper_latency__a_stop_beyond_the_deadline_keeps_its_marker),
-        WITH_NODE(test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refresh),
-    };
-    if (argc > 1) {
-        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
-    }
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

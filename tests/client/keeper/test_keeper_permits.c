@@ -1,12 +1,5 @@
 /* The keeper with permits and queues, against a real node, whose program is named by the first
  * argument. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +8,7 @@
 
 #include "client/tenure_admin.h"
 #include "tests/client/keeper/keeper_bed.h"
+#include "tests/unit.h"
 
 #define WAITERS 20u
 
@@ -88,7 +82,8 @@ static void await_state(struct fixture *fixture, const char *key, uint64_t used,
     }
 }
 
-static void test_keeper_permits__are_counted_again_after_a_loss_whatever_the_limit(void **state)
+UNIT_WITH(test_keeper_permits__are_counted_again_after_a_loss_whatever_the_limit,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     expect_acquire(fixture, (struct request){.key = "a", .permit = slots(2, 2)}, "GRANTED");
@@ -118,7 +113,8 @@ static void test_keeper_permits__are_counted_again_after_a_loss_whatever_the_lim
     tenure_reply_free(&own->reply);
 }
 
-static void test_keeper_permits__a_refused_enlargement_keeps_the_lease(void **state)
+UNIT_WITH(test_keeper_permits__a_refused_enlargement_keeps_the_lease,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     expect_acquire(fixture, (struct request){.key = "a", .permit = slots(1, 2)}, "GRANTED");
@@ -129,7 +125,8 @@ static void test_keeper_permits__a_refused_enlargement_keeps_the_lease(void **st
     assert_true(shows(fixture, "slots", 2, 0));
 }
 
-static void test_keeper_permits__waiters_delay_no_renewal_and_leave_no_ticket(void **state)
+UNIT_WITH(test_keeper_permits__waiters_delay_no_renewal_and_leave_no_ticket,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     expect_acquire(fixture, (struct request){.key = "a", .permit = slots(1, 1)}, "GRANTED");
@@ -167,18 +164,4 @@ static void test_keeper_permits__waiters_delay_no_renewal_and_leave_no_ticket(vo
     await_state(fixture, "slots", 1, 0);
     assert_true(holds(fixture, "a"));
     assert_int_equal(close(cancel_fd), 0);
-}
-
-int main(int argc, char **argv)
-{
-#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
-    const struct CMUnitTest tests[] = {
-        WITH_NODE(test_keeper_permits__are_counted_again_after_a_loss_whatever_the_limit),
-        WITH_NODE(test_keeper_permits__a_refused_enlargement_keeps_the_lease),
-        WITH_NODE(test_keeper_permits__waiters_delay_no_renewal_and_leave_no_ticket),
-    };
-    if (argc > 1) {
-        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
-    }
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

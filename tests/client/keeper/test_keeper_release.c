@@ -1,20 +1,12 @@
 /* Which token a release through the keeper means, at a real node whose program the first argument
  * names. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <signal.h>
 #include <stdlib.h>
 
 #include "client/tenure.h"
 #include "tests/client/fake_node.h"
 #include "tests/client/keeper/keeper_bed.h"
-
-#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
+#include "tests/unit.h"
 
 static const struct tenure_item box = {.key = "box"};
 static const struct tenure_call box_call = {.ttl_ms = WAIT_MS, .items = &box, .item_count = 1};
@@ -29,7 +21,7 @@ static enum tenure_outcome_kind release(struct tenure_keeper *keeper, struct ten
     return kind;
 }
 
-static void test_keeper_release__leaves_the_marker_of_a_teardown(void **state)
+UNIT_WITH(test_keeper_release__leaves_the_marker_of_a_teardown, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_teardown *teardown = NULL;
@@ -48,7 +40,8 @@ static void test_keeper_release__leaves_the_marker_of_a_teardown(void **state)
     assert_false(holds(fixture, "box"));
 }
 
-static void test_keeper_release__leaves_the_lease_of_another_keeper(void **state)
+UNIT_WITH(test_keeper_release__leaves_the_lease_of_another_keeper,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_keeper *second = NULL;
@@ -61,7 +54,8 @@ static void test_keeper_release__leaves_the_lease_of_another_keeper(void **state
     assert_int_equal(release(fixture->keeper, box), TENURE_OUTCOME_RELEASED);
 }
 
-static void test_keeper_release__of_another_token_may_fail_and_the_lease_is_kept(void **state)
+UNIT_WITH(test_keeper_release__of_another_token_may_fail_and_the_lease_is_kept,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -79,7 +73,7 @@ static void test_keeper_release__of_another_token_may_fail_and_the_lease_is_kept
     assert_int_equal(claimed_by_other(fixture, "box"), TENURE_OUTCOME_HELD);
 }
 
-static void test_keeper_release__that_is_invalid_lets_nothing_go(void **state)
+UNIT_WITH(test_keeper_release__that_is_invalid_lets_nothing_go, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -92,9 +86,8 @@ static void test_keeper_release__that_is_invalid_lets_nothing_go(void **state)
 }
 
 /* A second claim is not answered, and has drawn token 9. */
-static void test_keeper_release__follows_a_grant_that_it_has_not_heard_of(void **state)
+UNIT(test_keeper_release__follows_a_grant_that_it_has_not_heard_of)
 {
-    (void)state;
     const struct keyed_outcome outcomes[] = {
         {.outcome = {.kind = OUTCOME_KIND_GRANTED, .token = 5}},
         {.outcome = {.kind = OUTCOME_KIND_STALE,
@@ -136,7 +129,8 @@ static void *wait_for_the_box(void *ctx)
     return NULL;
 }
 
-static void test_keeper_release__is_not_blocked_by_a_cancelled_thread(void **state)
+UNIT_WITH(test_keeper_release__is_not_blocked_by_a_cancelled_thread,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -147,20 +141,4 @@ static void test_keeper_release__is_not_blocked_by_a_cancelled_thread(void **sta
     assert_int_equal(pthread_cancel(thread), 0);
     assert_int_equal(pthread_join(thread, NULL), 0);
     assert_int_equal(release(fixture->keeper, box), TENURE_OUTCOME_NOT_OWNER);
-}
-
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        WITH_NODE(test_keeper_release__leaves_the_marker_of_a_teardown),
-        WITH_NODE(test_keeper_release__leaves_the_lease_of_another_keeper),
-        WITH_NODE(test_keeper_release__of_another_token_may_fail_and_the_lease_is_kept),
-        WITH_NODE(test_keeper_release__that_is_invalid_lets_nothing_go),
-        cmocka_unit_test(test_keeper_release__follows_a_grant_that_it_has_not_heard_of),
-        WITH_NODE(test_keeper_release__is_not_blocked_by_a_cancelled_thread),
-    };
-    if (argc > 1) {
-        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
-    }
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

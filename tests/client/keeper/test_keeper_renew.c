@@ -1,11 +1,4 @@
 /* Renewals beside other calls, at a real node whose program the first argument names. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,8 +8,8 @@
 #include "client/tenure_admin.h"
 #include "fsm/base/units.h"
 #include "tests/client/keeper/keeper_bed.h"
+#include "tests/unit.h"
 
-#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
 #define LEASES          1200u
 
 static bool had_the_lock;
@@ -29,9 +22,8 @@ static void *want_the_lock(void *ctx)
     return NULL;
 }
 
-static void test_keeper_renew__who_waits_for_the_lock_has_it_between_slices(void **state)
+UNIT(test_keeper_renew__who_waits_for_the_lock_has_it_between_slices)
 {
-    (void)state;
     struct tenure_keeper keeper = {.door = PTHREAD_MUTEX_INITIALIZER,
                                    .gate = PTHREAD_MUTEX_INITIALIZER,
                                    .lock = PTHREAD_MUTEX_INITIALIZER};
@@ -72,9 +64,8 @@ static void *ask_in_a_loop(void *ctx)
     return NULL;
 }
 
-static void test_keeper_renew__who_asks_in_a_loop_passes_the_renewer_once(void **state)
+UNIT(test_keeper_renew__who_asks_in_a_loop_passes_the_renewer_once)
 {
-    (void)state;
     struct crowd crowd = {.keeper = {.door = PTHREAD_MUTEX_INITIALIZER,
                                      .gate = PTHREAD_MUTEX_INITIALIZER,
                                      .lock = PTHREAD_MUTEX_INITIALIZER}};
@@ -107,7 +98,8 @@ static uint64_t count_leases(struct tenure_client *client)
     return count;
 }
 
-static void test_keeper_renew__each_lease_comes_back_with_its_own_metadata(void **state)
+UNIT_WITH(test_keeper_renew__each_lease_comes_back_with_its_own_metadata,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     static char keys[LEASES][12];
@@ -164,7 +156,7 @@ static enum status send_renewals_late(void *ctx, int conn, struct slice bytes, u
     return io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
 }
 
-static void test_keeper_renew__nothing_is_sent_after_a_release_D12(void **state)
+UNIT_WITH(test_keeper_renew__nothing_is_sent_after_a_release_D12, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     atomic_bool unsent = false;
@@ -191,18 +183,4 @@ static void test_keeper_renew__nothing_is_sent_after_a_release_D12(void **state)
     tenure_keeper_destroy(keeper);
     tenure_client_destroy(client);
     assert_false(sent_after);
-}
-
-int main(int argc, char **argv)
-{
-    if (argc > 1) {
-        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
-    }
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_keeper_renew__who_waits_for_the_lock_has_it_between_slices),
-        cmocka_unit_test(test_keeper_renew__who_asks_in_a_loop_passes_the_renewer_once),
-        WITH_NODE(test_keeper_renew__each_lease_comes_back_with_its_own_metadata),
-        WITH_NODE(test_keeper_renew__nothing_is_sent_after_a_release_D12),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

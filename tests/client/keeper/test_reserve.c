@@ -1,12 +1,5 @@
 /* A gateway against itself: its reaper and its acquires are one owner to the node, whose program is
  * named by the first argument, and must not get one sandbox both. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <limits.h>
 #include <pthread.h>
 #include <signal.h>
@@ -16,6 +9,7 @@
 
 #include "tests/client/fake_node.h"
 #include "tests/client/keeper/keeper_bed.h"
+#include "tests/unit.h"
 
 static const struct tenure_call teardown_call = {.ttl_ms = TTL_MS};
 
@@ -58,7 +52,8 @@ static void expect_outcomes(struct tenure_reply *reply, const enum tenure_outcom
     tenure_reply_free(reply);
 }
 
-static void test_reserve__a_reserved_key_is_refused_and_the_others_are_not(void **state)
+UNIT_WITH(test_reserve__a_reserved_key_is_refused_and_the_others_are_not,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     static const char *const keys[] = {"a", "box", "held", "box", "b"};
@@ -88,7 +83,7 @@ static void test_reserve__a_reserved_key_is_refused_and_the_others_are_not(void 
 }
 
 /* Duty of a gateway that starts: adopt what nobody owns, all of it in one call. */
-static void test_reserve__many_are_adopted_in_one_call(void **state)
+UNIT_WITH(test_reserve__many_are_adopted_in_one_call, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     static const char *const keys[] = {"a", "held", "box", "b"};
@@ -116,7 +111,7 @@ static bool say_no(void *ctx)
     return false;
 }
 
-static void test_reserve__what_is_in_use_stays_free(void **state)
+UNIT_WITH(test_reserve__what_is_in_use_stays_free, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     unsigned asked = 0;
@@ -135,7 +130,7 @@ static void *claim_box(void *ctx)
 }
 
 /* The node stands still, and the acquire with it: then nobody is asked whether it is idle. */
-static void test_reserve__what_is_being_acquired_is_left_alone(void **state)
+UNIT_WITH(test_reserve__what_is_being_acquired_is_left_alone, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     pthread_t thread;
@@ -151,7 +146,7 @@ static void test_reserve__what_is_being_acquired_is_left_alone(void **state)
     assert_true(holds(fixture, "box"));
 }
 
-static void test_reserve__its_teardown_keeps_everybody_out(void **state)
+UNIT_WITH(test_reserve__its_teardown_keeps_everybody_out, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -181,7 +176,7 @@ static void test_reserve__its_teardown_keeps_everybody_out(void **state)
 
 /* A peer has it: the reaper leaves the sandbox alone, and the keeper finds out what became of its
  * own lease. */
-static void test_reserve__a_refused_teardown_leaves_it_reserved(void **state)
+UNIT_WITH(test_reserve__a_refused_teardown_leaves_it_reserved, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -207,7 +202,8 @@ static void test_reserve__a_refused_teardown_leaves_it_reserved(void **state)
     tenure_reservation_end(reserve(fixture, "box"));
 }
 
-static void test_reserve__a_refused_teardown_tells_that_the_lease_is_lost(void **state)
+UNIT_WITH(test_reserve__a_refused_teardown_tells_that_the_lease_is_lost,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -228,9 +224,8 @@ static void test_reserve__a_refused_teardown_tells_that_the_lease_is_lost(void *
 }
 
 /* The lease may have become a marker that ends long before it. */
-static void test_reserve__a_teardown_that_may_have_begun_shortens_belief(void **state)
+UNIT(test_reserve__a_teardown_that_may_have_begun_shortens_belief)
 {
-    (void)state;
     struct fixture fixture = {0};
     struct tenure_reply *reply = NULL;
     struct tenure_teardown *teardown = NULL;
@@ -271,7 +266,8 @@ static void *release_box(void *ctx)
 }
 
 /* Behind a release of the key, to which the node says nothing. */
-static void test_reserve__a_teardown_that_can_not_begin_ends_at_its_deadline(void **state)
+UNIT_WITH(test_reserve__a_teardown_that_can_not_begin_ends_at_its_deadline,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -306,7 +302,7 @@ static void expect_release(struct fixture *fixture, const struct tenure_item *it
 }
 
 /* It comes from a user that has gone, and means the lease. */
-static void test_reserve__a_release_of_ours_leaves_the_marker(void **state)
+UNIT_WITH(test_reserve__a_release_of_ours_leaves_the_marker, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_reply *reply = NULL;
@@ -408,7 +404,7 @@ static bool reap(struct books *books)
     return true;
 }
 
-static void test_reserve__nobody_is_handed_what_is_being_stopped(void **state)
+UNIT_WITH(test_reserve__nobody_is_handed_what_is_being_stopped, gateway_set_up, gateway_tear_down)
 {
     struct books books = {.fixture = *state, .working = 2};
     pthread_t threads[2];
@@ -426,26 +422,4 @@ static void test_reserve__nobody_is_handed_what_is_being_stopped(void **state)
     reaped += reap(&books); /* now it is idle in any case */
     assert_true(reaped > 0 && atomic_load(&books.served) > 0);
     assert_int_equal(atomic_load(&books.hurt), 0);
-}
-
-int main(int argc, char **argv)
-{
-#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
-    const struct CMUnitTest tests[] = {
-        WITH_NODE(test_reserve__a_reserved_key_is_refused_and_the_others_are_not),
-        WITH_NODE(test_reserve__many_are_adopted_in_one_call),
-        WITH_NODE(test_reserve__what_is_in_use_stays_free),
-        WITH_NODE(test_reserve__what_is_being_acquired_is_left_alone),
-        WITH_NODE(test_reserve__its_teardown_keeps_everybody_out),
-        WITH_NODE(test_reserve__a_refused_teardown_leaves_it_reserved),
-        WITH_NODE(test_reserve__a_refused_teardown_tells_that_the_lease_is_lost),
-        cmocka_unit_test(test_reserve__a_teardown_that_may_have_begun_shortens_belief),
-        WITH_NODE(test_reserve__a_teardown_that_can_not_begin_ends_at_its_deadline),
-        WITH_NODE(test_reserve__a_release_of_ours_leaves_the_marker),
-        WITH_NODE(test_reserve__nobody_is_handed_what_is_being_stopped),
-    };
-    if (argc > 1) {
-        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
-    }
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,5 @@
 /* The end of a gateway, against a real node whose program is named by the first argument: what it
  * held is stopped under a marker or released, what a peer has is left alone, and nothing hangs. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -14,6 +7,7 @@
 #include <unistd.h>
 
 #include "tests/client/keeper/keeper_bed.h"
+#include "tests/unit.h"
 
 #define SLACK_NS 2000000000ull /* of a busy machine */
 
@@ -47,7 +41,7 @@ static void expect_freed(const struct fixture *fixture)
     assert_null(fixture->keeper);
 }
 
-static void test_shutdown__leases_are_released(void **state)
+UNIT_WITH(test_shutdown__leases_are_released, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     const struct tenure_shutdown how = {0};
@@ -72,7 +66,8 @@ static void test_shutdown__leases_are_released(void **state)
 }
 
 /* The first stop outlasts both leases: the second one has lapsed when its turn comes. */
-static void test_shutdown__sandboxes_are_stopped_one_by_one_under_claim(void **state)
+UNIT_WITH(test_shutdown__sandboxes_are_stopped_one_by_one_under_claim,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct stops stops = {.fixture = fixture, .pause_ms = TTL_MS + TTL_MS / 2};
@@ -101,7 +96,7 @@ static void take_the_rest(void *ctx, const char *ns, const char *key, uint64_t d
     take_away(stops->fixture, "b");
 }
 
-static void test_shutdown__what_a_peer_has_by_then_is_left_alone(void **state)
+UNIT_WITH(test_shutdown__what_a_peer_has_by_then_is_left_alone, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct stops stops = {.fixture = fixture};
@@ -135,7 +130,8 @@ static void stand_in(void *ctx, const char *ns, const char *key, uint64_t deadli
     tenure_client_destroy(twin);
 }
 
-static void test_shutdown__another_process_of_our_name_keeps_its_lease_D18(void **state)
+UNIT_WITH(test_shutdown__another_process_of_our_name_keeps_its_lease_D18,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct stops stops = {.fixture = fixture};
@@ -148,7 +144,8 @@ static void test_shutdown__another_process_of_our_name_keeps_its_lease_D18(void 
 }
 
 /* A call of the keeper may hang when the time is over: then everything stays, to be tried again. */
-static void test_shutdown__a_silent_node_costs_the_deadline_and_no_more(void **state)
+UNIT_WITH(test_shutdown__a_silent_node_costs_the_deadline_and_no_more,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct stops stops = {.fixture = fixture};
@@ -167,7 +164,7 @@ static void test_shutdown__a_silent_node_costs_the_deadline_and_no_more(void **s
     expect_freed(fixture);
 }
 
-static void test_shutdown__without_a_keeper_the_client_ends(void **state)
+UNIT_WITH(test_shutdown__without_a_keeper_the_client_ends, gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     const struct tenure_shutdown how = {0};
@@ -195,7 +192,7 @@ static void on_event_quit(void *ctx, const struct tenure_event *event)
     atomic_store(&quitter->thread, gettid());
 }
 
-static void test_shutdown__works_from_a_listener_C8(void **state)
+UNIT_WITH(test_shutdown__works_from_a_listener_C8, gateway_set_up, gateway_tear_down)
 {
     struct quitter quitter = {.client = gateway_connect(*state, "gateway-c")};
     const struct tenure_keeper_options options = {.on_event = on_event_quit, .ctx = &quitter};
@@ -212,22 +209,4 @@ static void test_shutdown__works_from_a_listener_C8(void **state)
     }
     assert_true(quitter.left == 0 && quitter.keeper == NULL && quitter.client == NULL);
     assert_int_equal(claimed_by_other(*state, "box"), TENURE_OUTCOME_GRANTED);
-}
-
-int main(int argc, char **argv)
-{
-#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
-    const struct CMUnitTest tests[] = {
-        WITH_NODE(test_shutdown__leases_are_released),
-        WITH_NODE(test_shutdown__sandboxes_are_stopped_one_by_one_under_claim),
-        WITH_NODE(test_shutdown__what_a_peer_has_by_then_is_left_alone),
-        WITH_NODE(test_shutdown__another_process_of_our_name_keeps_its_lease_D18),
-        WITH_NODE(test_shutdown__works_from_a_listener_C8),
-        WITH_NODE(test_shutdown__a_silent_node_costs_the_deadline_and_no_more),
-        WITH_NODE(test_shutdown__without_a_keeper_the_client_ends),
-    };
-    if (argc > 1) {
-        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
-    }
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

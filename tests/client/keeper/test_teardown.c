@@ -1,15 +1,11 @@
 /* A held teardown at a node that does what a script says: what is not answered is asked again. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include <poll.h>
 
 #include "client/tenure.h"
 #include "tests/client/fake_node.h"
+#include "tests/unit.h"
 
 #define LONG_MS  20000u /* for hangs */
 #define SHORT_MS 500u
@@ -60,9 +56,8 @@ static void stop(struct bed *bed)
     fake_node_stop(bed->node, false);
 }
 
-static void test_teardown__a_lost_answer_does_not_leave_the_marker(void **state)
+UNIT(test_teardown__a_lost_answer_does_not_leave_the_marker)
 {
-    (void)state;
     const struct fake_step steps[] = {
         ANSWER(granted),
         {.kind = FAKE_STEP_HANG_UP},
@@ -76,9 +71,8 @@ static void test_teardown__a_lost_answer_does_not_leave_the_marker(void **state)
 }
 
 /* At the deadline, or when the node refuses what it may have done before. */
-static void test_teardown__what_may_be_left_is_unknown(void **state)
+UNIT(test_teardown__what_may_be_left_is_unknown)
 {
-    (void)state;
     const struct fake_step steps[] = {
         ANSWER(granted),
         {.kind = FAKE_STEP_HANG_UP},
@@ -96,9 +90,8 @@ static void test_teardown__what_may_be_left_is_unknown(void **state)
 }
 
 /* And not a third of the TTL later, which two of them would not survive. */
-static void test_teardown__an_unanswered_refresh_comes_again_soon(void **state)
+UNIT(test_teardown__an_unanswered_refresh_comes_again_soon)
 {
-    (void)state;
     const struct fake_step steps[] = {ANSWER(granted),
                                       {.kind = FAKE_STEP_HANG_UP},
                                       {.kind = FAKE_STEP_HANG_UP},
@@ -163,9 +156,8 @@ static void end_gateway(struct gateway *gateway, bool stops)
     fake_node_stop(gateway->node, false);
 }
 
-static void test_teardown__a_gateway_releases_behind_a_lost_answer(void **state)
+UNIT(test_teardown__a_gateway_releases_behind_a_lost_answer)
 {
-    (void)state;
     const struct fake_step steps[] = {
         ANSWER(granted), {.kind = FAKE_STEP_HANG_UP}, ANSWER(released)};
     struct gateway gateway = open_gateway(steps, 3);
@@ -190,9 +182,8 @@ static void acquire_unheard(struct gateway *gateway)
     }
 }
 
-static void test_teardown__a_gateway_releases_an_unheard_grant(void **state)
+UNIT(test_teardown__a_gateway_releases_an_unheard_grant)
 {
-    (void)state;
     const struct fake_step steps[] = {ANSWER(granted),
                                       {.kind = FAKE_STEP_HANG_UP},
                                       {.kind = FAKE_STEP_HANG_UP},
@@ -203,9 +194,8 @@ static void test_teardown__a_gateway_releases_an_unheard_grant(void **state)
     end_gateway(&gateway, false);
 }
 
-static void test_teardown__a_gateway_stops_what_an_unheard_grant_was_for(void **state)
+UNIT(test_teardown__a_gateway_stops_what_an_unheard_grant_was_for)
 {
-    (void)state;
     const struct fake_step steps[] = {ANSWER(granted),
                                       {.kind = FAKE_STEP_HANG_UP},
                                       {.kind = FAKE_STEP_HANG_UP},
@@ -215,17 +205,4 @@ static void test_teardown__a_gateway_stops_what_an_unheard_grant_was_for(void **
     struct gateway gateway = open_gateway(steps, 6);
     acquire_unheard(&gateway);
     end_gateway(&gateway, true);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_teardown__a_lost_answer_does_not_leave_the_marker),
-        cmocka_unit_test(test_teardown__what_may_be_left_is_unknown),
-        cmocka_unit_test(test_teardown__an_unanswered_refresh_comes_again_soon),
-        cmocka_unit_test(test_teardown__a_gateway_releases_behind_a_lost_answer),
-        cmocka_unit_test(test_teardown__a_gateway_releases_an_unheard_grant),
-        cmocka_unit_test(test_teardown__a_gateway_stops_what_an_unheard_grant_was_for),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,20 +1,13 @@
 /* Teardowns of one key under one owner exclude each other, at a real node whose program the first
  * argument names. Each has a client of its own, and shares nothing with the other, as in two
  * processes. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <stdatomic.h>
 #include <stdlib.h>
 
 #include "client/rpc/client.h"
 #include "tests/client/keeper/keeper_bed.h"
+#include "tests/unit.h"
 
-#define WITH_NODE(test) cmocka_unit_test_setup_teardown(test, gateway_set_up, gateway_tear_down)
 #define RACERS          6u
 #define RACES           12u
 
@@ -53,7 +46,8 @@ static enum tenure_outcome_kind begin(struct tenure_client *client, struct tenur
 }
 
 /* Its short TTL must not become the marker's. */
-static void test_teardown_claim__the_second_is_refused_and_changes_nothing(void **state)
+UNIT_WITH(test_teardown_claim__the_second_is_refused_and_changes_nothing,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_client *twin = gateway_connect(fixture, "gateway-a");
@@ -74,7 +68,8 @@ static void test_teardown_claim__the_second_is_refused_and_changes_nothing(void 
     tenure_client_destroy(twin);
 }
 
-static void test_teardown_claim__the_identity_of_a_lease_is_still_checked(void **state)
+UNIT_WITH(test_teardown_claim__the_identity_of_a_lease_is_still_checked,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     struct tenure_teardown *teardown = NULL;
@@ -109,7 +104,7 @@ static void *take_a_turn(void *ctx)
     return NULL;
 }
 
-static void test_teardown_claim__those_that_wait_take_turns(void **state)
+UNIT_WITH(test_teardown_claim__those_that_wait_take_turns, gateway_set_up, gateway_tear_down)
 {
     struct race race = {.fixture = *state};
     for (unsigned round = 0; round < RACES; round++) {
@@ -134,7 +129,8 @@ static enum status lose_a_reply(void *ctx, int conn, struct buf *in, uint64_t de
                                                                           : st;
 }
 
-static void test_teardown_claim__a_lost_grant_is_taken_up_where_the_nonce_proves_it(void **state)
+UNIT_WITH(test_teardown_claim__a_lost_grant_is_taken_up_where_the_nonce_proves_it,
+          gateway_set_up, gateway_tear_down)
 {
     struct fixture *fixture = *state;
     atomic_int replies = 0;
@@ -157,18 +153,4 @@ static void test_teardown_claim__a_lost_grant_is_taken_up_where_the_nonce_proves
                      TENURE_ERROR_UNKNOWN);
     assert_null(teardown);
     tenure_client_destroy(client);
-}
-
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        WITH_NODE(test_teardown_claim__the_second_is_refused_and_changes_nothing),
-        WITH_NODE(test_teardown_claim__the_identity_of_a_lease_is_still_checked),
-        WITH_NODE(test_teardown_claim__those_that_wait_take_turns),
-        WITH_NODE(test_teardown_claim__a_lost_grant_is_taken_up_where_the_nonce_proves_it),
-    };
-    if (argc > 1) {
-        (void)setenv(GATEWAY_PROGRAM, argv[1], 1);
-    }
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

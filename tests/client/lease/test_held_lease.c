@@ -1,13 +1,8 @@
 /* What a holder believes: both sides of every deadline, answers that overtake each other, writes
  * whose fate is open. Times are seconds of a clock of the test's own. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "client/lease/held_lease.h"
 #include "fsm/base/units.h"
+#include "tests/unit.h"
 
 #define TTL_MS    10000u
 #define S(second) ((second) * 1000 * NS_PER_MS)
@@ -63,9 +58,8 @@ static struct outcome refusal(enum outcome_kind kind, const char *owner, uint64_
     return outcome;
 }
 
-static void test_held_lease__counts_from_before_it_asked_and_ends_early_T12(void **state)
+UNIT(test_held_lease__counts_from_before_it_asked_and_ends_early_T12)
 {
-    (void)state;
     struct held_lease holding = held();
     assert_true(held_lease_believes(&holding, S(1) + HELD_NS - 1));
     assert_false(held_lease_believes(&holding, S(1) + HELD_NS));
@@ -76,9 +70,8 @@ static void test_held_lease__counts_from_before_it_asked_and_ends_early_T12(void
     assert_false(held_lease_news(&holding, S(100), &now));
 }
 
-static void test_held_lease__nothing_is_believed_before_an_answer(void **state)
+UNIT(test_held_lease__nothing_is_believed_before_an_answer)
 {
-    (void)state;
     struct held_lease holding;
     held_lease_init(&holding);
     uint64_t number = held_lease_ask(&holding, S(1), TTL_MS);
@@ -88,9 +81,8 @@ static void test_held_lease__nothing_is_believed_before_an_answer(void **state)
     assert_true(held_lease_renew_ns(&holding, S(1)) == UINT64_MAX);
 }
 
-static void test_held_lease__the_higher_position_counts_whatever_came_first(void **state)
+UNIT(test_held_lease__the_higher_position_counts_whatever_came_first)
 {
-    (void)state;
     struct held_lease holding = held();
     uint64_t first = held_lease_ask(&holding, S(2), TTL_MS);
     uint64_t second = held_lease_ask(&holding, S(3), TTL_MS);
@@ -108,9 +100,8 @@ static void test_held_lease__the_higher_position_counts_whatever_came_first(void
 }
 
 /* A restore, a recovery and a new cluster begin the log at a lower index. */
-static void test_held_lease__what_is_asked_later_counts_in_a_log_that_began_anew(void **state)
+UNIT(test_held_lease__what_is_asked_later_counts_in_a_log_that_began_anew)
 {
-    (void)state;
     struct held_lease holding = held();
     answer_at(&holding, held_lease_ask(&holding, S(2), TTL_MS), S(2), &renewed_5, 5000);
     uint64_t earlier = held_lease_ask(&holding, S(3), TTL_MS);
@@ -125,9 +116,8 @@ static void test_held_lease__what_is_asked_later_counts_in_a_log_that_began_anew
     assert_true(holding.is_final);
 }
 
-static void test_held_lease__an_open_write_may_have_shortened_it(void **state)
+UNIT(test_held_lease__an_open_write_may_have_shortened_it)
 {
-    (void)state;
     struct held_lease holding = held();
     uint64_t number = held_lease_ask(&holding, S(2), 1000);
     assert_true(held_lease_until_ns(&holding) == S(2) + 990 * NS_PER_MS);
@@ -142,9 +132,8 @@ static void test_held_lease__an_open_write_may_have_shortened_it(void **state)
     assert_true(held_lease_until_ns(&holding) == S(2) + 1 + HELD_NS);
 }
 
-static void test_held_lease__what_was_asked_before_a_write_failed_has_not_seen_it(void **state)
+UNIT(test_held_lease__what_was_asked_before_a_write_failed_has_not_seen_it)
 {
-    (void)state;
     struct held_lease holding = held();
     uint64_t heartbeat = held_lease_ask(&holding, S(2), 1000);
     uint64_t renewal = held_lease_ask(&holding, S(2), TTL_MS);
@@ -155,9 +144,8 @@ static void test_held_lease__what_was_asked_before_a_write_failed_has_not_seen_i
     assert_true(held_lease_until_ns(&holding) == S(2) + HELD_NS);
 }
 
-static void test_held_lease__many_open_writes_are_taken_together(void **state)
+UNIT(test_held_lease__many_open_writes_are_taken_together)
 {
-    (void)state;
     struct held_lease holding = held();
     uint64_t numbers[2 * HELD_LEASE_OPEN_MAX];
     for (unsigned i = 0; i < 2 * HELD_LEASE_OPEN_MAX; i++) {
@@ -170,9 +158,8 @@ static void test_held_lease__many_open_writes_are_taken_together(void **state)
     assert_true(held_lease_until_ns(&holding) == S(1) + HELD_NS);
 }
 
-static void test_held_lease__verdicts_end_it_for_good(void **state)
+UNIT(test_held_lease__verdicts_end_it_for_good)
 {
-    (void)state;
     struct outcome verdicts[] = {
         refusal(OUTCOME_KIND_LOST, "peer", 6), refusal(OUTCOME_KIND_HELD, "peer", 6),
         refusal(OUTCOME_KIND_LAPSED, NULL, 0), refusal(OUTCOME_KIND_STALE, "me", 7),
@@ -190,9 +177,8 @@ static void test_held_lease__verdicts_end_it_for_good(void **state)
     }
 }
 
-static void test_held_lease__a_refusal_that_names_this_lease_leaves_it_D5(void **state)
+UNIT(test_held_lease__a_refusal_that_names_this_lease_leaves_it_D5)
 {
-    (void)state;
     struct held_lease holding = held();
     struct outcome own = refusal(OUTCOME_KIND_TEARDOWN, "me", 5);
     own.holder.ms_left = TTL_MS - 1000;
@@ -200,9 +186,8 @@ static void test_held_lease__a_refusal_that_names_this_lease_leaves_it_D5(void *
     assert_true(held_lease_until_ns(&holding) == S(1) + HELD_NS);
 }
 
-static void test_held_lease__a_refusal_tells_what_an_unknown_write_has_left(void **state)
+UNIT(test_held_lease__a_refusal_tells_what_an_unknown_write_has_left)
 {
-    (void)state;
     struct held_lease holding = held();
     /* A heartbeat with a short TTL was done, and nobody heard so. */
     held_lease_unknown(&holding, held_lease_ask(&holding, S(2), 1000));
@@ -212,9 +197,8 @@ static void test_held_lease__a_refusal_tells_what_an_unknown_write_has_left(void
     assert_true(held_lease_until_ns(&holding) == S(2) + 1 + 495 * NS_PER_MS);
 }
 
-static void test_held_lease__after_the_deadline_only_the_same_token_brings_it_back(void **state)
+UNIT(test_held_lease__after_the_deadline_only_the_same_token_brings_it_back)
 {
-    (void)state;
     enum held_lease_state now;
     struct held_lease holding = held();
     assert_true(held_lease_news(&holding, S(20), &now));
@@ -229,9 +213,8 @@ static void test_held_lease__after_the_deadline_only_the_same_token_brings_it_ba
     assert_false(held_lease_believes(&holding, S(40)));
 }
 
-static void test_held_lease__a_loss_is_told_though_it_is_over(void **state)
+UNIT(test_held_lease__a_loss_is_told_though_it_is_over)
 {
-    (void)state;
     enum held_lease_state now;
     struct held_lease holding = held();
     held_lease_expire(&holding, S(1) + HELD_NS);
@@ -245,9 +228,8 @@ static void test_held_lease__a_loss_is_told_though_it_is_over(void **state)
 }
 
 /* Whoever is granted it hears so; a peer took it, as another acquire has heard. */
-static void test_held_lease__a_grant_that_is_over_when_it_is_heard_of_is_lost(void **state)
+UNIT(test_held_lease__a_grant_that_is_over_when_it_is_heard_of_is_lost)
 {
-    (void)state;
     struct held_lease holding;
     held_lease_init(&holding);
     uint64_t first = held_lease_ask(&holding, S(1), TTL_MS);
@@ -264,9 +246,8 @@ static void test_held_lease__a_grant_that_is_over_when_it_is_heard_of_is_lost(vo
 }
 
 /* Though nobody was told of that, for the process stood still. */
-static void test_held_lease__a_loss_is_told_behind_another_and_a_grant(void **state)
+UNIT(test_held_lease__a_loss_is_told_behind_another_and_a_grant)
 {
-    (void)state;
     static const struct outcome granted_8 = {.kind = OUTCOME_KIND_GRANTED, .token = 8};
     static const struct outcome renewed_8 = {.kind = OUTCOME_KIND_RENEWED, .token = 8};
     struct held_lease holding = held();
@@ -283,9 +264,8 @@ static void test_held_lease__a_loss_is_told_behind_another_and_a_grant(void **st
 }
 
 /* Likewise, where that grant was an older one than what is held. */
-static void test_held_lease__a_loss_is_told_behind_a_grant_that_was_overtaken(void **state)
+UNIT(test_held_lease__a_loss_is_told_behind_a_grant_that_was_overtaken)
 {
-    (void)state;
     static const struct outcome granted_4 = {.kind = OUTCOME_KIND_GRANTED, .token = 4};
     struct held_lease holding = held();
     enum held_lease_state now;
@@ -299,9 +279,8 @@ static void test_held_lease__a_loss_is_told_behind_a_grant_that_was_overtaken(vo
     assert_int_equal(now, HELD_LEASE_STATE_LOST);
 }
 
-static void test_held_lease__a_failed_renewal_is_jeopardy_D14(void **state)
+UNIT(test_held_lease__a_failed_renewal_is_jeopardy_D14)
 {
-    (void)state;
     enum held_lease_state now;
     struct held_lease holding = held();
     held_lease_unknown(&holding, held_lease_ask(&holding, S(2), TTL_MS));
@@ -313,9 +292,8 @@ static void test_held_lease__a_failed_renewal_is_jeopardy_D14(void **state)
     assert_int_equal(now, HELD_LEASE_STATE_SAFE);
 }
 
-static void test_held_lease__what_was_let_go_does_not_come_back_D12(void **state)
+UNIT(test_held_lease__what_was_let_go_does_not_come_back_D12)
 {
-    (void)state;
     struct held_lease holding = held();
     uint64_t renewal = held_lease_ask(&holding, S(2), TTL_MS);
     held_lease_let_go(&holding);
@@ -328,9 +306,8 @@ static void test_held_lease__what_was_let_go_does_not_come_back_D12(void **state
 }
 
 /* However late its answer comes, it is not believed in any longer for that. */
-static void test_held_lease__a_grant_that_waited_counts_from_its_submission_C4(void **state)
+UNIT(test_held_lease__a_grant_that_waited_counts_from_its_submission_C4)
 {
-    (void)state;
     const uint64_t delays_ns[] = {0, HELD_NS / 5, HELD_NS - 1, HELD_NS, 2 * HELD_NS};
     for (unsigned i = 0; i < sizeof delays_ns / sizeof delays_ns[0]; i++) {
         enum held_lease_state now;
@@ -355,9 +332,8 @@ static void test_held_lease__a_grant_that_waited_counts_from_its_submission_C4(v
     }
 }
 
-static void test_held_lease__renewals_keep_their_schedule(void **state)
+UNIT(test_held_lease__renewals_keep_their_schedule)
 {
-    (void)state;
     struct held_lease holding = held();
     uint64_t period_ns = ms_to_ns(TTL_MS) / 3;
     uint64_t due_ns = S(1) + period_ns;
@@ -367,30 +343,4 @@ static void test_held_lease__renewals_keep_their_schedule(void **state)
     assert_true(held_lease_renew_ns(&holding, due_ns + 7) == S(1) + 2 * period_ns);
     /* Behind a pause it is the next one that can be kept. */
     assert_true(held_lease_renew_ns(&holding, S(1) + 4 * period_ns) == S(1) + 5 * period_ns);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_held_lease__counts_from_before_it_asked_and_ends_early_T12),
-        cmocka_unit_test(test_held_lease__nothing_is_believed_before_an_answer),
-        cmocka_unit_test(test_held_lease__the_higher_position_counts_whatever_came_first),
-        cmocka_unit_test(test_held_lease__what_is_asked_later_counts_in_a_log_that_began_anew),
-        cmocka_unit_test(test_held_lease__an_open_write_may_have_shortened_it),
-        cmocka_unit_test(test_held_lease__what_was_asked_before_a_write_failed_has_not_seen_it),
-        cmocka_unit_test(test_held_lease__many_open_writes_are_taken_together),
-        cmocka_unit_test(test_held_lease__verdicts_end_it_for_good),
-        cmocka_unit_test(test_held_lease__a_refusal_that_names_this_lease_leaves_it_D5),
-        cmocka_unit_test(test_held_lease__a_refusal_tells_what_an_unknown_write_has_left),
-        cmocka_unit_test(test_held_lease__after_the_deadline_only_the_same_token_brings_it_back),
-        cmocka_unit_test(test_held_lease__a_loss_is_told_though_it_is_over),
-        cmocka_unit_test(test_held_lease__a_grant_that_is_over_when_it_is_heard_of_is_lost),
-        cmocka_unit_test(test_held_lease__a_loss_is_told_behind_another_and_a_grant),
-        cmocka_unit_test(test_held_lease__a_loss_is_told_behind_a_grant_that_was_overtaken),
-        cmocka_unit_test(test_held_lease__a_failed_renewal_is_jeopardy_D14),
-        cmocka_unit_test(test_held_lease__what_was_let_go_does_not_come_back_D12),
-        cmocka_unit_test(test_held_lease__a_grant_that_waited_counts_from_its_submission_C4),
-        cmocka_unit_test(test_held_lease__renewals_keep_their_schedule),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

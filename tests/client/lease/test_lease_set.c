@@ -2,17 +2,12 @@
  * whose verdict still counts. Times are seconds of a clock of the test's own. */
 #include "client/lease/lease_set.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 #include <string.h>
 
 #include "fsm/base/units.h"
 #include "tests/client/lease/lease_set_bed.h"
+#include "tests/unit.h"
 
 #define TTL_MS    12000u /* a third of it is four seconds */
 #define S(second) ((uint64_t)(second)*1000 * NS_PER_MS)
@@ -97,9 +92,8 @@ static void expect_final_loss(struct lease_set *keeping, uint64_t now_ns)
     assert_false(lease_set_news(keeping, now_ns, &event));
 }
 
-static void test_lease_set__renews_each_third_however_long_answers_take(void **state)
+UNIT(test_lease_set__renews_each_third_however_long_answers_take)
 {
-    (void)state;
     struct lease_set keeping;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
@@ -116,9 +110,8 @@ static void test_lease_set__renews_each_third_however_long_answers_take(void **s
 }
 
 /* By what somebody else has seen, as far as that is news. */
-static void test_lease_set__a_lease_in_doubt_is_renewed_at_once(void **state)
+UNIT(test_lease_set__a_lease_in_doubt_is_renewed_at_once)
 {
-    (void)state;
     struct lease_set keeping;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
@@ -141,9 +134,8 @@ static void test_lease_set__a_lease_in_doubt_is_renewed_at_once(void **state)
 }
 
 /* It holds for a grant that is not heard of yet, too. */
-static void test_lease_set__a_doubt_outlasts_an_acquire(void **state)
+UNIT(test_lease_set__a_doubt_outlasts_an_acquire)
 {
-    (void)state;
     static const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 5};
     struct lease_set keeping;
     lease_set_init(&keeping);
@@ -170,9 +162,8 @@ static void test_lease_set__a_doubt_outlasts_an_acquire(void **state)
 }
 
 /* Two threads wait for one key, longer than its TTL; the first one gets it. */
-static void test_lease_set__who_waits_for_a_key_does_not_shorten_its_lease(void **state)
+UNIT(test_lease_set__who_waits_for_a_key_does_not_shorten_its_lease)
 {
-    (void)state;
     static const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 5};
     struct lease_set keeping;
     uint64_t numbers[2];
@@ -192,9 +183,8 @@ static void test_lease_set__who_waits_for_a_key_does_not_shorten_its_lease(void 
 
 /* T8: a tenth of a second is a life like any other: renewed for ten seconds by answers that take a
  * fifth of it, nobody notices anything; then it ends in time. */
-static void test_lease_set__short_leases_work(void **state)
+UNIT(test_lease_set__short_leases_work)
 {
-    (void)state;
     enum { TTL = 100, ROUND_TRIP = 20 };
     struct lease_set keeping;
     uint64_t number = 0;
@@ -229,9 +219,8 @@ static void test_lease_set__short_leases_work(void **state)
     lease_set_deinit(&keeping);
 }
 
-static void test_lease_set__takes_along_who_is_due_soon(void **state)
+UNIT(test_lease_set__takes_along_who_is_due_soon)
 {
-    (void)state;
     struct lease_set keeping;
     lease_set_init(&keeping);
     char key[16];
@@ -260,9 +249,8 @@ static void test_lease_set__takes_along_who_is_due_soon(void **state)
     lease_set_deinit(&keeping);
 }
 
-static void test_lease_set__danger_loss_and_return_are_told_once(void **state)
+UNIT(test_lease_set__danger_loss_and_return_are_told_once)
 {
-    (void)state;
     struct lease_set keeping;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
@@ -288,9 +276,8 @@ static void test_lease_set__danger_loss_and_return_are_told_once(void **state)
     lease_set_deinit(&keeping);
 }
 
-static void test_lease_set__what_the_table_has_lost_is_established_again(void **state)
+UNIT(test_lease_set__what_the_table_has_lost_is_established_again)
 {
-    (void)state;
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct lease_set keeping;
     struct lease_set_entry *due = NULL;
@@ -317,9 +304,8 @@ static void test_lease_set__what_the_table_has_lost_is_established_again(void **
 }
 
 /* What nobody believes in any more nobody wants back. */
-static void test_lease_set__after_its_deadline_nothing_is_established_again(void **state)
+UNIT(test_lease_set__after_its_deadline_nothing_is_established_again)
 {
-    (void)state;
     struct lease_set keeping;
     struct lease_set_entry *due = NULL;
     bool reestablish = true;
@@ -335,9 +321,8 @@ static void test_lease_set__after_its_deadline_nothing_is_established_again(void
 }
 
 /* D18: another process under the same name, or an acquire of our own that was not answered. */
-static void test_lease_set__another_token_is_a_loss_unless_it_may_be_ours(void **state)
+UNIT(test_lease_set__another_token_is_a_loss_unless_it_may_be_ours)
 {
-    (void)state;
     static const struct outcome stale = {
         .kind = OUTCOME_KIND_STALE,
         .holder = {.owner = {.base = (const uint8_t *)"me", .len = 2},
@@ -375,9 +360,8 @@ static struct outcome stale_of(uint64_t token)
 }
 
 /* The renewal was asked before the acquire ended: its answer says nothing of that. */
-static void test_lease_set__so_it_may_be_where_an_acquire_failed_during_a_renewal(void **state)
+UNIT(test_lease_set__so_it_may_be_where_an_acquire_failed_during_a_renewal)
 {
-    (void)state;
     const struct outcome stale_9 = stale_of(9);
     struct lease_set keeping;
     struct lease_set_entry *due = NULL;
@@ -397,9 +381,8 @@ static void test_lease_set__so_it_may_be_where_an_acquire_failed_during_a_renewa
     lease_set_deinit(&keeping);
 }
 
-static void test_lease_set__so_it_may_be_where_it_was_established_again_unheard(void **state)
+UNIT(test_lease_set__so_it_may_be_where_it_was_established_again_unheard)
 {
-    (void)state;
     static const struct outcome renewed_9 = {.kind = OUTCOME_KIND_RENEWED, .token = 9};
     const struct outcome stale_9 = stale_of(9);
     struct lease_set keeping;
@@ -417,9 +400,8 @@ static void test_lease_set__so_it_may_be_where_it_was_established_again_unheard(
 }
 
 /* The client that an acquire has just handed out must not be closed for a verdict of before. */
-static void test_lease_set__a_verdict_counts_until_the_next_acquire(void **state)
+UNIT(test_lease_set__a_verdict_counts_until_the_next_acquire)
 {
-    (void)state;
     struct lease_set keeping;
     struct lease_set_event event;
     struct slice ns = slice_text("default");
@@ -448,9 +430,8 @@ static void test_lease_set__a_verdict_counts_until_the_next_acquire(void **state
 
 /* However late its listener is: what is told is the last thing that happened, and no loss is left
  * out. */
-static void test_lease_set__each_loss_is_told_to_a_slow_listener(void **state)
+UNIT(test_lease_set__each_loss_is_told_to_a_slow_listener)
 {
-    (void)state;
     struct lease_set keeping;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
@@ -463,9 +444,8 @@ static void test_lease_set__each_loss_is_told_to_a_slow_listener(void **state)
     lease_set_deinit(&keeping);
 }
 
-static void test_lease_set__what_is_dropped_is_not_revived(void **state)
+UNIT(test_lease_set__what_is_dropped_is_not_revived)
 {
-    (void)state;
     struct lease_set keeping;
     struct lease_set_event event;
     struct lease_set_entry *due = NULL;
@@ -487,9 +467,8 @@ static void test_lease_set__what_is_dropped_is_not_revived(void **state)
     lease_set_deinit(&keeping);
 }
 
-static void test_lease_set__a_release_ends_belief_before_it_is_sent(void **state)
+UNIT(test_lease_set__a_release_ends_belief_before_it_is_sent)
 {
-    (void)state;
     struct lease_set keeping;
     struct lease_set_entry *due = NULL;
     bool reestablish = false;
@@ -519,9 +498,8 @@ static void test_lease_set__a_release_ends_belief_before_it_is_sent(void **state
     lease_set_deinit(&keeping);
 }
 
-static void test_lease_set__what_it_never_had_is_forgotten(void **state)
+UNIT(test_lease_set__what_it_never_had_is_forgotten)
 {
-    (void)state;
     struct lease_set keeping;
     uint64_t number = 0;
     struct lease_set_request wish = wish_of("b", S(1));
@@ -538,9 +516,8 @@ static void test_lease_set__what_it_never_had_is_forgotten(void **state)
 
 /* More than fits a call, each of which takes a third of a period: nobody is left out, and no call
  * is longer than a message. */
-static void test_lease_set__many_leases_take_turns(void **state)
+UNIT(test_lease_set__many_leases_take_turns)
 {
-    (void)state;
     static struct lease_set_entry *due[LEASE_SET_BATCH_MAX];
     static char meta[1000];
     struct lease_set keeping;
@@ -574,9 +551,8 @@ static void test_lease_set__many_leases_take_turns(void **state)
 }
 
 /* A reaper of this process and an acquire of this process are one owner to the cluster. */
-static void test_lease_set__reserving_and_acquiring_exclude_each_other(void **state)
+UNIT(test_lease_set__reserving_and_acquiring_exclude_each_other)
 {
-    (void)state;
     struct lease_set keeping;
     uint64_t number = 0;
     struct slice ns = slice_text("default");
@@ -608,9 +584,8 @@ static void test_lease_set__reserving_and_acquiring_exclude_each_other(void **st
 }
 
 /* It may have become a marker that ends earlier, and is asked after at once. */
-static void test_lease_set__a_marker_that_may_have_been_claimed_shortens_belief(void **state)
+UNIT(test_lease_set__a_marker_that_may_have_been_claimed_shortens_belief)
 {
-    (void)state;
     static const struct outcome unknown = {.kind = OUTCOME_KIND_UNKNOWN};
     struct slice ns = slice_text("default");
     struct slice key = slice_text("a");
@@ -633,9 +608,8 @@ static void test_lease_set__a_marker_that_may_have_been_claimed_shortens_belief(
 }
 
 /* Until its teardown is claimed it is a lease like any other. */
-static void test_lease_set__what_is_reserved_is_renewed(void **state)
+UNIT(test_lease_set__what_is_reserved_is_renewed)
 {
-    (void)state;
     struct lease_set keeping;
     lease_set_init(&keeping);
     acquire(&keeping, "a", 5, S(1));
@@ -649,32 +623,4 @@ static void test_lease_set__what_is_reserved_is_renewed(void **state)
     assert_int_equal(renew(&keeping, S(9), &renewed_5), 1);
     expect_count(&keeping, S(9), 0);
     lease_set_deinit(&keeping);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_lease_set__renews_each_third_however_long_answers_take),
-        cmocka_unit_test(test_lease_set__a_lease_in_doubt_is_renewed_at_once),
-        cmocka_unit_test(test_lease_set__a_doubt_outlasts_an_acquire),
-        cmocka_unit_test(test_lease_set__who_waits_for_a_key_does_not_shorten_its_lease),
-        cmocka_unit_test(test_lease_set__short_leases_work),
-        cmocka_unit_test(test_lease_set__takes_along_who_is_due_soon),
-        cmocka_unit_test(test_lease_set__danger_loss_and_return_are_told_once),
-        cmocka_unit_test(test_lease_set__what_the_table_has_lost_is_established_again),
-        cmocka_unit_test(test_lease_set__after_its_deadline_nothing_is_established_again),
-        cmocka_unit_test(test_lease_set__another_token_is_a_loss_unless_it_may_be_ours),
-        cmocka_unit_test(test_lease_set__so_it_may_be_where_an_acquire_failed_during_a_renewal),
-        cmocka_unit_test(test_lease_set__so_it_may_be_where_it_was_established_again_unheard),
-        cmocka_unit_test(test_lease_set__a_verdict_counts_until_the_next_acquire),
-        cmocka_unit_test(test_lease_set__each_loss_is_told_to_a_slow_listener),
-        cmocka_unit_test(test_lease_set__what_is_dropped_is_not_revived),
-        cmocka_unit_test(test_lease_set__a_release_ends_belief_before_it_is_sent),
-        cmocka_unit_test(test_lease_set__what_it_never_had_is_forgotten),
-        cmocka_unit_test(test_lease_set__many_leases_take_turns),
-        cmocka_unit_test(test_lease_set__reserving_and_acquiring_exclude_each_other),
-        cmocka_unit_test(test_lease_set__a_marker_that_may_have_been_claimed_shortens_belief),
-        cmocka_unit_test(test_lease_set__what_is_reserved_is_renewed),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,9 @@
 /* Leases that are kept while the log begins anew, at a lower index: after a restore, a recovery and
  * a new founding. Times are seconds of a clock of the test's own. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "client/lease/lease_set.h"
 #include "fsm/base/units.h"
 #include "tests/client/lease/lease_set_bed.h"
+#include "tests/unit.h"
 
 #define TTL_MS    12000u /* a third of it is four seconds */
 #define S(second) ((uint64_t)(second)*1000 * NS_PER_MS)
@@ -58,9 +53,8 @@ static void renew(struct lease_set *keeping, uint64_t now_ns, const struct outco
 }
 
 /* D13: of a new cluster everything begins again but the tokens. */
-static void test_lease_set__a_cluster_made_anew_is_believed(void **state)
+UNIT(test_lease_set__a_cluster_made_anew_is_believed)
 {
-    (void)state;
     static const struct outcome lapsed = {.kind = OUTCOME_KIND_LAPSED};
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 900};
     struct lease_set keeping;
@@ -76,9 +70,8 @@ static void test_lease_set__a_cluster_made_anew_is_believed(void **state)
 }
 
 /* A recovery keeps the leases. */
-static void test_lease_set__a_grant_after_a_recovery_counts_whole(void **state)
+UNIT(test_lease_set__a_grant_after_a_recovery_counts_whole)
 {
-    (void)state;
     struct lease_set keeping;
     lease_set_init(&keeping);
     const struct lease_set_entry *kept = acquire(&keeping, 5, S(1), 5000, "url");
@@ -90,9 +83,8 @@ static void test_lease_set__a_grant_after_a_recovery_counts_whole(void **state)
 }
 
 /* Somebody takes it behind the renewal, and that is heard of first. */
-static void test_lease_set__a_doubt_outlasts_a_renewal(void **state)
+UNIT(test_lease_set__a_doubt_outlasts_a_renewal)
 {
-    (void)state;
     struct lease_set keeping;
     lease_set_init(&keeping);
     (void)acquire(&keeping, 5, S(1), 5000, "url");
@@ -106,9 +98,8 @@ static void test_lease_set__a_doubt_outlasts_a_renewal(void **state)
 
 /* An acquire was granted it, or refused it, before a restore, which begins at a lower index; that
  * is heard of behind an answer from after it. */
-static void test_lease_set__what_the_old_log_says_is_overtaken(void **state)
+UNIT(test_lease_set__what_the_old_log_says_is_overtaken)
 {
-    (void)state;
     static const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 8};
     static const struct outcome held = {.kind = OUTCOME_KIND_HELD, .holder = {.token = 9}};
     static const struct outcome taken = {.kind = OUTCOME_KIND_LOST, .holder = {.token = 900}};
@@ -130,15 +121,4 @@ static void test_lease_set__what_the_old_log_says_is_overtaken(void **state)
     lease_set_acquired(&keeping, kept, &second, NULL, S(6));
     assert_true(lease_set_believes(kept, S(6)));
     lease_set_deinit(&keeping);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_lease_set__a_cluster_made_anew_is_believed),
-        cmocka_unit_test(test_lease_set__a_grant_after_a_recovery_counts_whole),
-        cmocka_unit_test(test_lease_set__a_doubt_outlasts_a_renewal),
-        cmocka_unit_test(test_lease_set__what_the_old_log_says_is_overtaken),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,11 @@
 /* A batch of renewals that is gathered in slices, while the table changes between them. */
 #include "client/lease/lease_set.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 
 #include "fsm/base/units.h"
+#include "tests/unit.h"
 
-#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 #define TTL_MS     12000u
 #define DUE_NS     (4 * NS_PER_S) /* of what was granted at 0 */
 
@@ -53,9 +46,8 @@ static void acquire(const char *ns, const char *key, uint64_t ttl_ms, enum outco
     lease_set_acquired(&keeping, kept, &answer, NULL, DUE_NS);
 }
 
-static void test_lease_set_batch__keeps_to_its_namespace_and_ttl(void **state)
+UNIT_WITH(test_lease_set_batch__keeps_to_its_namespace_and_ttl, set_up, tear_down)
 {
-    (void)state;
     acquire("one", "a", TTL_MS, OUTCOME_KIND_GRANTED);
     assert_int_equal(lease_set_due(&keeping, DUE_NS, 1, &batch), 1);
     acquire("one", "a", TTL_MS / 2, OUTCOME_KIND_GRANTED); /* its group ends with that */
@@ -68,9 +60,8 @@ static void test_lease_set_batch__keeps_to_its_namespace_and_ttl(void **state)
     assert_int_equal(batch.ttl_ms, TTL_MS);
 }
 
-static void test_lease_set_batch__takes_nothing_that_has_lapsed_meanwhile(void **state)
+UNIT_WITH(test_lease_set_batch__takes_nothing_that_has_lapsed_meanwhile, set_up, tear_down)
 {
-    (void)state;
     acquire("one", "a", TTL_MS, OUTCOME_KIND_GRANTED);
     assert_int_equal(lease_set_due(&keeping, DUE_NS, 1, &batch), 1);
     acquire("one", "b", TTL_MS, OUTCOME_KIND_GRANTED);
@@ -79,9 +70,8 @@ static void test_lease_set_batch__takes_nothing_that_has_lapsed_meanwhile(void *
     assert_false(batch.reestablish);
 }
 
-static void test_lease_set_batch__is_never_more_than_a_call(void **state)
+UNIT_WITH(test_lease_set_batch__is_never_more_than_a_call, set_up, tear_down)
 {
-    (void)state;
     for (unsigned i = 0; i <= LEASE_SET_BATCH_MAX; i++) {
         char key[16];
         (void)snprintf(key, sizeof key, "%u", i);
@@ -90,14 +80,4 @@ static void test_lease_set_batch__is_never_more_than_a_call(void **state)
     assert_int_equal(lease_set_due(&keeping, DUE_NS, LEASE_SET_BATCH_MAX - 1, &batch),
                      LEASE_SET_BATCH_MAX - 1);
     assert_int_equal(lease_set_due(&keeping, DUE_NS, 9, &batch), 1);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(test_lease_set_batch__keeps_to_its_namespace_and_ttl),
-        TEST(test_lease_set_batch__takes_nothing_that_has_lapsed_meanwhile),
-        TEST(test_lease_set_batch__is_never_more_than_a_call),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

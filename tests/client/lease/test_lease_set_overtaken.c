@@ -1,14 +1,9 @@
 /* Acquires of one key that are under way together: the answer to one comes behind what another one,
  * or a renewal, has heard since. Times are seconds of a clock of the test's own. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "client/lease/lease_set.h"
 #include "fsm/base/units.h"
 #include "tests/client/lease/lease_set_bed.h"
+#include "tests/unit.h"
 
 #define TTL_MS    12000u /* a third of it is four seconds */
 #define S(second) ((uint64_t)(second)*1000 * NS_PER_MS)
@@ -77,8 +72,11 @@ static void expect_told(struct table *table, uint64_t now_ns, enum held_lease_st
     assert_false(lease_set_news(&table->keeping, now_ns, &event));
 }
 
+static int set_up(void **state);
+static int tear_down(void **state);
+
 /* The acquire was answered before somebody took the key, and is heard of after that. */
-static void test_lease_set__a_grant_from_before_a_loss_is_not_believed(void **state)
+UNIT_WITH(test_lease_set__a_grant_from_before_a_loss_is_not_believed, set_up, tear_down)
 {
     static const struct outcome taken = {.kind = OUTCOME_KIND_LOST,
                                          .holder = {.token = 18, .state = LEASE_STATE_OWN}};
@@ -94,7 +92,7 @@ static void test_lease_set__a_grant_from_before_a_loss_is_not_believed(void **st
 }
 
 /* A peer has taken it and released it between them. */
-static void test_lease_set__a_grant_from_before_nobody_had_it_is_not_believed(void **state)
+UNIT_WITH(test_lease_set__a_grant_from_before_nobody_had_it_is_not_believed, set_up, tear_down)
 {
     struct table *table = *state;
     uint64_t first = begin_acquire(table, S(1));
@@ -122,12 +120,12 @@ static void grant_behind(struct table *table, const struct outcome *absent)
     assert_false(lease_set_believes(table->kept, S(5)));
 }
 
-static void test_lease_set__a_grant_from_before_a_grace_is_in_doubt(void **state)
+UNIT_WITH(test_lease_set__a_grant_from_before_a_grace_is_in_doubt, set_up, tear_down)
 {
     grant_behind(*state, &grace);
 }
 
-static void test_lease_set__a_grant_from_before_a_lapse_is_in_doubt(void **state)
+UNIT_WITH(test_lease_set__a_grant_from_before_a_lapse_is_in_doubt, set_up, tear_down)
 {
     grant_behind(*state, &lapsed);
 }
@@ -153,12 +151,12 @@ static void stand_still(struct table *table, const struct outcome *refusal)
     expect_told(table, S(5), HELD_LEASE_STATE_SAFE, false);
 }
 
-static void test_lease_set__what_ended_during_an_acquire_is_lost(void **state)
+UNIT_WITH(test_lease_set__what_ended_during_an_acquire_is_lost, set_up, tear_down)
 {
     stand_still(*state, NULL);
 }
 
-static void test_lease_set__what_ended_before_a_refusal_is_lost(void **state)
+UNIT_WITH(test_lease_set__what_ended_before_a_refusal_is_lost, set_up, tear_down)
 {
     const struct outcome teardown = {
         .kind = OUTCOME_KIND_TEARDOWN,
@@ -179,18 +177,4 @@ static int tear_down(void **state)
     struct table *table = *state;
     lease_set_deinit(&table->keeping);
     return 0;
-}
-
-int main(void)
-{
-#define WITH_TABLE(test) cmocka_unit_test_setup_teardown(test, set_up, tear_down)
-    const struct CMUnitTest tests[] = {
-        WITH_TABLE(test_lease_set__a_grant_from_before_a_loss_is_not_believed),
-        WITH_TABLE(test_lease_set__a_grant_from_before_nobody_had_it_is_not_believed),
-        WITH_TABLE(test_lease_set__a_grant_from_before_a_grace_is_in_doubt),
-        WITH_TABLE(test_lease_set__a_grant_from_before_a_lapse_is_in_doubt),
-        WITH_TABLE(test_lease_set__what_ended_during_an_acquire_is_lost),
-        WITH_TABLE(test_lease_set__what_ended_before_a_refusal_is_lost),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

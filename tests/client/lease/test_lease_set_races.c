@@ -1,16 +1,11 @@
 /* D12: a release in the middle of renewals, in virtual time. The keeper's table of leases beside a
  * model of the node's: requests take effect at any moment between their sending and their answer,
  * and answers come late or never. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "client/lease/lease_set.h"
 #include "fsm/base/rng.h"
 #include "fsm/base/units.h"
 #include "tests/client/lease/lease_set_bed.h"
+#include "tests/unit.h"
 
 #define ROUNDS    100000u
 #define STEPS_MAX 24u
@@ -146,9 +141,8 @@ static void release(struct race *race)
     lease_set_released(&race->keeping, kept, false);
 }
 
-static void test_lease_set__what_was_released_is_renewed_by_nobody_D12(void **state)
+UNIT(test_lease_set__what_was_released_is_renewed_by_nobody_D12)
 {
-    (void)state;
     struct race race = {.now_ns = NS_PER_S};
     rng_init(&race.rng, SEED);
     lease_set_init(&race.keeping);
@@ -169,12 +163,4 @@ static void test_lease_set__what_was_released_is_renewed_by_nobody_D12(void **st
     }
     assert_true(race.renewals > ROUNDS / 10 && race.restored > ROUNDS / 1000);
     lease_set_deinit(&race.keeping);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_lease_set__what_was_released_is_renewed_by_nobody_D12),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,9 @@
 /* A lease that somebody else was granted, heard of before any renewal is answered. Times are
  * seconds of a clock of the test's own. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "client/lease/lease_set.h"
 #include "fsm/base/units.h"
 #include "tests/client/lease/lease_set_bed.h"
+#include "tests/unit.h"
 
 #define TTL_MS    12000u /* a third of it is four seconds */
 #define S(second) ((uint64_t)(second)*1000 * NS_PER_MS)
@@ -82,9 +77,8 @@ static void hear_of_loss(struct table *table, uint64_t index)
 }
 
 /* Also in a log that began anew, and whatever comes of a renewal that is under way. */
-static void test_lease_set__who_is_taken_from_asks_nobody(void **state)
+UNIT(test_lease_set__who_is_taken_from_asks_nobody)
 {
-    (void)state;
     static const struct outcome answers[] = {
         {.kind = OUTCOME_KIND_RENEWED, .token = 5},
         {.kind = OUTCOME_KIND_LOST, .holder = {.token = 6, .state = LEASE_STATE_OWN}},
@@ -111,9 +105,8 @@ static void test_lease_set__who_is_taken_from_asks_nobody(void **state)
 }
 
 /* A watch may repeat what it has told. */
-static void test_lease_set__a_later_grant_of_ours_is_not_taken(void **state)
+UNIT(test_lease_set__a_later_grant_of_ours_is_not_taken)
 {
-    (void)state;
     struct table table;
     set_up(&table);
     hear_of_loss(&table, 20);
@@ -128,9 +121,8 @@ static void test_lease_set__a_later_grant_of_ours_is_not_taken(void **state)
 }
 
 /* An acquire that is under way, or ended UNKNOWN, may have got it back: the node knows. */
-static void test_lease_set__who_may_have_it_again_asks(void **state)
+UNIT(test_lease_set__who_may_have_it_again_asks)
 {
-    (void)state;
     for (unsigned round = 0; round < 2; round++) {
         struct table table;
         uint64_t number = 0;
@@ -152,9 +144,8 @@ static void test_lease_set__who_may_have_it_again_asks(void **state)
 }
 
 /* Our lease goes on under a token that an acquire without an answer has drawn, behind the loss. */
-static void test_lease_set__what_we_had_back_before_a_loss_was_heard_is_ours(void **state)
+UNIT(test_lease_set__what_we_had_back_before_a_loss_was_heard_is_ours)
 {
-    (void)state;
     static const struct outcome stale = {.kind = OUTCOME_KIND_STALE,
                                          .holder = {.token = 7, .state = LEASE_STATE_OWN}};
     struct table table;
@@ -170,15 +161,4 @@ static void test_lease_set__what_we_had_back_before_a_loss_was_heard_is_ours(voi
     hear_of_loss(&table, 20);
     assert_true(lease_set_believes(table.kept, S(1)));
     lease_set_deinit(&table.keeping);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_lease_set__who_is_taken_from_asks_nobody),
-        cmocka_unit_test(test_lease_set__a_later_grant_of_ours_is_not_taken),
-        cmocka_unit_test(test_lease_set__who_may_have_it_again_asks),
-        cmocka_unit_test(test_lease_set__what_we_had_back_before_a_loss_was_heard_is_ours),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

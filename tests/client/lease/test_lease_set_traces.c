@@ -1,11 +1,8 @@
 /* Plays the golden traces against the keeper's core, as the Python client's tests do with its own.
  * The arguments are trace files; tests/golden/keeper/README.md has their format. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
+#include <glob.h>
 
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -16,6 +13,7 @@
 #include "fsm/base/units.h"
 
 #define OWNER     "me"
+#define TRACES_MAX 128u
 #define LINE_LEN  200u
 #define WORDS_MAX 9u
 #define TABLE_LEN 64u /* open calls, outputs of one event, keys with news */
@@ -511,18 +509,21 @@ static void play_file(void **state)
     lease_set_deinit(&player.keeping);
 }
 
+/* Each trace file is a test. */
 int main(int argc, char **argv)
 {
-    int failed = argc < 2;
-    for (int i = 1; i < argc; i++) {
-        char name[LINE_LEN];
-        const char *slash = strrchr(argv[i], '/');
-        const char *file = slash != NULL ? slash + 1 : argv[i];
-        (void)snprintf(name, sizeof name, "test_lease_set_traces__%.*s", (int)strcspn(file, "."),
-                       file);
-        const struct CMUnitTest tests[] = {
-            {.name = name, .test_func = play_file, .initial_state = argv[i]}};
-        failed |= cmocka_run_group_tests(tests, NULL, NULL);
+    static glob_t files;
+    static char names[TRACES_MAX][LINE_LEN];
+    if (glob(unit_source_path("tests/golden/keeper/*.trace"), 0, NULL, &files) != 0 ||
+        files.gl_pathc > TRACES_MAX) {
+        (void)fprintf(stderr, "expected 1 to %u traces in tests/golden/keeper\n", TRACES_MAX);
+        return 1;
     }
-    return failed;
+    for (size_t i = 0; i < files.gl_pathc; i++) {
+        const char *file = strrchr(files.gl_pathv[i], '/') + 1;
+        (void)snprintf(names[i], LINE_LEN, "test_lease_set_traces__%.*s", (int)strcspn(file, "."),
+                       file);
+        unit_add(0, (struct CMUnitTest){names[i], play_file, NULL, NULL, files.gl_pathv[i]});
+    }
+    return unit_main(argc, argv);
 }

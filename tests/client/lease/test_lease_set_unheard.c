@@ -1,15 +1,10 @@
 /* What happens to a lease unheard: while its listener is busy or its process stands still, behind
  * an answer that was lost, or to another process under our name. Times are seconds of a clock of
  * the test's own. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "client/lease/lease_set.h"
 #include "fsm/base/units.h"
 #include "tests/client/lease/lease_set_bed.h"
+#include "tests/unit.h"
 
 #define TTL_MS    12000u /* a third of it is four seconds */
 #define S(second) ((uint64_t)(second)*1000 * NS_PER_MS)
@@ -115,7 +110,7 @@ static void expect_late(struct bed *bed, uint64_t token)
 /* --- a busy listener, or a process that stood still ------------------------------------------- */
 
 /* It was not ours for a while, which whoever uses it has to hear. */
-static void test_lease_set__a_loss_is_told_before_the_return(void **state)
+UNIT_WITH(test_lease_set__a_loss_is_told_before_the_return, set_up, tear_down)
 {
     struct bed *bed = *state;
     renew(bed, S(14), false, &renewed_5);
@@ -126,7 +121,7 @@ static void test_lease_set__a_loss_is_told_before_the_return(void **state)
 }
 
 /* Its owner stopped at the deadline, whether he was told of it or not. */
-static void test_lease_set__what_has_ended_unheard_is_not_established_again(void **state)
+UNIT_WITH(test_lease_set__what_has_ended_unheard_is_not_established_again, set_up, tear_down)
 {
     struct bed *bed = *state;
     renew(bed, S(14), false, &lapsed);
@@ -137,7 +132,7 @@ static void test_lease_set__what_has_ended_unheard_is_not_established_again(void
 }
 
 /* Likewise where only the second question would have come too late. */
-static void test_lease_set__what_ends_before_it_is_asked_for_again_is_lost(void **state)
+UNIT_WITH(test_lease_set__what_ends_before_it_is_asked_for_again_is_lost, set_up, tear_down)
 {
     struct bed *bed = *state;
     renew(bed, S(12), false, &lapsed);
@@ -148,7 +143,7 @@ static void test_lease_set__what_ends_before_it_is_asked_for_again_is_lost(void 
 }
 
 /* It was told lost, but not for good; it was back, and taken, before its listener had time. */
-static void test_lease_set__a_final_loss_is_told_behind_another(void **state)
+UNIT_WITH(test_lease_set__a_final_loss_is_told_behind_another, set_up, tear_down)
 {
     struct bed *bed = *state;
     expect_news(bed, S(14), HELD_LEASE_STATE_LOST, 5);
@@ -165,7 +160,7 @@ static void test_lease_set__a_final_loss_is_told_behind_another(void **state)
 }
 
 /* Who acquires it hears by that what he has. */
-static void test_lease_set__a_loss_of_before_an_acquire_is_not_told(void **state)
+UNIT_WITH(test_lease_set__a_loss_of_before_an_acquire_is_not_told, set_up, tear_down)
 {
     struct bed *bed = *state;
     renew(bed, S(14), false, &lapsed);
@@ -177,7 +172,7 @@ static void test_lease_set__a_loss_of_before_an_acquire_is_not_told(void **state
 /* --- another token ---------------------------------------------------------------------------- */
 
 /* It was back before anybody looked, and whatever it guards refuses the token of before. */
-static void test_lease_set__another_token_is_told(void **state)
+UNIT_WITH(test_lease_set__another_token_is_told, set_up, tear_down)
 {
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct bed *bed = *state;
@@ -193,7 +188,7 @@ static void test_lease_set__another_token_is_told(void **state)
 /* --- a lost answer ---------------------------------------------------------------------------- */
 
 /* The claim was done, and has left a second of the lease; the next renewal was due in two. */
-static void test_lease_set__what_may_have_been_shortened_is_renewed_at_once(void **state)
+UNIT_WITH(test_lease_set__what_may_have_been_shortened_is_renewed_at_once, set_up, tear_down)
 {
     static const struct outcome renewed_9 = {.kind = OUTCOME_KIND_RENEWED, .token = 9};
     struct bed *bed = *state;
@@ -212,7 +207,7 @@ static void test_lease_set__what_may_have_been_shortened_is_renewed_at_once(void
 
 /* Our claim was done, and a later one of another process under our name: only the first may be
  * ours, also where the renewal by its token fails. */
-static void test_lease_set__a_lost_acquire_excuses_one_token(void **state)
+UNIT_WITH(test_lease_set__a_lost_acquire_excuses_one_token, set_up, tear_down)
 {
     struct bed *bed = *state;
     struct lease_set_entry *due = NULL;
@@ -233,7 +228,7 @@ static void test_lease_set__a_lost_acquire_excuses_one_token(void **state)
 }
 
 /* What is lost for good nobody asks for, however an acquire ends. */
-static void test_lease_set__a_lost_acquire_renews_nothing_that_is_lost(void **state)
+UNIT_WITH(test_lease_set__a_lost_acquire_renews_nothing_that_is_lost, set_up, tear_down)
 {
     static const struct outcome lost = {.kind = OUTCOME_KIND_LOST, .holder = {.token = 6}};
     struct bed *bed = *state;
@@ -252,7 +247,7 @@ static void hear_regrant(struct bed *bed, uint64_t index, uint64_t now_ns)
 }
 
 /* D18: it may let the key go long before our next renewal, and somebody else is granted it. */
-static void test_lease_set__a_grant_to_our_name_from_elsewhere_is_a_doubt(void **state)
+UNIT_WITH(test_lease_set__a_grant_to_our_name_from_elsewhere_is_a_doubt, set_up, tear_down)
 {
     struct bed *bed = *state;
     const struct outcome stale = {
@@ -265,7 +260,7 @@ static void test_lease_set__a_grant_to_our_name_from_elsewhere_is_a_doubt(void *
 }
 
 /* Whether it is heard of before the answer or behind it; else each acquire would cost a renewal. */
-static void test_lease_set__a_grant_to_ourselves_is_no_doubt(void **state)
+UNIT_WITH(test_lease_set__a_grant_to_ourselves_is_no_doubt, set_up, tear_down)
 {
     struct bed *bed = *state;
     uint64_t numbers[] = {begin_acquire(bed, S(2), TTL_MS), begin_acquire(bed, S(2), TTL_MS)};
@@ -277,7 +272,7 @@ static void test_lease_set__a_grant_to_ourselves_is_no_doubt(void **state)
     assert_int_equal(lease_set_due_ns(&bed->keeping), S(6));
 }
 
-static void test_lease_set__a_grant_elsewhere_behind_our_own_is_a_doubt(void **state)
+UNIT_WITH(test_lease_set__a_grant_elsewhere_behind_our_own_is_a_doubt, set_up, tear_down)
 {
     struct bed *bed = *state;
     uint64_t number = begin_acquire(bed, S(2), TTL_MS);
@@ -291,7 +286,7 @@ static void test_lease_set__a_grant_elsewhere_behind_our_own_is_a_doubt(void **s
 
 /* Established again before the deadline, and answered behind it: nobody believes in that one, and
  * it would keep everybody out. */
-static void test_lease_set__what_comes_back_too_late_is_let_go(void **state)
+UNIT_WITH(test_lease_set__what_comes_back_too_late_is_let_go, set_up, tear_down)
 {
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct bed *bed = *state;
@@ -317,7 +312,7 @@ static void test_lease_set__what_comes_back_too_late_is_let_go(void **state)
 }
 
 /* Likewise where that answer was lost, and its token is heard of behind the deadline. */
-static void test_lease_set__what_may_have_come_back_unheard_is_let_go(void **state)
+UNIT_WITH(test_lease_set__what_may_have_come_back_unheard_is_let_go, set_up, tear_down)
 {
     struct bed *bed = *state;
     struct lease_set_entry *due = NULL;
@@ -336,7 +331,7 @@ static void test_lease_set__what_may_have_come_back_unheard_is_let_go(void **sta
 
 /* It was drawn by an acquire without an answer, heard of in time, and extended behind the deadline.
  */
-static void test_lease_set__what_is_renewed_too_late_is_let_go(void **state)
+UNIT_WITH(test_lease_set__what_is_renewed_too_late_is_let_go, set_up, tear_down)
 {
     static const struct outcome renewed_9 = {.kind = OUTCOME_KIND_RENEWED, .token = 9};
     struct bed *bed = *state;
@@ -356,7 +351,7 @@ static void test_lease_set__what_is_renewed_too_late_is_let_go(void **state)
 }
 
 /* The same, but that another acquire is answered at last: its caller has what was extended. */
-static void test_lease_set__a_grant_is_heard_behind_its_own_renewal(void **state)
+UNIT_WITH(test_lease_set__a_grant_is_heard_behind_its_own_renewal, set_up, tear_down)
 {
     static const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 9};
     static const struct outcome renewed_9 = {.kind = OUTCOME_KIND_RENEWED, .token = 9};
@@ -379,7 +374,7 @@ static void test_lease_set__a_grant_is_heard_behind_its_own_renewal(void **state
 }
 
 /* Whoever acquires it meanwhile has it: there is nothing to let go any more. */
-static void test_lease_set__what_is_acquired_again_is_not_let_go(void **state)
+UNIT_WITH(test_lease_set__what_is_acquired_again_is_not_let_go, set_up, tear_down)
 {
     static const struct outcome again = {.kind = OUTCOME_KIND_REESTABLISHED, .token = 8};
     struct bed *bed = *state;
@@ -397,7 +392,7 @@ static void test_lease_set__what_is_acquired_again_is_not_let_go(void **state)
 }
 
 /* The acquire drew that token, and its answer is read behind the renewal's. */
-static void test_lease_set__a_grant_is_heard_behind_a_renewal_of_before(void **state)
+UNIT_WITH(test_lease_set__a_grant_is_heard_behind_a_renewal_of_before, set_up, tear_down)
 {
     static const struct outcome granted = {.kind = OUTCOME_KIND_GRANTED, .token = 9};
     struct bed *bed = *state;
@@ -414,7 +409,7 @@ static void test_lease_set__a_grant_is_heard_behind_a_renewal_of_before(void **s
 }
 
 /* It was another process under our name: an acquire that was not done has left nothing. */
-static void test_lease_set__what_is_elsewhere_is_not_let_go(void **state)
+UNIT_WITH(test_lease_set__what_is_elsewhere_is_not_let_go, set_up, tear_down)
 {
     struct bed *bed = *state;
     const struct outcome stale = stale_of(9);
@@ -430,7 +425,7 @@ static void test_lease_set__what_is_elsewhere_is_not_let_go(void **state)
 }
 
 /* Nor is it renewed, where ours was still held. */
-static void test_lease_set__what_is_elsewhere_is_not_taken_for_ours(void **state)
+UNIT_WITH(test_lease_set__what_is_elsewhere_is_not_taken_for_ours, set_up, tear_down)
 {
     struct bed *bed = *state;
     const struct outcome stale = stale_of(9);
@@ -442,32 +437,4 @@ static void test_lease_set__what_is_elsewhere_is_not_taken_for_ours(void **state
     expect_news(bed, S(6), HELD_LEASE_STATE_LOST, 5);
     assert_true(bed->kept->lease.is_final);
     expect_late(bed, 0);
-}
-
-int main(void)
-{
-#define WITH_BED(test) cmocka_unit_test_setup_teardown(test, set_up, tear_down)
-    const struct CMUnitTest tests[] = {
-        WITH_BED(test_lease_set__a_loss_is_told_before_the_return),
-        WITH_BED(test_lease_set__what_has_ended_unheard_is_not_established_again),
-        WITH_BED(test_lease_set__what_ends_before_it_is_asked_for_again_is_lost),
-        WITH_BED(test_lease_set__a_final_loss_is_told_behind_another),
-        WITH_BED(test_lease_set__a_loss_of_before_an_acquire_is_not_told),
-        WITH_BED(test_lease_set__another_token_is_told),
-        WITH_BED(test_lease_set__what_may_have_been_shortened_is_renewed_at_once),
-        WITH_BED(test_lease_set__a_lost_acquire_excuses_one_token),
-        WITH_BED(test_lease_set__a_lost_acquire_renews_nothing_that_is_lost),
-        WITH_BED(test_lease_set__a_grant_to_our_name_from_elsewhere_is_a_doubt),
-        WITH_BED(test_lease_set__a_grant_to_ourselves_is_no_doubt),
-        WITH_BED(test_lease_set__a_grant_elsewhere_behind_our_own_is_a_doubt),
-        WITH_BED(test_lease_set__what_comes_back_too_late_is_let_go),
-        WITH_BED(test_lease_set__what_may_have_come_back_unheard_is_let_go),
-        WITH_BED(test_lease_set__what_is_renewed_too_late_is_let_go),
-        WITH_BED(test_lease_set__a_grant_is_heard_behind_its_own_renewal),
-        WITH_BED(test_lease_set__what_is_acquired_again_is_not_let_go),
-        WITH_BED(test_lease_set__a_grant_is_heard_behind_a_renewal_of_before),
-        WITH_BED(test_lease_set__what_is_elsewhere_is_not_let_go),
-        WITH_BED(test_lease_set__what_is_elsewhere_is_not_taken_for_ours),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,10 @@
 /* The URLs of tests/golden/urls.txt, and token files as people save them. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "client/net/token_file.h"
 #include "client/net/url.h"
+#include "tests/unit.h"
 
 #define DIGITS "00112233445566778899aabbccddeeff"
 #define TOKEN  "tenure_" DIGITS DIGITS
@@ -29,9 +24,9 @@ static void describe(const struct url *url, char *out_text, size_t size)
     assert_int_equal(fclose(out), 0);
 }
 
-static void test_url__golden_examples_parse_as_listed(void **state)
+UNIT(test_url__golden_examples_parse_as_listed)
 {
-    FILE *file = fopen(*state, "r");
+    FILE *file = fopen(unit_source_path("tests/golden/urls.txt"), "r");
     assert_non_null(file);
     unsigned count = 0;
     char line[512];
@@ -58,9 +53,8 @@ static void test_url__golden_examples_parse_as_listed(void **state)
     assert_true(count > 40);
 }
 
-static void test_url__paths_are_not_taken_for_urls(void **state)
+UNIT(test_url__paths_are_not_taken_for_urls)
 {
-    (void)state;
     const char *const paths[] = {"", "/run/tenure/api.sock", "tenure", "tenure:", "./a://b", "://"};
     for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++) {
         assert_false(url_is_meant(paths[i]));
@@ -70,9 +64,8 @@ static void test_url__paths_are_not_taken_for_urls(void **state)
     assert_true(url_is_meant("/run/api.sock?token=" TOKEN));
 }
 
-static void test_url__longest_parts_fit_and_no_more(void **state)
+UNIT(test_url__longest_parts_fit_and_no_more)
 {
-    (void)state;
     static const struct {
         const char *before;
         const char *after;
@@ -91,9 +84,8 @@ static void test_url__longest_parts_fit_and_no_more(void **state)
     }
 }
 
-static void test_token_file__token_and_root_are_found(void **state)
+UNIT(test_token_file__token_and_root_are_found)
 {
-    (void)state;
     static const struct {
         const char *text;
         bool valid;
@@ -120,15 +112,4 @@ static void test_token_file__token_and_root_are_found(void **state)
         }
         buf_deinit(&text);
     }
-}
-
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_prestate(test_url__golden_examples_parse_as_listed, argv[argc - 1]),
-        cmocka_unit_test(test_url__paths_are_not_taken_for_urls),
-        cmocka_unit_test(test_url__longest_parts_fit_and_no_more),
-        cmocka_unit_test(test_token_file__token_and_root_are_found),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -18,9 +18,6 @@ struct protocol_bed {
     struct proto_reply reply;
 };
 
-/* A case of cmocka that finds a bed of its own in `state`. */
-#define PROTOCOL_TEST(name)                                                                        \
-    cmocka_unit_test_setup_teardown(test_protocol__##name, bed_set_up, bed_tear_down)
 int bed_set_up(void **state);
 int bed_tear_down(void **state);
 

@@ -1,12 +1,7 @@
 /* What a reply must have for its request: how many outcomes and leases, of which kinds, in which
  * order. */
 #include "client/protocol/protocol.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #define KIND(name) (1u << OUTCOME_KIND_##name)
 #define KINDS_END  (OUTCOME_KIND_FULL + 1)
@@ -36,9 +31,8 @@ static bool outcomes_fit(enum proto_method method, uint32_t count, enum outcome_
     return proto_reply_fits(&request, &reply);
 }
 
-static void test_protocol__each_key_has_one_outcome_of_its_method(void **state)
+UNIT(test_protocol__each_key_has_one_outcome_of_its_method)
 {
-    (void)state;
     static const struct {
         enum proto_method method;
         unsigned kinds;
@@ -80,9 +74,8 @@ static bool leases_fit(const struct proto_request *request, const struct lease_v
     return proto_reply_fits(request, &reply);
 }
 
-static void test_protocol__each_key_has_its_own_lease_or_none(void **state)
+UNIT(test_protocol__each_key_has_its_own_lease_or_none)
 {
-    (void)state;
     const struct proto_request request = request_of(PROTO_METHOD_OWNER);
     struct lease_view leases[KEYS + 1] = {lease_of("default", "a"), lease_of(NULL, NULL)};
     assert_true(leases_fit(&request, leases, KEYS));
@@ -97,9 +90,8 @@ static void test_protocol__each_key_has_its_own_lease_or_none(void **state)
 }
 
 /* Or who reads page after page would never be done. */
-static void test_protocol__a_page_goes_on_behind_the_last_one(void **state)
+UNIT(test_protocol__a_page_goes_on_behind_the_last_one)
 {
-    (void)state;
     struct proto_request request = request_of(PROTO_METHOD_LIST);
     struct lease_view leases[] = {lease_of("default", "b"), lease_of("default", "c")};
     assert_true(leases_fit(&request, leases, 0));
@@ -121,23 +113,11 @@ static void test_protocol__a_page_goes_on_behind_the_last_one(void **state)
     }
 }
 
-static void test_protocol__an_error_fits_every_request(void **state)
+UNIT(test_protocol__an_error_fits_every_request)
 {
-    (void)state;
     for (int method = PROTO_METHOD_HELLO; method <= PROTO_METHOD_LAST; method++) {
         const struct proto_request request = request_of((enum proto_method)method);
         const struct proto_reply reply = {.method = request.method, .status = STATUS_NO_LEADER};
         assert_true(proto_reply_fits(&request, &reply));
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_protocol__each_key_has_one_outcome_of_its_method),
-        cmocka_unit_test(test_protocol__each_key_has_its_own_lease_or_none),
-        cmocka_unit_test(test_protocol__a_page_goes_on_behind_the_last_one),
-        cmocka_unit_test(test_protocol__an_error_fits_every_request),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

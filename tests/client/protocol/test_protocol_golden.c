@@ -2,17 +2,12 @@
  * field arrives. */
 #include "client/protocol/protocol.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/client/protocol/protocol_bed.h"
 #include "tests/client/samples.h"
 #include "tests/golden/golden.h"
+#include "tests/unit.h"
 
-static void test_protocol__requests_have_their_golden_bytes(void **state)
+UNIT_WITH(test_protocol__requests_have_their_golden_bytes, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     struct golden *golden = golden_open("protocol_requests.hex");
@@ -36,7 +31,7 @@ static void test_protocol__requests_have_their_golden_bytes(void **state)
     assert_true(golden_close(golden));
 }
 
-static void test_protocol__replies_have_their_golden_bytes(void **state)
+UNIT_WITH(test_protocol__replies_have_their_golden_bytes, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     struct golden *golden = golden_open("protocol_replies.hex");
@@ -65,7 +60,7 @@ static void test_protocol__replies_have_their_golden_bytes(void **state)
     assert_true(golden_close(golden));
 }
 
-static void test_protocol__changes_have_their_golden_bytes(void **state)
+UNIT_WITH(test_protocol__changes_have_their_golden_bytes, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     static const struct change changes[] = {
@@ -113,7 +108,7 @@ static void test_protocol__changes_have_their_golden_bytes(void **state)
     buf_deinit(&again);
 }
 
-static void test_protocol__every_field_of_a_request_arrives(void **state)
+UNIT_WITH(test_protocol__every_field_of_a_request_arrives, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     size_t count = 0;
@@ -138,7 +133,7 @@ static void test_protocol__every_field_of_a_request_arrives(void **state)
 }
 
 /* More than 15 parameters need a longer header. */
-static void test_protocol__a_request_may_have_every_parameter_at_once(void **state)
+UNIT_WITH(test_protocol__a_request_may_have_every_parameter_at_once, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     size_t count = 0;
@@ -156,7 +151,7 @@ static void test_protocol__a_request_may_have_every_parameter_at_once(void **sta
     assert_int_equal(bed->request.host_deadline_ns, 11);
 }
 
-static void test_protocol__an_outcome_has_its_own_position(void **state)
+UNIT_WITH(test_protocol__an_outcome_has_its_own_position, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     size_t count = 0;
@@ -183,17 +178,4 @@ static void test_protocol__an_outcome_has_its_own_position(void **state)
         assert_int_equal(got->position.place, sent->position.place);
         assert_int_equal(got->clock_ms, sent->clock_ms);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        PROTOCOL_TEST(requests_have_their_golden_bytes),
-        PROTOCOL_TEST(replies_have_their_golden_bytes),
-        PROTOCOL_TEST(changes_have_their_golden_bytes),
-        PROTOCOL_TEST(every_field_of_a_request_arrives),
-        PROTOCOL_TEST(a_request_may_have_every_parameter_at_once),
-        PROTOCOL_TEST(an_outcome_has_its_own_position),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

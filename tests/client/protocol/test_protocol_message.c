@@ -2,17 +2,13 @@
  * I2), and whether there is an id to answer to (I4). */
 #include "client/protocol/protocol.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "tests/client/protocol/protocol_bed.h"
 #include "tests/client/samples.h"
+#include "tests/unit.h"
 
-static void test_protocol__a_part_of_a_message_asks_for_more(void **state)
+UNIT_WITH(test_protocol__a_part_of_a_message_asks_for_more, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     size_t count = 0;
@@ -44,7 +40,7 @@ static void test_protocol__a_part_of_a_message_asks_for_more(void **state)
 }
 
 /* Each byte of each sample takes 256 values; nothing is asserted but that we get through it. */
-static void test_protocol__changed_bytes_never_do_harm(void **state)
+UNIT_WITH(test_protocol__changed_bytes_never_do_harm, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     size_t count = 0;
@@ -87,7 +83,7 @@ static void test_protocol__changed_bytes_never_do_harm(void **state)
 }
 
 /* I1 */
-static void test_protocol__a_header_that_claims_billions_costs_nothing(void **state)
+UNIT_WITH(test_protocol__a_header_that_claims_billions_costs_nothing, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     static const char *const headers[] = {
@@ -107,7 +103,7 @@ static void test_protocol__a_header_that_claims_billions_costs_nothing(void **st
 }
 
 /* I2 */
-static void test_protocol__nesting_is_bounded(void **state)
+UNIT_WITH(test_protocol__nesting_is_bounded, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     size_t len = 0;
@@ -132,7 +128,7 @@ static void test_protocol__nesting_is_bounded(void **state)
 }
 
 /* I4: no id is known, so the connection is closed. */
-static void test_protocol__what_has_no_id_is_malformed(void **state)
+UNIT_WITH(test_protocol__what_has_no_id_is_malformed, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     static const struct {
@@ -163,7 +159,7 @@ static void test_protocol__what_has_no_id_is_malformed(void **state)
     }
 }
 
-static void test_protocol__what_has_an_id_is_answered(void **state)
+UNIT_WITH(test_protocol__what_has_an_id_is_answered, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     static const struct {
@@ -190,17 +186,4 @@ static void test_protocol__what_has_an_id_is_answered(void **state)
     assert_int_equal(bed_decode_bytes(bed, "\x94\x00\xce\xff\xff\xff\xff\xa6status\x80", 15),
                      STATUS_OK);
     assert_int_equal(bed->request.id, UINT32_MAX);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        PROTOCOL_TEST(a_part_of_a_message_asks_for_more),
-        PROTOCOL_TEST(changed_bytes_never_do_harm),
-        PROTOCOL_TEST(a_header_that_claims_billions_costs_nothing),
-        PROTOCOL_TEST(nesting_is_bounded),
-        PROTOCOL_TEST(what_has_no_id_is_malformed),
-        PROTOCOL_TEST(what_has_an_id_is_answered),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

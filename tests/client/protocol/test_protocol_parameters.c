@@ -2,28 +2,22 @@
  * keys are named (hazard I7). */
 #include "client/protocol/protocol.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
-
-#include <cmocka.h>
 
 #include "fsm/codec/command.h"
 #include "tests/client/protocol/protocol_bed.h"
+#include "tests/unit.h"
 
-static void test_protocol__methods_are_those_of_the_state_machine(void **state)
+UNIT_WITH(test_protocol__methods_are_those_of_the_state_machine, bed_set_up, bed_tear_down)
 {
-    (void)state;
     for (int i = PROTO_METHOD_TAKE; i <= PROTO_METHOD_PURGE; i++) {
         assert_string_equal(proto_method_name((enum proto_method)i),
                             op_spec((enum op_kind)(i - 1))->name);
     }
 }
 
-static void test_protocol__administrators_methods_are_known(void **state)
+UNIT_WITH(test_protocol__administrators_methods_are_known, bed_set_up, bed_tear_down)
 {
-    (void)state;
     static const enum proto_method everybodys[] = {
         PROTO_METHOD_HELLO,     PROTO_METHOD_TAKE,        PROTO_METHOD_CLAIM,
         PROTO_METHOD_RENEW,     PROTO_METHOD_HEARTBEAT,   PROTO_METHOD_RELEASE,
@@ -43,7 +37,7 @@ static void test_protocol__administrators_methods_are_known(void **state)
     }
 }
 
-static void test_protocol__parameters_stand_where_they_mean_something(void **state)
+UNIT_WITH(test_protocol__parameters_stand_where_they_mean_something, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     static const struct {
@@ -76,7 +70,7 @@ static void test_protocol__parameters_stand_where_they_mean_something(void **sta
     }
 }
 
-static void test_protocol__a_name_that_stands_twice_is_refused(void **state)
+UNIT_WITH(test_protocol__a_name_that_stands_twice_is_refused, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     static const char *const names[] = {"owner", "key", "meta", "unheard_of"};
@@ -102,7 +96,7 @@ static void test_protocol__a_name_that_stands_twice_is_refused(void **state)
 }
 
 /* U6 */
-static void test_protocol__unknown_names_are_ignored_unless_they_insist(void **state)
+UNIT_WITH(test_protocol__unknown_names_are_ignored_unless_they_insist, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     msgpack_packer packer = bed_begin(bed, "take", 2);
@@ -136,7 +130,7 @@ static void test_protocol__unknown_names_are_ignored_unless_they_insist(void **s
     assert_int_equal(bed_decode(bed), STATUS_INCOMPATIBLE);
 }
 
-static void test_protocol__at_most_64_parameters(void **state)
+UNIT_WITH(test_protocol__at_most_64_parameters, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     for (int count = 64; count <= 65; count++) {
@@ -151,7 +145,7 @@ static void test_protocol__at_most_64_parameters(void **state)
     }
 }
 
-static void test_protocol__key_and_keys_exclude_each_other(void **state)
+UNIT_WITH(test_protocol__key_and_keys_exclude_each_other, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     msgpack_packer packer = bed_begin(bed, "renew", 2);
@@ -172,7 +166,7 @@ static void test_protocol__key_and_keys_exclude_each_other(void **state)
     assert_string_equal(bed->violation.field, "if_token");
 }
 
-static void test_protocol__keys_are_0_to_10000(void **state)
+UNIT_WITH(test_protocol__keys_are_0_to_10000, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     static const uint32_t counts[] = {0, 1, 2, 10000, 10001};
@@ -204,7 +198,7 @@ static void test_protocol__keys_are_0_to_10000(void **state)
     }
 }
 
-static void test_protocol__one_bad_key_spoils_the_request(void **state)
+UNIT_WITH(test_protocol__one_bad_key_spoils_the_request, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     msgpack_packer packer = bed_begin(bed, "renew", 1);
@@ -216,20 +210,4 @@ static void test_protocol__one_bad_key_spoils_the_request(void **state)
     assert_int_equal(bed_decode(bed), STATUS_INVALID);
     assert_string_equal(bed->violation.field, "key");
     assert_string_equal(bed->violation.rule, RULE_KEY);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        PROTOCOL_TEST(methods_are_those_of_the_state_machine),
-        PROTOCOL_TEST(administrators_methods_are_known),
-        PROTOCOL_TEST(parameters_stand_where_they_mean_something),
-        PROTOCOL_TEST(a_name_that_stands_twice_is_refused),
-        PROTOCOL_TEST(unknown_names_are_ignored_unless_they_insist),
-        PROTOCOL_TEST(at_most_64_parameters),
-        PROTOCOL_TEST(key_and_keys_exclude_each_other),
-        PROTOCOL_TEST(keys_are_0_to_10000),
-        PROTOCOL_TEST(one_bad_key_spoils_the_request),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,18 +2,14 @@
  * longer than was promised. */
 #include "client/protocol/protocol.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "fsm/codec/result.h"
 #include "tests/client/protocol/protocol_bed.h"
+#include "tests/unit.h"
 
-static void test_protocol__every_status_travels(void **state)
+UNIT_WITH(test_protocol__every_status_travels, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     for (int i = STATUS_OK + 1; i < STATUS_COUNT; i++) {
@@ -50,7 +46,7 @@ static enum status decode_error(struct protocol_bed *bed, const char *code, cons
 }
 
 /* U6: a newer node's words; P8: what is not known is never called "not done". */
-static void test_protocol__an_unknown_status_is_judged_by_its_code(void **state)
+UNIT_WITH(test_protocol__an_unknown_status_is_judged_by_its_code, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     assert_int_equal(status_class(decode_error(bed, "UNAVAILABLE", "MOON")), STATUS_CLASS_NOT_DONE);
@@ -66,7 +62,7 @@ static void test_protocol__an_unknown_status_is_judged_by_its_code(void **state)
 }
 
 /* Whoever believes that it has a lease must know its token and its end. */
-static void test_protocol__a_lease_without_token_or_end_is_none(void **state)
+UNIT_WITH(test_protocol__a_lease_without_token_or_end_is_none, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     static const char begin[] = "\x94\x01\x07\xc0\x84\xa5index\x01\xa5place\x01"
@@ -96,7 +92,7 @@ static void test_protocol__a_lease_without_token_or_end_is_none(void **state)
     }
 }
 
-static void test_protocol__a_reply_is_never_longer_than_was_promised(void **state)
+UNIT_WITH(test_protocol__a_reply_is_never_longer_than_was_promised, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     static uint8_t longest[META_LEN_MAX];
@@ -153,7 +149,7 @@ static void test_protocol__a_reply_is_never_longer_than_was_promised(void **stat
 }
 
 /* The largest batch and its reply are within what both ends accept. */
-static void test_protocol__the_largest_batch_fits_a_message(void **state)
+UNIT_WITH(test_protocol__the_largest_batch_fits_a_message, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     struct keyed_outcome *outcomes = calloc(KEYS_MAX, sizeof *outcomes);
@@ -178,16 +174,4 @@ static void test_protocol__the_largest_batch_fits_a_message(void **state)
     assert_int_equal(bed->reply.outcome_count, KEYS_MAX);
     assert_int_equal(bed->reply.outcomes[KEYS_MAX - 1].clock_ms, KEYS_MAX - 1);
     free(outcomes);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        PROTOCOL_TEST(every_status_travels),
-        PROTOCOL_TEST(an_unknown_status_is_judged_by_its_code),
-        PROTOCOL_TEST(a_lease_without_token_or_end_is_none),
-        PROTOCOL_TEST(a_reply_is_never_longer_than_was_promised),
-        PROTOCOL_TEST(the_largest_batch_fits_a_message),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,16 +2,12 @@
  * and the words of refusals (T5). */
 #include "client/protocol/protocol.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "fsm/codec/command.h"
 #include "tests/client/protocol/protocol_bed.h"
+#include "tests/unit.h"
 
 enum value {
     VALUE_MINUS_ONE,
@@ -89,7 +85,7 @@ static const struct {
      0},
 };
 
-static void test_protocol__only_whole_numbers_are_numbers(void **state)
+UNIT_WITH(test_protocol__only_whole_numbers_are_numbers, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
@@ -105,7 +101,7 @@ static void test_protocol__only_whole_numbers_are_numbers(void **state)
     }
 }
 
-static void test_protocol__numbers_keep_their_value_or_are_refused(void **state)
+UNIT_WITH(test_protocol__numbers_keep_their_value_or_are_refused, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     static const uint64_t values[] = {0,          1,          1000,       1001,
@@ -143,7 +139,7 @@ static void test_protocol__numbers_keep_their_value_or_are_refused(void **state)
 }
 
 /* T5: a value that never gets into the struct is refused in the words of one that does. */
-static void test_protocol__a_refusal_has_the_words_of_validation(void **state)
+UNIT_WITH(test_protocol__a_refusal_has_the_words_of_validation, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     struct violation validated;
@@ -175,7 +171,7 @@ static void test_protocol__a_refusal_has_the_words_of_validation(void **state)
     }
 }
 
-static void test_protocol__texts_come_as_str_or_bin(void **state)
+UNIT_WITH(test_protocol__texts_come_as_str_or_bin, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     msgpack_packer packer = bed_begin(bed, "take", 2);
@@ -188,7 +184,7 @@ static void test_protocol__texts_come_as_str_or_bin(void **state)
     assert_true(slice_equal(bed->request.op.keys[0].meta, slice_text("text")));
 }
 
-static void test_protocol__flags_and_states_are_words_of_their_own(void **state)
+UNIT_WITH(test_protocol__flags_and_states_are_words_of_their_own, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     static const char *const flags[] = {"destroy", "adopt", "reestablish"};
@@ -208,7 +204,7 @@ static void test_protocol__flags_and_states_are_words_of_their_own(void **state)
     }
 }
 
-static void test_protocol__a_deadline_is_at_most_a_minute_ahead(void **state)
+UNIT_WITH(test_protocol__a_deadline_is_at_most_a_minute_ahead, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     const uint64_t last_ns = BED_NOW_NS + ms_to_ns(DEADLINE_MS_MAX);
@@ -228,7 +224,7 @@ static void test_protocol__a_deadline_is_at_most_a_minute_ahead(void **state)
     }
 }
 
-static void test_protocol__settings_arrive_as_they_were_named(void **state)
+UNIT_WITH(test_protocol__settings_arrive_as_they_were_named, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     const struct {
@@ -268,7 +264,7 @@ static void test_protocol__settings_arrive_as_they_were_named(void **state)
     }
 }
 
-static void test_protocol__what_is_left_out_has_its_default(void **state)
+UNIT_WITH(test_protocol__what_is_left_out_has_its_default, bed_set_up, bed_tear_down)
 {
     struct protocol_bed *bed = *state;
     (void)bed_begin(bed, "take", 0);
@@ -278,19 +274,4 @@ static void test_protocol__what_is_left_out_has_its_default(void **state)
     assert_int_equal(bed->request.op.ttl_ms, 0);
     assert_int_equal(bed->request.op.key_count, 0);
     assert_int_equal(bed->request.deadline_ns, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        PROTOCOL_TEST(only_whole_numbers_are_numbers),
-        PROTOCOL_TEST(numbers_keep_their_value_or_are_refused),
-        PROTOCOL_TEST(a_refusal_has_the_words_of_validation),
-        PROTOCOL_TEST(texts_come_as_str_or_bin),
-        PROTOCOL_TEST(flags_and_states_are_words_of_their_own),
-        PROTOCOL_TEST(a_deadline_is_at_most_a_minute_ahead),
-        PROTOCOL_TEST(settings_arrive_as_they_were_named),
-        PROTOCOL_TEST(what_is_left_out_has_its_default),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,12 @@
 /* A remote client closes every channel on which a write may be under way, and no other. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
-
-#include <cmocka.h>
 
 #include "client/rpc/remote/channel_state.h"
 #include "client/rpc/remote/remote_internal.h"
+#include "tests/unit.h"
 
-static void test_channel_state__spoiled_channel_is_replaced_and_closed(void **unused)
+UNIT(test_channel_state__spoiled_channel_is_replaced_and_closed)
 {
-    (void)unused;
     struct channel_state state = {.clock_ms = 5};
     struct client_channel first = channel_state_use(&state);
     state.clock_ms = 9;
@@ -28,9 +22,8 @@ static void test_channel_state__spoiled_channel_is_replaced_and_closed(void **un
     assert_int_equal(channel_state_use(&state).id, second.id);
 }
 
-static void test_channel_state__second_failure_waits_for_the_first_close(void **unused)
+UNIT(test_channel_state__second_failure_waits_for_the_first_close)
 {
-    (void)unused;
     struct channel_state state = {0};
     uint64_t first = channel_state_use(&state).id;
     channel_state_spoil(&state, first, NULL);
@@ -68,9 +61,8 @@ static bool waits(const struct channel_state *state, const char *key, uint64_t t
     return channel_state_may_shorten(state, &renewal);
 }
 
-static void test_channel_state__renewal_waits_only_for_a_shorter_write_of_its_key(void **unused)
+UNIT(test_channel_state__renewal_waits_only_for_a_shorter_write_of_its_key)
 {
-    (void)unused;
     struct channel_state state = {0};
     uint64_t first = channel_state_use(&state).id;
     lose(&state, first, "a", 100);
@@ -90,9 +82,8 @@ static void test_channel_state__renewal_waits_only_for_a_shorter_write_of_its_ke
     assert_false(waits(&state, NULL, 1000));
 }
 
-static void test_channel_state__no_write_is_forgotten_among_many(void **unused)
+UNIT(test_channel_state__no_write_is_forgotten_among_many)
 {
-    (void)unused;
     struct channel_state state = {0};
     uint64_t id = channel_state_use(&state).id;
     char keys[3 * UNRESOLVED_KEYS_MAX][8];
@@ -108,9 +99,8 @@ static void test_channel_state__no_write_is_forgotten_among_many(void **unused)
     assert_true(waits(&state, "released", 100));
 }
 
-static void test_channel_state__lost_call_holds_back_a_longer_renewal(void **unused)
+UNIT(test_channel_state__lost_call_holds_back_a_longer_renewal)
 {
-    (void)unused;
     const char *rule = NULL;
     struct remote *remote = remote_create("tenure://127.0.0.1:1?token_file=/none", &rule);
     struct key_item item;
@@ -133,16 +123,4 @@ static void test_channel_state__lost_call_holds_back_a_longer_renewal(void **unu
     channel_state_note_closed(&remote->channel, call.channel_id);
     assert_false(remote_call_waits_for_close(remote, &renew));
     remote_destroy(remote);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_channel_state__spoiled_channel_is_replaced_and_closed),
-        cmocka_unit_test(test_channel_state__second_failure_waits_for_the_first_close),
-        cmocka_unit_test(test_channel_state__renewal_waits_only_for_a_shorter_write_of_its_key),
-        cmocka_unit_test(test_channel_state__no_write_is_forgotten_among_many),
-        cmocka_unit_test(test_channel_state__lost_call_holds_back_a_longer_renewal),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,6 @@
 /* The library against a node that does what a script says: retries, lost and late replies,
  * deadlines, forks (hazards C6, C7, C9, C10, C12, D18). */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -24,6 +19,7 @@
 #include "client/tenure_admin.h"
 #include "tests/bench/time_bound.h"
 #include "tests/client/fake_node.h"
+#include "tests/unit.h"
 
 /* By how much a call may outlive its deadline. The larger one only tells a call that hangs. */
 #define SLACK_NS ((time_bounds_apply() ? 100 : 2000) * NS_PER_MS)
@@ -85,9 +81,8 @@ static uint64_t take_expecting(struct tenure_client *client, enum tenure_error e
     return took_ns;
 }
 
-static void test_client__a_grant_arrives_with_everything(void **state)
+UNIT(test_client__a_grant_arrives_with_everything)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP(ANSWER)};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
@@ -120,9 +115,8 @@ static void test_client__a_grant_arrives_with_everything(void **state)
 }
 
 /* The node may first submit it long after it was sent, and the lease begins then. */
-static void test_client__a_lease_that_was_waited_for_lasts_as_long(void **state)
+UNIT(test_client__a_lease_that_was_waited_for_lasts_as_long)
 {
-    (void)state;
     struct fake_step step = STEP(ANSWER);
     step.reply.waited_ms = 700;
     struct fake_node *node = fake_node_start(&step, 1);
@@ -144,9 +138,8 @@ static void test_client__a_lease_that_was_waited_for_lasts_as_long(void **state)
     fake_node_stop(node, false);
 }
 
-static void test_client__a_refusal_names_the_holder(void **state)
+UNIT(test_client__a_refusal_names_the_holder)
 {
-    (void)state;
     const struct fake_step steps[] = {{.kind = FAKE_STEP_ANSWER, .reply = REPLY_WITH(held)}};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
@@ -164,9 +157,8 @@ static void test_client__a_refusal_names_the_holder(void **state)
     fake_node_stop(node, false);
 }
 
-static void test_client__construction_never_connects(void **state)
+UNIT(test_client__construction_never_connects)
 {
-    (void)state;
     struct tenure_client *client = client_of("/nowhere/at/all", 0);
     tenure_client_destroy(client);
     const struct fake_step steps[] = {STEP(ANSWER)};
@@ -177,9 +169,8 @@ static void test_client__construction_never_connects(void **state)
     fake_node_stop(node, false);
 }
 
-static void test_client__one_connection_serves_one_call_after_the_other(void **state)
+UNIT(test_client__one_connection_serves_one_call_after_the_other)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP(ANSWER)};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
@@ -193,9 +184,8 @@ static void test_client__one_connection_serves_one_call_after_the_other(void **s
 }
 
 /* P8: after the last byte nothing is sent again. */
-static void test_client__a_lost_reply_is_unknown_and_not_sent_again(void **state)
+UNIT(test_client__a_lost_reply_is_unknown_and_not_sent_again)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP(HANG_UP), STEP(ANSWER)};
     struct fake_node *node = fake_node_start(steps, 2);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
@@ -206,9 +196,8 @@ static void test_client__a_lost_reply_is_unknown_and_not_sent_again(void **state
     fake_node_stop(node, false);
 }
 
-static void test_client__a_read_is_asked_again(void **state)
+UNIT(test_client__a_read_is_asked_again)
 {
-    (void)state;
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_HANG_UP},
         {.kind = FAKE_STEP_ANSWER, .reply = {.count = 12, .clock_ms = 5}}};
@@ -223,9 +212,8 @@ static void test_client__a_read_is_asked_again(void **state)
     fake_node_stop(node, false);
 }
 
-static void test_client__what_is_not_done_is_tried_again_inside_the_deadline(void **state)
+UNIT(test_client__what_is_not_done_is_tried_again_inside_the_deadline)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP_ERROR(NO_LEADER), STEP(REFUSE_ALL),
                                       STEP_ERROR(OVERLOADED), STEP(ANSWER)};
     struct fake_node *node = fake_node_start(steps, 4);
@@ -237,9 +225,8 @@ static void test_client__what_is_not_done_is_tried_again_inside_the_deadline(voi
     fake_node_stop(node, false);
 }
 
-static void test_client__unavailable_to_the_end_is_unavailable(void **state)
+UNIT(test_client__unavailable_to_the_end_is_unavailable)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP_ERROR(NO_QUORUM)};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 200);
@@ -255,9 +242,8 @@ static void test_client__unavailable_to_the_end_is_unavailable(void **state)
 }
 
 /* C6 */
-static void test_client__replies_are_matched_by_id(void **state)
+UNIT(test_client__replies_are_matched_by_id)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP(STRAY_FIRST)};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
@@ -273,9 +259,8 @@ static void test_client__replies_are_matched_by_id(void **state)
 }
 
 /* A late reply never reaches the next call; its node learns that nobody took it and settles. */
-static void test_client__a_late_reply_is_dropped(void **state)
+UNIT(test_client__a_late_reply_is_dropped)
 {
-    (void)state;
     struct fake_step steps[] = {STEP(LATE), STEP(ANSWER)};
     steps[0].delay_ms = 400;
     steps[0].reply.clock_ms = 666;
@@ -293,9 +278,8 @@ static void test_client__a_late_reply_is_dropped(void **state)
     fake_node_stop(node, false);
 }
 
-static void test_client__half_a_reply_is_no_reply(void **state)
+UNIT(test_client__half_a_reply_is_no_reply)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP(HALF), STEP(GARBAGE), STEP(ANSWER_CLOSE)};
     struct fake_node *node = fake_node_start(steps, 3);
     struct tenure_client *client = client_of(fake_node_path(node), 100);
@@ -307,9 +291,8 @@ static void test_client__half_a_reply_is_no_reply(void **state)
 }
 
 /* An idle connection is looked at before it is used. */
-static void test_client__a_restarted_node_costs_no_error(void **state)
+UNIT(test_client__a_restarted_node_costs_no_error)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP(ANSWER)};
     struct fake_node *node = fake_node_start(steps, 1);
     char path[160];
@@ -339,9 +322,8 @@ static void *start_late(void *ctx)
     return NULL;
 }
 
-static void test_client__a_node_that_comes_back_in_time_is_used(void **state)
+UNIT(test_client__a_node_that_comes_back_in_time_is_used)
 {
-    (void)state;
     struct late_start late = {0};
     char folder[128];
     fake_folder_make(folder, sizeof folder);
@@ -366,9 +348,8 @@ static uint64_t cpu_ns(void)
 
 /* C9: no socket; a socket without a listener; a listener that never accepts; one that never
  * answers. */
-static void test_client__an_absent_node_costs_the_deadline_and_no_more(void **state)
+UNIT(test_client__an_absent_node_costs_the_deadline_and_no_more)
 {
-    (void)state;
     char folder[64];
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     fake_folder_make(folder, sizeof folder);
@@ -403,9 +384,8 @@ static void test_client__an_absent_node_costs_the_deadline_and_no_more(void **st
 }
 
 /* Where a node has the request, and where there is none. */
-static void test_client__a_cancelled_call_ends_as_at_its_deadline(void **state)
+UNIT(test_client__a_cancelled_call_ends_as_at_its_deadline)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP(SILENCE)};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 60000);
@@ -422,9 +402,8 @@ static void test_client__a_cancelled_call_ends_as_at_its_deadline(void **state)
 }
 
 /* Of a request that is larger than what a socket holds: nobody reads there. */
-static void test_client__a_call_is_cancelled_while_it_is_sent(void **state)
+UNIT(test_client__a_call_is_cancelled_while_it_is_sent)
 {
-    (void)state;
     char folder[128];
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     static char meta[1024];
@@ -454,9 +433,8 @@ static void test_client__a_call_is_cancelled_while_it_is_sent(void **state)
     fake_folder_remove(folder);
 }
 
-static void test_client__what_it_is_made_of_is_checked(void **state)
+UNIT(test_client__what_it_is_made_of_is_checked)
 {
-    (void)state;
     char path[200];
     memset(path, 'x', sizeof path);
     path[0] = '/';
@@ -494,9 +472,8 @@ static void test_client__what_it_is_made_of_is_checked(void **state)
 }
 
 /* T5: the node's words reach the caller as they are. */
-static void test_client__a_violation_arrives_in_its_words(void **state)
+UNIT(test_client__a_violation_arrives_in_its_words)
 {
-    (void)state;
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_ANSWER,
          .reply = {.status = STATUS_INVALID,
@@ -516,9 +493,8 @@ static void test_client__a_violation_arrives_in_its_words(void **state)
 }
 
 /* U6: both versions are named. */
-static void test_client__incompatible_names_both_versions(void **state)
+UNIT(test_client__incompatible_names_both_versions)
 {
-    (void)state;
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_ANSWER,
          .reply = {.status = STATUS_INCOMPATIBLE, .detail = TEXT("protocol version 2")}}};
@@ -546,9 +522,8 @@ static void *call_many(void *ctx)
     return NULL;
 }
 
-static void test_client__threads_share_a_client(void **state)
+UNIT(test_client__threads_share_a_client)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP(ANSWER)};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 20000);
@@ -569,9 +544,8 @@ static void test_client__threads_share_a_client(void **state)
 
 /* C7, D18: children open their own connections and have names of their own; the parent's connection
  * lives on and is not closed by them. */
-static void test_client__a_child_has_its_own_connection_and_owner(void **state)
+UNIT(test_client__a_child_has_its_own_connection_and_owner)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP(ANSWER)};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_options options = {.socket = fake_node_path(node), .deadline_ms = 20000};
@@ -604,9 +578,8 @@ static void test_client__a_child_has_its_own_connection_and_owner(void **state)
     fake_node_stop(node, false);
 }
 
-static void test_client__sigpipe_is_never_raised(void **state)
+UNIT(test_client__sigpipe_is_never_raised)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP(ANSWER_CLOSE)};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
@@ -638,9 +611,8 @@ static size_t bytes_in_use(void)
 }
 
 /* C10: descriptors and memory; threads a client has none. */
-static void test_client__clients_leave_nothing_behind(void **state)
+UNIT(test_client__clients_leave_nothing_behind)
 {
-    (void)state;
     const struct fake_step steps[] = {STEP(ANSWER)};
     struct fake_node *node = fake_node_start(steps, 1);
     unsigned before = open_descriptors();
@@ -657,9 +629,8 @@ static void test_client__clients_leave_nothing_behind(void **state)
     fake_node_stop(node, false);
 }
 
-static void test_client__many_keys_have_outcomes_in_order(void **state)
+UNIT(test_client__many_keys_have_outcomes_in_order)
 {
-    (void)state;
     enum { COUNT = 10000 };
     struct keyed_outcome *outcomes = calloc(COUNT, sizeof *outcomes);
     struct tenure_item *items = calloc(COUNT, sizeof *items);
@@ -692,9 +663,8 @@ static void test_client__many_keys_have_outcomes_in_order(void **state)
     free(keys);
 }
 
-static void test_client__administration_asks_what_it_says(void **state)
+UNIT(test_client__administration_asks_what_it_says)
 {
-    (void)state;
     const struct fake_step steps[] = {{.kind = FAKE_STEP_ANSWER}};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
@@ -740,9 +710,8 @@ static void test_client__administration_asks_what_it_says(void **state)
     fake_node_stop(node, false);
 }
 
-static void test_client__settings_are_known_by_name(void **state)
+UNIT(test_client__settings_are_known_by_name)
 {
-    (void)state;
     const struct fake_step steps[] = {{.kind = FAKE_STEP_ANSWER}};
     struct fake_node *node = fake_node_start(steps, 1);
     struct tenure_client *client = client_of(fake_node_path(node), 0);
@@ -766,40 +735,4 @@ static void test_client__settings_are_known_by_name(void **state)
     assert_int_equal(tenure_cluster_set(client, &change, &reply, &failure), TENURE_ERROR_INVALID);
     tenure_client_destroy(client);
     fake_node_stop(node, false);
-}
-
-#define TEST(name) cmocka_unit_test(test_client__##name)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(a_grant_arrives_with_everything),
-        TEST(a_lease_that_was_waited_for_lasts_as_long),
-        TEST(a_refusal_names_the_holder),
-        TEST(construction_never_connects),
-        TEST(one_connection_serves_one_call_after_the_other),
-        TEST(a_lost_reply_is_unknown_and_not_sent_again),
-        TEST(a_read_is_asked_again),
-        TEST(what_is_not_done_is_tried_again_inside_the_deadline),
-        TEST(unavailable_to_the_end_is_unavailable),
-        TEST(replies_are_matched_by_id),
-        TEST(a_late_reply_is_dropped),
-        TEST(half_a_reply_is_no_reply),
-        TEST(a_restarted_node_costs_no_error),
-        TEST(a_node_that_comes_back_in_time_is_used),
-        TEST(an_absent_node_costs_the_deadline_and_no_more),
-        TEST(a_cancelled_call_ends_as_at_its_deadline),
-        TEST(a_call_is_cancelled_while_it_is_sent),
-        TEST(what_it_is_made_of_is_checked),
-        TEST(a_violation_arrives_in_its_words),
-        TEST(incompatible_names_both_versions),
-        TEST(threads_share_a_client),
-        TEST(a_child_has_its_own_connection_and_owner),
-        TEST(sigpipe_is_never_raised),
-        TEST(clients_leave_nothing_behind),
-        TEST(many_keys_have_outcomes_in_order),
-        TEST(administration_asks_what_it_says),
-        TEST(settings_are_known_by_name),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

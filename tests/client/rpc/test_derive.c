@@ -1,17 +1,12 @@
 /* Ids that are derived from what they stand for: pinned bytes that every client library has to give
  * for the same parts, and lists of parts that must not meet. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 #include <string.h>
 
 #include "client/tenure.h"
 #include "fsm/base/buf.h"
 #include "tests/golden/golden.h"
+#include "tests/unit.h"
 
 #define PARTS_MAX 3u
 
@@ -51,9 +46,8 @@ static void write_parts(const struct sample *sample, struct buf *out)
     }
 }
 
-static void test_derive__gives_the_same_everywhere(void **state)
+UNIT(test_derive__gives_the_same_everywhere)
 {
-    (void)state;
     struct golden *golden = golden_open("derived_ids.hex");
     struct buf parts;
     buf_init(&parts, 4096);
@@ -78,9 +72,8 @@ static void test_derive__gives_the_same_everywhere(void **state)
 }
 
 /* Parts that run into each other are other parts. */
-static void test_derive__where_a_part_ends_counts(void **state)
+UNIT(test_derive__where_a_part_ends_counts)
 {
-    (void)state;
     static const struct sample alike[] = {
         {"", 2, {"ab", "c"}},     {"", 2, {"a", "bc"}},     {"", 1, {"abc"}},
         {"", 3, {"ab", "", "c"}}, {"", 2, {"c", "ab"}},     {"", 3, {"ab", "c", ""}},
@@ -94,13 +87,4 @@ static void test_derive__where_a_part_ends_counts(void **state)
             assert_string_not_equal(derived[i].id, derived[before].id);
         }
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_derive__gives_the_same_everywhere),
-        cmocka_unit_test(test_derive__where_a_part_ends_counts),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,6 @@
 /* What a forked child keeps of its parent's connections: nothing (C7). The first argument is the
  * shared library, which may be gone when its process forks. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include <dlfcn.h>
 #include <poll.h>
@@ -19,9 +14,9 @@
 
 #include "client/tenure.h"
 #include "tests/client/fake_node.h"
+#include "tests/unit.h"
 
 #define WAIT_MS 20000u /* for hangs */
-#define LIBRARY "TENURE_TEST_LIBRARY"
 
 static const struct tenure_item item = {.key = "box"};
 static const struct tenure_call take = {
@@ -58,9 +53,8 @@ static void be_a_waiter(const char *path, int end)
 }
 
 /* Or the node would grant the key to nobody. */
-static void test_forked__a_wait_ends_with_its_process(void **state)
+UNIT(test_forked__a_wait_ends_with_its_process)
 {
-    (void)state;
     const struct fake_step silence = {.kind = FAKE_STEP_SILENCE};
     char folder[128];
     char path[160];
@@ -103,13 +97,12 @@ static void find(void *library, const char *name, void *out_function)
     memcpy(out_function, &found, sizeof found);
 }
 
-static void test_forked__an_unloaded_library_is_no_harm(void **state)
+UNIT(test_forked__an_unloaded_library_is_no_harm)
 {
-    (void)state;
     const struct fake_step step = {.kind = FAKE_STEP_HANG_UP};
     struct fake_node *node = fake_node_start(&step, 1);
     const struct tenure_options options = {.socket = fake_node_path(node), .owner = "me"};
-    void *library = dlopen(getenv(LIBRARY), RTLD_NOW | RTLD_LOCAL);
+    void *library = dlopen(unit_build_path("libtenure.so"), RTLD_NOW | RTLD_LOCAL);
     assert_non_null(library);
     __typeof__(&tenure_client_create) create = NULL;
     __typeof__(&tenure_take) ask = NULL;
@@ -123,7 +116,7 @@ static void test_forked__an_unloaded_library_is_no_harm(void **state)
     assert_int_equal(ask(client, &take, &reply, NULL), TENURE_ERROR_UNKNOWN);
     destroy(client);
     assert_int_equal(dlclose(library), 0);
-    assert_null(dlopen(getenv(LIBRARY), RTLD_NOW | RTLD_NOLOAD));
+    assert_null(dlopen(unit_build_path("libtenure.so"), RTLD_NOW | RTLD_NOLOAD));
     int status = -1;
     pid_t child = fork();
     if (child == 0) {
@@ -132,16 +125,4 @@ static void test_forked__an_unloaded_library_is_no_harm(void **state)
     assert_int_equal(waitpid(child, &status, 0), child);
     assert_int_equal(status, 0);
     fake_node_stop(node, false);
-}
-
-int main(int argc, char **argv)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_forked__a_wait_ends_with_its_process),
-        cmocka_unit_test(test_forked__an_unloaded_library_is_no_harm),
-    };
-    if (argc > 1) {
-        (void)setenv(LIBRARY, argv[1], 1);
-    }
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,10 @@
 /* A node whose replies are well formed and do not answer what was asked: for whoever calls that is
  * a broken connection. Nothing crashes, and nothing is believed that was not said. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include "client/tenure.h"
 #include "tests/client/fake_node.h"
+#include "tests/unit.h"
 
 #define TTL_MS 60000u
 #define ANSWER(...)                                                                                \
@@ -44,9 +40,8 @@ static struct tenure_client *connect_to(const struct fake_node *node)
 }
 
 /* Everything that is not a read may have been done. */
-static void test_malformed__a_write_ends_unknown(void **state)
+UNIT(test_malformed__a_write_ends_unknown)
 {
-    (void)state;
     static const struct {
         call_fn ask;
         size_t keys;
@@ -75,9 +70,8 @@ static void test_malformed__a_write_ends_unknown(void **state)
 }
 
 /* It is asked again on a new connection. */
-static void test_malformed__a_read_is_asked_again(void **state)
+UNIT(test_malformed__a_read_is_asked_again)
 {
-    (void)state;
     const struct lease_view lease = {.ns = slice_text("default"),
                                      .key = slice_text("a"),
                                      .owner = slice_text("me"),
@@ -111,9 +105,8 @@ static void test_malformed__a_read_is_asked_again(void **state)
     }
 }
 
-static void test_malformed__a_keeper_keeps_nothing_of_it(void **state)
+UNIT(test_malformed__a_keeper_keeps_nothing_of_it)
 {
-    (void)state;
     const struct fake_step steps[] = {OUTCOMES(granted, 0), OUTCOMES(granted, 1),
                                       OUTCOMES(granted, 3)};
     struct fake_node *node = fake_node_start(steps, 3);
@@ -137,9 +130,8 @@ static void test_malformed__a_keeper_keeps_nothing_of_it(void **state)
 }
 
 /* It asks again, as after every answer that was lost. */
-static void test_malformed__a_teardown_begins_by_its_own_answer(void **state)
+UNIT(test_malformed__a_teardown_begins_by_its_own_answer)
 {
-    (void)state;
     const struct fake_step steps[] = {OUTCOMES(granted, 0), OUTCOMES(granted, 2),
                                       OUTCOMES(granted, 1), OUTCOMES(released, 0),
                                       OUTCOMES(released, 1)};
@@ -157,15 +149,4 @@ static void test_malformed__a_teardown_begins_by_its_own_answer(void **state)
     assert_int_equal(fake_node_seen(node).requests, 5);
     tenure_client_destroy(client);
     fake_node_stop(node, false);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_malformed__a_write_ends_unknown),
-        cmocka_unit_test(test_malformed__a_read_is_asked_again),
-        cmocka_unit_test(test_malformed__a_keeper_keeps_nothing_of_it),
-        cmocka_unit_test(test_malformed__a_teardown_begins_by_its_own_answer),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,12 @@
 /* How tenure_acquire() strings requests together, against a scripted node. Each reply moves the
  * client's clock on by as long as the test says, so a wait of minutes takes none. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
 #include "client/rpc/client.h"
 #include "tests/client/fake_node.h"
+#include "tests/unit.h"
 
 static struct {
     uint64_t ahead_ns;
@@ -75,9 +69,8 @@ static const struct keyed_outcome granted = {.outcome = {.kind = OUTCOME_KIND_GR
         .kind = FAKE_STEP_HANG_UP                                                                  \
     }
 
-static void test_permit_call__a_wait_keeps_its_place_and_leaves_no_ticket(void **state)
+UNIT(test_permit_call__a_wait_keeps_its_place_and_leaves_no_ticket)
 {
-    (void)state;
     static const struct {
         uint64_t wait_ms;
         uint64_t reply_s;
@@ -140,12 +133,4 @@ static void test_permit_call__a_wait_keeps_its_place_and_leaves_no_ticket(void *
         fake_node_stop(node, false);
         assert_true(world.cancel_fd == 0 || close(world.cancel_fd) == 0);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_permit_call__a_wait_keeps_its_place_and_leaves_no_ticket),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

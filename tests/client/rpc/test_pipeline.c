@@ -1,13 +1,7 @@
 /* Calls in flight together, at a node that does what a script says: each ends by itself, once. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include "client/rpc/pipeline.h"
 #include "tests/client/fake_node.h"
+#include "tests/unit.h"
 
 #define CALLS   3u
 #define LONG_MS 20000u /* for hangs */
@@ -69,9 +63,8 @@ static void expect(const struct results *results, uint64_t first, uint64_t secon
     assert_int_equal(results->value[2], third);
 }
 
-static void test_pipeline__replies_are_matched_in_any_order(void **state)
+UNIT(test_pipeline__replies_are_matched_in_any_order)
 {
-    (void)state;
     const struct fake_step steps[] = {{.kind = FAKE_STEP_BEHIND, .reply = RENEWED(0)},
                                       {.reply = RENEWED(1)},
                                       {.kind = FAKE_STEP_STRAY_FIRST, .reply = RENEWED(2)}};
@@ -81,9 +74,8 @@ static void test_pipeline__replies_are_matched_in_any_order(void **state)
     assert_int_equal(results.seen.connections, 1);
 }
 
-static void test_pipeline__only_what_was_not_done_is_sent_again(void **state)
+UNIT(test_pipeline__only_what_was_not_done_is_sent_again)
 {
-    (void)state;
     const struct fake_step steps[] = {{.reply = {.status = STATUS_NO_LEADER}},
                                       {.reply = {.status = STATUS_INTERNAL}},
                                       {.reply = RENEWED(2)},
@@ -93,9 +85,8 @@ static void test_pipeline__only_what_was_not_done_is_sent_again(void **state)
     assert_int_equal(results.seen.requests, 4);
 }
 
-static void test_pipeline__a_broken_connection_leaves_the_unanswered_unknown(void **state)
+UNIT(test_pipeline__a_broken_connection_leaves_the_unanswered_unknown)
 {
-    (void)state;
     const enum fake_step_kind kinds[] = {FAKE_STEP_HANG_UP, FAKE_STEP_GARBAGE};
     for (size_t i = 0; i < 2; i++) {
         const struct fake_step steps[] = {{.reply = RENEWED(0)}, {.kind = kinds[i]}};
@@ -104,33 +95,19 @@ static void test_pipeline__a_broken_connection_leaves_the_unanswered_unknown(voi
     }
 }
 
-static void test_pipeline__all_are_sent_again_after_a_refused_connection(void **state)
+UNIT(test_pipeline__all_are_sent_again_after_a_refused_connection)
 {
-    (void)state;
     const struct fake_step steps[] = {{.kind = FAKE_STEP_REFUSE_ALL}, {.reply = RENEWED(0)}};
     struct results results = run(steps, 2, LONG_MS);
     expect(&results, 10, 10, 10);
 }
 
-static void test_pipeline__one_that_times_out_costs_the_others_nothing(void **state)
+UNIT(test_pipeline__one_that_times_out_costs_the_others_nothing)
 {
-    (void)state;
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_SILENCE},
         {.reply = RENEWED(1)},
         {.kind = FAKE_STEP_LATE, .reply = RENEWED(2), .delay_ms = 700}};
     struct results results = run(steps, 3, 500);
     expect(&results, TENURE_ERROR_UNKNOWN, 11, 12);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_pipeline__replies_are_matched_in_any_order),
-        cmocka_unit_test(test_pipeline__only_what_was_not_done_is_sent_again),
-        cmocka_unit_test(test_pipeline__a_broken_connection_leaves_the_unanswered_unknown),
-        cmocka_unit_test(test_pipeline__all_are_sent_again_after_a_refused_connection),
-        cmocka_unit_test(test_pipeline__one_that_times_out_costs_the_others_nothing),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,10 @@
 /* Which memory a client keeps between calls. */
 #include "client/rpc/base/process.h"
 #include "client/rpc/pooled_conn.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #include <fcntl.h>
 #include <unistd.h>
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 static int set_up(void **state)
 {
@@ -47,7 +39,7 @@ static size_t kept_for(struct tenure_client *client, uint32_t key_count)
     return cap;
 }
 
-static void test_pooled_conn__only_one_keeps_the_memory_of_many_keys(void **state)
+UNIT_WITH(test_pooled_conn__only_one_keeps_the_memory_of_many_keys, set_up, tear_down)
 {
     struct pooled_conn *first = use(*state, POOLED_CONN_BULK_KEYS_MIN, POOLED_CONN_BULK_LEN_MAX);
     struct pooled_conn *second = use(*state, POOLED_CONN_BULK_KEYS_MIN, POOLED_CONN_BULK_LEN_MAX);
@@ -57,7 +49,7 @@ static void test_pooled_conn__only_one_keeps_the_memory_of_many_keys(void **stat
     assert_int_equal(kept_for(*state, POOLED_CONN_BULK_KEYS_MIN), POOLED_CONN_BULK_LEN_MAX);
 }
 
-static void test_pooled_conn__what_grew_beyond_its_bound_is_given_back(void **state)
+UNIT_WITH(test_pooled_conn__what_grew_beyond_its_bound_is_given_back, set_up, tear_down)
 {
     struct pooled_conn *bulk = use(*state, KEYS_MAX, POOLED_CONN_BULK_LEN_MAX + 1);
     struct pooled_conn *plain = use(*state, 1, POOLED_CONN_LEN_MAX + 1);
@@ -67,7 +59,7 @@ static void test_pooled_conn__what_grew_beyond_its_bound_is_given_back(void **st
     assert_int_equal(plain->in.cap, 0);
 }
 
-static void test_pooled_conn__a_child_does_not_use_the_connection_for_many_keys_C7(void **state)
+UNIT_WITH(test_pooled_conn__a_child_does_not_use_the_connection_for_many_keys_C7, set_up, tear_down)
 {
     struct pooled_conn *seat = use(*state, KEYS_MAX, 1);
     seat->process = process_stamp() + 1;
@@ -75,14 +67,4 @@ static void test_pooled_conn__a_child_does_not_use_the_connection_for_many_keys_
     assert_ptr_equal(pooled_conn_take(*state, KEYS_MAX), seat);
     assert_int_equal(seat->conn, -1);
     pooled_conn_return(*state, seat);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(test_pooled_conn__only_one_keeps_the_memory_of_many_keys),
-        TEST(test_pooled_conn__what_grew_beyond_its_bound_is_given_back),
-        TEST(test_pooled_conn__a_child_does_not_use_the_connection_for_many_keys_C7),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

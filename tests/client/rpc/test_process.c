@@ -1,11 +1,4 @@
 /* A generated owner stays in its process, also where a child has its parent's pid. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include <sched.h>
 #include <signal.h>
 #include <string.h>
@@ -14,6 +7,7 @@
 #include <unistd.h>
 
 #include "client/tenure.h"
+#include "tests/unit.h"
 
 enum verdict { VERDICT_OWN_OWNER, VERDICT_SAME_OWNER, VERDICT_NO_NAMESPACE, VERDICT_BROKEN };
 
@@ -69,23 +63,12 @@ static void expect_own_owner(pid_t (*make_child)(void))
     assert_int_equal(verdict, VERDICT_OWN_OWNER);
 }
 
-static void test_process__a_forked_child_with_the_same_pid_has_its_own_owner(void **state)
+UNIT(test_process__a_forked_child_with_the_same_pid_has_its_own_owner)
 {
-    (void)state;
     expect_own_owner(fork);
 }
 
-static void test_process__a_cloned_child_with_the_same_pid_has_its_own_owner(void **state)
+UNIT(test_process__a_cloned_child_with_the_same_pid_has_its_own_owner)
 {
-    (void)state;
     expect_own_owner(fork_by_system_call);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_process__a_forked_child_with_the_same_pid_has_its_own_owner),
-        cmocka_unit_test(test_process__a_cloned_child_with_the_same_pid_has_its_own_owner),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,6 @@
 /* What a call does after each event: by the class of a status, inside one deadline. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "client/rpc/base/retry.h"
+#include "tests/unit.h"
 
 #define DEADLINE_NS (1000 * NS_PER_MS)
 
@@ -25,9 +20,8 @@ static struct retry receiving(bool read_only, enum retry_event event)
     return session;
 }
 
-static void test_retry__an_answer_ends_it(void **state)
+UNIT(test_retry__an_answer_ends_it)
 {
-    (void)state;
     static const enum status finals[] = {
         STATUS_OK,       STATUS_INVALID,       STATUS_DENIED,     STATUS_INCOMPATIBLE,
         STATUS_INTERNAL, STATUS_UNKNOWN,       STATUS_LINK_LOST,  STATUS_LEADERSHIP_LOST,
@@ -42,9 +36,8 @@ static void test_retry__an_answer_ends_it(void **state)
     }
 }
 
-static void test_retry__what_is_not_done_is_sent_again_on_the_same_connection(void **state)
+UNIT(test_retry__what_is_not_done_is_sent_again_on_the_same_connection)
 {
-    (void)state;
     static const enum status again[] = {STATUS_NO_LEADER,   STATUS_NOT_LEADER,    STATUS_WRONG_TERM,
                                         STATUS_NO_QUORUM,   STATUS_OVERLOADED,    STATUS_DISK_FULL,
                                         STATUS_NOT_SERVING, STATUS_CLOSING,       STATUS_BUSY,
@@ -60,9 +53,8 @@ static void test_retry__what_is_not_done_is_sent_again_on_the_same_connection(vo
     }
 }
 
-static void test_retry__a_pause_that_ends_after_the_deadline_sends_nothing(void **state)
+UNIT(test_retry__a_pause_that_ends_after_the_deadline_sends_nothing)
 {
-    (void)state;
     struct retry session = receiving(false, RETRY_EVENT_CONNECTED);
     assert_int_equal(retry_step(&session, RETRY_EVENT_ANSWERED, STATUS_NO_LEADER, 1),
                      RETRY_ACTION_WAIT);
@@ -72,9 +64,8 @@ static void test_retry__a_pause_that_ends_after_the_deadline_sends_nothing(void 
 }
 
 /* P8: no answer after the last byte is UNKNOWN, and the library does not send it again. */
-static void test_retry__a_lost_answer_to_a_write_is_final(void **state)
+UNIT(test_retry__a_lost_answer_to_a_write_is_final)
 {
-    (void)state;
     struct retry session = receiving(false, RETRY_EVENT_REUSED);
     assert_int_equal(retry_step(&session, RETRY_EVENT_LOST, STATUS_OK, 1), RETRY_ACTION_FINISH);
     assert_int_equal(session.status, STATUS_LINK_LOST);
@@ -85,9 +76,8 @@ static void test_retry__a_lost_answer_to_a_write_is_final(void **state)
     assert_int_equal(session.status, STATUS_UNKNOWN);
 }
 
-static void test_retry__a_lost_answer_to_a_read_is_asked_again(void **state)
+UNIT(test_retry__a_lost_answer_to_a_read_is_asked_again)
 {
-    (void)state;
     struct retry session = receiving(true, RETRY_EVENT_CONNECTED);
     assert_int_equal(retry_step(&session, RETRY_EVENT_LOST, STATUS_OK, 1), RETRY_ACTION_WAIT);
     assert_int_equal(retry_step(&session, RETRY_EVENT_WAITED, STATUS_OK, 2), RETRY_ACTION_CONNECT);
@@ -98,9 +88,8 @@ static void test_retry__a_lost_answer_to_a_read_is_asked_again(void **state)
     assert_int_equal(session.status, STATUS_UNKNOWN);
 }
 
-static void test_retry__a_dead_pooled_connection_is_replaced_at_once(void **state)
+UNIT(test_retry__a_dead_pooled_connection_is_replaced_at_once)
 {
-    (void)state;
     struct retry session = started(false);
     assert_int_equal(retry_step(&session, RETRY_EVENT_REUSED, STATUS_OK, 0), RETRY_ACTION_SEND);
     assert_int_equal(retry_step(&session, RETRY_EVENT_SEND_FAILED, STATUS_NOT_CONNECTED, 0),
@@ -113,18 +102,16 @@ static void test_retry__a_dead_pooled_connection_is_replaced_at_once(void **stat
                      RETRY_ACTION_WAIT);
 }
 
-static void test_retry__a_refused_connection_means_not_done(void **state)
+UNIT(test_retry__a_refused_connection_means_not_done)
 {
-    (void)state;
     struct retry session = receiving(false, RETRY_EVENT_CONNECTED);
     assert_int_equal(retry_step(&session, RETRY_EVENT_REFUSED, STATUS_BUSY, 1), RETRY_ACTION_WAIT);
     assert_int_equal(retry_step(&session, RETRY_EVENT_WAITED, STATUS_OK, 2), RETRY_ACTION_CONNECT);
 }
 
 /* C9: pauses double, stay bounded, and the last attempt is just before the end. */
-static void test_retry__pauses_grow_and_end_with_the_deadline(void **state)
+UNIT(test_retry__pauses_grow_and_end_with_the_deadline)
 {
-    (void)state;
     struct retry session = started(false);
     uint64_t now_ns = 0;
     unsigned attempts = 0;
@@ -152,9 +139,8 @@ static void test_retry__pauses_grow_and_end_with_the_deadline(void **state)
     assert_true(longest_ns >= 50 * NS_PER_MS);
 }
 
-static void test_retry__what_cannot_help_is_not_tried_again(void **state)
+UNIT(test_retry__what_cannot_help_is_not_tried_again)
 {
-    (void)state;
     static const enum status finals[] = {STATUS_DENIED, STATUS_TOO_LARGE, STATUS_NODE_ENDED,
                                          STATUS_NODE_FAILED};
     for (size_t i = 0; i < sizeof finals / sizeof finals[0]; i++) {
@@ -165,29 +151,11 @@ static void test_retry__what_cannot_help_is_not_tried_again(void **state)
     }
 }
 
-static void test_retry__retry_looks_at_the_class(void **state)
+UNIT(test_retry__retry_looks_at_the_class)
 {
-    (void)state;
     for (int i = 0; i < STATUS_COUNT; i++) {
         if (retry_retryable((enum status)i)) {
             assert_int_equal(status_class((enum status)i), STATUS_CLASS_NOT_DONE);
         }
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_retry__an_answer_ends_it),
-        cmocka_unit_test(test_retry__what_is_not_done_is_sent_again_on_the_same_connection),
-        cmocka_unit_test(test_retry__a_pause_that_ends_after_the_deadline_sends_nothing),
-        cmocka_unit_test(test_retry__a_lost_answer_to_a_write_is_final),
-        cmocka_unit_test(test_retry__a_lost_answer_to_a_read_is_asked_again),
-        cmocka_unit_test(test_retry__a_dead_pooled_connection_is_replaced_at_once),
-        cmocka_unit_test(test_retry__a_refused_connection_means_not_done),
-        cmocka_unit_test(test_retry__pauses_grow_and_end_with_the_deadline),
-        cmocka_unit_test(test_retry__what_cannot_help_is_not_tried_again),
-        cmocka_unit_test(test_retry__retry_looks_at_the_class),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

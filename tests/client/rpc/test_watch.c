@@ -1,11 +1,6 @@
 /* Watching a node that does what a script says: breaks, gaps, refusals, absence (C9), forks (C7).
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include <stdio.h>
 #include <string.h>
@@ -15,6 +10,7 @@
 
 #include "client/tenure.h"
 #include "tests/client/fake_node.h"
+#include "tests/unit.h"
 
 #define LONG_MS  20000u /* for hangs */
 #define SHORT_MS 50u
@@ -79,9 +75,8 @@ static void expect(struct bed *bed, const char *key)
     assert_true(key == NULL || strcmp(change->key, key) == 0);
 }
 
-static void test_watch__a_change_arrives_with_everything(void **state)
+UNIT(test_watch__a_change_arrives_with_everything)
 {
-    (void)state;
     static const struct change taken[] = {{.kind = CHANGE_KIND_TRANSFERRED,
                                            .position = {.index = 5, .place = 3},
                                            .ns = TEXT("default"),
@@ -111,9 +106,8 @@ static void test_watch__a_change_arrives_with_everything(void **state)
     stop(&bed);
 }
 
-static void test_watch__a_lost_connection_costs_nothing(void **state)
+UNIT(test_watch__a_lost_connection_costs_nothing)
 {
-    (void)state;
     const struct fake_step steps[] = {
         STEP(CHANGES_CLOSE, first, "r1"),
         {.kind = FAKE_STEP_HANG_UP},
@@ -132,9 +126,8 @@ static void test_watch__a_lost_connection_costs_nothing(void **state)
     stop(&bed);
 }
 
-static void test_watch__what_was_missed_is_to_be_listed(void **state)
+UNIT(test_watch__what_was_missed_is_to_be_listed)
 {
-    (void)state;
     const struct fake_step steps[] = {
         STEP(CHANGES_CLOSE, first, "r1"),
         {.kind = FAKE_STEP_ANSWER, .reply = {.list_again = true}},
@@ -152,9 +145,8 @@ static void test_watch__what_was_missed_is_to_be_listed(void **state)
 }
 
 /* Where nothing happens it says so in time, or as soon as it is told. */
-static void test_watch__a_quiet_stream_is_no_error(void **state)
+UNIT(test_watch__a_quiet_stream_is_no_error)
 {
-    (void)state;
     const struct tenure_watch_options options = {.cancel_fd = eventfd(0, EFD_CLOEXEC)};
     struct bed bed = start(&quiet, 1, &options);
     expect(&bed, NULL);
@@ -169,9 +161,8 @@ static void test_watch__a_quiet_stream_is_no_error(void **state)
     stop(&bed);
 }
 
-static void test_watch__an_absent_node_is_unavailable_until_it_comes(void **state)
+UNIT(test_watch__an_absent_node_is_unavailable_until_it_comes)
 {
-    (void)state;
     const struct fake_step step = STEP(CHANGES, second, "r2");
     struct bed bed = start(&quiet, 1, NULL);
     expect(&bed, NULL);
@@ -194,9 +185,8 @@ static void test_watch__an_absent_node_is_unavailable_until_it_comes(void **stat
 }
 
 /* What counts is for how long there was no stream, not when the call began. */
-static void test_watch__a_break_at_the_end_of_a_call_is_no_outage(void **state)
+UNIT(test_watch__a_break_at_the_end_of_a_call_is_no_outage)
 {
-    (void)state;
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_CHANGES_CLOSE, .changes = {.resume = TEXT("q")}, .delay_ms = 500},
         {.kind = FAKE_STEP_SILENCE}};
@@ -210,9 +200,8 @@ static void test_watch__a_break_at_the_end_of_a_call_is_no_outage(void **state)
 }
 
 /* Others may be refused as well, and all of them would come back. */
-static void test_watch__a_node_with_too_many_streams_is_left_alone(void **state)
+UNIT(test_watch__a_node_with_too_many_streams_is_left_alone)
 {
-    (void)state;
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_OVERLOADED}}, quiet};
     struct bed bed = start(steps, 2, NULL);
@@ -224,9 +213,8 @@ static void test_watch__a_node_with_too_many_streams_is_left_alone(void **state)
     stop(&bed);
 }
 
-static void test_watch__what_no_node_shows_is_told_at_once(void **state)
+UNIT(test_watch__what_no_node_shows_is_told_at_once)
 {
-    (void)state;
     const struct fake_step steps[] = {
         {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_INCOMPATIBLE}},
         {.kind = FAKE_STEP_ANSWER, .reply = {.status = STATUS_UNINITIALISED}},
@@ -243,9 +231,8 @@ static void test_watch__what_no_node_shows_is_told_at_once(void **state)
     stop(&bed);
 }
 
-static void test_watch__a_later_watch_goes_on(void **state)
+UNIT(test_watch__a_later_watch_goes_on)
 {
-    (void)state;
     const struct fake_step step = STEP(CHANGES, second, "r2");
     struct bed bed = start(&step, 1, &(struct tenure_watch_options){.from = "7231"});
     assert_string_equal(tenure_watch_resume(bed.watch), "7231");
@@ -271,9 +258,8 @@ static void test_watch__a_later_watch_goes_on(void **state)
 }
 
 /* C7: the child reads nothing from its parent's connection, nor does it end that. */
-static void test_watch__a_child_goes_on_by_itself(void **state)
+UNIT(test_watch__a_child_goes_on_by_itself)
 {
-    (void)state;
     const struct fake_step steps[] = {quiet, STEP(CHANGES, first, "r1"),
                                       STEP(CHANGES, second, "r2")};
     struct bed bed = start(steps, 3, NULL);
@@ -292,23 +278,4 @@ static void test_watch__a_child_goes_on_by_itself(void **state)
     assert_null(next(&bed, SHORT_MS));
     assert_int_equal(fake_node_seen(bed.node).connections, 2);
     stop(&bed);
-}
-
-#define TEST(name) cmocka_unit_test(test_watch__##name)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(a_change_arrives_with_everything),
-        TEST(a_lost_connection_costs_nothing),
-        TEST(what_was_missed_is_to_be_listed),
-        TEST(a_quiet_stream_is_no_error),
-        TEST(an_absent_node_is_unavailable_until_it_comes),
-        TEST(a_break_at_the_end_of_a_call_is_no_outage),
-        TEST(a_node_with_too_many_streams_is_left_alone),
-        TEST(what_no_node_shows_is_told_at_once),
-        TEST(a_later_watch_goes_on),
-        TEST(a_child_goes_on_by_itself),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,9 @@
 /* A stream on which nothing comes, in virtual time: nothing happens, or the node hangs. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include "client/protocol/protocol.h"
 #include "client/rpc/client.h"
+#include "tests/unit.h"
 
 #define CALL_MS 1000u
 
@@ -136,7 +132,7 @@ static enum tenure_error next(struct bed *bed)
     return error;
 }
 
-static void test_watch_silent__a_quiet_node_costs_few_requests(void **state)
+UNIT_WITH(test_watch_silent__a_quiet_node_costs_few_requests, set_up, tear_down)
 {
     struct bed *bed = *state;
     for (unsigned i = 0; i < 100; i++) {
@@ -156,7 +152,7 @@ static void hang(struct bed *bed)
     }
 }
 
-static void test_watch_silent__a_node_that_hangs_is_told(void **state)
+UNIT_WITH(test_watch_silent__a_node_that_hangs_is_told, set_up, tear_down)
 {
     struct bed *bed = *state;
     hang(bed);
@@ -165,7 +161,7 @@ static void test_watch_silent__a_node_that_hangs_is_told(void **state)
 }
 
 /* It goes on with the stream that is asked for then, from where the other one was. */
-static void test_watch_silent__a_node_that_is_back_goes_on(void **state)
+UNIT_WITH(test_watch_silent__a_node_that_is_back_goes_on, set_up, tear_down)
 {
     struct bed *bed = *state;
     hang(bed);
@@ -176,16 +172,4 @@ static void test_watch_silent__a_node_that_is_back_goes_on(void **state)
         assert_int_equal(next(bed), TENURE_ERROR_NONE);
     }
     assert_int_equal(bed->far.streams, 2);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(test_watch_silent__##name, set_up, tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(a_quiet_node_costs_few_requests),
-        TEST(a_node_that_hangs_is_told),
-        TEST(a_node_that_is_back_goes_on),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,8 @@
 /* What becomes of a stream's bytes: each change once and in order, over breaks and gaps. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "client/rpc/base/watch_stream.h"
+#include "tests/unit.h"
 
 #define TEXT(literal)                                                                              \
     {                                                                                              \
@@ -97,7 +93,7 @@ static void expect_change(struct bed *bed, const char *key, uint64_t index)
     assert_int_equal(change.position.index, index);
 }
 
-static void test_watch_stream__a_stream_begins_with_list(void **state)
+UNIT_WITH(test_watch_stream__a_stream_begins_with_list, set_up, tear_down)
 {
     struct bed *bed = *state;
     const struct change changes[] = {CHANGE("k1", 5, 0), CHANGE("k2", 6, 0)};
@@ -111,7 +107,7 @@ static void test_watch_stream__a_stream_begins_with_list(void **state)
 }
 
 /* Where to resume counts when nothing before it is left. */
-static void test_watch_stream__it_resumes_behind_what_was_given_away(void **state)
+UNIT_WITH(test_watch_stream__it_resumes_behind_what_was_given_away, set_up, tear_down)
 {
     struct bed *bed = *state;
     const struct change changes[] = {CHANGE("k1", 5, 0), CHANGE("k2", 6, 0)};
@@ -125,7 +121,7 @@ static void test_watch_stream__it_resumes_behind_what_was_given_away(void **stat
     assert_true(slice_equal(buf_slice(&bed->watching.resume), slice_text("at 7")));
 }
 
-static void test_watch_stream__after_a_break_it_goes_on_without_repeats(void **state)
+UNIT_WITH(test_watch_stream__after_a_break_it_goes_on_without_repeats, set_up, tear_down)
 {
     struct bed *bed = *state;
     const struct change before[] = {CHANGE("k1", 5, 0), CHANGE("k2", 5, 1)};
@@ -146,7 +142,7 @@ static void test_watch_stream__after_a_break_it_goes_on_without_repeats(void **s
 }
 
 /* So have all that one command does, and all that ends by itself in one entry. */
-static void test_watch_stream__changes_may_have_one_position(void **state)
+UNIT_WITH(test_watch_stream__changes_may_have_one_position, set_up, tear_down)
 {
     struct bed *bed = *state;
     const struct change changes[] = {CHANGE("k1", 5, 9), CHANGE("k2", 5, 9), CHANGE("k3", 5, 9)};
@@ -168,7 +164,7 @@ static void test_watch_stream__changes_may_have_one_position(void **state)
 }
 
 /* Also in a cluster that was restored, whose log begins anew. */
-static void test_watch_stream__what_is_forgotten_is_to_be_listed(void **state)
+UNIT_WITH(test_watch_stream__what_is_forgotten_is_to_be_listed, set_up, tear_down)
 {
     struct bed *bed = *state;
     const struct change before[] = {CHANGE("k1", 50, 0)};
@@ -185,7 +181,7 @@ static void test_watch_stream__what_is_forgotten_is_to_be_listed(void **state)
     expect_change(bed, "k1", 2);
 }
 
-static void test_watch_stream__refusals_and_rubbish_are_told_apart(void **state)
+UNIT_WITH(test_watch_stream__refusals_and_rubbish_are_told_apart, set_up, tear_down)
 {
     struct bed *bed = *state;
     (void)ask(bed);
@@ -205,7 +201,7 @@ static void test_watch_stream__refusals_and_rubbish_are_told_apart(void **state)
     expect(bed, WATCH_STREAM_STEP_BROKEN);
 }
 
-static void test_watch_stream__one_key_is_not_all_that_begin_so(void **state)
+UNIT_WITH(test_watch_stream__one_key_is_not_all_that_begin_so, set_up, tear_down)
 {
     struct bed *bed = *state;
     const struct change changes[] = {CHANGE("k", 5, 0), CHANGE("k1", 6, 0)};
@@ -217,20 +213,4 @@ static void test_watch_stream__one_key_is_not_all_that_begin_so(void **state)
     expect_change(bed, "k", 5);
     expect(bed, WATCH_STREAM_STEP_READ);
     assert_true(slice_equal(buf_slice(&bed->watching.resume), slice_text("at 7")));
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(test_watch_stream__##name, set_up, tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(a_stream_begins_with_list),
-        TEST(it_resumes_behind_what_was_given_away),
-        TEST(after_a_break_it_goes_on_without_repeats),
-        TEST(changes_may_have_one_position),
-        TEST(what_is_forgotten_is_to_be_listed),
-        TEST(refusals_and_rubbish_are_told_apart),
-        TEST(one_key_is_not_all_that_begin_so),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,16 +2,13 @@
  * I4), connections over the limit (I8), callers that do not read (I9). */
 #include "node/api/native/api.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "client/protocol/protocol.h"
 #include "tests/node/api/api_bed.h"
+#include "tests/unit.h"
 
 static struct api_bed bed;
 static struct buf out;
@@ -77,9 +74,8 @@ static bool connections(unsigned count)
     return drive(bed.loop, has_connections, &count);
 }
 
-static void test_api__answers_and_names_the_caller(void **state)
+UNIT_WITH(test_api__answers_and_names_the_caller, setup, teardown)
 {
-    (void)state;
     int fd = bed_connect(&bed);
     bed_message(7, 10, &in);
     say(fd, &in);
@@ -94,9 +90,8 @@ static void test_api__answers_and_names_the_caller(void **state)
     (void)close(fd);
 }
 
-static void test_api__cuts_messages_wherever_bytes_end(void **state)
+UNIT_WITH(test_api__cuts_messages_wherever_bytes_end, setup, teardown)
 {
-    (void)state;
     int fd = bed_connect(&bed);
     for (uint32_t id = 0; id < 3; id++) {
         bed_message(id, 20, &in);
@@ -112,9 +107,8 @@ static void test_api__cuts_messages_wherever_bytes_end(void **state)
     (void)close(fd);
 }
 
-static void test_api__replies_go_out_in_the_order_in_which_they_are_given(void **state)
+UNIT_WITH(test_api__replies_go_out_in_the_order_in_which_they_are_given, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     int fd = bed_connect(&bed);
     struct buf expected;
@@ -141,9 +135,8 @@ static void test_api__replies_go_out_in_the_order_in_which_they_are_given(void *
     (void)close(fd);
 }
 
-static void test_api__the_largest_message_and_one_byte_more(void **state)
+UNIT_WITH(test_api__the_largest_message_and_one_byte_more, setup, teardown)
 {
-    (void)state;
     int fd = bed_connect(&bed);
     bed_message(1, MESSAGE_LEN_MAX - 17, &in);
     assert_int_equal(in.len, MESSAGE_LEN_MAX);
@@ -164,9 +157,8 @@ static void test_api__the_largest_message_and_one_byte_more(void **state)
     assert_int_equal(stats_of().refused, 1);
 }
 
-static void test_api__calls_in_flight_are_bounded_and_go_on(void **state)
+UNIT_WITH(test_api__calls_in_flight_are_bounded_and_go_on, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     int fd = bed_connect(&bed);
     for (uint32_t id = 0; id < API_IN_FLIGHT_MAX + 100; id++) {
@@ -189,9 +181,8 @@ static void test_api__calls_in_flight_are_bounded_and_go_on(void **state)
     (void)close(fd);
 }
 
-static void test_api__a_caller_that_hangs_up_loses_its_calls(void **state)
+UNIT_WITH(test_api__a_caller_that_hangs_up_loses_its_calls, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     int fd = bed_connect(&bed);
     bed_message(1, 0, &in);
@@ -206,9 +197,8 @@ static void test_api__a_caller_that_hangs_up_loses_its_calls(void **state)
     assert_true(connections(0));
 }
 
-static void test_api__a_hang_up_is_noticed_where_nobody_reads(void **state)
+UNIT_WITH(test_api__a_hang_up_is_noticed_where_nobody_reads, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     int fd = bed_connect(&bed);
     for (uint32_t id = 0; id <= API_IN_FLIGHT_MAX; id++) {
@@ -221,9 +211,8 @@ static void test_api__a_hang_up_is_noticed_where_nobody_reads(void **state)
     assert_int_equal(bed.lost, API_IN_FLIGHT_MAX);
 }
 
-static void test_api__a_refused_connection_loses_its_calls_after_the_call(void **state)
+UNIT_WITH(test_api__a_refused_connection_loses_its_calls_after_the_call, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     int fd = bed_connect(&bed);
     bed_message(1, 0, &in);
@@ -238,9 +227,8 @@ static void test_api__a_refused_connection_loses_its_calls_after_the_call(void *
     assert_int_equal(out.len, 0);
 }
 
-static void test_api__i9_a_caller_that_never_reads_is_bounded_and_then_closed(void **state)
+UNIT_WITH(test_api__i9_a_caller_that_never_reads_is_bounded_and_then_closed, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     bed.reply_len = 4u * 1024u * 1024u;
     int fd = bed_connect(&bed);
@@ -263,9 +251,8 @@ static void test_api__i9_a_caller_that_never_reads_is_bounded_and_then_closed(vo
 
 /* Eight that read nothing share nearly all that may wait; the reply that finds no room is that of
  * somebody who does read. */
-static void test_api__i9_whoever_has_left_most_unread_makes_room(void **state)
+UNIT_WITH(test_api__i9_whoever_has_left_most_unread_makes_room, setup, teardown)
 {
-    (void)state;
     enum { HOARDERS = 8, REPLIES = 7, MOST = 5 };
     int fds[HOARDERS];
     bed.hold = true;
@@ -306,9 +293,8 @@ static void test_api__i9_whoever_has_left_most_unread_makes_room(void **state)
     (void)close(reader);
 }
 
-static void test_api__a_slow_reader_is_not_read_from_until_it_has_read(void **state)
+UNIT_WITH(test_api__a_slow_reader_is_not_read_from_until_it_has_read, setup, teardown)
 {
-    (void)state;
     bed.reply_len = 512u * 1024u;
     int fd = bed_connect(&bed);
     for (uint32_t id = 0; id < 20; id++) {
@@ -354,9 +340,8 @@ static const struct hostile hostile[] = {
     HOSTILE("depth of 9", "\x94\x00\x01\xa1m\x91\x91\x91\x91\x91\x91\x91\x91\x91\x00"),
 };
 
-static void test_api__i1_i2_i4_hostile_bytes_close_their_connection_only(void **state)
+UNIT_WITH(test_api__i1_i2_i4_hostile_bytes_close_their_connection_only, setup, teardown)
 {
-    (void)state;
     int bystander = bed_connect(&bed);
     for (size_t i = 0; i < sizeof hostile / sizeof hostile[0]; i++) {
         struct buf answer;
@@ -382,9 +367,8 @@ static void test_api__i1_i2_i4_hostile_bytes_close_their_connection_only(void **
     (void)close(bystander);
 }
 
-static void test_api__i2_nesting_of_ten_thousand_is_refused(void **state)
+UNIT_WITH(test_api__i2_nesting_of_ten_thousand_is_refused, setup, teardown)
 {
-    (void)state;
     buf_append(&in, "\x94\x00\x01\xa1m", 5);
     uint8_t *nesting = buf_reserve(&in, 10000);
     memset(nesting, 0x91, 10000);
@@ -395,9 +379,8 @@ static void test_api__i2_nesting_of_ten_thousand_is_refused(void **state)
 
 /* What costs memory is counted for two hundred at once: the figure of one drowns in the allocator's
  * rounding. Half of them are refused, half wait for the rest of a large message. */
-static void test_api__i1_a_bad_connection_costs_less_than_64_kib(void **state)
+UNIT_WITH(test_api__i1_a_bad_connection_costs_less_than_64_kib, setup, teardown)
 {
-    (void)state;
     int fds[200];
     fds[0] = bed_connect(&bed); /* what the first connection costs once is no matter */
     (void)bed_write(fds[0], slice_from("\x94\x00\x01\xa1m\x81\xa1p\xc6\x00\x7f\xff\x00", 12));
@@ -424,9 +407,8 @@ static void test_api__i1_a_bad_connection_costs_less_than_64_kib(void **state)
     assert_true(connections(0));
 }
 
-static void test_api__input_of_all_connections_is_bounded(void **state)
+UNIT_WITH(test_api__input_of_all_connections_is_bounded, setup, teardown)
 {
-    (void)state;
     enum { MANY = 12 };
     int fds[MANY];
     size_t sent[MANY] = {0};
@@ -479,9 +461,8 @@ static void test_api__input_of_all_connections_is_bounded(void **state)
 }
 
 /* The owner keeps 20 MiB for each call: four pass the 64 MiB, three small ones more the 128. */
-static void test_api__what_calls_keep_is_bounded(void **state)
+UNIT_WITH(test_api__what_calls_keep_is_bounded, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     bed.keep_len = 20 * MIB;
     int greedy = bed_connect(&bed);
@@ -533,9 +514,8 @@ static void test_api__what_calls_keep_is_bounded(void **state)
     assert_true(connections(0));
 }
 
-static void test_api__a_message_that_waits_for_room_is_served_whole(void **state)
+UNIT_WITH(test_api__a_message_that_waits_for_room_is_served_whole, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     bed.keep_len = API_RETAINED_LEN_MAX;
     int greedy = bed_connect(&bed);
@@ -560,9 +540,8 @@ static void test_api__a_message_that_waits_for_room_is_served_whole(void **state
 
 /* --- connections */
 
-static void test_api__i8_over_the_limit_a_newcomer_is_told_busy(void **state)
+UNIT_WITH(test_api__i8_over_the_limit_a_newcomer_is_told_busy, setup, teardown)
 {
-    (void)state;
     char why[256];
     bed_close_api(&bed);
     struct api_config config = {.socket = {.mode = 0600, .gid = -1}, .connections_max = 3};
@@ -608,9 +587,8 @@ static void test_api__i8_over_the_limit_a_newcomer_is_told_busy(void **state)
     (void)close(fds[2]);
 }
 
-static void test_api__many_newcomers_at_once_are_all_told(void **state)
+UNIT_WITH(test_api__many_newcomers_at_once_are_all_told, setup, teardown)
 {
-    (void)state;
     char why[256];
     bed_close_api(&bed);
     struct api_config config = {.socket = {.mode = 0600, .gid = -1}, .connections_max = 1};
@@ -630,9 +608,8 @@ static void test_api__many_newcomers_at_once_are_all_told(void **state)
     (void)close(first);
 }
 
-static void test_api__closing_loses_what_was_open(void **state)
+UNIT_WITH(test_api__closing_loses_what_was_open, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     int fd = bed_connect(&bed);
     bed_message(1, 0, &in);
@@ -642,33 +619,4 @@ static void test_api__closing_loses_what_was_open(void **state)
     assert_int_equal(bed.lost, 1);
     assert_int_equal(bed_connect(&bed), -1);
     assert_true(bed_say_until_closed(&bed, fd, slice_from("", 0), &out));
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(test_api__answers_and_names_the_caller),
-        TEST(test_api__cuts_messages_wherever_bytes_end),
-        TEST(test_api__replies_go_out_in_the_order_in_which_they_are_given),
-        TEST(test_api__the_largest_message_and_one_byte_more),
-        TEST(test_api__calls_in_flight_are_bounded_and_go_on),
-        TEST(test_api__a_caller_that_hangs_up_loses_its_calls),
-        TEST(test_api__a_hang_up_is_noticed_where_nobody_reads),
-        TEST(test_api__a_refused_connection_loses_its_calls_after_the_call),
-        TEST(test_api__i9_a_caller_that_never_reads_is_bounded_and_then_closed),
-        TEST(test_api__i9_whoever_has_left_most_unread_makes_room),
-        TEST(test_api__a_slow_reader_is_not_read_from_until_it_has_read),
-        TEST(test_api__i1_i2_i4_hostile_bytes_close_their_connection_only),
-        TEST(test_api__i2_nesting_of_ten_thousand_is_refused),
-        TEST(test_api__i1_a_bad_connection_costs_less_than_64_kib),
-        TEST(test_api__input_of_all_connections_is_bounded),
-        TEST(test_api__what_calls_keep_is_bounded),
-        TEST(test_api__a_message_that_waits_for_room_is_served_whole),
-        TEST(test_api__i8_over_the_limit_a_newcomer_is_told_busy),
-        TEST(test_api__many_newcomers_at_once_are_all_told),
-        TEST(test_api__closing_loses_what_was_open),
-    };
-#undef TEST
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

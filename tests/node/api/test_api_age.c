@@ -2,14 +2,11 @@
  * first byte; one that goes on with whole messages does not. I9: a reply that nobody reads; one
  * that is read slowly does not. In a program of its own, since it takes half a minute of doing
  * nothing. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <sys/socket.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "tests/node/api/api_bed.h"
+#include "tests/unit.h"
 
 static bool has_connections(void *ctx)
 {
@@ -28,9 +25,8 @@ static void drip(struct api_bed *bed, int fd, struct slice bytes, uint64_t ms)
     }
 }
 
-static void test_api__i8_a_message_that_drips_in_is_ended_by_its_age(void **state)
+UNIT(test_api__i8_a_message_that_drips_in_is_ended_by_its_age)
 {
-    (void)state;
     struct api_bed bed;
     struct buf in;
     char why[256];
@@ -81,9 +77,8 @@ static size_t read_some(int fd)
     }
 }
 
-static void test_api__i9_a_reply_that_nobody_reads_is_ended_by_its_age(void **state)
+UNIT(test_api__i9_a_reply_that_nobody_reads_is_ended_by_its_age)
 {
-    (void)state;
     struct api_bed bed;
     struct buf in;
     char why[256];
@@ -137,13 +132,4 @@ static void test_api__i9_a_reply_that_nobody_reads_is_ended_by_its_age(void **st
     (void)close(dead);
     buf_deinit(&in);
     bed_close(&bed);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-         cmocka_unit_test(test_api__i8_a_message_that_drips_in_is_ended_by_its_age),
-        cmocka_unit_test(test_api__i9_a_reply_that_nobody_reads_is_ended_by_its_age),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,14 +2,11 @@
  */
 #include "node/api/native/api.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "tests/node/api/api_bed.h"
+#include "tests/unit.h"
 
 static struct api_bed bed;
 static struct api_conn *conn;
@@ -61,9 +58,8 @@ static bool say(const char *text)
     return api_direct_message(conn, slice_text(text));
 }
 
-static void test_api_direct__answers_at_once_and_tells_at_the_end_of_the_turn(void **state)
+UNIT_WITH(test_api_direct__answers_at_once_and_tells_at_the_end_of_the_turn, setup, teardown)
 {
-    (void)state;
     assert_true(say("hello"));
     assert_true(slice_equal(buf_slice(&in), slice_text("hello")));
     assert_int_equal(bed.written, 0);
@@ -73,9 +69,8 @@ static void test_api_direct__answers_at_once_and_tells_at_the_end_of_the_turn(vo
     assert_int_equal(bed.peer.pid, getpid());
 }
 
-static void test_api_direct__a_reply_that_nobody_waits_for_ends_the_connection(void **state)
+UNIT_WITH(test_api_direct__a_reply_that_nobody_waits_for_ends_the_connection, setup, teardown)
 {
-    (void)state;
     listens = false;
     assert_true(say("hello"));
     assert_int_equal(ends, 0);
@@ -85,9 +80,8 @@ static void test_api_direct__a_reply_that_nobody_waits_for_ends_the_connection(v
     assert_int_equal(ends, 1);
 }
 
-static void test_api_direct__calls_of_who_leaves_are_lost(void **state)
+UNIT_WITH(test_api_direct__calls_of_who_leaves_are_lost, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     assert_true(say("hello"));
     api_direct_close(conn);
@@ -96,18 +90,16 @@ static void test_api_direct__calls_of_who_leaves_are_lost(void **state)
     assert_int_equal(ends, 0); /* he knows */
 }
 
-static void test_api_direct__who_has_his_reply_may_leave(void **state)
+UNIT_WITH(test_api_direct__who_has_his_reply_may_leave, setup, teardown)
 {
-    (void)state;
     assert_true(say("hello"));
     api_direct_close(conn);
     conn = NULL;
     assert_int_equal(bed.written, 1);
 }
 
-static void test_api_direct__who_is_refused_hears_of_it_at_the_end_of_the_turn(void **state)
+UNIT_WITH(test_api_direct__who_is_refused_hears_of_it_at_the_end_of_the_turn, setup, teardown)
 {
-    (void)state;
     bed.refuse = true;
     assert_true(say("hello"));
     assert_int_equal(ends, 0);
@@ -115,9 +107,8 @@ static void test_api_direct__who_is_refused_hears_of_it_at_the_end_of_the_turn(v
     assert_int_equal(ends, 1);
 }
 
-static void test_api_direct__an_api_that_closes_ends_everybody(void **state)
+UNIT_WITH(test_api_direct__an_api_that_closes_ends_everybody, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     assert_true(say("hello"));
     bed_close_api(&bed);
@@ -125,9 +116,8 @@ static void test_api_direct__an_api_that_closes_ends_everybody(void **state)
     assert_int_equal(ends, 1);
 }
 
-static void test_api_direct__a_message_waits_for_room_like_others(void **state)
+UNIT_WITH(test_api_direct__a_message_waits_for_room_like_others, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     bed.keep_len = 2 * (size_t)API_RETAINED_LEN_MAX;
     assert_true(say("hello"));
@@ -136,20 +126,4 @@ static void test_api_direct__a_message_waits_for_room_like_others(void **state)
     bed_answer_one(&bed);
     api_flush(bed.api);
     assert_true(say("again"));
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(test_api_direct__answers_at_once_and_tells_at_the_end_of_the_turn),
-        TEST(test_api_direct__a_reply_that_nobody_waits_for_ends_the_connection),
-        TEST(test_api_direct__calls_of_who_leaves_are_lost),
-        TEST(test_api_direct__who_has_his_reply_may_leave),
-        TEST(test_api_direct__who_is_refused_hears_of_it_at_the_end_of_the_turn),
-        TEST(test_api_direct__an_api_that_closes_ends_everybody),
-        TEST(test_api_direct__a_message_waits_for_room_like_others),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,18 +4,15 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "tests/node/api/api_bed.h"
+#include "tests/unit.h"
 
 static struct api_bed bed;
 static char why[256];
@@ -69,9 +66,8 @@ static int foreign_socket(bool dead)
     return dead ? -1 : fd;
 }
 
-static void test_api_socket__x5_has_its_mode_whatever_the_umask(void **state)
+UNIT_WITH(test_api_socket__x5_has_its_mode_whatever_the_umask, setup, teardown)
 {
-    (void)state;
     static const uint32_t modes[] = {0600, 0660, 0666, 0777, 0};
     static const mode_t umasks[] = {0, 022, 0777};
     for (unsigned i = 0; i < 5; i++) {
@@ -88,9 +84,8 @@ static void test_api_socket__x5_has_its_mode_whatever_the_umask(void **state)
     }
 }
 
-static void test_api_socket__x5_replaces_a_dead_socket_only(void **state)
+UNIT_WITH(test_api_socket__x5_replaces_a_dead_socket_only, setup, teardown)
 {
-    (void)state;
     (void)foreign_socket(true);
     assert_int_equal(listen_at(NULL), STATUS_OK);
     int fd = bed_connect(&bed);
@@ -105,18 +100,16 @@ static void test_api_socket__x5_replaces_a_dead_socket_only(void **state)
     assert_int_equal(listen_at(NULL), STATUS_OK);
 }
 
-static void test_api_socket__x5_two_nodes_do_not_share_a_path(void **state)
+UNIT_WITH(test_api_socket__x5_two_nodes_do_not_share_a_path, setup, teardown)
 {
-    (void)state;
     assert_int_equal(listen_at(NULL), STATUS_OK);
     struct api *first = bed.api;
     refuses_at(NULL, STATUS_IN_USE, "another process listens there");
     assert_ptr_equal(bed.api, first);
 }
 
-static void test_api_socket__x5_never_follows_a_link(void **state)
+UNIT_WITH(test_api_socket__x5_never_follows_a_link, setup, teardown)
 {
-    (void)state;
     char target[128];
     (void)snprintf(target, sizeof target, "%s/target", bed.folder);
     int fd = open(target, O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
@@ -131,9 +124,8 @@ static void test_api_socket__x5_never_follows_a_link(void **state)
     assert_int_equal(unlink(bed.path), 0);
 }
 
-static void test_api_socket__x5_leaves_other_files_alone(void **state)
+UNIT_WITH(test_api_socket__x5_leaves_other_files_alone, setup, teardown)
 {
-    (void)state;
     int fd = open(bed.path, O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
     assert_true(fd >= 0);
     assert_int_equal(write(fd, "mine", 4), 4);
@@ -149,9 +141,8 @@ static void test_api_socket__x5_leaves_other_files_alone(void **state)
     assert_int_equal(rmdir(bed.path), 0);
 }
 
-static void test_api_socket__x5_leaves_the_socket_of_another_user_alone(void **state)
+UNIT_WITH(test_api_socket__x5_leaves_the_socket_of_another_user_alone, setup, teardown)
 {
-    (void)state;
     if (geteuid() != 0) {
         print_message("skipped: only root can give a file to another user\n");
         return;
@@ -170,9 +161,8 @@ static void test_api_socket__x5_leaves_the_socket_of_another_user_alone(void **s
     assert_int_equal(about.st_uid, 0);
 }
 
-static void test_api_socket__x5_a_folder_where_everybody_may_write_is_refused(void **state)
+UNIT_WITH(test_api_socket__x5_a_folder_where_everybody_may_write_is_refused, setup, teardown)
 {
-    (void)state;
     assert_int_equal(chmod(bed.folder, 0777), 0);
     refuses_at(NULL, STATUS_INVALID, "any user may replace files in this folder");
     assert_int_equal(access(bed.path, F_OK), -1);
@@ -180,9 +170,8 @@ static void test_api_socket__x5_a_folder_where_everybody_may_write_is_refused(vo
     assert_int_equal(listen_at(NULL), STATUS_OK);
 }
 
-static void test_api_socket__x5_long_and_odd_paths(void **state)
+UNIT_WITH(test_api_socket__x5_long_and_odd_paths, setup, teardown)
 {
-    (void)state;
     char path[300];
     memset(path, 'p', sizeof path);
     int len = snprintf(path, sizeof path, "%s/", bed.folder);
@@ -206,31 +195,12 @@ static void test_api_socket__x5_long_and_odd_paths(void **state)
     refuses_at("/nowhere/at/all/api.sock", STATUS_IO, "/nowhere/at/all: No such file");
 }
 
-static void test_api_socket__x5_removes_only_what_it_made(void **state)
+UNIT_WITH(test_api_socket__x5_removes_only_what_it_made, setup, teardown)
 {
-    (void)state;
     assert_int_equal(listen_at(NULL), STATUS_OK);
     assert_int_equal(unlink(bed.path), 0);
     int fd = foreign_socket(false); /* somebody else's by now */
     bed_close_api(&bed);
     assert_int_equal(access(bed.path, F_OK), 0);
     (void)close(fd);
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(test_api_socket__x5_has_its_mode_whatever_the_umask),
-        TEST(test_api_socket__x5_replaces_a_dead_socket_only),
-        TEST(test_api_socket__x5_two_nodes_do_not_share_a_path),
-        TEST(test_api_socket__x5_never_follows_a_link),
-        TEST(test_api_socket__x5_leaves_other_files_alone),
-        TEST(test_api_socket__x5_leaves_the_socket_of_another_user_alone),
-        TEST(test_api_socket__x5_a_folder_where_everybody_may_write_is_refused),
-        TEST(test_api_socket__x5_long_and_odd_paths),
-        TEST(test_api_socket__x5_removes_only_what_it_made),
-    };
-#undef TEST
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

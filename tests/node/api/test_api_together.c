@@ -2,12 +2,6 @@
  * each arrives once, and the owner learns exactly which were written completely. */
 #include "node/api/native/api.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <errno.h>
 #include <liburing.h>
 #include <sys/socket.h>
@@ -15,6 +9,7 @@
 
 #include "node/os/send_ring.h"
 #include "tests/node/api/api_bed.h"
+#include "tests/unit.h"
 
 #define CALLERS_MAX (SEND_RING_COUNT_MAX + 6u)
 #define SHORT_LEN   10u
@@ -167,9 +162,8 @@ static void expect_round(unsigned count)
     }
 }
 
-static void test_api_together__a_turn_takes_one_call_for_each_full_ring(void **state)
+UNIT_WITH(test_api_together__a_turn_takes_one_call_for_each_full_ring, setup, teardown)
 {
-    (void)state;
     skip_without_io_uring();
     expect_round(CALLERS_MAX);
     expect_round(CALLERS_MAX);
@@ -178,16 +172,14 @@ static void test_api_together__a_turn_takes_one_call_for_each_full_ring(void **s
     assert_int_equal(kernel.requests, 2 * CALLERS_MAX);
 }
 
-static void test_api_together__a_lone_reply_opens_no_ring(void **state)
+UNIT_WITH(test_api_together__a_lone_reply_opens_no_ring, setup, teardown)
 {
-    (void)state;
     expect_round(1);
     assert_int_equal(kernel.setups, 0);
 }
 
-static void test_api_together__a_reply_to_a_closed_peer_is_not_written(void **state)
+UNIT_WITH(test_api_together__a_reply_to_a_closed_peer_is_not_written, setup, teardown)
 {
-    (void)state;
     ask(3, SHORT_LEN);
     hang_up(1);
     answer_all();
@@ -197,9 +189,8 @@ static void test_api_together__a_reply_to_a_closed_peer_is_not_written(void **st
     expect_round(1);
 }
 
-static void test_api_together__a_partial_write_counts_only_once_it_is_completed(void **state)
+UNIT_WITH(test_api_together__a_partial_write_counts_only_once_it_is_completed, setup, teardown)
 {
-    (void)state;
     skip_without_io_uring();
     kernel.narrows = true;
     ask(2, LONG_LEN);
@@ -213,9 +204,8 @@ static void test_api_together__a_partial_write_counts_only_once_it_is_completed(
     expect_reports(1, 1);
 }
 
-static void test_api_together__a_written_reply_counts_if_the_owner_closes_first(void **state)
+UNIT_WITH(test_api_together__a_written_reply_counts_if_the_owner_closes_first, setup, teardown)
 {
-    (void)state;
     skip_without_io_uring();
     ask(2, SHORT_LEN);
     bed.refuse_on_written = CONTAINER_OF(bed.held.prev, struct bed_call, link)->api.conn;
@@ -224,9 +214,8 @@ static void test_api_together__a_written_reply_counts_if_the_owner_closes_first(
     expect_reply(1, SHORT_LEN);
 }
 
-static void test_api_together__a_refused_ring_is_not_asked_for_again(void **state)
+UNIT_WITH(test_api_together__a_refused_ring_is_not_asked_for_again, setup, teardown)
 {
-    (void)state;
     kernel.setup_error = EPERM;
     expect_round(3);
     expect_round(3);
@@ -234,9 +223,8 @@ static void test_api_together__a_refused_ring_is_not_asked_for_again(void **stat
     assert_int_equal(kernel.submits, 0);
 }
 
-static void test_api_together__a_refused_submission_sends_nothing_twice(void **state)
+UNIT_WITH(test_api_together__a_refused_submission_sends_nothing_twice, setup, teardown)
 {
-    (void)state;
     skip_without_io_uring();
     kernel.submit_error = EPERM;
     expect_round(3);
@@ -245,30 +233,12 @@ static void test_api_together__a_refused_submission_sends_nothing_twice(void **s
     assert_int_equal(kernel.submits, 1);
 }
 
-static void test_api_together__a_submission_that_stops_half_way_sends_nothing_twice(void **state)
+UNIT_WITH(test_api_together__a_submission_that_stops_half_way_sends_nothing_twice, setup, teardown)
 {
-    (void)state;
     skip_without_io_uring();
     kernel.spoils_second = true;
     expect_round(4);
     kernel.spoils_second = false;
     expect_round(4);
     assert_int_equal(kernel.submits, 1);
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(test_api_together__a_turn_takes_one_call_for_each_full_ring),
-        TEST(test_api_together__a_lone_reply_opens_no_ring),
-        TEST(test_api_together__a_reply_to_a_closed_peer_is_not_written),
-        TEST(test_api_together__a_partial_write_counts_only_once_it_is_completed),
-        TEST(test_api_together__a_written_reply_counts_if_the_owner_closes_first),
-        TEST(test_api_together__a_refused_ring_is_not_asked_for_again),
-        TEST(test_api_together__a_refused_submission_sends_nothing_twice),
-        TEST(test_api_together__a_submission_that_stops_half_way_sends_nothing_twice),
-    };
-#undef TEST
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,6 @@
 /* Who may ask what, for every method. */
 #include "node/api/authorize.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 static bool may(enum caller_kind caller, enum proto_method method, const char *ns)
 {
@@ -14,9 +9,8 @@ static bool may(enum caller_kind caller, enum proto_method method, const char *n
     return authorize(caller, &request) == NULL;
 }
 
-static void test_authorize__only_administrators_administer(void **state)
+UNIT(test_authorize__only_administrators_administer)
 {
-    (void)state;
     for (enum proto_method method = PROTO_METHOD_HELLO; method <= PROTO_METHOD_LAST; method++) {
         if (proto_method_spec(method)->callers == CALLER_REDIS) {
             assert_false(may(CALLER_ADMIN, method, "redis:0"));
@@ -33,9 +27,8 @@ static void test_authorize__only_administrators_administer(void **state)
     }
 }
 
-static void test_authorize__the_ports_are_confined(void **state)
+UNIT(test_authorize__the_ports_are_confined)
 {
-    (void)state;
     assert_true(may(CALLER_REDIS, PROTO_METHOD_CLAIM, "redis:15"));
     assert_true(may(CALLER_REDIS, PROTO_METHOD_LIST, "redis:0"));
     assert_false(may(CALLER_REDIS, PROTO_METHOD_OWNER, "default"));
@@ -47,9 +40,8 @@ static void test_authorize__the_ports_are_confined(void **state)
 
 /* Other systems have left single calls unguarded. Here a method cannot do without a role, and one
  * that names a namespace needs a rule. */
-static void test_authorize__every_method_has_a_role(void **state)
+UNIT(test_authorize__every_method_has_a_role)
 {
-    (void)state;
     for (enum proto_method method = PROTO_METHOD_HELLO; method <= PROTO_METHOD_LAST; method++) {
         const struct proto_method_spec *spec = proto_method_spec(method);
         assert_in_range(spec->role, ACCESS_ROLE_READ, ACCESS_ROLE_ANYONE);
@@ -62,9 +54,8 @@ static void test_authorize__every_method_has_a_role(void **state)
     }
 }
 
-static void test_authorize__an_unmapped_user_matches_no_binding(void **state)
+UNIT(test_authorize__an_unmapped_user_matches_no_binding)
 {
-    (void)state;
     const struct policy_record records[] = {
         {.kind = POLICY_KIND_MODE, .number = POLICY_MODE_ENFORCE},
         {.kind = POLICY_KIND_GID, .principal = slice_text("p"), .number = 65534},
@@ -82,15 +73,4 @@ static void test_authorize__an_unmapped_user_matches_no_binding(void **state)
     caller.uid = UINT32_MAX;
     assert_int_equal(authorize_rules(&policy, &caller, &need).kind, RULING_KIND_LACKS_ROLE);
     policy_deinit(&policy);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_authorize__only_administrators_administer),
-        cmocka_unit_test(test_authorize__the_ports_are_confined),
-        cmocka_unit_test(test_authorize__every_method_has_a_role),
-        cmocka_unit_test(test_authorize__an_unmapped_user_matches_no_binding),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,17 +3,12 @@
 #include "node/api/native/inproc.h"
 
 #include <pthread.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "tests/node/api/api_bed.h"
+#include "tests/unit.h"
 
 static struct api_bed bed;
 static struct inproc *direct;
@@ -85,9 +80,8 @@ static bool is_over(void *ctx)
     return bed.written + bed.unwritten + bed.lost > 0;
 }
 
-static void test_inproc__answers_without_a_socket(void **state)
+UNIT_WITH(test_inproc__answers_without_a_socket, setup, teardown)
 {
-    (void)state;
     int conn = join();
     for (unsigned i = 1; i <= 3; i++) {
         assert_int_equal(look(conn), STATUS_DEADLINE); /* idle and healthy */
@@ -103,9 +97,8 @@ static void test_inproc__answers_without_a_socket(void **state)
     assert_int_equal(stats.connections_accepted, 0);
 }
 
-static void test_inproc__an_answer_after_the_deadline_was_not_heard(void **state)
+UNIT_WITH(test_inproc__an_answer_after_the_deadline_was_not_heard, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     int conn = join();
     assert_int_equal(say(conn, "hello"), STATUS_OK);
@@ -117,9 +110,8 @@ static void test_inproc__an_answer_after_the_deadline_was_not_heard(void **state
     io->close(io->ctx, conn, true);
 }
 
-static void test_inproc__waits_for_an_answer_or_until_it_is_cancelled(void **state)
+UNIT_WITH(test_inproc__waits_for_an_answer_or_until_it_is_cancelled, setup, teardown)
 {
-    (void)state;
     int conn = join();
     int files[] = {0, eventfd(0, EFD_CLOEXEC)};
     for (unsigned i = 0; i < 2; i++) {
@@ -136,9 +128,8 @@ static void test_inproc__waits_for_an_answer_or_until_it_is_cancelled(void **sta
     io->close(io->ctx, conn, true);
 }
 
-static void test_inproc__who_leaves_too_much_unread_has_to_come_again(void **state)
+UNIT_WITH(test_inproc__who_leaves_too_much_unread_has_to_come_again, setup, teardown)
 {
-    (void)state;
     bed.reply_len = 600u * 1024u;
     int conn = join();
     for (unsigned i = 1; i <= 3; i++) {
@@ -155,9 +146,8 @@ static void test_inproc__who_leaves_too_much_unread_has_to_come_again(void **sta
 }
 
 /* As one who watches: what he has asked for is never answered, and there is always more. */
-static void test_inproc__who_reads_nothing_loses_what_he_subscribed_to(void **state)
+UNIT_WITH(test_inproc__who_reads_nothing_loses_what_he_subscribed_to, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     int conn = join();
     assert_int_equal(say(conn, "watch"), STATUS_OK);
@@ -177,9 +167,8 @@ static void test_inproc__who_reads_nothing_loses_what_he_subscribed_to(void **st
     io->close(io->ctx, conn, true);
 }
 
-static void test_inproc__who_leaves_loses_his_call(void **state)
+UNIT_WITH(test_inproc__who_leaves_loses_his_call, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     int conn = join();
     assert_int_equal(say(conn, "hello"), STATUS_OK);
@@ -189,9 +178,8 @@ static void test_inproc__who_leaves_loses_his_call(void **state)
     assert_int_equal(bed.lost, 1);
 }
 
-static void test_inproc__who_is_refused_has_no_connection_any_more(void **state)
+UNIT_WITH(test_inproc__who_is_refused_has_no_connection_any_more, setup, teardown)
 {
-    (void)state;
     bed.refuse = true;
     int conn = join();
     assert_int_equal(say(conn, "hello"), STATUS_OK);
@@ -201,9 +189,8 @@ static void test_inproc__who_is_refused_has_no_connection_any_more(void **state)
     io->close(io->ctx, conn, true);
 }
 
-static void test_inproc__a_message_waits_until_there_is_room(void **state)
+UNIT_WITH(test_inproc__a_message_waits_until_there_is_room, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     bed.keep_len = 2 * (size_t)API_RETAINED_LEN_MAX;
     int first = join();
@@ -220,9 +207,8 @@ static void test_inproc__a_message_waits_until_there_is_room(void **state)
     io->close(io->ctx, second, true);
 }
 
-static void test_inproc__one_too_many_gets_a_socket(void **state)
+UNIT_WITH(test_inproc__one_too_many_gets_a_socket, setup, teardown)
 {
-    (void)state;
     static int conns[INPROC_CONNS_MAX + 1];
     for (unsigned i = 0; i <= INPROC_CONNS_MAX; i++) {
         conns[i] = join();
@@ -248,9 +234,8 @@ static void *wait_for_ever(void *ctx)
     return (void *)(uintptr_t)io->receive(io->ctx, *(int *)ctx, &in, UINT64_MAX / 2);
 }
 
-static void test_inproc__who_waits_hears_that_the_node_has_ended(void **state)
+UNIT_WITH(test_inproc__who_waits_hears_that_the_node_has_ended, setup, teardown)
 {
-    (void)state;
     bed.hold = true;
     int conn = join();
     assert_int_equal(say(conn, "hello"), STATUS_OK);
@@ -267,23 +252,4 @@ static void test_inproc__who_waits_hears_that_the_node_has_ended(void **state)
     inproc_end(direct, STATUS_NODE_FAILED); /* while it ended */
     assert_int_equal(io->connect(io->ctx, bed.path, &other), STATUS_NODE_FAILED);
     io->close(io->ctx, conn, true); /* the API still has it */
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(test_inproc__answers_without_a_socket),
-        TEST(test_inproc__an_answer_after_the_deadline_was_not_heard),
-        TEST(test_inproc__waits_for_an_answer_or_until_it_is_cancelled),
-        TEST(test_inproc__who_leaves_too_much_unread_has_to_come_again),
-        TEST(test_inproc__who_reads_nothing_loses_what_he_subscribed_to),
-        TEST(test_inproc__who_leaves_loses_his_call),
-        TEST(test_inproc__who_is_refused_has_no_connection_any_more),
-        TEST(test_inproc__a_message_waits_until_there_is_room),
-        TEST(test_inproc__one_too_many_gets_a_socket),
-        TEST(test_inproc__who_waits_hears_that_the_node_has_ended),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,11 +2,7 @@
  * which has a socket in between: system calls everywhere, times with an argument, on a machine that
  * does nothing else (`tests/bench/run direct`). */
 #include <sched.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,9 +10,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "tests/node/host_bed.h"
+#include "tests/unit.h"
 
 #define CALLS  2000u
 #define BLOCKS 10u /* of each kind, in turns; the best one counts, as others share the machine */
@@ -171,37 +166,28 @@ static void compare(int node_core_idx, int caller_core_idx)
     assert_true(!times_count || direct.median_ns <= socket.median_ns);
 }
 
-static void test_direct_cost__where_the_scheduler_puts_them(void **state)
+UNIT(test_direct_cost__where_the_scheduler_puts_them)
 {
-    (void)state;
     compare(ANY_CORE, ANY_CORE);
 }
 
-static void test_direct_cost__on_one_core(void **state)
+UNIT(test_direct_cost__on_one_core)
 {
-    (void)state;
     compare(0, 0);
 }
 
 /* Here a wake-up costs most: a core has to be woken, too. */
-static void test_direct_cost__on_two_cores(void **state)
+UNIT(test_direct_cost__on_two_cores)
 {
-    (void)state;
     compare(0, 1);
 }
 
 int main(int argc, char **argv)
 {
-    (void)argv;
-    times_count = argc > 1;
+    times_count = argc > 1 && strcmp(argv[1], "times") == 0;
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
     (void)puts("test_direct_cost: skipped, a sanitizer costs more than what is measured");
     return 77;
 #endif
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_direct_cost__where_the_scheduler_puts_them),
-        cmocka_unit_test(test_direct_cost__on_one_core),
-        cmocka_unit_test(test_direct_cost__on_two_cores),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return unit_main(times_count ? 1 : argc, argv);
 }

@@ -2,17 +2,14 @@
  * foundings that are answered, refused, late, or asked for by somebody who left. */
 #include "node/api/native/service.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "client/protocol/protocol.h"
 #include "tests/node/api/api_bed.h"
 #include "tests/sim/sim.h"
+#include "tests/unit.h"
 
 /* The bed gives folder and sockets; the API's owner is a service instead of the bed. */
 static struct api_bed bed;
@@ -220,9 +217,8 @@ static struct proto_reply reply_of(int fd)
     return reply_to(fd, PROTO_METHOD_CLUSTER_TRANSFER);
 }
 
-static void test_service__a_hand_over_is_answered_when_it_ends(void **state)
+UNIT_WITH(test_service__a_hand_over_is_answered_when_it_ends, setup, teardown)
 {
-    (void)state;
     static const enum status ends[] = {STATUS_OK, STATUS_NO_LEADER};
     for (unsigned i = 0; i < 2; i++) {
         int fd = ask(7, 0);
@@ -234,9 +230,8 @@ static void test_service__a_hand_over_is_answered_when_it_ends(void **state)
     }
 }
 
-static void test_service__a_hand_over_to_a_stranger_names_the_rule(void **state)
+UNIT_WITH(test_service__a_hand_over_to_a_stranger_names_the_rule, setup, teardown)
 {
-    (void)state;
     int fd = ask(0xabcd, 0);
     assert_true(drive(bed.loop, asked, NULL));
     end_task(STATUS_INVALID);
@@ -248,9 +243,8 @@ static void test_service__a_hand_over_to_a_stranger_names_the_rule(void **state)
     (void)close(fd);
 }
 
-static void test_service__orders_reach_the_node_as_they_were_given(void **state)
+UNIT_WITH(test_service__orders_reach_the_node_as_they_were_given, setup, teardown)
 {
-    (void)state;
     static const struct {
         enum proto_method method;
         enum reconfig_kind kind;
@@ -280,9 +274,8 @@ static void test_service__orders_reach_the_node_as_they_were_given(void **state)
     }
 }
 
-static void test_service__a_hand_over_without_end_is_unknown_at_the_deadline(void **state)
+UNIT_WITH(test_service__a_hand_over_without_end_is_unknown_at_the_deadline, setup, teardown)
 {
-    (void)state;
     uint64_t deadline_ns = loop_clock_ns() + ms_to_ns(200);
     int fd = ask(7, deadline_ns);
     assert_int_equal(status_api_error(reply_of(fd).status), API_ERROR_UNKNOWN);
@@ -292,9 +285,8 @@ static void test_service__a_hand_over_without_end_is_unknown_at_the_deadline(voi
     (void)close(fd);
 }
 
-static void test_service__a_hand_over_past_its_deadline_is_not_begun(void **state)
+UNIT_WITH(test_service__a_hand_over_past_its_deadline_is_not_begun, setup, teardown)
 {
-    (void)state;
     int fd = ask(7, 1);
     assert_int_equal(status_api_error(reply_of(fd).status), API_ERROR_UNAVAILABLE);
     assert_null(task);
@@ -309,9 +301,8 @@ static bool no_calls(void *ctx)
     return stats.in_flight == 0;
 }
 
-static void test_service__a_hand_over_outlives_its_caller(void **state)
+UNIT_WITH(test_service__a_hand_over_outlives_its_caller, setup, teardown)
 {
-    (void)state;
     int fd = ask(7, 0);
     assert_true(drive(bed.loop, asked, NULL));
     (void)close(fd);
@@ -323,9 +314,8 @@ static void test_service__a_hand_over_outlives_its_caller(void **state)
     (void)close(fd); /* the teardown ends it */
 }
 
-static void test_service__a_founding_is_answered_when_the_cluster_is_born(void **state)
+UNIT_WITH(test_service__a_founding_is_answered_when_the_cluster_is_born, setup, teardown)
 {
-    (void)state;
     int fd = ask_init(0);
     assert_true(drive(bed.loop, asked, NULL));
     assert_int_equal(asked_id, 4711);
@@ -340,9 +330,8 @@ static void test_service__a_founding_is_answered_when_the_cluster_is_born(void *
     (void)close(fd);
 }
 
-static void test_service__a_refused_founding_says_why(void **state)
+UNIT_WITH(test_service__a_refused_founding_says_why, setup, teardown)
 {
-    (void)state;
     answer = STATUS_INCOMPATIBLE;
     int fd = ask_init(0);
     struct proto_reply reply = reply_to(fd, PROTO_METHOD_CLUSTER_INIT);
@@ -351,9 +340,8 @@ static void test_service__a_refused_founding_says_why(void **state)
     (void)close(fd);
 }
 
-static void test_service__a_founding_without_end_is_unknown_at_the_deadline(void **state)
+UNIT_WITH(test_service__a_founding_without_end_is_unknown_at_the_deadline, setup, teardown)
 {
-    (void)state;
     uint64_t deadline_ns = loop_clock_ns() + ms_to_ns(200);
     int fd = ask_init(deadline_ns);
     struct proto_reply reply = reply_to(fd, PROTO_METHOD_CLUSTER_INIT);
@@ -365,9 +353,8 @@ static void test_service__a_founding_without_end_is_unknown_at_the_deadline(void
     (void)close(fd);
 }
 
-static void test_service__a_founding_past_its_deadline_is_not_begun(void **state)
+UNIT_WITH(test_service__a_founding_past_its_deadline_is_not_begun, setup, teardown)
 {
-    (void)state;
     int fd = ask_init(1);
     assert_int_equal(status_api_error(reply_to(fd, PROTO_METHOD_CLUSTER_INIT).status),
                      API_ERROR_UNAVAILABLE);
@@ -375,9 +362,8 @@ static void test_service__a_founding_past_its_deadline_is_not_begun(void **state
     (void)close(fd);
 }
 
-static void test_service__a_founding_outlives_its_caller(void **state)
+UNIT_WITH(test_service__a_founding_outlives_its_caller, setup, teardown)
 {
-    (void)state;
     int fd = ask_init(0);
     assert_true(drive(bed.loop, asked, NULL));
     (void)close(fd);
@@ -397,9 +383,8 @@ static struct proto_reply reply_to_invite(uint64_t ttl_ms)
     return reply;
 }
 
-static void test_service__an_invitation_is_good_for_1_s_to_30_days(void **state)
+UNIT_WITH(test_service__an_invitation_is_good_for_1_s_to_30_days, setup, teardown)
 {
-    (void)state;
     static const uint64_t outside[] = {1, 999, 2592000001, UINT64_MAX};
     for (size_t i = 0; i < sizeof outside / sizeof outside[0]; i++) {
         struct proto_reply reply = reply_to_invite(outside[i]);
@@ -427,9 +412,8 @@ static struct proto_reply part_of(uint64_t snapshot, uint64_t offset)
 }
 
 /* How one is begun needs a whole node: tests/cluster/run snapshot_saved. */
-static void test_service__a_snapshot_goes_on_where_it_was_left(void **state)
+UNIT_WITH(test_service__a_snapshot_goes_on_where_it_was_left, setup, teardown)
 {
-    (void)state;
     struct proto_reply reply = part_of(KEPT, 5);
     assert_int_equal(reply.status, STATUS_OK);
     assert_int_equal(reply.position.index, 20);
@@ -453,9 +437,8 @@ static bool part_is_awaited(void *ctx)
     return pending_count < UINT32_MAX;
 }
 
-static void test_service__a_snapshot_is_awaited_while_it_is_encoded(void **state)
+UNIT_WITH(test_service__a_snapshot_is_awaited_while_it_is_encoded, setup, teardown)
 {
-    (void)state;
     pending_count = 3;
     struct proto_reply reply = part_of(KEPT, 0);
     assert_int_equal(reply.status, STATUS_OK);
@@ -475,27 +458,4 @@ static void test_service__a_snapshot_is_awaited_while_it_is_encoded(void **state
     assert_true(loop_clock_ns() >= request.deadline_ns);
     (void)close(fd);
     pending_count = 0;
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(test_service__a_hand_over_is_answered_when_it_ends),
-        TEST(test_service__a_hand_over_to_a_stranger_names_the_rule),
-        TEST(test_service__orders_reach_the_node_as_they_were_given),
-        TEST(test_service__a_hand_over_without_end_is_unknown_at_the_deadline),
-        TEST(test_service__a_hand_over_past_its_deadline_is_not_begun),
-        TEST(test_service__a_hand_over_outlives_its_caller),
-        TEST(test_service__a_founding_is_answered_when_the_cluster_is_born),
-        TEST(test_service__a_refused_founding_says_why),
-        TEST(test_service__a_founding_without_end_is_unknown_at_the_deadline),
-        TEST(test_service__a_founding_past_its_deadline_is_not_begun),
-        TEST(test_service__a_founding_outlives_its_caller),
-        TEST(test_service__an_invitation_is_good_for_1_s_to_30_days),
-        TEST(test_service__a_snapshot_goes_on_where_it_was_left),
-        TEST(test_service__a_snapshot_is_awaited_while_it_is_encoded),
-    };
-#undef TEST
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,15 +2,11 @@
  * socket, before the dispatcher of a simulated leader. */
 #include "node/api/native/service.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <unistd.h>
-
-#include <cmocka.h>
 
 #include "tests/node/api/api_bed.h"
 #include "tests/sim/sim.h"
+#include "tests/unit.h"
 
 #define CALL_LEN_MAX 4096u /* of a call without its message */
 
@@ -120,9 +116,8 @@ static int wait_with(uint32_t len)
     return ask_with(slice_from(head, sizeof head - 1), len);
 }
 
-static void test_service__a_watch_keeps_nothing_of_its_message(void **state)
+UNIT_WITH(test_service__a_watch_keeps_nothing_of_its_message, setup, teardown)
 {
-    (void)state;
     int fd = watch_with(1024 * 1024);
     struct api_stats stats;
     api_stats(bed.api, &stats);
@@ -130,9 +125,8 @@ static void test_service__a_watch_keeps_nothing_of_its_message(void **state)
     (void)close(fd);
 }
 
-static void test_service__whoever_waits_says_so_in_4096_bytes(void **state)
+UNIT_WITH(test_service__whoever_waits_says_so_in_4096_bytes, setup, teardown)
 {
-    (void)state;
     int fd = wait_with(API_SMALL_LEN);
     struct api_stats stats;
     api_stats(bed.api, &stats);
@@ -155,25 +149,11 @@ static void test_service__whoever_waits_says_so_in_4096_bytes(void **state)
     (void)close(fd);
 }
 
-static void test_service__the_backlog_counts_what_carries_it(void **state)
+UNIT_WITH(test_service__the_backlog_counts_what_carries_it, setup, teardown)
 {
-    (void)state;
     int fd = watch_with(100);
     sim_run(sim, 10); /* the API writes nothing meanwhile */
     assert_string_equal(sim->failure, "");
     assert_in_range(stats_now().in_flight, 100, WATCHERS_BACKLOG_LEN_MAX / 2048);
     (void)close(fd);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(test_service__a_watch_keeps_nothing_of_its_message, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_service__whoever_waits_says_so_in_4096_bytes, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_service__the_backlog_counts_what_carries_it, setup,
-                                        teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,8 @@
 /* Which owners a node takes for shared between processes (hazard D18). */
 #include "node/api/native/shared_owners.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #include <stdio.h>
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 static int set_up(void **state)
 {
@@ -41,7 +33,7 @@ static void expect(struct shared_owners *owners, uint64_t now_ns, unsigned count
     assert_string_equal(owner, name);
 }
 
-static void test_shared_owners__processes_that_take_turns_count_for_a_while(void **state)
+UNIT_WITH(test_shared_owners__processes_that_take_turns_count_for_a_while, set_up, tear_down)
 {
     see(*state, "b", 1, 2);
     see(*state, "a", 1, (int32_t)SHARED_OWNERS_PIDS_MAX);
@@ -52,7 +44,7 @@ static void test_shared_owners__processes_that_take_turns_count_for_a_while(void
     expect(*state, SHARED_OWNERS_WINDOW_NS, 0, "");
 }
 
-static void test_shared_owners__one_process_after_the_other_is_nothing(void **state)
+UNIT_WITH(test_shared_owners__one_process_after_the_other_is_nothing, set_up, tear_down)
 {
     see(*state, "a", 1, 100);
     see(*state, "a", 100, 100);
@@ -60,7 +52,7 @@ static void test_shared_owners__one_process_after_the_other_is_nothing(void **st
     expect(*state, 0, 0, "");
 }
 
-static void test_shared_owners__other_namespaces_and_unknown_processes_are_nothing(void **state)
+UNIT_WITH(test_shared_owners__other_namespaces_and_unknown_processes_are_nothing, set_up, tear_down)
 {
     see(*state, "a", 0, 1);
     shared_owners_see(*state, slice_text("other"), slice_text("a"), 2, 0);
@@ -68,7 +60,7 @@ static void test_shared_owners__other_namespaces_and_unknown_processes_are_nothi
     expect(*state, 0, 0, "");
 }
 
-static void test_shared_owners__the_longest_silent_one_makes_room(void **state)
+UNIT_WITH(test_shared_owners__the_longest_silent_one_makes_room, set_up, tear_down)
 {
     see(*state, "a", 1, 2);
     see(*state, "older", 1, 1);
@@ -80,15 +72,4 @@ static void test_shared_owners__the_longest_silent_one_makes_room(void **state)
         see(*state, name, 1, 1);
     }
     expect(*state, 0, 0, "");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(test_shared_owners__processes_that_take_turns_count_for_a_while),
-        TEST(test_shared_owners__one_process_after_the_other_is_nothing),
-        TEST(test_shared_owners__other_namespaces_and_unknown_processes_are_nothing),
-        TEST(test_shared_owners__the_longest_silent_one_makes_room),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

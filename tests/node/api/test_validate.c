@@ -1,11 +1,6 @@
 /* What is refused before anything is done, in the words of the rule that it breaks. */
 #include "node/api/validate.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 static const struct key_item key = {.key = {(const uint8_t *)"k", 1}};
 
@@ -28,9 +23,8 @@ static struct proto_request set_one(const char *name, uint64_t value)
 }
 
 /* The state machine takes less, but nodes could not live with it. */
-static void test_validate__no_setting_ends_a_cluster(void **state)
+UNIT(test_validate__no_setting_ends_a_cluster)
 {
-    (void)state;
     const struct {
         const char *name;
         const char *rule;
@@ -53,9 +47,8 @@ static void test_validate__no_setting_ends_a_cluster(void **state)
     }
 }
 
-static void test_validate__a_wait_ends_by_the_deadline(void **state)
+UNIT(test_validate__a_wait_ends_by_the_deadline)
 {
-    (void)state;
     static const struct key_item keys[] = {{.key = {(const uint8_t *)"k", 1}},
                                            {.key = {(const uint8_t *)"l", 1}}};
     struct violation violation;
@@ -84,9 +77,8 @@ static void test_validate__a_wait_ends_by_the_deadline(void **state)
     assert_int_equal(request_validate(&request, &violation), STATUS_OK);
 }
 
-static void test_validate__watching_goes_on_where_a_node_said(void **state)
+UNIT(test_validate__watching_goes_on_where_a_node_said)
 {
-    (void)state;
     static const uint8_t resume[41];
     struct violation violation;
     struct proto_request request = {.method = PROTO_METHOD_WATCH};
@@ -100,9 +92,8 @@ static void test_validate__watching_goes_on_where_a_node_said(void **state)
     check_refused(&request, "namespace", RULE_NAMESPACE);
 }
 
-static void test_validate__reads_name_what_is_wrong(void **state)
+UNIT(test_validate__reads_name_what_is_wrong)
 {
-    (void)state;
     struct violation violation;
     struct proto_request request = {
         .method = PROTO_METHOD_OWNER,
@@ -116,9 +107,8 @@ static void test_validate__reads_name_what_is_wrong(void **state)
     check_refused(&request, "prefix", RULE_KEY);
 }
 
-static void test_validate__a_cluster_is_founded_for_1_3_or_5(void **state)
+UNIT(test_validate__a_cluster_is_founded_for_1_3_or_5)
 {
-    (void)state;
     struct violation violation;
     struct proto_request request = {.method = PROTO_METHOD_CLUSTER_INIT};
     assert_int_equal(request_validate(&request, &violation), STATUS_OK);
@@ -130,16 +120,4 @@ static void test_validate__a_cluster_is_founded_for_1_3_or_5(void **state)
     assert_int_equal(request_validate(&request, &violation), STATUS_OK);
     request.token_floor++;
     check_refused(&request, "token_floor", RULE_TOKEN_FLOOR);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_validate__no_setting_ends_a_cluster),
-        cmocka_unit_test(test_validate__a_wait_ends_by_the_deadline),
-        cmocka_unit_test(test_validate__watching_goes_on_where_a_node_said),
-        cmocka_unit_test(test_validate__reads_name_what_is_wrong),
-        cmocka_unit_test(test_validate__a_cluster_is_founded_for_1_3_or_5),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

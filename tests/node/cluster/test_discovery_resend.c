@@ -2,16 +2,11 @@
  * again while the link stays: whoever waits for the news hears it with one of the next upkeeps. */
 #include "tests/sim/sim_seams.h" /* first: node/ is called as the simulator has it */
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
-#include "node/net/peer_frame.h"
 #include "node/cluster/cluster.h"
+#include "node/net/peer_frame.h"
 #include "tests/node/dispatch/dispatch_bed.h"
 #include "tests/sim/sim_glue.h"
+#include "tests/unit.h"
 
 #define NODES     6u     /* three voters, two standbys, and a spare */
 #define YOUNG_MS  10000u /* until then nodes compare their tables often anyway */
@@ -70,7 +65,7 @@ static void hear_table(struct sim_node *node, const struct sim_node *from, uint6
     buf_deinit(&payload);
 }
 
-static void test_node_again__a_rotation_goes_on_after_a_word_was_dropped(void **state)
+UNIT_WITH(test_node_again__a_rotation_goes_on_after_a_word_was_dropped, set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -90,7 +85,7 @@ static void test_node_again__a_rotation_goes_on_after_a_word_was_dropped(void **
 }
 
 /* Its sender knows of nothing amiss. Not only leaders care: `status` names who has old keys. */
-static void test_node_again__a_late_copy_of_an_old_word_is_put_right(void **state)
+UNIT_WITH(test_node_again__a_late_copy_of_an_old_word_is_put_right, set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     uint64_t version = discovery_trust_version(bed_leader(sim)->self->discovery);
@@ -104,7 +99,7 @@ static void test_node_again__a_late_copy_of_an_old_word_is_put_right(void **stat
     }
 }
 
-static void test_node_again__clocks_are_compared_after_a_table_was_dropped(void **state)
+UNIT_WITH(test_node_again__clocks_are_compared_after_a_table_was_dropped, set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     for (unsigned i = 0; i < NODES; i++) {
@@ -125,7 +120,7 @@ static void test_node_again__clocks_are_compared_after_a_table_was_dropped(void 
     }
 }
 
-static void test_node_again__a_spare_learns_roles_that_were_dropped(void **state)
+UNIT_WITH(test_node_again__a_spare_learns_roles_that_were_dropped, set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -142,7 +137,7 @@ static void test_node_again__a_spare_learns_roles_that_were_dropped(void **state
 }
 
 /* Nothing is said again where nothing was missed: a node at rest stays cheap. */
-static void test_node_again__what_was_heard_is_not_repeated(void **state)
+UNIT_WITH(test_node_again__what_was_heard_is_not_repeated, set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -157,19 +152,4 @@ static void test_node_again__what_was_heard_is_not_repeated(void **state)
     assert_int_equal(
         roster_announced(spare->self->roster, (struct replica_member[REPLICA_MEMBERS_MAX]){{0}}),
         0);
-}
-
-#define AGAIN_TEST(name)                                                                           \
-    cmocka_unit_test_setup_teardown(test_node_again__##name, set_up, bed_tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        AGAIN_TEST(a_rotation_goes_on_after_a_word_was_dropped),
-        AGAIN_TEST(a_late_copy_of_an_old_word_is_put_right),
-        AGAIN_TEST(clocks_are_compared_after_a_table_was_dropped),
-        AGAIN_TEST(a_spare_learns_roles_that_were_dropped),
-        AGAIN_TEST(what_was_heard_is_not_repeated),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,17 +2,12 @@
  * in the configuration that nobody ever starts. */
 #include "tests/sim/sim_seams.h" /* first: node/ is called as the simulator has it */
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
+#include "node/cluster/cluster.h"
 #include "node/dispatch/dispatch.h"
 #include "node/net/peer_frame.h"
-#include "node/cluster/cluster.h"
 #include "tests/node/dispatch/dispatch_bed.h"
 #include "tests/sim/sim_glue.h"
+#include "tests/unit.h"
 
 #define HOUR_MS 3600000u
 
@@ -89,7 +84,7 @@ static struct sim_node *lead_anew(struct sim *sim)
 }
 
 /* What it was told before it had the log counts no more. */
-static void test_node_membership__a_new_leader_counts_its_own_members(void **state)
+UNIT_WITH(test_node_membership__a_new_leader_counts_its_own_members, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     for (unsigned i = 0; i < 3; i++) {
@@ -103,7 +98,7 @@ static void test_node_membership__a_new_leader_counts_its_own_members(void **sta
 }
 
 /* One that is down for a moment keeps its place, however many newcomers ask for it. */
-static void test_node_membership__who_has_been_dead_the_longest_makes_room(void **state)
+UNIT_WITH(test_node_membership__who_has_been_dead_the_longest_makes_room, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *newcomer = &sim->nodes[BED_SPARE];
@@ -163,9 +158,8 @@ static void hear_of_death(struct sim_node *node, const struct sim_node *from, ui
 }
 
 /* One turn of the leader reads that it is dead, and then that somebody wants to join. */
-static void test_node_membership__who_has_just_died_keeps_its_place(void **state)
+UNIT(test_node_membership__who_has_just_died_keeps_its_place)
 {
-    (void)state;
     struct sim_config config = {.seed = 14, .nodes = 7, .keys = 1};
     struct sim *sim = sim_create(&config);
     bed_run(sim, 3000);
@@ -195,7 +189,7 @@ static void test_node_membership__who_has_just_died_keeps_its_place(void **state
 }
 
 /* While another change is under way nobody can be removed. */
-static void test_node_membership__a_removal_is_told_once_it_is_done(void **state)
+UNIT_WITH(test_node_membership__a_removal_is_told_once_it_is_done, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     fill(sim);
@@ -223,7 +217,8 @@ static void test_node_membership__a_removal_is_told_once_it_is_done(void **state
 }
 
 /* Anybody may come to a newcomer and be refused, which must not pass for the cluster's word. */
-static void test_node_membership__strangers_do_not_say_why_nobody_lets_it_in(void **state)
+UNIT_WITH(test_node_membership__strangers_do_not_say_why_nobody_lets_it_in,
+          bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *newcomer = &sim->nodes[BED_SPARE];
@@ -237,22 +232,4 @@ static void test_node_membership__strangers_do_not_say_why_nobody_lets_it_in(voi
     on.on_refused(on.ctx, "10.0.0.1:7420", "another cluster", true);
     on.on_refused(on.ctx, "10.0.0.9:40000", "it speaks with TLS only", false);
     assert_string_equal(join_why_refused(newcomer->self->join), "another cluster");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(test_node_membership__a_new_leader_counts_its_own_members,
-                                        bed_set_up, bed_tear_down),
-        cmocka_unit_test_setup_teardown(
-            test_node_membership__who_has_been_dead_the_longest_makes_room, bed_set_up,
-            bed_tear_down),
-        cmocka_unit_test(test_node_membership__who_has_just_died_keeps_its_place),
-        cmocka_unit_test_setup_teardown(test_node_membership__a_removal_is_told_once_it_is_done,
-                                        bed_set_up, bed_tear_down),
-        cmocka_unit_test_setup_teardown(
-            test_node_membership__strangers_do_not_say_why_nobody_lets_it_in, bed_set_up,
-            bed_tear_down),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,17 +2,12 @@
  * ends before that; one that was removed. */
 #include "tests/sim/sim_seams.h" /* first: node/ is called as the simulator has it */
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
-#include "node/dispatch/dispatch.h"
 #include "node/cluster/cluster.h"
+#include "node/dispatch/dispatch.h"
 #include "tests/node/dispatch/dispatch_bed.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_trust.h"
+#include "tests/unit.h"
 
 #define REPLACE_MS 2000u
 #define SETTLE_MS  10000u /* for a replacement, or an upkeep */
@@ -64,7 +59,7 @@ static void assert_same_seats(const struct sim_node *node, const struct sim_node
     assert_int_equal(same, there.configuration_count);
 }
 
-static void test_node_absent__a_former_voter_lists_the_members_of_today(void **state)
+UNIT_WITH(test_node_absent__a_former_voter_lists_the_members_of_today, set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     const struct sim_node *spare = former_voter(sim);
@@ -79,7 +74,7 @@ static void test_node_absent__a_former_voter_lists_the_members_of_today(void **s
 }
 
 /* No log tells it that the last voter of an older release is gone, and gossip has no news then. */
-static void test_node_absent__a_spare_finds_its_format_anew(void **state)
+UNIT_WITH(test_node_absent__a_spare_finds_its_format_anew, set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = former_voter(sim);
@@ -97,7 +92,8 @@ static void on_rotated(void *call, enum status status, const char *detail)
 
 /* Nobody whom it believes can tell it of its removal. The simulator's people do what its log says:
  * they empty it, and give it a token. */
-static void test_node_absent__who_was_removed_before_another_authority_joins_anew(void **state)
+UNIT_WITH(test_node_absent__who_was_removed_before_another_authority_joins_anew,
+          set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -119,17 +115,4 @@ static void test_node_absent__who_was_removed_before_another_authority_joins_ane
     }
     assert_int_not_equal(node->node_id, old_id);
     assert_true(roster_is_member(leader->self->roster, node->node_id));
-}
-
-#define ABSENT_TEST(name)                                                                          \
-    cmocka_unit_test_setup_teardown(test_node_absent__##name, set_up, bed_tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        ABSENT_TEST(a_former_voter_lists_the_members_of_today),
-        ABSENT_TEST(a_spare_finds_its_format_anew),
-        ABSENT_TEST(who_was_removed_before_another_authority_joins_anew),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,19 +3,16 @@
 #include "node/config/config.h"
 
 #include <fcntl.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "node/config/help.h"
 #include "node/config/options.h"
 #include "node/os/endpoint.h"
+#include "tests/unit.h"
 
 #define SAMPLE TENURE_SOURCE_DIR "/docs/tenured.conf"
 
@@ -59,9 +56,8 @@ static void refuses_at(const char *text, const char *where)
     }
 }
 
-static void test_config__an_empty_file_gives_the_defaults(void **state)
+UNIT(test_config__an_empty_file_gives_the_defaults)
 {
-    (void)state;
     struct config defaults;
     struct config config;
     node_config_init(&defaults);
@@ -79,9 +75,8 @@ static void test_config__an_empty_file_gives_the_defaults(void **state)
     assert_int_equal(defaults.election_ms, 500);
 }
 
-static void test_config__takes_over_every_option(void **state)
+UNIT(test_config__takes_over_every_option)
 {
-    (void)state;
     struct config config;
     assert_int_equal(parse("data = \"/d\"; socket = \"/s\"; socket_mode = \"0660\";\n"
                            "socket_group = \"users\"; listen = \"[::1]:1\";\n"
@@ -116,9 +111,8 @@ static void test_config__takes_over_every_option(void **state)
     assert_int_equal(config.connections_max, 100);
 }
 
-static void test_config__a_zone_is_a_short_name(void **state)
+UNIT(test_config__a_zone_is_a_short_name)
 {
-    (void)state;
     accepts("zone = \"\"");
     accepts("zone = \"abcdefghijklmnopqrstuvwxyz012345\"");
     refuses("zone = \"abcdefghijklmnopqrstuvwxyz0123456\"",
@@ -131,9 +125,8 @@ static void test_config__a_zone_is_a_short_name(void **state)
 #define TICK_RULE "must be a duration like 50ms or 1s in 10ms..1s"
 #define COUNT_RULE "must be an integer in 0..16384"
 
-static void test_config__durations_at_both_sides_of_their_edges(void **state)
+UNIT(test_config__durations_at_both_sides_of_their_edges)
 {
-    (void)state;
     struct config config;
     assert_int_equal(parse("tick = \"0.25s\"; election = \"1s500ms\"", &config), STATUS_OK);
     assert_int_equal(config.tick_ms, 250);
@@ -159,9 +152,8 @@ static void test_config__durations_at_both_sides_of_their_edges(void **state)
     }
 }
 
-static void test_config__t7_absurd_numbers_are_refused_with_field_value_and_range(void **state)
+UNIT(test_config__t7_absurd_numbers_are_refused_with_field_value_and_range)
 {
-    (void)state;
     refuses("tick = 1e300", "t.conf:1: tick: a floating-point number: " TICK_RULE);
     refuses("tick = -0.0", "t.conf:1: tick: a floating-point number: " TICK_RULE);
     refuses("tick = 50", "t.conf:1: tick: 50: " TICK_RULE);
@@ -202,9 +194,8 @@ static void test_config__t7_absurd_numbers_are_refused_with_field_value_and_rang
     accepts("voters = 1");
 }
 
-static void test_config__sizes_modes_words_names_and_switches(void **state)
+UNIT(test_config__sizes_modes_words_names_and_switches)
 {
-    (void)state;
     accepts("reserve = \"1MiB\"");
     accepts("reserve = \"1024KiB\"");
     accepts("snapshot_bytes = \"0B\"");
@@ -229,9 +220,8 @@ static void test_config__sizes_modes_words_names_and_switches(void **state)
     refuses_at("data = \"\"", "t.conf:1: data: ");
 }
 
-static void test_config__texts_at_both_sides_of_their_lengths(void **state)
+UNIT(test_config__texts_at_both_sides_of_their_lengths)
 {
-    (void)state;
     struct config config;
     char text[1200];
     char path[1100];
@@ -251,9 +241,8 @@ static void test_config__texts_at_both_sides_of_their_lengths(void **state)
     refuses_at(text, "t.conf:1: name: ");
 }
 
-static void test_config__join_is_a_text_or_a_list(void **state)
+UNIT(test_config__join_is_a_text_or_a_list)
 {
-    (void)state;
     struct config config;
     assert_int_equal(parse("join = \"127.0.0.1:1,[::1]:2\"", &config), STATUS_OK);
     assert_int_equal(config.join_count, 2);
@@ -283,9 +272,8 @@ static void test_config__join_is_a_text_or_a_list(void **state)
     refuses_at(text, "t.conf:1: join: ");
 }
 
-static void test_config__i11_what_is_no_option_is_refused_with_its_line(void **state)
+UNIT(test_config__i11_what_is_no_option_is_refused_with_its_line)
 {
-    (void)state;
     refuses("\nsockett = \"/s\"", "t.conf:2: sockett: unknown option; did you mean socket?");
     refuses("socket-mode = \"0600\"",
             "t.conf:1: socket-mode: unknown option; did you mean socket_mode?");
@@ -314,9 +302,8 @@ static void test_config__i11_what_is_no_option_is_refused_with_its_line(void **s
     accepts("data = \"/d\\\\x00e\"");
 }
 
-static void test_config__i11_odd_texts(void **state)
+UNIT(test_config__i11_odd_texts)
 {
-    (void)state;
     struct config config;
     assert_int_equal(parse("tick = \"20ms\"\r\nelection = \"900ms\"\r\n", &config), STATUS_OK);
     assert_int_equal(config.election_ms, 900);
@@ -345,9 +332,8 @@ static void test_config__i11_odd_texts(void **state)
     free(large);
 }
 
-static void test_config__a_refusal_is_one_printable_line(void **state)
+UNIT(test_config__a_refusal_is_one_printable_line)
 {
-    (void)state;
     struct config config;
     node_config_init(&config);
     refuses_at("name = \"\xc2\x9b\"", "t.conf:1: name: \"\\xc2\\x9b\": ");
@@ -361,9 +347,8 @@ static void test_config__a_refusal_is_one_printable_line(void **state)
 }
 
 /* What a name stands for is nobody's business before it is looked up. */
-static void test_config__m13_others_may_be_known_by_name(void **state)
+UNIT(test_config__m13_others_may_be_known_by_name)
 {
-    (void)state;
     struct config config;
     assert_int_equal(parse("join = \"tenure_2:1,127.0.0.1:3\"; advertise = \"tenure-1:2\";"
                            "listen = \"0.0.0.0:2\"",
@@ -383,9 +368,8 @@ static void test_config__m13_others_may_be_known_by_name(void **state)
             "listen: 127.0.0.1:0: needs a port in 1..65535 where a name is advertised");
 }
 
-static void test_config__the_whole_must_fit_together(void **state)
+UNIT(test_config__the_whole_must_fit_together)
 {
-    (void)state;
     accepts("tick = \"100ms\"; election = \"400ms\"");
     refuses("tick = \"100ms\"; election = \"399ms\"",
             "election: 399ms: must be at least four ticks (4 x 100ms)");
@@ -401,9 +385,8 @@ static void test_config__the_whole_must_fit_together(void **state)
 }
 
 /* Whoever only says where others reach the node is reached there. */
-static void test_config__a_node_listens_where_others_are_told_to_come(void **state)
+UNIT(test_config__a_node_listens_where_others_are_told_to_come)
 {
-    (void)state;
     static const struct {
         const char *text;
         const char *listen;
@@ -431,9 +414,8 @@ static void test_config__a_node_listens_where_others_are_told_to_come(void **sta
     }
 }
 
-static void test_config__addresses_of_others_need_tls_or_an_insecure_network(void **state)
+UNIT(test_config__addresses_of_others_need_tls_or_an_insecure_network)
 {
-    (void)state;
     struct config config;
     assert_int_equal(parse("listen = \"10.0.0.1:7420\"; tls = true", &config), STATUS_OK);
     assert_true(node_config_uses_tls(&config));
@@ -450,9 +432,8 @@ static void test_config__addresses_of_others_need_tls_or_an_insecure_network(voi
     accepts("join = \"10.0.0.1:1\"; insecure_network = true");
 }
 
-static void test_config__join_takes_a_token_or_addresses(void **state)
+UNIT(test_config__join_takes_a_token_or_addresses)
 {
-    (void)state;
     struct config config;
     assert_int_equal(parse("join = \"tenure-join-1-Ab_-9\"", &config), STATUS_OK);
     assert_string_equal(config.join_token, "tenure-join-1-Ab_-9");
@@ -469,9 +450,8 @@ static void test_config__join_takes_a_token_or_addresses(void **state)
     }
 }
 
-static void test_config__what_is_printed_reads_back_the_same(void **state)
+UNIT(test_config__what_is_printed_reads_back_the_same)
 {
-    (void)state;
     static const char *const texts[] = {
         "",
         "data = \"/a \\\"b\\\" \\\\\"; join = \"127.0.0.1:1,[::1]:2\"; insecure_network = true;"
@@ -494,9 +474,8 @@ static void test_config__what_is_printed_reads_back_the_same(void **state)
 }
 
 /* A secret is not for terminals and tickets. */
-static void test_config__a_join_token_is_printed_in_part(void **state)
+UNIT(test_config__a_join_token_is_printed_in_part)
 {
-    (void)state;
     struct config config;
     struct buf out;
     buf_init(&out, 65536);
@@ -507,9 +486,8 @@ static void test_config__a_join_token_is_printed_in_part(void **state)
     buf_deinit(&out);
 }
 
-static void test_config__the_sample_is_taken_and_has_the_defaults(void **state)
+UNIT(test_config__the_sample_is_taken_and_has_the_defaults)
 {
-    (void)state;
     char *argv[] = {"tenured", "--config", SAMPLE, "--check-config", NULL};
     struct config config;
     struct config defaults;
@@ -566,9 +544,8 @@ static enum status read_line(struct config *config, const char *const *words)
 
 #define LINE(config, ...) read_line((config), (const char *const[]){__VA_ARGS__, NULL})
 
-static void test_options__no_turns_a_switch_off(void **state)
+UNIT(test_options__no_turns_a_switch_off)
 {
-    (void)state;
     struct config config;
     assert_int_equal(LINE(&config, "--no-tls"), STATUS_OK);
     assert_false(config.tls);
@@ -583,9 +560,8 @@ static void test_options__no_turns_a_switch_off(void **state)
     }
 }
 
-static void test_options__go_over_the_file_wherever_they_stand(void **state)
+UNIT(test_options__go_over_the_file_wherever_they_stand)
 {
-    (void)state;
     char path[] = "/tmp/test_config.XXXXXX";
     int fd = mkstemp(path);
     assert_true(fd >= 0);
@@ -615,9 +591,8 @@ static void test_options__go_over_the_file_wherever_they_stand(void **state)
     assert_string_equal(error.text, expected);
 }
 
-static void test_options__i11_odd_lines_are_refused(void **state)
+UNIT(test_options__i11_odd_lines_are_refused)
 {
-    (void)state;
     static const struct {
         const char *words[5];
         const char *line;
@@ -662,9 +637,8 @@ static void test_options__i11_odd_lines_are_refused(void **state)
 }
 
 /* A sparse file: it costs no room, and may cost no time either. */
-static void test_options__i11_a_huge_file_is_not_read(void **state)
+UNIT(test_options__i11_a_huge_file_is_not_read)
 {
-    (void)state;
     char path[] = "/tmp/test_config.XXXXXX";
     int fd = mkstemp(path);
     assert_true(fd >= 0);
@@ -676,9 +650,8 @@ static void test_options__i11_a_huge_file_is_not_read(void **state)
     (void)unlink(path);
 }
 
-static void test_options__a_pipe_does_not_hang(void **state)
+UNIT(test_options__a_pipe_does_not_hang)
 {
-    (void)state;
     char path[64];
     (void)snprintf(path, sizeof path, "/tmp/test_config.fifo.%d", (int)getpid());
     assert_int_equal(mkfifo(path, 0600), 0);
@@ -688,9 +661,8 @@ static void test_options__a_pipe_does_not_hang(void **state)
     assert_non_null(strstr(error.text, ": is not a regular file"));
 }
 
-static void test_options__help_and_version_need_nothing_else(void **state)
+UNIT(test_options__help_and_version_need_nothing_else)
 {
-    (void)state;
     struct config config;
     enum options_mode mode;
     char *help[] = {"tenured", "--help", NULL};
@@ -731,16 +703,14 @@ static void expect_generated(const char *path, void (*generate)(struct buf *out)
     buf_deinit(&out);
 }
 
-static void test_options__the_manual_page_and_the_sample_are_the_generated_ones(void **state)
+UNIT(test_options__the_manual_page_and_the_sample_are_the_generated_ones)
 {
-    (void)state;
     expect_generated(TENURE_SOURCE_DIR "/client/man/tenured.8", help_manual_page, "--help=man");
     expect_generated(SAMPLE, help_sample_config, "--help=config");
 }
 
-static void test_options__a_group_is_a_name_or_a_number(void **state)
+UNIT(test_options__a_group_is_a_name_or_a_number)
 {
-    (void)state;
     struct config config;
     int64_t gid = 0;
     node_config_init(&config);
@@ -756,38 +726,4 @@ static void test_options__a_group_is_a_name_or_a_number(void **state)
                      STATUS_OK);
     assert_int_equal(options_group(&config, &gid, &error), STATUS_INVALID);
     assert_string_equal(error.text, "socket_group: no-such-group: there is no such group");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_config__an_empty_file_gives_the_defaults),
-        cmocka_unit_test(test_config__takes_over_every_option),
-        cmocka_unit_test(test_config__a_zone_is_a_short_name),
-        cmocka_unit_test(test_config__durations_at_both_sides_of_their_edges),
-        cmocka_unit_test(test_config__t7_absurd_numbers_are_refused_with_field_value_and_range),
-        cmocka_unit_test(test_config__sizes_modes_words_names_and_switches),
-        cmocka_unit_test(test_config__texts_at_both_sides_of_their_lengths),
-        cmocka_unit_test(test_config__join_is_a_text_or_a_list),
-        cmocka_unit_test(test_config__m13_others_may_be_known_by_name),
-        cmocka_unit_test(test_config__i11_what_is_no_option_is_refused_with_its_line),
-        cmocka_unit_test(test_config__i11_odd_texts),
-        cmocka_unit_test(test_config__a_refusal_is_one_printable_line),
-        cmocka_unit_test(test_config__the_whole_must_fit_together),
-        cmocka_unit_test(test_config__a_node_listens_where_others_are_told_to_come),
-        cmocka_unit_test(test_config__addresses_of_others_need_tls_or_an_insecure_network),
-        cmocka_unit_test(test_config__join_takes_a_token_or_addresses),
-        cmocka_unit_test(test_options__no_turns_a_switch_off),
-        cmocka_unit_test(test_config__what_is_printed_reads_back_the_same),
-        cmocka_unit_test(test_config__a_join_token_is_printed_in_part),
-        cmocka_unit_test(test_config__the_sample_is_taken_and_has_the_defaults),
-        cmocka_unit_test(test_options__go_over_the_file_wherever_they_stand),
-        cmocka_unit_test(test_options__i11_odd_lines_are_refused),
-        cmocka_unit_test(test_options__i11_a_huge_file_is_not_read),
-        cmocka_unit_test(test_options__a_pipe_does_not_hang),
-        cmocka_unit_test(test_options__help_and_version_need_nothing_else),
-        cmocka_unit_test(test_options__the_manual_page_and_the_sample_are_the_generated_ones),
-        cmocka_unit_test(test_options__a_group_is_a_name_or_a_number),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

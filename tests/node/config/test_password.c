@@ -1,15 +1,11 @@
 /* Password files as people save them, and those that hold no password. */
 #include "node/config/password.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-
-#include <cmocka.h>
 
 #define BYTES(text) slice_from(text, sizeof(text) - 1)
 
@@ -24,9 +20,8 @@ static enum status read_saved(struct slice file, struct password *out_password, 
     return st;
 }
 
-static void test_password__line_ends_marks_and_encodings_are_no_part_of_it(void **state)
+UNIT(test_password__line_ends_marks_and_encodings_are_no_part_of_it)
 {
-    (void)state;
     const struct slice files[] = {
         BYTES("p \xc3\xa4"),
         BYTES("p \xc3\xa4\n"),
@@ -43,9 +38,8 @@ static void test_password__line_ends_marks_and_encodings_are_no_part_of_it(void 
     }
 }
 
-static void test_password__matches_with_and_without_its_quotes(void **state)
+UNIT(test_password__matches_with_and_without_its_quotes)
 {
-    (void)state;
     struct password password;
     char why[PASSWORD_WHY_LEN];
     assert_int_equal(read_saved(BYTES("\"p w\" \r\n"), &password, why), STATUS_OK);
@@ -73,9 +67,8 @@ static void expect_refused(struct slice file, const char *words)
     assert_null(strstr(why, "secret"));
 }
 
-static void test_password__a_file_without_one_is_refused_and_not_quoted(void **state)
+UNIT(test_password__a_file_without_one_is_refused_and_not_quoted)
 {
-    (void)state;
     expect_refused(BYTES(""), "empty");
     expect_refused(BYTES(" \r\n"), "empty");
     expect_refused(BYTES("secret\nsecret\n"), "one line");
@@ -86,9 +79,8 @@ static void test_password__a_file_without_one_is_refused_and_not_quoted(void **s
     assert_string_equal(why, "password file /: not a regular file");
 }
 
-static void test_password__has_at_most_512_bytes(void **state)
+UNIT(test_password__has_at_most_512_bytes)
 {
-    (void)state;
     char text[5000];
     memset(text, 'a', sizeof text);
     struct password password;
@@ -100,21 +92,8 @@ static void test_password__has_at_most_512_bytes(void **state)
     expect_refused(slice_from(text, sizeof text), "longer");
 }
 
-static void test_password__nothing_matches_where_there_is_none(void **state)
+UNIT(test_password__nothing_matches_where_there_is_none)
 {
-    (void)state;
     assert_false(password_matches(&(struct password){0}, BYTES("")));
     assert_false(password_matches(&(struct password){0}, BYTES("\0")));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_password__line_ends_marks_and_encodings_are_no_part_of_it),
-        cmocka_unit_test(test_password__a_file_without_one_is_refused_and_not_quoted),
-        cmocka_unit_test(test_password__matches_with_and_without_its_quotes),
-        cmocka_unit_test(test_password__has_at_most_512_bytes),
-        cmocka_unit_test(test_password__nothing_matches_where_there_is_none),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

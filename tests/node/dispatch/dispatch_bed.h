@@ -39,9 +39,6 @@ struct bed_call {
     struct bed_shown shown[BED_SHOWN_MAX];
 };
 
-/* A case of cmocka that finds a cluster in `state`: three voters and a spare, and one leads. */
-#define DISPATCH_TEST(name)                                                                        \
-    cmocka_unit_test_setup_teardown(test_dispatch__##name, bed_set_up, bed_tear_down)
 int bed_set_up(void **state);
 int bed_tear_down(void **state);
 

@@ -2,15 +2,10 @@
  * state, and without a majority nobody serves. */
 #include "node/dispatch/dispatch.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "fsm/fsm_state.h"
 #include "node/dispatch/digest_vote.h"
 #include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/unit.h"
 
 /* As if an entry had been another one here: the counter of tokens is part of the state. */
 static void tamper(const struct sim_node *node)
@@ -48,7 +43,7 @@ static enum status refusal_of(struct sim_node *node)
 /* A lease makes the leader commit a stamp each 250 ms at most: DIGEST_VOTE_STEP of them. */
 #define STEP_MS (DIGEST_VOTE_STEP * 250u)
 
-static void test_dispatch__a_wrong_follower_serves_nobody(void **state)
+UNIT_WITH(test_dispatch__a_wrong_follower_serves_nobody, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -79,7 +74,7 @@ static void test_dispatch__a_wrong_follower_serves_nobody(void **state)
 }
 
 /* As by a snapshot of the leader's. */
-static void test_dispatch__whose_state_was_replaced_serves_again(void **state)
+UNIT_WITH(test_dispatch__whose_state_was_replaced_serves_again, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *wrong = bed_follower(sim);
@@ -105,7 +100,7 @@ static void test_dispatch__whose_state_was_replaced_serves_again(void **state)
 
 /* The calls of its peers are carried out all the same, by the next leader. Then that one is gone
  * too, and the third voter leads, not the wrong one. */
-static void test_dispatch__a_wrong_leader_hands_over(void **state)
+UNIT_WITH(test_dispatch__a_wrong_leader_hands_over, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *wrong = bed_leader(sim);
@@ -132,7 +127,7 @@ static void test_dispatch__a_wrong_leader_hands_over(void **state)
 }
 
 /* One voter is away and the other two differ. Their clock stands still until it is back. */
-static void test_dispatch__without_a_majority_nobody_serves(void **state)
+UNIT_WITH(test_dispatch__without_a_majority_nobody_serves, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -162,7 +157,7 @@ static void test_dispatch__without_a_majority_nobody_serves(void **state)
 
 /* Without the third voter's word a sound leader can't know that it is right. It would stop, and
  * with it the log, so that no further digest came. */
-static void test_dispatch__a_digest_that_was_dropped_is_told_again(void **state)
+UNIT_WITH(test_dispatch__a_digest_that_was_dropped_is_told_again, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -186,7 +181,7 @@ static void test_dispatch__a_digest_that_was_dropped_is_told_again(void **state)
     assert_int_equal(bed_ask(leader, PROTO_METHOD_TAKE, "l", "me").outcome, OUTCOME_KIND_GRANTED);
 }
 
-static void test_dispatch__an_idle_cluster_compares_once(void **state)
+UNIT_WITH(test_dispatch__an_idle_cluster_compares_once, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     bed_run(sim, 61000); /* nothing is held, so nothing is appended */
@@ -203,17 +198,4 @@ static void test_dispatch__an_idle_cluster_compares_once(void **state)
     run_differing(sim, 61000);
     assert_int_equal(verdict_of(wrong), DIGEST_VOTE_VERDICT_DIFFERS);
     assert_int_equal(verdict_of(bed_leader(sim)), DIGEST_VOTE_VERDICT_EQUAL);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISPATCH_TEST(a_wrong_follower_serves_nobody),
-        DISPATCH_TEST(whose_state_was_replaced_serves_again),
-        DISPATCH_TEST(a_wrong_leader_hands_over),
-        DISPATCH_TEST(without_a_majority_nobody_serves),
-        DISPATCH_TEST(a_digest_that_was_dropped_is_told_again),
-        DISPATCH_TEST(an_idle_cluster_compares_once),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

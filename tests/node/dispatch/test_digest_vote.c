@@ -1,13 +1,9 @@
 /* Who is right when replicas differ: both sides of every majority, voters that are late, silent or
  * removed, and what a wrong node may do (P10, hazard K3). */
 #include "node/dispatch/digest_vote.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #define SELF 1u
 #define STEP DIGEST_VOTE_STEP
@@ -73,9 +69,8 @@ static void speak(struct bed *bed, uint64_t index, const char *said)
     }
 }
 
-static void test_digest_vote__both_sides_of_every_majority(void **state)
+UNIT(test_digest_vote__both_sides_of_every_majority)
 {
-    (void)state;
     static const struct {
         const char *said;
         enum digest_vote_verdict at_once;
@@ -104,9 +99,8 @@ static void test_digest_vote__both_sides_of_every_majority(void **state)
 }
 
 /* A standby has a state and no say. */
-static void test_digest_vote__who_does_not_vote_compares_too(void **state)
+UNIT(test_digest_vote__who_does_not_vote_compares_too)
 {
-    (void)state;
     static const struct {
         const char *said;
         enum digest_vote_verdict in_time;
@@ -129,9 +123,8 @@ static void test_digest_vote__who_does_not_vote_compares_too(void **state)
     }
 }
 
-static void test_digest_vote__late_digests_count(void **state)
+UNIT(test_digest_vote__late_digests_count)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
     /* The others are ahead. */
@@ -160,9 +153,8 @@ static void test_digest_vote__late_digests_count(void **state)
 }
 
 /* Who is too far behind, or came by a snapshot, has nothing to compare, and it harms nobody. */
-static void test_digest_vote__missing_digests_do_not_count(void **state)
+UNIT(test_digest_vote__missing_digests_do_not_count)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
     uint64_t last = (DIGEST_VOTE_WORDS_MAX + 4) * STEP;
@@ -188,9 +180,8 @@ static void test_digest_vote__missing_digests_do_not_count(void **state)
 }
 
 /* Entries come faster than patience ends, and no majority is there to decide. */
-static void test_digest_vote__a_doubt_does_not_begin_anew_with_each_index(void **state)
+UNIT(test_digest_vote__a_doubt_does_not_begin_anew_with_each_index)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed, 5, true);
     unsigned steps = 0;
@@ -206,9 +197,8 @@ static void test_digest_vote__a_doubt_does_not_begin_anew_with_each_index(void *
     assert_in_range(steps, 99, 102);
 }
 
-static void test_digest_vote__a_voter_that_was_removed_has_no_say(void **state)
+UNIT(test_digest_vote__a_voter_that_was_removed_has_no_say)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed, 2, true);
     speak(&bed, STEP, "ab");
@@ -238,9 +228,8 @@ static void test_digest_vote__a_voter_that_was_removed_has_no_say(void **state)
     assert_int_equal(bed.agreement.finding.reporters, 2);
 }
 
-static void test_digest_vote__a_wrong_node_says_nothing_until_it_is_right(void **state)
+UNIT(test_digest_vote__a_wrong_node_says_nothing_until_it_is_right)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
     speak(&bed, STEP, "abb");
@@ -277,9 +266,8 @@ static void test_digest_vote__a_wrong_node_says_nothing_until_it_is_right(void *
     assert_int_equal(say(&bed, 6 * STEP, 'a'), 1);
 }
 
-static void test_digest_vote__a_split_ends_when_a_majority_is_found(void **state)
+UNIT(test_digest_vote__a_split_ends_when_a_majority_is_found)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
     speak(&bed, STEP, "ab-");
@@ -295,9 +283,8 @@ static void test_digest_vote__a_split_ends_when_a_majority_is_found(void **state
     assert_int_equal(judge(&bed), EQUAL);
 }
 
-static void test_digest_vote__digests_are_wanted_at_the_same_indexes(void **state)
+UNIT(test_digest_vote__digests_are_wanted_at_the_same_indexes)
 {
-    (void)state;
     struct digest_vote agreement;
     digest_vote_init(&agreement, 0);
     assert_false(digest_vote_applied(&agreement, 1));
@@ -313,9 +300,8 @@ static void test_digest_vote__digests_are_wanted_at_the_same_indexes(void **stat
     assert_false(digest_vote_applied(&agreement, 5 * STEP + 1));
 }
 
-static void test_digest_vote__the_last_index_is_compared_after_a_quiet_minute(void **state)
+UNIT(test_digest_vote__the_last_index_is_compared_after_a_quiet_minute)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
     assert_false(digest_vote_quiet(&bed.agreement, bed.now_ns)); /* nothing to compare */
@@ -358,9 +344,8 @@ static void test_digest_vote__the_last_index_is_compared_after_a_quiet_minute(vo
     assert_int_equal(digest_vote_next_timer_ns(&bed.agreement), UINT64_MAX);
 }
 
-static void test_digest_vote__a_peer_is_told_what_it_missed(void **state)
+UNIT(test_digest_vote__a_peer_is_told_what_it_missed)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed, 3, true);
     struct digest_vote_report words[DIGEST_VOTE_WORDS_MAX];
@@ -374,9 +359,8 @@ static void test_digest_vote__a_peer_is_told_what_it_missed(void **state)
     }
 }
 
-static void test_digest_vote__leadership_goes_to_who_is_right(void **state)
+UNIT(test_digest_vote__leadership_goes_to_who_is_right)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed, 5, true);
     speak(&bed, STEP, "aabbb");
@@ -386,23 +370,4 @@ static void test_digest_vote__leadership_goes_to_who_is_right(void **state)
     }
     assert_int_equal(bed.agreement.differing_index, STEP);
     assert_int_equal(digest_vote_consistent_voter(&(struct digest_vote){0}, 3), 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_digest_vote__both_sides_of_every_majority),
-        cmocka_unit_test(test_digest_vote__who_does_not_vote_compares_too),
-        cmocka_unit_test(test_digest_vote__late_digests_count),
-        cmocka_unit_test(test_digest_vote__missing_digests_do_not_count),
-        cmocka_unit_test(test_digest_vote__a_doubt_does_not_begin_anew_with_each_index),
-        cmocka_unit_test(test_digest_vote__a_voter_that_was_removed_has_no_say),
-        cmocka_unit_test(test_digest_vote__a_wrong_node_says_nothing_until_it_is_right),
-        cmocka_unit_test(test_digest_vote__a_split_ends_when_a_majority_is_found),
-        cmocka_unit_test(test_digest_vote__digests_are_wanted_at_the_same_indexes),
-        cmocka_unit_test(test_digest_vote__the_last_index_is_compared_after_a_quiet_minute),
-        cmocka_unit_test(test_digest_vote__a_peer_is_told_what_it_missed),
-        cmocka_unit_test(test_digest_vote__leadership_goes_to_who_is_right),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

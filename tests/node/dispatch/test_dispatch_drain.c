@@ -1,20 +1,15 @@
 /* A node that is to stop takes nothing new, and waits for what is under way, but not for ever. */
 #include "node/dispatch/dispatch.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/unit.h"
 
 static void on_drained(void *ctx)
 {
     (*(unsigned *)ctx)++;
 }
 
-static void test_dispatch__drain_waits_for_what_is_under_way(void **state)
+UNIT_WITH(test_dispatch__drain_waits_for_what_is_under_way, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *node = bed_follower(sim);
@@ -31,7 +26,7 @@ static void test_dispatch__drain_waits_for_what_is_under_way(void **state)
     assert_int_equal(drained, 1);
 }
 
-static void test_dispatch__drain_ends_at_its_deadline(void **state)
+UNIT_WITH(test_dispatch__drain_ends_at_its_deadline, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *node = bed_follower(sim);
@@ -48,13 +43,4 @@ static void test_dispatch__drain_ends_at_its_deadline(void **state)
     assert_int_equal(call.replies, 1);
     assert_int_not_equal(status_api_error(call.status), API_ERROR_NONE);
     dispatch_delivered(node->dispatch, &call.dispatch, true, sim->clock.now_ns);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISPATCH_TEST(drain_waits_for_what_is_under_way),
-        DISPATCH_TEST(drain_ends_at_its_deadline),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,14 +2,9 @@
  * noise. */
 #include "node/dispatch/dispatch.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "node/net/peer_frame.h"
 #include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/unit.h"
 
 static bool link_up_at_leader(struct sim *sim, const struct sim_node *peer)
 {
@@ -24,7 +19,7 @@ static bool link_up_at_leader(struct sim *sim, const struct sim_node *peer)
 }
 
 /* It sends the leader nothing that its replica would see. */
-static void test_dispatch__a_spare_that_was_silent_is_there_again(void **state)
+UNIT_WITH(test_dispatch__a_spare_that_was_silent_is_there_again, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = &sim->nodes[BED_SPARE];
@@ -102,7 +97,7 @@ static struct sim_node *start_newcomer(struct sim *sim)
 }
 
 /* M11: the next leader may never hear of it, and counts on this node. */
-static void test_dispatch__nobody_has_left_before_a_majority_knows(void **state)
+UNIT_WITH(test_dispatch__nobody_has_left_before_a_majority_knows, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = &sim->nodes[BED_SPARE];
@@ -113,7 +108,7 @@ static void test_dispatch__nobody_has_left_before_a_majority_knows(void **state)
 }
 
 /* M11: the next leader has added this node, of which the one before knows nothing. */
-static void test_dispatch__nobody_has_left_by_the_word_of_a_leader_alone(void **state)
+UNIT_WITH(test_dispatch__nobody_has_left_by_the_word_of_a_leader_alone, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     bed_hold_up(sim, bed_leader(sim));
@@ -126,7 +121,7 @@ static void test_dispatch__nobody_has_left_by_the_word_of_a_leader_alone(void **
 }
 
 /* What the leader answered before comes in the same turn as the news that it is over. */
-static void test_dispatch__who_was_told_that_he_has_left_has_left(void **state)
+UNIT_WITH(test_dispatch__who_was_told_that_he_has_left_has_left, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = &sim->nodes[BED_SPARE];
@@ -172,7 +167,7 @@ static void set_distance(const struct sim_node *a, const struct sim_node *b, uin
 }
 
 /* It has asked again before it was answered, and the member was gone by then. */
-static void test_dispatch__an_order_from_afar_ends_as_what_it_did(void **state)
+UNIT_WITH(test_dispatch__an_order_from_afar_ends_as_what_it_did, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = &sim->nodes[BED_SPARE];
@@ -188,7 +183,7 @@ static void test_dispatch__an_order_from_afar_ends_as_what_it_did(void **state)
 }
 
 /* The leader judges the first asking, and then the member that runs is started again. */
-static void test_dispatch__an_order_that_was_refused_is_not_done(void **state)
+UNIT_WITH(test_dispatch__an_order_that_was_refused_is_not_done, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = &sim->nodes[BED_SPARE];
@@ -213,7 +208,7 @@ static void test_dispatch__an_order_that_was_refused_is_not_done(void **state)
 }
 
 /* The first leader may have seen the member out of reach, and begun. */
-static void test_dispatch__a_refusal_does_not_speak_for_who_did_not_answer(void **state)
+UNIT_WITH(test_dispatch__a_refusal_does_not_speak_for_who_did_not_answer, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -246,7 +241,7 @@ static void answer(struct sim_node *node, uint64_t leader_id, struct frame_recon
 }
 
 /* The member is back: what was asked before the leader had begun would need force now. */
-static void test_dispatch__a_late_refusal_does_not_end_what_has_begun(void **state)
+UNIT_WITH(test_dispatch__a_late_refusal_does_not_end_what_has_begun, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = &sim->nodes[BED_SPARE];
@@ -274,7 +269,7 @@ static void test_dispatch__a_late_refusal_does_not_end_what_has_begun(void **sta
 }
 
 /* P8: the leader has it, and does it. */
-static void test_dispatch__an_order_without_an_answer_may_be_done(void **state)
+UNIT_WITH(test_dispatch__an_order_without_an_answer_may_be_done, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = &sim->nodes[BED_SPARE];
@@ -288,9 +283,8 @@ static void test_dispatch__an_order_without_an_answer_may_be_done(void **state)
 }
 
 /* The next one finds it done. */
-static void test_dispatch__an_order_outlives_a_leader_that_did_not_answer(void **state)
+UNIT(test_dispatch__an_order_outlives_a_leader_that_did_not_answer)
 {
-    (void)state;
     struct sim_config config = {.seed = 14, .nodes = 7, .keys = 1};
     struct sim *sim = sim_create(&config);
     bed_run(sim, 1000);
@@ -322,7 +316,7 @@ static void test_dispatch__an_order_outlives_a_leader_that_did_not_answer(void *
 }
 
 /* Else its admission, which is under way, would leave a dead member behind. */
-static void test_dispatch__a_newcomer_joins_before_it_leaves(void **state)
+UNIT_WITH(test_dispatch__a_newcomer_joins_before_it_leaves, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     bed_hold_up(sim, bed_leader(sim));
@@ -338,9 +332,8 @@ static void test_dispatch__a_newcomer_joins_before_it_leaves(void **state)
 
 /* Its cluster was recovered by a node that had seen fewer terms. The new leader does not know this
  * spare yet, which is no reason to end as one that was removed. */
-static void test_dispatch__a_spare_goes_on_in_another_generation(void **state)
+UNIT(test_dispatch__a_spare_goes_on_in_another_generation)
 {
-    (void)state;
     struct sim_config config = {.seed = 12, .nodes = 6, .keys = 1};
     struct sim *sim = sim_create(&config);
     bed_run(sim, 1000);
@@ -377,9 +370,8 @@ static void on_assigned(void *ctx, enum status status)
 
 /* Until then the change may be lost with its leader. The standby would go on as a spare whom nobody
  * tells who leads, and not be ready for as long as it is not asked anything. */
-static void test_dispatch__a_standby_is_no_spare_before_a_majority_knows(void **state)
+UNIT(test_dispatch__a_standby_is_no_spare_before_a_majority_knows)
 {
-    (void)state;
     struct sim_config config = {.seed = 13, .nodes = 2, .keys = 1};
     struct sim *sim = sim_create(&config);
     bed_run(sim, 1000);
@@ -413,7 +405,7 @@ static bool takes_itself_for_a_spare(struct sim_node *node, uint64_t term)
 }
 
 /* It has just been started, and the first to speak with it was replaced before it got a role. */
-static void test_dispatch__a_leader_that_was_replaced_makes_nobody_a_spare(void **state)
+UNIT_WITH(test_dispatch__a_leader_that_was_replaced_makes_nobody_a_spare, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *first = bed_leader(sim);
@@ -447,7 +439,7 @@ static struct bed_call change_of_settings(void)
 
 /* The node that is asked refuses what it knows to be too new for somebody; where it does not know,
  * the leader does. */
-static void test_dispatch__u2_nobody_gets_what_he_can_not_read(void **state)
+UNIT_WITH(test_dispatch__u2_nobody_gets_what_he_can_not_read, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     uint32_t needed = op_kind_format(OP_KIND_CONFIGURE);
@@ -478,7 +470,7 @@ static void test_dispatch__u2_nobody_gets_what_he_can_not_read(void **state)
 }
 
 /* Frames of every type with noise in them change nothing and answer nobody wrongly (X5). */
-static void test_dispatch__hostile_frames_do_no_harm(void **state)
+UNIT_WITH(test_dispatch__hostile_frames_do_no_harm, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -503,27 +495,4 @@ static void test_dispatch__hostile_frames_do_no_harm(void **state)
     bed_run(sim, 1000);
     assert_int_equal(bed_ask(leader, PROTO_METHOD_TAKE, "k", "me").outcome, OUTCOME_KIND_GRANTED);
     assert_string_equal(bed_ask(leader, PROTO_METHOD_OWNER, "k", NULL).shown[0].owner, "me");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISPATCH_TEST(a_spare_that_was_silent_is_there_again),
-        DISPATCH_TEST(nobody_has_left_before_a_majority_knows),
-        DISPATCH_TEST(nobody_has_left_by_the_word_of_a_leader_alone),
-        DISPATCH_TEST(who_was_told_that_he_has_left_has_left),
-        DISPATCH_TEST(an_order_from_afar_ends_as_what_it_did),
-        DISPATCH_TEST(an_order_that_was_refused_is_not_done),
-        DISPATCH_TEST(a_refusal_does_not_speak_for_who_did_not_answer),
-        DISPATCH_TEST(a_late_refusal_does_not_end_what_has_begun),
-        DISPATCH_TEST(an_order_without_an_answer_may_be_done),
-        cmocka_unit_test(test_dispatch__an_order_outlives_a_leader_that_did_not_answer),
-        DISPATCH_TEST(a_newcomer_joins_before_it_leaves),
-        cmocka_unit_test(test_dispatch__a_spare_goes_on_in_another_generation),
-        cmocka_unit_test(test_dispatch__a_standby_is_no_spare_before_a_majority_knows),
-        DISPATCH_TEST(a_leader_that_was_replaced_makes_nobody_a_spare),
-        DISPATCH_TEST(u2_nobody_gets_what_he_can_not_read),
-        DISPATCH_TEST(hostile_frames_do_no_harm),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,17 +2,12 @@
  * through. And who may watch. */
 #include "node/dispatch/dispatch.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "raft/wire/message_codec.h"
 #include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/unit.h"
 
 /* Reads that take 2 ms each: three of them are answered in one turn, then everybody has his. */
-static void test_dispatch__long_reads_do_not_hold_up_the_turn(void **state)
+UNIT_WITH(test_dispatch__long_reads_do_not_hold_up_the_turn, bed_set_up, bed_tear_down)
 {
     enum { READS = 20 };
     struct sim *sim = *state;
@@ -50,7 +45,7 @@ static void test_dispatch__long_reads_do_not_hold_up_the_turn(void **state)
     assert_int_equal(take.outcome, OUTCOME_KIND_GRANTED);
 }
 
-static void test_dispatch__f9_a_paused_leader_shows_nothing_old(void **state)
+UNIT_WITH(test_dispatch__f9_a_paused_leader_shows_nothing_old, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *old = bed_leader(sim);
@@ -85,7 +80,7 @@ static uint64_t rounds_of_read(struct sim_node *node)
     return after.read_rounds - before.read_rounds;
 }
 
-static void test_dispatch__only_a_voters_read_needs_no_round(void **state)
+UNIT_WITH(test_dispatch__only_a_voters_read_needs_no_round, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     (void)bed_ask(bed_leader(sim), PROTO_METHOD_TAKE, "k", "me");
@@ -96,7 +91,7 @@ static void test_dispatch__only_a_voters_read_needs_no_round(void **state)
 
 /* The follower learns of a later term in the turn in which it asks, so its route is still the old
  * one. Its request must not confirm the old leader. */
-static void test_dispatch__a_request_has_the_term_of_this_moment(void **state)
+UNIT_WITH(test_dispatch__a_request_has_the_term_of_this_moment, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -129,7 +124,7 @@ static void test_dispatch__a_request_has_the_term_of_this_moment(void **state)
 
 /* While no disk writes nothing ends. A read waits for what is due, and then shows it all the same:
  * as it was by the table's clock, not by the leader's, by which it would be over. */
-static void test_dispatch__what_can_not_end_is_shown_as_it_was(void **state)
+UNIT_WITH(test_dispatch__what_can_not_end_is_shown_as_it_was, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -163,7 +158,8 @@ static enum status try_to_watch(struct sim_node *node)
 }
 
 /* To a client the one is an outage, while the other waits for a person. */
-static void test_dispatch__a_voter_without_a_leader_is_not_without_a_cluster(void **state)
+UNIT_WITH(test_dispatch__a_voter_without_a_leader_is_not_without_a_cluster,
+          bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *voter = bed_follower(sim);
@@ -175,17 +171,4 @@ static void test_dispatch__a_voter_without_a_leader_is_not_without_a_cluster(voi
     bed_let_go(sim);
     bed_run(sim, 2000);
     assert_int_equal(try_to_watch(voter), STATUS_OK);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISPATCH_TEST(long_reads_do_not_hold_up_the_turn),
-        DISPATCH_TEST(f9_a_paused_leader_shows_nothing_old),
-        DISPATCH_TEST(only_a_voters_read_needs_no_round),
-        DISPATCH_TEST(a_request_has_the_term_of_this_moment),
-        DISPATCH_TEST(what_can_not_end_is_shown_as_it_was),
-        DISPATCH_TEST(a_voter_without_a_leader_is_not_without_a_cluster),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

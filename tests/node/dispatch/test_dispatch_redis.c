@@ -1,11 +1,6 @@
 /* Requests of the Redis port on whole nodes: what was applied stays, and who may be sent them. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/unit.h"
 
 #define DB "redis:3"
 
@@ -68,7 +63,7 @@ static void expect_kept(struct sim *sim)
     assert_int_equal(set_nx(bed_leader(sim), "second"), OUTCOME_KIND_HELD);
 }
 
-static void test_dispatch__a_lock_outlives_its_caller(void **state)
+UNIT_WITH(test_dispatch__a_lock_outlives_its_caller, bed_set_up, bed_tear_down)
 {
     struct bed_call call;
     struct sim_node *node = forward_and_freeze(*state, &call);
@@ -78,7 +73,7 @@ static void test_dispatch__a_lock_outlives_its_caller(void **state)
     assert_int_equal(settles_of(node), 1);
 }
 
-static void test_dispatch__a_lock_outlives_its_deadline(void **state)
+UNIT_WITH(test_dispatch__a_lock_outlives_its_deadline, bed_set_up, bed_tear_down)
 {
     struct bed_call call;
     struct sim_node *node = forward_and_freeze(*state, &call);
@@ -89,7 +84,7 @@ static void test_dispatch__a_lock_outlives_its_deadline(void **state)
     assert_int_equal(settles_of(node), 1);
 }
 
-static void test_dispatch__a_lock_outlives_its_origin(void **state)
+UNIT_WITH(test_dispatch__a_lock_outlives_its_origin, bed_set_up, bed_tear_down)
 {
     struct bed_call call;
     struct sim_node *node = forward_and_freeze(*state, &call);
@@ -100,7 +95,7 @@ static void test_dispatch__a_lock_outlives_its_origin(void **state)
     assert_int_equal(set_nx(node, "third"), OUTCOME_KIND_HELD);
 }
 
-static void test_dispatch__a_lock_outlives_an_undelivered_reply(void **state)
+UNIT_WITH(test_dispatch__a_lock_outlives_an_undelivered_reply, bed_set_up, bed_tear_down)
 {
     struct sim_node *node = bed_follower(*state);
     struct bed_call call = port_call(PROTO_METHOD_CLAIM, "first");
@@ -111,7 +106,7 @@ static void test_dispatch__a_lock_outlives_an_undelivered_reply(void **state)
     assert_int_equal(settles_of(node), 1);
 }
 
-static void test_dispatch__the_port_waits_for_the_last_old_member(void **state)
+UNIT_WITH(test_dispatch__the_port_waits_for_the_last_old_member, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -126,7 +121,8 @@ static void test_dispatch__the_port_waits_for_the_last_old_member(void **state)
     assert_true(fsm_format(replica_fsm(leader->replica)) < 3);
 }
 
-static void test_dispatch__a_member_never_heard_of_hinders_only_the_first_write(void **state)
+UNIT_WITH(test_dispatch__a_member_never_heard_of_hinders_only_the_first_write,
+          bed_set_up, bed_tear_down)
 {
     struct sim_node *leader = bed_leader(*state);
     dispatch_set_format(leader->dispatch, 0);
@@ -166,7 +162,7 @@ static struct proto_reply refusal_of(struct sim_node *node, struct bed_call *cal
     return reply;
 }
 
-static void test_dispatch__refusals_say_why(void **state)
+UNIT_WITH(test_dispatch__refusals_say_why, bed_set_up, bed_tear_down)
 {
     struct sim_node *node = bed_follower(*state);
     assert_int_equal(set_nx(node, "first"), OUTCOME_KIND_GRANTED);
@@ -182,18 +178,4 @@ static void test_dispatch__refusals_say_why(void **state)
     reply = refusal_of(node, &call);
     assert_int_equal(reply.status, STATUS_DENIED);
     assert_true(slice_equal(reply.detail, slice_text(DETAIL_REDIS_RESERVED)));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISPATCH_TEST(a_lock_outlives_its_caller),
-        DISPATCH_TEST(a_lock_outlives_its_deadline),
-        DISPATCH_TEST(a_lock_outlives_its_origin),
-        DISPATCH_TEST(a_lock_outlives_an_undelivered_reply),
-        DISPATCH_TEST(the_port_waits_for_the_last_old_member),
-        DISPATCH_TEST(a_member_never_heard_of_hinders_only_the_first_write),
-        DISPATCH_TEST(refusals_say_why),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,15 +2,11 @@
  * alike, and idle nodes say next to nothing. */
 #include "node/dispatch/dispatch.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/unit.h"
 
 static uint64_t leases_seen_by(struct sim_node *node)
 {
@@ -21,7 +17,7 @@ static uint64_t leases_seen_by(struct sim_node *node)
     return count.count;
 }
 
-static void test_dispatch__every_kind_of_node_serves(void **state)
+UNIT_WITH(test_dispatch__every_kind_of_node_serves, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *nodes[3] = {bed_leader(sim), bed_follower(sim), &sim->nodes[BED_SPARE]};
@@ -57,7 +53,7 @@ static void test_dispatch__every_kind_of_node_serves(void **state)
     }
 }
 
-static void test_dispatch__10000_keys_in_one_call(void **state)
+UNIT_WITH(test_dispatch__10000_keys_in_one_call, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct key_item *items = calloc(KEYS_MAX, sizeof *items);
@@ -92,7 +88,7 @@ static void test_dispatch__10000_keys_in_one_call(void **state)
     free(names);
 }
 
-static void test_dispatch__t10_a_newcomer_claims_what_has_ended(void **state)
+UNIT_WITH(test_dispatch__t10_a_newcomer_claims_what_has_ended, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct bed_call take = bed_call_of(PROTO_METHOD_TAKE, "k", "me");
@@ -109,7 +105,7 @@ static void test_dispatch__t10_a_newcomer_claims_what_has_ended(void **state)
                      OUTCOME_KIND_GRANTED);
 }
 
-static void test_dispatch__ready_is_said_by_all_and_taken_back(void **state)
+UNIT_WITH(test_dispatch__ready_is_said_by_all_and_taken_back, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct dispatch_view view;
@@ -128,7 +124,7 @@ static void test_dispatch__ready_is_said_by_all_and_taken_back(void **state)
     assert_false(view.ready);
 }
 
-static void test_dispatch__idle_nodes_say_next_to_nothing(void **state)
+UNIT_WITH(test_dispatch__idle_nodes_say_next_to_nothing, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct dispatch_stats before[4];
@@ -145,16 +141,4 @@ static void test_dispatch__idle_nodes_say_next_to_nothing(void **state)
     }
     /* Ticks and heartbeats each 50 ms, and what the spare is told. */
     assert_true(sim->events - events < 10 * 4 * 200);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISPATCH_TEST(every_kind_of_node_serves),
-        DISPATCH_TEST(10000_keys_in_one_call),
-        DISPATCH_TEST(t10_a_newcomer_claims_what_has_ended),
-        DISPATCH_TEST(ready_is_said_by_all_and_taken_back),
-        DISPATCH_TEST(idle_nodes_say_next_to_nothing),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,17 +2,12 @@
  * and no lease is left of them. */
 #include "node/dispatch/dispatch.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "fsm/fsm.h"
 #include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/unit.h"
 
 /* The call is UNKNOWN while the leader is silent, and nothing of it is left afterwards. */
-static void test_dispatch__unknown_is_settled_by_the_next_leader(void **state)
+UNIT_WITH(test_dispatch__unknown_is_settled_by_the_next_leader, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *old = bed_leader(sim);
@@ -49,7 +44,8 @@ static void assert_never_granted(const struct sim_node *node, const char *key)
         fsm_query_owner(fsm, slice_text("default"), slice_text(key), fsm_clock_ms(fsm), &lease));
 }
 
-static void test_dispatch__what_waited_for_its_entry_at_the_deadline_was_not_done(void **state)
+UNIT_WITH(test_dispatch__what_waited_for_its_entry_at_the_deadline_was_not_done,
+          bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -74,7 +70,7 @@ static void test_dispatch__what_waited_for_its_entry_at_the_deadline_was_not_don
 }
 
 /* A forward has the time that was left when it was received, also while it waits here. */
-static void test_dispatch__a_forward_past_its_deadline_is_not_submitted(void **state)
+UNIT_WITH(test_dispatch__a_forward_past_its_deadline_is_not_submitted, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -103,7 +99,7 @@ static void test_dispatch__a_forward_past_its_deadline_is_not_submitted(void **s
     assert_int_equal(stats.settling, 0);
 }
 
-static void test_dispatch__nothing_is_forwarded_behind_what_waits(void **state)
+UNIT_WITH(test_dispatch__nothing_is_forwarded_behind_what_waits, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *node = bed_follower(sim);
@@ -124,7 +120,7 @@ static void test_dispatch__nothing_is_forwarded_behind_what_waits(void **state)
 }
 
 /* Forwards that waited while the leader was paused are not done: their caller is long gone. */
-static void test_dispatch__a_forward_that_waited_in_a_stall_is_not_done(void **state)
+UNIT_WITH(test_dispatch__a_forward_that_waited_in_a_stall_is_not_done, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -147,7 +143,7 @@ static void test_dispatch__a_forward_that_waited_in_a_stall_is_not_done(void **s
     assert_string_equal(bed_ask(follower, PROTO_METHOD_OWNER, "k", NULL).shown[0].owner, "");
 }
 
-static void test_dispatch__a_grant_that_reached_nobody_is_taken_back(void **state)
+UNIT_WITH(test_dispatch__a_grant_that_reached_nobody_is_taken_back, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *nodes[3] = {bed_leader(sim), bed_follower(sim), &sim->nodes[BED_SPARE]};
@@ -163,7 +159,7 @@ static void test_dispatch__a_grant_that_reached_nobody_is_taken_back(void **stat
     }
 }
 
-static void test_dispatch__an_abandoned_call_leaves_no_lease(void **state)
+UNIT_WITH(test_dispatch__an_abandoned_call_leaves_no_lease, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *node = bed_follower(sim);
@@ -184,18 +180,4 @@ static void test_dispatch__an_abandoned_call_leaves_no_lease(void **state)
         assert_string_equal(bed_ask(node, PROTO_METHOD_OWNER, "k", NULL).shown[0].owner, "");
         assert_int_equal(call.replies <= 1, 1);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISPATCH_TEST(unknown_is_settled_by_the_next_leader),
-        DISPATCH_TEST(what_waited_for_its_entry_at_the_deadline_was_not_done),
-        DISPATCH_TEST(a_forward_past_its_deadline_is_not_submitted),
-        DISPATCH_TEST(nothing_is_forwarded_behind_what_waits),
-        DISPATCH_TEST(a_forward_that_waited_in_a_stall_is_not_done),
-        DISPATCH_TEST(a_grant_that_reached_nobody_is_taken_back),
-        DISPATCH_TEST(an_abandoned_call_leaves_no_lease),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

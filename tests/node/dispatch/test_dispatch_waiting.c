@@ -2,15 +2,10 @@
  * a node without a table hears of all changes, whatever the link to its leader is like. */
 #include "node/dispatch/dispatch.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
 #include <stdio.h>
 
-#include <cmocka.h>
-
 #include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/unit.h"
 
 static struct bed_call claim_of(const char *owner, uint64_t wait_ms)
 {
@@ -64,31 +59,31 @@ static void check_served(struct sim *sim, struct sim_node *node, bool leader_cha
     assert_true(claim.waited_ms <= (claim.replied_ns - released_ns) / SIM_MS + 2600);
 }
 
-static void test_dispatch__a_leader_lets_claims_wait(void **state)
+UNIT_WITH(test_dispatch__a_leader_lets_claims_wait, bed_set_up, bed_tear_down)
 {
     check_served(*state, bed_leader(*state), false);
 }
 
-static void test_dispatch__a_follower_lets_claims_wait(void **state)
+UNIT_WITH(test_dispatch__a_follower_lets_claims_wait, bed_set_up, bed_tear_down)
 {
     check_served(*state, bed_follower(*state), false);
 }
 
 /* It has no table, and hears of changes from its leader. */
-static void test_dispatch__a_spare_lets_claims_wait(void **state)
+UNIT_WITH(test_dispatch__a_spare_lets_claims_wait, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     check_served(sim, spare_of(sim), false);
 }
 
-static void test_dispatch__a_spare_follows_the_changes_of_the_next_leader(void **state)
+UNIT_WITH(test_dispatch__a_spare_follows_the_changes_of_the_next_leader, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     check_served(sim, spare_of(sim), true);
 }
 
 /* The key is let go while the spare sleeps, and the next leader remembers nothing of it. */
-static void test_dispatch__a_spare_that_missed_a_change_asks_again(void **state)
+UNIT_WITH(test_dispatch__a_spare_that_missed_a_change_asks_again, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = spare_of(sim);
@@ -120,7 +115,7 @@ static void replace_link(struct sim *sim, struct sim_node *leader, struct sim_no
     dispatch_peer_up(leader->dispatch, spare->node_id, sim->clock.now_ns);
 }
 
-static void test_dispatch__a_spare_asks_again_for_what_a_link_has_lost(void **state)
+UNIT_WITH(test_dispatch__a_spare_asks_again_for_what_a_link_has_lost, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = spare_of(sim);
@@ -151,7 +146,7 @@ static void set_delay(struct sim *sim, const struct sim_node *spare, uint64_t ms
 }
 
 /* Its first answer comes after the spare has asked again. */
-static void test_dispatch__a_spare_far_from_its_leader_lets_claims_wait(void **state)
+UNIT_WITH(test_dispatch__a_spare_far_from_its_leader_lets_claims_wait, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = spare_of(sim);
@@ -201,7 +196,7 @@ static uint64_t changes_given(const struct sim_node *node)
 
 /* More waits for the link than a stream may leave unread. The spare asks again and again, and is
  * sent nothing more until the link has written that. */
-static void test_dispatch__a_slow_link_is_not_filled_up_with_changes(void **state)
+UNIT_WITH(test_dispatch__a_slow_link_is_not_filled_up_with_changes, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = spare_of(sim);
@@ -268,7 +263,7 @@ static void watch_through(struct witness *witness, struct sim_node *node)
 /* Changes go on while links break with some on their way, some come twice, the spare sleeps, and
  * another node begins to lead, which remembers them since somebody watches there too: none is
  * missing, and none comes before its time. */
-static void test_dispatch__who_watches_through_a_far_spare_misses_nothing(void **state)
+UNIT_WITH(test_dispatch__who_watches_through_a_far_spare_misses_nothing, bed_set_up, bed_tear_down)
 {
     enum { KEYS = 200 };
     struct sim *sim = *state;
@@ -304,13 +299,13 @@ static void test_dispatch__who_watches_through_a_far_spare_misses_nothing(void *
     }
 }
 
-static void test_dispatch__a_claim_waits_while_another_node_begins_to_lead(void **state)
+UNIT_WITH(test_dispatch__a_claim_waits_while_another_node_begins_to_lead, bed_set_up, bed_tear_down)
 {
     check_served(*state, bed_follower(*state), true);
 }
 
 /* The leader has the change for the spare's next subscription, but keeps no wake-ups. */
-static void test_dispatch__a_spare_that_missed_a_wakeup_asks_again(void **state)
+UNIT_WITH(test_dispatch__a_spare_that_missed_a_wakeup_asks_again, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = spare_of(sim);
@@ -332,7 +327,7 @@ static void test_dispatch__a_spare_that_missed_a_wakeup_asks_again(void **state)
 }
 
 /* A spare knows only its leader's format, so the leader has to refuse for it. */
-static void test_dispatch__queues_wait_for_format_4(void **state)
+UNIT_WITH(test_dispatch__queues_wait_for_format_4, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *spare = spare_of(sim);
@@ -348,23 +343,4 @@ static void test_dispatch__queues_wait_for_format_4(void **state)
     dispatch_set_format(leader->dispatch, 4);
     assert_int_equal(bed_ask(spare, PROTO_METHOD_ACQUIRE, "k", "a").outcome, OUTCOME_KIND_GRANTED);
     assert_string_equal(bed_ask(spare, PROTO_METHOD_DESCRIBE, "k", NULL).shown[0].owner, "a");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISPATCH_TEST(a_spare_that_missed_a_wakeup_asks_again),
-        DISPATCH_TEST(queues_wait_for_format_4),
-        DISPATCH_TEST(a_leader_lets_claims_wait),
-        DISPATCH_TEST(a_follower_lets_claims_wait),
-        DISPATCH_TEST(a_spare_lets_claims_wait),
-        DISPATCH_TEST(a_spare_follows_the_changes_of_the_next_leader),
-        DISPATCH_TEST(a_spare_that_missed_a_change_asks_again),
-        DISPATCH_TEST(a_spare_asks_again_for_what_a_link_has_lost),
-        DISPATCH_TEST(a_spare_far_from_its_leader_lets_claims_wait),
-        DISPATCH_TEST(a_slow_link_is_not_filled_up_with_changes),
-        DISPATCH_TEST(who_watches_through_a_far_spare_misses_nothing),
-        DISPATCH_TEST(a_claim_waits_while_another_node_begins_to_lead),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,6 @@
 /* The leader's side of forwarding: each refusal and both sides of its edge. */
 #include "node/dispatch/forward_gate.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #define NOW (1000u * NS_PER_MS)
 
@@ -72,9 +68,8 @@ static enum status judge(struct bed *bed, uint64_t now_ns)
     return verdict == FORWARD_VERDICT_ACCEPT ? STATUS_OK : forward_gate_why(bed->forwarder);
 }
 
-static void test_forward_gate__who_does_not_lead_that_term_refuses(void **state)
+UNIT(test_forward_gate__who_does_not_lead_that_term_refuses)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed);
     assert_int_equal(judge(&bed, NOW), STATUS_OK);
@@ -90,9 +85,8 @@ static void test_forward_gate__who_does_not_lead_that_term_refuses(void **state)
     bed_deinit(&bed);
 }
 
-static void test_forward_gate__late_is_not_done(void **state)
+UNIT(test_forward_gate__late_is_not_done)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed);
     bed.frame.left_ms = 1;
@@ -104,9 +98,8 @@ static void test_forward_gate__late_is_not_done(void **state)
     bed_deinit(&bed);
 }
 
-static void test_forward_gate__what_waited_in_a_stall_is_not_done(void **state)
+UNIT(test_forward_gate__what_waited_in_a_stall_is_not_done)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed);
     forward_gate_stalled(bed.forwarder, FORWARD_GATE_STALL_NS, NOW);
@@ -119,9 +112,8 @@ static void test_forward_gate__what_waited_in_a_stall_is_not_done(void **state)
     bed_deinit(&bed);
 }
 
-static void test_forward_gate__a_copy_is_dropped_until_the_link_is_new(void **state)
+UNIT(test_forward_gate__a_copy_is_dropped_until_the_link_is_new)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed);
     assert_int_equal(judge(&bed, NOW), STATUS_OK);
@@ -144,9 +136,8 @@ static void test_forward_gate__a_copy_is_dropped_until_the_link_is_new(void **st
     bed_deinit(&bed);
 }
 
-static void test_forward_gate__only_what_routers_make_is_proposed(void **state)
+UNIT(test_forward_gate__only_what_routers_make_is_proposed)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed);
     const struct {
@@ -179,9 +170,8 @@ static void test_forward_gate__only_what_routers_make_is_proposed(void **state)
     bed_deinit(&bed);
 }
 
-static void test_forward_gate__one_peer_has_only_so_much_in_flight(void **state)
+UNIT(test_forward_gate__one_peer_has_only_so_much_in_flight)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed);
     for (uint32_t i = 0; i < FORWARD_GATE_IN_FLIGHT_MAX; i++) {
@@ -196,9 +186,8 @@ static void test_forward_gate__one_peer_has_only_so_much_in_flight(void **state)
     bed_deinit(&bed);
 }
 
-static void test_forward_gate__more_peers_than_there_is_room_for_are_refused(void **state)
+UNIT(test_forward_gate__more_peers_than_there_is_room_for_are_refused)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed);
     for (uint64_t peer = FORWARD_GATE_PEERS_MAX; peer > 0; peer--) {
@@ -214,9 +203,8 @@ static void test_forward_gate__more_peers_than_there_is_room_for_are_refused(voi
     bed_deinit(&bed);
 }
 
-static void test_forward_gate__peers_that_are_gone_make_room(void **state)
+UNIT(test_forward_gate__peers_that_are_gone_make_room)
 {
-    (void)state;
     struct bed bed;
     bed_init(&bed);
     assert_int_equal(judge(&bed, NOW), STATUS_OK); /* stays in flight */
@@ -231,19 +219,4 @@ static void test_forward_gate__peers_that_are_gone_make_room(void **state)
     }
     forward_gate_done(bed.forwarder, 2);
     bed_deinit(&bed);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_forward_gate__who_does_not_lead_that_term_refuses),
-        cmocka_unit_test(test_forward_gate__late_is_not_done),
-        cmocka_unit_test(test_forward_gate__peers_that_are_gone_make_room),
-        cmocka_unit_test(test_forward_gate__what_waited_in_a_stall_is_not_done),
-        cmocka_unit_test(test_forward_gate__a_copy_is_dropped_until_the_link_is_new),
-        cmocka_unit_test(test_forward_gate__only_what_routers_make_is_proposed),
-        cmocka_unit_test(test_forward_gate__one_peer_has_only_so_much_in_flight),
-        cmocka_unit_test(test_forward_gate__more_peers_than_there_is_room_for_are_refused),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

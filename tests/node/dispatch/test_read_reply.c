@@ -1,12 +1,9 @@
 /* Replies to reads from a real table: owner, pages, counts, clocks, due leases. */
 #include "node/dispatch/read_reply.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 struct bed {
     struct fsm *fsm;
@@ -89,7 +86,7 @@ static int tear_down(void **state)
     return 0;
 }
 
-static void test_read_reply__owners_come_in_the_order_of_the_request(void **state)
+UNIT_WITH(test_read_reply__owners_come_in_the_order_of_the_request, set_up, tear_down)
 {
     struct bed *bed = *state;
     read_reply_make(&bed->answer, bed->fsm, &bed->asked, 1500, &bed->reply);
@@ -110,7 +107,7 @@ static void test_read_reply__owners_come_in_the_order_of_the_request(void **stat
     assert_non_null(bed->reply.leases[2].key.base);
 }
 
-static void test_read_reply__the_tables_clock_decides_what_is_there(void **state)
+UNIT_WITH(test_read_reply__the_tables_clock_decides_what_is_there, set_up, tear_down)
 {
     struct bed *bed = *state;
     /* b is due at the leader's 2001, but no entry says so yet. */
@@ -125,7 +122,7 @@ static void test_read_reply__the_tables_clock_decides_what_is_there(void **state
     assert_int_equal(bed->reply.clock_ms, 2001);
 }
 
-static void test_read_reply__pages_follow_each_other(void **state)
+UNIT_WITH(test_read_reply__pages_follow_each_other, set_up, tear_down)
 {
     struct bed *bed = *state;
     bed->asked.method = PROTO_METHOD_LIST;
@@ -158,7 +155,7 @@ static void test_read_reply__pages_follow_each_other(void **state)
     assert_false(read_reply_shows_due(bed->fsm, &bed->asked, 2001));
 }
 
-static void test_read_reply__a_page_has_at_most_1000(void **state)
+UNIT_WITH(test_read_reply__a_page_has_at_most_1000, set_up, tear_down)
 {
     struct bed *bed = *state;
     char key[16];
@@ -179,7 +176,7 @@ static void test_read_reply__a_page_has_at_most_1000(void **state)
     assert_int_equal(bed->reply.count, LIST_PAGE_MAX + 3);
 }
 
-static void test_read_reply__stale_says_so(void **state)
+UNIT_WITH(test_read_reply__stale_says_so, set_up, tear_down)
 {
     struct bed *bed = *state;
     bed->asked.stale = true;
@@ -189,7 +186,7 @@ static void test_read_reply__stale_says_so(void **state)
     assert_int_equal(bed->reply.position.index, bed->index);
 }
 
-static void test_read_reply__settings_have_their_names(void **state)
+UNIT_WITH(test_read_reply__settings_have_their_names, set_up, tear_down)
 {
     struct bed *bed = *state;
     bed->asked = (struct proto_request){.id = 4, .method = PROTO_METHOD_CLUSTER_SETTINGS};
@@ -203,7 +200,7 @@ static void test_read_reply__settings_have_their_names(void **state)
     }
 }
 
-static void test_read_reply__invitations_show_their_beginning_only(void **state)
+UNIT_WITH(test_read_reply__invitations_show_their_beginning_only, set_up, tear_down)
 {
     struct bed *bed = *state;
     bed->asked = (struct proto_request){.id = 4, .method = PROTO_METHOD_CLUSTER_INVITES};
@@ -228,20 +225,4 @@ static void test_read_reply__invitations_show_their_beginning_only(void **state)
     assert_int_equal(last[1].number, 200 + INVITES_MAX - 1);
     assert_int_equal(last[2].number, 2);
     assert_int_equal(last[3].number, 0);
-}
-
-#define READ_TEST(name) cmocka_unit_test_setup_teardown(test_read_reply__##name, set_up, tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        READ_TEST(owners_come_in_the_order_of_the_request),
-        READ_TEST(the_tables_clock_decides_what_is_there),
-        READ_TEST(pages_follow_each_other),
-        READ_TEST(a_page_has_at_most_1000),
-        READ_TEST(stale_says_so),
-        READ_TEST(settings_have_their_names),
-        READ_TEST(invitations_show_their_beginning_only),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

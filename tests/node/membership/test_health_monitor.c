@@ -1,11 +1,6 @@
 /* Readiness, redundancy and the placement of leadership, on whole nodes in virtual time. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/unit.h"
 
 #define MINUTE_MS 60000u
 
@@ -115,7 +110,7 @@ static void assert_settles(struct sim *sim, uint64_t changes)
     assert_int_equal(bed_leader(sim)->view.term, term + changes);
 }
 
-static void test_health__a_slow_follower_is_not_ready_counted_or_chosen(void **state)
+UNIT_WITH(test_health__a_slow_follower_is_not_ready_counted_or_chosen, set_up_three, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *slow = voter(sim, 0);
@@ -138,7 +133,7 @@ static void test_health__a_slow_follower_is_not_ready_counted_or_chosen(void **s
     assert_int_equal(health_of(fast).voters_missing, 0);
 }
 
-static void test_health__a_follower_that_cannot_write_is_not_ready(void **state)
+UNIT_WITH(test_health__a_follower_that_cannot_write_is_not_ready, set_up_three, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *full = voter(sim, 0);
@@ -148,7 +143,7 @@ static void test_health__a_follower_that_cannot_write_is_not_ready(void **state)
     assert_stays_ready(full, false, 3000);
 }
 
-static void test_health__a_leader_that_cannot_commit_is_not_ready(void **state)
+UNIT_WITH(test_health__a_leader_that_cannot_commit_is_not_ready, set_up_three, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -161,7 +156,8 @@ static void test_health__a_leader_that_cannot_commit_is_not_ready(void **state)
     assert_true(health_of(voter(sim, 0)).commit_stalled);
 }
 
-static void test_health__a_follower_is_not_ready_until_it_has_what_it_missed(void **state)
+UNIT_WITH(test_health__a_follower_is_not_ready_until_it_has_what_it_missed,
+          set_up_three, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *away = voter(sim, 0);
@@ -181,7 +177,7 @@ static void test_health__a_follower_is_not_ready_until_it_has_what_it_missed(voi
     assert_true(is_ready(away) && fsm_index(replica_fsm(away->replica)) >= missed_index);
 }
 
-static void test_health__a_leader_that_was_paused_is_not_ready(void **state)
+UNIT_WITH(test_health__a_leader_that_was_paused_is_not_ready, set_up_three, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -193,7 +189,8 @@ static void test_health__a_leader_that_was_paused_is_not_ready(void **state)
     assert_true(is_ready(leader));
 }
 
-static void test_health__a_standby_is_not_ready_when_its_leader_has_stepped_down(void **state)
+UNIT_WITH(test_health__a_standby_is_not_ready_when_its_leader_has_stepped_down,
+          set_up_standbys_and_spares, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *standby = member(sim, ROLE_STANDBY, 0);
@@ -209,7 +206,8 @@ static void test_health__a_standby_is_not_ready_when_its_leader_has_stepped_down
     assert_int_equal(health_of(standby).leader_of_peers, 0);
 }
 
-static void test_health__leadership_moves_to_the_voter_that_reaches_everyone(void **state)
+UNIT_WITH(test_health__leadership_moves_to_the_voter_that_reaches_everyone,
+          set_up_three, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -226,7 +224,7 @@ static void test_health__leadership_moves_to_the_voter_that_reaches_everyone(voi
     assert_settles(sim, 0);
 }
 
-static void test_health__a_cut_in_one_direction_counts_too(void **state)
+UNIT_WITH(test_health__a_cut_in_one_direction_counts_too, set_up_three, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *bridge = voter(sim, 1);
@@ -236,7 +234,7 @@ static void test_health__a_cut_in_one_direction_counts_too(void **state)
     assert_ptr_equal(bed_leader(sim), bridge);
 }
 
-static void test_health__a_short_cut_or_a_dead_member_moves_nothing(void **state)
+UNIT_WITH(test_health__a_short_cut_or_a_dead_member_moves_nothing, set_up_three, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -249,7 +247,8 @@ static void test_health__a_short_cut_or_a_dead_member_moves_nothing(void **state
     assert_ptr_equal(bed_leader(sim), leader);
 }
 
-static void test_health__a_cut_to_a_standby_or_a_spare_counts_too(void **state)
+UNIT_WITH(test_health__a_cut_to_a_standby_or_a_spare_counts_too,
+          set_up_standbys_and_spares, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *standby = member(sim, ROLE_STANDBY, 0);
@@ -261,7 +260,8 @@ static void test_health__a_cut_to_a_standby_or_a_spare_counts_too(void **state)
     assert_true(is_ready(standby) && is_ready(spare));
 }
 
-static void test_health__of_five_voters_the_only_one_without_a_cut_leads(void **state)
+UNIT_WITH(test_health__of_five_voters_the_only_one_without_a_cut_leads,
+          set_up_five_voters, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *whole = voter(sim, 2);
@@ -271,7 +271,8 @@ static void test_health__of_five_voters_the_only_one_without_a_cut_leads(void **
     assert_ptr_equal(bed_leader(sim), whole);
 }
 
-static void test_health__leadership_stays_where_nobody_reaches_more(void **state)
+UNIT_WITH(test_health__leadership_stays_where_nobody_reaches_more,
+          set_up_five_voters, bed_tear_down)
 {
     struct sim *sim = *state;
     set_cut(voter(sim, 1), voter(sim, 2), 1);
@@ -281,7 +282,8 @@ static void test_health__leadership_stays_where_nobody_reaches_more(void **state
 }
 
 /* The cut follows whoever leads, for ten minutes; 200 transfers would fit. */
-static void test_health__a_network_that_keeps_changing_is_followed_ever_slower(void **state)
+UNIT_WITH(test_health__a_network_that_keeps_changing_is_followed_ever_slower,
+          set_up_three, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *victim = voter(sim, 0);
@@ -298,28 +300,4 @@ static void test_health__a_network_that_keeps_changing_is_followed_ever_slower(v
         }
     }
     assert_in_range(leader->view.term - term, 10, 15);
-}
-
-#define HEALTH_TEST(name, set_up)                                                                  \
-    cmocka_unit_test_setup_teardown(test_health__##name, set_up, bed_tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        HEALTH_TEST(a_slow_follower_is_not_ready_counted_or_chosen, set_up_three),
-        HEALTH_TEST(a_follower_that_cannot_write_is_not_ready, set_up_three),
-        HEALTH_TEST(a_leader_that_cannot_commit_is_not_ready, set_up_three),
-        HEALTH_TEST(a_follower_is_not_ready_until_it_has_what_it_missed, set_up_three),
-        HEALTH_TEST(a_leader_that_was_paused_is_not_ready, set_up_three),
-        HEALTH_TEST(a_standby_is_not_ready_when_its_leader_has_stepped_down,
-                    set_up_standbys_and_spares),
-        HEALTH_TEST(leadership_moves_to_the_voter_that_reaches_everyone, set_up_three),
-        HEALTH_TEST(a_cut_in_one_direction_counts_too, set_up_three),
-        HEALTH_TEST(a_short_cut_or_a_dead_member_moves_nothing, set_up_three),
-        HEALTH_TEST(a_cut_to_a_standby_or_a_spare_counts_too, set_up_standbys_and_spares),
-        HEALTH_TEST(of_five_voters_the_only_one_without_a_cut_leads, set_up_five_voters),
-        HEALTH_TEST(leadership_stays_where_nobody_reaches_more, set_up_five_voters),
-        HEALTH_TEST(a_network_that_keeps_changing_is_followed_ever_slower, set_up_three),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,6 @@
 /* Gossip and configuration, put together. */
 #include "node/membership/members.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -61,9 +56,8 @@ static struct roles_member ask(struct bench *bench, uint64_t now_s, unsigned idx
     return members[idx];
 }
 
-static void test_members__says_since_when_a_seat_is_ill(void **state)
+UNIT(test_members__says_since_when_a_seat_is_ill)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     assert_true(ask(&bench, 10, 1).reachable && ask(&bench, 10, 1).caught_up);
@@ -88,9 +82,8 @@ static void test_members__says_since_when_a_seat_is_ill(void **state)
 }
 
 /* Its disk is full: it answers, and lacks but the last entries. */
-static void test_members__who_is_behind_and_gets_nothing_is_ill(void **state)
+UNIT(test_members__who_is_behind_and_gets_nothing_is_ill)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     struct roles_member members[CONFIGURED_MEMBERS_MAX];
@@ -136,9 +129,8 @@ static uint64_t ill_for_s(enum role role, uint64_t up_s)
     return now_s - ill_since_ns / SECOND_NS;
 }
 
-static void test_members__an_illness_is_forgotten_after_ten_good_seconds(void **state)
+UNIT(test_members__an_illness_is_forgotten_after_ten_good_seconds)
 {
-    (void)state;
     assert_int_equal(ill_for_s(ROLE_VOTER, 1), 163);
     assert_int_equal(ill_for_s(ROLE_VOTER, 9), 147);
     assert_int_equal(ill_for_s(ROLE_VOTER, 10), 55);
@@ -146,9 +138,8 @@ static void test_members__an_illness_is_forgotten_after_ten_good_seconds(void **
 }
 
 /* A busy machine or a link that loses packets: silent for a moment every three seconds. */
-static void test_members__a_voter_that_stumbles_now_and_then_is_hardly_ill(void **state)
+UNIT(test_members__a_voter_that_stumbles_now_and_then_is_hardly_ill)
 {
-    (void)state;
     struct bench bench;
     struct roles_member members[CONFIGURED_MEMBERS_MAX];
     set_up(&bench);
@@ -166,9 +157,8 @@ static void test_members__a_voter_that_stumbles_now_and_then_is_hardly_ill(void 
 }
 
 /* M7: a standby that is not where it says waits like one that lies behind; a voter does not. */
-static void test_members__one_way_is_an_illness_of_who_has_no_vote(void **state)
+UNIT(test_members__one_way_is_an_illness_of_who_has_no_vote)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     (void)ask(&bench, 10, 0);
@@ -180,9 +170,8 @@ static void test_members__one_way_is_an_illness_of_who_has_no_vote(void **state)
     swim_destroy(bench.swim);
 }
 
-static void test_members__a_seat_that_was_taken_away_is_forgotten(void **state)
+UNIT(test_members__a_seat_that_was_taken_away_is_forgotten)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     bench.seats[3].link_up = false;
@@ -195,9 +184,8 @@ static void test_members__a_seat_that_was_taken_away_is_forgotten(void **state)
     swim_destroy(bench.swim);
 }
 
-static void test_members__passes_on_zones_and_wishes(void **state)
+UNIT(test_members__passes_on_zones_and_wishes)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     hear(&bench, 2, "rack-1", MEMBER_PREFERENCE_ANY, 3);
@@ -214,9 +202,8 @@ static void test_members__passes_on_zones_and_wishes(void **state)
 }
 
 /* Else one that was told never to vote had the log for a moment. */
-static void test_members__who_was_not_heard_yet_stays_a_spare(void **state)
+UNIT(test_members__who_was_not_heard_yet_stays_a_spare)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     assert_true(ask(&bench, 10, 3).may_vote); /* it is a standby */
@@ -232,9 +219,8 @@ static void test_members__who_was_not_heard_yet_stays_a_spare(void **state)
 }
 
 /* U2: a log that it does not understand would stop it; who has one is left to find out. */
-static void test_members__who_can_not_read_the_log_stays_a_spare(void **state)
+UNIT(test_members__who_can_not_read_the_log_stays_a_spare)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     bench.seats[0].role = ROLE_SPARE; /* this node itself, which understands 3 */
@@ -248,9 +234,8 @@ static void test_members__who_can_not_read_the_log_stays_a_spare(void **state)
 }
 
 /* U2: an entry that one of them does not understand would stop it. */
-static void test_members__the_format_is_one_that_all_with_a_log_understand(void **state)
+UNIT(test_members__the_format_is_one_that_all_with_a_log_understand)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     hear(&bench, 2, "", MEMBER_PREFERENCE_ANY, 2);
@@ -265,9 +250,8 @@ static void test_members__the_format_is_one_that_all_with_a_log_understand(void 
     swim_destroy(bench.swim);
 }
 
-static void test_members__lists_everybody_once(void **state)
+UNIT(test_members__lists_everybody_once)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     hear(&bench, 9, "", MEMBER_PREFERENCE_ANY, 3); /* in no configuration */
@@ -305,9 +289,8 @@ static void wait_in_vain(struct bench *bench, uint64_t *now_ns, unsigned tenths)
     }
 }
 
-static void test_members__says_for_how_long_a_seat_has_been_dead(void **state)
+UNIT(test_members__says_for_how_long_a_seat_has_been_dead)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     hear(&bench, 2, "", MEMBER_PREFERENCE_ANY, 3);
@@ -338,9 +321,8 @@ static void test_members__says_for_how_long_a_seat_has_been_dead(void **state)
 }
 
 /* Of the news that one turn reads the last may be asked about before the turn has a time. */
-static void test_members__who_dies_this_instant_has_not_been_dead_for_long(void **state)
+UNIT(test_members__who_dies_this_instant_has_not_been_dead_for_long)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     hear(&bench, 2, "", MEMBER_PREFERENCE_ANY, 3);
@@ -362,9 +344,8 @@ static void test_members__who_dies_this_instant_has_not_been_dead_for_long(void 
 }
 
 /* Who has left, or was removed, is no longer missed. */
-static void test_members__lists_the_dead_who_have_a_role(void **state)
+UNIT(test_members__lists_the_dead_who_have_a_role)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     struct members_row rows[8];
@@ -388,9 +369,8 @@ static enum members_reach reach(const struct bench *bench, unsigned idx)
 }
 
 /* G4, G5: half a way is shown as what it is. */
-static void test_members__says_which_way_is_broken(void **state)
+UNIT(test_members__says_which_way_is_broken)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     assert_int_equal(reach(&bench, 0), MEMBERS_REACH_UP); /* itself */
@@ -422,9 +402,8 @@ static void test_members__says_which_way_is_broken(void **state)
 }
 
 /* G3: its link is up, but hardly anybody else has one. */
-static void test_members__says_who_is_isolated(void **state)
+UNIT(test_members__says_who_is_isolated)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     hear(&bench, 2, "", MEMBER_PREFERENCE_ANY, 3);
@@ -452,9 +431,8 @@ static void test_members__says_who_is_isolated(void **state)
 }
 
 /* Others vouch for three members that this node does not reach. */
-static void test_members__says_that_this_node_is_isolated(void **state)
+UNIT(test_members__says_that_this_node_is_isolated)
 {
-    (void)state;
     struct bench bench;
     set_up(&bench);
     uint64_t now_ns = SECOND_NS;
@@ -480,28 +458,4 @@ static void test_members__says_that_this_node_is_isolated(void **state)
     bench.view.swim = NULL;
     assert_false(members_self_isolated(&bench.view));
     swim_destroy(bench.swim);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_members__says_since_when_a_seat_is_ill),
-        cmocka_unit_test(test_members__who_is_behind_and_gets_nothing_is_ill),
-        cmocka_unit_test(test_members__an_illness_is_forgotten_after_ten_good_seconds),
-        cmocka_unit_test(test_members__a_voter_that_stumbles_now_and_then_is_hardly_ill),
-        cmocka_unit_test(test_members__one_way_is_an_illness_of_who_has_no_vote),
-        cmocka_unit_test(test_members__a_seat_that_was_taken_away_is_forgotten),
-        cmocka_unit_test(test_members__passes_on_zones_and_wishes),
-        cmocka_unit_test(test_members__who_was_not_heard_yet_stays_a_spare),
-        cmocka_unit_test(test_members__who_can_not_read_the_log_stays_a_spare),
-        cmocka_unit_test(test_members__the_format_is_one_that_all_with_a_log_understand),
-        cmocka_unit_test(test_members__lists_everybody_once),
-        cmocka_unit_test(test_members__says_for_how_long_a_seat_has_been_dead),
-        cmocka_unit_test(test_members__who_dies_this_instant_has_not_been_dead_for_long),
-        cmocka_unit_test(test_members__lists_the_dead_who_have_a_role),
-        cmocka_unit_test(test_members__says_which_way_is_broken),
-        cmocka_unit_test(test_members__says_who_is_isolated),
-        cmocka_unit_test(test_members__says_that_this_node_is_isolated),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

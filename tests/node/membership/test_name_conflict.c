@@ -1,15 +1,9 @@
 /* Two members with one name. */
 #include "node/membership/name_conflict.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
-static void test_name_conflict__one_of_two_has_to_go(void **state)
+UNIT(test_name_conflict__one_of_two_has_to_go)
 {
-    (void)state;
     static const struct {
         struct namesake own;
         struct namesake other;
@@ -29,9 +23,8 @@ static void test_name_conflict__one_of_two_has_to_go(void **state)
     }
 }
 
-static void test_name_conflict__a_shared_name_is_found(void **state)
+UNIT(test_name_conflict__a_shared_name_is_found)
 {
-    (void)state;
     static const struct member_about a = {.name = "a", .address = "10.0.0.1:1"};
     static const struct member_about a_elsewhere = {.name = "a", .address = "10.0.0.2:1"};
     static const struct member_about b = {.name = "b", .address = "10.0.0.3:1"};
@@ -57,13 +50,4 @@ static void test_name_conflict__a_shared_name_is_found(void **state)
     rows[0].reach = MEMBERS_REACH_UP;
     rows[7].configured = false; /* it was taken out, or has not been let in */
     assert_string_equal(name_conflict_find(rows, 8), "");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_name_conflict__one_of_two_has_to_go),
-        cmocka_unit_test(test_name_conflict__a_shared_name_is_found),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,19 +1,14 @@
 /* Known peers: who may say where a node is, the file's text both ways, and damaged files. */
 #include "node/membership/peer_table.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
+#include "tests/unit.h"
 
 static bool learn(struct peer_table *peers, uint64_t id, const char *address, bool itself)
 {
     return peer_table_learn(peers, id, slice_text(address), itself);
 }
 
-static void test_peer_table__others_only_fill_a_gap(void **state)
+UNIT(test_peer_table__others_only_fill_a_gap)
 {
-    (void)state;
     struct peer_table peers;
     peer_table_init(&peers);
     assert_true(learn(&peers, 7, "127.0.0.1:1", false));
@@ -23,9 +18,8 @@ static void test_peer_table__others_only_fill_a_gap(void **state)
     peer_table_deinit(&peers);
 }
 
-static void test_peer_table__a_node_corrects_its_own_address(void **state)
+UNIT(test_peer_table__a_node_corrects_its_own_address)
 {
-    (void)state;
     struct peer_table peers;
     peer_table_init(&peers);
     assert_true(learn(&peers, 7, "127.0.0.1:1", false));
@@ -35,9 +29,8 @@ static void test_peer_table__a_node_corrects_its_own_address(void **state)
     peer_table_deinit(&peers);
 }
 
-static void test_peer_table__refuses_what_would_break_a_line(void **state)
+UNIT(test_peer_table__refuses_what_would_break_a_line)
 {
-    (void)state;
     struct peer_table peers;
     peer_table_init(&peers);
     char address[PEER_ADDRESS_LEN_MAX + 1];
@@ -53,9 +46,8 @@ static void test_peer_table__refuses_what_would_break_a_line(void **state)
     peer_table_deinit(&peers);
 }
 
-static void test_peer_table__takes_in_only_so_many(void **state)
+UNIT(test_peer_table__takes_in_only_so_many)
 {
-    (void)state;
     struct peer_table peers;
     peer_table_init(&peers);
     for (uint64_t id = PEER_TABLE_MAX; id > 0; id--) {
@@ -67,9 +59,8 @@ static void test_peer_table__takes_in_only_so_many(void **state)
     peer_table_deinit(&peers);
 }
 
-static void test_peer_table__text_goes_both_ways(void **state)
+UNIT(test_peer_table__text_goes_both_ways)
 {
-    (void)state;
     struct peer_table peers;
     peer_table_init(&peers);
     peers.boot_counter = 17;
@@ -121,9 +112,8 @@ static void test_peer_table__text_goes_both_ways(void **state)
     peer_table_deinit(&back);
 }
 
-static void test_peer_table__as_many_as_there_may_be_fit_the_file(void **state)
+UNIT(test_peer_table__as_many_as_there_may_be_fit_the_file)
 {
-    (void)state;
     struct peer_table peers;
     peer_table_init(&peers);
     peers.boot_counter = PEER_TABLE_BOOT_COUNTER_MAX;
@@ -149,9 +139,8 @@ static void test_peer_table__as_many_as_there_may_be_fit_the_file(void **state)
 }
 
 /* The first version had addresses only. */
-static void test_peer_table__an_old_file_is_read(void **state)
+UNIT(test_peer_table__an_old_file_is_read)
 {
-    (void)state;
     struct peer_table peers;
     peer_table_init(&peers);
     assert_int_equal(
@@ -165,9 +154,8 @@ static void test_peer_table__an_old_file_is_read(void **state)
     peer_table_deinit(&peers);
 }
 
-static void test_peer_table__one_is_forgotten(void **state)
+UNIT(test_peer_table__one_is_forgotten)
 {
-    (void)state;
     struct peer_table peers;
     peer_table_init(&peers);
     for (uint64_t id = 1; id <= 3; id++) {
@@ -181,9 +169,8 @@ static void test_peer_table__one_is_forgotten(void **state)
     peer_table_deinit(&peers);
 }
 
-static void test_peer_table__damaged_text_changes_nothing(void **state)
+UNIT(test_peer_table__damaged_text_changes_nothing)
 {
-    (void)state;
     static const char *const damaged[] = {
         "",
         "tenure-peers 3\n",
@@ -230,20 +217,4 @@ static void test_peer_table__damaged_text_changes_nothing(void **state)
         assert_string_equal(peer_table_find(&peers, 5)->address, "127.0.0.1:5");
     }
     peer_table_deinit(&peers);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_peer_table__others_only_fill_a_gap),
-        cmocka_unit_test(test_peer_table__a_node_corrects_its_own_address),
-        cmocka_unit_test(test_peer_table__refuses_what_would_break_a_line),
-        cmocka_unit_test(test_peer_table__takes_in_only_so_many),
-        cmocka_unit_test(test_peer_table__text_goes_both_ways),
-        cmocka_unit_test(test_peer_table__as_many_as_there_may_be_fit_the_file),
-        cmocka_unit_test(test_peer_table__an_old_file_is_read),
-        cmocka_unit_test(test_peer_table__one_is_forgotten),
-        cmocka_unit_test(test_peer_table__damaged_text_changes_nothing),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,17 +3,13 @@
  * reach, and standby 4; `~` is behind, `<` not found where it says it is, `s` a spare. */
 #include "node/membership/reconfig_plan.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "node/net/peer_frame.h"
 #include "node/net/transport.h"
 #include "tests/golden/golden.h"
+#include "tests/unit.h"
 
 #define TERM 5u
 
@@ -86,9 +82,8 @@ static void judge_rows(const struct row *rows, size_t count)
         .kind = RECONFIG_KIND_##what, .id = (whom), __VA_ARGS__                                    \
     }
 
-static void test_reconfig_plan__transfer(void **state)
+UNIT(test_reconfig_plan__transfer)
 {
-    (void)state;
     const struct row rows[] = {
         {"1V* 2V 3V", ORDER(TRANSFER, 0, ), UNDER_WAY, RECONFIG_STEP_TRANSFER, "another voter"},
         {"1V* 2V 3V", ORDER(TRANSFER, 2, ), UNDER_WAY, RECONFIG_STEP_TRANSFER, "0002"},
@@ -115,9 +110,8 @@ static void test_reconfig_plan__transfer(void **state)
 }
 
 /* M7: a member that never started can always be taken out; M1: nothing costs the majority. */
-static void test_reconfig_plan__remove(void **state)
+UNIT(test_reconfig_plan__remove)
 {
-    (void)state;
     const struct row rows[] = {
         {"1V* 2V 3V-", ORDER(REMOVE, 9, ), NEVER, "must be a member"},
         {"1V* 2V 3V-", ORDER(REMOVE, 9, .begun = true), DONE, "no longer a member"},
@@ -150,9 +144,8 @@ static void test_reconfig_plan__remove(void **state)
     JUDGE(rows);
 }
 
-static void test_reconfig_plan__replace(void **state)
+UNIT(test_reconfig_plan__replace)
 {
-    (void)state;
     const struct row rows[] = {
         {"1V* 2V 3V- 4S", ORDER(REPLACE, 3, ), UNDER_WAY, RECONFIG_STEP_DEMOTE, "0004 becomes a"},
         {"1V* 2V 3V~ 4S", ORDER(REPLACE, 3, ), UNDER_WAY, RECONFIG_STEP_DEMOTE, "0004 becomes a"},
@@ -170,9 +163,8 @@ static void test_reconfig_plan__replace(void **state)
     JUDGE(rows);
 }
 
-static void test_reconfig_plan__leave(void **state)
+UNIT(test_reconfig_plan__leave)
 {
-    (void)state;
     const struct row rows[] = {
         {"1V*", ORDER(LEAVE, 1, ), NOT_NOW, "only member"},
         {"1V* 2S~", ORDER(LEAVE, 1, ), NOT_NOW, "whole log"},
@@ -235,9 +227,8 @@ static enum status decode(enum frame_type type, struct slice payload)
 }
 
 /* Autoscaled gateways leave more dead behind than anybody takes out. */
-static void test_reconfig_plan__who_has_been_dead_the_longest_makes_room(void **state)
+UNIT(test_reconfig_plan__who_has_been_dead_the_longest_makes_room)
 {
-    (void)state;
     struct picture picture;
     draw(&picture, "1V* 2V- 3S- 4s- 5s- 6s- 7s");
     for (unsigned i = 1; i < 6; i++) {
@@ -266,9 +257,8 @@ static void test_reconfig_plan__who_has_been_dead_the_longest_makes_room(void **
     assert_int_equal(reconfig_member_to_evict(&picture.view, 9), id);
 }
 
-static void test_reconfig_plan__frames_are_golden_and_every_harm_is_refused_or_exact(void **state)
+UNIT(test_reconfig_plan__frames_are_golden_and_every_harm_is_refused_or_exact)
 {
-    (void)state;
     static const char *const names[] = {"order", "order_reply", "role"};
     struct golden *golden = golden_open("order_frames.hex");
     for (int type = FRAME_TYPE_RECONFIG; type <= FRAME_TYPE_ROLE; type++) {
@@ -293,9 +283,8 @@ static void test_reconfig_plan__frames_are_golden_and_every_harm_is_refused_or_e
     assert_true(golden_close(golden));
 }
 
-static void test_reconfig_plan__a_text_drives_no_terminal(void **state)
+UNIT(test_reconfig_plan__a_text_drives_no_terminal)
 {
-    (void)state;
     struct buf bytes = {.len_max = 4096};
     encode(FRAME_TYPE_RECONFIG_REPLY, &bytes);
     bytes.base[bytes.len - 1] = 0x1b;
@@ -311,9 +300,8 @@ static void test_reconfig_plan__a_text_drives_no_terminal(void **state)
 }
 
 /* What stands against an order travels as that, not as something that nobody knows. */
-static void test_reconfig_plan__a_hindrance_arrives_as_one(void **state)
+UNIT(test_reconfig_plan__a_hindrance_arrives_as_one)
 {
-    (void)state;
     struct buf bytes = {.len_max = 4096};
     frame_reconfig_reply_encode(&(struct frame_reconfig_reply){.ticket = 7,
                                                          .status = STATUS_HINDERED,
@@ -324,19 +312,4 @@ static void test_reconfig_plan__a_hindrance_arrives_as_one(void **state)
     assert_int_equal(reply.status, STATUS_HINDERED);
     assert_true(slice_equal(reply.text, slice_text("start 2 first")));
     buf_deinit(&bytes);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_reconfig_plan__transfer),
-        cmocka_unit_test(test_reconfig_plan__remove),
-        cmocka_unit_test(test_reconfig_plan__replace),
-        cmocka_unit_test(test_reconfig_plan__leave),
-        cmocka_unit_test(test_reconfig_plan__who_has_been_dead_the_longest_makes_room),
-        cmocka_unit_test(test_reconfig_plan__frames_are_golden_and_every_harm_is_refused_or_exact),
-        cmocka_unit_test(test_reconfig_plan__a_text_drives_no_terminal),
-        cmocka_unit_test(test_reconfig_plan__a_hindrance_arrives_as_one),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

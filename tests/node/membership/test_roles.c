@@ -9,17 +9,12 @@
  * and the first one leads. What is expected is the next step: "4V" makes 4 a voter, "" nothing. */
 #include "node/membership/roles.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 #define SECOND_NS   1000000000ull
 #define NOW_NS      (1000 * SECOND_NS)
@@ -101,9 +96,8 @@ static void expect(unsigned voters_wanted, const char *picture, const char *expe
     expect_step(&roles, &view, picture, expected);
 }
 
-static void test_roles__votes_return_to_listed_members(void **state)
+UNIT(test_roles__votes_return_to_listed_members)
 {
-    (void)state;
     expect(3, "1VL 2V 3V 4SL 5SL", "4V");
     expect(3, "1VL 2V 3VL 4VL 5S", "2S");
     expect(3, "1VL 2V 3VL 4S 5SL", "5V");
@@ -125,9 +119,8 @@ static void test_roles__votes_return_to_listed_members(void **state)
     expect_step(&(struct roles){0}, &view, "afterwards", "4o");
 }
 
-static void test_roles__a_leader_that_is_not_listed_goes_last(void **state)
+UNIT(test_roles__a_leader_that_is_not_listed_goes_last)
 {
-    (void)state;
     static const struct {
         const char *picture;
         unsigned voters_wanted;
@@ -145,9 +138,8 @@ static void test_roles__a_leader_that_is_not_listed_goes_last(void **state)
     }
 }
 
-static void test_roles__a_cluster_grows_by_pairs(void **state)
+UNIT(test_roles__a_cluster_grows_by_pairs)
 {
-    (void)state;
     expect(3, "1V", "");
     expect(3, "1V 2o", "2S");
     expect(3, "1V 2S", "");
@@ -163,9 +155,8 @@ static void test_roles__a_cluster_grows_by_pairs(void **state)
     expect(1, "1V 2S 3S 4o", "");
 }
 
-static void test_roles__the_second_of_a_pair_has_two_seconds(void **state)
+UNIT(test_roles__the_second_of_a_pair_has_two_seconds)
 {
-    (void)state;
     struct roles_member members[MEMBERS_MAX];
     const char *picture = "1V 2V 3s";
     struct roles_view view = parse(picture, members);
@@ -186,9 +177,8 @@ static void test_roles__the_second_of_a_pair_has_two_seconds(void **state)
     expect(3, "1V 2V", "2S");
 }
 
-static void test_roles__a_voter_that_is_gone_is_replaced_after_a_while(void **state)
+UNIT(test_roles__a_voter_that_is_gone_is_replaced_after_a_while)
 {
-    (void)state;
     expect(3, "1V 2V 3V~ 4S 5S", "");
     expect(3, "1V 2V 3V- 4S 5S", "4V");
     expect(3, "1V 2V 3V- 4V 5S", "3S");
@@ -206,9 +196,8 @@ static void test_roles__a_voter_that_is_gone_is_replaced_after_a_while(void **st
 }
 
 /* Four voters need three, and its own entry is what they would have to write first. */
-static void test_roles__nobody_is_promoted_when_that_could_not_commit(void **state)
+UNIT(test_roles__nobody_is_promoted_when_that_could_not_commit)
 {
-    (void)state;
     expect(3, "1V 2V- 3V! 4S", "");
     expect(3, "1V 2V 3V! 4S", "4V");
     expect(3, "1V 2V/ 3V/ 4S", "4V"); /* these write */
@@ -217,9 +206,8 @@ static void test_roles__nobody_is_promoted_when_that_could_not_commit(void **sta
 }
 
 /* It crashes again and again, and is just up when the next step is taken. */
-static void test_roles__who_was_ill_lately_goes_first(void **state)
+UNIT(test_roles__who_was_ill_lately_goes_first)
 {
-    (void)state;
     expect(3, "1V 2V? 3V 4S", "");
     expect(3, "1V 2V? 3V 4V", "2S");
     expect(3, "1V 2V 3V- 4S?", "4V");
@@ -228,9 +216,8 @@ static void test_roles__who_was_ill_lately_goes_first(void **state)
 }
 
 /* G3: the leader reaches it, the next one may not. */
-static void test_roles__who_is_isolated_is_not_promoted_but_replaced(void **state)
+UNIT(test_roles__who_is_isolated_is_not_promoted_but_replaced)
 {
-    (void)state;
     expect(3, "1V 2V 3V 4o/", "");
     expect(3, "1V 2V 3V 4o/ 5o", "5S");
     expect(3, "1V 2S 3S/", "");
@@ -240,9 +227,8 @@ static void test_roles__who_is_isolated_is_not_promoted_but_replaced(void **stat
 }
 
 /* There is nobody who could vote at once, but somebody who can learn to. */
-static void test_roles__a_spare_replaces_a_voter_where_nobody_stands_by(void **state)
+UNIT(test_roles__a_spare_replaces_a_voter_where_nobody_stands_by)
 {
-    (void)state;
     static const struct {
         const char *picture;
         const char *step;
@@ -262,9 +248,8 @@ static void test_roles__a_spare_replaces_a_voter_where_nobody_stands_by(void **s
 
 /* Its disk is full, or slow: it is there, has all but the last entries, and no promotion of it
  * ends. */
-static void test_roles__who_does_not_come_to_vote_is_passed_over(void **state)
+UNIT(test_roles__who_does_not_come_to_vote_is_passed_over)
 {
-    (void)state;
     static const char *const rows[][3] = {
         {"1V 2V 3V- 4S 5S", "4V", "5V"}, {"1V 2V 3S", "3V", "2S"}, /* two are worse than one */
     };
@@ -292,9 +277,8 @@ static void test_roles__who_does_not_come_to_vote_is_passed_over(void **state)
 }
 
 /* M7: it has connected to the leader; with a vote and without that link it would be missed. */
-static void test_roles__who_is_reached_one_way_gets_no_vote_and_keeps_one_M7(void **state)
+UNIT(test_roles__who_is_reached_one_way_gets_no_vote_and_keeps_one_M7)
 {
-    (void)state;
     expect(3, "1V 2V 3V- 4S<", "");
     expect(3, "1V 2V 3V- 4S< 5S", "5V");
     expect(3, "1V 2V 3V- 4S<< 5S<< 6o", "6S"); /* nobody waits for ever */
@@ -317,9 +301,8 @@ static void test_roles__who_is_reached_one_way_gets_no_vote_and_keeps_one_M7(voi
 }
 
 /* M1: nobody is taken away without a replacement, however many are gone. */
-static void test_roles__the_gone_keep_their_vote_until_somebody_has_it_M1(void **state)
+UNIT(test_roles__the_gone_keep_their_vote_until_somebody_has_it_M1)
 {
-    (void)state;
     expect(5, "1V 2V 3V 4V 5V-", "");
     expect(5, "1V 2V 3V 4V- 5V-", "");
     expect(5, "1V 2V 3V- 4V- 5V-", "");
@@ -328,9 +311,8 @@ static void test_roles__the_gone_keep_their_vote_until_somebody_has_it_M1(void *
     expect(3, "1V 2V-", "2S"); /* it came and went while the cluster grew: back to where it was */
 }
 
-static void test_roles__who_may_not_vote_is_replaced_or_goes(void **state)
+UNIT(test_roles__who_may_not_vote_is_replaced_or_goes)
 {
-    (void)state;
     expect(3, "1V 2V 3Vx 4S", "4V");
     expect(3, "1V 2V 3Vx 4V", "3o");
     expect(3, "1V 2V 3Vx", "3o");
@@ -345,9 +327,8 @@ static void test_roles__who_may_not_vote_is_replaced_or_goes(void **state)
 }
 
 /* It can't demote itself, and must not be the last who could have led. */
-static void test_roles__a_leader_that_leaves_has_a_successor(void **state)
+UNIT(test_roles__a_leader_that_leaves_has_a_successor)
 {
-    (void)state;
     expect(3, "1Vx 2S", "2V");
     expect(3, "1Vx 2V", "");
     expect(3, "2V 1Vx", "1o"); /* after the hand-over */
@@ -357,9 +338,8 @@ static void test_roles__a_leader_that_leaves_has_a_successor(void **state)
     expect(3, "2V 1Vx 3V 4V", "1o");
 }
 
-static void test_roles__a_leader_that_may_not_vote_has_an_heir(void **state)
+UNIT(test_roles__a_leader_that_may_not_vote_has_an_heir)
 {
-    (void)state;
     static const struct {
         const char *picture;
         uint64_t heir_id;
@@ -380,9 +360,8 @@ static void test_roles__a_leader_that_may_not_vote_has_an_heir(void **state)
 }
 
 /* G3: only a few are served while it leads. Two that are isolated don't take turns. */
-static void test_roles__a_leader_that_is_isolated_has_an_heir_that_is_not(void **state)
+UNIT(test_roles__a_leader_that_is_isolated_has_an_heir_that_is_not)
 {
-    (void)state;
     static const struct {
         const char *picture;
         uint64_t heir_id;
@@ -398,9 +377,8 @@ static void test_roles__a_leader_that_is_isolated_has_an_heir_that_is_not(void *
     }
 }
 
-static void test_roles__a_smaller_design_takes_away_who_is_missed_least(void **state)
+UNIT(test_roles__a_smaller_design_takes_away_who_is_missed_least)
 {
-    (void)state;
     expect(3, "1V 2V 3V~ 4V 5V", "3S");
     expect(3, "1V 2V 3S~ 4V 5V", "5S");
     expect(1, "1V 2V 3V", "3S");
@@ -408,9 +386,8 @@ static void test_roles__a_smaller_design_takes_away_who_is_missed_least(void **s
     expect(3, "1V 2V 3V 4S 5S 6S 7S", "7o");
 }
 
-static void test_roles__voters_are_spread_over_zones(void **state)
+UNIT(test_roles__voters_are_spread_over_zones)
 {
-    (void)state;
     expect(3, "1V@1 2S@1 3S@1 4S@2", "4V");
     expect(3, "1V@1 4V@2 2S@1 3S@3", "3V");
     expect(3, "1V@1 2V@1 3V@2 4S@2 5S@1", "");
@@ -554,9 +531,8 @@ static void settle(struct walk *walk)
     expect_spread(walk);
 }
 
-static void test_roles__any_luck_ends_well(void **state)
+UNIT(test_roles__any_luck_ends_well)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 3000; seed++) {
         struct walk walk = {.view = {.self_id = 1,
                                      .voters_wanted = 3,
@@ -589,9 +565,8 @@ static void test_roles__any_luck_ends_well(void **state)
 
 /* One after the other is gone for good, and the rest has a majority each time: as long as there are
  * enough, those who vote are there. */
-static void test_roles__the_dead_are_replaced_by_whoever_is_left(void **state)
+UNIT(test_roles__the_dead_are_replaced_by_whoever_is_left)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 3000; seed++) {
         struct walk walk = {
             .view = {.self_id = 1, .replace_after_ns = ROLES_REPLACE_AFTER_NS, .now_ns = NOW_NS}};
@@ -623,31 +598,4 @@ static void test_roles__the_dead_are_replaced_by_whoever_is_left(void **state)
             assert_int_equal(count(&walk, false), walk.view.voters_wanted);
         }
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_roles__a_cluster_grows_by_pairs),
-        cmocka_unit_test(test_roles__the_second_of_a_pair_has_two_seconds),
-        cmocka_unit_test(test_roles__a_voter_that_is_gone_is_replaced_after_a_while),
-        cmocka_unit_test(test_roles__nobody_is_promoted_when_that_could_not_commit),
-        cmocka_unit_test(test_roles__who_was_ill_lately_goes_first),
-        cmocka_unit_test(test_roles__who_is_isolated_is_not_promoted_but_replaced),
-        cmocka_unit_test(test_roles__a_spare_replaces_a_voter_where_nobody_stands_by),
-        cmocka_unit_test(test_roles__who_does_not_come_to_vote_is_passed_over),
-        cmocka_unit_test(test_roles__who_is_reached_one_way_gets_no_vote_and_keeps_one_M7),
-        cmocka_unit_test(test_roles__the_gone_keep_their_vote_until_somebody_has_it_M1),
-        cmocka_unit_test(test_roles__who_may_not_vote_is_replaced_or_goes),
-        cmocka_unit_test(test_roles__a_leader_that_leaves_has_a_successor),
-        cmocka_unit_test(test_roles__a_leader_that_may_not_vote_has_an_heir),
-        cmocka_unit_test(test_roles__a_leader_that_is_isolated_has_an_heir_that_is_not),
-        cmocka_unit_test(test_roles__a_smaller_design_takes_away_who_is_missed_least),
-        cmocka_unit_test(test_roles__voters_are_spread_over_zones),
-        cmocka_unit_test(test_roles__votes_return_to_listed_members),
-        cmocka_unit_test(test_roles__a_leader_that_is_not_listed_goes_last),
-        cmocka_unit_test(test_roles__any_luck_ends_well),
-        cmocka_unit_test(test_roles__the_dead_are_replaced_by_whoever_is_left),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,16 +2,13 @@
  * the edges of each bound (hazards I1, X5). */
 #include "node/net/peer_frame.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/base/rng.h"
 #include "fsm/role.h"
 #include "node/net/transport.h"
 #include "tests/golden/golden.h"
+#include "tests/unit.h"
 
 #define PEERS 3u
 #define TYPE_LAST FRAME_TYPE_GOSSIP
@@ -204,9 +201,8 @@ static enum status decode(enum frame_type type, struct slice payload, bool *out_
     return st;
 }
 
-static void test_peer_frame__every_kind_comes_back_as_it_was(void **state)
+UNIT(test_peer_frame__every_kind_comes_back_as_it_was)
 {
-    (void)state;
     for (int type = FRAME_TYPE_FORWARD; type <= TYPE_LAST; type++) {
         struct buf bytes;
         buf_init(&bytes, 4096);
@@ -219,9 +215,8 @@ static void test_peer_frame__every_kind_comes_back_as_it_was(void **state)
 }
 
 /* Nodes of different releases talk to each other. */
-static void test_peer_frame__golden(void **state)
+UNIT(test_peer_frame__golden)
 {
-    (void)state;
     static const char *const names[] = {"forward", "forward_reply", "read_point", "point_reply",
                                         "query",   "query_reply",   "leader",     "peers",
                                         "admit",   "admit_reply",   "digest",     "gossip"};
@@ -242,9 +237,8 @@ static void test_peer_frame__golden(void **state)
     assert_true(golden_close(golden));
 }
 
-static void test_peer_frame__the_senders_term_is_whole_or_absent(void **state)
+UNIT(test_peer_frame__the_senders_term_is_whole_or_absent)
 {
-    (void)state;
     struct buf bytes;
     buf_init(&bytes, 4096);
     frame_read_point_encode(&sent_read_point, &bytes);
@@ -263,9 +257,8 @@ static void test_peer_frame__the_senders_term_is_whole_or_absent(void **state)
     buf_deinit(&bytes);
 }
 
-static void test_peer_frame__fields_arrive_where_they_belong(void **state)
+UNIT(test_peer_frame__fields_arrive_where_they_belong)
 {
-    (void)state;
     struct buf bytes;
     buf_init(&bytes, 4096);
     encode(FRAME_TYPE_FORWARD, &bytes);
@@ -290,9 +283,8 @@ static void test_peer_frame__fields_arrive_where_they_belong(void **state)
 }
 
 /* Cut short, a payload is malformed, or, where it ends in free bytes, shorter and still exact. */
-static void test_peer_frame__every_cut_is_refused_or_exact(void **state)
+UNIT(test_peer_frame__every_cut_is_refused_or_exact)
 {
-    (void)state;
     for (int type = FRAME_TYPE_FORWARD; type <= TYPE_LAST; type++) {
         struct buf bytes;
         buf_init(&bytes, 4096);
@@ -316,9 +308,8 @@ static void test_peer_frame__every_cut_is_refused_or_exact(void **state)
     }
 }
 
-static void test_peer_frame__every_flipped_bit_is_refused_or_exact(void **state)
+UNIT(test_peer_frame__every_flipped_bit_is_refused_or_exact)
 {
-    (void)state;
     for (int type = FRAME_TYPE_FORWARD; type <= TYPE_LAST; type++) {
         struct buf bytes;
         buf_init(&bytes, 4096);
@@ -333,9 +324,8 @@ static void test_peer_frame__every_flipped_bit_is_refused_or_exact(void **state)
     }
 }
 
-static void test_peer_frame__noise_does_no_harm(void **state)
+UNIT(test_peer_frame__noise_does_no_harm)
 {
-    (void)state;
     struct rng rng;
     rng_init(&rng, 20);
     uint8_t noise[96];
@@ -351,9 +341,8 @@ static void test_peer_frame__noise_does_no_harm(void **state)
 }
 
 /* Every status comes back as one of the same class; one of no known number may have been done. */
-static void test_peer_frame__statuses_keep_their_class(void **state)
+UNIT(test_peer_frame__statuses_keep_their_class)
 {
-    (void)state;
     for (int st = STATUS_OK + 1; st < STATUS_COUNT; st++) {
         struct buf bytes;
         buf_init(&bytes, 64);
@@ -372,9 +361,8 @@ static void test_peer_frame__statuses_keep_their_class(void **state)
     assert_int_equal(status_class(reply.status), STATUS_CLASS_MAYBE);
 }
 
-static void test_peer_frame__bounds(void **state)
+UNIT(test_peer_frame__bounds)
 {
-    (void)state;
     struct buf bytes;
     buf_init(&bytes, 1 << 24);
     uint8_t *large = calloc(1, PEER_FRAME_MESSAGE_LEN_MAX + 1);
@@ -434,9 +422,8 @@ static void test_peer_frame__bounds(void **state)
 }
 
 /* The short form has the 21 bytes that release 0.2.0 reads. Other lengths are no report. */
-static void test_peer_frame__a_health_report_has_two_lengths(void **state)
+UNIT(test_peer_frame__a_health_report_has_two_lengths)
 {
-    (void)state;
     struct frame_health sent = {
         .term = 3, .members_linked = 4, .extended = true, .conditions = 0x8001, .voters_wanted = 5};
     struct buf bytes;
@@ -455,21 +442,4 @@ static void test_peer_frame__a_health_report_has_two_lengths(void **state)
         }
     }
     buf_deinit(&bytes);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_peer_frame__a_health_report_has_two_lengths),
-        cmocka_unit_test(test_peer_frame__every_kind_comes_back_as_it_was),
-        cmocka_unit_test(test_peer_frame__golden),
-        cmocka_unit_test(test_peer_frame__the_senders_term_is_whole_or_absent),
-        cmocka_unit_test(test_peer_frame__fields_arrive_where_they_belong),
-        cmocka_unit_test(test_peer_frame__every_cut_is_refused_or_exact),
-        cmocka_unit_test(test_peer_frame__every_flipped_bit_is_refused_or_exact),
-        cmocka_unit_test(test_peer_frame__noise_does_no_harm),
-        cmocka_unit_test(test_peer_frame__statuses_keep_their_class),
-        cmocka_unit_test(test_peer_frame__bounds),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

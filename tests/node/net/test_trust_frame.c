@@ -1,14 +1,10 @@
 /* Payloads of the frames that carry keys and certificates: each both ways, every cut and every
  * flipped bit, and the edges of each bound (hazards I1, X5). */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include "node/net/peer_frame.h"
 #include "tests/golden/golden.h"
+#include "tests/unit.h"
 
 static const uint8_t secret[PEER_FRAME_SECRET_LEN] = {1, 2, 3};
 
@@ -80,9 +76,8 @@ static enum status decode(enum kind kind, struct slice payload)
     return st;
 }
 
-static void test_trust_frame__golden(void **state)
+UNIT(test_trust_frame__golden)
 {
-    (void)state;
     static const char *const names[KIND_COUNT] = {"join", "join_reply", "join_refusal", "trust_ask",
                                                   "trust"};
     struct golden *golden = golden_open("trust_frames.hex");
@@ -96,9 +91,8 @@ static void test_trust_frame__golden(void **state)
     assert_true(golden_close(golden));
 }
 
-static void test_trust_frame__cuts_and_flipped_bits_are_refused_or_exact(void **state)
+UNIT(test_trust_frame__cuts_and_flipped_bits_are_refused_or_exact)
 {
-    (void)state;
     for (unsigned kind = 0; kind < KIND_COUNT; kind++) {
         struct buf bytes;
         encode((enum kind)kind, &bytes);
@@ -118,9 +112,8 @@ static void test_trust_frame__cuts_and_flipped_bits_are_refused_or_exact(void **
     }
 }
 
-static void test_trust_frame__bounds(void **state)
+UNIT(test_trust_frame__bounds)
 {
-    (void)state;
     uint8_t *large = calloc(1, PEER_FRAME_TRUST_LEN_MAX + 1);
     assert_non_null(large);
     struct buf bytes;
@@ -151,14 +144,4 @@ static void test_trust_frame__bounds(void **state)
     frame_join_reply_encode(&escape, &bytes);
     assert_int_equal(decode(KIND_REFUSAL, buf_slice(&bytes)), STATUS_MALFORMED);
     buf_deinit(&bytes);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_trust_frame__golden),
-        cmocka_unit_test(test_trust_frame__cuts_and_flipped_bits_are_refused_or_exact),
-        cmocka_unit_test(test_trust_frame__bounds),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

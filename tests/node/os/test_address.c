@@ -1,11 +1,7 @@
 /* Addresses: every accepted form and its canonical text, every refusal, and what counts as
  * local. */
 #include "node/os/address.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
+#include "tests/unit.h"
 
 static void expect(const char *text, const char *canonical)
 {
@@ -21,9 +17,8 @@ static void expect(const char *text, const char *canonical)
     assert_memory_equal(&again, &address, sizeof address);
 }
 
-static void test_address__accepts_and_normalises(void **state)
+UNIT(test_address__accepts_and_normalises)
 {
-    (void)state;
     static const char *const rows[][2] = {
         {"127.0.0.1:7420", "127.0.0.1:7420"},
         {"0.0.0.0:0", "0.0.0.0:0"},
@@ -47,9 +42,8 @@ static void test_address__accepts_and_normalises(void **state)
     }
 }
 
-static void test_address__refuses_everything_else(void **state)
+UNIT(test_address__refuses_everything_else)
 {
-    (void)state;
     static const char *const rows[] = {
         "", ":", ":1", "1", "127.0.0.1", "127.0.0.1:", "127.0.0.1:65536", "127.0.0.1:99999",
         "127.0.0.1:-1", "127.0.0.1:+1", "127.0.0.1: 1", "127.0.0.1:01", "127.0.0.1:1x",
@@ -72,9 +66,8 @@ static void test_address__refuses_everything_else(void **state)
     assert_int_equal(address_parse(slice_from("127.0.0.1:1\0", 12), &address), STATUS_INVALID);
 }
 
-static void test_address__knows_loopback_and_any(void **state)
+UNIT(test_address__knows_loopback_and_any)
 {
-    (void)state;
     static const struct {
         const char *text;
         bool loopback;
@@ -95,14 +88,4 @@ static void test_address__knows_loopback_and_any(void **state)
             fail_msg("misjudged: %s", rows[i].text);
         }
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_address__accepts_and_normalises),
-        cmocka_unit_test(test_address__refuses_everything_else),
-        cmocka_unit_test(test_address__knows_loopback_and_any),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,19 +1,14 @@
 /* The shares of descriptors: they fit the limit, and too small a limit is refused with words. */
 #include "node/os/descriptors.h"
+#include "tests/unit.h"
 
 #include <fcntl.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
-static void test_descriptors__the_shares_leave_the_reserve_at_any_limit(void **state)
+UNIT(test_descriptors__the_shares_leave_the_reserve_at_any_limit)
 {
-    (void)state;
     char why[DESCRIPTORS_WHY_LEN];
     struct descriptors shares;
     for (uint64_t limit = DESCRIPTORS_MIN + 3; limit < 5000; limit++) {
@@ -26,9 +21,8 @@ static void test_descriptors__the_shares_leave_the_reserve_at_any_limit(void **s
     assert_true(shares.callers > 16384);
 }
 
-static void test_descriptors__too_few_are_refused_with_the_numbers(void **state)
+UNIT(test_descriptors__too_few_are_refused_with_the_numbers)
 {
-    (void)state;
     char why[DESCRIPTORS_WHY_LEN];
     struct descriptors shares;
     assert_false(descriptors_share(DESCRIPTORS_MIN + 2, 3, &shares, why));
@@ -36,9 +30,8 @@ static void test_descriptors__too_few_are_refused_with_the_numbers(void **state)
     assert_non_null(strstr(why, "is 1024 and 2000 are open"));
 }
 
-static void test_descriptors__what_a_host_has_open_counts_and_its_limit_stays(void **state)
+UNIT(test_descriptors__what_a_host_has_open_counts_and_its_limit_stays)
 {
-    (void)state;
     char why[DESCRIPTORS_WHY_LEN];
     struct descriptors before;
     struct descriptors after;
@@ -55,9 +48,8 @@ static void test_descriptors__what_a_host_has_open_counts_and_its_limit_stays(vo
     assert_int_equal(files.rlim_cur, 256);
 }
 
-static void test_descriptors__another_port_gets_a_quarter_of_the_callers(void **state)
+UNIT(test_descriptors__another_port_gets_a_quarter_of_the_callers)
 {
-    (void)state;
     struct descriptors shares = {.links = 12, .callers = 400};
     assert_int_equal(descriptors_take(&shares, 1100), 100);
     assert_int_equal(descriptors_take(&shares, 10), 10);
@@ -65,15 +57,4 @@ static void test_descriptors__another_port_gets_a_quarter_of_the_callers(void **
     shares.callers = DESCRIPTORS_CALLERS_MIN;
     assert_int_equal(descriptors_take(&shares, 1100), 2);
     assert_int_equal(shares.callers, DESCRIPTORS_CALLERS_MIN);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_descriptors__the_shares_leave_the_reserve_at_any_limit),
-        cmocka_unit_test(test_descriptors__too_few_are_refused_with_the_numbers),
-        cmocka_unit_test(test_descriptors__what_a_host_has_open_counts_and_its_limit_stays),
-        cmocka_unit_test(test_descriptors__another_port_gets_a_quarter_of_the_callers),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,19 +1,15 @@
 /* Names and addresses as people write them: what is which, every refusal, and which address a node
  * tells others where its own name has several. */
 #include "node/os/endpoint.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #define LABEL_63 "a23456789-123456789-123456789-123456789-123456789-123456789-123"
 
-static void test_endpoint__a_name_is_kept_with_its_port(void **state)
+UNIT(test_endpoint__a_name_is_kept_with_its_port)
 {
-    (void)state;
     static const struct {
         const char *text;
         const char *name; /* empty: it is an address */
@@ -42,9 +38,8 @@ static void test_endpoint__a_name_is_kept_with_its_port(void **state)
     }
 }
 
-static void test_endpoint__refuses_everything_else(void **state)
+UNIT(test_endpoint__refuses_everything_else)
 {
-    (void)state;
     static const char *const rows[] = {
         "", ":", ":1", "a", "a:", "a:65536", "a:01", "a:-1", "a:x", "a :1", " a:1", "a b:1",
         ".:1", ".a:1", "a..b:1", "a..:1", "-a:1", "a-:1", "a.-b:1", "a/b:1", "a:b:1", "::1:1",
@@ -62,9 +57,8 @@ static void test_endpoint__refuses_everything_else(void **state)
     assert_int_equal(endpoint_parse(slice_from("a\0:1", 4), &endpoint), STATUS_INVALID);
 }
 
-static void test_endpoint__a_name_has_a_longest(void **state)
+UNIT(test_endpoint__a_name_has_a_longest)
 {
-    (void)state;
     static const char labels[] = LABEL_63 "." LABEL_63 "." LABEL_63 ".";
     char text[ENDPOINT_TEXT_LEN_MAX + 2];
     struct endpoint endpoint;
@@ -100,9 +94,8 @@ static void expect_choice(const char *listen, const char *present, const char *f
     assert_string_equal(text, expected);
 }
 
-static void test_endpoint__a_node_tells_an_address_where_it_listens(void **state)
+UNIT(test_endpoint__a_node_tells_an_address_where_it_listens)
 {
-    (void)state;
     expect_choice("0.0.0.0:1", "", "", "");
     expect_choice("0.0.0.0:1", "", "10.0.0.1:1 10.0.0.2:1", "10.0.0.1:1");
     expect_choice("0.0.0.0:1", "10.0.0.2:1", "10.0.0.1:1 10.0.0.2:1 10.0.0.3:1", "10.0.0.2:1");
@@ -120,15 +113,4 @@ static void test_endpoint__a_node_tells_an_address_where_it_listens(void **state
     expect_choice("[::]:1", "", "[fe80::1]:1 [febf::1]:1 169.254.0.1:1 [fec0::1]:1", "[fec0::1]:1");
     expect_choice("[::]:1", "[fe80::1]:1", "[fe80::1]:1 10.0.0.2:1", "10.0.0.2:1");
     expect_choice("169.254.0.1:1", "", "169.254.0.1:1", "169.254.0.1:1");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_endpoint__a_name_is_kept_with_its_port),
-        cmocka_unit_test(test_endpoint__refuses_everything_else),
-        cmocka_unit_test(test_endpoint__a_name_has_a_longest),
-        cmocka_unit_test(test_endpoint__a_node_tells_an_address_where_it_listens),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

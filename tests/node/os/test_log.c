@@ -1,15 +1,12 @@
 /* Lines of the log: their shape, what escaping does to hostile values, limits of length and of
  * rate. */
 #include "node/os/log.h"
+#include "tests/unit.h"
 
 #include <fcntl.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #define WALL_MS 1714564800123ull /* 2024-05-01T12:00:00.123Z */
 
@@ -54,9 +51,8 @@ static const char *formatted_value(struct slice value)
     return text + sizeof expected_head - 1;
 }
 
-static void test_log__a_line_has_both_clocks_level_event_and_fields(void **state)
+UNIT(test_log__a_line_has_both_clocks_level_event_and_fields)
 {
-    (void)state;
     const struct log_field fields[] = {log_u64("peer", 18446744073709551615ull),
                                        log_i64("by", -5), log_text("why", "no bytes")};
     struct log_line line = {.wall_ms = WALL_MS, .boot_ms = 4711, .level = LOG_LEVEL_WARN,
@@ -66,9 +62,8 @@ static void test_log__a_line_has_both_clocks_level_event_and_fields(void **state
                         "peer=18446744073709551615 by=-5 why=\"no bytes\"\n");
 }
 
-static void test_log__values_are_bare_only_where_nothing_can_be_misread(void **state)
+UNIT(test_log__values_are_bare_only_where_nothing_can_be_misread)
 {
-    (void)state;
     assert_string_equal(formatted_value(slice_text("127.0.0.1:7420")), "127.0.0.1:7420\n");
     assert_string_equal(formatted_value(slice_text("")), "\"\"\n");
     assert_string_equal(formatted_value(slice_text("a b")), "\"a b\"\n");
@@ -77,9 +72,8 @@ static void test_log__values_are_bare_only_where_nothing_can_be_misread(void **s
                         "\"say \\\"hi\\\" \\\\\"\n");
 }
 
-static void test_log__no_value_drives_a_terminal_or_makes_a_line(void **state)
+UNIT(test_log__no_value_drives_a_terminal_or_makes_a_line)
 {
-    (void)state;
     assert_string_equal(formatted_value(slice_text("a\nlevel=error")),
                         "\"a\\x0alevel=error\"\n");
     assert_string_equal(formatted_value(slice_text("\x1b[2J\x7f")), "\"\\x1b[2J\\x7f\"\n");
@@ -96,9 +90,8 @@ static void test_log__no_value_drives_a_terminal_or_makes_a_line(void **state)
     }
 }
 
-static void test_log__long_values_and_long_lines_are_cut(void **state)
+UNIT(test_log__long_values_and_long_lines_are_cut)
 {
-    (void)state;
     char value[LOG_VALUE_LEN_MAX + 1];
     memset(value, 'a', sizeof value);
     assert_null(strstr(formatted_value(slice_from(value, LOG_VALUE_LEN_MAX)), "..."));
@@ -116,9 +109,8 @@ static void test_log__long_values_and_long_lines_are_cut(void **state)
     assert_string_equal(text + strlen(text) - 6, "\" ...\n");
 }
 
-static void test_log__writes_its_level_and_what_is_more_urgent(void **state)
+UNIT(test_log__writes_its_level_and_what_is_more_urgent)
 {
-    (void)state;
     struct lines lines = {0};
     struct log *log = log_create(
         &(struct log_config){.level = LOG_LEVEL_WARN, .sink = on_line, .ctx = &lines});
@@ -134,9 +126,8 @@ static void test_log__writes_its_level_and_what_is_more_urgent(void **state)
     log_destroy(log);
 }
 
-static void test_log__holds_back_a_flood_of_one_event_and_counts_it(void **state)
+UNIT(test_log__holds_back_a_flood_of_one_event_and_counts_it)
 {
-    (void)state;
     struct lines lines = {0};
     struct log *log = log_create(
         &(struct log_config){.level = LOG_LEVEL_INFO, .sink = on_line, .ctx = &lines});
@@ -160,9 +151,8 @@ static void test_log__holds_back_a_flood_of_one_event_and_counts_it(void **state
 }
 
 /* Runs with stderr replaced by a pipe that nobody reads. */
-static void test_log__a_reader_that_does_not_keep_up_costs_lines_not_time(void **state)
+UNIT(test_log__a_reader_that_does_not_keep_up_costs_lines_not_time)
 {
-    (void)state;
     int fds[2];
     int before = dup(STDERR_FILENO);
     assert_int_equal(pipe(fds), 0);
@@ -185,18 +175,4 @@ static void test_log__a_reader_that_does_not_keep_up_costs_lines_not_time(void *
     (void)close(fds[1]);
     assert_true(stats.dropped > 0);
     assert_true(stats.dropped < stats.lines);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_log__a_line_has_both_clocks_level_event_and_fields),
-        cmocka_unit_test(test_log__values_are_bare_only_where_nothing_can_be_misread),
-        cmocka_unit_test(test_log__no_value_drives_a_terminal_or_makes_a_line),
-        cmocka_unit_test(test_log__long_values_and_long_lines_are_cut),
-        cmocka_unit_test(test_log__writes_its_level_and_what_is_more_urgent),
-        cmocka_unit_test(test_log__holds_back_a_flood_of_one_event_and_counts_it),
-        cmocka_unit_test(test_log__a_reader_that_does_not_keep_up_costs_lines_not_time),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

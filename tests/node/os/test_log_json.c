@@ -1,15 +1,11 @@
 /* Lines of the log as JSON: their shape, escapes, and what is left of one that is too long. */
 #include "node/os/log.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-
-#include <cmocka.h>
 
 #define HEAD                                                                                       \
     "{\"time\":\"1970-01-01T00:00:01.500Z\",\"boot_ms\":7,\"level\":\"warn\",\"event\":\"x\""
@@ -30,9 +26,8 @@ static const char *json_of(const struct log_field *fields, unsigned count, uint6
     return text + strlen(HEAD);
 }
 
-static void test_log_json__numbers_are_numbers_and_ids_are_strings(void **state)
+UNIT(test_log_json__numbers_are_numbers_and_ids_are_strings)
 {
-    (void)state;
     const struct log_field fields[] = {log_u64("n", 5), log_i64("i", -5), log_id("id", 16),
                                        log_text("t", "5")};
     assert_string_equal(
@@ -41,31 +36,19 @@ static void test_log_json__numbers_are_numbers_and_ids_are_strings(void **state)
     assert_string_equal(json_of(NULL, 0, 0), "}\n");
 }
 
-static void test_log_json__any_bytes_become_printable_ascii(void **state)
+UNIT(test_log_json__any_bytes_become_printable_ascii)
 {
-    (void)state;
     struct log_field field = log_text("v", "\"\\\n\x7f\xc3\xa4\xf0\x9f\x98\x80\xff");
     assert_string_equal(json_of(&field, 1, 0),
                         ",\"v\":\"\\\"\\\\\\u000a\\u007f\\u00e4\\ud83d\\ude00\\ufffd\"}\n");
 }
 
-static void test_log_json__a_line_that_is_cut_is_still_an_object(void **state)
+UNIT(test_log_json__a_line_that_is_cut_is_still_an_object)
 {
-    (void)state;
     uint8_t value[LOG_VALUE_LEN_MAX + 1] = {0};
     const struct log_field fields[] = {log_bytes("a", slice_from(value, sizeof value)),
                                        log_bytes("b", slice_from(value, sizeof value))};
     const char *text = json_of(fields, 2, 0);
     assert_null(strstr(text, "\"b\""));
     assert_non_null(strstr(text, "\\u0000...\",\"truncated\":true}\n"));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_log_json__numbers_are_numbers_and_ids_are_strings),
-        cmocka_unit_test(test_log_json__any_bytes_become_printable_ascii),
-        cmocka_unit_test(test_log_json__a_line_that_is_cut_is_still_an_object),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,16 +2,13 @@
  * stalls, signals, and that nothing is left open. */
 #include "node/os/loop.h"
 
-#include <setjmp.h>
 #include <signal.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "tests/node/drive.h"
+#include "tests/unit.h"
 
 struct trace {
     struct loop *loop;
@@ -97,7 +94,7 @@ static void assert_turn_ends_are_last(const char *text)
 
 /* libraft completes its requests in prepare and check handles of its own. That the loop's run after
  * all of them rests on libuv's order, which an upgrade may change: then this test tells us. */
-static void test_loop__turn_ends_run_after_foreign_handles_timers_and_input(void **state)
+UNIT_WITH(test_loop__turn_ends_run_after_foreign_handles_timers_and_input, setup, teardown)
 {
     struct trace *trace = *state;
     struct uv_loop_s *uv = loop_uv(trace->loop);
@@ -146,7 +143,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
     trace->done = true;
 }
 
-static void test_loop__a_timer_never_fires_early(void **state)
+UNIT_WITH(test_loop__a_timer_never_fires_early, setup, teardown)
 {
     struct trace *trace = *state;
     trace->timer = loop_timer_create(trace->loop, on_timer, trace);
@@ -161,7 +158,7 @@ static void test_loop__a_timer_never_fires_early(void **state)
     loop_timer_destroy(trace->timer);
 }
 
-static void test_loop__a_timer_runs_after_the_input_of_its_turn(void **state)
+UNIT_WITH(test_loop__a_timer_runs_after_the_input_of_its_turn, setup, teardown)
 {
     struct trace *trace = *state;
     struct uv_loop_s *uv = loop_uv(trace->loop);
@@ -186,7 +183,7 @@ static void on_timer_again(void *ctx, uint64_t now_ns)
     loop_timer_set(trace->timer, 0); /* due at once, for ever */
 }
 
-static void test_loop__a_timer_that_is_always_due_runs_once_a_turn(void **state)
+UNIT_WITH(test_loop__a_timer_that_is_always_due_runs_once_a_turn, setup, teardown)
 {
     struct trace *trace = *state;
     trace->timer = loop_timer_create(trace->loop, on_timer_again, trace);
@@ -202,7 +199,7 @@ static void test_loop__a_timer_that_is_always_due_runs_once_a_turn(void **state)
     loop_timer_destroy(trace->other);
 }
 
-static void test_loop__a_timer_set_off_does_not_fire(void **state)
+UNIT_WITH(test_loop__a_timer_set_off_does_not_fire, setup, teardown)
 {
     struct trace *trace = *state;
     trace->timer = loop_timer_create(trace->loop, on_timer, trace);
@@ -221,7 +218,7 @@ static void on_timer_suicide(void *ctx, uint64_t now_ns)
     trace->done = true;
 }
 
-static void test_loop__a_timer_may_destroy_itself(void **state)
+UNIT_WITH(test_loop__a_timer_may_destroy_itself, setup, teardown)
 {
     struct trace *trace = *state;
     trace->timer = loop_timer_create(trace->loop, on_timer_suicide, trace);
@@ -239,7 +236,7 @@ static void on_turn_end_again(void *ctx, uint64_t now_ns)
     }
 }
 
-static void test_loop__turn_again_keeps_it_from_blocking(void **state)
+UNIT_WITH(test_loop__turn_again_keeps_it_from_blocking, setup, teardown)
 {
     struct trace *trace = *state;
     loop_add_turn_end(trace->loop, on_turn_end_again, trace);
@@ -280,7 +277,7 @@ static bool idles_without_stall(struct trace *trace)
     return false;
 }
 
-static void test_loop__a_long_callback_is_a_stall_and_idleness_is_none(void **state)
+UNIT_WITH(test_loop__a_long_callback_is_a_stall_and_idleness_is_none, setup, teardown)
 {
     struct trace *trace = *state;
     assert_true(idles_without_stall(trace));
@@ -315,7 +312,7 @@ static void on_input_busy(uv_async_t *handle)
 }
 
 /* What is read later in the same turn is judged by the time that it is then. */
-static void test_loop__a_stall_within_a_turn_is_seen_when_the_clock_is_refreshed(void **state)
+UNIT_WITH(test_loop__a_stall_within_a_turn_is_seen_when_the_clock_is_refreshed, setup, teardown)
 {
     struct trace *trace = *state;
     struct input input = {.trace = trace};
@@ -333,7 +330,7 @@ static void test_loop__a_stall_within_a_turn_is_seen_when_the_clock_is_refreshed
 
 /* The process is stopped while its loop blocks: nothing of ours runs long, yet what arrived
  * meanwhile is old. */
-static void test_loop__a_stopped_process_is_a_stall(void **state)
+UNIT_WITH(test_loop__a_stopped_process_is_a_stall, setup, teardown)
 {
     struct trace *trace = *state;
     drive_for(trace->loop, 1); /* before its first turn nothing can be late */
@@ -363,7 +360,7 @@ static void on_signal(void *ctx, int signal_number)
     trace->done = true;
 }
 
-static void test_loop__catches_both_signals_each_time(void **state)
+UNIT_WITH(test_loop__catches_both_signals_each_time, setup, teardown)
 {
     struct trace *trace = *state;
     loop_catch_signals(trace->loop, on_signal, trace);
@@ -376,9 +373,8 @@ static void test_loop__catches_both_signals_each_time(void **state)
     assert_string_equal(trace->text, "TIT");
 }
 
-static void test_loop__a_broken_pipe_does_not_kill(void **state)
+UNIT_WITH(test_loop__a_broken_pipe_does_not_kill, setup, teardown)
 {
-    (void)state;
     int fds[2];
     assert_int_equal(pipe(fds), 0);
     (void)close(fds[0]);
@@ -393,7 +389,7 @@ static void on_stop(void *ctx, uint64_t now_ns)
     loop_stop(trace->loop);
 }
 
-static void test_loop__runs_until_it_is_stopped(void **state)
+UNIT_WITH(test_loop__runs_until_it_is_stopped, setup, teardown)
 {
     struct trace *trace = *state;
     trace->timer = loop_timer_create(trace->loop, on_stop, trace);
@@ -443,32 +439,8 @@ static void close_with_closing_handle(void)
     }
 }
 
-static void test_loop__does_not_close_over_somebody_elses_handle(void **state)
+UNIT_WITH(test_loop__does_not_close_over_somebody_elses_handle, setup, teardown)
 {
-    (void)state;
     assert_int_not_equal(signal_of_child(close_with_open_handle), 0);
     assert_int_equal(signal_of_child(close_with_closing_handle), 0);
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(test_loop__turn_ends_run_after_foreign_handles_timers_and_input),
-        TEST(test_loop__a_timer_never_fires_early),
-        TEST(test_loop__a_timer_runs_after_the_input_of_its_turn),
-        TEST(test_loop__a_timer_that_is_always_due_runs_once_a_turn),
-        TEST(test_loop__a_timer_set_off_does_not_fire),
-        TEST(test_loop__a_timer_may_destroy_itself),
-        TEST(test_loop__turn_again_keeps_it_from_blocking),
-        TEST(test_loop__a_long_callback_is_a_stall_and_idleness_is_none),
-        TEST(test_loop__a_stall_within_a_turn_is_seen_when_the_clock_is_refreshed),
-        TEST(test_loop__a_stopped_process_is_a_stall),
-        TEST(test_loop__catches_both_signals_each_time),
-        TEST(test_loop__a_broken_pipe_does_not_kill),
-        TEST(test_loop__runs_until_it_is_stopped),
-        TEST(test_loop__does_not_close_over_somebody_elses_handle),
-    };
-#undef TEST
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

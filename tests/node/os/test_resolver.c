@@ -2,13 +2,9 @@
  * and after an answer. */
 #include "node/os/resolver.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
-
 #include "tests/node/drive.h"
 #include "tests/node/silent_name.h"
+#include "tests/unit.h"
 
 struct bed {
     struct loop *loop;
@@ -52,7 +48,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static void test_resolver__finds_addresses_with_the_port(void **state)
+UNIT_WITH(test_resolver__finds_addresses_with_the_port, setup, teardown)
 {
     struct bed *bed = *state;
     for (unsigned round = 1; round <= 2; round++) {
@@ -69,7 +65,7 @@ static void test_resolver__finds_addresses_with_the_port(void **state)
     resolver_close(bed->resolver);
 }
 
-static void test_resolver__answers_nobody_who_has_closed_it(void **state)
+UNIT_WITH(test_resolver__answers_nobody_who_has_closed_it, setup, teardown)
 {
     struct bed *bed = *state;
     resolver_look_up(bed->resolver, &localhost);
@@ -79,7 +75,7 @@ static void test_resolver__answers_nobody_who_has_closed_it(void **state)
 }
 
 /* The name server says nothing until the loop is gone. */
-static void test_resolver__is_not_held_up_by_a_silent_name_server(void **state)
+UNIT_WITH(test_resolver__is_not_held_up_by_a_silent_name_server, setup, teardown)
 {
     struct bed *bed = *state;
     const struct endpoint nowhere = {.name = SILENT_NAME};
@@ -90,17 +86,4 @@ static void test_resolver__is_not_held_up_by_a_silent_name_server(void **state)
     loop_destroy(bed->loop);
     silent_name_answer();
     assert_int_equal(loop_create(&bed->loop), STATUS_OK); /* for the teardown */
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(test_resolver__finds_addresses_with_the_port, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_resolver__answers_nobody_who_has_closed_it, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(test_resolver__is_not_held_up_by_a_silent_name_server,
-                                        setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

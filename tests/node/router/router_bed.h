@@ -85,9 +85,6 @@ struct bed {
 void bed_init(struct bed *bed, uint64_t seed);
 void bed_deinit(struct bed *bed);
 
-/* A case of cmocka that finds a bed of its own in `state`. */
-#define ROUTER_TEST(name) \
-    cmocka_unit_test_setup_teardown(test_router__##name, bed_set_up, bed_tear_down)
 int bed_set_up(void **state);
 int bed_tear_down(void **state);
 

@@ -1,12 +1,9 @@
 /* What is held back while numbers are settled: owners, keys, pages, and nothing afterwards. */
 #include "node/router/barriers.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 static struct op op_of(const char *ns, const char *owner, const struct key_item *keys,
                        uint32_t count)
@@ -26,9 +23,8 @@ static bool owns(const struct barriers *holds, const char *ns, const char *owner
     return barriers_block_owner(holds, slice_text(ns), slice_text(owner));
 }
 
-static void test_barriers__owner_keys_and_pages_of_one_namespace(void **state)
+UNIT(test_barriers__owner_keys_and_pages_of_one_namespace)
 {
-    (void)state;
     struct barriers holds;
     barriers_init(&holds);
     struct key_item keys[2] = {{.key = slice_text("a")}, {.key = slice_text("b")}};
@@ -51,9 +47,8 @@ static void test_barriers__owner_keys_and_pages_of_one_namespace(void **state)
     barriers_deinit(&holds);
 }
 
-static void test_barriers__without_keys_every_read_of_the_namespace_waits(void **state)
+UNIT(test_barriers__without_keys_every_read_of_the_namespace_waits)
 {
-    (void)state;
     struct barriers holds;
     barriers_init(&holds);
     struct op op = op_of("ns", "me", NULL, 0);
@@ -67,9 +62,8 @@ static void test_barriers__without_keys_every_read_of_the_namespace_waits(void *
     barriers_deinit(&holds);
 }
 
-static void test_barriers__two_holds_of_one_name_end_with_the_second(void **state)
+UNIT(test_barriers__two_holds_of_one_name_end_with_the_second)
 {
-    (void)state;
     struct barriers holds;
     barriers_init(&holds);
     struct key_item key = {.key = slice_text("a")};
@@ -89,9 +83,8 @@ static void test_barriers__two_holds_of_one_name_end_with_the_second(void **stat
     barriers_deinit(&holds);
 }
 
-static void test_barriers__thousands_come_and_go(void **state)
+UNIT(test_barriers__thousands_come_and_go)
 {
-    (void)state;
     enum { COUNT = 5000 };
     struct barriers holds;
     barriers_init(&holds);
@@ -116,15 +109,4 @@ static void test_barriers__thousands_come_and_go(void **state)
     }
     free(all);
     barriers_deinit(&holds);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_barriers__owner_keys_and_pages_of_one_namespace),
-        cmocka_unit_test(test_barriers__without_keys_every_read_of_the_namespace_waits),
-        cmocka_unit_test(test_barriers__two_holds_of_one_name_end_with_the_second),
-        cmocka_unit_test(test_barriers__thousands_come_and_go),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,6 @@
 /* When a log position counts as behind its target, and when as caught up again. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "node/router/lag.h"
+#include "tests/unit.h"
 
 #define STEP_MS        10u
 #define ENTRIES_PER_MS 100u
@@ -23,9 +18,8 @@ static unsigned trail(struct lag *lag, uint64_t from_ms, uint64_t to_ms, uint64_
     return changes;
 }
 
-static void test_lag__a_stuck_position_is_behind_after_a_second(void **state)
+UNIT(test_lag__a_stuck_position_is_behind_after_a_second)
 {
-    (void)state;
     struct lag lag = {0};
     lag_update(&lag, 8, 7, NS_PER_S);
     lag_update(&lag, 8, 7, 2 * NS_PER_S - 1);
@@ -38,17 +32,15 @@ static void test_lag__a_stuck_position_is_behind_after_a_second(void **state)
     assert_int_equal(lag_ns(&lag, 3 * NS_PER_S), 0);
 }
 
-static void test_lag__many_entries_for_a_moment_are_no_lag(void **state)
+UNIT(test_lag__many_entries_for_a_moment_are_no_lag)
 {
-    (void)state;
     struct lag lag = {0};
     assert_int_equal(trail(&lag, 10000, 60000, 900), 0);
     assert_int_equal(lag_ns(&lag, ms_to_ns(60000)), ms_to_ns(900));
 }
 
-static void test_lag__the_verdict_does_not_flap(void **state)
+UNIT(test_lag__the_verdict_does_not_flap)
 {
-    (void)state;
     struct lag lag = {0};
     assert_int_equal(trail(&lag, 10000, 20000, 1200), 1);
     assert_int_equal(trail(&lag, 20000, 30000, 600), 0);
@@ -57,22 +49,10 @@ static void test_lag__the_verdict_does_not_flap(void **state)
     assert_false(lag.behind);
 }
 
-static void test_lag__a_target_that_goes_back_is_not_waited_for(void **state)
+UNIT(test_lag__a_target_that_goes_back_is_not_waited_for)
 {
-    (void)state;
     struct lag lag = {0};
     lag_update(&lag, 100, 7, NS_PER_S);
     lag_update(&lag, 9, 8, 3 * NS_PER_S);
     assert_false(lag.behind);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_lag__a_stuck_position_is_behind_after_a_second),
-        cmocka_unit_test(test_lag__many_entries_for_a_moment_are_no_lag),
-        cmocka_unit_test(test_lag__the_verdict_does_not_flap),
-        cmocka_unit_test(test_lag__a_target_that_goes_back_is_not_waited_for),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

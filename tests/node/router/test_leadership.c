@@ -1,10 +1,6 @@
 /* Who is believed to lead, and when a node calls itself ready. */
 #include "node/router/leadership.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #define SELF 1u
 #define S (1000u * NS_PER_MS)
@@ -30,9 +26,8 @@ static void hear(struct leadership *leadership, uint64_t peer, uint64_t term, ui
     leadership_receive(leadership, &news, now_ns);
 }
 
-static void test_leadership__a_member_believes_its_replica(void **state)
+UNIT(test_leadership__a_member_believes_its_replica)
 {
-    (void)state;
     struct leadership leadership;
     leadership_init(&leadership);
     assert_int_equal(leadership_route(&leadership).kind, ROUTE_KIND_NONE);
@@ -52,9 +47,8 @@ static void test_leadership__a_member_believes_its_replica(void **state)
     assert_int_equal(leadership_route(&leadership).kind, ROUTE_KIND_NONE);
 }
 
-static void test_leadership__the_higher_term_counts(void **state)
+UNIT(test_leadership__the_higher_term_counts)
 {
-    (void)state;
     struct leadership leadership;
     leadership_init(&leadership);
     struct leadership_replica replica = member(3, 2);
@@ -73,9 +67,8 @@ static void test_leadership__the_higher_term_counts(void **state)
     assert_int_equal(leadership_route(&leadership).peer_id, 3);
 }
 
-static void test_leadership__a_member_that_lost_its_leader_knows_none(void **state)
+UNIT(test_leadership__a_member_that_lost_its_leader_knows_none)
 {
-    (void)state;
     struct leadership leadership;
     leadership_init(&leadership);
     struct leadership_replica replica = member(3, 2);
@@ -89,9 +82,8 @@ static void test_leadership__a_member_that_lost_its_leader_knows_none(void **sta
     assert_false(leadership_ready(&leadership, S, &checked_ns));
 }
 
-static void test_leadership__hearsay_fills_a_gap_only(void **state)
+UNIT(test_leadership__hearsay_fills_a_gap_only)
 {
-    (void)state;
     struct leadership leadership;
     leadership_init(&leadership);
     struct leadership_replica spare = {.node_id = SELF, .running = true};
@@ -108,9 +100,8 @@ static void test_leadership__hearsay_fills_a_gap_only(void **state)
     assert_int_equal(leadership_route(&leadership).kind, ROUTE_KIND_NONE);
 }
 
-static void test_leadership__a_spare_forgets_a_leader_whose_link_broke(void **state)
+UNIT(test_leadership__a_spare_forgets_a_leader_whose_link_broke)
 {
-    (void)state;
     struct leadership leadership;
     leadership_init(&leadership);
     struct leadership_replica spare = {.node_id = SELF, .running = true};
@@ -123,9 +114,8 @@ static void test_leadership__a_spare_forgets_a_leader_whose_link_broke(void **st
     assert_int_equal(leadership_route(&leadership).kind, ROUTE_KIND_NONE);
 }
 
-static void test_leadership__a_member_is_ready_once_it_reached_the_leaders_point(void **state)
+UNIT(test_leadership__a_member_is_ready_once_it_reached_the_leaders_point)
 {
-    (void)state;
     struct leadership leadership;
     leadership_init(&leadership);
     uint64_t checked_ns = 0;
@@ -155,9 +145,8 @@ static void test_leadership__a_member_is_ready_once_it_reached_the_leaders_point
     assert_false(leadership_ready(&leadership, 9 * S, &checked_ns));
 }
 
-static void test_leadership__a_spare_is_ready_for_one_second_after_it_heard(void **state)
+UNIT(test_leadership__a_spare_is_ready_for_one_second_after_it_heard)
 {
-    (void)state;
     struct leadership leadership;
     leadership_init(&leadership);
     uint64_t checked_ns = 0;
@@ -172,18 +161,4 @@ static void test_leadership__a_spare_is_ready_for_one_second_after_it_heard(void
     leadership_reached(&leadership, 5, 12 * S); /* it answered a read */
     assert_true(leadership_ready(&leadership, 13 * S, &checked_ns));
     assert_false(leadership_wants_probe(&leadership));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_leadership__a_member_believes_its_replica),
-        cmocka_unit_test(test_leadership__the_higher_term_counts),
-        cmocka_unit_test(test_leadership__a_member_that_lost_its_leader_knows_none),
-        cmocka_unit_test(test_leadership__hearsay_fills_a_gap_only),
-        cmocka_unit_test(test_leadership__a_spare_forgets_a_leader_whose_link_broke),
-        cmocka_unit_test(test_leadership__a_member_is_ready_once_it_reached_the_leaders_point),
-        cmocka_unit_test(test_leadership__a_spare_is_ready_for_one_second_after_it_heard),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,8 @@
 /* Reads that wait: shared rounds, other leaders, lost frames, due leases, nodes without a table. */
 #include "node/router/read_queue.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #define S (1000u * NS_PER_MS)
 #define MS NS_PER_MS
@@ -63,9 +60,8 @@ static void point(struct bed *bed, enum status status, uint64_t index, uint64_t 
     read_queue_point(&bed->reads, &reply, now_ns);
 }
 
-static void test_read_queue__one_round_serves_all_that_were_there(void **state)
+UNIT(test_read_queue__one_round_serves_all_that_were_there)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_SELF, true);
     for (unsigned i = 0; i < 3; i++) {
@@ -88,9 +84,8 @@ static void test_read_queue__one_round_serves_all_that_were_there(void **state)
 }
 
 /* While the table rests, rounds and failures go on; nothing is lost and the order stays. */
-static void test_read_queue__resting_keeps_answers_and_nothing_else(void **state)
+UNIT(test_read_queue__resting_keeps_answers_and_nothing_else)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_SELF, true);
     read_queue_add(&bed.reads, &bed.requests[0]);
@@ -120,9 +115,8 @@ static void test_read_queue__resting_keeps_answers_and_nothing_else(void **state
     assert_false(read_queue_has_waited(&bed.reads));
 }
 
-static void test_read_queue__a_follower_asks_its_leader_for_one_point_at_a_time(void **state)
+UNIT(test_read_queue__a_follower_asks_its_leader_for_one_point_at_a_time)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
     read_queue_add(&bed.reads, &bed.requests[0]);
@@ -141,9 +135,8 @@ static void test_read_queue__a_follower_asks_its_leader_for_one_point_at_a_time(
     assert_int_equal(bed.requests[0].read_clock_ms, 50); /* the leader's, not ours */
 }
 
-static void test_read_queue__another_leader_is_asked_at_once(void **state)
+UNIT(test_read_queue__another_leader_is_asked_at_once)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
     read_queue_add(&bed.reads, &bed.requests[0]);
@@ -161,9 +154,8 @@ static void test_read_queue__another_leader_is_asked_at_once(void **state)
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_WAIT);
 }
 
-static void test_read_queue__refused_and_lost_points_are_asked_for_again(void **state)
+UNIT(test_read_queue__refused_and_lost_points_are_asked_for_again)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
     read_queue_add(&bed.reads, &bed.requests[0]);
@@ -196,9 +188,8 @@ static void expect_silence(struct bed *bed, uint64_t asked_ns, uint64_t silence_
 }
 
 /* 260 ms there and back: the first question is given up 10 ms too early, the second is not. */
-static void test_read_queue__a_far_leader_is_given_time_to_answer(void **state)
+UNIT(test_read_queue__a_far_leader_is_given_time_to_answer)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
     read_queue_add(&bed.reads, &bed.requests[0]);
@@ -219,9 +210,8 @@ static void test_read_queue__a_far_leader_is_given_time_to_answer(void **state)
     expect_silence(&bed, 3 * S, 250 * MS, READ_EFFECT_KIND_ASK_PEER);
 }
 
-static void test_read_queue__silence_is_borne_4_s_at_most_and_of_one_leader(void **state)
+UNIT(test_read_queue__silence_is_borne_4_s_at_most_and_of_one_leader)
 {
-    (void)state;
     static const unsigned silences_ms[] = {250, 500, 1000, 2000, 4000, 4000};
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
@@ -241,9 +231,8 @@ static void test_read_queue__silence_is_borne_4_s_at_most_and_of_one_leader(void
 }
 
 /* The leader may wait for a due lease on top of that. Two that are lost together count as one. */
-static void test_read_queue__a_far_leader_is_given_time_for_whole_reads(void **state)
+UNIT(test_read_queue__a_far_leader_is_given_time_for_whole_reads)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, false);
     read_queue_add(&bed.reads, &bed.requests[0]);
@@ -261,9 +250,8 @@ static void test_read_queue__a_far_leader_is_given_time_for_whole_reads(void **s
     expect_silence(&bed, S + 1750 * MS, 1998 * MS + READ_QUEUE_DUE_NS, READ_EFFECT_KIND_QUERY);
 }
 
-static void test_read_queue__nobody_waits_any_more(void **state)
+UNIT(test_read_queue__nobody_waits_any_more)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_SELF, true);
     read_queue_add(&bed.reads, &bed.requests[0]);
@@ -277,9 +265,8 @@ static void test_read_queue__nobody_waits_any_more(void **state)
 }
 
 /* A round whose readers left, and which completes before it was cancelled. */
-static void test_read_queue__a_completion_that_nobody_wants_is_dropped(void **state)
+UNIT(test_read_queue__a_completion_that_nobody_wants_is_dropped)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_SELF, true);
     read_queue_add(&bed.reads, &bed.requests[0]);
@@ -290,9 +277,8 @@ static void test_read_queue__a_completion_that_nobody_wants_is_dropped(void **st
     assert_false(next(&bed, S));
 }
 
-static void test_read_queue__sixteen_rounds_and_no_more(void **state)
+UNIT(test_read_queue__sixteen_rounds_and_no_more)
 {
-    (void)state;
     static struct bed bed;
     static struct request many[READ_QUEUE_ROUNDS_MAX + 1];
     bed_init(&bed, ROUTE_KIND_SELF, true);
@@ -309,9 +295,8 @@ static void test_read_queue__sixteen_rounds_and_no_more(void **state)
     assert_int_equal(bed.effect.round, 3);
 }
 
-static void test_read_queue__a_due_lease_is_waited_for_500_ms(void **state)
+UNIT(test_read_queue__a_due_lease_is_waited_for_500_ms)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_SELF, true);
     read_queue_add(&bed.reads, &bed.requests[0]);
@@ -334,9 +319,8 @@ static void test_read_queue__a_due_lease_is_waited_for_500_ms(void **state)
     assert_true(bed.effect.final);
 }
 
-static void test_read_queue__a_node_without_a_table_asks_for_each_read(void **state)
+UNIT(test_read_queue__a_node_without_a_table_asks_for_each_read)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, false);
     read_queue_add(&bed.reads, &bed.requests[0]);
@@ -361,9 +345,8 @@ static void test_read_queue__a_node_without_a_table_asks_for_each_read(void **st
         &bed.requests[0]); /* an error for good goes to the caller */
 }
 
-static void test_read_queue__a_peers_read_is_answered_here_or_refused(void **state)
+UNIT(test_read_queue__a_peers_read_is_answered_here_or_refused)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
     bed.requests[0].no_hop = true;
@@ -388,9 +371,8 @@ static void test_read_queue__a_peers_read_is_answered_here_or_refused(void **sta
     assert_false(next(&bed, 9 * S));
 }
 
-static void test_read_queue__a_probe_is_a_round_without_readers(void **state)
+UNIT(test_read_queue__a_probe_is_a_round_without_readers)
 {
-    (void)state;
     static struct bed bed;
     bed_init(&bed, ROUTE_KIND_PEER, true);
     read_queue_want_probe(&bed.reads);
@@ -401,26 +383,4 @@ static void test_read_queue__a_probe_is_a_round_without_readers(void **state)
     ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_WAIT);
     assert_int_equal(read_queue_reached(&bed.reads, bed.effect.round, STATUS_OK, 0, S), 1);
     assert_false(next(&bed, S));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_read_queue__one_round_serves_all_that_were_there),
-        cmocka_unit_test(test_read_queue__resting_keeps_answers_and_nothing_else),
-        cmocka_unit_test(test_read_queue__a_follower_asks_its_leader_for_one_point_at_a_time),
-        cmocka_unit_test(test_read_queue__another_leader_is_asked_at_once),
-        cmocka_unit_test(test_read_queue__refused_and_lost_points_are_asked_for_again),
-        cmocka_unit_test(test_read_queue__a_far_leader_is_given_time_to_answer),
-        cmocka_unit_test(test_read_queue__silence_is_borne_4_s_at_most_and_of_one_leader),
-        cmocka_unit_test(test_read_queue__a_far_leader_is_given_time_for_whole_reads),
-        cmocka_unit_test(test_read_queue__nobody_waits_any_more),
-        cmocka_unit_test(test_read_queue__a_completion_that_nobody_wants_is_dropped),
-        cmocka_unit_test(test_read_queue__sixteen_rounds_and_no_more),
-        cmocka_unit_test(test_read_queue__a_due_lease_is_waited_for_500_ms),
-        cmocka_unit_test(test_read_queue__a_node_without_a_table_asks_for_each_read),
-        cmocka_unit_test(test_read_queue__a_peers_read_is_answered_here_or_refused),
-        cmocka_unit_test(test_read_queue__a_probe_is_a_round_without_readers),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,14 +2,11 @@
  * (hazard I7). */
 #include "node/router/request.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/codec/command_codec.h"
+#include "tests/unit.h"
 
 struct keys {
     struct key_item items[KEYS_MAX];
@@ -89,9 +86,8 @@ static enum status answer(struct request *request, uint32_t part, enum outcome_k
     return st;
 }
 
-static void test_request__one_key_is_one_part(void **state)
+UNIT(test_request__one_key_is_one_part)
 {
-    (void)state;
     struct keys *keys = keys_create();
     struct proto_request asked = asked_of(keys, OP_KIND_RENEW, 1);
     struct request *request = request_new(&asked);
@@ -112,9 +108,8 @@ static void test_request__one_key_is_one_part(void **state)
 }
 
 /* Every part is a command that fits, and together they are the keys, each once and in order. */
-static void test_request__10000_keys_are_cut_into_parts_that_fit(void **state)
+UNIT(test_request__10000_keys_are_cut_into_parts_that_fit)
 {
-    (void)state;
     struct keys *keys = keys_create();
     struct proto_request asked = asked_of(keys, OP_KIND_RENEW, KEYS_MAX);
     struct request *request = request_new(&asked);
@@ -157,9 +152,8 @@ static void test_request__10000_keys_are_cut_into_parts_that_fit(void **state)
     free(keys);
 }
 
-static void test_request__the_longest_keys_and_metadata_fit(void **state)
+UNIT(test_request__the_longest_keys_and_metadata_fit)
 {
-    (void)state;
     struct keys *keys = keys_create();
     static uint8_t text[META_LEN_MAX];
     memset(text, 'm', sizeof text);
@@ -224,9 +218,8 @@ static void join(uint32_t count, uint32_t distinct)
     free(keys);
 }
 
-static void test_request__i7_a_repeated_key_is_done_once_and_answered_twice(void **state)
+UNIT(test_request__i7_a_repeated_key_is_done_once_and_answered_twice)
 {
-    (void)state;
     join(2, 1);
     join(2, 2);
     join(7, 3);
@@ -237,9 +230,8 @@ static void test_request__i7_a_repeated_key_is_done_once_and_answered_twice(void
     join(KEYS_MAX, 77);
 }
 
-static void test_request__a_failed_part_shows_in_place_of_its_keys(void **state)
+UNIT(test_request__a_failed_part_shows_in_place_of_its_keys)
 {
-    (void)state;
     struct keys *keys = keys_create();
     struct proto_request asked = asked_of(keys, OP_KIND_RENEW, 3000);
     struct request *request = request_new(&asked);
@@ -264,9 +256,8 @@ static void test_request__a_failed_part_shows_in_place_of_its_keys(void **state)
     free(keys);
 }
 
-static void test_request__parts_that_fail_alike_are_one_error(void **state)
+UNIT(test_request__parts_that_fail_alike_are_one_error)
 {
-    (void)state;
     struct keys *keys = keys_create();
     struct proto_request asked = asked_of(keys, OP_KIND_RENEW, 3000);
     struct request *request = request_new(&asked);
@@ -281,9 +272,8 @@ static void test_request__parts_that_fail_alike_are_one_error(void **state)
     free(keys);
 }
 
-static void test_request__one_key_at_a_limit_is_an_error_that_names_it(void **state)
+UNIT(test_request__one_key_at_a_limit_is_an_error_that_names_it)
 {
-    (void)state;
     struct keys *keys = keys_create();
     struct proto_request asked = asked_of(keys, OP_KIND_CLAIM, 1);
     struct request *request = request_new(&asked);
@@ -305,9 +295,8 @@ static void test_request__one_key_at_a_limit_is_an_error_that_names_it(void **st
     free(keys);
 }
 
-static void test_request__a_grace_beyond_the_retention_is_invalid(void **state)
+UNIT(test_request__a_grace_beyond_the_retention_is_invalid)
 {
-    (void)state;
     struct keys *keys = keys_create();
     struct proto_request asked = asked_of(keys, OP_KIND_CLAIM, 1);
     asked.op.adopt = true;
@@ -332,9 +321,8 @@ static void test_request__a_grace_beyond_the_retention_is_invalid(void **state)
 }
 
 /* A result of another operation, of fewer keys, or with an outcome that no state machine makes. */
-static void test_request__results_that_do_not_fit_are_malformed(void **state)
+UNIT(test_request__results_that_do_not_fit_are_malformed)
 {
-    (void)state;
     struct keys *keys = keys_create();
     struct proto_request asked = asked_of(keys, OP_KIND_RENEW, 2);
     struct request *request = request_new(&asked);
@@ -382,9 +370,8 @@ static void test_request__results_that_do_not_fit_are_malformed(void **state)
     free(keys);
 }
 
-static void test_request__departures_reach_the_reply(void **state)
+UNIT(test_request__departures_reach_the_reply)
 {
-    (void)state;
     struct proto_request asked = {
         .method = PROTO_METHOD_RENEW_ALL,
         .op = {.kind = OP_KIND_RENEW_ALL,
@@ -419,21 +406,4 @@ static void test_request__departures_reach_the_reply(void **state)
     result_decoder_destroy(decoder);
     buf_deinit(&bytes);
     request_free(request);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_request__one_key_is_one_part),
-        cmocka_unit_test(test_request__10000_keys_are_cut_into_parts_that_fit),
-        cmocka_unit_test(test_request__the_longest_keys_and_metadata_fit),
-        cmocka_unit_test(test_request__i7_a_repeated_key_is_done_once_and_answered_twice),
-        cmocka_unit_test(test_request__a_failed_part_shows_in_place_of_its_keys),
-        cmocka_unit_test(test_request__parts_that_fail_alike_are_one_error),
-        cmocka_unit_test(test_request__one_key_at_a_limit_is_an_error_that_names_it),
-        cmocka_unit_test(test_request__a_grace_beyond_the_retention_is_invalid),
-        cmocka_unit_test(test_request__results_that_do_not_fit_are_malformed),
-        cmocka_unit_test(test_request__departures_reach_the_reply),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,16 +2,12 @@
  * caller was told a lie in the end. */
 #include "node/router/router.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "fsm/base/rng.h"
 #include "tests/node/router/router_bed.h"
+#include "tests/unit.h"
 
 static void soak_leaders(struct bed *bed, struct rng *rng)
 {
@@ -128,9 +124,8 @@ static void finish_soak(struct bed *bed)
 /* Each call has a key of its own, so that the state machine shows at the end what became of it:
  * granted, the lease is there; refused as not done, it never was; unknown and settled, it is
  * gone. */
-static void test_router__chance_finds_no_lie(void **state)
+UNIT(test_router__chance_finds_no_lie)
 {
-    (void)state;
     unsigned granted = 0;
     unsigned unknown = 0;
     unsigned unavailable = 0;
@@ -218,9 +213,8 @@ static void soak_waiting(struct bed *bed, uint64_t seed)
 
 /* Few keys and many who wait for them, each under an owner's name of its own. Whoever was not
  * granted the key does not have it in the end, and nobody waits beyond his deadline. */
-static void test_router__chance_keeps_nobody_waiting_for_ever(void **state)
+UNIT(test_router__chance_keeps_nobody_waiting_for_ever)
 {
-    (void)state;
     unsigned granted = 0;
     unsigned waited = 0;
     unsigned refused = 0;
@@ -252,13 +246,4 @@ static void test_router__chance_keeps_nobody_waiting_for_ever(void **state)
         free(bed);
     }
     assert_true(granted > 5000 && waited > 2000 && refused > 5000 && unknown > 1000);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_router__chance_finds_no_lie),
-        cmocka_unit_test(test_router__chance_keeps_nobody_waiting_for_ever),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

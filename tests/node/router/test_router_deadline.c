@@ -2,15 +2,10 @@
  * taken back, and that nobody knows, where one may still be executed. */
 #include "node/router/router.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/node/router/router_bed.h"
+#include "tests/unit.h"
 
-static void test_router__deadline_without_a_leader_is_unavailable(void **state)
+UNIT_WITH(test_router__deadline_without_a_leader_is_unavailable, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_orphan(bed);
@@ -25,7 +20,7 @@ static void test_router__deadline_without_a_leader_is_unavailable(void **state)
     assert_int_equal(bed_stats(bed).unavailable, 1);
 }
 
-static void test_router__deadline_after_refusals_only_is_unavailable(void **state)
+UNIT_WITH(test_router__deadline_after_refusals_only_is_unavailable, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -41,7 +36,7 @@ static void test_router__deadline_after_refusals_only_is_unavailable(void **stat
     assert_int_equal(bed_stats(bed).unconfirmed, 0);
 }
 
-static void test_router__not_done_after_maybe_stays_maybe(void **state)
+UNIT_WITH(test_router__not_done_after_maybe_stays_maybe, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -54,7 +49,7 @@ static void test_router__not_done_after_maybe_stays_maybe(void **state)
     assert_int_equal(bed_stats(bed).settling, 1);
 }
 
-static void test_router__a_late_refusal_of_every_copy_makes_it_not_done(void **state)
+UNIT_WITH(test_router__a_late_refusal_of_every_copy_makes_it_not_done, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -69,7 +64,7 @@ static void test_router__a_late_refusal_of_every_copy_makes_it_not_done(void **s
     assert_int_equal(bed_stats(bed).settling, 0);
 }
 
-static void test_router__nothing_is_sent_at_or_after_the_deadline(void **state)
+UNIT_WITH(test_router__nothing_is_sent_at_or_after_the_deadline, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -83,7 +78,7 @@ static void test_router__nothing_is_sent_at_or_after_the_deadline(void **state)
 }
 
 /* A certain refusal stays one however often it was repeated until the deadline. */
-static void test_router__any_number_of_refusals_is_not_done(void **state)
+UNIT_WITH(test_router__any_number_of_refusals_is_not_done, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -127,7 +122,7 @@ static enum status first_refused_last(struct bed *bed, unsigned refused)
     return bed->calls[call].status;
 }
 
-static void test_router__a_refusal_counts_for_the_63_that_came_after_it(void **state)
+UNIT_WITH(test_router__a_refusal_counts_for_the_63_that_came_after_it, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     enum status st = first_refused_last(bed, 62);
@@ -135,7 +130,7 @@ static void test_router__a_refusal_counts_for_the_63_that_came_after_it(void **s
     assert_int_equal(bed_stats(bed).settles, 0);
 }
 
-static void test_router__what_is_open_for_longer_stays_unknown(void **state)
+UNIT_WITH(test_router__what_is_open_for_longer_stays_unknown, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     assert_int_equal(first_refused_last(bed, 63), STATUS_UNKNOWN);
@@ -144,7 +139,7 @@ static void test_router__what_is_open_for_longer_stays_unknown(void **state)
 
 /* --- what the replica here has not submitted */
 
-static void test_router__what_still_waits_at_the_deadline_was_not_done(void **state)
+UNIT_WITH(test_router__what_still_waits_at_the_deadline_was_not_done, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -160,7 +155,7 @@ static void test_router__what_still_waits_at_the_deadline_was_not_done(void **st
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__what_is_under_way_at_the_deadline_is_unknown(void **state)
+UNIT_WITH(test_router__what_is_under_way_at_the_deadline_is_unknown, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -174,7 +169,7 @@ static void test_router__what_is_under_way_at_the_deadline_is_unknown(void **sta
 }
 
 /* Taking the last sending back says nothing of an earlier one. */
-static void test_router__what_is_taken_back_leaves_earlier_sendings_open(void **state)
+UNIT_WITH(test_router__what_is_taken_back_leaves_earlier_sendings_open, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -188,7 +183,7 @@ static void test_router__what_is_taken_back_leaves_earlier_sendings_open(void **
     assert_int_equal(bed_stats(bed).settling, 1);
 }
 
-static void test_router__what_was_answered_is_not_taken_back(void **state)
+UNIT_WITH(test_router__what_was_answered_is_not_taken_back, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -204,7 +199,7 @@ static void test_router__what_was_answered_is_not_taken_back(void **state)
     assert_int_equal(bed_stats(bed).settles, 0);
 }
 
-static void test_router__a_caller_that_leaves_takes_back_what_waits(void **state)
+UNIT_WITH(test_router__a_caller_that_leaves_takes_back_what_waits, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -216,7 +211,7 @@ static void test_router__a_caller_that_leaves_takes_back_what_waits(void **state
     assert_int_equal(bed_stats(bed).settles, 0);
 }
 
-static void test_router__settles_are_never_taken_back(void **state)
+UNIT_WITH(test_router__settles_are_never_taken_back, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -228,25 +223,4 @@ static void test_router__settles_are_never_taken_back(void **state)
     router_end(bed->router, bed->now_ns);
     assert_int_equal(bed->withdrawn, 0);
     assert_true(router_idle(bed->router));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        ROUTER_TEST(deadline_without_a_leader_is_unavailable),
-        ROUTER_TEST(deadline_after_refusals_only_is_unavailable),
-        ROUTER_TEST(not_done_after_maybe_stays_maybe),
-        ROUTER_TEST(a_late_refusal_of_every_copy_makes_it_not_done),
-        ROUTER_TEST(nothing_is_sent_at_or_after_the_deadline),
-        ROUTER_TEST(any_number_of_refusals_is_not_done),
-        ROUTER_TEST(a_refusal_counts_for_the_63_that_came_after_it),
-        ROUTER_TEST(what_is_open_for_longer_stays_unknown),
-        ROUTER_TEST(what_still_waits_at_the_deadline_was_not_done),
-        ROUTER_TEST(what_is_under_way_at_the_deadline_is_unknown),
-        ROUTER_TEST(what_is_taken_back_leaves_earlier_sendings_open),
-        ROUTER_TEST(what_was_answered_is_not_taken_back),
-        ROUTER_TEST(a_caller_that_leaves_takes_back_what_waits),
-        ROUTER_TEST(settles_are_never_taken_back),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

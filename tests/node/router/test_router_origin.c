@@ -2,15 +2,10 @@
  * the state machine has forgotten it, what was sent once goes again under a new one. */
 #include "node/router/router.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/node/router/router_bed.h"
+#include "tests/unit.h"
 
-static void test_router__nothing_is_sent_before_the_origin_is_known(void **state)
+UNIT_WITH(test_router__nothing_is_sent_before_the_origin_is_known, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     uint32_t call = bed_take(bed, "k", "a", 5000);
@@ -28,7 +23,8 @@ static void test_router__nothing_is_sent_before_the_origin_is_known(void **state
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__a_refused_opening_is_tried_again_with_another_nonce(void **state)
+UNIT_WITH(test_router__a_refused_opening_is_tried_again_with_another_nonce,
+          bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_take(bed, "k", "a", 5000);
@@ -40,7 +36,7 @@ static void test_router__a_refused_opening_is_tried_again_with_another_nonce(voi
         slice_equal(buf_slice(&bed->sendings[0].command), buf_slice(&bed->sendings[1].command)));
 }
 
-static void test_router__a_late_opening_makes_an_origin_that_nobody_uses(void **state)
+UNIT_WITH(test_router__a_late_opening_makes_an_origin_that_nobody_uses, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_follow(bed, 2, 1);
@@ -63,7 +59,7 @@ static void forget_origins(struct bed *bed)
     fsm_apply(bed->fsm, ++bed->index, &entry, NULL, NULL);
 }
 
-static void test_router__sent_once_goes_again_under_a_new_origin(void **state)
+UNIT_WITH(test_router__sent_once_goes_again_under_a_new_origin, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -90,7 +86,7 @@ static void test_router__sent_once_goes_again_under_a_new_origin(void **state)
     assert_int_equal(bed_stats(bed).unconfirmed, 0);
 }
 
-static void test_router__sent_twice_to_a_forgotten_origin_is_unknown(void **state)
+UNIT_WITH(test_router__sent_twice_to_a_forgotten_origin_is_unknown, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -107,7 +103,7 @@ static void test_router__sent_twice_to_a_forgotten_origin_is_unknown(void **stat
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__settles_of_a_forgotten_origin_are_done(void **state)
+UNIT_WITH(test_router__settles_of_a_forgotten_origin_are_done, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -122,7 +118,8 @@ static void test_router__settles_of_a_forgotten_origin_are_done(void **state)
     assert_int_equal(bed->calls[waiting].outcome, OUTCOME_KIND_GRANTED);
 }
 
-static void test_router__an_answer_before_the_origin_was_forgotten_still_counts(void **state)
+UNIT_WITH(test_router__an_answer_before_the_origin_was_forgotten_still_counts,
+          bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -136,18 +133,4 @@ static void test_router__an_answer_before_the_origin_was_forgotten_still_counts(
     bed_settle_all(bed);
     assert_int_equal(bed->calls[second].outcome, OUTCOME_KIND_GRANTED);
     assert_true(router_idle(bed->router));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        ROUTER_TEST(nothing_is_sent_before_the_origin_is_known),
-        ROUTER_TEST(a_refused_opening_is_tried_again_with_another_nonce),
-        ROUTER_TEST(a_late_opening_makes_an_origin_that_nobody_uses),
-        ROUTER_TEST(sent_once_goes_again_under_a_new_origin),
-        ROUTER_TEST(sent_twice_to_a_forgotten_origin_is_unknown),
-        ROUTER_TEST(settles_of_a_forgotten_origin_are_done),
-        ROUTER_TEST(an_answer_before_the_origin_was_forgotten_still_counts),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

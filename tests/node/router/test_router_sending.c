@@ -2,15 +2,10 @@
  * late copies, refusals, strange answers, and the end of the node. */
 #include "node/router/router.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/node/router/router_bed.h"
+#include "tests/unit.h"
 
-static void test_router__r1_a_retried_take_steals_nothing(void **state)
+UNIT_WITH(test_router__r1_a_retried_take_steals_nothing, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -42,7 +37,7 @@ static void test_router__r1_a_retried_take_steals_nothing(void **state)
     assert_int_equal(bed->calls[renewal].outcome, OUTCOME_KIND_LOST);
 }
 
-static void test_router__r5_no_reply_before_the_answer(void **state)
+UNIT_WITH(test_router__r5_no_reply_before_the_answer, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -55,7 +50,7 @@ static void test_router__r5_no_reply_before_the_answer(void **state)
     assert_int_equal(bed->calls[call].replies, 1);
 }
 
-static void test_router__another_leader_gets_the_same_number_at_once(void **state)
+UNIT_WITH(test_router__another_leader_gets_the_same_number_at_once, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -69,7 +64,7 @@ static void test_router__another_leader_gets_the_same_number_at_once(void **stat
     assert_int_equal(bed->sendings[1].at_ns, bed->now_ns);
 }
 
-static void test_router__the_same_leader_in_a_new_term_gets_it_again(void **state)
+UNIT_WITH(test_router__the_same_leader_in_a_new_term_gets_it_again, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -80,7 +75,8 @@ static void test_router__the_same_leader_in_a_new_term_gets_it_again(void **stat
     assert_int_equal(bed->sendings[1].term, 3);
 }
 
-static void test_router__what_the_replica_here_has_waits_for_its_completion(void **state)
+UNIT_WITH(test_router__what_the_replica_here_has_waits_for_its_completion,
+          bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -93,7 +89,7 @@ static void test_router__what_the_replica_here_has_waits_for_its_completion(void
     assert_int_equal(bed->sendings[1].peer_id, 2);
 }
 
-static void test_router__an_unanswered_forward_is_sent_again(void **state)
+UNIT_WITH(test_router__an_unanswered_forward_is_sent_again, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -114,7 +110,7 @@ static void test_router__an_unanswered_forward_is_sent_again(void **state)
     assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_GRANTED);
 }
 
-static void test_router__a_refused_sending_pauses_longer_each_time(void **state)
+UNIT_WITH(test_router__a_refused_sending_pauses_longer_each_time, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -133,7 +129,7 @@ static void test_router__a_refused_sending_pauses_longer_each_time(void **state)
 }
 
 /* Not executed and not kept: the number may be sent again, and still be executed once. */
-static void test_router__a_number_that_was_not_kept_is_sent_again(void **state)
+UNIT_WITH(test_router__a_number_that_was_not_kept_is_sent_again, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -156,7 +152,7 @@ static void test_router__a_number_that_was_not_kept_is_sent_again(void **state)
 
 /* While the way to the leader is full nothing is sent; the time that is left is counted from when
  * it is. */
-static void test_router__a_forward_waits_here_and_not_on_its_way(void **state)
+UNIT_WITH(test_router__a_forward_waits_here_and_not_on_its_way, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -180,7 +176,7 @@ static void test_router__a_forward_waits_here_and_not_on_its_way(void **state)
     assert_int_equal(bed->sending_count, 2);
 }
 
-static void test_router__strange_answers_change_nothing(void **state)
+UNIT_WITH(test_router__strange_answers_change_nothing, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -210,7 +206,7 @@ static void test_router__strange_answers_change_nothing(void **state)
     assert_int_equal(bed->calls[call].replies, 1);
 }
 
-static void test_router__refused_for_good_is_an_internal_error(void **state)
+UNIT_WITH(test_router__refused_for_good_is_an_internal_error, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -220,7 +216,7 @@ static void test_router__refused_for_good_is_an_internal_error(void **state)
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__the_end_answers_everything_once(void **state)
+UNIT_WITH(test_router__the_end_answers_everything_once, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -241,23 +237,4 @@ static void test_router__the_end_answers_everything_once(void **state)
     assert_int_equal(bed->calls[unsent].status, STATUS_CLOSING);
     assert_int_equal(bed->calls[read].status, STATUS_CLOSING);
     assert_true(router_idle(bed->router));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        ROUTER_TEST(r1_a_retried_take_steals_nothing),
-        ROUTER_TEST(r5_no_reply_before_the_answer),
-        ROUTER_TEST(another_leader_gets_the_same_number_at_once),
-        ROUTER_TEST(the_same_leader_in_a_new_term_gets_it_again),
-        ROUTER_TEST(what_the_replica_here_has_waits_for_its_completion),
-        ROUTER_TEST(an_unanswered_forward_is_sent_again),
-        ROUTER_TEST(a_refused_sending_pauses_longer_each_time),
-        ROUTER_TEST(a_number_that_was_not_kept_is_sent_again),
-        ROUTER_TEST(a_forward_waits_here_and_not_on_its_way),
-        ROUTER_TEST(strange_answers_change_nothing),
-        ROUTER_TEST(refused_for_good_is_an_internal_error),
-        ROUTER_TEST(the_end_answers_everything_once),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,15 +2,10 @@
  * and whoever could notice waits until that is certain. */
 #include "node/router/router.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/node/router/router_bed.h"
+#include "tests/unit.h"
 
-static void test_router__settled_before_it_was_applied_is_void(void **state)
+UNIT_WITH(test_router__settled_before_it_was_applied_is_void, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -29,7 +24,7 @@ static void test_router__settled_before_it_was_applied_is_void(void **state)
     assert_null(bed_holder(bed, "k").base);
 }
 
-static void test_router__settled_after_it_was_applied_ends_the_lease(void **state)
+UNIT_WITH(test_router__settled_after_it_was_applied_ends_the_lease, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -41,7 +36,7 @@ static void test_router__settled_after_it_was_applied_ends_the_lease(void **stat
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__a_lease_that_was_held_before_is_kept_when_settled(void **state)
+UNIT_WITH(test_router__a_lease_that_was_held_before_is_kept_when_settled, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -56,7 +51,7 @@ static void test_router__a_lease_that_was_held_before_is_kept_when_settled(void 
     assert_true(slice_equal(bed_holder(bed, "k"), slice_text("a")));
 }
 
-static void test_router__a_settle_is_sent_until_it_is_answered(void **state)
+UNIT_WITH(test_router__a_settle_is_sent_until_it_is_answered, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -80,7 +75,7 @@ static void test_router__a_settle_is_sent_until_it_is_answered(void **state)
 }
 
 /* What the state machine could not keep is not void yet: only then may the number be confirmed. */
-static void test_router__a_settle_that_was_not_kept_is_sent_again(void **state)
+UNIT_WITH(test_router__a_settle_that_was_not_kept_is_sent_again, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -100,7 +95,7 @@ static void test_router__a_settle_that_was_not_kept_is_sent_again(void **state)
 
 /* --- who waits meanwhile */
 
-static void test_router__while_settling_the_owner_and_the_key_wait(void **state)
+UNIT_WITH(test_router__while_settling_the_owner_and_the_key_wait, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -132,7 +127,7 @@ static void test_router__while_settling_the_owner_and_the_key_wait(void **state)
     assert_int_equal(bed->reads_asked_peer, 2);
 }
 
-static void test_router__what_is_held_back_ends_at_its_deadline(void **state)
+UNIT_WITH(test_router__what_is_held_back_ends_at_its_deadline, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -146,7 +141,7 @@ static void test_router__what_is_held_back_ends_at_its_deadline(void **state)
     assert_int_equal(status_api_error(bed->calls[read].status), API_ERROR_UNAVAILABLE);
 }
 
-static void test_router__a_stale_read_is_not_held_back(void **state)
+UNIT_WITH(test_router__a_stale_read_is_not_held_back, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -165,7 +160,7 @@ static void test_router__a_stale_read_is_not_held_back(void **state)
 
 /* --- callers that got no reply */
 
-static void test_router__a_grant_that_was_not_written_is_settled(void **state)
+UNIT_WITH(test_router__a_grant_that_was_not_written_is_settled, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -186,7 +181,8 @@ static void test_router__a_grant_that_was_not_written_is_settled(void **state)
     assert_int_equal(bed_stats(bed).unconfirmed, 0);
 }
 
-static void test_router__other_outcomes_that_were_not_written_are_confirmed(void **state)
+UNIT_WITH(test_router__other_outcomes_that_were_not_written_are_confirmed,
+          bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -208,7 +204,7 @@ static void test_router__other_outcomes_that_were_not_written_are_confirmed(void
     assert_int_equal(bed_stats(bed).unconfirmed, 0);
 }
 
-static void test_router__abandoned_before_it_was_sent_leaves_nothing(void **state)
+UNIT_WITH(test_router__abandoned_before_it_was_sent_leaves_nothing, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_orphan(bed);
@@ -224,7 +220,7 @@ static void test_router__abandoned_before_it_was_sent_leaves_nothing(void **stat
     assert_int_equal(bed_stats(bed).unconfirmed, 0);
 }
 
-static void test_router__abandoned_after_it_was_sent_is_settled(void **state)
+UNIT_WITH(test_router__abandoned_after_it_was_sent_is_settled, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -236,23 +232,4 @@ static void test_router__abandoned_after_it_was_sent_is_settled(void **state)
     assert_null(bed_holder(bed, "k").base);
     assert_true(router_idle(bed->router));
     assert_int_equal(bed->calls[call].replies, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        ROUTER_TEST(settled_before_it_was_applied_is_void),
-        ROUTER_TEST(settled_after_it_was_applied_ends_the_lease),
-        ROUTER_TEST(a_lease_that_was_held_before_is_kept_when_settled),
-        ROUTER_TEST(a_settle_is_sent_until_it_is_answered),
-        ROUTER_TEST(a_settle_that_was_not_kept_is_sent_again),
-        ROUTER_TEST(while_settling_the_owner_and_the_key_wait),
-        ROUTER_TEST(what_is_held_back_ends_at_its_deadline),
-        ROUTER_TEST(a_stale_read_is_not_held_back),
-        ROUTER_TEST(a_grant_that_was_not_written_is_settled),
-        ROUTER_TEST(other_outcomes_that_were_not_written_are_confirmed),
-        ROUTER_TEST(abandoned_before_it_was_sent_leaves_nothing),
-        ROUTER_TEST(abandoned_after_it_was_sent_is_settled),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,14 +2,10 @@
  */
 #include "node/router/router.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 
-#include <cmocka.h>
-
 #include "tests/node/router/router_bed.h"
+#include "tests/unit.h"
 
 #define RENEWAL_MS 3333u /* a third of the longest TTL of a ticket, rounded down */
 
@@ -73,7 +69,8 @@ static enum op_kind last_sent(const struct bed *bed)
     return bed->sendings[bed->sending_count - 1].kind;
 }
 
-static void test_router__a_handover_is_two_commands_among_a_thousand_waiters(void **state)
+UNIT_WITH(test_router__a_handover_is_two_commands_among_a_thousand_waiters,
+          bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t first = bed->call_count;
@@ -95,7 +92,7 @@ static void test_router__a_handover_is_two_commands_among_a_thousand_waiters(voi
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__a_renewal_makes_up_for_a_lost_wakeup(void **state)
+UNIT_WITH(test_router__a_renewal_makes_up_for_a_lost_wakeup, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t call = queue_up(bed, "a", 50000, false);
@@ -109,7 +106,7 @@ static void test_router__a_renewal_makes_up_for_a_lost_wakeup(void **state)
     assert_int_equal(bed->calls[call].waited_ms, RENEWAL_MS);
 }
 
-static void test_router__a_wakeup_may_arrive_before_its_refusal(void **state)
+UNIT_WITH(test_router__a_wakeup_may_arrive_before_its_refusal, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t call = ask(bed, "a", 50000, false);
@@ -121,7 +118,7 @@ static void test_router__a_wakeup_may_arrive_before_its_refusal(void **state)
     assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_GRANTED);
 }
 
-static void test_router__a_snapshot_wakes_every_ticket_once(void **state)
+UNIT_WITH(test_router__a_snapshot_wakes_every_ticket_once, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     queue_up(bed, "a", 50000, false);
@@ -134,7 +131,7 @@ static void test_router__a_snapshot_wakes_every_ticket_once(void **state)
 }
 
 /* It could be in flight at the deadline, and the caller would get UNKNOWN for a refusal. */
-static void test_router__no_ticket_is_renewed_just_before_the_wait_ends(void **state)
+UNIT_WITH(test_router__no_ticket_is_renewed_just_before_the_wait_ends, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t call = queue_up(bed, "a", RENEWAL_MS + 2, true);
@@ -144,7 +141,7 @@ static void test_router__no_ticket_is_renewed_just_before_the_wait_ends(void **s
     assert_int_equal(bed->sending_count, sent);
 }
 
-static void test_router__a_withdrawal_holds_back_only_what_it_could_harm(void **state)
+UNIT_WITH(test_router__a_withdrawal_holds_back_only_what_it_could_harm, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t call = queue_up(bed, "a", 700, false);
@@ -166,7 +163,7 @@ static void test_router__a_withdrawal_holds_back_only_what_it_could_harm(void **
     assert_int_equal(bed->reads_asked_here, 1);
 }
 
-static void test_router__a_ticket_stays_only_if_the_reply_arrives(void **state)
+UNIT_WITH(test_router__a_ticket_stays_only_if_the_reply_arrives, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     bed->keep_replies = true;
@@ -183,7 +180,8 @@ static void test_router__a_ticket_stays_only_if_the_reply_arrives(void **state)
 }
 
 /* Otherwise the late submission would write the ticket again. */
-static void test_router__a_submission_in_flight_is_settled_before_the_withdrawal(void **state)
+UNIT_WITH(test_router__a_submission_in_flight_is_settled_before_the_withdrawal,
+          bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t call = ask(bed, "a", 50000, true);
@@ -198,7 +196,7 @@ static void test_router__a_submission_in_flight_is_settled_before_the_withdrawal
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__a_grant_that_reaches_nobody_leaks_no_permit(void **state)
+UNIT_WITH(test_router__a_grant_that_reaches_nobody_leaks_no_permit, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     bed->keep_replies = true;
@@ -210,7 +208,7 @@ static void test_router__a_grant_that_reaches_nobody_leaks_no_permit(void **stat
     assert_int_equal(bed->calls[next].outcome, OUTCOME_KIND_GRANTED);
 }
 
-static void test_router__a_ticket_stays_while_another_call_waits_with_it(void **state)
+UNIT_WITH(test_router__a_ticket_stays_while_another_call_waits_with_it, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t first = queue_up(bed, "a", 50000, false);
@@ -223,7 +221,8 @@ static void test_router__a_ticket_stays_while_another_call_waits_with_it(void **
     assert_int_equal(tickets(bed), 0);
 }
 
-static void test_router__a_closing_node_withdraws_the_tickets_that_do_not_stay(void **state)
+UNIT_WITH(test_router__a_closing_node_withdraws_the_tickets_that_do_not_stay,
+          bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t leaves = queue_up(bed, "a", 50000, false);
@@ -238,7 +237,7 @@ static void test_router__a_closing_node_withdraws_the_tickets_that_do_not_stay(v
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__an_owner_does_not_wait_for_its_own_lease(void **state)
+UNIT_WITH(test_router__an_owner_does_not_wait_for_its_own_lease, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     ask_for_seat(bed, PROTO_METHOD_CLAIM, "a", 0);
@@ -249,7 +248,7 @@ static void test_router__an_owner_does_not_wait_for_its_own_lease(void **state)
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__only_an_acquire_waits_full_out(void **state)
+UNIT_WITH(test_router__only_an_acquire_waits_full_out, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     ask_for_seat(bed, PROTO_METHOD_CLAIM, "a", 0);
@@ -262,7 +261,7 @@ static void test_router__only_an_acquire_waits_full_out(void **state)
     assert_string_equal(bed->calls[acquire].blocked, "seats");
 }
 
-static void test_router__the_end_of_the_last_permit_wakes_a_plain_waiter(void **state)
+UNIT_WITH(test_router__the_end_of_the_last_permit_wakes_a_plain_waiter, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     ask_for_seat(bed, PROTO_METHOD_CLAIM, "a", 0);
@@ -270,25 +269,4 @@ static void test_router__the_end_of_the_last_permit_wakes_a_plain_waiter(void **
     bed_release(bed, "a", "a");
     bed_settle_all(bed);
     assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_GRANTED);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        ROUTER_TEST(a_handover_is_two_commands_among_a_thousand_waiters),
-        ROUTER_TEST(a_renewal_makes_up_for_a_lost_wakeup),
-        ROUTER_TEST(a_wakeup_may_arrive_before_its_refusal),
-        ROUTER_TEST(a_snapshot_wakes_every_ticket_once),
-        ROUTER_TEST(no_ticket_is_renewed_just_before_the_wait_ends),
-        ROUTER_TEST(a_withdrawal_holds_back_only_what_it_could_harm),
-        ROUTER_TEST(a_ticket_stays_only_if_the_reply_arrives),
-        ROUTER_TEST(a_submission_in_flight_is_settled_before_the_withdrawal),
-        ROUTER_TEST(a_grant_that_reaches_nobody_leaks_no_permit),
-        ROUTER_TEST(a_ticket_stays_while_another_call_waits_with_it),
-        ROUTER_TEST(a_closing_node_withdraws_the_tickets_that_do_not_stay),
-        ROUTER_TEST(an_owner_does_not_wait_for_its_own_lease),
-        ROUTER_TEST(only_an_acquire_waits_full_out),
-        ROUTER_TEST(the_end_of_the_last_permit_wakes_a_plain_waiter),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

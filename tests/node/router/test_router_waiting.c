@@ -2,14 +2,10 @@
  * always answered. */
 #include "node/router/router.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 
-#include <cmocka.h>
-
 #include "tests/node/router/router_bed.h"
+#include "tests/unit.h"
 
 /* A bed where "holder" has "k". */
 static struct bed *begin(void **state)
@@ -29,7 +25,7 @@ static void check_refused(const struct bed *bed, uint32_t call)
     assert_string_equal(bed->calls[call].holder, "holder");
 }
 
-static void test_router__a_refusal_is_waited_out(void **state)
+UNIT_WITH(test_router__a_refusal_is_waited_out, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t call = bed_await(bed, "k", "a", 4000);
@@ -48,7 +44,7 @@ static void test_router__a_refusal_is_waited_out(void **state)
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__a_key_goes_from_one_waiter_to_the_next(void **state)
+UNIT_WITH(test_router__a_key_goes_from_one_waiter_to_the_next, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     static const char *const owners[] = {"holder", "a", "b", "c"};
@@ -66,7 +62,7 @@ static void test_router__a_key_goes_from_one_waiter_to_the_next(void **state)
     }
 }
 
-static void test_router__the_last_refusal_ends_the_wait(void **state)
+UNIT_WITH(test_router__the_last_refusal_ends_the_wait, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint64_t began_ns = bed->now_ns;
@@ -80,7 +76,7 @@ static void test_router__the_last_refusal_ends_the_wait(void **state)
 }
 
 /* Whoever waits as long as the deadline hears who has the key, not that there was no time. */
-static void test_router__a_wait_to_the_deadline_ends_with_the_refusal(void **state)
+UNIT_WITH(test_router__a_wait_to_the_deadline_ends_with_the_refusal, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t call = bed_await(bed, "k", "a", 5000);
@@ -88,7 +84,7 @@ static void test_router__a_wait_to_the_deadline_ends_with_the_refusal(void **sta
     check_refused(bed, call);
 }
 
-static void test_router__what_is_not_sent_again_was_refused(void **state)
+UNIT_WITH(test_router__what_is_not_sent_again_was_refused, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t call = bed_await(bed, "k", "a", 700);
@@ -100,7 +96,7 @@ static void test_router__what_is_not_sent_again_was_refused(void **state)
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__what_is_sent_again_may_have_been_done(void **state)
+UNIT_WITH(test_router__what_is_sent_again_may_have_been_done, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t call = bed_await(bed, "k", "a", 700);
@@ -116,7 +112,7 @@ static void test_router__what_is_sent_again_may_have_been_done(void **state)
 }
 
 /* Whoever was asked did not lead, and nobody does. */
-static void test_router__what_was_sent_in_vain_ends_with_the_wait(void **state)
+UNIT_WITH(test_router__what_was_sent_in_vain_ends_with_the_wait, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t call = bed_await(bed, "k", "a", 1000);
@@ -132,7 +128,7 @@ static void test_router__what_was_sent_in_vain_ends_with_the_wait(void **state)
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__who_is_gone_keeps_nobody_waiting(void **state)
+UNIT_WITH(test_router__who_is_gone_keeps_nobody_waiting, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t gone = bed_await(bed, "k", "a", 4000);
@@ -147,7 +143,7 @@ static void test_router__who_is_gone_keeps_nobody_waiting(void **state)
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__waiting_takes_no_numbers(void **state)
+UNIT_WITH(test_router__waiting_takes_no_numbers, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     char owner[16];
@@ -161,7 +157,7 @@ static void test_router__waiting_takes_no_numbers(void **state)
     assert_int_equal(bed_stats(bed).live, 2 * UNCONFIRMED_MAX);
 }
 
-static void test_router__a_node_that_closes_lets_nobody_wait(void **state)
+UNIT_WITH(test_router__a_node_that_closes_lets_nobody_wait, bed_set_up, bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t parked = bed_await(bed, "k", "a", 4000);
@@ -173,21 +169,4 @@ static void test_router__a_node_that_closes_lets_nobody_wait(void **state)
     bed_settle_all(bed);
     assert_int_equal(bed->calls[asking].status, STATUS_CLOSING);
     assert_true(router_idle(bed->router));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        ROUTER_TEST(a_refusal_is_waited_out),
-        ROUTER_TEST(a_key_goes_from_one_waiter_to_the_next),
-        ROUTER_TEST(the_last_refusal_ends_the_wait),
-        ROUTER_TEST(a_wait_to_the_deadline_ends_with_the_refusal),
-        ROUTER_TEST(what_is_not_sent_again_was_refused),
-        ROUTER_TEST(what_is_sent_again_may_have_been_done),
-        ROUTER_TEST(what_was_sent_in_vain_ends_with_the_wait),
-        ROUTER_TEST(who_is_gone_keeps_nobody_waiting),
-        ROUTER_TEST(waiting_takes_no_numbers),
-        ROUTER_TEST(a_node_that_closes_lets_nobody_wait),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,17 +2,13 @@
  * room, in which order, and when no more may wait. */
 #include "node/router/router.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "tests/node/router/router_bed.h"
+#include "tests/unit.h"
 
-static void test_router__1024_are_under_way_and_the_next_waits(void **state)
+UNIT_WITH(test_router__1024_are_under_way_and_the_next_waits, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -61,7 +57,8 @@ static uint32_t one_does_not_read(struct bed *bed, bool grant)
     return deaf;
 }
 
-static void test_router__a_reply_that_is_given_up_lets_others_go_on_at_once(void **state)
+UNIT_WITH(test_router__a_reply_that_is_given_up_lets_others_go_on_at_once,
+          bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -76,7 +73,8 @@ static void test_router__a_reply_that_is_given_up_lets_others_go_on_at_once(void
     assert_true(router_idle(bed->router));
 }
 
-static void test_router__a_grant_that_is_given_up_is_settled_before_others_go_on(void **state)
+UNIT_WITH(test_router__a_grant_that_is_given_up_is_settled_before_others_go_on,
+          bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -95,7 +93,7 @@ static void test_router__a_grant_that_is_given_up_is_settled_before_others_go_on
     assert_int_equal(bed_stats(bed).unconfirmed, 0);
 }
 
-static void test_router__outcomes_of_4_mib_are_under_way_and_no_more(void **state)
+UNIT_WITH(test_router__outcomes_of_4_mib_are_under_way_and_no_more, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -158,7 +156,7 @@ static uint32_t fill_with_small(struct bed *bed)
 
 /* I7: two batches at once do not fit; what others ask goes on meanwhile, and the second batch goes
  * when the first one is done with, however much others ask. */
-static void test_router__small_ones_pass_a_batch_that_waits(void **state)
+UNIT_WITH(test_router__small_ones_pass_a_batch_that_waits, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -197,7 +195,8 @@ static void test_router__small_ones_pass_a_batch_that_waits(void **state)
     free(keys);
 }
 
-static void test_router__more_small_parts_go_at_a_time_where_commits_are_slow(void **state)
+UNIT_WITH(test_router__more_small_parts_go_at_a_time_where_commits_are_slow,
+          bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -226,7 +225,8 @@ static uint32_t parts_at_once(struct bed *bed, const struct proto_request *asked
     return count;
 }
 
-static void test_router__more_parts_of_a_renewal_go_at_a_time_where_commits_are_fast(void **state)
+UNIT_WITH(test_router__more_parts_of_a_renewal_go_at_a_time_where_commits_are_fast,
+          bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -266,7 +266,7 @@ static void test_router__more_parts_of_a_renewal_go_at_a_time_where_commits_are_
 }
 
 /* A batch that gives up waiting, or is held back, takes its claim to room with it. */
-static void test_router__a_batch_that_ends_makes_room_for_small_ones(void **state)
+UNIT_WITH(test_router__a_batch_that_ends_makes_room_for_small_ones, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -297,7 +297,7 @@ static void test_router__a_batch_that_ends_makes_room_for_small_ones(void **stat
     free(keys);
 }
 
-static void test_router__16384_wait_and_the_next_is_refused(void **state)
+UNIT_WITH(test_router__16384_wait_and_the_next_is_refused, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_orphan(bed);
@@ -318,20 +318,4 @@ static void test_router__16384_wait_and_the_next_is_refused(void **state)
     assert_int_equal(bed_submit(bed, &asked, 1000, &call), STATUS_OVERLOADED);
     bed_run(bed, 1000);
     assert_int_equal(bed_submit(bed, &asked, 1000, &call), STATUS_OK);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        ROUTER_TEST(1024_are_under_way_and_the_next_waits),
-        ROUTER_TEST(a_reply_that_is_given_up_lets_others_go_on_at_once),
-        ROUTER_TEST(a_grant_that_is_given_up_is_settled_before_others_go_on),
-        ROUTER_TEST(outcomes_of_4_mib_are_under_way_and_no_more),
-        ROUTER_TEST(small_ones_pass_a_batch_that_waits),
-        ROUTER_TEST(more_small_parts_go_at_a_time_where_commits_are_slow),
-        ROUTER_TEST(more_parts_of_a_renewal_go_at_a_time_where_commits_are_fast),
-        ROUTER_TEST(a_batch_that_ends_makes_room_for_small_ones),
-        ROUTER_TEST(16384_wait_and_the_next_is_refused),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

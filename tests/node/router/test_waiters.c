@@ -2,14 +2,11 @@
  * nobody asks in vain or is forgotten. */
 #include "node/router/waiters.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 #define MS NS_PER_MS
 #define T0 (1000 * MS)
@@ -137,9 +134,8 @@ static struct asker *ended(struct bed *bed, uint64_t now_ns)
     return step == WAITERS_STEP_ANSWER ? request : NULL;
 }
 
-static void test_waiters__one_after_the_other_in_order_of_arrival(void **state)
+UNIT(test_waiters__one_after_the_other_in_order_of_arrival)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker a;
     struct asker b;
@@ -167,9 +163,8 @@ static void test_waiters__one_after_the_other_in_order_of_arrival(void **state)
     bed_end(&bed);
 }
 
-static void test_waiters__a_change_counts_if_the_refusal_has_not_seen_it(void **state)
+UNIT(test_waiters__a_change_counts_if_the_refusal_has_not_seen_it)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker a;
     claims(&bed, &a, "a");
@@ -188,9 +183,8 @@ static void test_waiters__a_change_counts_if_the_refusal_has_not_seen_it(void **
     bed_end(&bed);
 }
 
-static void test_waiters__keys_and_namespaces_do_not_meet(void **state)
+UNIT(test_waiters__keys_and_namespaces_do_not_meet)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker a;
     struct asker b = {.owner = "b", .kind = OP_KIND_CLAIM};
@@ -205,9 +199,8 @@ static void test_waiters__keys_and_namespaces_do_not_meet(void **state)
     bed_end(&bed);
 }
 
-static void test_waiters__grace_ends_to_the_millisecond(void **state)
+UNIT(test_waiters__grace_ends_to_the_millisecond)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker a;
     struct asker b;
@@ -229,9 +222,8 @@ static void test_waiters__grace_ends_to_the_millisecond(void **state)
     bed_end(&bed);
 }
 
-static void test_waiters__the_last_refusal_answers_when_the_wait_ends(void **state)
+UNIT(test_waiters__the_last_refusal_answers_when_the_wait_ends)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker a;
     claims(&bed, &a, "a");
@@ -245,9 +237,8 @@ static void test_waiters__the_last_refusal_answers_when_the_wait_ends(void **sta
     bed_end(&bed);
 }
 
-static void test_waiters__what_was_sent_is_waited_for(void **state)
+UNIT(test_waiters__what_was_sent_is_waited_for)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker first; /* never refused: only an outcome can be its answer */
     struct asker sent;
@@ -272,9 +263,8 @@ static void test_waiters__what_was_sent_is_waited_for(void **state)
     bed_end(&bed);
 }
 
-static void test_waiters__what_is_no_refusal_is_the_answer(void **state)
+UNIT(test_waiters__what_is_no_refusal_is_the_answer)
 {
-    (void)state;
     static const struct {
         enum outcome_kind kind;
         bool waits;
@@ -295,9 +285,8 @@ static void test_waiters__what_is_no_refusal_is_the_answer(void **state)
     }
 }
 
-static void test_waiters__takes_follow_a_transfer_and_no_marker(void **state)
+UNIT(test_waiters__takes_follow_a_transfer_and_no_marker)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker claim;
     struct asker a;
@@ -322,9 +311,8 @@ static void test_waiters__takes_follow_a_transfer_and_no_marker(void **state)
     bed_end(&bed);
 }
 
-static void test_waiters__claims_of_the_new_owner_are_granted_with_it(void **state)
+UNIT(test_waiters__claims_of_the_new_owner_are_granted_with_it)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker a;
     struct asker b;
@@ -347,9 +335,8 @@ static void test_waiters__claims_of_the_new_owner_are_granted_with_it(void **sta
     bed_end(&bed);
 }
 
-static void test_waiters__whoever_leaves_makes_room_for_the_next(void **state)
+UNIT(test_waiters__whoever_leaves_makes_room_for_the_next)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker a;
     struct asker b;
@@ -373,9 +360,8 @@ static void test_waiters__whoever_leaves_makes_room_for_the_next(void **state)
     bed_end(&bed);
 }
 
-static void test_waiters__the_wait_is_counted_to_the_first_sending(void **state)
+UNIT(test_waiters__the_wait_is_counted_to_the_first_sending)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker a;
     claims(&bed, &a, "a");
@@ -394,9 +380,8 @@ static void test_waiters__the_wait_is_counted_to_the_first_sending(void **state)
     bed_end(&bed);
 }
 
-static void test_waiters__a_new_state_wakes_one_for_each_key(void **state)
+UNIT(test_waiters__a_new_state_wakes_one_for_each_key)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker a;
     struct asker b;
@@ -417,9 +402,8 @@ static void test_waiters__a_new_state_wakes_one_for_each_key(void **state)
 }
 
 /* As when a node without a table has missed what its next leader does not remember. */
-static void test_waiters__a_new_state_submits_256_at_a_time(void **state)
+UNIT(test_waiters__a_new_state_submits_256_at_a_time)
 {
-    (void)state;
     struct bed bed = bed_new();
     static struct asker askers[WAITERS_ASKING_MAX + 2];
     for (unsigned i = 0; i < WAITERS_ASKING_MAX + 2; i++) {
@@ -445,9 +429,8 @@ static void test_waiters__a_new_state_submits_256_at_a_time(void **state)
     bed_end(&bed);
 }
 
-static void test_waiters__closing_ends_every_wait(void **state)
+UNIT(test_waiters__closing_ends_every_wait)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker a;
     struct asker b;
@@ -462,9 +445,8 @@ static void test_waiters__closing_ends_every_wait(void **state)
     bed_end(&bed);
 }
 
-static void test_waiters__many_wait_and_each_release_costs_one_submission(void **state)
+UNIT(test_waiters__many_wait_and_each_release_costs_one_submission)
 {
-    (void)state;
     struct bed bed = bed_new();
     struct asker *askers = calloc(WAITERS_MAX, sizeof *askers);
     assert_non_null(askers);
@@ -578,9 +560,8 @@ static unsigned far_rest(struct far_key *far, const struct asker *askers, unsign
     return waiting;
 }
 
-static void test_waiters__nobody_is_forgotten_whatever_comes_first(void **state)
+UNIT(test_waiters__nobody_is_forgotten_whatever_comes_first)
 {
-    (void)state;
     enum { ASKERS = 12 };
     static const char *const owners[] = {"a", "b", "c", "d", "e", "f"};
     struct far_key *far = calloc(1, sizeof *far);
@@ -607,27 +588,4 @@ static void test_waiters__nobody_is_forgotten_whatever_comes_first(void **state)
         bed_end(&far->bed);
     }
     free(far);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_waiters__one_after_the_other_in_order_of_arrival),
-        cmocka_unit_test(test_waiters__a_change_counts_if_the_refusal_has_not_seen_it),
-        cmocka_unit_test(test_waiters__keys_and_namespaces_do_not_meet),
-        cmocka_unit_test(test_waiters__grace_ends_to_the_millisecond),
-        cmocka_unit_test(test_waiters__the_last_refusal_answers_when_the_wait_ends),
-        cmocka_unit_test(test_waiters__what_was_sent_is_waited_for),
-        cmocka_unit_test(test_waiters__what_is_no_refusal_is_the_answer),
-        cmocka_unit_test(test_waiters__takes_follow_a_transfer_and_no_marker),
-        cmocka_unit_test(test_waiters__claims_of_the_new_owner_are_granted_with_it),
-        cmocka_unit_test(test_waiters__whoever_leaves_makes_room_for_the_next),
-        cmocka_unit_test(test_waiters__the_wait_is_counted_to_the_first_sending),
-        cmocka_unit_test(test_waiters__a_new_state_wakes_one_for_each_key),
-        cmocka_unit_test(test_waiters__a_new_state_submits_256_at_a_time),
-        cmocka_unit_test(test_waiters__closing_ends_every_wait),
-        cmocka_unit_test(test_waiters__many_wait_and_each_release_costs_one_submission),
-        cmocka_unit_test(test_waiters__nobody_is_forgotten_whatever_comes_first),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

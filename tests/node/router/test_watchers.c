@@ -2,14 +2,11 @@
  * readers that do not read. */
 #include "node/router/watchers.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 #define T0          (1000 * NS_PER_MS)
 #define BEGIN_INDEX 100u
@@ -112,9 +109,8 @@ static void expect_part(struct bed *bed, uint32_t count, uint64_t resume_index)
     assert_memory_equal(&bed->part.position.cluster, &cluster, sizeof cluster);
 }
 
-static void test_watchers__changes_come_in_order_to_whom_they_concern(void **state)
+UNIT(test_watchers__changes_come_in_order_to_whom_they_concern)
 {
-    (void)state;
     static const struct {
         const char *ns;
         const char *prefix;
@@ -155,9 +151,8 @@ static void test_watchers__changes_come_in_order_to_whom_they_concern(void **sta
     }
 }
 
-static void test_watchers__resuming_sends_that_entry_whole(void **state)
+UNIT(test_watchers__resuming_sends_that_entry_whole)
 {
-    (void)state;
     struct bed *bed = bed_new();
     struct watcher *watcher = watch_now(bed);
     expect_part(bed, 0, 101);
@@ -182,9 +177,8 @@ static void test_watchers__resuming_sends_that_entry_whole(void **state)
     bed_end(bed);
 }
 
-static void test_watchers__a_node_that_lags_sends_nothing_older(void **state)
+UNIT(test_watchers__a_node_that_lags_sends_nothing_older)
 {
-    (void)state;
     struct bed *bed = bed_new();
     (void)watch_from(bed, 103);
     expect_part(bed, 0, 103);
@@ -196,9 +190,8 @@ static void test_watchers__a_node_that_lags_sends_nothing_older(void **state)
     bed_end(bed);
 }
 
-static void test_watchers__another_cluster_or_generation_lists_again(void **state)
+UNIT(test_watchers__another_cluster_or_generation_lists_again)
 {
-    (void)state;
     struct bed *bed = bed_new();
     apply_many(bed, 1, "a");
     struct watch_position from = {.cluster = cluster, .index = 101};
@@ -219,9 +212,8 @@ static void test_watchers__another_cluster_or_generation_lists_again(void **stat
     bed_end(bed);
 }
 
-static void test_watchers__a_snapshot_sends_everybody_to_list_again(void **state)
+UNIT(test_watchers__a_snapshot_sends_everybody_to_list_again)
 {
-    (void)state;
     struct bed *bed = bed_new();
     (void)watch_now(bed);
     expect_part(bed, 0, 101);
@@ -234,9 +226,8 @@ static void test_watchers__a_snapshot_sends_everybody_to_list_again(void **state
     bed_end(bed);
 }
 
-static void test_watchers__65536_changes_are_remembered_and_not_one_more(void **state)
+UNIT(test_watchers__65536_changes_are_remembered_and_not_one_more)
 {
-    (void)state;
     struct bed *bed = bed_new();
     for (uint32_t i = 0; i < WATCHERS_HISTORY_MAX / 2; i++) {
         apply_many(bed, 2, "k");
@@ -255,9 +246,8 @@ static void test_watchers__65536_changes_are_remembered_and_not_one_more(void **
     bed_end(bed);
 }
 
-static void test_watchers__long_names_fill_the_history_earlier(void **state)
+UNIT(test_watchers__long_names_fill_the_history_earlier)
 {
-    (void)state;
     char key[KEY_LEN_MAX + 1];
     memset(key, 'k', KEY_LEN_MAX);
     key[KEY_LEN_MAX] = 0;
@@ -272,9 +262,8 @@ static void test_watchers__long_names_fill_the_history_earlier(void **state)
     bed_end(bed);
 }
 
-static void test_watchers__an_entry_beyond_the_history_is_not_passed_over(void **state)
+UNIT(test_watchers__an_entry_beyond_the_history_is_not_passed_over)
 {
-    (void)state;
     struct bed *bed = bed_new();
     (void)watch_now(bed);
     expect_part(bed, 0, 101);
@@ -287,9 +276,8 @@ static void test_watchers__an_entry_beyond_the_history_is_not_passed_over(void *
     bed_end(bed);
 }
 
-static void test_watchers__who_sees_nothing_is_told_how_far_the_log_is(void **state)
+UNIT(test_watchers__who_sees_nothing_is_told_how_far_the_log_is)
 {
-    (void)state;
     struct bed *bed = bed_new();
     struct watch watch = {.ns = slice_text("quiet"), .stream = bed};
     assert_non_null(watchers_add(bed->watchers, &bed->reader, &watch));
@@ -304,9 +292,8 @@ static void test_watchers__who_sees_nothing_is_told_how_far_the_log_is(void **st
     bed_end(bed);
 }
 
-static void test_watchers__more_than_1_mib_unread_waits_for_the_reader(void **state)
+UNIT(test_watchers__more_than_1_mib_unread_waits_for_the_reader)
 {
-    (void)state;
     struct bed *bed = bed_new();
     (void)watch_now(bed);
     expect_part(bed, 0, 101);
@@ -323,9 +310,8 @@ static void test_watchers__more_than_1_mib_unread_waits_for_the_reader(void **st
     bed_end(bed);
 }
 
-static void test_watchers__whoever_takes_nothing_for_1_s_is_slow(void **state)
+UNIT(test_watchers__whoever_takes_nothing_for_1_s_is_slow)
 {
-    (void)state;
     struct bed *bed = bed_new();
     (void)watch_now(bed);
     expect_part(bed, 0, 101);
@@ -346,9 +332,8 @@ static void test_watchers__whoever_takes_nothing_for_1_s_is_slow(void **state)
     bed_end(bed);
 }
 
-static void test_watchers__the_history_does_not_wait_for_a_reader(void **state)
+UNIT(test_watchers__the_history_does_not_wait_for_a_reader)
 {
-    (void)state;
     struct bed *bed = bed_new();
     (void)watch_now(bed);
     expect_part(bed, 0, 101);
@@ -361,9 +346,8 @@ static void test_watchers__the_history_does_not_wait_for_a_reader(void **state)
     bed_end(bed);
 }
 
-static void test_watchers__1024_may_watch_and_leave_together(void **state)
+UNIT(test_watchers__1024_may_watch_and_leave_together)
 {
-    (void)state;
     struct bed *bed = bed_new();
     for (uint32_t i = 0; i < WATCHERS_MAX; i++) {
         (void)watch_now(bed);
@@ -387,9 +371,8 @@ static void test_watchers__1024_may_watch_and_leave_together(void **state)
     bed_end(bed);
 }
 
-static void test_watchers__a_long_look_rests(void **state)
+UNIT(test_watchers__a_long_look_rests)
 {
-    (void)state;
     struct bed *bed = bed_new();
     apply_many(bed, WATCHERS_HISTORY_MAX, "k");
     struct watch_position from = {.cluster = cluster, .index = 101};
@@ -406,9 +389,8 @@ static void test_watchers__a_long_look_rests(void **state)
 
 /* Connections break at any time, with parts on their way; whoever resumes from where its last part
  * said misses nothing and sees no change before an earlier one for the first time. */
-static void test_watchers__nothing_is_missed_however_often_it_breaks(void **state)
+UNIT(test_watchers__nothing_is_missed_however_often_it_breaks)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 200; seed++) {
         struct rng rng;
         rng_init(&rng, seed);
@@ -443,26 +425,4 @@ static void test_watchers__nothing_is_missed_however_often_it_breaks(void **stat
         }
         bed_end(bed);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_watchers__changes_come_in_order_to_whom_they_concern),
-        cmocka_unit_test(test_watchers__resuming_sends_that_entry_whole),
-        cmocka_unit_test(test_watchers__a_node_that_lags_sends_nothing_older),
-        cmocka_unit_test(test_watchers__another_cluster_or_generation_lists_again),
-        cmocka_unit_test(test_watchers__a_snapshot_sends_everybody_to_list_again),
-        cmocka_unit_test(test_watchers__65536_changes_are_remembered_and_not_one_more),
-        cmocka_unit_test(test_watchers__long_names_fill_the_history_earlier),
-        cmocka_unit_test(test_watchers__an_entry_beyond_the_history_is_not_passed_over),
-        cmocka_unit_test(test_watchers__who_sees_nothing_is_told_how_far_the_log_is),
-        cmocka_unit_test(test_watchers__more_than_1_mib_unread_waits_for_the_reader),
-        cmocka_unit_test(test_watchers__whoever_takes_nothing_for_1_s_is_slow),
-        cmocka_unit_test(test_watchers__the_history_does_not_wait_for_a_reader),
-        cmocka_unit_test(test_watchers__1024_may_watch_and_leave_together),
-        cmocka_unit_test(test_watchers__a_long_look_rests),
-        cmocka_unit_test(test_watchers__nothing_is_missed_however_often_it_breaks),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,10 @@
 /* Numbers of an origin: both bounds, and the mark when confirmations come out of order. */
 #include "node/router/window.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 static struct window *window_new(void)
 {
@@ -17,9 +14,8 @@ static struct window *window_new(void)
     return window;
 }
 
-static void test_window__1024_numbers_fit_and_not_one_more(void **state)
+UNIT(test_window__1024_numbers_fit_and_not_one_more)
 {
-    (void)state;
     struct window *window = window_new();
     for (uint64_t i = 1; i <= UNCONFIRMED_MAX; i++) {
         assert_true(window_fits(window, 1, 1));
@@ -36,9 +32,8 @@ static void test_window__1024_numbers_fit_and_not_one_more(void **state)
     free(window);
 }
 
-static void test_window__4_mib_fit_and_not_a_byte_more(void **state)
+UNIT(test_window__4_mib_fit_and_not_a_byte_more)
 {
-    (void)state;
     struct window *window = window_new();
     assert_true(window_fits(window, 1, UNCONFIRMED_LEN_MAX));
     assert_false(window_fits(window, 1, UNCONFIRMED_LEN_MAX + 1));
@@ -54,9 +49,8 @@ static void test_window__4_mib_fit_and_not_a_byte_more(void **state)
 }
 
 /* Against a model that keeps every number. */
-static void test_window__the_mark_is_the_end_of_the_confirmed_prefix(void **state)
+UNIT(test_window__the_mark_is_the_end_of_the_confirmed_prefix)
 {
-    (void)state;
     enum { NUMBERS = 20000 };
     struct window *window = window_new();
     bool *confirmed = calloc(NUMBERS + 1, sizeof *confirmed);
@@ -82,14 +76,4 @@ static void test_window__the_mark_is_the_end_of_the_confirmed_prefix(void **stat
     }
     free(confirmed);
     free(window);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_window__1024_numbers_fit_and_not_one_more),
-        cmocka_unit_test(test_window__4_mib_fit_and_not_a_byte_more),
-        cmocka_unit_test(test_window__the_mark_is_the_end_of_the_confirmed_prefix),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

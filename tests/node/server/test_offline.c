@@ -2,12 +2,6 @@
  * exit codes. What becomes of the files is test_recovery's. */
 #include "node/server/offline.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +13,7 @@
 #include "node/cluster/superseded.h"
 #include "node/cluster/trust/credentials.h"
 #include "node/os/atomic_file.h"
+#include "tests/unit.h"
 
 #define WORDS_MAX 12u
 #define TEXT_LEN  4096u
@@ -144,9 +139,8 @@ static int tear_down(void **state)
     return 0;
 }
 
-static void test_offline__is_asked_for_by_three_words(void **state)
+UNIT(test_offline__is_asked_for_by_three_words)
 {
-    (void)state;
     char *node[] = {"tenured", "--data", "recover", "--voters=3"};
     char *inspects[] = {"tenured", "--json", "--inspect=x"};
     char *longer[] = {"tenured", "--inspector", "x"};
@@ -155,7 +149,7 @@ static void test_offline__is_asked_for_by_three_words(void **state)
     assert_false(offline_asked(3, longer));
 }
 
-static void test_offline__what_means_nothing_is_refused(void **state)
+UNIT_WITH(test_offline__what_means_nothing_is_refused, set_up, tear_down)
 {
     struct place *place = *state;
     static const char *const lines[][2] = {
@@ -182,7 +176,7 @@ static void test_offline__what_means_nothing_is_refused(void **state)
     expect(place->out, "{\"error\": {\"code\": \"INVALID\", \"status\": \"INVALID\"");
 }
 
-static void test_offline__inspects_a_snapshot(void **state)
+UNIT_WITH(test_offline__inspects_a_snapshot, set_up, tear_down)
 {
     struct place *place = *state;
     assert_int_equal(run_on(place, "--inspect %s", place->snapshot), NODE_EXIT_STOPPED);
@@ -194,7 +188,7 @@ static void test_offline__inspects_a_snapshot(void **state)
     assert_int_equal(place->out[strlen(place->out) - 2], '}');
 }
 
-static void test_offline__a_damaged_snapshot_is_refused(void **state)
+UNIT_WITH(test_offline__a_damaged_snapshot_is_refused, set_up, tear_down)
 {
     struct place *place = *state;
     assert_int_equal(truncate(place->snapshot, 40), 0);
@@ -210,7 +204,7 @@ static void test_offline__a_damaged_snapshot_is_refused(void **state)
     expect(place->err, "No such file or directory");
 }
 
-static void test_offline__restores_then_recovers(void **state)
+UNIT_WITH(test_offline__restores_then_recovers, set_up, tear_down)
 {
     struct place *place = *state;
     char line[512];
@@ -252,7 +246,7 @@ static void test_offline__restores_then_recovers(void **state)
 }
 
 /* Whatever the survivor had been given, it lets others in. */
-static void test_offline__a_recovered_node_can_sign(void **state)
+UNIT_WITH(test_offline__a_recovered_node_can_sign, set_up, tear_down)
 {
     struct place *place = *state;
     char path[256];
@@ -277,7 +271,7 @@ static void test_offline__a_recovered_node_can_sign(void **state)
 }
 
 /* Hazard K15: what root has done here must not keep the node's user from starting. */
-static void test_offline__root_works_as_the_owner(void **state)
+UNIT_WITH(test_offline__root_works_as_the_owner, set_up, tear_down)
 {
     struct place *place = *state;
     const uid_t owner = 65534;
@@ -303,20 +297,4 @@ static void test_offline__root_works_as_the_owner(void **state)
     (void)snprintf(path, sizeof path, "%s/identity", place->data);
     assert_int_equal(stat(path, &about), 0);
     assert_int_equal(about.st_uid, owner);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_offline__is_asked_for_by_three_words),
-        cmocka_unit_test_setup_teardown(test_offline__what_means_nothing_is_refused, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(test_offline__inspects_a_snapshot, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_offline__a_damaged_snapshot_is_refused, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(test_offline__restores_then_recovers, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_offline__a_recovered_node_can_sign, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_offline__root_works_as_the_owner, set_up, tear_down),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

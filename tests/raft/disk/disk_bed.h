@@ -37,10 +37,6 @@ struct disk_bed {
     uint64_t writes_seen; /* the highest number of a write in flight */
 };
 
-/* A case of cmocka that finds the path of an empty directory in `state`, beside the program: on a
- * disk and not in memory. */
-#define DISK_TEST(name)                                                                            \
-    cmocka_unit_test_setup_teardown(test_disk__##name, bed_make_dir, bed_remove_dir)
 int bed_make_dir(void **state);
 int bed_remove_dir(void **state);
 

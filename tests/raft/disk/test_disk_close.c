@@ -2,18 +2,13 @@
  * the end, and the next start finds a sound directory. */
 #include "raft/disk/disk.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <dirent.h>
 #include <string.h>
 
 #include "raft/disk/disk_internal.h"
 #include "raft/disk/disk_trace.h"
 #include "tests/raft/disk/disk_bed.h"
+#include "tests/unit.h"
 
 #define TURNS       10u /* of the loop, until a snapshot is stored and reported */
 #define CUT_HELD_MS 100u
@@ -67,7 +62,7 @@ static void slow_cut_begin(struct slow_cut *cut, struct disk_bed *node)
 }
 
 /* A snapshot that is given up at the end must not end the wait for the cut. */
-static void test_disk__stays_open_until_the_log_is_cut(void **state)
+UNIT_WITH(test_disk__stays_open_until_the_log_is_cut, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
@@ -106,7 +101,7 @@ static void stop_after(struct disk_bed *node, unsigned turns)
     assert_int_equal(node->failures, 0);
 }
 
-static void test_disk__stops_while_a_snapshot_is_stored(void **state)
+UNIT_WITH(test_disk__stops_while_a_snapshot_is_stored, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
@@ -143,7 +138,7 @@ static void receive_snapshot(struct disk_bed *node)
     assert_true(node->raft.snapshot.installing);
 }
 
-static void test_disk__stops_while_a_snapshot_is_installed(void **state)
+UNIT_WITH(test_disk__stops_while_a_snapshot_is_installed, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
@@ -157,14 +152,4 @@ static void test_disk__stops_while_a_snapshot_is_installed(void **state)
         assert_int_equal(count_descriptors(), descriptors);
     }
     bed_destroy(node);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_TEST(stays_open_until_the_log_is_cut),
-        DISK_TEST(stops_while_a_snapshot_is_stored),
-        DISK_TEST(stops_while_a_snapshot_is_installed),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

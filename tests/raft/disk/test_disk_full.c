@@ -1,12 +1,6 @@
 /* A disk that fails or fills up, and the reserve that is given back so that releases go on. */
 #include "raft/disk/disk.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -20,6 +14,7 @@
 #include "fsm/base/units.h"
 #include "tests/raft/disk/disk_bed.h"
 #include "tests/raft/one_node.h"
+#include "tests/unit.h"
 
 /* What libraft says of a failed write is still said, and ends the node long before its retry. */
 static void write_beyond_a_limit(void *arg)
@@ -42,7 +37,7 @@ static void write_beyond_a_limit(void *arg)
     CHECK(node->failures == 1);
 }
 
-static void test_disk__failed_write_is_told_and_ends_the_node(void **state)
+UNIT_WITH(test_disk__failed_write_is_told_and_ends_the_node, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     assert_true(one_node_survives(write_beyond_a_limit, node));
@@ -65,7 +60,7 @@ static bool reserve_becomes(struct disk_bed *node, bool present)
     return false;
 }
 
-static void test_disk__reserve_is_made_when_absent(void **state)
+UNIT_WITH(test_disk__reserve_is_made_when_absent, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     node->options.reserve_len = MIB;
@@ -83,7 +78,7 @@ static void test_disk__reserve_is_made_when_absent(void **state)
 }
 
 /* Its log wants the probe at every tick: the reserve is seen to all the same. */
-static void test_disk__reserve_is_made_while_appends_wait_K4(void **state)
+UNIT_WITH(test_disk__reserve_is_made_while_appends_wait_K4, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     node->options.reserve_len = MIB;
@@ -196,7 +191,7 @@ static void fill_in_private(void *arg)
     fill_the_disk(node);
 }
 
-static void test_disk__full_disk_and_the_reserve_K4(void **state)
+UNIT_WITH(test_disk__full_disk_and_the_reserve_K4, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bool possible = one_node_survives(try_to_mount, node);
@@ -207,15 +202,4 @@ static void test_disk__full_disk_and_the_reserve_K4(void **state)
     if (!possible) {
         skip(); /* only root may mount */
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_TEST(failed_write_is_told_and_ends_the_node),
-        DISK_TEST(reserve_is_made_when_absent),
-        DISK_TEST(reserve_is_made_while_appends_wait_K4),
-        DISK_TEST(full_disk_and_the_reserve_K4),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,15 +2,10 @@
  * damage is never taken for a new node. */
 #include "raft/disk/disk.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <string.h>
 
 #include "tests/raft/disk/disk_bed.h"
+#include "tests/unit.h"
 
 static const struct disk_identity some_identity = {
     .cluster = {.id = {0xde, 0xad, 0xbe, 0xef, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 0xff},
@@ -19,7 +14,7 @@ static const struct disk_identity some_identity = {
     .node_id = 18446744073709551615ull,
 };
 
-static void test_disk__identity_survives(void **state)
+UNIT_WITH(test_disk__identity_survives, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     struct disk *disk = bed_open_disk(dir);
@@ -41,7 +36,7 @@ static void test_disk__identity_survives(void **state)
     disk_close(disk, NULL, NULL);
 }
 
-static void test_disk__identity_can_be_read_by_a_person(void **state)
+UNIT_WITH(test_disk__identity_can_be_read_by_a_person, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     struct disk *disk = bed_open_disk(dir);
@@ -60,7 +55,7 @@ static void test_disk__identity_can_be_read_by_a_person(void **state)
     disk_close(disk, NULL, NULL);
 }
 
-static void test_disk__what_a_founder_was_asked_for_survives(void **state)
+UNIT_WITH(test_disk__what_a_founder_was_asked_for_survives, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     struct disk *disk = bed_open_disk(dir);
@@ -91,7 +86,7 @@ static void test_disk__what_a_founder_was_asked_for_survives(void **state)
     disk_close(disk, NULL, NULL);
 }
 
-static void test_disk__damaged_identity_is_refused(void **state)
+UNIT_WITH(test_disk__damaged_identity_is_refused, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     struct disk *disk = bed_open_disk(dir);
@@ -121,7 +116,7 @@ static void test_disk__damaged_identity_is_refused(void **state)
     disk_close(disk, NULL, NULL);
 }
 
-static void test_disk__identity_that_is_missing_beside_a_log_is_refused(void **state)
+UNIT_WITH(test_disk__identity_that_is_missing_beside_a_log_is_refused, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     struct disk *disk = bed_open_disk(dir);
@@ -132,16 +127,4 @@ static void test_disk__identity_that_is_missing_beside_a_log_is_refused(void **s
     assert_int_equal(disk_identity_load(disk, &identity, &detail), STATUS_CORRUPT);
     assert_non_null(strstr(detail.text, "identity: missing, but there is a log: raft/metadata1"));
     disk_close(disk, NULL, NULL);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_TEST(identity_survives),
-        DISK_TEST(identity_can_be_read_by_a_person),
-        DISK_TEST(what_a_founder_was_asked_for_survives),
-        DISK_TEST(damaged_identity_is_refused),
-        DISK_TEST(identity_that_is_missing_beside_a_log_is_refused),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

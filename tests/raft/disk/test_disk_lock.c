@@ -1,12 +1,6 @@
 /* Who may open a data directory: one process at a time, which its lock outlives by nothing. */
 #include "raft/disk/disk.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,8 +8,9 @@
 #include <unistd.h>
 
 #include "tests/raft/disk/disk_bed.h"
+#include "tests/unit.h"
 
-static void test_disk__second_opening_is_refused_and_names_the_pid_K15(void **state)
+UNIT_WITH(test_disk__second_opening_is_refused_and_names_the_pid_K15, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     struct disk *disk = bed_open_disk(dir);
@@ -32,7 +27,7 @@ static void test_disk__second_opening_is_refused_and_names_the_pid_K15(void **st
     disk_close(disk, NULL, NULL);
 }
 
-static void test_disk__lock_ends_with_the_process_K15(void **state)
+UNIT_WITH(test_disk__lock_ends_with_the_process_K15, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     int ready[2];
@@ -62,7 +57,7 @@ static void test_disk__lock_ends_with_the_process_K15(void **state)
     (void)close(ready[1]);
 }
 
-static void test_disk__a_child_that_was_forked_does_not_keep_the_lock(void **state)
+UNIT_WITH(test_disk__a_child_that_was_forked_does_not_keep_the_lock, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     int wait[2];
@@ -84,9 +79,8 @@ static void test_disk__a_child_that_was_forked_does_not_keep_the_lock(void **sta
     assert_int_equal(waitpid(pid, NULL, 0), pid);
 }
 
-static void test_disk__directory_that_can_not_be_made_is_refused(void **state)
+UNIT(test_disk__directory_that_can_not_be_made_is_refused)
 {
-    (void)state;
     struct disk *disk = NULL;
     struct disk_detail detail;
     assert_int_equal(disk_open("./no/such/parent", &disk, &detail), STATUS_IO);
@@ -95,15 +89,4 @@ static void test_disk__directory_that_can_not_be_made_is_refused(void **state)
     memset(path, 'x', sizeof(path) - 1);
     path[sizeof(path) - 1] = '\0';
     assert_int_equal(disk_open(path, &disk, &detail), STATUS_INVALID);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_TEST(second_opening_is_refused_and_names_the_pid_K15),
-        DISK_TEST(lock_ends_with_the_process_K15),
-        DISK_TEST(a_child_that_was_forked_does_not_keep_the_lock),
-        cmocka_unit_test(test_disk__directory_that_can_not_be_made_is_refused),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

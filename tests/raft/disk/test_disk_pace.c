@@ -1,11 +1,6 @@
 /* When a disk counts as slow, and when its other work counts as hanging, in virtual time. */
 #include "raft/disk/disk_pace.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #include <string.h>
 
@@ -36,9 +31,8 @@ static bool write_log(struct bench *bench, unsigned count, uint64_t took_ms)
     return disk_pace_is_slow(bench->pace);
 }
 
-static void test_disk_pace__three_slow_writes_make_a_slow_disk(void **state)
+UNIT(test_disk_pace__three_slow_writes_make_a_slow_disk)
 {
-    (void)state;
     struct bench bench = {.pace = disk_pace_create()};
     assert_false(write_log(&bench, 100, 499));
     assert_false(write_log(&bench, 2, 500));
@@ -51,9 +45,8 @@ static void test_disk_pace__three_slow_writes_make_a_slow_disk(void **state)
     disk_pace_destroy(bench.pace);
 }
 
-static void test_disk_pace__every_other_write_counts_and_idleness_forgets(void **state)
+UNIT(test_disk_pace__every_other_write_counts_and_idleness_forgets)
 {
-    (void)state;
     struct bench bench = {.pace = disk_pace_create()};
     for (unsigned i = 0; i < 5; i++) {
         (void)write_log(&bench, 1, 1);
@@ -66,9 +59,8 @@ static void test_disk_pace__every_other_write_counts_and_idleness_forgets(void *
     disk_pace_destroy(bench.pace);
 }
 
-static void test_disk_pace__any_work_that_hangs_is_reported(void **state)
+UNIT(test_disk_pace__any_work_that_hangs_is_reported)
 {
-    (void)state;
     struct bench bench = {.pace = disk_pace_create()};
     for (unsigned work = 0; work < DISK_WORK_COUNT; work++) {
         bench.busy[work] = true;
@@ -84,23 +76,11 @@ static void test_disk_pace__any_work_that_hangs_is_reported(void **state)
     disk_pace_destroy(bench.pace);
 }
 
-static void test_disk_pace__a_paused_process_is_no_hanging_disk(void **state)
+UNIT(test_disk_pace__a_paused_process_is_no_hanging_disk)
 {
-    (void)state;
     struct bench bench = {.pace = disk_pace_create(), .busy[DISK_WORK_SCAN] = true};
     bench.now_ns += 60 * NS_PER_S;
     assert_false(write_log(&bench, 1, 1900));
     assert_null(disk_pace_problem(bench.pace));
     disk_pace_destroy(bench.pace);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_disk_pace__three_slow_writes_make_a_slow_disk),
-        cmocka_unit_test(test_disk_pace__every_other_write_counts_and_idleness_forgets),
-        cmocka_unit_test(test_disk_pace__any_work_that_hangs_is_reported),
-        cmocka_unit_test(test_disk_pace__a_paused_process_is_no_hanging_disk),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,19 +1,14 @@
 /* What a node finds when it starts again, after an orderly end and after kill -9. */
 #include "raft/disk/disk.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <signal.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "tests/raft/disk/disk_bed.h"
+#include "tests/unit.h"
 
-static void test_disk__node_stops_and_starts_again(void **state)
+UNIT_WITH(test_disk__node_stops_and_starts_again, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
@@ -33,7 +28,7 @@ static void test_disk__node_stops_and_starts_again(void **state)
     bed_destroy(node);
 }
 
-static void test_disk__snapshots_are_found_again(void **state)
+UNIT_WITH(test_disk__snapshots_are_found_again, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     node->snapshot_threshold = 8;
@@ -68,7 +63,7 @@ static void write_for_ever(const char *dir, int tell)
     }
 }
 
-static void test_disk__killed_node_has_all_that_it_acknowledged(void **state)
+UNIT_WITH(test_disk__killed_node_has_all_that_it_acknowledged, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     for (unsigned round = 0; round < 12; round++) {
@@ -106,14 +101,4 @@ static void test_disk__killed_node_has_all_that_it_acknowledged(void **state)
         assert_true(found.last_index >= acknowledged);
         disk_close(disk, NULL, NULL);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_TEST(node_stops_and_starts_again),
-        DISK_TEST(snapshots_are_found_again),
-        DISK_TEST(killed_node_has_all_that_it_acknowledged),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

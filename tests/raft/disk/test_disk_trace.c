@@ -2,12 +2,6 @@
  * the process. */
 #include "raft/disk/disk_trace.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -16,6 +10,7 @@
 #include "raft/disk/disk_internal.h"
 #include "tests/raft/disk/disk_bed.h"
 #include "tests/raft/one_node.h"
+#include "tests/unit.h"
 
 /* Until that node has failed, or for ten seconds. */
 static void run_until_failed(struct disk_bed *node)
@@ -47,14 +42,14 @@ static void fail_while_another_writes(void *arg)
     CHECK(strstr(node->failure, "closing a segment failed") != NULL);
 }
 
-static void test_disk__a_failure_is_known_whatever_its_text(void **state)
+UNIT_WITH(test_disk__a_failure_is_known_whatever_its_text, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     assert_true(one_node_survives(fail_while_another_writes, node));
     bed_destroy(node);
 }
 
-static void test_disk__no_file_is_removed_by_a_name_in_a_text(void **state)
+UNIT_WITH(test_disk__no_file_is_removed_by_a_name_in_a_text, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
@@ -114,7 +109,7 @@ static void cut_without_descriptors(void *arg)
     CHECK(node->failures == 1 && strstr(node->failure, "truncating the log failed") != NULL);
 }
 
-static void test_disk__a_log_that_is_not_cut_ends_the_node(void **state)
+UNIT_WITH(test_disk__a_log_that_is_not_cut_ends_the_node, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     assert_true(one_node_survives(cut_what_can_not_be_read, node));
@@ -173,7 +168,7 @@ static void run_until_seen(struct disk_bed *node, const struct listener *listene
     assert_int_equal(listener->seen, wanted);
 }
 
-static void test_disk__libraft_is_the_one_whose_places_are_known(void **state)
+UNIT_WITH(test_disk__libraft_is_the_one_whose_places_are_known, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
@@ -190,15 +185,4 @@ static void test_disk__libraft_is_the_one_whose_places_are_known(void **state)
     run_until_seen(node, &listener, all);
     bed_stop(node);
     bed_destroy(node);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_TEST(a_failure_is_known_whatever_its_text),
-        DISK_TEST(no_file_is_removed_by_a_name_in_a_text),
-        DISK_TEST(a_log_that_is_not_cut_ends_the_node),
-        DISK_TEST(libraft_is_the_one_whose_places_are_known),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

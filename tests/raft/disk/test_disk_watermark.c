@@ -2,12 +2,6 @@
  * and what it may lose. */
 #include "raft/disk/disk.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -15,9 +9,10 @@
 
 #include "fsm/base/units.h"
 #include "tests/raft/disk/disk_bed.h"
+#include "tests/unit.h"
 
 /* The watermark as the next start sees it: a log cut below it is refused, one cut above is not. */
-static void test_disk__watermark_follows_the_log(void **state)
+UNIT_WITH(test_disk__watermark_follows_the_log, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
@@ -53,7 +48,7 @@ static void test_disk__watermark_follows_the_log(void **state)
 
 /* The entries of an open segment are counted on from the closed ones, so none of these may go
  * missing; also when enough is left to reach the watermark of before. */
-static void test_disk__watermark_knows_how_much_is_in_closed_segments(void **state)
+UNIT_WITH(test_disk__watermark_knows_how_much_is_in_closed_segments, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     raft_index ends[2];
@@ -94,7 +89,7 @@ static void read_watermark(const char *dir, uint64_t *out_index, uint64_t *out_c
 }
 
 /* What is in the segment being written may not be missed in closed ones. */
-static void test_disk__watermark_takes_no_other_file_for_a_segment(void **state)
+UNIT_WITH(test_disk__watermark_takes_no_other_file_for_a_segment, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
@@ -114,7 +109,7 @@ static void test_disk__watermark_takes_no_other_file_for_a_segment(void **state)
     bed_destroy(node);
 }
 
-static void test_disk__watermark_is_at_most_a_second_behind(void **state)
+UNIT_WITH(test_disk__watermark_is_at_most_a_second_behind, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
@@ -132,7 +127,7 @@ static void test_disk__watermark_is_at_most_a_second_behind(void **state)
     bed_destroy(node);
 }
 
-static void test_disk__watermark_follows_a_configuration_at_once(void **state)
+UNIT_WITH(test_disk__watermark_follows_a_configuration_at_once, bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
@@ -153,7 +148,8 @@ static void test_disk__watermark_follows_a_configuration_at_once(void **state)
 }
 
 /* Five seconds by the ticks, in each of which something is written. */
-static void test_disk__watermark_of_a_busy_log_is_written_twice_a_second(void **state)
+UNIT_WITH(test_disk__watermark_of_a_busy_log_is_written_twice_a_second,
+          bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     bed_start(node);
@@ -174,7 +170,8 @@ static void test_disk__watermark_of_a_busy_log_is_written_twice_a_second(void **
     bed_destroy(node);
 }
 
-static void test_disk__one_slot_of_the_watermark_may_be_damaged_but_not_both(void **state)
+UNIT_WITH(test_disk__one_slot_of_the_watermark_may_be_damaged_but_not_both,
+          bed_make_dir, bed_remove_dir)
 {
     struct disk_bed *node = bed_create(*state);
     for (unsigned round = 0; round < 2; round++) { /* both slots get a value */
@@ -200,18 +197,4 @@ static void test_disk__one_slot_of_the_watermark_may_be_damaged_but_not_both(voi
     assert_int_equal(disk_open(node->dir, &disk, &detail), STATUS_CORRUPT);
     assert_non_null(strstr(detail.text, "watermark"));
     bed_destroy(node);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_TEST(watermark_follows_the_log),
-        DISK_TEST(watermark_knows_how_much_is_in_closed_segments),
-        DISK_TEST(watermark_takes_no_other_file_for_a_segment),
-        DISK_TEST(watermark_is_at_most_a_second_behind),
-        DISK_TEST(watermark_follows_a_configuration_at_once),
-        DISK_TEST(watermark_of_a_busy_log_is_written_twice_a_second),
-        DISK_TEST(one_slot_of_the_watermark_may_be_damaged_but_not_both),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,9 +22,6 @@ struct check_bed {
     unsigned snapshots_seen;
 };
 
-/* A case of cmocka that finds a bed with an empty directory in `state`. */
-#define DISK_CHECK_TEST(name)                                                                      \
-    cmocka_unit_test_setup_teardown(test_fsck__##name, bed_set_up, bed_tear_down)
 int bed_set_up(void **state);
 int bed_tear_down(void **state);
 

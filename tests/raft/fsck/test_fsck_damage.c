@@ -2,17 +2,12 @@
  * touched. */
 #include "raft/fsck/fsck.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <string.h>
 
 #include "tests/raft/fsck/fsck_bed.h"
+#include "tests/unit.h"
 
-static void test_fsck__missing_segment_stops_the_node(void **state)
+UNIT_WITH(test_fsck__missing_segment_stops_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -31,7 +26,7 @@ static void test_fsck__missing_segment_stops_the_node(void **state)
 }
 
 /* The open segment would follow any of the closed ones. */
-static void test_fsck__missing_last_closed_segment_stops_the_node(void **state)
+UNIT_WITH(test_fsck__missing_last_closed_segment_stops_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -49,7 +44,7 @@ static void test_fsck__missing_last_closed_segment_stops_the_node(void **state)
     bed_expect_sound(bed, 31, 60);
 }
 
-static void test_fsck__missing_snapshot_stops_the_node(void **state)
+UNIT_WITH(test_fsck__missing_snapshot_stops_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 2, 3);
@@ -61,7 +56,7 @@ static void test_fsck__missing_snapshot_stops_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "the entries from 1 to 19 are missing");
 }
 
-static void test_fsck__damaged_snapshot_stops_the_node(void **state)
+UNIT_WITH(test_fsck__damaged_snapshot_stops_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 2, 3);
@@ -83,7 +78,7 @@ static void test_fsck__damaged_snapshot_stops_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "snapshot-2-25-1234: offset 0: empty");
 }
 
-static void test_fsck__overlapping_segments_stop_the_node(void **state)
+UNIT_WITH(test_fsck__overlapping_segments_stop_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 3);
@@ -92,7 +87,7 @@ static void test_fsck__overlapping_segments_stop_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "overlaps");
 }
 
-static void test_fsck__gap_below_the_watermark_is_no_truncation(void **state)
+UNIT_WITH(test_fsck__gap_below_the_watermark_is_no_truncation, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 3);
@@ -104,7 +99,7 @@ static void test_fsck__gap_below_the_watermark_is_no_truncation(void **state)
     bed_expect_sound(bed, 1, 17);
 }
 
-static void test_fsck__impossible_terms_stop_the_node(void **state)
+UNIT_WITH(test_fsck__impossible_terms_stop_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -115,7 +110,7 @@ static void test_fsck__impossible_terms_stop_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "an entry of an impossible term");
 }
 
-static void test_fsck__entry_that_is_none_stops_the_node(void **state)
+UNIT_WITH(test_fsck__entry_that_is_none_stops_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -124,7 +119,7 @@ static void test_fsck__entry_that_is_none_stops_the_node(void **state)
     assert_non_null(strstr(bed->detail.text, "not an entry"));
 }
 
-static void test_fsck__file_that_libraft_set_aside_stops_the_node(void **state)
+UNIT_WITH(test_fsck__file_that_libraft_set_aside_stops_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -132,7 +127,7 @@ static void test_fsck__file_that_libraft_set_aside_stops_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "corrupt-123-open-4");
 }
 
-static void test_fsck__other_version_stops_the_node_and_touches_nothing_U3(void **state)
+UNIT_WITH(test_fsck__other_version_stops_the_node_and_touches_nothing_U3, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -145,9 +140,8 @@ static void test_fsck__other_version_stops_the_node_and_touches_nothing_U3(void 
     bed_expect_refused(bed, STATUS_INCOMPATIBLE, "snapshot-1-5-1234: offset 0: version 2");
 }
 
-static void test_fsck__directory_that_is_not_there_is_named(void **state)
+UNIT(test_fsck__directory_that_is_not_there_is_named)
 {
-    (void)state;
     struct fsck_options options = {0};
     struct disk_state found;
     struct disk_detail detail;
@@ -156,7 +150,7 @@ static void test_fsck__directory_that_is_not_there_is_named(void **state)
 }
 
 /* Random bytes in every file: an answer, never a crash, and no file changed when refused. */
-static void test_fsck__random_damage_is_answered(void **state)
+UNIT_WITH(test_fsck__random_damage_is_answered, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     bed->options.watermark = 55;
@@ -183,23 +177,4 @@ static void test_fsck__random_damage_is_answered(void **state)
         }
     }
     assert_true(refused > 100);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_CHECK_TEST(missing_segment_stops_the_node),
-        DISK_CHECK_TEST(missing_last_closed_segment_stops_the_node),
-        DISK_CHECK_TEST(missing_snapshot_stops_the_node),
-        DISK_CHECK_TEST(damaged_snapshot_stops_the_node),
-        DISK_CHECK_TEST(overlapping_segments_stop_the_node),
-        DISK_CHECK_TEST(gap_below_the_watermark_is_no_truncation),
-        DISK_CHECK_TEST(impossible_terms_stop_the_node),
-        DISK_CHECK_TEST(entry_that_is_none_stops_the_node),
-        DISK_CHECK_TEST(file_that_libraft_set_aside_stops_the_node),
-        DISK_CHECK_TEST(other_version_stops_the_node_and_touches_nothing_U3),
-        cmocka_unit_test(test_fsck__directory_that_is_not_there_is_named),
-        DISK_CHECK_TEST(random_damage_is_answered),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

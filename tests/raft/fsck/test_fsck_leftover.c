@@ -2,20 +2,15 @@
  * installation: that is finished or undone. */
 #include "raft/fsck/fsck.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "tests/raft/fsck/fsck_bed.h"
+#include "tests/unit.h"
 
-static void test_fsck__leftovers_of_a_snapshot_are_removed_K9(void **state)
+UNIT_WITH(test_fsck__leftovers_of_a_snapshot_are_removed_K9, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -33,7 +28,7 @@ static void test_fsck__leftovers_of_a_snapshot_are_removed_K9(void **state)
 }
 
 /* A truncation at entry 18 was killed: after the shorter copy, after the first removal. */
-static void test_fsck__killed_truncation_is_undone_or_finished(void **state)
+UNIT_WITH(test_fsck__killed_truncation_is_undone_or_finished, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 3);
@@ -56,7 +51,7 @@ static void test_fsck__killed_truncation_is_undone_or_finished(void **state)
 }
 
 /* A snapshot from the leader was in place, and the old log, shorter or other, not removed yet. */
-static void test_fsck__killed_installation_is_finished(void **state)
+UNIT_WITH(test_fsck__killed_installation_is_finished, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 4);
@@ -77,7 +72,7 @@ static void test_fsck__killed_installation_is_finished(void **state)
 }
 
 /* Libraft would count on from the end of a segment that should have gone. */
-static void test_fsck__replaced_segment_that_stays_stops_the_node(void **state)
+UNIT_WITH(test_fsck__replaced_segment_that_stays_stops_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 4);
@@ -97,7 +92,7 @@ static void test_fsck__replaced_segment_that_stays_stops_the_node(void **state)
 }
 
 /* Its torn tail was to be cut, but then the whole of it has to go, under any name. */
-static void test_fsck__replaced_segment_with_a_torn_tail_goes_too(void **state)
+UNIT_WITH(test_fsck__replaced_segment_with_a_torn_tail_goes_too, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 4);
@@ -110,7 +105,8 @@ static void test_fsck__replaced_segment_with_a_torn_tail_goes_too(void **state)
     bed_expect_still_sound(bed, 0, 100);
 }
 
-static void test_fsck__entries_that_do_not_reach_the_snapshot_stop_the_node(void **state)
+UNIT_WITH(test_fsck__entries_that_do_not_reach_the_snapshot_stop_the_node,
+          bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 4);
@@ -118,17 +114,4 @@ static void test_fsck__entries_that_do_not_reach_the_snapshot_stop_the_node(void
     bed_put_closed(bed, 1, 10, 1);
     (void)bed_put_open(bed, 3, 11, 12, 2); /* of which nobody knows the indexes */
     bed_expect_refused(bed, STATUS_CORRUPT, "open-3");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_CHECK_TEST(leftovers_of_a_snapshot_are_removed_K9),
-        DISK_CHECK_TEST(killed_truncation_is_undone_or_finished),
-        DISK_CHECK_TEST(killed_installation_is_finished),
-        DISK_CHECK_TEST(replaced_segment_that_stays_stops_the_node),
-        DISK_CHECK_TEST(replaced_segment_with_a_torn_tail_goes_too),
-        DISK_CHECK_TEST(entries_that_do_not_reach_the_snapshot_stop_the_node),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,15 +2,10 @@
  * the node, and what no vote was in does not. */
 #include "raft/fsck/fsck.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/raft/fsck/fsck_bed.h"
+#include "tests/unit.h"
 
-static void test_fsck__metadata_that_could_forget_a_vote_stop_the_node(void **state)
+UNIT_WITH(test_fsck__metadata_that_could_forget_a_vote_stop_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -32,7 +27,7 @@ static void test_fsck__metadata_that_could_forget_a_vote_stop_the_node(void **st
     bed_expect_sound(bed, 1, 60);
 }
 
-static void test_fsck__metadata_that_are_none_stop_the_node(void **state)
+UNIT_WITH(test_fsck__metadata_that_are_none_stop_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -49,7 +44,8 @@ static void test_fsck__metadata_that_are_none_stop_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "there is a log");
 }
 
-static void test_fsck__second_metadata_file_that_was_never_finished_is_removed(void **state)
+UNIT_WITH(test_fsck__second_metadata_file_that_was_never_finished_is_removed,
+          bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_open(&bed->files, NULL, 1); /* of a node that has joined and heard of no term */
@@ -71,7 +67,7 @@ static void test_fsck__second_metadata_file_that_was_never_finished_is_removed(v
     bed_expect_refused(bed, STATUS_CORRUPT, "there is a log");
 }
 
-static void test_fsck__unfinished_birth_is_forgotten(void **state)
+UNIT_WITH(test_fsck__unfinished_birth_is_forgotten, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     uint8_t metadata[32] = {1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 1};
@@ -84,15 +80,4 @@ static void test_fsck__unfinished_birth_is_forgotten(void **state)
     raft_files_write(&bed->files, "metadata1", metadata, sizeof(metadata));
     bed_expect_still_sound(bed, 0, 0);
     assert_int_equal(bed->state.term, 1);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_CHECK_TEST(metadata_that_could_forget_a_vote_stop_the_node),
-        DISK_CHECK_TEST(metadata_that_are_none_stop_the_node),
-        DISK_CHECK_TEST(second_metadata_file_that_was_never_finished_is_removed),
-        DISK_CHECK_TEST(unfinished_birth_is_forgotten),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,19 +2,14 @@
  * only what is left over is touched. */
 #include "raft/fsck/fsck.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "tests/raft/fsck/fsck_bed.h"
+#include "tests/unit.h"
 
-static void test_fsck__empty_directory_is_a_new_node(void **state)
+UNIT_WITH(test_fsck__empty_directory_is_a_new_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     bed_expect_sound(bed, 0, 0);
@@ -22,7 +17,7 @@ static void test_fsck__empty_directory_is_a_new_node(void **state)
     assert_int_equal(bed->state.vote, 0);
 }
 
-static void test_fsck__running_node_that_was_killed_is_sound(void **state)
+UNIT_WITH(test_fsck__running_node_that_was_killed_is_sound, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -36,7 +31,7 @@ static void test_fsck__running_node_that_was_killed_is_sound(void **state)
     assert_true(raft_files_fingerprint(&bed->files) == before);
 }
 
-static void test_fsck__snapshot_and_the_log_behind_it_are_sound(void **state)
+UNIT_WITH(test_fsck__snapshot_and_the_log_behind_it_are_sound, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 2, 3);
@@ -51,7 +46,7 @@ static void test_fsck__snapshot_and_the_log_behind_it_are_sound(void **state)
     assert_int_equal(bed->snapshots_seen, 2);
 }
 
-static void test_fsck__snapshot_without_a_log_is_sound(void **state)
+UNIT_WITH(test_fsck__snapshot_without_a_log_is_sound, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 2, 3);
@@ -65,7 +60,7 @@ static void test_fsck__snapshot_without_a_log_is_sound(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "the log ends at 25, but entries up to 26 were safe");
 }
 
-static void test_fsck__large_batches_are_read(void **state)
+UNIT_WITH(test_fsck__large_batches_are_read, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 2, 1);
@@ -79,7 +74,7 @@ static void test_fsck__large_batches_are_read(void **state)
     raft_segment_deinit(&segment);
 }
 
-static void test_fsck__old_segments_below_the_snapshot_do_not_matter(void **state)
+UNIT_WITH(test_fsck__old_segments_below_the_snapshot_do_not_matter, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 4);
@@ -90,7 +85,7 @@ static void test_fsck__old_segments_below_the_snapshot_do_not_matter(void **stat
     bed_expect_still_sound(bed, 51, 60);
 }
 
-static void test_fsck__strangers_are_left_alone(void **state)
+UNIT_WITH(test_fsck__strangers_are_left_alone, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -102,7 +97,7 @@ static void test_fsck__strangers_are_left_alone(void **state)
 }
 
 /* K13: a folder stands for what can't be removed. */
-static void test_fsck__leftover_that_stays_stops_nobody(void **state)
+UNIT_WITH(test_fsck__leftover_that_stays_stops_nobody, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -112,19 +107,4 @@ static void test_fsck__leftover_that_stays_stops_nobody(void **state)
     bed_expect_sound(bed, 1, 60);
     assert_int_equal(bed->reports, 1);
     assert_int_equal(rmdir(path), 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_CHECK_TEST(empty_directory_is_a_new_node),
-        DISK_CHECK_TEST(running_node_that_was_killed_is_sound),
-        DISK_CHECK_TEST(snapshot_and_the_log_behind_it_are_sound),
-        DISK_CHECK_TEST(snapshot_without_a_log_is_sound),
-        DISK_CHECK_TEST(large_batches_are_read),
-        DISK_CHECK_TEST(old_segments_below_the_snapshot_do_not_matter),
-        DISK_CHECK_TEST(strangers_are_left_alone),
-        DISK_CHECK_TEST(leftover_that_stays_stops_nobody),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,15 +2,10 @@
  * the node, at both sides of each edge. */
 #include "raft/fsck/fsck.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 
 #include "tests/raft/fsck/fsck_bed.h"
+#include "tests/unit.h"
 
 /* It says in which file the log ends too early, and where: behind the last whole batch. */
 static void expect_refused_at(struct check_bed *bed, const char *name, size_t len)
@@ -26,7 +21,7 @@ static void expect_refused_at(struct check_bed *bed, const char *name, size_t le
 }
 
 /* K5: the segment being written is cut at every byte of its last 4 KiB. */
-static void test_fsck__open_segment_cut_at_every_byte_K5(void **state)
+UNIT_WITH(test_fsck__open_segment_cut_at_every_byte_K5, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     size_t full = bed_put_running(bed);
@@ -47,7 +42,7 @@ static void test_fsck__open_segment_cut_at_every_byte_K5(void **state)
 }
 
 /* K5 on a closed segment, the last one. */
-static void test_fsck__last_closed_segment_cut_at_every_byte_K5(void **state)
+UNIT_WITH(test_fsck__last_closed_segment_cut_at_every_byte_K5, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 3);
@@ -72,7 +67,7 @@ static void test_fsck__last_closed_segment_cut_at_every_byte_K5(void **state)
     }
 }
 
-static void test_fsck__flipped_bit_below_the_watermark_stops_the_node(void **state)
+UNIT_WITH(test_fsck__flipped_bit_below_the_watermark_stops_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     size_t full = bed_put_running(bed);
@@ -91,7 +86,7 @@ static void test_fsck__flipped_bit_below_the_watermark_stops_the_node(void **sta
     bed_expect_still_sound(bed, 1, 60);
 }
 
-static void test_fsck__flipped_bit_above_the_watermark_is_a_tail(void **state)
+UNIT_WITH(test_fsck__flipped_bit_above_the_watermark_is_a_tail, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -105,7 +100,7 @@ static void test_fsck__flipped_bit_above_the_watermark_is_a_tail(void **state)
     bed_expect_still_sound(bed, 1, 49);
 }
 
-static void test_fsck__damage_longer_than_one_write_stops_the_node(void **state)
+UNIT_WITH(test_fsck__damage_longer_than_one_write_stops_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     size_t full = bed_put_running(bed);
@@ -120,7 +115,7 @@ static void test_fsck__damage_longer_than_one_write_stops_the_node(void **state)
     assert_int_equal(raft_files_len(&bed->files, "open-4"), full);
 }
 
-static void test_fsck__torn_first_block_of_an_open_segment_is_a_tail(void **state)
+UNIT_WITH(test_fsck__torn_first_block_of_an_open_segment_is_a_tail, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -133,7 +128,7 @@ static void test_fsck__torn_first_block_of_an_open_segment_is_a_tail(void **stat
     bed_expect_still_sound(bed, 1, 60);
 }
 
-static void test_fsck__short_open_segments_are_removed(void **state)
+UNIT_WITH(test_fsck__short_open_segments_are_removed, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -148,7 +143,7 @@ static void test_fsck__short_open_segments_are_removed(void **state)
     bed_expect_sound(bed, 1, 60);
 }
 
-static void test_fsck__damage_before_more_data_stops_the_node(void **state)
+UNIT_WITH(test_fsck__damage_before_more_data_stops_the_node, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     (void)bed_put_running(bed);
@@ -159,7 +154,7 @@ static void test_fsck__damage_before_more_data_stops_the_node(void **state)
     bed_expect_refused(bed, STATUS_CORRUPT, "and other segments follow");
 }
 
-static void test_fsck__segment_with_an_entry_too_few_K11(void **state)
+UNIT_WITH(test_fsck__segment_with_an_entry_too_few_K11, bed_set_up, bed_tear_down)
 {
     struct check_bed *bed = *state;
     raft_files_metadata(&bed->files, 5, 3);
@@ -184,20 +179,4 @@ static void test_fsck__segment_with_an_entry_too_few_K11(void **state)
     bed->options.watermark = 10;
     bed_expect_refused(bed, STATUS_CORRUPT, "more entries than the name says");
     raft_segment_deinit(&segment);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_CHECK_TEST(open_segment_cut_at_every_byte_K5),
-        DISK_CHECK_TEST(last_closed_segment_cut_at_every_byte_K5),
-        DISK_CHECK_TEST(flipped_bit_below_the_watermark_stops_the_node),
-        DISK_CHECK_TEST(flipped_bit_above_the_watermark_is_a_tail),
-        DISK_CHECK_TEST(damage_longer_than_one_write_stops_the_node),
-        DISK_CHECK_TEST(torn_first_block_of_an_open_segment_is_a_tail),
-        DISK_CHECK_TEST(short_open_segments_are_removed),
-        DISK_CHECK_TEST(damage_before_more_data_stops_the_node),
-        DISK_CHECK_TEST(segment_with_an_entry_too_few_K11),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

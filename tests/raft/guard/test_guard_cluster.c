@@ -3,12 +3,6 @@
  * role: many seeds, one after the other. After every apply the same index must hold the same
  * command and lead to the same sum everywhere; after every healing there must be a leader, and all
  * agree. Prints the seed of a failure; `test_guard_cluster SEED` runs that one alone. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <raft.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,6 +14,7 @@
 #include "tests/raft/fake_clock.h"
 #include "tests/raft/fake_disk.h"
 #include "tests/raft/sum_state.h"
+#include "tests/unit.h"
 
 #define NODES       5u /* 1..5; 1, 2 and 3 vote, 4 changes its role, 5 is a standby */
 #define VOTERS      3u
@@ -540,13 +535,14 @@ static void run_seed(uint64_t seed, struct tally *tally)
     free(cluster);
 }
 
-static void test_guard__replicas_agree_whatever_happens(void **state)
+static uint64_t only_seed; /* from the command line; 0 for all seeds */
+
+UNIT(test_guard__replicas_agree_whatever_happens)
 {
-    const uint64_t *only = *state;
     struct tally tally = {0};
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
-        run_seed(only != NULL ? *only : seed, &tally);
-        if (only != NULL) {
+        run_seed(only_seed != 0 ? only_seed : seed, &tally);
+        if (only_seed != 0) {
             return;
         }
     }
@@ -560,10 +556,6 @@ static void test_guard__replicas_agree_whatever_happens(void **state)
 
 int main(int argc, char **argv)
 {
-    uint64_t only = argc > 1 ? strtoull(argv[1], NULL, 10) : 0;
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_prestate(test_guard__replicas_agree_whatever_happens,
-                                  argc > 1 ? &only : NULL),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    only_seed = argc > 1 ? strtoull(argv[1], NULL, 10) : 0;
+    return unit_main(only_seed != 0 ? 1 : argc, argv);
 }

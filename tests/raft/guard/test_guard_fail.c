@@ -2,12 +2,6 @@
  * says nothing and does nothing any more. */
 #include "raft/guard/guard.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <raft/uv.h>
 #include <signal.h>
 #include <stdio.h>
@@ -19,6 +13,7 @@
 #include "fsm/base/units.h"
 #include "raft/guard/status_map.h"
 #include "tests/raft/one_node.h"
+#include "tests/unit.h"
 
 #define COUNT_OF(array) ((unsigned)(sizeof(array) / sizeof((array)[0])))
 
@@ -51,9 +46,8 @@ static void assert_silent(struct one_node *node)
 
 /* --- fail-stop ----------------------------------------------------------------------------- */
 
-static void test_guard__failed_term_or_vote_ends_the_node(void **state)
+UNIT(test_guard__failed_term_or_vote_ends_the_node)
 {
-    (void)state;
     const enum fake_disk_call calls[] = {FAKE_DISK_CALL_SET_TERM, FAKE_DISK_CALL_SET_VOTE};
     for (unsigned idx = 0; idx < COUNT_OF(calls); idx++) {
         struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
@@ -79,9 +73,8 @@ static void test_guard__failed_term_or_vote_ends_the_node(void **state)
     }
 }
 
-static void test_guard__failed_truncation_ends_the_node(void **state)
+UNIT(test_guard__failed_truncation_ends_the_node)
 {
-    (void)state;
     struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
     one_node_boot(node, 3, 0);
     fake_disk_fail_next(node->disk, FAKE_DISK_CALL_TRUNCATE, RAFT_IOERR);
@@ -120,15 +113,13 @@ static void fail_an_append_call(void *arg)
     CHECK(one_node_heap_balance() == 0);
 }
 
-static void test_guard__failed_append_call_leaves_memory_sound_L9(void **state)
+UNIT(test_guard__failed_append_call_leaves_memory_sound_L9)
 {
-    (void)state;
     assert_true(one_node_survives(fail_an_append_call, NULL));
 }
 
-static void test_guard__owner_may_fail_it_once(void **state)
+UNIT(test_guard__owner_may_fail_it_once)
 {
-    (void)state;
     struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
     one_node_boot(node, 3, 0);
     guard_fail(node->guard, STATUS_CORRUPT, NULL);
@@ -140,9 +131,8 @@ static void test_guard__owner_may_fail_it_once(void **state)
     one_node_destroy(node);
 }
 
-static void test_guard__completions_after_a_failure_are_parked(void **state)
+UNIT(test_guard__completions_after_a_failure_are_parked)
 {
-    (void)state;
     struct one_node *node = one_node_create(1, GUARD_WORKAROUNDS_ALL);
     one_node_boot(node, 1, 0);
     one_node_run_ms(node, 20);
@@ -171,9 +161,8 @@ static void write_three(unsigned cures, struct one_node *node)
     one_node_run_ms(node, 5);
 }
 
-static void test_guard__failed_write_ends_the_node_L7(void **state)
+UNIT(test_guard__failed_write_ends_the_node_L7)
 {
-    (void)state;
     struct one_node *node = one_node_create(1, GUARD_WORKAROUNDS_ALL);
     write_three(GUARD_WORKAROUNDS_ALL, node);
     assert_int_equal(node->fatal_count, 1);
@@ -200,15 +189,13 @@ static void misnumber(void *arg)
     one_node_destroy(node);
 }
 
-static void test_guard__failed_write_misnumbers_the_log_without_L7(void **state)
+UNIT(test_guard__failed_write_misnumbers_the_log_without_L7)
 {
-    (void)state;
     assert_true(one_node_shows(misnumber, NULL));
 }
 
-static void test_guard__failed_snapshot_ends_the_node_L7(void **state)
+UNIT(test_guard__failed_snapshot_ends_the_node_L7)
 {
-    (void)state;
     struct one_node *node = one_node_create(2, GUARD_WORKAROUNDS_ALL);
     one_node_boot(node, 3, 0);
     fake_disk_fail_next(node->disk, FAKE_DISK_CALL_SNAPSHOT_PUT_DONE, RAFT_IOERR);
@@ -232,9 +219,8 @@ static void get_stuck(void *arg)
     one_node_destroy(node);
 }
 
-static void test_guard__failed_snapshot_leaves_the_node_stuck_without_L7(void **state)
+UNIT(test_guard__failed_snapshot_leaves_the_node_stuck_without_L7)
 {
-    (void)state;
     assert_true(one_node_shows(get_stuck, NULL));
 }
 
@@ -262,9 +248,8 @@ static struct watch watch_new(unsigned cures)
     return watch;
 }
 
-static void test_guard__write_that_hangs_two_seconds_ends_the_node_F3(void **state)
+UNIT(test_guard__write_that_hangs_two_seconds_ends_the_node_F3)
 {
-    (void)state;
     struct watch watch = watch_new(GUARD_WORKAROUNDS_ALL);
     watch_for(&watch, 50, 9); /* first seen */
     watch_for(&watch, 2000, 9);
@@ -277,9 +262,8 @@ static void test_guard__write_that_hangs_two_seconds_ends_the_node_F3(void **sta
     one_node_destroy(watch.node);
 }
 
-static void test_guard__slow_writes_one_after_the_other_are_no_hang(void **state)
+UNIT(test_guard__slow_writes_one_after_the_other_are_no_hang)
 {
-    (void)state;
     struct watch watch = watch_new(GUARD_WORKAROUNDS_ALL);
     for (uint64_t write = 1; write < 20; write++) {
         watch_for(&watch, 1950, write);
@@ -289,9 +273,8 @@ static void test_guard__slow_writes_one_after_the_other_are_no_hang(void **state
     one_node_destroy(watch.node);
 }
 
-static void test_guard__stopped_process_is_no_hanging_disk(void **state)
+UNIT(test_guard__stopped_process_is_no_hanging_disk)
 {
-    (void)state;
     struct watch watch = watch_new(GUARD_WORKAROUNDS_ALL);
     watch_for(&watch, 1000, 5);
     watch.now_ns += 10000 * NS_PER_MS; /* SIGSTOP, SIGCONT: the write has long been done */
@@ -302,9 +285,8 @@ static void test_guard__stopped_process_is_no_hanging_disk(void **state)
     one_node_destroy(watch.node);
 }
 
-static void test_guard__stalled_fake_disk_is_seen_and_a_full_one_is_not_K4(void **state)
+UNIT(test_guard__stalled_fake_disk_is_seen_and_a_full_one_is_not_K4)
 {
-    (void)state;
     for (int full = 0; full <= 1; full++) {
         struct watch watch = watch_new(GUARD_WORKAROUNDS_ALL);
         if (full == 1) {
@@ -455,9 +437,8 @@ static void remove_leftovers(void)
     CHECK(system("rm -rf ./test-guard-??????") == 0);
 }
 
-static void test_guard__failed_write_of_raft_uv_ends_the_node_before_it_crashes_L6(void **state)
+UNIT(test_guard__failed_write_of_raft_uv_ends_the_node_before_it_crashes_L6)
 {
-    (void)state;
     struct uv_case *test = calloc(1, sizeof(*test));
     assert_non_null(test);
     test->cures = GUARD_WORKAROUNDS_ALL;
@@ -470,9 +451,8 @@ static void test_guard__failed_write_of_raft_uv_ends_the_node_before_it_crashes_
 
 /* --- codes --------------------------------------------------------------------------------- */
 
-static void test_status_map__codes_have_the_class_that_retries_rely_on(void **state)
+UNIT(test_status_map__codes_have_the_class_that_retries_rely_on)
 {
-    (void)state;
     assert_int_equal(status_from_raft(0), STATUS_OK);
     assert_int_equal(status_class(status_from_raft(RAFT_NOTLEADER)), STATUS_CLASS_NOT_DONE);
     assert_int_equal(status_class(status_from_raft(RAFT_NOSPACE)), STATUS_CLASS_NOT_DONE);
@@ -489,26 +469,4 @@ static void test_status_map__codes_have_the_class_that_retries_rely_on(void **st
     }
     assert_false(status_raft_apply_refused(RAFT_INVALID));
     assert_false(status_raft_apply_refused(RAFT_IOERR));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_guard__failed_term_or_vote_ends_the_node),
-        cmocka_unit_test(test_guard__failed_truncation_ends_the_node),
-        cmocka_unit_test(test_guard__failed_append_call_leaves_memory_sound_L9),
-        cmocka_unit_test(test_guard__owner_may_fail_it_once),
-        cmocka_unit_test(test_guard__completions_after_a_failure_are_parked),
-        cmocka_unit_test(test_guard__failed_write_ends_the_node_L7),
-        cmocka_unit_test(test_guard__failed_write_misnumbers_the_log_without_L7),
-        cmocka_unit_test(test_guard__failed_snapshot_ends_the_node_L7),
-        cmocka_unit_test(test_guard__failed_snapshot_leaves_the_node_stuck_without_L7),
-        cmocka_unit_test(test_guard__write_that_hangs_two_seconds_ends_the_node_F3),
-        cmocka_unit_test(test_guard__slow_writes_one_after_the_other_are_no_hang),
-        cmocka_unit_test(test_guard__stopped_process_is_no_hanging_disk),
-        cmocka_unit_test(test_guard__stalled_fake_disk_is_seen_and_a_full_one_is_not_K4),
-        cmocka_unit_test(test_guard__failed_write_of_raft_uv_ends_the_node_before_it_crashes_L6),
-        cmocka_unit_test(test_status_map__codes_have_the_class_that_retries_rely_on),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

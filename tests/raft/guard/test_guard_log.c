@@ -2,15 +2,10 @@
  * cure is shown twice, once with it and once without, where the defect must still be there. */
 #include "raft/guard/guard.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdlib.h>
 
 #include "tests/raft/one_node.h"
+#include "tests/unit.h"
 
 #define COUNT_OF(array) ((unsigned)(sizeof(array) / sizeof((array)[0])))
 
@@ -62,16 +57,14 @@ static void commit_index_goes_back(void *arg)
     CHECK(commit_after_low_heartbeat(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L1) == 2);
 }
 
-static void test_guard__commit_index_never_goes_back_L1(void **state)
+UNIT(test_guard__commit_index_never_goes_back_L1)
 {
-    (void)state;
     assert_int_equal(commit_after_low_heartbeat(GUARD_WORKAROUNDS_ALL), 5);
     assert_true(one_node_shows(commit_index_goes_back, NULL));
 }
 
-static void test_guard__commit_index_still_advances_L1(void **state)
+UNIT(test_guard__commit_index_still_advances_L1)
 {
-    (void)state;
     struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     fill(node, 3);
     /* Ends exactly at our commit index, and just above it: nothing to cure. */
@@ -117,9 +110,8 @@ static void snapshot_is_labelled_lower(void *arg)
           applied == 4);
 }
 
-static void test_guard__snapshot_is_labelled_with_what_it_holds_L1(void **state)
+UNIT(test_guard__snapshot_is_labelled_with_what_it_holds_L1)
 {
-    (void)state;
     uint64_t applied;
     assert_int_equal(snapshot_label(GUARD_WORKAROUNDS_ALL, &applied), 5);
     assert_int_equal(applied, 4); /* entries 2..5 */
@@ -162,9 +154,8 @@ static void configuration_is_filed_elsewhere(void *arg)
     CHECK(filed_index(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L2, &split) == 2 && split == 0);
 }
 
-static void test_guard__configuration_is_filed_at_its_own_index_L2(void **state)
+UNIT(test_guard__configuration_is_filed_at_its_own_index_L2)
 {
-    (void)state;
     uint64_t split;
     assert_int_equal(filed_index(GUARD_WORKAROUNDS_ALL, &split), 4);
     assert_int_equal(split, 1);
@@ -200,16 +191,14 @@ static void old_configuration_is_kept(void *arg)
     CHECK(believed_voters(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L2) == 3);
 }
 
-static void test_guard__committed_configuration_is_taken_over_L2(void **state)
+UNIT(test_guard__committed_configuration_is_taken_over_L2)
 {
-    (void)state;
     assert_int_equal(believed_voters(GUARD_WORKAROUNDS_ALL), 2);
     assert_true(one_node_shows(old_configuration_is_kept, NULL));
 }
 
-static void test_guard__message_is_cut_before_every_configuration_L2(void **state)
+UNIT(test_guard__message_is_cut_before_every_configuration_L2)
 {
-    (void)state;
     struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     /* Configuration first: nothing to cut. Two in one message can't both be uncommitted on a sound
      * leader, but the cut must not lose an entry. */
@@ -265,15 +254,13 @@ static void contradict(void *arg)
     one_node_destroy(node);
 }
 
-static void test_guard__contradicted_committed_entry_ends_the_node_L9(void **state)
+UNIT(test_guard__contradicted_committed_entry_ends_the_node_L9)
 {
-    (void)state;
     assert_true(one_node_survives(contradict, NULL));
 }
 
-static void test_guard__contradicted_uncommitted_entry_is_replaced(void **state)
+UNIT(test_guard__contradicted_uncommitted_entry_is_replaced)
 {
-    (void)state;
     struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     fill(node, 4);
     const struct one_node_entry entries[] = {{.term = 2, .value = 50}};
@@ -294,9 +281,8 @@ static void test_guard__contradicted_uncommitted_entry_is_replaced(void **state)
 
 /* --- durable ------------------------------------------------------------------------------- */
 
-static void test_guard__durable_is_persisted_and_committed(void **state)
+UNIT(test_guard__durable_is_persisted_and_committed)
 {
-    (void)state;
     struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     fake_disk_stall(node->disk, true);
     fill(node, 5);
@@ -312,9 +298,8 @@ static void test_guard__durable_is_persisted_and_committed(void **state)
     one_node_destroy(node);
 }
 
-static void test_guard__truncated_entries_do_not_count_as_durable(void **state)
+UNIT(test_guard__truncated_entries_do_not_count_as_durable)
 {
-    (void)state;
     struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     fake_disk_stall(node->disk, true);
     fill(node, 2); /* entries 2..6 are on their way */
@@ -336,9 +321,8 @@ static void test_guard__truncated_entries_do_not_count_as_durable(void **state)
     one_node_destroy(node);
 }
 
-static void test_guard__durable_index_is_known_again_after_a_restart(void **state)
+UNIT(test_guard__durable_index_is_known_again_after_a_restart)
 {
-    (void)state;
     struct one_node *node = follower_with(GUARD_WORKAROUNDS_ALL);
     fill(node, 6);
     assert_int_equal(guard_durable_index(node->guard), 6);
@@ -350,22 +334,4 @@ static void test_guard__durable_index_is_known_again_after_a_restart(void **stat
     assert_true(one_node_append(node, &append));
     assert_int_equal(guard_durable_index(node->guard), 6);
     one_node_destroy(node);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_guard__commit_index_never_goes_back_L1),
-        cmocka_unit_test(test_guard__commit_index_still_advances_L1),
-        cmocka_unit_test(test_guard__snapshot_is_labelled_with_what_it_holds_L1),
-        cmocka_unit_test(test_guard__configuration_is_filed_at_its_own_index_L2),
-        cmocka_unit_test(test_guard__committed_configuration_is_taken_over_L2),
-        cmocka_unit_test(test_guard__message_is_cut_before_every_configuration_L2),
-        cmocka_unit_test(test_guard__contradicted_committed_entry_ends_the_node_L9),
-        cmocka_unit_test(test_guard__contradicted_uncommitted_entry_is_replaced),
-        cmocka_unit_test(test_guard__durable_is_persisted_and_committed),
-        cmocka_unit_test(test_guard__truncated_entries_do_not_count_as_durable),
-        cmocka_unit_test(test_guard__durable_index_is_known_again_after_a_restart),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,16 +2,11 @@
  * is shown with it and without; where the defect crashes, in a child process. */
 #include "raft/guard/guard.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <string.h>
 
 #include "fsm/base/units.h"
 #include "tests/raft/one_node.h"
+#include "tests/unit.h"
 
 #define COUNT_OF(array) ((unsigned)(sizeof(array) / sizeof((array)[0])))
 
@@ -61,9 +56,8 @@ static void install_while_taking(void *arg)
     one_node_destroy(node);
 }
 
-static void test_guard__snapshot_that_comes_while_one_is_taken_L3(void **state)
+UNIT(test_guard__snapshot_that_comes_while_one_is_taken_L3)
 {
-    (void)state;
     struct install_case with = {.cures = GUARD_WORKAROUNDS_ALL, .seen = false};
     struct install_case without = {.cures = GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L3,
                                    .seen = true};
@@ -90,9 +84,8 @@ static void install_ten_times(void *arg)
     CHECK(one_node_heap_balance() == 0);
 }
 
-static void test_guard__copies_of_a_snapshot_are_freed_L4(void **state)
+UNIT(test_guard__copies_of_a_snapshot_are_freed_L4)
 {
-    (void)state;
     struct install_case with = {.cures = GUARD_WORKAROUNDS_ALL, .seen = false};
     struct install_case without = {.cures = GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L4,
                                    .seen = true};
@@ -157,9 +150,8 @@ static unsigned snapshots_in_a_storm(unsigned cures, bool done_at_once, unsigned
     return count;
 }
 
-static void test_guard__snapshot_is_sent_once_at_a_time_L4(void **state)
+UNIT(test_guard__snapshot_is_sent_once_at_a_time_L4)
 {
-    (void)state;
     unsigned reads;
     assert_int_equal(snapshots_in_a_storm(GUARD_WORKAROUNDS_ALL, false, &reads), 1);
     assert_true(reads <= 2);
@@ -170,9 +162,8 @@ static void test_guard__snapshot_is_sent_once_at_a_time_L4(void **state)
                 5);
 }
 
-static void test_guard__snapshot_is_sent_again_after_the_pause_L4(void **state)
+UNIT(test_guard__snapshot_is_sent_again_after_the_pause_L4)
 {
-    (void)state;
     struct one_node *node = leader_new(GUARD_WORKAROUNDS_ALL);
     struct raft_message first;
     unsigned since = node->sent_count;
@@ -224,9 +215,8 @@ static unsigned reads_for_a_slow_link(unsigned cures)
     return reads;
 }
 
-static void test_guard__snapshot_is_read_once_for_a_slow_link_L4(void **state)
+UNIT(test_guard__snapshot_is_read_once_for_a_slow_link_L4)
 {
-    (void)state;
     assert_int_equal(reads_for_a_slow_link(GUARD_WORKAROUNDS_ALL), 1);
     assert_true(reads_for_a_slow_link(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L4) > 5);
 }
@@ -264,9 +254,8 @@ static void give_up_snapshot(bool with_link)
     one_node_destroy(node);
 }
 
-static void test_guard__snapshot_that_was_given_up_is_followed_by_a_newer_one_L4(void **state)
+UNIT(test_guard__snapshot_that_was_given_up_is_followed_by_a_newer_one_L4)
 {
-    (void)state;
     give_up_snapshot(false);
     give_up_snapshot(true);
 }
@@ -317,9 +306,8 @@ static void newer_snapshot_has_the_old_term(void *arg)
     CHECK(corrected == 0);
 }
 
-static void test_guard__newer_snapshot_is_sent_with_its_own_term_L5(void **state)
+UNIT(test_guard__newer_snapshot_is_sent_with_its_own_term_L5)
 {
-    (void)state;
     uint64_t corrected;
     assert_int_equal(term_of_newer_snapshot(GUARD_WORKAROUNDS_ALL, &corrected), 9);
     assert_true(corrected > 0);
@@ -364,9 +352,8 @@ static void snapshot_has_an_older_configuration(void *arg)
     CHECK(configuration_of_snapshot(GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_BETWEEN) == 1);
 }
 
-static void test_guard__snapshot_has_the_configuration_of_its_index(void **state)
+UNIT(test_guard__snapshot_has_the_configuration_of_its_index)
 {
-    (void)state;
     assert_int_equal(configuration_of_snapshot(GUARD_WORKAROUNDS_ALL), 3);
     assert_true(one_node_shows(snapshot_has_an_older_configuration, NULL));
 }
@@ -393,9 +380,8 @@ static void fail_to_read(void *arg)
     one_node_destroy(node);
 }
 
-static void test_guard__unreadable_snapshot_is_tried_again_L5(void **state)
+UNIT(test_guard__unreadable_snapshot_is_tried_again_L5)
 {
-    (void)state;
     assert_true(one_node_survives(fail_to_read, NULL));
 }
 
@@ -415,25 +401,7 @@ static void close_while_reading(void *arg)
     }
 }
 
-static void test_guard__close_while_a_snapshot_is_read(void **state)
+UNIT(test_guard__close_while_a_snapshot_is_read)
 {
-    (void)state;
     assert_true(one_node_survives(close_while_reading, NULL));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_guard__snapshot_that_comes_while_one_is_taken_L3),
-        cmocka_unit_test(test_guard__copies_of_a_snapshot_are_freed_L4),
-        cmocka_unit_test(test_guard__snapshot_is_sent_once_at_a_time_L4),
-        cmocka_unit_test(test_guard__snapshot_is_sent_again_after_the_pause_L4),
-        cmocka_unit_test(test_guard__snapshot_is_read_once_for_a_slow_link_L4),
-        cmocka_unit_test(test_guard__snapshot_that_was_given_up_is_followed_by_a_newer_one_L4),
-        cmocka_unit_test(test_guard__newer_snapshot_is_sent_with_its_own_term_L5),
-        cmocka_unit_test(test_guard__snapshot_has_the_configuration_of_its_index),
-        cmocka_unit_test(test_guard__unreadable_snapshot_is_tried_again_L5),
-        cmocka_unit_test(test_guard__close_while_a_snapshot_is_read),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

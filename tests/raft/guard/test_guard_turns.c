@@ -2,16 +2,11 @@
  * lost, and when the node closes. */
 #include "raft/guard/guard.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <string.h>
 
 #include "fsm/base/units.h"
 #include "tests/raft/one_node.h"
+#include "tests/unit.h"
 
 #define COUNT_OF(array) ((unsigned)(sizeof(array) / sizeof((array)[0])))
 
@@ -59,18 +54,16 @@ static void close_after_refusal(void *arg)
     one_node_destroy(node);
 }
 
-static void test_guard__refused_change_is_forgotten_L8(void **state)
+UNIT(test_guard__refused_change_is_forgotten_L8)
 {
-    (void)state;
     struct refusal with = {.cures = GUARD_WORKAROUNDS_ALL, .calls = 0};
     struct refusal without = {.cures = GUARD_WORKAROUNDS_ALL & ~GUARD_WORKAROUND_L8, .calls = 1};
     assert_true(one_node_survives(close_after_refusal, &with));
     assert_true(one_node_survives(close_after_refusal, &without));
 }
 
-static void test_guard__refused_change_leaves_another_alone_L8(void **state)
+UNIT(test_guard__refused_change_leaves_another_alone_L8)
 {
-    (void)state;
     struct one_node *node = node_new(1, GUARD_WORKAROUNDS_ALL, 1, 2);
     one_node_run_ms(node, 100);
     struct change first = {.request = {.data = &first}};
@@ -85,9 +78,8 @@ static void test_guard__refused_change_leaves_another_alone_L8(void **state)
     one_node_destroy(node);
 }
 
-static void test_guard__change_of_one_who_does_not_lead_is_refused(void **state)
+UNIT(test_guard__change_of_one_who_does_not_lead_is_refused)
 {
-    (void)state;
     struct one_node *node = node_new(2, GUARD_WORKAROUNDS_ALL, 3, 1);
     struct change change = {.request = {.data = &change}};
     assert_int_equal(guard_assign(node->guard, &change.request, 4, RAFT_STANDBY, on_change),
@@ -123,9 +115,8 @@ static void send_timeout_now(struct one_node *node, struct sending *sending)
     assert_int_equal(sending->called, 0);
 }
 
-static void test_guard__send_completes_once_at_the_end_of_the_turn(void **state)
+UNIT(test_guard__send_completes_once_at_the_end_of_the_turn)
 {
-    (void)state;
     struct one_node *node = node_new(1, GUARD_WORKAROUNDS_ALL, 3, 0);
     unsigned since = node->sent_count;
     struct sending sendings[200]; /* more than the list's first room */
@@ -142,9 +133,8 @@ static void test_guard__send_completes_once_at_the_end_of_the_turn(void **state)
     one_node_destroy(node);
 }
 
-static void test_guard__close_cancels_what_was_sent(void **state)
+UNIT(test_guard__close_cancels_what_was_sent)
 {
-    (void)state;
     struct one_node *node = node_new(1, GUARD_WORKAROUNDS_ALL, 3, 0);
     struct sending sending;
     send_timeout_now(node, &sending);
@@ -154,9 +144,8 @@ static void test_guard__close_cancels_what_was_sent(void **state)
     one_node_destroy(node);
 }
 
-static void test_guard__message_before_start_or_after_failure_is_freed(void **state)
+UNIT(test_guard__message_before_start_or_after_failure_is_freed)
 {
-    (void)state;
     struct one_node *node = node_new(2, GUARD_WORKAROUNDS_ALL, 3, 0);
     guard_fail(node->guard, STATUS_IO, NULL);
     const struct one_node_entry entries[] = {{.term = 1, .value = 2}};
@@ -187,9 +176,8 @@ static struct one_node *leader_of_three(unsigned cures)
     return node;
 }
 
-static void test_guard__followers_learn_of_a_commit_in_the_same_turn(void **state)
+UNIT(test_guard__followers_learn_of_a_commit_in_the_same_turn)
 {
-    (void)state;
     struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);
     assert_int_equal(one_node_propose(node, 5), 0);
     one_node_run_ms(node, 3);
@@ -212,9 +200,8 @@ static void test_guard__followers_learn_of_a_commit_in_the_same_turn(void **stat
 
 /* Libraft probes a follower that has not answered for a tick: until it does, it gets the same
  * entries again at each heartbeat. Without this it got them with each commit. */
-static void test_guard__commit_does_not_repeat_entries_for_who_lags(void **state)
+UNIT(test_guard__commit_does_not_repeat_entries_for_who_lags)
 {
-    (void)state;
     struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);
     raft_index acked_by_slow = raft_last_index(&node->raft);
     for (unsigned round = 0; round < 20; round++) { /* peer 3 is heard no more */
@@ -239,9 +226,8 @@ static void test_guard__commit_does_not_repeat_entries_for_who_lags(void **state
     one_node_destroy(node);
 }
 
-static void test_guard__entry_that_follows_carries_the_commit(void **state)
+UNIT(test_guard__entry_that_follows_carries_the_commit)
 {
-    (void)state;
     struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);
     assert_int_equal(one_node_propose(node, 5), 0);
     one_node_run_ms(node, 3);
@@ -255,9 +241,8 @@ static void test_guard__entry_that_follows_carries_the_commit(void **state)
     one_node_destroy(node);
 }
 
-static void test_guard__follower_has_nobody_to_notify(void **state)
+UNIT(test_guard__follower_has_nobody_to_notify)
 {
-    (void)state;
     struct one_node *node = node_new(2, GUARD_WORKAROUNDS_ALL, 3, 0);
     const struct one_node_append append = {
         .from = 1, .term = 1, .prev_index = 1, .prev_term = 1, .commit = 1};
@@ -313,17 +298,15 @@ static void all_is_repeated(void *arg)
                                   100) > 1000);
 }
 
-static void test_guard__silent_follower_is_sent_each_entry_about_once(void **state)
+UNIT(test_guard__silent_follower_is_sent_each_entry_about_once)
 {
-    (void)state;
     /* Again when it falls silent and GUARD_SILENT_TICKS later. */
     assert_in_range(entries_to_a_silent_one(GUARD_WORKAROUNDS_ALL, 100), 100, 250);
     assert_true(one_node_shows(all_is_repeated, NULL));
 }
 
-static void test_guard__who_lacks_entries_gets_them_at_the_next_tick(void **state)
+UNIT(test_guard__who_lacks_entries_gets_them_at_the_next_tick)
 {
-    (void)state;
     struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);
     raft_index had = raft_last_index(&node->raft);
     propose_beside_3(node, 40);
@@ -345,9 +328,8 @@ static void test_guard__who_lacks_entries_gets_them_at_the_next_tick(void **stat
     one_node_destroy(node);
 }
 
-static void test_guard__what_a_lost_link_carried_is_sent_again(void **state)
+UNIT(test_guard__what_a_lost_link_carried_is_sent_again)
 {
-    (void)state;
     struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);
     raft_index had = raft_last_index(&node->raft);
     propose_beside_3(node, 40);
@@ -407,9 +389,8 @@ static void nothing_is_sent_any_more(void *arg)
                                        0) == 0);
 }
 
-static void test_guard__late_rejection_stops_no_follower_L10(void **state)
+UNIT(test_guard__late_rejection_stops_no_follower_L10)
 {
-    (void)state;
     assert_true(entries_after_late_rejection(GUARD_WORKAROUNDS_ALL, 0) >= 1);
     assert_true(entries_after_late_rejection(GUARD_WORKAROUNDS_ALL, 2) >= 1);
     assert_true(one_node_shows(nothing_is_sent_any_more, NULL));
@@ -453,9 +434,8 @@ static void stack_is_claimed_to_be_safe(void *arg)
           0);
 }
 
-static void test_guard__answer_to_an_older_term_claims_nothing(void **state)
+UNIT(test_guard__answer_to_an_older_term_claims_nothing)
 {
-    (void)state;
     assert_int_equal(claimed_to_older_term(GUARD_WORKAROUNDS_ALL, true), 0);
     assert_int_equal(claimed_to_older_term(GUARD_WORKAROUNDS_ALL, false), 0);
     assert_true(one_node_shows(stack_is_claimed_to_be_safe, NULL));
@@ -483,9 +463,8 @@ static unsigned answers_to(struct one_node *node, raft_index prev_index, raft_in
     return one_node_count_sent(node, since, RAFT_APPEND_ENTRIES_RESULT, NULL);
 }
 
-static void test_guard__commit_notice_is_answered_only_after_a_silence(void **state)
+UNIT(test_guard__commit_notice_is_answered_only_after_a_silence)
 {
-    (void)state;
     struct one_node *node = follower_new(2, 3, 0);
     const struct one_node_entry entries[] = {{.term = 1}, {.term = 1}, {.term = 1}};
     const struct one_node_append append = {.from = 1,
@@ -525,9 +504,8 @@ static bool grants_pre_vote(struct one_node *node)
     return reply.request_vote_result.vote_granted;
 }
 
-static void test_guard__voter_whose_leader_is_lost_grants_at_once(void **state)
+UNIT(test_guard__voter_whose_leader_is_lost_grants_at_once)
 {
-    (void)state;
     struct one_node *node = follower_new(2, 3, 0);
     assert_false(grants_pre_vote(node));
     uint64_t delay_ns = 1;
@@ -540,9 +518,8 @@ static void test_guard__voter_whose_leader_is_lost_grants_at_once(void **state)
     one_node_destroy(node);
 }
 
-static void test_guard__voters_stand_one_after_the_other(void **state)
+UNIT(test_guard__voters_stand_one_after_the_other)
 {
-    (void)state;
     for (raft_id id = 2; id <= 5; id++) {
         struct one_node *node = follower_new(id, 5, 0);
         uint64_t delay_ns;
@@ -552,9 +529,8 @@ static void test_guard__voters_stand_one_after_the_other(void **state)
     }
 }
 
-static void test_guard__campaign_starts_with_a_pre_vote_in_the_same_term(void **state)
+UNIT(test_guard__campaign_starts_with_a_pre_vote_in_the_same_term)
 {
-    (void)state;
     struct one_node *node = follower_new(2, 3, 0);
     unsigned since = node->sent_count;
     guard_campaign(node->guard); /* the leader is known: nothing */
@@ -576,9 +552,8 @@ static void test_guard__campaign_starts_with_a_pre_vote_in_the_same_term(void **
     one_node_destroy(node);
 }
 
-static void test_guard__one_who_does_not_vote_never_stands(void **state)
+UNIT(test_guard__one_who_does_not_vote_never_stands)
 {
-    (void)state;
     struct one_node *node = follower_new(4, 3, 1);
     uint64_t delay_ns;
     assert_false(guard_leader_link_lost(node->guard, 1, &delay_ns));
@@ -616,36 +591,7 @@ static void crash_and_restart(void *arg)
     CHECK(one_node_heap_balance() == 0);
 }
 
-static void test_guard__crashes_lose_nothing_committed_and_no_memory(void **state)
+UNIT(test_guard__crashes_lose_nothing_committed_and_no_memory)
 {
-    (void)state;
     assert_true(one_node_survives(crash_and_restart, NULL));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_guard__refused_change_is_forgotten_L8),
-        cmocka_unit_test(test_guard__refused_change_leaves_another_alone_L8),
-        cmocka_unit_test(test_guard__change_of_one_who_does_not_lead_is_refused),
-        cmocka_unit_test(test_guard__send_completes_once_at_the_end_of_the_turn),
-        cmocka_unit_test(test_guard__close_cancels_what_was_sent),
-        cmocka_unit_test(test_guard__message_before_start_or_after_failure_is_freed),
-        cmocka_unit_test(test_guard__followers_learn_of_a_commit_in_the_same_turn),
-        cmocka_unit_test(test_guard__commit_notice_is_answered_only_after_a_silence),
-        cmocka_unit_test(test_guard__commit_does_not_repeat_entries_for_who_lags),
-        cmocka_unit_test(test_guard__entry_that_follows_carries_the_commit),
-        cmocka_unit_test(test_guard__follower_has_nobody_to_notify),
-        cmocka_unit_test(test_guard__silent_follower_is_sent_each_entry_about_once),
-        cmocka_unit_test(test_guard__who_lacks_entries_gets_them_at_the_next_tick),
-        cmocka_unit_test(test_guard__what_a_lost_link_carried_is_sent_again),
-        cmocka_unit_test(test_guard__late_rejection_stops_no_follower_L10),
-        cmocka_unit_test(test_guard__answer_to_an_older_term_claims_nothing),
-        cmocka_unit_test(test_guard__voter_whose_leader_is_lost_grants_at_once),
-        cmocka_unit_test(test_guard__voters_stand_one_after_the_other),
-        cmocka_unit_test(test_guard__campaign_starts_with_a_pre_vote_in_the_same_term),
-        cmocka_unit_test(test_guard__one_who_does_not_vote_never_stands),
-        cmocka_unit_test(test_guard__crashes_lose_nothing_committed_and_no_memory),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

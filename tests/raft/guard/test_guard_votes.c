@@ -3,13 +3,8 @@
  */
 #include "raft/guard/guard.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/raft/one_node.h"
+#include "tests/unit.h"
 
 /* Node 2 is no voter of the configuration {1: voter, 2: spare} that it knows, and follows node
  * 1. */
@@ -55,9 +50,8 @@ static bool granted(struct one_node *node, raft_id candidate, raft_term term, ra
     return ask(node, candidate, term, last_term, pre_vote).vote_granted;
 }
 
-static void test_guard_votes__the_former_leader_gets_the_vote_it_needs(void **state)
+UNIT(test_guard_votes__the_former_leader_gets_the_vote_it_needs)
 {
-    (void)state;
     struct one_node *node = follower(GUARD_WORKAROUNDS_ALL);
     assert_true(granted(node, 1, 3, 1, true));
     assert_int_equal(fake_disk_term(node->disk), 2); /* a pre-vote writes nothing */
@@ -70,9 +64,8 @@ static void test_guard_votes__the_former_leader_gets_the_vote_it_needs(void **st
     one_node_destroy(node);
 }
 
-static void test_guard_votes__without_the_cure_there_is_no_leader_for_ever(void **state)
+UNIT(test_guard_votes__without_the_cure_there_is_no_leader_for_ever)
 {
-    (void)state;
     struct one_node *node = follower(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_VOTES);
     assert_false(granted(node, 1, 3, 1, false));
     one_node_run_ms(node, 60000);
@@ -80,9 +73,8 @@ static void test_guard_votes__without_the_cure_there_is_no_leader_for_ever(void 
     one_node_destroy(node);
 }
 
-static void test_guard_votes__one_vote_a_term_and_only_for_a_log_as_good(void **state)
+UNIT(test_guard_votes__one_vote_a_term_and_only_for_a_log_as_good)
 {
-    (void)state;
     struct one_node *node = follower(GUARD_WORKAROUNDS_ALL);
     assert_true(granted(node, 1, 3, 1, false));
     assert_false(granted(node, 3, 3, 1, false));
@@ -112,9 +104,8 @@ static bool votes_after_demotion(unsigned cures, unsigned id, unsigned left, raf
     return votes;
 }
 
-static void test_guard_votes__the_last_voter_is_elected_though_it_lost_the_demotion(void **state)
+UNIT(test_guard_votes__the_last_voter_is_elected_though_it_lost_the_demotion)
 {
-    (void)state;
     assert_true(votes_after_demotion(GUARD_WORKAROUNDS_ALL, 2, 1, 1));
     assert_false(
         votes_after_demotion(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_VOTES, 2, 1, 1));
@@ -123,9 +114,8 @@ static void test_guard_votes__the_last_voter_is_elected_though_it_lost_the_demot
         votes_after_demotion(GUARD_WORKAROUNDS_ALL, 3, 2, 1)); /* others may have committed */
 }
 
-static void test_guard_votes__a_leader_that_is_followed_is_not_disturbed(void **state)
+UNIT(test_guard_votes__a_leader_that_is_followed_is_not_disturbed)
 {
-    (void)state;
     struct one_node *node = follower(GUARD_WORKAROUNDS_ALL);
     assert_false(granted(node, 3, 3, 1, false));
     assert_false(granted(node, 1, 2, 1, false)); /* a late copy of its campaign for this term */
@@ -167,9 +157,8 @@ static bool leader_falls(unsigned cures, raft_index last_index)
     return fell;
 }
 
-static void test_guard_votes__m6_who_has_no_vote_any_more_deposes_nobody(void **state)
+UNIT(test_guard_votes__m6_who_has_no_vote_any_more_deposes_nobody)
 {
-    (void)state;
     assert_false(leader_falls(GUARD_WORKAROUNDS_ALL, 1));
     assert_true(leader_falls(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_REMOVED, 1));
     /* It may have got its vote by an entry that the leader lacks. */
@@ -194,9 +183,8 @@ static raft_term term_after_late_answer(unsigned cures)
     return term;
 }
 
-static void test_guard_votes__a_late_answer_to_a_pre_vote_raises_no_term(void **state)
+UNIT(test_guard_votes__a_late_answer_to_a_pre_vote_raises_no_term)
 {
-    (void)state;
     assert_int_equal(term_after_late_answer(GUARD_WORKAROUNDS_ALL), 1);
     assert_int_equal(
         term_after_late_answer(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_RESULTS), 3);
@@ -228,9 +216,8 @@ static bool two_entries_in_one_place(unsigned cures)
     return term_now == term;
 }
 
-static void test_guard_votes__who_leads_alone_begins_a_new_term(void **state)
+UNIT(test_guard_votes__who_leads_alone_begins_a_new_term)
 {
-    (void)state;
     assert_false(two_entries_in_one_place(GUARD_WORKAROUNDS_ALL));
     assert_true(
         two_entries_in_one_place(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_TERMS));
@@ -264,26 +251,9 @@ static raft_term term_after_refusal(unsigned cures)
     return told;
 }
 
-static void test_guard_votes__who_asks_in_an_old_term_is_told_of_the_new_one(void **state)
+UNIT(test_guard_votes__who_asks_in_an_old_term_is_told_of_the_new_one)
 {
-    (void)state;
     assert_int_equal(term_after_refusal(GUARD_WORKAROUNDS_ALL), 9);
     assert_int_equal(term_after_refusal(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_HIDDEN),
                      1);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_guard_votes__the_former_leader_gets_the_vote_it_needs),
-        cmocka_unit_test(test_guard_votes__without_the_cure_there_is_no_leader_for_ever),
-        cmocka_unit_test(test_guard_votes__one_vote_a_term_and_only_for_a_log_as_good),
-        cmocka_unit_test(test_guard_votes__the_last_voter_is_elected_though_it_lost_the_demotion),
-        cmocka_unit_test(test_guard_votes__a_leader_that_is_followed_is_not_disturbed),
-        cmocka_unit_test(test_guard_votes__m6_who_has_no_vote_any_more_deposes_nobody),
-        cmocka_unit_test(test_guard_votes__a_late_answer_to_a_pre_vote_raises_no_term),
-        cmocka_unit_test(test_guard_votes__who_leads_alone_begins_a_new_term),
-        cmocka_unit_test(test_guard_votes__who_asks_in_an_old_term_is_told_of_the_new_one),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

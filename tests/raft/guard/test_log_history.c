@@ -1,10 +1,6 @@
 /* Which entries have a fingerprint, and what it tells apart. */
 #include "raft/guard/log_history.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #define ENTRY_LEN 32u
 #define STAMP_AT  16u
@@ -20,9 +16,8 @@ static uint32_t append_one(struct log_history *history, raft_index index, raft_t
     return log_history_fingerprint(history, index);
 }
 
-static void test_log_history__term_and_stamp_count_and_commands_do_not(void **state)
+UNIT(test_log_history__term_and_stamp_count_and_commands_do_not)
 {
-    (void)state;
     struct log_history *history = log_history_create();
     uint32_t first = append_one(history, 1, 2, 0);
     assert_int_not_equal(first, 0);
@@ -32,9 +27,8 @@ static void test_log_history__term_and_stamp_count_and_commands_do_not(void **st
     log_history_destroy(history);
 }
 
-static void test_log_history__what_is_cut_or_lies_before_a_gap_is_unknown(void **state)
+UNIT(test_log_history__what_is_cut_or_lies_before_a_gap_is_unknown)
 {
-    (void)state;
     struct log_history *history = log_history_create();
     assert_int_equal(log_history_fingerprint(history, 0), 0);
     for (raft_index index = 5; index <= 7; index++) {
@@ -49,9 +43,8 @@ static void test_log_history__what_is_cut_or_lies_before_a_gap_is_unknown(void *
     log_history_destroy(history);
 }
 
-static void test_log_history__an_overwritten_place_stays_unknown_after_a_cut(void **state)
+UNIT(test_log_history__an_overwritten_place_stays_unknown_after_a_cut)
 {
-    (void)state;
     struct log_history *history = log_history_create();
     for (raft_index index = 1; index <= LOG_HISTORY_ENTRIES; index++) {
         (void)append_one(history, index, 1, 0);
@@ -62,14 +55,4 @@ static void test_log_history__an_overwritten_place_stays_unknown_after_a_cut(voi
     assert_int_equal(log_history_fingerprint(history, 1), 0);
     assert_int_not_equal(log_history_fingerprint(history, 2), 0);
     log_history_destroy(history);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_log_history__term_and_stamp_count_and_commands_do_not),
-        cmocka_unit_test(test_log_history__what_is_cut_or_lies_before_a_gap_is_unknown),
-        cmocka_unit_test(test_log_history__an_overwritten_place_stays_unknown_after_a_cut),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

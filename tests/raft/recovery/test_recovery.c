@@ -2,12 +2,6 @@
  * real replica makes of them. */
 #include "raft/recovery/recovery.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -22,6 +16,7 @@
 #include "raft/disk/disk.h"
 #include "raft/wire/message_codec.h"
 #include "tests/raft/disk_node.h"
+#include "tests/unit.h"
 
 #define FLOOR  1000000u
 #define TTL_MS 60000u
@@ -197,7 +192,8 @@ static void expect_lease(const struct fsm *fsm, const char *key, bool there, uin
 
 /* --- recovery --------------------------------------------------------------------------------- */
 
-static void test_recovery__a_survivor_goes_on_alone_with_its_leases(void **state)
+UNIT_WITH(test_recovery__a_survivor_goes_on_alone_with_its_leases,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct recovery_found found;
@@ -305,7 +301,8 @@ static void expect_recovered(const char *dir)
     disk_node_close(&node);
 }
 
-static void test_recovery__one_that_was_interrupted_anywhere_is_repeated(void **state)
+UNIT_WITH(test_recovery__one_that_was_interrupted_anywhere_is_repeated,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     char source[128];
     char copy[128];
@@ -329,7 +326,8 @@ static void test_recovery__one_that_was_interrupted_anywhere_is_repeated(void **
     assert_true(at > 10);
 }
 
-static void test_recovery__likewise_where_names_can_not_be_exchanged(void **state)
+UNIT_WITH(test_recovery__likewise_where_names_can_not_be_exchanged,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     exchange_error = EINVAL;
     test_recovery__one_that_was_interrupted_anywhere_is_repeated(state);
@@ -338,7 +336,7 @@ static void test_recovery__likewise_where_names_can_not_be_exchanged(void **stat
 
 /* Whoever puts old files back by hand gets no second table under the new name, nor the new table
  * under the old one. */
-static void test_recovery__tables_and_names_are_not_mixed(void **state)
+UNIT_WITH(test_recovery__tables_and_names_are_not_mixed, disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -356,7 +354,7 @@ static void test_recovery__tables_and_names_are_not_mixed(void **state)
 }
 
 /* Entries are kept behind a snapshot for those who are slow. */
-static void test_recovery__a_log_with_a_snapshot(void **state)
+UNIT_WITH(test_recovery__a_log_with_a_snapshot, disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -384,7 +382,8 @@ static void on_changed(void *ctx, enum status status)
 }
 
 /* They take an index each, and the table knows nothing of them. */
-static void test_recovery__a_log_that_ends_with_changes_of_members(void **state)
+UNIT_WITH(test_recovery__a_log_that_ends_with_changes_of_members,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -417,7 +416,7 @@ static void expect_as_it_was(const char *dir)
 }
 
 /* M6: its table is old, and as the newer generation it would end that of the others. */
-static void test_recovery__a_removed_node_is_not_recovered(void **state)
+UNIT_WITH(test_recovery__a_removed_node_is_not_recovered, disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct recovery_found found;
@@ -431,7 +430,8 @@ static void test_recovery__a_removed_node_is_not_recovered(void **state)
     assert_false(found.member);
 }
 
-static void test_recovery__a_disk_that_fails_changes_nothing(void **state)
+UNIT_WITH(test_recovery__a_disk_that_fails_changes_nothing,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     play(dir, NULL);
@@ -453,7 +453,8 @@ static void test_recovery__a_disk_that_fails_changes_nothing(void **state)
     expect_recovered(dir);
 }
 
-static void test_recovery__refuses_what_would_repeat_a_token(void **state)
+UNIT_WITH(test_recovery__refuses_what_would_repeat_a_token,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct recovery_found found;
@@ -470,7 +471,7 @@ static void test_recovery__refuses_what_would_repeat_a_token(void **state)
     assert_int_equal(found.cluster.generation, 1);
 }
 
-static void test_recovery__refuses_where_nothing_is_left(void **state)
+UNIT_WITH(test_recovery__refuses_where_nothing_is_left, disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     char missing[256];
@@ -508,7 +509,8 @@ static void expect_restored(const char *dir, struct cluster_identity *out_cluste
     disk_node_close(&node);
 }
 
-static void test_recovery__a_snapshot_becomes_a_new_cluster_each_time(void **state)
+UNIT_WITH(test_recovery__a_snapshot_becomes_a_new_cluster_each_time,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     char source[256];
     char copies[2][256];
@@ -544,7 +546,8 @@ static enum status restore(const char *dir)
     return recovery_restore(dir, buf_slice(&restored), &OPTIONS, &found, &detail);
 }
 
-static void test_recovery__a_restore_that_was_interrupted_anywhere_is_repeated(void **state)
+UNIT_WITH(test_recovery__a_restore_that_was_interrupted_anywhere_is_repeated,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     char source[128];
     char copy[128];
@@ -564,7 +567,8 @@ static void test_recovery__a_restore_that_was_interrupted_anywhere_is_repeated(v
 }
 
 /* Somebody removed the identity: what is there may be the only copy. */
-static void test_recovery__restore_removes_no_log_that_was_used(void **state)
+UNIT_WITH(test_recovery__restore_removes_no_log_that_was_used,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     play(dir, &restored);
@@ -582,7 +586,7 @@ static void test_recovery__restore_removes_no_log_that_was_used(void **state)
     buf_deinit(&restored);
 }
 
-static void test_recovery__refuses_the_snapshot_of_nothing(void **state)
+UNIT_WITH(test_recovery__refuses_the_snapshot_of_nothing, disk_node_make_dir, disk_node_remove_dir)
 {
     struct fsm *fsm = fsm_create();
     buf_init(&restored, MESSAGE_SNAPSHOT_LEN_MAX);
@@ -592,7 +596,7 @@ static void test_recovery__refuses_the_snapshot_of_nothing(void **state)
     buf_deinit(&restored);
 }
 
-static void test_recovery__refuses_a_damaged_snapshot(void **state)
+UNIT_WITH(test_recovery__refuses_a_damaged_snapshot, disk_node_make_dir, disk_node_remove_dir)
 {
     char copy[256];
     struct buf snapshot;
@@ -605,27 +609,4 @@ static void test_recovery__refuses_a_damaged_snapshot(void **state)
                      STATUS_CORRUPT);
     assert_int_equal(access(copy, F_OK), -1);
     buf_deinit(&snapshot);
-}
-
-int main(void)
-{
-#define ON_DIR(test) cmocka_unit_test_setup_teardown(test, disk_node_make_dir, disk_node_remove_dir)
-    const struct CMUnitTest tests[] = {
-        ON_DIR(test_recovery__a_survivor_goes_on_alone_with_its_leases),
-        ON_DIR(test_recovery__one_that_was_interrupted_anywhere_is_repeated),
-        ON_DIR(test_recovery__likewise_where_names_can_not_be_exchanged),
-        ON_DIR(test_recovery__tables_and_names_are_not_mixed),
-        ON_DIR(test_recovery__a_log_with_a_snapshot),
-        ON_DIR(test_recovery__a_log_that_ends_with_changes_of_members),
-        ON_DIR(test_recovery__a_removed_node_is_not_recovered),
-        ON_DIR(test_recovery__a_disk_that_fails_changes_nothing),
-        ON_DIR(test_recovery__refuses_what_would_repeat_a_token),
-        ON_DIR(test_recovery__refuses_where_nothing_is_left),
-        ON_DIR(test_recovery__a_snapshot_becomes_a_new_cluster_each_time),
-        ON_DIR(test_recovery__a_restore_that_was_interrupted_anywhere_is_repeated),
-        ON_DIR(test_recovery__restore_removes_no_log_that_was_used),
-        ON_DIR(test_recovery__refuses_the_snapshot_of_nothing),
-        ON_DIR(test_recovery__refuses_a_damaged_snapshot),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,11 @@
 /* What a log entry holds, and when it leaves. */
 #include "raft/replica/batch.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdlib.h>
 #include <string.h>
 
 #include "fsm/codec/command_codec.h"
+#include "tests/unit.h"
 
 static uint8_t zeros[ENTRY_LEN_MAX];
 static struct replica_proposal waiters[512];
@@ -32,9 +27,8 @@ static void done(struct batch *batch, struct batch_entry *entry)
     batch_done(batch, entry);
 }
 
-static void test_batch__nothing_in_flight_leaves_at_once(void **state)
+UNIT(test_batch__nothing_in_flight_leaves_at_once)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     assert_false(batch_ready(&batch, 0));
@@ -50,9 +44,8 @@ static void test_batch__nothing_in_flight_leaves_at_once(void **state)
     batch_deinit(&batch);
 }
 
-static void test_batch__collects_while_an_entry_is_under_way(void **state)
+UNIT(test_batch__collects_while_an_entry_is_under_way)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     assert_int_equal(add(&batch, 100), STATUS_OK);
@@ -84,9 +77,8 @@ static bool one_leaves_after(struct batch *batch, uint32_t answered_count)
     return ready;
 }
 
-static void test_batch__lingers_until_most_callers_are_back(void **state)
+UNIT(test_batch__lingers_until_most_callers_are_back)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     for (unsigned round = 0; round < 3; round++) {
@@ -105,9 +97,8 @@ static void test_batch__lingers_until_most_callers_are_back(void **state)
     batch_deinit(&batch);
 }
 
-static void test_batch__seldom_lingers_for_callers_that_do_not_come_back(void **state)
+UNIT(test_batch__seldom_lingers_for_callers_that_do_not_come_back)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     assert_true(one_leaves_after(&batch, 3));
@@ -119,9 +110,8 @@ static void test_batch__seldom_lingers_for_callers_that_do_not_come_back(void **
     batch_deinit(&batch);
 }
 
-static void test_batch__a_handover_collects_both_callers(void **state)
+UNIT(test_batch__a_handover_collects_both_callers)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     for (unsigned round = 0; round < 3; round++) {
@@ -140,9 +130,8 @@ static void test_batch__a_handover_collects_both_callers(void **state)
     batch_deinit(&batch);
 }
 
-static void test_batch__seldom_lingers_for_a_holder_that_does_not_queue_again(void **state)
+UNIT(test_batch__seldom_lingers_for_a_holder_that_does_not_queue_again)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     for (unsigned i = 0; i < 2 * (BATCH_HANDOVER_SKIPS + 1); i++) {
@@ -155,9 +144,8 @@ static void test_batch__seldom_lingers_for_a_holder_that_does_not_queue_again(vo
     batch_deinit(&batch);
 }
 
-static void test_batch__a_full_entry_leaves_beside_others_up_to_a_limit(void **state)
+UNIT(test_batch__a_full_entry_leaves_beside_others_up_to_a_limit)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     struct batch_entry *flying[BATCH_IN_FLIGHT_MAX];
@@ -180,9 +168,8 @@ static void test_batch__a_full_entry_leaves_beside_others_up_to_a_limit(void **s
     batch_deinit(&batch);
 }
 
-static void test_batch__what_does_not_fit_opens_the_next_entry(void **state)
+UNIT(test_batch__what_does_not_fit_opens_the_next_entry)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     assert_int_equal(add(&batch, ENTRY_LEN_TARGET - 10), STATUS_OK);
@@ -197,9 +184,8 @@ static void test_batch__what_does_not_fit_opens_the_next_entry(void **state)
     batch_deinit(&batch);
 }
 
-static void test_batch__the_end_of_a_long_write_leaves_with_its_beginning(void **state)
+UNIT(test_batch__the_end_of_a_long_write_leaves_with_its_beginning)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     assert_int_equal(add(&batch, ENTRY_LEN_TARGET - 10), STATUS_OK);
@@ -216,9 +202,8 @@ static void test_batch__the_end_of_a_long_write_leaves_with_its_beginning(void *
     batch_deinit(&batch);
 }
 
-static void test_batch__a_long_command_travels_alone(void **state)
+UNIT(test_batch__a_long_command_travels_alone)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     assert_int_equal(add(&batch, 10), STATUS_OK);
@@ -232,9 +217,8 @@ static void test_batch__a_long_command_travels_alone(void **state)
     batch_deinit(&batch);
 }
 
-static void test_batch__refuses_what_no_entry_can_hold(void **state)
+UNIT(test_batch__refuses_what_no_entry_can_hold)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     size_t len = ENTRY_LEN_MAX;
@@ -252,9 +236,8 @@ static void test_batch__refuses_what_no_entry_can_hold(void **state)
     batch_deinit(&batch);
 }
 
-static void test_batch__bytes_outstanding_are_bounded(void **state)
+UNIT(test_batch__bytes_outstanding_are_bounded)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     struct batch_entry *flying = NULL;
@@ -281,9 +264,8 @@ static void test_batch__bytes_outstanding_are_bounded(void **state)
     batch_deinit(&batch);
 }
 
-static void test_batch__a_stamp_alone_is_an_empty_entry(void **state)
+UNIT(test_batch__a_stamp_alone_is_an_empty_entry)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     struct batch_entry *entry = batch_close(&batch);
@@ -294,9 +276,8 @@ static void test_batch__a_stamp_alone_is_an_empty_entry(void **state)
     batch_deinit(&batch);
 }
 
-static void test_batch__proposals_keep_their_order(void **state)
+UNIT(test_batch__proposals_keep_their_order)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     struct replica_proposal three[3];
@@ -328,9 +309,8 @@ static void add_byte(struct batch *batch, uint8_t byte, size_t len, uint64_t dea
     assert_int_equal(batch_add(batch, slice_from(bytes, len), item), STATUS_OK);
 }
 
-static void test_batch__what_is_past_its_deadline_is_left_out(void **state)
+UNIT(test_batch__what_is_past_its_deadline_is_left_out)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     struct replica_proposal items[5];
@@ -355,9 +335,8 @@ static void test_batch__what_is_past_its_deadline_is_left_out(void **state)
     batch_deinit(&batch);
 }
 
-static void test_batch__an_entry_without_a_living_command_is_gone(void **state)
+UNIT(test_batch__an_entry_without_a_living_command_is_gone)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     struct replica_proposal items[2];
@@ -375,9 +354,8 @@ static void test_batch__an_entry_without_a_living_command_is_gone(void **state)
     batch_deinit(&batch);
 }
 
-static void test_batch__what_waits_can_be_cancelled(void **state)
+UNIT(test_batch__what_waits_can_be_cancelled)
 {
-    (void)state;
     struct batch batch;
     batch_init(&batch);
     struct replica_proposal items[3];
@@ -404,28 +382,4 @@ static void test_batch__what_waits_can_be_cancelled(void **state)
     assert_true(batch_cancel(&batch, &items[0]));
     assert_false(batch_waiting(&batch));
     batch_deinit(&batch);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_batch__nothing_in_flight_leaves_at_once),
-        cmocka_unit_test(test_batch__collects_while_an_entry_is_under_way),
-        cmocka_unit_test(test_batch__lingers_until_most_callers_are_back),
-        cmocka_unit_test(test_batch__seldom_lingers_for_callers_that_do_not_come_back),
-        cmocka_unit_test(test_batch__a_handover_collects_both_callers),
-        cmocka_unit_test(test_batch__seldom_lingers_for_a_holder_that_does_not_queue_again),
-        cmocka_unit_test(test_batch__a_full_entry_leaves_beside_others_up_to_a_limit),
-        cmocka_unit_test(test_batch__what_does_not_fit_opens_the_next_entry),
-        cmocka_unit_test(test_batch__the_end_of_a_long_write_leaves_with_its_beginning),
-        cmocka_unit_test(test_batch__a_long_command_travels_alone),
-        cmocka_unit_test(test_batch__refuses_what_no_entry_can_hold),
-        cmocka_unit_test(test_batch__bytes_outstanding_are_bounded),
-        cmocka_unit_test(test_batch__a_stamp_alone_is_an_empty_entry),
-        cmocka_unit_test(test_batch__proposals_keep_their_order),
-        cmocka_unit_test(test_batch__what_is_past_its_deadline_is_left_out),
-        cmocka_unit_test(test_batch__an_entry_without_a_living_command_is_gone),
-        cmocka_unit_test(test_batch__what_waits_can_be_cancelled),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,6 @@
 /* Whether a member may change now: both sides of each rule. */
 #include "raft/replica/change_rules.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #define VOTER   ROLE_VOTER
 #define STANDBY ROLE_STANDBY
@@ -25,9 +20,8 @@ static struct change_view view_of(const struct replica_member *members, unsigned
     };
 }
 
-static void test_change_rules__only_on_quiet_ground(void **state)
+UNIT(test_change_rules__only_on_quiet_ground)
 {
-    (void)state;
     const struct replica_member members[] = {{1, VOTER, 1000, true}, {2, SPARE, 0, true}};
     struct change_view view = view_of(members, 2);
     assert_true(change_rules_may_admit(&view));
@@ -41,9 +35,8 @@ static void test_change_rules__only_on_quiet_ground(void **state)
     assert_false(change_rules_may_assign(&view, 2, STANDBY));
 }
 
-static void test_change_rules__a_new_voter_was_a_standby_and_has_caught_up(void **state)
+UNIT(test_change_rules__a_new_voter_was_a_standby_and_has_caught_up)
 {
-    (void)state;
     struct replica_member members[] = {{1, VOTER, 1000, true},
                                        {2, STANDBY, 1000 - CHANGE_RULES_LAG_MAX, true},
                                        {3, SPARE, 1000, true}};
@@ -63,9 +56,8 @@ static void test_change_rules__a_new_voter_was_a_standby_and_has_caught_up(void 
 }
 
 /* The replacement of a dead voter begins after its death, so that it can't know of it. */
-static void test_change_rules__a_dead_voter_can_be_replaced(void **state)
+UNIT(test_change_rules__a_dead_voter_can_be_replaced)
 {
-    (void)state;
     struct replica_member members[] = {{1, VOTER, 1000, true},
                                        {2, VOTER, 900, true},
                                        {3, VOTER, 850, false},
@@ -80,9 +72,8 @@ static void test_change_rules__a_dead_voter_can_be_replaced(void **state)
     assert_true(change_rules_may_assign(&view, 3, NONE));
 }
 
-static void test_change_rules__a_majority_of_those_who_remain_is_there(void **state)
+UNIT(test_change_rules__a_majority_of_those_who_remain_is_there)
 {
-    (void)state;
     struct replica_member members[] = {
         {1, VOTER, 1000, true}, {2, VOTER, 1000, true}, {3, VOTER, 1000, false}};
     struct change_view view = view_of(members, 3);
@@ -94,9 +85,8 @@ static void test_change_rules__a_majority_of_those_who_remain_is_there(void **st
     assert_false(change_rules_may_assign(&view, 3, NONE));
 }
 
-static void test_change_rules__who_becomes_a_spare_knows_why(void **state)
+UNIT(test_change_rules__who_becomes_a_spare_knows_why)
 {
-    (void)state;
     struct replica_member members[] = {{1, VOTER, 1000, true}, {2, STANDBY, 899, true}};
     const struct change_view view = view_of(members, 2);
     assert_false(change_rules_may_assign(&view, 2, SPARE));
@@ -108,16 +98,4 @@ static void test_change_rules__who_becomes_a_spare_knows_why(void **state)
     assert_true(change_rules_may_assign(&view, 2, SPARE));
     members[1].role = VOTER;
     assert_false(change_rules_may_assign(&view, 2, SPARE));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_change_rules__only_on_quiet_ground),
-        cmocka_unit_test(test_change_rules__a_new_voter_was_a_standby_and_has_caught_up),
-        cmocka_unit_test(test_change_rules__a_dead_voter_can_be_replaced),
-        cmocka_unit_test(test_change_rules__a_majority_of_those_who_remain_is_there),
-        cmocka_unit_test(test_change_rules__who_becomes_a_spare_knows_why),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

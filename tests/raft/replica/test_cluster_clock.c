@@ -1,10 +1,6 @@
 /* The cluster clock at both sides of each edge: continuation, fractions, the lead, lost time. */
 #include "raft/replica/cluster_clock.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #define MS 1000000ull
 #define T0 (10000 * MS) /* not zero, so that a mix-up of absolute and relative time shows */
@@ -16,17 +12,15 @@ static struct cluster_clock started_at(uint64_t applied_ms)
     return clock;
 }
 
-static void test_cluster_clock__continues_from_the_last_applied_stamp(void **state)
+UNIT(test_cluster_clock__continues_from_the_last_applied_stamp)
 {
-    (void)state;
     struct cluster_clock clock = started_at(777);
     assert_int_equal(cluster_clock_stamp(&clock, T0), 777);
     assert_int_equal(cluster_clock_stamp(&clock, T0 + 20 * MS), 797);
 }
 
-static void test_cluster_clock__cuts_fractions_but_keeps_them(void **state)
+UNIT(test_cluster_clock__cuts_fractions_but_keeps_them)
 {
-    (void)state;
     struct cluster_clock clock = started_at(0);
     assert_int_equal(cluster_clock_stamp(&clock, T0 + MS - 1), 0);
     assert_int_equal(cluster_clock_stamp(&clock, T0 + MS), 1);
@@ -37,18 +31,16 @@ static void test_cluster_clock__cuts_fractions_but_keeps_them(void **state)
     assert_int_equal(cluster_clock_stamp(&clock, T0 + MS + 100 * MS / 3), 34);
 }
 
-static void test_cluster_clock__stops_at_its_lead_while_nothing_commits(void **state)
+UNIT(test_cluster_clock__stops_at_its_lead_while_nothing_commits)
 {
-    (void)state;
     struct cluster_clock clock = started_at(100);
     assert_int_equal(cluster_clock_stamp(&clock, T0 + 499 * MS), 599);
     assert_int_equal(cluster_clock_stamp(&clock, T0 + 500 * MS), 600);
     assert_int_equal(cluster_clock_stamp(&clock, T0 + 60000 * MS), 600);
 }
 
-static void test_cluster_clock__never_catches_up_what_an_outage_cost(void **state)
+UNIT(test_cluster_clock__never_catches_up_what_an_outage_cost)
 {
-    (void)state;
     struct cluster_clock clock = started_at(0);
     uint64_t stamp_ms = cluster_clock_stamp(&clock, T0 + 8000 * MS);
     cluster_clock_committed(&clock, stamp_ms, T0 + 8000 * MS);
@@ -56,9 +48,8 @@ static void test_cluster_clock__never_catches_up_what_an_outage_cost(void **stat
     assert_int_equal(clock.lost_ns, 7500 * MS);
 }
 
-static void test_cluster_clock__loses_an_outage_that_nobody_looked_at(void **state)
+UNIT(test_cluster_clock__loses_an_outage_that_nobody_looked_at)
 {
-    (void)state;
     struct cluster_clock clock = started_at(0);
     uint64_t stamp_ms = cluster_clock_stamp(&clock, T0 + 10 * MS);
     /* Written before the stall, committed after it. */
@@ -66,9 +57,8 @@ static void test_cluster_clock__loses_an_outage_that_nobody_looked_at(void **sta
     assert_int_equal(cluster_clock_stamp(&clock, T0 + 9001 * MS), 501);
 }
 
-static void test_cluster_clock__keeps_time_when_commits_are_slow_but_steady(void **state)
+UNIT(test_cluster_clock__keeps_time_when_commits_are_slow_but_steady)
 {
-    (void)state;
     struct cluster_clock clock = started_at(0);
     uint64_t in_flight_ms = 0;
     /* Each stamp is committed one interval after it was given. */
@@ -80,25 +70,10 @@ static void test_cluster_clock__keeps_time_when_commits_are_slow_but_steady(void
     assert_int_equal(clock.lost_ns, 0);
 }
 
-static void test_cluster_clock__ignores_commits_out_of_order(void **state)
+UNIT(test_cluster_clock__ignores_commits_out_of_order)
 {
-    (void)state;
     struct cluster_clock clock = started_at(0);
     cluster_clock_committed(&clock, 300, T0 + 400 * MS);
     cluster_clock_committed(&clock, 100, T0 + 400 * MS);
     assert_int_equal(cluster_clock_stamp(&clock, T0 + 5000 * MS), 800);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_cluster_clock__continues_from_the_last_applied_stamp),
-        cmocka_unit_test(test_cluster_clock__cuts_fractions_but_keeps_them),
-        cmocka_unit_test(test_cluster_clock__stops_at_its_lead_while_nothing_commits),
-        cmocka_unit_test(test_cluster_clock__never_catches_up_what_an_outage_cost),
-        cmocka_unit_test(test_cluster_clock__loses_an_outage_that_nobody_looked_at),
-        cmocka_unit_test(test_cluster_clock__keeps_time_when_commits_are_slow_but_steady),
-        cmocka_unit_test(test_cluster_clock__ignores_commits_out_of_order),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,6 @@
 /* Which answers confirm a round, and which reads a round may serve. */
 #include "raft/replica/read_index.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #define T0 1000000000ull
 
@@ -32,9 +27,8 @@ static void begin(struct read_index *reads, struct list *read, unsigned others)
     assert_false(read_index_wants_round(reads));
 }
 
-static void test_read_index__needs_a_majority_of_voters(void **state)
+UNIT(test_read_index__needs_a_majority_of_voters)
 {
-    (void)state;
     static const unsigned needed[5] = {0, 1, 1, 2, 2}; /* by the number of others */
     for (unsigned others = 0; others <= 4; others++) {
         struct read_index reads;
@@ -53,9 +47,8 @@ static void test_read_index__needs_a_majority_of_voters(void **state)
     }
 }
 
-static void test_read_index__counts_each_voter_once_and_no_stranger(void **state)
+UNIT(test_read_index__counts_each_voter_once_and_no_stranger)
 {
-    (void)state;
     struct read_index reads;
     struct list read;
     begin(&reads, &read, 4);
@@ -67,9 +60,8 @@ static void test_read_index__counts_each_voter_once_and_no_stranger(void **state
     assert_true(read_index_confirmed(&reads));
 }
 
-static void test_read_index__ignores_answers_to_other_rounds_and_terms(void **state)
+UNIT(test_read_index__ignores_answers_to_other_rounds_and_terms)
 {
-    (void)state;
     struct read_index reads;
     struct list read;
     begin(&reads, &read, 2);
@@ -82,9 +74,8 @@ static void test_read_index__ignores_answers_to_other_rounds_and_terms(void **st
     assert_true(read_index_confirmed(&reads));
 }
 
-static void test_read_index__a_later_read_waits_for_the_next_round(void **state)
+UNIT(test_read_index__a_later_read_waits_for_the_next_round)
 {
-    (void)state;
     struct read_index reads;
     struct list first;
     struct list second;
@@ -114,9 +105,8 @@ static void test_read_index__a_later_read_waits_for_the_next_round(void **state)
     assert_int_equal(length(&served), 2);
 }
 
-static void test_read_index__asks_at_once_and_again_only_the_silent(void **state)
+UNIT(test_read_index__asks_at_once_and_again_only_the_silent)
 {
-    (void)state;
     struct read_index reads;
     struct list read;
     begin(&reads, &read, 4);
@@ -146,9 +136,8 @@ static unsigned ask_next_round(struct read_index *reads, const uint64_t *voters,
     return read_index_ask(reads, T0, out_ids);
 }
 
-static void test_read_index__asks_the_last_quorum_and_the_others_if_it_is_slow(void **state)
+UNIT(test_read_index__asks_the_last_quorum_and_the_others_if_it_is_slow)
 {
-    (void)state;
     struct read_index reads;
     struct list read;
     uint64_t ids[READ_INDEX_VOTERS_MAX];
@@ -173,9 +162,8 @@ static void test_read_index__asks_the_last_quorum_and_the_others_if_it_is_slow(v
     assert_true(ids[0] == 13 && ids[1] == 14);
 }
 
-static void test_read_index__asks_all_if_the_last_quorum_is_none_now(void **state)
+UNIT(test_read_index__asks_all_if_the_last_quorum_is_none_now)
 {
-    (void)state;
     struct read_index reads;
     struct list read;
     uint64_t ids[READ_INDEX_VOTERS_MAX];
@@ -197,9 +185,8 @@ static void test_read_index__asks_all_if_the_last_quorum_is_none_now(void **stat
     assert_int_equal(read_index_ask(&reads, T0, ids), 2);
 }
 
-static void test_read_index__finds_a_faster_voter_again(void **state)
+UNIT(test_read_index__finds_a_faster_voter_again)
 {
-    (void)state;
     struct read_index reads;
     struct list read;
     uint64_t ids[READ_INDEX_VOTERS_MAX];
@@ -214,34 +201,30 @@ static void test_read_index__finds_a_faster_voter_again(void **state)
     assert_int_equal(ids[0], 11);
 }
 
-static void test_read_index__a_request_confirms_only_among_two_or_three_voters(void **state)
+UNIT(test_read_index__a_request_confirms_only_among_two_or_three_voters)
 {
-    (void)state;
     static const bool confirms[5] = {false, true, true, false, false}; /* by the number of others */
     for (unsigned others = 0; others <= 4; others++) {
         assert_int_equal(read_index_request_confirms(11, 5, 5, OTHERS, others), confirms[others]);
     }
 }
 
-static void test_read_index__a_request_of_a_non_voter_confirms_nothing(void **state)
+UNIT(test_read_index__a_request_of_a_non_voter_confirms_nothing)
 {
-    (void)state;
     assert_true(read_index_request_confirms(12, 5, 5, OTHERS, 2));
     assert_false(read_index_request_confirms(13, 5, 5, OTHERS, 2));
     assert_false(read_index_request_confirms(0, 5, 5, OTHERS, 2));
 }
 
-static void test_read_index__a_request_of_another_term_confirms_nothing(void **state)
+UNIT(test_read_index__a_request_of_another_term_confirms_nothing)
 {
-    (void)state;
     assert_false(read_index_request_confirms(11, 6, 5, OTHERS, 2));
     assert_false(read_index_request_confirms(11, 4, 5, OTHERS, 2));
     assert_false(read_index_request_confirms(11, 0, 5, OTHERS, 2));
 }
 
-static void test_read_index__lost_leadership_drops_everything(void **state)
+UNIT(test_read_index__lost_leadership_drops_everything)
 {
-    (void)state;
     struct read_index reads;
     struct list first;
     struct list second;
@@ -255,23 +238,4 @@ static void test_read_index__lost_leadership_drops_everything(void **state)
     assert_false(read_index_wants_round(&reads));
     read_index_answer(&reads, 11, 5, reads.nonce);
     assert_false(read_index_confirmed(&reads));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_read_index__needs_a_majority_of_voters),
-        cmocka_unit_test(test_read_index__counts_each_voter_once_and_no_stranger),
-        cmocka_unit_test(test_read_index__ignores_answers_to_other_rounds_and_terms),
-        cmocka_unit_test(test_read_index__a_later_read_waits_for_the_next_round),
-        cmocka_unit_test(test_read_index__asks_at_once_and_again_only_the_silent),
-        cmocka_unit_test(test_read_index__asks_the_last_quorum_and_the_others_if_it_is_slow),
-        cmocka_unit_test(test_read_index__asks_all_if_the_last_quorum_is_none_now),
-        cmocka_unit_test(test_read_index__finds_a_faster_voter_again),
-        cmocka_unit_test(test_read_index__a_request_confirms_only_among_two_or_three_voters),
-        cmocka_unit_test(test_read_index__a_request_of_a_non_voter_confirms_nothing),
-        cmocka_unit_test(test_read_index__a_request_of_another_term_confirms_nothing),
-        cmocka_unit_test(test_read_index__lost_leadership_drops_everything),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

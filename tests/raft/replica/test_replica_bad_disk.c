@@ -1,16 +1,10 @@
 /* Disks that are full, fail, or can't be read at the start: what callers are told, and that the
  * others go on. */
 #include "tests/raft/replica_world.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
-static void test_replica__full_disks_are_not_done_and_the_clock_stands_still(void **state)
+UNIT(test_replica__full_disks_are_not_done_and_the_clock_stands_still)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 1, 16);
     struct world_call call;
@@ -41,9 +35,8 @@ static void test_replica__full_disks_are_not_done_and_the_clock_stands_still(voi
     world_deinit(&world);
 }
 
-static void test_replica__who_leads_no_more_calls_no_disk_full(void **state)
+UNIT(test_replica__who_leads_no_more_calls_no_disk_full)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 16);
     unsigned old = (unsigned)world_leader(&world);
@@ -74,9 +67,8 @@ static void test_replica__who_leads_no_more_calls_no_disk_full(void **state)
     world_deinit(&world);
 }
 
-static void test_replica__a_failed_disk_stops_the_node_and_nobody_else(void **state)
+UNIT(test_replica__a_failed_disk_stops_the_node_and_nobody_else)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 20);
     unsigned old = (unsigned)world_leader(&world);
@@ -95,9 +87,8 @@ static void test_replica__a_failed_disk_stops_the_node_and_nobody_else(void **st
     world_deinit(&world);
 }
 
-static void test_replica__a_start_that_fails_can_be_closed(void **state)
+UNIT(test_replica__a_start_that_fails_can_be_closed)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 1, 19);
     world_close(&world, 0);
@@ -115,15 +106,4 @@ static void test_replica__a_start_that_fails_can_be_closed(void **state)
     world_call(&world, &take, &call);
     assert_int_equal(call.status, STATUS_OK);
     world_deinit(&world);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replica__full_disks_are_not_done_and_the_clock_stands_still),
-        cmocka_unit_test(test_replica__who_leads_no_more_calls_no_disk_full),
-        cmocka_unit_test(test_replica__a_failed_disk_stops_the_node_and_nobody_else),
-        cmocka_unit_test(test_replica__a_start_that_fails_can_be_closed),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,9 @@
 /* Chance: random bytes from a peer, and clusters in which nodes die, stop and lose messages. */
 #include "tests/raft/replica_world.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
-static void test_replica__hostile_bytes_are_refused_and_counted(void **state)
+UNIT(test_replica__hostile_bytes_are_refused_and_counted)
 {
-    (void)state;
     struct world world;
     world_init(&world, 1, 19);
     world_form(&world, 1);
@@ -93,9 +87,8 @@ static void assert_remembered(struct world *world, uint64_t origin, const struct
 }
 
 /* Everything at once, from seeds: what was answered OK is there at the end, digests agree. */
-static void test_replica__survives_crashes_cuts_and_losses(void **state)
+UNIT(test_replica__survives_crashes_cuts_and_losses)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 40; seed++) {
         struct world world;
         world_init(&world, 5, seed);
@@ -134,13 +127,4 @@ static void test_replica__survives_crashes_cuts_and_losses(void **state)
         }
         world_deinit(&world);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replica__hostile_bytes_are_refused_and_counted),
-        cmocka_unit_test(test_replica__survives_crashes_cuts_and_losses),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,10 @@
 /* The clock of the cluster, which moves while leases live, and how little a cluster does while
  * there is nothing to do. */
 #include "tests/raft/replica_world.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
-static void test_replica__stamps_move_while_leases_live_and_stop_after(void **state)
+UNIT(test_replica__stamps_move_while_leases_live_and_stop_after)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 9);
     struct world_call call;
@@ -36,9 +30,8 @@ static void test_replica__stamps_move_while_leases_live_and_stop_after(void **st
     world_deinit(&world);
 }
 
-static void test_replica__a_due_lease_is_removed_at_once(void **state)
+UNIT(test_replica__a_due_lease_is_removed_at_once)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 10);
     for (unsigned i = 1; i <= 50; i++) {
@@ -60,9 +53,8 @@ static void test_replica__a_due_lease_is_removed_at_once(void **state)
     world_deinit(&world);
 }
 
-static void test_replica__an_idle_cluster_appends_nothing(void **state)
+UNIT(test_replica__an_idle_cluster_appends_nothing)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 2);
     world_form(&world, 3);
@@ -75,9 +67,8 @@ static void test_replica__an_idle_cluster_appends_nothing(void **state)
 
 /* Each wake-up of an idle node costs as much as a command does. A follower's are the leader's
  * heartbeats, 20 a second; its own tick falls into the same turns. */
-static void test_replica__an_idle_follower_wakes_for_its_leader_alone(void **state)
+UNIT(test_replica__an_idle_follower_wakes_for_its_leader_alone)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 15);
     world_form(&world, 3);
@@ -92,15 +83,4 @@ static void test_replica__an_idle_follower_wakes_for_its_leader_alone(void **sta
         assert_true((int)i == leader || world.nodes[i].turns - before[i] <= 210);
     }
     world_deinit(&world);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replica__stamps_move_while_leases_live_and_stop_after),
-        cmocka_unit_test(test_replica__a_due_lease_is_removed_at_once),
-        cmocka_unit_test(test_replica__an_idle_cluster_appends_nothing),
-        cmocka_unit_test(test_replica__an_idle_follower_wakes_for_its_leader_alone),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

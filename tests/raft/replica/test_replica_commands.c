@@ -1,16 +1,10 @@
 /* What becomes of a command that was proposed: it is applied everywhere and answered once, or its
  * caller hears whether it may still be. */
 #include "tests/raft/replica_world.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
-static void test_replica__commands_are_applied_everywhere_and_answered_once(void **state)
+UNIT(test_replica__commands_are_applied_everywhere_and_answered_once)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 5);
     struct world_call call;
@@ -29,9 +23,8 @@ static void test_replica__commands_are_applied_everywhere_and_answered_once(void
     world_deinit(&world);
 }
 
-static void test_replica__a_turns_commands_share_one_entry(void **state)
+UNIT(test_replica__a_turns_commands_share_one_entry)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 1, 6);
     struct replica_stats before;
@@ -56,9 +49,8 @@ static void test_replica__a_turns_commands_share_one_entry(void **state)
 
 /* W8: it waits for no heartbeat, whatever was said last. These are 50 ms apart, and a follower that
  * had nothing to answer between two of them counts as silent. */
-static void test_replica__a_command_after_a_silence_is_sent_at_once(void **state)
+UNIT(test_replica__a_command_after_a_silence_is_sent_at_once)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 9);
     for (unsigned i = 0; i < 2000; i++) {
@@ -73,9 +65,8 @@ static void test_replica__a_command_after_a_silence_is_sent_at_once(void **state
     world_deinit(&world);
 }
 
-static void test_replica__a_command_longer_than_an_entry_is_refused(void **state)
+UNIT(test_replica__a_command_longer_than_an_entry_is_refused)
 {
-    (void)state;
     struct world world;
     world_init(&world, 1, 7);
     world_form(&world, 1);
@@ -87,9 +78,8 @@ static void test_replica__a_command_longer_than_an_entry_is_refused(void **state
     world_deinit(&world);
 }
 
-static void test_replica__a_follower_refuses_commands_and_reads(void **state)
+UNIT(test_replica__a_follower_refuses_commands_and_reads)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 8);
     world_form(&world, 3);
@@ -112,9 +102,8 @@ static void propose_open(struct world *world, uint64_t nonce, uint64_t deadline_
     assert_int_equal(world_propose_until(world, 0, &command, deadline_ns, call), STATUS_OK);
 }
 
-static void test_replica__what_waits_past_its_deadline_is_not_submitted(void **state)
+UNIT(test_replica__what_waits_past_its_deadline_is_not_submitted)
 {
-    (void)state;
     struct world world;
     world_init(&world, 1, 7);
     world_form(&world, 1);
@@ -141,9 +130,8 @@ static void test_replica__what_waits_past_its_deadline_is_not_submitted(void **s
     world_deinit(&world);
 }
 
-static void test_replica__what_waits_can_be_taken_back(void **state)
+UNIT(test_replica__what_waits_can_be_taken_back)
 {
-    (void)state;
     struct world world;
     world_init(&world, 1, 7);
     world_form(&world, 1);
@@ -162,9 +150,8 @@ static void test_replica__what_waits_can_be_taken_back(void **state)
     world_deinit(&world);
 }
 
-static void test_replica__lost_leadership_ends_as_unknown_and_once(void **state)
+UNIT(test_replica__lost_leadership_ends_as_unknown_and_once)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 11);
     unsigned old = (unsigned)world_leader(&world);
@@ -196,9 +183,8 @@ static void test_replica__lost_leadership_ends_as_unknown_and_once(void **state)
     world_deinit(&world);
 }
 
-static void test_replica__closing_ends_everything_that_waits(void **state)
+UNIT(test_replica__closing_ends_everything_that_waits)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 21);
     unsigned leader = (unsigned)world_leader(&world);
@@ -220,20 +206,4 @@ static void test_replica__closing_ends_everything_that_waits(void **state)
     assert_int_equal(read.status, STATUS_CLOSING);
     assert_true(world_run_until(&world, world_has_leader, 2000));
     world_deinit(&world);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replica__commands_are_applied_everywhere_and_answered_once),
-        cmocka_unit_test(test_replica__a_turns_commands_share_one_entry),
-        cmocka_unit_test(test_replica__a_command_after_a_silence_is_sent_at_once),
-        cmocka_unit_test(test_replica__a_command_longer_than_an_entry_is_refused),
-        cmocka_unit_test(test_replica__a_follower_refuses_commands_and_reads),
-        cmocka_unit_test(test_replica__what_waits_past_its_deadline_is_not_submitted),
-        cmocka_unit_test(test_replica__what_waits_can_be_taken_back),
-        cmocka_unit_test(test_replica__lost_leadership_ends_as_unknown_and_once),
-        cmocka_unit_test(test_replica__closing_ends_everything_that_waits),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,6 @@
 /* One replica on a real directory: birth, restart, lock, refusals. */
 #include "raft/replica/replica.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <errno.h>
 #include <ftw.h>
 #include <glob.h>
@@ -25,6 +19,7 @@
 #include "fsm/codec/command_codec.h"
 #include "raft/disk/disk.h"
 #include "tests/raft/disk_node.h"
+#include "tests/unit.h"
 
 /* How often syncing a directory is to fail from now on. */
 static unsigned sync_failures;
@@ -55,7 +50,8 @@ static int remove_one(const char *path, const struct stat *info, int kind, struc
     return remove(path);
 }
 
-static void test_replica_disk__a_cluster_of_one_restarts_where_it_stopped(void **state)
+UNIT_WITH(test_replica_disk__a_cluster_of_one_restarts_where_it_stopped,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -96,7 +92,7 @@ static void test_replica_disk__a_cluster_of_one_restarts_where_it_stopped(void *
     }
 }
 
-static void test_replica_disk__one_process_per_directory(void **state)
+UNIT_WITH(test_replica_disk__one_process_per_directory, disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -161,7 +157,8 @@ static void expect_born(const char *dir, uint64_t token_floor)
 
 /* A founder that died between writing its identity and libraft's first entry: the next start founds
  * the cluster; a node that joined waits in the same situation. */
-static void test_replica_disk__an_interrupted_birth_is_finished(void **state)
+UNIT_WITH(test_replica_disk__an_interrupted_birth_is_finished,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     found_and_end(dir, 1000);
@@ -169,7 +166,8 @@ static void test_replica_disk__an_interrupted_birth_is_finished(void **state)
     expect_born(dir, 1000);
 }
 
-static void test_replica_disk__a_birth_that_was_not_proposed_is_proposed(void **state)
+UNIT_WITH(test_replica_disk__a_birth_that_was_not_proposed_is_proposed,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     found_and_end(dir, 0);
@@ -187,7 +185,8 @@ static void expect_floor(const char *dir, uint64_t now, uint64_t expected)
     disk_node_close(&node);
 }
 
-static void test_replica_disk__a_birth_is_finished_at_the_floor_of_now(void **state)
+UNIT_WITH(test_replica_disk__a_birth_is_finished_at_the_floor_of_now,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     found_and_end(dir, 1000);
@@ -201,7 +200,8 @@ static void test_replica_disk__a_birth_is_finished_at_the_floor_of_now(void **st
 }
 
 /* What is asked for by hand is not raised at once. */
-static void test_replica_disk__a_floor_given_by_hand_is_taken_as_it_is(void **state)
+UNIT_WITH(test_replica_disk__a_floor_given_by_hand_is_taken_as_it_is,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     struct disk_node node;
     assert_int_equal(disk_node_open_at(&node, *state, 5000), STATUS_OK);
@@ -224,7 +224,8 @@ static void forget_founding(const char *dir)
     disk_close(disk, NULL, NULL);
 }
 
-static void test_replica_disk__nothing_is_founded_by_guessing(void **state)
+UNIT_WITH(test_replica_disk__nothing_is_founded_by_guessing,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -239,7 +240,8 @@ static void test_replica_disk__nothing_is_founded_by_guessing(void **state)
 }
 
 /* It has voted, or its metadata are damaged: it may not begin anew, and would wait for ever. */
-static void test_replica_disk__a_founder_without_its_log_is_refused(void **state)
+UNIT_WITH(test_replica_disk__a_founder_without_its_log_is_refused,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -265,7 +267,8 @@ static void test_replica_disk__a_founder_without_its_log_is_refused(void **state
     assert_null(node.replica);
 }
 
-static void test_replica_disk__a_born_cluster_needs_no_founding(void **state)
+UNIT_WITH(test_replica_disk__a_born_cluster_needs_no_founding,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -278,7 +281,8 @@ static void test_replica_disk__a_born_cluster_needs_no_founding(void **state)
     disk_node_close(&node);
 }
 
-static void test_replica_disk__a_joined_node_waits_to_be_admitted(void **state)
+UNIT_WITH(test_replica_disk__a_joined_node_waits_to_be_admitted,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -304,7 +308,8 @@ static void test_replica_disk__a_joined_node_waits_to_be_admitted(void **state)
     disk_node_close(&node);
 }
 
-static void test_replica_disk__only_who_has_no_log_follows_a_generation(void **state)
+UNIT_WITH(test_replica_disk__only_who_has_no_log_follows_a_generation,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -328,7 +333,8 @@ static void test_replica_disk__only_who_has_no_log_follows_a_generation(void **s
     disk_node_close(&node);
 }
 
-static void test_replica_disk__who_has_a_log_follows_no_generation(void **state)
+UNIT_WITH(test_replica_disk__who_has_a_log_follows_no_generation,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -342,7 +348,8 @@ static void test_replica_disk__who_has_a_log_follows_no_generation(void **state)
     disk_node_close(&node);
 }
 
-static void test_replica_disk__survives_a_kill_in_the_middle(void **state)
+UNIT_WITH(test_replica_disk__survives_a_kill_in_the_middle,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -392,7 +399,8 @@ static void limit_files(rlim_t len)
     assert_int_equal(setrlimit(RLIMIT_FSIZE, &limit), 0);
 }
 
-static void test_replica_disk__a_start_that_fails_leaves_nothing_open(void **state)
+UNIT_WITH(test_replica_disk__a_start_that_fails_leaves_nothing_open,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     (void)signal(SIGXFSZ, SIG_IGN);
@@ -415,7 +423,8 @@ static void test_replica_disk__a_start_that_fails_leaves_nothing_open(void **sta
 }
 
 /* The identity is there, the log is not: the process ends, and its next one finishes the birth. */
-static void test_replica_disk__a_birth_that_fails_stops_the_node(void **state)
+UNIT_WITH(test_replica_disk__a_birth_that_fails_stops_the_node,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     (void)signal(SIGXFSZ, SIG_IGN);
@@ -449,7 +458,8 @@ static void expect_stopped(struct disk_node *node)
 }
 
 /* The identity is there, and perhaps not after a power cut: nobody may be asked for another one. */
-static void test_replica_disk__an_identity_that_may_be_lost_stops_the_node(void **state)
+UNIT_WITH(test_replica_disk__an_identity_that_may_be_lost_stops_the_node,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -462,7 +472,8 @@ static void test_replica_disk__an_identity_that_may_be_lost_stops_the_node(void 
     disk_node_close(&node);
 }
 
-static void test_replica_disk__joining_with_an_identity_that_may_be_lost_too(void **state)
+UNIT_WITH(test_replica_disk__joining_with_an_identity_that_may_be_lost_too,
+          disk_node_make_dir, disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -476,29 +487,4 @@ static void test_replica_disk__joining_with_an_identity_that_may_be_lost_too(voi
     replica_view(node.replica, &view);
     assert_int_equal(view.node_id, 77);
     disk_node_close(&node);
-}
-
-int main(void)
-{
-#define ON_DIR(test) cmocka_unit_test_setup_teardown(test, disk_node_make_dir, disk_node_remove_dir)
-    const struct CMUnitTest tests[] = {
-        ON_DIR(test_replica_disk__a_cluster_of_one_restarts_where_it_stopped),
-        ON_DIR(test_replica_disk__one_process_per_directory),
-        ON_DIR(test_replica_disk__an_interrupted_birth_is_finished),
-        ON_DIR(test_replica_disk__a_birth_is_finished_at_the_floor_of_now),
-        ON_DIR(test_replica_disk__a_floor_given_by_hand_is_taken_as_it_is),
-        ON_DIR(test_replica_disk__a_birth_that_was_not_proposed_is_proposed),
-        ON_DIR(test_replica_disk__nothing_is_founded_by_guessing),
-        ON_DIR(test_replica_disk__a_founder_without_its_log_is_refused),
-        ON_DIR(test_replica_disk__a_born_cluster_needs_no_founding),
-        ON_DIR(test_replica_disk__a_joined_node_waits_to_be_admitted),
-        ON_DIR(test_replica_disk__only_who_has_no_log_follows_a_generation),
-        ON_DIR(test_replica_disk__who_has_a_log_follows_no_generation),
-        ON_DIR(test_replica_disk__survives_a_kill_in_the_middle),
-        ON_DIR(test_replica_disk__a_start_that_fails_leaves_nothing_open),
-        ON_DIR(test_replica_disk__a_birth_that_fails_stops_the_node),
-        ON_DIR(test_replica_disk__an_identity_that_may_be_lost_stops_the_node),
-        ON_DIR(test_replica_disk__joining_with_an_identity_that_may_be_lost_too),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,18 +2,12 @@
  * callbacks may do. */
 #include "tests/raft/replica_world.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "fsm/base/check.h"
 #include "fsm/codec/command_codec.h"
+#include "tests/unit.h"
 
-static void test_replica_failover__leader_dies_and_what_was_granted_is_there(void **state)
+UNIT(test_replica_failover__leader_dies_and_what_was_granted_is_there)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 30; seed++) { /* F10 */
         struct world world;
         uint64_t origin = world_begin(&world, 3, seed);
@@ -49,9 +43,8 @@ static void tell_silent(struct world *world, unsigned leader)
     }
 }
 
-static void test_replica_failover__a_silent_leader_is_replaced_at_once(void **state)
+UNIT(test_replica_failover__a_silent_leader_is_replaced_at_once)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 30; seed++) {
         struct world world;
         world_init(&world, 3, seed);
@@ -88,9 +81,8 @@ static void stumble(struct world *world, unsigned first, unsigned last)
 /* Two voters notice the loss of their leader up to 50 ms apart. Whoever asks while the other one
  * still hears the leader is refused, and asks again; the other has its turn meanwhile. They never
  * stand against each other, nor against who was just elected: that costs an election's time. */
-static void test_replica_failover__who_notices_when_costs_no_second_election(void **state)
+UNIT(test_replica_failover__who_notices_when_costs_no_second_election)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 1400; seed++) {
         struct world world;
         world_init(&world, 3, seed);
@@ -128,9 +120,8 @@ static uint64_t sent_by(const struct world *world, unsigned idx)
 }
 
 /* Each heartbeat wakes every node twice. */
-static void test_replica_failover__a_quiet_leader_speaks_seldom_and_stays(void **state)
+UNIT(test_replica_failover__a_quiet_leader_speaks_seldom_and_stays)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 10; seed++) {
         struct world world;
         uint64_t origin = world_begin(&world, 3, seed);
@@ -161,9 +152,8 @@ static void test_replica_failover__a_quiet_leader_speaks_seldom_and_stays(void *
 }
 
 /* With the fewest ticks that an election time-out may have (node/config/config.c). */
-static void test_replica_failover__a_quiet_leader_stays_whatever_the_timers_are(void **state)
+UNIT(test_replica_failover__a_quiet_leader_stays_whatever_the_timers_are)
 {
-    (void)state;
     static const unsigned ticks_ms[] = {10, 50, 300, 1000};
     for (unsigned i = 0; i < sizeof ticks_ms / sizeof ticks_ms[0]; i++) {
         struct world world;
@@ -191,9 +181,8 @@ static void test_replica_failover__a_quiet_leader_stays_whatever_the_timers_are(
 }
 
 /* Nobody tells that it stopped: the timers of the others do. */
-static void test_replica_failover__a_quiet_cluster_replaces_its_leader(void **state)
+UNIT(test_replica_failover__a_quiet_cluster_replaces_its_leader)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 30; seed++) {
         struct world world;
         world_init(&world, 3, seed);
@@ -206,9 +195,8 @@ static void test_replica_failover__a_quiet_cluster_replaces_its_leader(void **st
     }
 }
 
-static void test_replica_failover__a_broken_link_to_a_living_leader_changes_no_term(void **state)
+UNIT(test_replica_failover__a_broken_link_to_a_living_leader_changes_no_term)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 30; seed++) {
         struct world world;
         world_init(&world, 3, seed);
@@ -229,9 +217,8 @@ static void test_replica_failover__a_broken_link_to_a_living_leader_changes_no_t
 }
 
 /* The link to the leader breaks and is there again within one turn: nobody is told of either. */
-static void test_replica_failover__a_link_that_broke_for_a_turn_is_not_told(void **state)
+UNIT(test_replica_failover__a_link_that_broke_for_a_turn_is_not_told)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 8);
     world_form(&world, 3);
@@ -248,9 +235,8 @@ static void test_replica_failover__a_link_that_broke_for_a_turn_is_not_told(void
     world_deinit(&world);
 }
 
-static void test_replica_failover__only_one_campaign_for_each_broken_link(void **state)
+UNIT(test_replica_failover__only_one_campaign_for_each_broken_link)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 5);
     world_form(&world, 3);
@@ -270,9 +256,8 @@ static void test_replica_failover__only_one_campaign_for_each_broken_link(void *
     world_deinit(&world);
 }
 
-static void test_replica_failover__renewals_survive_it_and_the_clock_goes_on(void **state)
+UNIT(test_replica_failover__renewals_survive_it_and_the_clock_goes_on)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 6);
     world_form(&world, 3);
@@ -300,9 +285,8 @@ static void test_replica_failover__renewals_survive_it_and_the_clock_goes_on(voi
     world_deinit(&world);
 }
 
-static void test_replica_failover__an_outage_of_the_quorum_lapses_nobody(void **state)
+UNIT(test_replica_failover__an_outage_of_the_quorum_lapses_nobody)
 {
-    (void)state;
     struct world world; /* P12 */
     world_init(&world, 3, 7);
     world_form(&world, 3);
@@ -333,9 +317,8 @@ static void on_transferred(void *ctx, enum status status)
     *(bool *)ctx = status == STATUS_OK;
 }
 
-static void test_replica_failover__who_is_wrong_lets_others_lead(void **state)
+UNIT(test_replica_failover__who_is_wrong_lets_others_lead)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 20; seed++) {
         struct world world;
         world_init(&world, 3, seed);
@@ -356,9 +339,8 @@ static void test_replica_failover__who_is_wrong_lets_others_lead(void **state)
     }
 }
 
-static void test_replica_failover__who_is_wrong_is_given_no_leadership(void **state)
+UNIT(test_replica_failover__who_is_wrong_is_given_no_leadership)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 4);
     world_form(&world, 3);
@@ -386,9 +368,8 @@ static void test_replica_failover__who_is_wrong_is_given_no_leadership(void **st
 }
 
 /* Only the wrong one has an entry that was committed: it leads in the end, and serves nobody. */
-static void test_replica_failover__who_is_wrong_gives_away_what_it_alone_has(void **state)
+UNIT(test_replica_failover__who_is_wrong_gives_away_what_it_alone_has)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 3);
     world_form(&world, 3);
@@ -467,9 +448,8 @@ static void chain_propose(struct chain *chain)
     buf_deinit(&bytes);
 }
 
-static void test_replica_failover__a_completion_may_propose_again(void **state)
+UNIT(test_replica_failover__a_completion_may_propose_again)
 {
-    (void)state;
     struct world world;
     world_init(&world, 1, 8);
     world_form(&world, 1);
@@ -507,9 +487,8 @@ static void on_close_it(struct replica_proposal *proposal, enum status status, s
     CHECK(*closer->closed == 0); /* not from under a completion's feet */
 }
 
-static void test_replica_failover__a_completion_may_close(void **state)
+UNIT(test_replica_failover__a_completion_may_close)
 {
-    (void)state;
     struct world world;
     world_init(&world, 1, 9);
     world_form(&world, 1);
@@ -539,27 +518,4 @@ static void test_replica_failover__a_completion_may_close(void **state)
     world.nodes[0].replica = NULL;
     world.nodes[0].incarnation++;
     world_deinit(&world);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replica_failover__leader_dies_and_what_was_granted_is_there),
-        cmocka_unit_test(test_replica_failover__a_silent_leader_is_replaced_at_once),
-        cmocka_unit_test(test_replica_failover__a_quiet_leader_speaks_seldom_and_stays),
-        cmocka_unit_test(test_replica_failover__a_quiet_leader_stays_whatever_the_timers_are),
-        cmocka_unit_test(test_replica_failover__a_quiet_cluster_replaces_its_leader),
-        cmocka_unit_test(test_replica_failover__who_notices_when_costs_no_second_election),
-        cmocka_unit_test(test_replica_failover__a_broken_link_to_a_living_leader_changes_no_term),
-        cmocka_unit_test(test_replica_failover__a_link_that_broke_for_a_turn_is_not_told),
-        cmocka_unit_test(test_replica_failover__only_one_campaign_for_each_broken_link),
-        cmocka_unit_test(test_replica_failover__renewals_survive_it_and_the_clock_goes_on),
-        cmocka_unit_test(test_replica_failover__an_outage_of_the_quorum_lapses_nobody),
-        cmocka_unit_test(test_replica_failover__who_is_wrong_lets_others_lead),
-        cmocka_unit_test(test_replica_failover__who_is_wrong_is_given_no_leadership),
-        cmocka_unit_test(test_replica_failover__who_is_wrong_gives_away_what_it_alone_has),
-        cmocka_unit_test(test_replica_failover__a_completion_may_propose_again),
-        cmocka_unit_test(test_replica_failover__a_completion_may_close),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

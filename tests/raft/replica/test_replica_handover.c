@@ -1,15 +1,9 @@
 /* A leader that hands over: once, to somebody who is there. */
 #include "tests/raft/replica_world.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
-static void test_replica__hands_leadership_over(void **state)
+UNIT(test_replica__hands_leadership_over)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 17);
     world_form(&world, 3);
@@ -29,9 +23,8 @@ static void test_replica__hands_leadership_over(void **state)
 
 /* Under load nobody has the very last entry, and libraft would then take the last voter that it
  * knows, also a dead one. */
-static void test_replica__hands_leadership_to_somebody_who_is_there(void **state)
+UNIT(test_replica__hands_leadership_to_somebody_who_is_there)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 17);
     unsigned old = (unsigned)world_leader(&world);
@@ -56,13 +49,4 @@ static void test_replica__hands_leadership_to_somebody_who_is_there(void **state
     assert_int_equal(done.count, 1);
     assert_int_equal(done.status, STATUS_OK);
     world_deinit(&world);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replica__hands_leadership_over),
-        cmocka_unit_test(test_replica__hands_leadership_to_somebody_who_is_there),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,20 +2,15 @@
  * behind gets what it lacks. */
 #include "tests/raft/replica_world.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "fsm/codec/command_codec.h"
 #include "raft/wire/message_codec.h"
+#include "tests/unit.h"
 
-static void test_replica__restarts_from_disk_with_the_same_digest(void **state)
+UNIT(test_replica__restarts_from_disk_with_the_same_digest)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 14);
     world.snapshot_entries = 100;
@@ -65,9 +60,8 @@ static void lengthen_log(struct world *world, uint64_t origin, unsigned first, u
 }
 
 /* The loop stands still while the table is encoded: not each second because of a busy log. */
-static void test_replica__snapshots_for_length_are_seconds_apart(void **state)
+UNIT(test_replica__snapshots_for_length_are_seconds_apart)
 {
-    (void)state;
     struct world world;
     world_init(&world, 1, 16);
     world.snapshot_bytes = 20000;
@@ -87,9 +81,8 @@ static void test_replica__snapshots_for_length_are_seconds_apart(void **state)
     world_deinit(&world);
 }
 
-static void test_replica__a_far_behind_follower_gets_a_snapshot_in_chunks(void **state)
+UNIT(test_replica__a_far_behind_follower_gets_a_snapshot_in_chunks)
 {
-    (void)state;
     struct world world; /* S1 */
     world_init(&world, 3, 15);
     world.snapshot_entries = 100;
@@ -143,9 +136,8 @@ static void write_long(struct world *world, uint64_t origin, uint64_t sequence)
     assert_int_equal(call.result_status, STATUS_OK);
 }
 
-static void test_replica__entries_leave_in_messages_that_links_carry(void **state)
+UNIT(test_replica__entries_leave_in_messages_that_links_carry)
 {
-    (void)state;
     struct world world; /* S1 */
     uint64_t origin = world_begin(&world, 3, 15);
     unsigned behind = (unsigned)(world_leader(&world) + 1) % 3;
@@ -206,9 +198,8 @@ static void receive_newer_entry(struct world *world, unsigned idx)
 }
 
 /* A table that lacks one entry differs from all others for ever. */
-static void test_replica__an_entry_of_a_newer_format_stops_a_node_U2(void **state)
+UNIT(test_replica__an_entry_of_a_newer_format_stops_a_node_U2)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 22);
     unsigned old = (unsigned)(world_leader(&world) + 1) % 3;
@@ -239,9 +230,8 @@ static void test_replica__an_entry_of_a_newer_format_stops_a_node_U2(void **stat
 }
 
 /* What was sent while there was no link counts as lost, whenever it is there again. */
-static void test_replica__who_was_cut_off_gets_what_it_lacks_at_the_next_tick(void **state)
+UNIT(test_replica__who_was_cut_off_gets_what_it_lacks_at_the_next_tick)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 31);
     for (unsigned round = 1; round <= 10; round++) {
@@ -260,17 +250,4 @@ static void test_replica__who_was_cut_off_gets_what_it_lacks_at_the_next_tick(vo
         assert_true(fsm_index(replica_fsm(world.nodes[behind].replica)) >= index);
     }
     world_deinit(&world);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replica__restarts_from_disk_with_the_same_digest),
-        cmocka_unit_test(test_replica__snapshots_for_length_are_seconds_apart),
-        cmocka_unit_test(test_replica__a_far_behind_follower_gets_a_snapshot_in_chunks),
-        cmocka_unit_test(test_replica__who_was_cut_off_gets_what_it_lacks_at_the_next_tick),
-        cmocka_unit_test(test_replica__entries_leave_in_messages_that_links_carry),
-        cmocka_unit_test(test_replica__an_entry_of_a_newer_format_stops_a_node_U2),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,10 @@
 /* How a cluster is born and grows: how many voters are wanted, who stands by, and that no death on
  * the way leaves it with two voters. */
 #include "tests/raft/replica_world.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
-static void test_replica__a_cluster_of_one_is_born_and_serves(void **state)
+UNIT(test_replica__a_cluster_of_one_is_born_and_serves)
 {
-    (void)state;
     struct world world;
     world_init(&world, 1, 1);
     world_boot(&world, 0);
@@ -28,9 +22,8 @@ static void test_replica__a_cluster_of_one_is_born_and_serves(void **state)
 }
 
 /* What was asked for at the birth holds on every node, whatever each of them is configured for. */
-static void test_replica__the_table_says_how_many_voters_are_wanted(void **state)
+UNIT(test_replica__the_table_says_how_many_voters_are_wanted)
 {
-    (void)state;
     struct world world;
     world_init(&world, 4, 11);
     world.voters_wanted = 1;
@@ -49,9 +42,8 @@ static void test_replica__the_table_says_how_many_voters_are_wanted(void **state
     world_deinit(&world);
 }
 
-static void test_replica__a_birth_that_breaks_a_rule_is_refused(void **state)
+UNIT(test_replica__a_birth_that_breaks_a_rule_is_refused)
 {
-    (void)state;
     struct world world;
     world_init(&world, 1, 12);
     world_boot(&world, 0);
@@ -72,9 +64,8 @@ static void test_replica__a_birth_that_breaks_a_rule_is_refused(void **state)
     world_deinit(&world);
 }
 
-static void test_replica__one_voter_becomes_three_two_stand_by_and_others_are_spares(void **state)
+UNIT(test_replica__one_voter_becomes_three_two_stand_by_and_others_are_spares)
 {
-    (void)state;
     struct world world;
     world_init(&world, 6, 3);
     world_form(&world, 3);
@@ -95,9 +86,8 @@ static void test_replica__one_voter_becomes_three_two_stand_by_and_others_are_sp
     world_deinit(&world);
 }
 
-static void test_replica__two_nodes_stay_one_voter_and_a_standby(void **state)
+UNIT(test_replica__two_nodes_stay_one_voter_and_a_standby)
 {
-    (void)state;
     struct world world;
     world_init(&world, 2, 4);
     world_form(&world, 1);
@@ -112,9 +102,8 @@ static void test_replica__two_nodes_stay_one_voter_and_a_standby(void **state)
 
 /* A candidate dies somewhere between two promotions. Whatever was under way, once it is back
  * there is a leader again, three vote, and never did the cluster stay at two voters. */
-static void test_replica__growth_survives_the_death_of_a_candidate(void **state)
+UNIT(test_replica__growth_survives_the_death_of_a_candidate)
 {
-    (void)state;
     for (uint64_t seed = 100; seed < 125; seed++) {
         struct world world;
         world_init(&world, 3, seed);
@@ -144,9 +133,8 @@ static void test_replica__growth_survives_the_death_of_a_candidate(void **state)
     }
 }
 
-static void test_replica__admits_a_member_twice_but_adds_it_once(void **state)
+UNIT(test_replica__admits_a_member_twice_but_adds_it_once)
 {
-    (void)state;
     struct world world;
     world_init(&world, 2, 18);
     world_form(&world, 1);
@@ -160,18 +148,4 @@ static void test_replica__admits_a_member_twice_but_adds_it_once(void **state)
                      STATUS_NOT_LEADER);
     assert_int_equal(done.count, 0);
     world_deinit(&world);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replica__a_cluster_of_one_is_born_and_serves),
-        cmocka_unit_test(test_replica__the_table_says_how_many_voters_are_wanted),
-        cmocka_unit_test(test_replica__a_birth_that_breaks_a_rule_is_refused),
-        cmocka_unit_test(test_replica__one_voter_becomes_three_two_stand_by_and_others_are_spares),
-        cmocka_unit_test(test_replica__two_nodes_stay_one_voter_and_a_standby),
-        cmocka_unit_test(test_replica__growth_survives_the_death_of_a_candidate),
-        cmocka_unit_test(test_replica__admits_a_member_twice_but_adds_it_once),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

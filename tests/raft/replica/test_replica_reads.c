@@ -2,18 +2,12 @@
  * that entry. */
 #include "tests/raft/replica_world.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "fsm/base/units.h"
 #include "raft/replica/read_index.h"
+#include "tests/unit.h"
 
-static void test_replica__reads_share_rounds_and_are_of_a_later_index(void **state)
+UNIT(test_replica__reads_share_rounds_and_are_of_a_later_index)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 12);
     unsigned leader = (unsigned)world_leader(&world);
@@ -44,9 +38,8 @@ static void test_replica__reads_share_rounds_and_are_of_a_later_index(void **sta
     world_deinit(&world);
 }
 
-static void test_replica__a_leader_that_was_stopped_does_not_answer_reads(void **state)
+UNIT(test_replica__a_leader_that_was_stopped_does_not_answer_reads)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 20; seed++) {
         struct world world;
         uint64_t origin = world_begin(&world, 3, seed);
@@ -96,9 +89,8 @@ static void on_requested(struct replica_read *read, enum status status, struct r
 }
 
 /* The request may be older than the round's reads, and its sender may have voted since. */
-static void test_replica__a_request_confirms_its_own_reads_and_no_round(void **state)
+UNIT(test_replica__a_request_confirms_its_own_reads_and_no_round)
 {
-    (void)state;
     struct world world;
     (void)world_begin(&world, 3, 14);
     unsigned leader = (unsigned)world_leader(&world);
@@ -151,9 +143,8 @@ static unsigned count_slow_reads(struct world *world, unsigned leader)
     return slow;
 }
 
-static void test_replica__a_stopped_voter_delays_one_read(void **state)
+UNIT(test_replica__a_stopped_voter_delays_one_read)
 {
-    (void)state;
     struct world world;
     (void)world_begin(&world, 3, 15);
     unsigned leader = (unsigned)world_leader(&world);
@@ -167,9 +158,8 @@ static void test_replica__a_stopped_voter_delays_one_read(void **state)
     world_deinit(&world);
 }
 
-static void test_replica__a_follower_waits_for_the_leaders_point(void **state)
+UNIT(test_replica__a_follower_waits_for_the_leaders_point)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 13);
     /* Between two ticks: right after a heartbeat libraft may keep an entry for the next one. */
@@ -204,9 +194,8 @@ static void test_replica__a_follower_waits_for_the_leaders_point(void **state)
     world_deinit(&world);
 }
 
-static void test_replica__a_failed_node_has_a_cluster(void **state)
+UNIT(test_replica__a_failed_node_has_a_cluster)
 {
-    (void)state;
     struct world world;
     uint64_t origin = world_begin(&world, 3, 17);
     unsigned leader = (unsigned)world_leader(&world);
@@ -219,17 +208,4 @@ static void test_replica__a_failed_node_has_a_cluster(void **state)
     struct world_read read = {0};
     assert_int_equal(replica_read_wait(world.nodes[leader].replica, &read.read), STATUS_CLOSING);
     world_deinit(&world);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replica__reads_share_rounds_and_are_of_a_later_index),
-        cmocka_unit_test(test_replica__a_leader_that_was_stopped_does_not_answer_reads),
-        cmocka_unit_test(test_replica__a_request_confirms_its_own_reads_and_no_round),
-        cmocka_unit_test(test_replica__a_stopped_voter_delays_one_read),
-        cmocka_unit_test(test_replica__a_follower_waits_for_the_leaders_point),
-        cmocka_unit_test(test_replica__a_failed_node_has_a_cluster),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* Snapshots that are damaged, and a follower behind a slow link. */
 #include "tests/raft/replica_world.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "raft/replica/replica_internal.h"
+#include "tests/unit.h"
 
 #define SNAPSHOT_ENTRIES 300u
 
@@ -64,9 +60,8 @@ static void scene_init(struct scene *scene, uint64_t seed)
     }
 }
 
-static void test_replica__replaces_its_damaged_snapshot_before_it_sends_one(void **state)
+UNIT(test_replica__replaces_its_damaged_snapshot_before_it_sends_one)
 {
-    (void)state;
     struct scene scene;
     scene_init(&scene, 31);
     world_run(&scene.world, 100);
@@ -85,9 +80,8 @@ static void test_replica__replaces_its_damaged_snapshot_before_it_sends_one(void
 }
 
 /* Nothing is committed behind the snapshot, and nothing can be without that follower. */
-static void test_replica__replaces_a_snapshot_without_a_quorum(void **state)
+UNIT(test_replica__replaces_a_snapshot_without_a_quorum)
 {
-    (void)state;
     struct scene scene;
     scene_init(&scene, 32);
     struct world_node *leader = &scene.world.nodes[scene.leader];
@@ -102,9 +96,8 @@ static void test_replica__replaces_a_snapshot_without_a_quorum(void **state)
 }
 
 /* As from a leader that does not verify what it sends. */
-static void test_replica__keeps_its_log_when_it_is_sent_a_damaged_snapshot(void **state)
+UNIT(test_replica__keeps_its_log_when_it_is_sent_a_damaged_snapshot)
 {
-    (void)state;
     struct scene scene;
     scene_init(&scene, 33);
     const struct world_node *behind = &scene.world.nodes[scene.behind];
@@ -139,9 +132,8 @@ static uint64_t entries_kept(const struct scene *scene)
 }
 
 /* The transfer takes longer than libraft waits for one, and many snapshots are taken meanwhile. */
-static void test_replica__a_follower_behind_a_slow_link_catches_up_by_one_snapshot(void **state)
+UNIT(test_replica__a_follower_behind_a_slow_link_catches_up_by_one_snapshot)
 {
-    (void)state;
     struct scene scene;
     scene_init(&scene, 34);
     scene.world.chunk_pause_ms = 5000;
@@ -155,9 +147,8 @@ static void test_replica__a_follower_behind_a_slow_link_catches_up_by_one_snapsh
     world_deinit(&scene.world);
 }
 
-static void test_replica__keeps_no_log_for_a_follower_that_is_gone(void **state)
+UNIT(test_replica__keeps_no_log_for_a_follower_that_is_gone)
 {
-    (void)state;
     struct scene scene;
     scene_init(&scene, 35);
     scene.world.chunk_pause_ms = 5000;
@@ -171,9 +162,8 @@ static void test_replica__keeps_no_log_for_a_follower_that_is_gone(void **state)
 }
 
 /* The bytes are only counted, not written. */
-static void test_replica__keeps_no_more_log_than_its_bound(void **state)
+UNIT(test_replica__keeps_no_more_log_than_its_bound)
 {
-    (void)state;
     struct scene scene;
     scene_init(&scene, 36);
     struct fsm_adapter *adapter = &scene.world.nodes[scene.leader].replica->adapter;
@@ -204,9 +194,8 @@ static void scene_init_sliced(struct scene *scene, uint64_t seed)
     assert_null(table_copy_bytes(adapter->snapshot).base);
 }
 
-static void test_replica__commits_while_it_encodes_a_snapshot(void **state)
+UNIT(test_replica__commits_while_it_encodes_a_snapshot)
 {
-    (void)state;
     struct scene scene;
     scene_init_sliced(&scene, 37);
     const struct world_node *leader = &scene.world.nodes[scene.leader];
@@ -226,9 +215,8 @@ static void test_replica__commits_while_it_encodes_a_snapshot(void **state)
     world_deinit(&scene.world);
 }
 
-static void test_replica__a_close_drops_its_own_snapshot_and_completes_a_backup(void **state)
+UNIT(test_replica__a_close_drops_its_own_snapshot_and_completes_a_backup)
 {
-    (void)state;
     struct scene scene;
     scene_init_sliced(&scene, 38);
     const struct world_node *leader = &scene.world.nodes[scene.leader];
@@ -247,9 +235,8 @@ static void test_replica__a_close_drops_its_own_snapshot_and_completes_a_backup(
     world_deinit(&scene.world);
 }
 
-static void test_replica__a_backup_keeps_the_table_that_an_installation_replaces(void **state)
+UNIT(test_replica__a_backup_keeps_the_table_that_an_installation_replaces)
 {
-    (void)state;
     struct scene scene;
     scene_init(&scene, 39);
     world_boot(&scene.world, scene.behind);
@@ -277,9 +264,8 @@ static void test_replica__a_backup_keeps_the_table_that_an_installation_replaces
 }
 
 /* A later one may get the memory of the one before. */
-static void test_replica__each_backup_begins_with_small_slices(void **state)
+UNIT(test_replica__each_backup_begins_with_small_slices)
 {
-    (void)state;
     struct scene scene;
     scene_init(&scene, 40);
     world_run(&scene.world, 100);
@@ -312,29 +298,10 @@ static unsigned snapshot_interval(uint64_t entries, uint64_t bytes, size_t snaps
     return interval;
 }
 
-static void test_replica__a_large_table_stretches_only_the_default_interval(void **state)
+UNIT(test_replica__a_large_table_stretches_only_the_default_interval)
 {
-    (void)state;
     const size_t large = 100 * MIB;
     assert_int_equal(snapshot_interval(0, 0, large), 4 * snapshot_interval(0, 0, 0));
     assert_int_equal(snapshot_interval(8192, 0, large), snapshot_interval(8192, 0, 0));
     assert_int_equal(snapshot_interval(0, MIB, large), snapshot_interval(0, MIB, 0));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_replica__replaces_its_damaged_snapshot_before_it_sends_one),
-        cmocka_unit_test(test_replica__replaces_a_snapshot_without_a_quorum),
-        cmocka_unit_test(test_replica__keeps_its_log_when_it_is_sent_a_damaged_snapshot),
-        cmocka_unit_test(test_replica__a_follower_behind_a_slow_link_catches_up_by_one_snapshot),
-        cmocka_unit_test(test_replica__keeps_no_log_for_a_follower_that_is_gone),
-        cmocka_unit_test(test_replica__keeps_no_more_log_than_its_bound),
-        cmocka_unit_test(test_replica__commits_while_it_encodes_a_snapshot),
-        cmocka_unit_test(test_replica__a_close_drops_its_own_snapshot_and_completes_a_backup),
-        cmocka_unit_test(test_replica__a_backup_keeps_the_table_that_an_installation_replaces),
-        cmocka_unit_test(test_replica__each_backup_begins_with_small_slices),
-        cmocka_unit_test(test_replica__a_large_table_stretches_only_the_default_interval),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,17 +1,12 @@
 /* Messages between replicas: round trips, damage, and bytes of somebody who means harm. */
 #include "raft/wire/message_codec.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "fsm/base/hash.h"
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 #define KIND_COUNT 12u
 
@@ -188,9 +183,8 @@ static enum status decode_with(enum message_kind kind, size_t at, uint64_t value
     return status;
 }
 
-static void test_message_codec__every_kind_comes_back_as_it_was(void **state)
+UNIT(test_message_codec__every_kind_comes_back_as_it_was)
 {
-    (void)state;
     for (unsigned i = 0; i < KIND_COUNT; i++) {
         struct buf bytes;
         encode_sample(KINDS[i], &bytes);
@@ -209,9 +203,8 @@ static void test_message_codec__every_kind_comes_back_as_it_was(void **state)
     }
 }
 
-static void test_message_codec__entries_share_one_batch_that_raft_may_free(void **state)
+UNIT(test_message_codec__entries_share_one_batch_that_raft_may_free)
 {
-    (void)state;
     struct buf bytes;
     encode_sample(MESSAGE_KIND_APPEND_ENTRIES, &bytes);
     struct message message;
@@ -228,9 +221,8 @@ static void test_message_codec__entries_share_one_batch_that_raft_may_free(void 
     buf_deinit(&bytes);
 }
 
-static void test_message_codec__heartbeat_has_no_memory(void **state)
+UNIT(test_message_codec__heartbeat_has_no_memory)
 {
-    (void)state;
     struct message message = {
         .kind = MESSAGE_KIND_APPEND_ENTRIES,
         .raft = {.type = RAFT_APPEND_ENTRIES, .append_entries = {.term = 1}},
@@ -242,9 +234,8 @@ static void test_message_codec__heartbeat_has_no_memory(void **state)
     buf_deinit(&bytes);
 }
 
-static void test_message_codec__bytes_are_pinned(void **state)
+UNIT(test_message_codec__bytes_are_pinned)
 {
-    (void)state;
     static const uint8_t confirm[] = {1, 16, 0, 0, 0x2c, 0xb2, 0x8f, 0x2e, 6, 0, 0, 0,
                                       0, 0,  0, 0, 77,   0,    0,    0,    0, 0, 0, 0};
     static const uint8_t vote[] = {1,  3, 2, 2, 0x96, 0xe1, 0x74, 0x9c, 7, 0, 0, 0, 0, 0,
@@ -261,9 +252,8 @@ static void test_message_codec__bytes_are_pinned(void **state)
     buf_deinit(&bytes);
 }
 
-static void test_message_codec__cut_anywhere_is_malformed(void **state)
+UNIT(test_message_codec__cut_anywhere_is_malformed)
 {
-    (void)state;
     for (unsigned i = 0; i < KIND_COUNT; i++) {
         struct buf bytes;
         encode_sample(KINDS[i], &bytes);
@@ -283,9 +273,8 @@ static void test_message_codec__cut_anywhere_is_malformed(void **state)
     }
 }
 
-static void test_message_codec__one_flipped_bit_is_noticed(void **state)
+UNIT(test_message_codec__one_flipped_bit_is_noticed)
 {
-    (void)state;
     for (unsigned i = 0; i < KIND_COUNT; i++) {
         struct buf bytes;
         encode_sample(KINDS[i], &bytes);
@@ -301,9 +290,8 @@ static void test_message_codec__one_flipped_bit_is_noticed(void **state)
 }
 
 /* Whoever forges can forge the checksum too: any byte may then have any value. */
-static void test_message_codec__forged_bytes_do_no_harm(void **state)
+UNIT(test_message_codec__forged_bytes_do_no_harm)
 {
-    (void)state;
     struct rng rng;
     rng_init(&rng, 1);
     for (unsigned round = 0; round < 200000; round++) {
@@ -323,9 +311,8 @@ static void test_message_codec__forged_bytes_do_no_harm(void **state)
     }
 }
 
-static void test_message_codec__trailing_bytes_are_malformed(void **state)
+UNIT(test_message_codec__trailing_bytes_are_malformed)
 {
-    (void)state;
     for (unsigned i = 0; i < KIND_COUNT; i++) {
         if (KINDS[i] == MESSAGE_KIND_SNAPSHOT_CHUNK) {
             continue;
@@ -340,17 +327,15 @@ static void test_message_codec__trailing_bytes_are_malformed(void **state)
     }
 }
 
-static void test_message_codec__names_another_format_version(void **state)
+UNIT(test_message_codec__names_another_format_version)
 {
-    (void)state;
     assert_int_equal(decode_with(MESSAGE_KIND_TIMEOUT_NOW, 0, 2, 1), STATUS_INCOMPATIBLE);
     assert_int_equal(decode_with(MESSAGE_KIND_TIMEOUT_NOW, 1, 7, 1), STATUS_MALFORMED);
     assert_int_equal(decode_with(MESSAGE_KIND_TIMEOUT_NOW, 1, 0, 1), STATUS_MALFORMED);
 }
 
-static void test_message_codec__refuses_impossible_append_entries(void **state)
+UNIT(test_message_codec__refuses_impossible_append_entries)
 {
-    (void)state;
     const enum message_kind kind = MESSAGE_KIND_APPEND_ENTRIES;
     assert_int_equal(decode_with(kind, 8, 6, 8), STATUS_OK);
     assert_int_equal(decode_with(kind, 8, 0, 8), STATUS_MALFORMED);  /* term 0 */
@@ -373,9 +358,8 @@ static void test_message_codec__refuses_impossible_append_entries(void **state)
     assert_int_equal(decode_with(kind, 56, UINT32_MAX - 7, 4), STATUS_MALFORMED);
 }
 
-static void test_message_codec__refuses_impossible_votes(void **state)
+UNIT(test_message_codec__refuses_impossible_votes)
 {
-    (void)state;
     const enum message_kind kind = MESSAGE_KIND_REQUEST_VOTE;
     assert_int_equal(decode_with(kind, 8, 0, 8), STATUS_MALFORMED);
     assert_int_equal(decode_with(kind, 16, 0, 8), STATUS_MALFORMED); /* candidate 0 */
@@ -385,9 +369,8 @@ static void test_message_codec__refuses_impossible_votes(void **state)
     assert_int_equal(decode_with(MESSAGE_KIND_REQUEST_VOTE_RESULT, 3, 1, 1), STATUS_MALFORMED);
 }
 
-static void test_message_codec__refuses_impossible_snapshots(void **state)
+UNIT(test_message_codec__refuses_impossible_snapshots)
 {
-    (void)state;
     const enum message_kind kind = MESSAGE_KIND_SNAPSHOT_BEGIN;
     assert_int_equal(decode_with(kind, 24, 0, 8), STATUS_MALFORMED); /* last index */
     assert_int_equal(decode_with(kind, 32, 0, 8), STATUS_MALFORMED); /* last term */
@@ -402,9 +385,8 @@ static void test_message_codec__refuses_impossible_snapshots(void **state)
                      STATUS_MALFORMED);
 }
 
-static void test_message_codec__a_chunk_is_bounded_and_never_empty(void **state)
+UNIT(test_message_codec__a_chunk_is_bounded_and_never_empty)
 {
-    (void)state;
     static uint8_t piece[MESSAGE_CHUNK_LEN_MAX];
     struct message message = {.kind = MESSAGE_KIND_SNAPSHOT_CHUNK};
     message.chunk = (struct message_chunk){1, 0, slice_from(piece, sizeof piece)};
@@ -420,9 +402,8 @@ static void test_message_codec__a_chunk_is_bounded_and_never_empty(void **state)
     buf_deinit(&bytes);
 }
 
-static void test_message_codec__configurations_are_checked_to_the_end(void **state)
+UNIT(test_message_codec__configurations_are_checked_to_the_end)
 {
-    (void)state;
     struct raft_configuration configuration = configuration_of(4);
     struct raft_buffer bytes;
     assert_int_equal(raft_configuration_encode(&configuration, &bytes), 0);
@@ -454,25 +435,4 @@ static void test_message_codec__configurations_are_checked_to_the_end(void **sta
     put_u64(second, 1000000007, 8); /* address of another id */
     assert_false(message_configuration_valid(slice_from(base, bytes.len)));
     raft_free(bytes.base);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_message_codec__every_kind_comes_back_as_it_was),
-        cmocka_unit_test(test_message_codec__entries_share_one_batch_that_raft_may_free),
-        cmocka_unit_test(test_message_codec__heartbeat_has_no_memory),
-        cmocka_unit_test(test_message_codec__bytes_are_pinned),
-        cmocka_unit_test(test_message_codec__cut_anywhere_is_malformed),
-        cmocka_unit_test(test_message_codec__one_flipped_bit_is_noticed),
-        cmocka_unit_test(test_message_codec__forged_bytes_do_no_harm),
-        cmocka_unit_test(test_message_codec__trailing_bytes_are_malformed),
-        cmocka_unit_test(test_message_codec__names_another_format_version),
-        cmocka_unit_test(test_message_codec__refuses_impossible_append_entries),
-        cmocka_unit_test(test_message_codec__refuses_impossible_votes),
-        cmocka_unit_test(test_message_codec__refuses_impossible_snapshots),
-        cmocka_unit_test(test_message_codec__a_chunk_is_bounded_and_never_empty),
-        cmocka_unit_test(test_message_codec__configurations_are_checked_to_the_end),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,11 @@
 /* A snapshot in pieces, over links that lose, double and delay. */
 #include "raft/wire/snapshot_transfer.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 #define T0 1000000000000ull
 #define MS 1000000ull
@@ -81,9 +76,8 @@ static bool give_chunk(struct pair *pair, const struct message_chunk *chunk,
     return true;
 }
 
-static void test_snapshot_transfer__arrives_whole(void **state)
+UNIT(test_snapshot_transfer__arrives_whole)
 {
-    (void)state;
     static const size_t lens[] = {1,
                                   8,
                                   MESSAGE_CHUNK_LEN_MAX - 1,
@@ -114,9 +108,8 @@ static void test_snapshot_transfer__arrives_whole(void **state)
     }
 }
 
-static void test_snapshot_transfer__only_a_window_is_under_way(void **state)
+UNIT(test_snapshot_transfer__only_a_window_is_under_way)
 {
-    (void)state;
     struct pair pair;
     pair_init(&pair, LEN * 4, 9);
     struct message message;
@@ -137,9 +130,8 @@ static void test_snapshot_transfer__only_a_window_is_under_way(void **state)
     pair_deinit(&pair);
 }
 
-static void test_snapshot_transfer__goes_back_when_nothing_comes_and_gives_up(void **state)
+UNIT(test_snapshot_transfer__goes_back_when_nothing_comes_and_gives_up)
 {
-    (void)state;
     struct pair pair;
     pair_init(&pair, LEN, 9);
     snapshot_sender_sent(&pair.sender);
@@ -166,9 +158,8 @@ static void test_snapshot_transfer__goes_back_when_nothing_comes_and_gives_up(vo
     pair_deinit(&pair);
 }
 
-static void test_snapshot_transfer__a_lost_begin_is_sent_again(void **state)
+UNIT(test_snapshot_transfer__a_lost_begin_is_sent_again)
 {
-    (void)state;
     struct pair pair;
     pair_init(&pair, LEN, 9);
     snapshot_sender_sent(&pair.sender);
@@ -183,9 +174,8 @@ static void test_snapshot_transfer__a_lost_begin_is_sent_again(void **state)
     pair_deinit(&pair);
 }
 
-static void test_snapshot_transfer__refusals_and_strange_answers(void **state)
+UNIT(test_snapshot_transfer__refusals_and_strange_answers)
 {
-    (void)state;
     struct pair pair;
     pair_init(&pair, LEN, 9);
     snapshot_sender_sent(&pair.sender);
@@ -199,9 +189,8 @@ static void test_snapshot_transfer__refusals_and_strange_answers(void **state)
     pair_deinit(&pair);
 }
 
-static void test_snapshot_transfer__a_new_number_replaces_the_old(void **state)
+UNIT(test_snapshot_transfer__a_new_number_replaces_the_old)
 {
-    (void)state;
     struct pair pair;
     pair_init(&pair, LEN, 9);
     struct message_ack ack;
@@ -225,9 +214,8 @@ static void test_snapshot_transfer__a_new_number_replaces_the_old(void **state)
     pair_deinit(&pair);
 }
 
-static void test_snapshot_transfer__never_takes_more_than_was_announced(void **state)
+UNIT(test_snapshot_transfer__never_takes_more_than_was_announced)
 {
-    (void)state;
     struct pair pair;
     pair_init(&pair, 100, 9);
     struct message_ack ack;
@@ -246,9 +234,8 @@ static void test_snapshot_transfer__never_takes_more_than_was_announced(void **s
     pair_deinit(&pair);
 }
 
-static void test_snapshot_transfer__survives_a_bad_link(void **state)
+UNIT(test_snapshot_transfer__survives_a_bad_link)
 {
-    (void)state;
     for (uint64_t seed = 1; seed <= 200; seed++) {
         struct rng rng;
         rng_init(&rng, seed);
@@ -371,9 +358,8 @@ static double cost_of_link(size_t len, double bytes_per_ms, double delay_ms)
     return progress == SNAPSHOT_PROGRESS_DONE ? (double)link.sent_len / (double)len : 0;
 }
 
-static void test_snapshot_transfer__slow_and_far_links_carry_it(void **state)
+UNIT(test_snapshot_transfer__slow_and_far_links_carry_it)
 {
-    (void)state;
     static const struct {
         double bytes_per_ms;
         double delay_ms;
@@ -383,20 +369,4 @@ static void test_snapshot_transfer__slow_and_far_links_carry_it(void **state)
         assert_true(cost >= 1);
         assert_true(cost < 2.1);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_snapshot_transfer__arrives_whole),
-        cmocka_unit_test(test_snapshot_transfer__only_a_window_is_under_way),
-        cmocka_unit_test(test_snapshot_transfer__goes_back_when_nothing_comes_and_gives_up),
-        cmocka_unit_test(test_snapshot_transfer__a_lost_begin_is_sent_again),
-        cmocka_unit_test(test_snapshot_transfer__refusals_and_strange_answers),
-        cmocka_unit_test(test_snapshot_transfer__a_new_number_replaces_the_old),
-        cmocka_unit_test(test_snapshot_transfer__never_takes_more_than_was_announced),
-        cmocka_unit_test(test_snapshot_transfer__survives_a_bad_link),
-        cmocka_unit_test(test_snapshot_transfer__slow_and_far_links_carry_it),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,28 +1,22 @@
 /* libraft's checksum, computed by us: the same numbers, also where libraft asks for them. */
 #include "raft/wrap/crc32.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-
-#include <cmocka.h>
-
 #include "fsm/base/rng.h"
+#include "tests/unit.h"
 
 /* The linker's names for the function that is replaced: as libraft calls it, and as it was. */
 unsigned called_by_raft(const void *bytes, size_t len, unsigned crc) __asm__("byteCrc32");
 unsigned of_raft(const void *bytes, size_t len, unsigned crc) __asm__("__real_byteCrc32");
 
 /* CRC-32/MPEG-2 is this checksum begun with ones; its check value is in the catalogue of Cook. */
-static void test_crc32__known_value(void **state)
+UNIT(test_crc32__known_value)
 {
-    (void)state;
     assert_int_equal(crc32_raft(UINT32_MAX, (const uint8_t *)"123456789", 9), 0x0376E6E7);
     assert_int_equal(crc32_raft(0, (const uint8_t *)"", 0), 0);
 }
 
-static void test_crc32__is_that_of_libraft(void **state)
+UNIT(test_crc32__is_that_of_libraft)
 {
-    (void)state;
     struct rng rng;
     rng_init(&rng, 7);
     uint8_t bytes[300];
@@ -33,13 +27,4 @@ static void test_crc32__is_that_of_libraft(void **state)
         assert_int_equal(crc32_raft(start, bytes, len), expected);
         assert_int_equal(called_by_raft(bytes, len, start), expected);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_crc32__known_value),
-        cmocka_unit_test(test_crc32__is_that_of_libraft),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,11 @@
 /* Files that libraft does not expect to be gone, or to be there. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <raft.h>
 #include <stdbool.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "tests/raft/disk/disk_bed.h"
+#include "tests/unit.h"
 
 #define SEGMENT_LEN 65536
 
@@ -22,7 +17,7 @@ int file_allocate(const char *dir, const char *name, size_t len, int *out_fd,
                   char *errmsg) __asm__("UvFsAllocateFile");
 
 /* An installation removes the log, and a job of ours what is old of it. */
-static void test_disk__a_file_may_be_removed_by_two(void **state)
+UNIT_WITH(test_disk__a_file_may_be_removed_by_two, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     const char *name = "0000000000000001-0000000000000009";
@@ -34,7 +29,7 @@ static void test_disk__a_file_may_be_removed_by_two(void **state)
     assert_int_equal(file_remove(dir, ".", errmsg), RAFT_IOERR);
 }
 
-static void test_disk__a_snapshot_may_go_while_it_is_listed(void **state)
+UNIT_WITH(test_disk__a_snapshot_may_go_while_it_is_listed, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     char errmsg[RAFT_ERRMSG_BUF_SIZE];
@@ -47,7 +42,7 @@ static void test_disk__a_snapshot_may_go_while_it_is_listed(void **state)
     assert_int_equal(file_is_empty(dir, "open-1", &empty, errmsg), RAFT_IOERR);
 }
 
-static void test_disk__a_segment_never_written_to_is_made_again(void **state)
+UNIT_WITH(test_disk__a_segment_never_written_to_is_made_again, bed_make_dir, bed_remove_dir)
 {
     const char *dir = *state;
     char errmsg[RAFT_ERRMSG_BUF_SIZE];
@@ -65,14 +60,4 @@ static void test_disk__a_segment_never_written_to_is_made_again(void **state)
     assert_int_equal(file_allocate(dir, "open-1", SEGMENT_LEN, &fd, errmsg), RAFT_IOERR);
     uint8_t bytes[8];
     assert_int_equal(bed_file_read(dir, "open-1", bytes, sizeof bytes), 7);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        DISK_TEST(a_file_may_be_removed_by_two),
-        DISK_TEST(a_snapshot_may_go_while_it_is_listed),
-        DISK_TEST(a_segment_never_written_to_is_made_again),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

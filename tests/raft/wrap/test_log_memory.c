@@ -1,10 +1,6 @@
 /* Where the entries of libraft's log lie, and when their pages go back to the kernel. */
 #include "raft/wrap/log_memory.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #include <raft.h>
 #include <string.h>
@@ -63,9 +59,8 @@ static int setup(void **state)
     return 0;
 }
 
-static void test_log_memory__empty_chunks_go_back_later_and_one_at_a_time(void **state)
+UNIT_WITH(test_log_memory__empty_chunks_go_back_later_and_one_at_a_time, setup, NULL)
 {
-    (void)state;
     uint8_t *entries[12];
     for (size_t i = 0; i < 12; i++) {
         entries[i] = add(ENTRY_LEN, (uint8_t)(i + 1));
@@ -83,9 +78,8 @@ static void test_log_memory__empty_chunks_go_back_later_and_one_at_a_time(void *
     raft_free(entries[11]);
 }
 
-static void test_log_memory__a_chunk_with_pages_is_filled_before_one_without(void **state)
+UNIT_WITH(test_log_memory__a_chunk_with_pages_is_filled_before_one_without, setup, NULL)
 {
-    (void)state;
     uint8_t *entries[3];
     for (size_t i = 0; i < 3; i++) {
         entries[i] = add(LOG_MEMORY_CHUNK_LEN, 1);
@@ -101,9 +95,8 @@ static void test_log_memory__a_chunk_with_pages_is_filled_before_one_without(voi
     drop(next, 3);
 }
 
-static void test_log_memory__what_does_not_fit_comes_from_the_heap(void **state)
+UNIT_WITH(test_log_memory__what_does_not_fit_comes_from_the_heap, setup, NULL)
 {
-    (void)state;
     uint8_t *entries[LOG_MEMORY_CHUNK_COUNT + 3] = {add(0, 0), add(LOG_MEMORY_CHUNK_LEN + 1, 1)};
     const size_t count = sizeof entries / sizeof entries[0];
     for (size_t i = 2; i < count; i++) {
@@ -114,16 +107,4 @@ static void test_log_memory__what_does_not_fit_comes_from_the_heap(void **state)
     }
     drop(entries, count);
     raft_free(NULL);
-}
-
-#define TEST(name) cmocka_unit_test_setup(name, setup)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(test_log_memory__empty_chunks_go_back_later_and_one_at_a_time),
-        TEST(test_log_memory__a_chunk_with_pages_is_filled_before_one_without),
-        TEST(test_log_memory__what_does_not_fit_comes_from_the_heap),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

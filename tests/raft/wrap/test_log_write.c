@@ -1,16 +1,9 @@
 /* Writes of libraft's log, in the two ways that they take. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/aio_abi.h>
 #include <poll.h>
 #include <signal.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,6 +16,7 @@
 #include <unistd.h>
 
 #include "raft/fsck/fsck.h"
+#include "tests/unit.h"
 
 /* As libraft calls them. */
 int io_make(unsigned capacity, aio_context_t *out_id) __asm__("UvOsIoSetup");
@@ -123,9 +117,8 @@ static void tear_down(struct fixture *fixture)
 }
 
 /* Skipped where the kernel has no io_uring for us. */
-static void test_log_write__tells_the_event_file_when_it_is_done(void **state)
+UNIT(test_log_write__tells_the_event_file_when_it_is_done)
 {
-    (void)state;
     struct fixture fixture;
     set_up(&fixture);
     make_context(&fixture, FILE_LEN);
@@ -155,9 +148,8 @@ static unsigned long count_write_calls(void)
     return strtoul(strstr(text, "syscw:") + 6, NULL, 10);
 }
 
-static void test_log_write__more_than_a_torn_tail_may_be_goes_in_pieces(void **state)
+UNIT(test_log_write__more_than_a_torn_tail_may_be_goes_in_pieces)
 {
-    (void)state;
     static _Alignas(PART_LEN) uint32_t words[2][(DISK_WRITE_LEN_MAX + PART_LEN) / 4];
     for (uint32_t i = 0; i < sizeof words[0] / 4; i++) {
         words[0][i] = i;
@@ -175,9 +167,8 @@ static void test_log_write__more_than_a_torn_tail_may_be_goes_in_pieces(void **s
 }
 
 /* Bytes that are not zero stand for unwritten blocks here, to show where the zeros go. */
-static void test_log_write__a_short_write_prepares_the_blocks_after_it_once(void **state)
+UNIT(test_log_write__a_short_write_prepares_the_blocks_after_it_once)
 {
-    (void)state;
     static _Alignas(PART_LEN) char bytes[200 * 1024];
     const int64_t prepared = PART_LEN + 128 * 1024;
     struct fixture fixture;
@@ -203,9 +194,8 @@ static void test_log_write__a_short_write_prepares_the_blocks_after_it_once(void
 }
 
 /* Whoever ends a context frees the bytes of a write under way next. */
-static void test_log_write__is_over_when_its_context_ends(void **state)
+UNIT(test_log_write__is_over_when_its_context_ends)
 {
-    (void)state;
     struct fixture fixture;
     set_up(&fixture);
     make_context(&fixture, FILE_LEN);
@@ -219,9 +209,8 @@ static void test_log_write__is_over_when_its_context_ends(void **state)
 }
 
 /* In containers, mostly. The limit on open files stands for whoever forbids it. */
-static void test_log_write__goes_to_the_pool_where_io_uring_is_refused(void **state)
+UNIT(test_log_write__goes_to_the_pool_where_io_uring_is_refused)
 {
-    (void)state;
     struct fixture fixture;
     set_up(&fixture);
     struct rlimit before;
@@ -238,9 +227,8 @@ static void test_log_write__goes_to_the_pool_where_io_uring_is_refused(void **st
     tear_down(&fixture);
 }
 
-static void test_log_write__says_why_a_write_failed(void **state)
+UNIT(test_log_write__says_why_a_write_failed)
 {
-    (void)state;
     struct fixture fixture;
     set_up(&fixture);
     make_context(&fixture, FILE_LEN);
@@ -313,9 +301,8 @@ static pid_t write_for_ever(void)
 }
 
 /* The kernel goes on with it when the process is gone, and its lock on the directory too. */
-static void test_log_write__the_next_start_waits_for_what_a_killed_node_was_writing(void **state)
+UNIT(test_log_write__the_next_start_waits_for_what_a_killed_node_was_writing)
 {
-    (void)state;
     static _Alignas(PART_LEN) uint8_t last[PART_LEN];
     char dir[] = "log-write-XXXXXX";
     char path[64];
@@ -360,18 +347,4 @@ static void test_log_write__the_next_start_waits_for_what_a_killed_node_was_writ
     if (begun_count == 0) {
         skip(); /* no io_uring here */
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_log_write__tells_the_event_file_when_it_is_done),
-        cmocka_unit_test(test_log_write__a_short_write_prepares_the_blocks_after_it_once),
-        cmocka_unit_test(test_log_write__more_than_a_torn_tail_may_be_goes_in_pieces),
-        cmocka_unit_test(test_log_write__is_over_when_its_context_ends),
-        cmocka_unit_test(test_log_write__goes_to_the_pool_where_io_uring_is_refused),
-        cmocka_unit_test(test_log_write__says_why_a_write_failed),
-        cmocka_unit_test(test_log_write__the_next_start_waits_for_what_a_killed_node_was_writing),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

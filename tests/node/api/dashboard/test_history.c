@@ -1,14 +1,10 @@
 /* What the dashboard's history keeps, for how long, and in which order. */
 #include "node/api/dashboard/history.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "fsm/base/units.h"
+#include "tests/unit.h"
 
 #define START_NS (7 * NS_PER_S)
 
@@ -67,9 +63,8 @@ static struct change change_of(enum change_kind kind, uint64_t token)
     return (struct change){.kind = kind, .ns = name, .key = name, .owner = name, .token = token};
 }
 
-static void test_history__reads_once_in_a_period_and_keeps_the_span(void **state)
+UNIT(test_history__reads_once_in_a_period_and_keeps_the_span)
 {
-    (void)state;
     uint64_t reads = 0;
     struct history *history = history_create(&(struct history_source){on_read, &reads}, at(0));
     history_turn(history, at(0));
@@ -88,9 +83,8 @@ static void test_history__reads_once_in_a_period_and_keeps_the_span(void **state
     history_destroy(history);
 }
 
-static void test_history__a_flood_evicts_only_its_own_kind_and_is_counted(void **state)
+UNIT(test_history__a_flood_evicts_only_its_own_kind_and_is_counted)
 {
-    (void)state;
     uint64_t reads = 0;
     struct history *history = history_create(&(struct history_source){on_read, &reads}, at(0));
     add(history, change_of(CHANGE_KIND_TRANSFERRED, 1), 0);
@@ -112,9 +106,8 @@ static void test_history__a_flood_evicts_only_its_own_kind_and_is_counted(void *
     history_destroy(history);
 }
 
-static void test_history__keeps_the_longest_names_for_the_span(void **state)
+UNIT(test_history__keeps_the_longest_names_for_the_span)
 {
-    (void)state;
     uint8_t bytes[KEY_LEN_MAX + 3];
     for (size_t i = 0; i < sizeof bytes; i++) {
         bytes[i] = (uint8_t)('a' + i % 26);
@@ -135,14 +128,4 @@ static void test_history__keeps_the_longest_names_for_the_span(void **state)
     assert_true(slice_equal(seen.changes[0].previous_owner, change.previous_owner));
     assert_int_equal(visit(history, 11 + HISTORY_SPAN_MS).change_count, 0);
     history_destroy(history);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_history__reads_once_in_a_period_and_keeps_the_span),
-        cmocka_unit_test(test_history__a_flood_evicts_only_its_own_kind_and_is_counted),
-        cmocka_unit_test(test_history__keeps_the_longest_names_for_the_span),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,19 +4,15 @@
 
 #include <errno.h>
 #include <netinet/in.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "fsm/base/units.h"
 #include "node/os/address.h"
+#include "tests/unit.h"
 
 #define CONNECTIONS 16u
 #define CLIENTS_MAX 128u
@@ -236,7 +232,7 @@ static struct client *expect(struct bed *bed, const char *request, const char *r
     return client;
 }
 
-static void test_http__requests_on_one_connection_are_answered_in_order(void **state)
+UNIT_WITH(test_http__requests_on_one_connection_are_answered_in_order, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     struct client *client =
@@ -246,7 +242,7 @@ static void test_http__requests_on_one_connection_are_answered_in_order(void **s
     assert_int_equal(stats_of(bed).requests, 3);
 }
 
-static void test_http__head_has_no_body_and_opens_no_stream(void **state)
+UNIT_WITH(test_http__head_has_no_body_and_opens_no_stream, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     struct client *client = expect(
@@ -257,7 +253,7 @@ static void test_http__head_has_no_body_and_opens_no_stream(void **state)
     assert_null(bed->kept);
 }
 
-static void test_http__other_methods_bodies_and_long_headers_are_refused(void **state)
+UNIT_WITH(test_http__other_methods_bodies_and_long_headers_are_refused, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     struct client *post = expect(bed, "POST /echo HTTP/1.1\r\nHost: a\r\n\r\n", "Allow: GET, HEAD");
@@ -272,7 +268,7 @@ static void test_http__other_methods_bodies_and_long_headers_are_refused(void **
     assert_null(strstr(wordy->text, " 200 "));
 }
 
-static void test_http__only_routes_with_names_are_guarded(void **state)
+UNIT_WITH(test_http__only_routes_with_names_are_guarded, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     (void)expect(bed, "GET /echo HTTP/1.1\r\nHost: other.example\r\n\r\n", " 200 ");
@@ -281,7 +277,7 @@ static void test_http__only_routes_with_names_are_guarded(void **state)
     assert_int_equal(stats_of(bed).denied, 1);
 }
 
-static void test_http__a_deferred_reply_is_sent(void **state)
+UNIT_WITH(test_http__a_deferred_reply_is_sent, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     struct client *client = ask(bed, GET("/later"));
@@ -293,14 +289,14 @@ static void test_http__a_deferred_reply_is_sent(void **state)
     assert_int_equal(bed->gone, 0);
 }
 
-static void test_http__a_deferred_reply_that_never_comes_is_taken_back(void **state)
+UNIT_WITH(test_http__a_deferred_reply_that_never_comes_is_taken_back, set_up, tear_down)
 {
     struct bed *bed = serve(state, 10 * SHORT_MS);
     (void)expect(bed, GET("/later"), " 503 ");
     assert_int_equal(bed->gone, 1);
 }
 
-static void test_http__a_byte_at_a_time_does_not_put_off_the_deadline(void **state)
+UNIT_WITH(test_http__a_byte_at_a_time_does_not_put_off_the_deadline, set_up, tear_down)
 {
     struct bed *bed = serve(state, SHORT_MS);
     uint64_t began_ns = loop_clock_ns();
@@ -324,7 +320,7 @@ static void on_held(void *ctx, struct http_request *request)
     }
 }
 
-static void test_http__a_held_call_and_its_connection_do_not_expire(void **state)
+UNIT_WITH(test_http__a_held_call_and_its_connection_do_not_expire, set_up, tear_down)
 {
     struct bed *bed = serve(state, 4 * SHORT_MS);
     http_add_route(bed->http, &(struct http_route){"/held", true, on_held, bed});
@@ -344,7 +340,7 @@ static void test_http__a_held_call_and_its_connection_do_not_expire(void **state
     assert_int_equal(bed->gone, 0);
 }
 
-static void test_http__held_requests_leave_room_for_a_probe(void **state)
+UNIT_WITH(test_http__held_requests_leave_room_for_a_probe, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     http_add_route(bed->http, &(struct http_route){"/held", true, on_held, bed});
@@ -360,7 +356,7 @@ static void test_http__held_requests_leave_room_for_a_probe(void **state)
     assert_int_equal(bed->gone, 0);
 }
 
-static void test_http__a_full_server_drops_its_oldest_for_a_probe(void **state)
+UNIT_WITH(test_http__a_full_server_drops_its_oldest_for_a_probe, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     struct client *stream = expect(bed, GET("/stream"), " 200 ");
@@ -374,7 +370,7 @@ static void test_http__a_full_server_drops_its_oldest_for_a_probe(void **state)
     assert_false(is_closed(stream));
 }
 
-static void test_http__unread_replies_are_bounded(void **state)
+UNIT_WITH(test_http__unread_replies_are_bounded, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     for (unsigned i = 0; i < 6; i++) {
@@ -383,7 +379,7 @@ static void test_http__unread_replies_are_bounded(void **state)
     UNTIL(bed, stats_of(bed).dropped == 2 && stats_of(bed).connections == 4)
 }
 
-static void test_http__routes_give_way_to_the_rest_of_the_loop(void **state)
+UNIT_WITH(test_http__routes_give_way_to_the_rest_of_the_loop, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     for (unsigned i = 0; i < 8; i++) {
@@ -394,7 +390,7 @@ static void test_http__routes_give_way_to_the_rest_of_the_loop(void **state)
     UNTIL(bed, bed->slow_count == 8)
 }
 
-static void test_http__waiting_connections_wake_nobody(void **state)
+UNIT_WITH(test_http__waiting_connections_wake_nobody, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     (void)ask(bed, "GET /");
@@ -407,7 +403,7 @@ static void test_http__waiting_connections_wake_nobody(void **state)
     assert_in_range(bed->turns, 2, 6); /* two calls a turn, and libuv's timer may be early */
 }
 
-static void test_http__a_stream_sends_what_is_written_and_pings(void **state)
+UNIT_WITH(test_http__a_stream_sends_what_is_written_and_pings, set_up, tear_down)
 {
     struct bed *bed = serve(state, 4 * SHORT_MS);
     struct client *client = expect(bed, GET("/stream"), "text/event-stream");
@@ -421,14 +417,14 @@ static void test_http__a_stream_sends_what_is_written_and_pings(void **state)
     assert_int_equal(stats_of(bed).streams, 0);
 }
 
-static void test_http__a_silent_stream_ends_when_its_client_hangs_up(void **state)
+UNIT_WITH(test_http__a_silent_stream_ends_when_its_client_hangs_up, set_up, tear_down)
 {
     struct bed *bed = serve(state, 4 * SHORT_MS);
     hang_up(expect(bed, GET("/stream"), " 200 "));
     UNTIL(bed, bed->gone == 1 && stats_of(bed).connections == 0)
 }
 
-static void test_http__a_stream_beyond_its_backlog_is_cut(void **state)
+UNIT_WITH(test_http__a_stream_beyond_its_backlog_is_cut, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     (void)expect(bed, GET("/stream"), " 200 ");
@@ -440,7 +436,7 @@ static void test_http__a_stream_beyond_its_backlog_is_cut(void **state)
     UNTIL(bed, bed->gone == 1)
 }
 
-static void test_http__a_stream_that_is_not_read_is_cut(void **state)
+UNIT_WITH(test_http__a_stream_that_is_not_read_is_cut, set_up, tear_down)
 {
     struct bed *bed = serve(state, 4 * SHORT_MS);
     (void)expect(bed, GET("/stream"), " 200 ");
@@ -449,7 +445,7 @@ static void test_http__a_stream_that_is_not_read_is_cut(void **state)
     assert_int_equal(stats_of(bed).dropped, 1);
 }
 
-static void test_http__streams_are_few_and_a_dead_one_makes_room(void **state)
+UNIT_WITH(test_http__streams_are_few_and_a_dead_one_makes_room, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     for (unsigned i = 0; i < CONNECTIONS / 2; i++) {
@@ -461,7 +457,7 @@ static void test_http__streams_are_few_and_a_dead_one_makes_room(void **state)
     UNTIL(bed, bed->gone == 1)
 }
 
-static void test_http__closing_takes_every_request_back_at_once(void **state)
+UNIT_WITH(test_http__closing_takes_every_request_back_at_once, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     struct client *later = ask(bed, GET("/later"));
@@ -478,56 +474,11 @@ static void test_http__closing_takes_every_request_back_at_once(void **state)
     assert_int_equal(bed->gone, 3);
 }
 
-static void test_http__a_port_that_is_taken_is_named(void **state)
+UNIT_WITH(test_http__a_port_that_is_taken_is_named, set_up, tear_down)
 {
     struct bed *bed = serve(state, LONG_MS);
     char why[HTTP_WHY_LEN];
     struct http_config config = {http_address(bed->http), "", "", CONNECTIONS, 0, false, NULL};
     assert_int_equal(http_check(&config, why), STATUS_IN_USE);
     assert_non_null(strstr(why, http_address(bed->http)));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(test_http__requests_on_one_connection_are_answered_in_order,
-                                        set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__head_has_no_body_and_opens_no_stream, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(
-            test_http__other_methods_bodies_and_long_headers_are_refused, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__only_routes_with_names_are_guarded, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(test_http__a_deferred_reply_is_sent, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__a_deferred_reply_that_never_comes_is_taken_back,
-                                        set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__a_byte_at_a_time_does_not_put_off_the_deadline,
-                                        set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__a_held_call_and_its_connection_do_not_expire,
-                                        set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__held_requests_leave_room_for_a_probe,
-                                        set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__a_full_server_drops_its_oldest_for_a_probe,
-                                        set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__unread_replies_are_bounded, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__routes_give_way_to_the_rest_of_the_loop, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(test_http__waiting_connections_wake_nobody, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(test_http__a_stream_sends_what_is_written_and_pings, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(test_http__a_silent_stream_ends_when_its_client_hangs_up,
-                                        set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__a_stream_beyond_its_backlog_is_cut, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(test_http__a_stream_that_is_not_read_is_cut, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(test_http__streams_are_few_and_a_dead_one_makes_room,
-                                        set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_http__closing_takes_every_request_back_at_once, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(test_http__a_port_that_is_taken_is_named, set_up,
-                                        tear_down),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* Who may see pages with names: by Host, by password, and by where the server listens. */
 #include "node/api/http/guard.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-
-#include <cmocka.h>
 
 #define RIGHT "Basic YW55b25lOnM6ZQ==" /* anyone:s:e */
 
@@ -22,9 +18,8 @@ static enum guard_verdict judge(const struct http_guard *guard, const char *host
     return guard_validate(guard, slice_text(host), slice_text(given));
 }
 
-static void test_http_guard__addresses_localhost_and_listed_names_pass(void **state)
+UNIT(test_http_guard__addresses_localhost_and_listed_names_pass)
 {
-    (void)state;
     const char *hosts[] = {"127.0.0.1:7421", "127.0.0.1",    "192.0.2.7:80",   "[::1]",
                            "[::1]:7421",     "localhost",    "LOCALHOST.:1",   "tenure.example",
                            "b.example:8443", "b.example.:1", "tenure.EXAMPLE."};
@@ -33,9 +28,8 @@ static void test_http_guard__addresses_localhost_and_listed_names_pass(void **st
     }
 }
 
-static void test_http_guard__other_names_are_refused_even_with_the_password(void **state)
+UNIT(test_http_guard__other_names_are_refused_even_with_the_password)
 {
-    (void)state;
     const char *hosts[] = {
         "",         "other.example",           "localhost.example", "x.b.example",
         "b.exampl", "127.0.0.1.example",       "localhost:x",       "example",
@@ -46,17 +40,15 @@ static void test_http_guard__other_names_are_refused_even_with_the_password(void
     }
 }
 
-static void test_http_guard__beyond_loopback_nobody_passes_unless_a_password_is_set(void **state)
+UNIT(test_http_guard__beyond_loopback_nobody_passes_unless_a_password_is_set)
 {
-    (void)state;
     const struct http_guard guard = {.hosts = ""};
     assert_int_equal(judge(&guard, "127.0.0.1", ""), GUARD_VERDICT_NO_PASSWORD_SET);
     assert_int_equal(judge(&guard, "127.0.0.1", "Basic Og=="), GUARD_VERDICT_NO_PASSWORD_SET);
 }
 
-static void test_http_guard__a_password_is_needed_wherever_one_is_set(void **state)
+UNIT(test_http_guard__a_password_is_needed_wherever_one_is_set)
 {
-    (void)state;
     struct http_guard guard = closed_guard;
     guard.is_loopback = true;
     assert_int_equal(judge(&guard, "localhost", RIGHT), GUARD_VERDICT_ALLOWED);
@@ -68,15 +60,4 @@ static void test_http_guard__a_password_is_needed_wherever_one_is_set(void **sta
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
         assert_int_equal(judge(&guard, "localhost", wrong[i]), GUARD_VERDICT_WRONG_PASSWORD);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_http_guard__addresses_localhost_and_listed_names_pass),
-        cmocka_unit_test(test_http_guard__other_names_are_refused_even_with_the_password),
-        cmocka_unit_test(test_http_guard__beyond_loopback_nobody_passes_unless_a_password_is_set),
-        cmocka_unit_test(test_http_guard__a_password_is_needed_wherever_one_is_set),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

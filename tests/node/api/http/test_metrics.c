@@ -1,15 +1,11 @@
 /* The page of /metrics: types, units, labels, and histograms. */
 #include "node/api/http/metrics.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-
-#include <cmocka.h>
 
 /* Frees the fields. `wanted` ends with NULL. */
 static void expect_on_page(struct fields *fields, const char *const *wanted)
@@ -27,9 +23,8 @@ static void expect_on_page(struct fields *fields, const char *const *wanted)
     fields_deinit(fields);
 }
 
-static void test_metrics__the_name_tells_type_and_unit(void **state)
+UNIT(test_metrics__the_name_tells_type_and_unit)
 {
-    (void)state;
     struct fields fields;
     fields_init(&fields);
     fields_add_u64(&fields, "tenure_calls_total", UINT64_MAX);
@@ -46,9 +41,8 @@ static void test_metrics__the_name_tells_type_and_unit(void **state)
                             });
 }
 
-static void test_metrics__leases_are_one_family_by_state(void **state)
+UNIT(test_metrics__leases_are_one_family_by_state)
 {
-    (void)state;
     struct fields fields;
     fields_init(&fields);
     fields_add_u64(&fields, "tenure_leases_own", 7);
@@ -59,9 +53,8 @@ static void test_metrics__leases_are_one_family_by_state(void **state)
     expect_on_page(&fields, (const char *[]){family, NULL});
 }
 
-static void test_metrics__buckets_are_cumulative_and_include_their_bound(void **state)
+UNIT(test_metrics__buckets_are_cumulative_and_include_their_bound)
 {
-    (void)state;
     struct histogram histogram = {0};
     const uint64_t durations_ns[] = {0, 100000, 100001, 10000000000, 10000000001};
     for (size_t i = 0; i < sizeof durations_ns / sizeof durations_ns[0]; i++) {
@@ -77,14 +70,4 @@ static void test_metrics__buckets_are_cumulative_and_include_their_bound(void **
                                 "\nh_bucket{le=\"+Inf\"} 5\nh_sum 20.000200002\nh_count 5\n",
                                 NULL,
                             });
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_metrics__the_name_tells_type_and_unit),
-        cmocka_unit_test(test_metrics__leases_are_one_family_by_state),
-        cmocka_unit_test(test_metrics__buckets_are_cumulative_and_include_their_bound),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

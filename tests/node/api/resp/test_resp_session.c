@@ -1,14 +1,10 @@
 /* A session of the Redis port, with the test in the dispatcher's place: what it asks, and what it
  * makes of each answer. tests/cluster/test_redis_locks.py compares the replies with Redis's. */
 #include "node/api/resp/session.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #define RELEASE "EVALSHA c3f8721cbb97f72bc19e972846bd7aaf91901658 1 k v"
 #define EXTEND  "EVALSHA a4e8783852e6b949f9ef3a97212805108459a890 1 k v"
@@ -131,7 +127,7 @@ static void answer_read(struct bed *bed, const char *value, uint64_t token)
     resp_session_answer(&bed->session, &(struct proto_reply){.leases = &lease, .lease_count = 1});
 }
 
-static void test_resp_session__no_failure_reads_as_an_outcome(void **state)
+UNIT_WITH(test_resp_session__no_failure_reads_as_an_outcome, set_up, tear_down)
 {
     struct bed *bed = *state;
     const char *const commands[] = {SET,      RELEASE, (EXTEND " 5 0"), (OBTAIN " 5 1000"),
@@ -152,7 +148,7 @@ static void test_resp_session__no_failure_reads_as_an_outcome(void **state)
     assert_int_equal(bed->shared.stats.errors, bed->shared.stats.commands);
 }
 
-static void test_resp_session__what_is_not_offered_is_invalid(void **state)
+UNIT_WITH(test_resp_session__what_is_not_offered_is_invalid, set_up, tear_down)
 {
     struct bed *bed = *state;
     const char *const commands[] = {"SETNX k v",
@@ -194,7 +190,7 @@ static void test_resp_session__what_is_not_offered_is_invalid(void **state)
     expect_reply(bed, "-ERR ");
 }
 
-static void test_resp_session__key_and_value_have_limits(void **state)
+UNIT_WITH(test_resp_session__key_and_value_have_limits, set_up, tear_down)
 {
     struct bed *bed = *state;
     const char *take = "EVALSHA 48111cded9ef1f6ecd1e35ab865a7984a4075199 1";
@@ -223,7 +219,7 @@ static void test_resp_session__key_and_value_have_limits(void **state)
     }
 }
 
-static void test_resp_session__each_grant_has_an_identity_of_its_own(void **state)
+UNIT_WITH(test_resp_session__each_grant_has_an_identity_of_its_own, set_up, tear_down)
 {
     struct bed *bed = *state;
     uint8_t first[IDENTITY_LEN_MAX];
@@ -243,7 +239,7 @@ static void test_resp_session__each_grant_has_an_identity_of_its_own(void **stat
     expect_reply(bed, "$-1");
 }
 
-static void test_resp_session__a_key_that_seems_held_is_read_first(void **state)
+UNIT_WITH(test_resp_session__a_key_that_seems_held_is_read_first, set_up, tear_down)
 {
     struct bed *bed = *state;
     bed->local_owner = "v";
@@ -265,7 +261,7 @@ static void test_resp_session__a_key_that_seems_held_is_read_first(void **state)
     expect_ask(bed, PROTO_METHOD_CLAIM);
 }
 
-static void test_resp_session__del_goes_again_within_one_deadline(void **state)
+UNIT_WITH(test_resp_session__del_goes_again_within_one_deadline, set_up, tear_down)
 {
     struct bed *bed = *state;
     say(bed, "DEL k\nPING");
@@ -281,7 +277,7 @@ static void test_resp_session__del_goes_again_within_one_deadline(void **state)
     expect_reply(bed, ":1\r\n+PONG\r\n");
 }
 
-static void test_resp_session__commands_behind_a_failure_share_its_deadline(void **state)
+UNIT_WITH(test_resp_session__commands_behind_a_failure_share_its_deadline, set_up, tear_down)
 {
     struct bed *bed = *state;
     say(bed, SET "\nPING\nGET k\nDEL k");
@@ -298,7 +294,7 @@ static void test_resp_session__commands_behind_a_failure_share_its_deadline(void
     assert_int_equal(bed->session.deadline_ns, 2 * RESP_COMMAND_NS);
 }
 
-static void test_resp_session__a_pipeline_that_advances_does_not_time_out(void **state)
+UNIT_WITH(test_resp_session__a_pipeline_that_advances_does_not_time_out, set_up, tear_down)
 {
     struct bed *bed = *state;
     say(bed, "GET k\nGET k\nGET k\nGET k");
@@ -309,7 +305,7 @@ static void test_resp_session__a_pipeline_that_advances_does_not_time_out(void *
     }
 }
 
-static void test_resp_session__what_would_differ_from_redis_is_an_error(void **state)
+UNIT_WITH(test_resp_session__what_would_differ_from_redis_is_an_error, set_up, tear_down)
 {
     struct bed *bed = *state;
     say(bed, OBTAIN " 5 1000");
@@ -332,7 +328,7 @@ static void tell(struct bed *bed, const char *line, const char *reply)
     expect_reply(bed, reply);
 }
 
-static void test_resp_session__nothing_of_a_refused_transaction_runs(void **state)
+UNIT_WITH(test_resp_session__nothing_of_a_refused_transaction_runs, set_up, tear_down)
 {
     struct bed *bed = *state;
     const char *const refused[] = {"GET other", "HSET k a b", "SELECT 1", "DEL k other", "GET"};
@@ -353,7 +349,7 @@ static void test_resp_session__nothing_of_a_refused_transaction_runs(void **stat
     expect_ask(bed, PROTO_METHOD_CLAIM);
 }
 
-static void test_resp_session__a_swap_is_repeated_only_after_its_refusal(void **state)
+UNIT_WITH(test_resp_session__a_swap_is_repeated_only_after_its_refusal, set_up, tear_down)
 {
     struct bed *bed = *state;
     say(bed, "PEXPIRE k 500");
@@ -371,7 +367,7 @@ static void test_resp_session__a_swap_is_repeated_only_after_its_refusal(void **
 }
 
 /* Redis 7.0, with which tests/cluster compares the other commands, lacks these. */
-static void test_resp_session__conditions_on_the_value(void **state)
+UNIT_WITH(test_resp_session__conditions_on_the_value, set_up, tear_down)
 {
     struct bed *bed = *state;
     const struct {
@@ -399,7 +395,7 @@ static void test_resp_session__conditions_on_the_value(void **state)
     }
 }
 
-static void test_resp_session__no_form_leaves_a_lock_without_a_ttl(void **state)
+UNIT_WITH(test_resp_session__no_form_leaves_a_lock_without_a_ttl, set_up, tear_down)
 {
     struct bed *bed = *state;
     const char *const commands[] = {"SET k v", "SET k v KEEPTTL", "GETSET k v", "MSETNX k v",
@@ -417,7 +413,7 @@ static void test_resp_session__no_form_leaves_a_lock_without_a_ttl(void **state)
     expect_reply(bed, "-INVALID a lock's TTL must be");
 }
 
-static void test_resp_session__exec_fails_unless_the_watched_key_stayed(void **state)
+UNIT_WITH(test_resp_session__exec_fails_unless_the_watched_key_stayed, set_up, tear_down)
 {
     struct bed *bed = *state;
     say(bed, "WATCH k");
@@ -450,7 +446,7 @@ static void test_resp_session__exec_fails_unless_the_watched_key_stayed(void **s
     tell(bed, "EXEC", "*-1");
 }
 
-static void test_resp_session__no_command_begins_while_replies_wait(void **state)
+UNIT_WITH(test_resp_session__no_command_begins_while_replies_wait, set_up, tear_down)
 {
     struct bed *bed = *state;
     for (unsigned i = 0; i < 10000; i++) {
@@ -464,7 +460,7 @@ static void test_resp_session__no_command_begins_while_replies_wait(void **state
     assert_int_equal(bed->shared.stats.commands, 10001);
 }
 
-static void test_resp_session__an_operator_adds_scripts(void **state)
+UNIT_WITH(test_resp_session__an_operator_adds_scripts, set_up, tear_down)
 {
     struct bed *bed = *state;
     char why[RESP_SCRIPTS_WHY_LEN];
@@ -502,7 +498,7 @@ static void answer_job(struct bed *bed, const char *replies, bool deletes, bool 
     resp_session_ran(&bed->session, &answer);
 }
 
-static void test_resp_session__a_guess_is_checked_by_a_swap_or_a_read(void **state)
+UNIT_WITH(test_resp_session__a_guess_is_checked_by_a_swap_or_a_read, set_up, tear_down)
 {
     struct bed *bed = *state;
     bed->shared.runs_lua = true;
@@ -529,7 +525,7 @@ static void test_resp_session__a_guess_is_checked_by_a_swap_or_a_read(void **sta
     expect_reply(bed, "-UNKNOWN ");
 }
 
-static void test_resp_session__the_lua_process_cannot_forge_replies(void **state)
+UNIT_WITH(test_resp_session__the_lua_process_cannot_forge_replies, set_up, tear_down)
 {
     struct bed *bed = *state;
     bed->shared.runs_lua = true;
@@ -544,7 +540,7 @@ static void test_resp_session__the_lua_process_cannot_forge_replies(void **state
     assert_int_equal(bed->shared.stats.refusals.script_count, sizeof forged / sizeof forged[0]);
 }
 
-static void test_resp_session__an_added_row_serves_only_a_script_that_cannot_run(void **state)
+UNIT_WITH(test_resp_session__an_added_row_serves_only_a_script_that_cannot_run, set_up, tear_down)
 {
     struct bed *bed = *state;
     char why[RESP_SCRIPTS_WHY_LEN];
@@ -568,7 +564,7 @@ static void test_resp_session__an_added_row_serves_only_a_script_that_cannot_run
     expect_ask(bed, PROTO_METHOD_RELEASE);
 }
 
-static void test_resp_session__loaded_scripts_stay_longest(void **state)
+UNIT_WITH(test_resp_session__loaded_scripts_stay_longest, set_up, tear_down)
 {
     struct bed *bed = *state;
     struct script_cache *cache = &bed->shared.cache;
@@ -583,7 +579,7 @@ static void test_resp_session__loaded_scripts_stay_longest(void **state)
     assert_null(script_cache_find(cache, "0000000000000000000000000000000000000001").base);
 }
 
-static void test_resp_session__a_long_scan_ends_no_other(void **state)
+UNIT_WITH(test_resp_session__a_long_scan_ends_no_other, set_up, tear_down)
 {
     struct resp_table *table = &((struct bed *)*state)->shared.table;
     uint64_t slow = resp_cursor_save(&table->cursors, &table->rng, 0, slice_text("slow"));
@@ -597,34 +593,4 @@ static void test_resp_session__a_long_scan_ends_no_other(void **state)
         (void)resp_cursor_save(&table->cursors, &table->rng, 0, slice_text("new"));
     }
     assert_null(resp_cursor_find(&table->cursors, slow).base);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(test_resp_session__##name, set_up, tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(no_failure_reads_as_an_outcome),
-        TEST(what_is_not_offered_is_invalid),
-        TEST(key_and_value_have_limits),
-        TEST(each_grant_has_an_identity_of_its_own),
-        TEST(a_key_that_seems_held_is_read_first),
-        TEST(del_goes_again_within_one_deadline),
-        TEST(commands_behind_a_failure_share_its_deadline),
-        TEST(a_pipeline_that_advances_does_not_time_out),
-        TEST(what_would_differ_from_redis_is_an_error),
-        TEST(nothing_of_a_refused_transaction_runs),
-        TEST(a_swap_is_repeated_only_after_its_refusal),
-        TEST(conditions_on_the_value),
-        TEST(no_form_leaves_a_lock_without_a_ttl),
-        TEST(exec_fails_unless_the_watched_key_stayed),
-        TEST(no_command_begins_while_replies_wait),
-        TEST(an_operator_adds_scripts),
-        TEST(a_guess_is_checked_by_a_swap_or_a_read),
-        TEST(the_lua_process_cannot_forge_replies),
-        TEST(an_added_row_serves_only_a_script_that_cannot_run),
-        TEST(loaded_scripts_stay_longest),
-        TEST(a_long_scan_ends_no_other),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

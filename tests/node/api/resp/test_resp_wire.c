@@ -1,12 +1,8 @@
 /* The parser of RESP, at both sides of each limit and cut at every byte; and the replies' bytes. */
 #include "node/api/resp/core/wire.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
-
-#include <cmocka.h>
 
 static enum resp_verdict verdict_of(struct slice bytes)
 {
@@ -14,9 +10,8 @@ static enum resp_verdict verdict_of(struct slice bytes)
     return resp_parse(bytes, &command);
 }
 
-static void test_resp_wire__a_command_is_whole_with_its_last_byte(void **state)
+UNIT(test_resp_wire__a_command_is_whole_with_its_last_byte)
 {
-    (void)state;
     const struct {
         const char *bytes;
         uint32_t count;
@@ -48,9 +43,8 @@ static void test_resp_wire__a_command_is_whole_with_its_last_byte(void **state)
     }
 }
 
-static void test_resp_wire__malformed_bytes_are_refused(void **state)
+UNIT(test_resp_wire__malformed_bytes_are_refused)
 {
-    (void)state;
     const char *const rows[] = {
         "*-x",         "*\r\n",         "*01\r\n",          "*1\n",
         "*1\rx",       "*1\r\n+",       "*1\r\n$-",         "*1\r\n$1\r\nab",
@@ -62,9 +56,8 @@ static void test_resp_wire__malformed_bytes_are_refused(void **state)
     assert_int_equal(verdict_of(slice_text("*1024\r\n")), RESP_VERDICT_MORE);
 }
 
-static void test_resp_wire__http_is_told_apart(void **state)
+UNIT(test_resp_wire__http_is_told_apart)
 {
-    (void)state;
     const char *const rows[] = {"GET / HTTP/1.1\r", "POST ", "host: ", "PRI * HTTP/2.0\r\n",
                                 "GET /'a' HTTP/1.0\n"};
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
@@ -75,9 +68,8 @@ static void test_resp_wire__http_is_told_apart(void **state)
                      RESP_VERDICT_WHOLE);
 }
 
-static void test_resp_wire__a_command_has_64_kib_and_a_line_4(void **state)
+UNIT(test_resp_wire__a_command_has_64_kib_and_a_line_4)
 {
-    (void)state;
     static char bytes[RESP_COMMAND_LEN_MAX + 2];
     for (size_t more = 0; more < 2; more++) {
         enum resp_verdict wanted = more == 0 ? RESP_VERDICT_WHOLE : RESP_VERDICT_MALFORMED;
@@ -93,9 +85,8 @@ static void test_resp_wire__a_command_has_64_kib_and_a_line_4(void **state)
     }
 }
 
-static void test_resp_wire__arguments_beyond_16_are_only_counted(void **state)
+UNIT(test_resp_wire__arguments_beyond_16_are_only_counted)
 {
-    (void)state;
     struct resp_command command;
     struct slice line = slice_text("a b c d e f g h i j k l m n o p q r\n");
     assert_int_equal(resp_parse(line, &command), RESP_VERDICT_WHOLE);
@@ -103,9 +94,8 @@ static void test_resp_wire__arguments_beyond_16_are_only_counted(void **state)
     assert_true(resp_is(command.args[RESP_ARGS_MAX - 1], "p"));
 }
 
-static void test_resp_wire__replies_in_both_versions(void **state)
+UNIT(test_resp_wire__replies_in_both_versions)
 {
-    (void)state;
     const char *const wanted[] = {
         "$-1\r\n*4\r\n$2\r\nhi\r\n:-2\r\n$2\r\n10\r\n-NO a??b\r\n",
         "_\r\n%2\r\n=6\r\ntxt:hi\r\n:-2\r\n$2\r\n10\r\n-NO a??b\r\n",
@@ -123,17 +113,4 @@ static void test_resp_wire__replies_in_both_versions(void **state)
         assert_string_equal((const char *)writer.bytes.base, wanted[i]);
         buf_deinit(&writer.bytes);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_resp_wire__a_command_is_whole_with_its_last_byte),
-        cmocka_unit_test(test_resp_wire__malformed_bytes_are_refused),
-        cmocka_unit_test(test_resp_wire__http_is_told_apart),
-        cmocka_unit_test(test_resp_wire__a_command_has_64_kib_and_a_line_4),
-        cmocka_unit_test(test_resp_wire__arguments_beyond_16_are_only_counted),
-        cmocka_unit_test(test_resp_wire__replies_in_both_versions),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

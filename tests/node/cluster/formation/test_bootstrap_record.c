@@ -1,11 +1,6 @@
 /* The file and the messages of --bootstrap-expect, whole and damaged. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "node/cluster/formation/bootstrap_record.h"
+#include "tests/unit.h"
 
 static struct bootstrap_record some_charter(void)
 {
@@ -17,9 +12,8 @@ static struct bootstrap_record some_charter(void)
     };
 }
 
-static void test_charter__a_file_with_any_bit_flipped_or_cut_is_refused(void **state)
+UNIT(test_charter__a_file_with_any_bit_flipped_or_cut_is_refused)
 {
-    (void)state;
     struct bootstrap_record charter = some_charter();
     struct bootstrap_record again;
     struct buf file;
@@ -56,9 +50,8 @@ static enum status send_report(const struct bootstrap_record *charter)
     return st;
 }
 
-static void test_charter__founders_must_rise_and_have_plain_names(void **state)
+UNIT(test_charter__founders_must_rise_and_have_plain_names)
 {
-    (void)state;
     struct bootstrap_record charter = some_charter();
     assert_int_equal(send_report(&charter), STATUS_OK);
     charter.members[1].id = 10;
@@ -69,13 +62,4 @@ static void test_charter__founders_must_rise_and_have_plain_names(void **state)
     charter = some_charter();
     charter.members[0].name[0] = '\n';
     assert_int_equal(send_report(&charter), STATUS_MALFORMED);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_charter__a_file_with_any_bit_flipped_or_cut_is_refused),
-        cmocka_unit_test(test_charter__founders_must_rise_and_have_plain_names),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

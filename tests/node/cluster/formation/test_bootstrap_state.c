@@ -1,14 +1,10 @@
 /* The decisions of --bootstrap-expect: single cases, and whole formations in seeded orders of
  * questions, crashes and lost disks. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "fsm/base/rng.h"
 #include "node/cluster/formation/bootstrap_state.h"
+#include "tests/unit.h"
 
 #define SEEDS        20000u
 #define STEPS_MAX    400u /* of the disorder; a formation without any takes 50 to 150 */
@@ -64,9 +60,8 @@ static void expect_wait(const struct bootstrap_state *muster, enum bootstrap_hin
     assert_int_equal(bootstrap_next(muster).hindrance, why);
 }
 
-static void test_muster__starts_only_when_all_have_stored_one_charter(void **state)
+UNIT(test_muster__starts_only_when_all_have_stored_one_charter)
 {
-    (void)state;
     struct bootstrap_state muster = three_waiting();
     expect_wait(&muster, BOOTSTRAP_HINDRANCE_NOT_ACCEPTED, 0);
     muster.self_id = 10;
@@ -82,9 +77,8 @@ static void test_muster__starts_only_when_all_have_stored_one_charter(void **sta
     expect_action(&muster, BOOTSTRAP_ACTION_START, 0);
 }
 
-static void test_muster__a_charter_whose_drafter_was_emptied_is_replaced(void **state)
+UNIT(test_muster__a_charter_whose_drafter_was_emptied_is_replaced)
 {
-    (void)state;
     struct bootstrap_state muster = three_waiting();
     muster.acceptance = muster.reports[1].acceptance = muster.reports[2].acceptance =
         pledge_of(1, 10);
@@ -92,9 +86,8 @@ static void test_muster__a_charter_whose_drafter_was_emptied_is_replaced(void **
     expect_action(&muster, BOOTSTRAP_ACTION_DRAFT, 1);
 }
 
-static void test_muster__nothing_is_founded_beside_a_node_that_is_not_waiting(void **state)
+UNIT(test_muster__nothing_is_founded_beside_a_node_that_is_not_waiting)
 {
-    (void)state;
     for (unsigned answer = 0; answer < BOOTSTRAP_ANSWER_WAITING; answer++) {
         struct bootstrap_state muster = three_waiting();
         muster.self_id = 10;
@@ -107,9 +100,8 @@ static void test_muster__nothing_is_founded_beside_a_node_that_is_not_waiting(vo
     }
 }
 
-static void test_muster__the_list_must_lead_to_different_nodes_and_this_one(void **state)
+UNIT(test_muster__the_list_must_lead_to_different_nodes_and_this_one)
 {
-    (void)state;
     struct bootstrap_state muster = three_waiting();
     muster.self_id = 5;
     expect_wait(&muster, BOOTSTRAP_HINDRANCE_NOT_LISTED, 0);
@@ -117,9 +109,8 @@ static void test_muster__the_list_must_lead_to_different_nodes_and_this_one(void
     expect_wait(&muster, BOOTSTRAP_HINDRANCE_SAME_NODE, 2);
 }
 
-static void test_muster__of_two_clusters_only_the_one_that_serves_is_joined(void **state)
+UNIT(test_muster__of_two_clusters_only_the_one_that_serves_is_joined)
 {
-    (void)state;
     struct bootstrap_state muster = three_waiting();
     muster.reports[0] = (struct bootstrap_report){BOOTSTRAP_ANSWER_MEMBER, 10, {1}, {{0}, {0}, 0}};
     muster.reports[2] = (struct bootstrap_report){BOOTSTRAP_ANSWER_ADMITS, 30, {2}, {{0}, {0}, 0}};
@@ -255,9 +246,8 @@ static void play_disorder(struct world *world)
     }
 }
 
-static void test_muster__any_order_ends_in_one_cluster_of_all(void **state)
+UNIT(test_muster__any_order_ends_in_one_cluster_of_all)
 {
-    (void)state;
     static const unsigned counts[] = {3, 5, 3, 1};
     unsigned redrafted = 0;
     unsigned taken[BOOTSTRAP_ACTION_JOIN + 1] = {0};
@@ -287,17 +277,4 @@ static void test_muster__any_order_ends_in_one_cluster_of_all(void **state)
     assert_true(redrafted > SEEDS / 20);
     assert_true(taken[BOOTSTRAP_ACTION_RESUME] > SEEDS / 20 &&
                 taken[BOOTSTRAP_ACTION_JOIN] > SEEDS / 20);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_muster__starts_only_when_all_have_stored_one_charter),
-        cmocka_unit_test(test_muster__a_charter_whose_drafter_was_emptied_is_replaced),
-        cmocka_unit_test(test_muster__nothing_is_founded_beside_a_node_that_is_not_waiting),
-        cmocka_unit_test(test_muster__the_list_must_lead_to_different_nodes_and_this_one),
-        cmocka_unit_test(test_muster__of_two_clusters_only_the_one_that_serves_is_joined),
-        cmocka_unit_test(test_muster__any_order_ends_in_one_cluster_of_all),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,6 @@
 /* What a node holds for its cluster: the text of it, handing it on, and changing the gossip key. */
 #include "node/cluster/trust/credentials.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <openssl/objects.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,6 +8,7 @@
 #include "fsm/base/hash.h"
 #include "node/net/tls/session.h"
 #include "tests/node/net/tls/tls_people.h"
+#include "tests/unit.h"
 
 static struct certificate_subject node_of(uint64_t node_id)
 {
@@ -70,9 +65,8 @@ static void expect_same_text(const struct credentials *a, const struct credentia
 
 /* The first is one that `openssl` of some years ago makes. The others may sign, but nodes would
  * refuse each other, or this one its own next start. */
-static void test_credentials__an_authority_is_tried_before_it_counts(void **state)
+UNIT(test_credentials__an_authority_is_tried_before_it_counts)
 {
-    (void)state;
     static const struct {
         int kind;
         const char *value;
@@ -96,9 +90,8 @@ static void test_credentials__an_authority_is_tried_before_it_counts(void **stat
 }
 
 /* Every member would refuse it in a handshake: see node/net/tls/key_screen.h. */
-static void test_credentials__no_cluster_is_founded_on_a_costly_key(void **state)
+UNIT(test_credentials__no_cluster_is_founded_on_a_costly_key)
 {
-    (void)state;
     struct papers costly[] = {people_found_written("encoding", "explicit"),
                               people_found_written("point-format", "compressed")};
     for (size_t i = 0; i < sizeof costly / sizeof costly[0]; i++) {
@@ -110,9 +103,8 @@ static void test_credentials__no_cluster_is_founded_on_a_costly_key(void **state
 }
 
 /* An id belongs to a key: whoever has no other key is nobody else. */
-static void test_credentials__a_node_keeps_its_key_and_its_id(void **state)
+UNIT(test_credentials__a_node_keeps_its_key_and_its_id)
 {
-    (void)state;
     struct credentials credentials;
     struct credentials other;
     credentials_init(&credentials);
@@ -132,9 +124,8 @@ static void test_credentials__a_node_keeps_its_key_and_its_id(void **state)
     credentials_deinit(&other);
 }
 
-static void test_credentials__the_text_keeps_all_of_it(void **state)
+UNIT(test_credentials__the_text_keeps_all_of_it)
 {
-    (void)state;
     struct credentials all;
     struct credentials read;
     found(&all);
@@ -147,9 +138,8 @@ static void test_credentials__the_text_keeps_all_of_it(void **state)
     credentials_deinit(&read);
 }
 
-static void test_credentials__others_get_nothing_of_our_own(void **state)
+UNIT(test_credentials__others_get_nothing_of_our_own)
 {
-    (void)state;
     struct credentials all;
     struct credentials read;
     found(&all);
@@ -165,9 +155,8 @@ static void test_credentials__others_get_nothing_of_our_own(void **state)
 }
 
 /* A newcomer asks, a member signs, and both believe each other. */
-static void test_credentials__a_newcomer_becomes_a_member(void **state)
+UNIT(test_credentials__a_newcomer_becomes_a_member)
 {
-    (void)state;
     struct credentials member;
     struct credentials newcomer;
     struct credentials trust;
@@ -214,9 +203,8 @@ static bool understands(const struct credentials *listener, const struct credent
 }
 
 /* Whoever is one step behind is understood, and understands. */
-static void test_credentials__the_gossip_key_changes_without_a_gap(void **state)
+UNIT(test_credentials__the_gossip_key_changes_without_a_gap)
 {
-    (void)state;
     struct credentials leader;
     struct credentials member;
     struct seal_key first;
@@ -271,9 +259,8 @@ static void renew(struct credentials *member)
     renew_at(member, people_now_s());
 }
 
-static void test_credentials__a_certificate_is_due_at_two_thirds_of_its_life(void **state)
+UNIT(test_credentials__a_certificate_is_due_at_two_thirds_of_its_life)
 {
-    (void)state;
     struct credentials member;
     struct certificate_about about;
     credentials_init(&member);
@@ -290,9 +277,8 @@ static void test_credentials__a_certificate_is_due_at_two_thirds_of_its_life(voi
 }
 
 /* In the authority's last hours each certificate is past two thirds of its life when it is made. */
-static void test_credentials__the_last_certificate_of_an_authority_is_not_renewed(void **state)
+UNIT(test_credentials__the_last_certificate_of_an_authority_is_not_renewed)
 {
-    (void)state;
     struct credentials member;
     struct certificate_about authority;
     struct papers above;
@@ -322,9 +308,8 @@ static void test_credentials__the_last_certificate_of_an_authority_is_not_renewe
 
 /* The same with the authority: twice, since the one that people brought may have others above it
  * and the next one has not. */
-static void test_credentials__the_authority_changes_without_a_gap_U5(void **state)
+UNIT(test_credentials__the_authority_changes_without_a_gap_U5)
 {
-    (void)state;
     struct credentials leader;
     struct credentials member;
     found(&leader);
@@ -355,9 +340,8 @@ static void test_credentials__the_authority_changes_without_a_gap_U5(void **stat
 }
 
 /* Who missed it is shut out, and does not shut itself out further by what it would be told. */
-static void test_credentials__an_authority_that_is_gone_counts_no_more_U5(void **state)
+UNIT(test_credentials__an_authority_that_is_gone_counts_no_more_U5)
 {
-    (void)state;
     struct credentials leader;
     struct credentials absent;
     struct credentials trust;
@@ -379,9 +363,8 @@ static void test_credentials__an_authority_that_is_gone_counts_no_more_U5(void *
 }
 
 /* Whoever may lead next needs the key of the authority that signs next. */
-static void test_credentials__both_keys_go_together_while_both_authorities_count(void **state)
+UNIT(test_credentials__both_keys_go_together_while_both_authorities_count)
 {
-    (void)state;
     struct credentials leader;
     struct credentials member;
     struct credentials trust;
@@ -401,9 +384,8 @@ static void test_credentials__both_keys_go_together_while_both_authorities_count
 }
 
 /* A spare heard of the next authority from a leader that was lost with the key, and leads now. */
-static void test_credentials__the_only_key_is_not_given_up_for_trust_without_one(void **state)
+UNIT(test_credentials__the_only_key_is_not_given_up_for_trust_without_one)
 {
-    (void)state;
     struct credentials lost;
     struct credentials voter;
     struct credentials trust;
@@ -438,9 +420,8 @@ static void test_credentials__the_only_key_is_not_given_up_for_trust_without_one
 }
 
 /* What the last leader said may be on some nodes only: the next one says it again. */
-static void test_credentials__a_leader_claims_what_is_trusted_once(void **state)
+UNIT(test_credentials__a_leader_claims_what_is_trusted_once)
 {
-    (void)state;
     struct credentials leader;
     found(&leader);
     assert_true(credentials_claim(&leader, 7));
@@ -453,9 +434,8 @@ static void test_credentials__a_leader_claims_what_is_trusted_once(void **state)
 }
 
 /* A member that was away does not take the others back. */
-static void test_credentials__older_trust_changes_nothing(void **state)
+UNIT(test_credentials__older_trust_changes_nothing)
 {
-    (void)state;
     struct credentials leader;
     struct credentials old;
     found(&leader);
@@ -468,9 +448,8 @@ static void test_credentials__older_trust_changes_nothing(void **state)
 }
 
 /* A member that handed on what it made up would otherwise cut everybody off. */
-static void test_credentials__trust_that_does_not_know_us_is_refused(void **state)
+UNIT(test_credentials__trust_that_does_not_know_us_is_refused)
 {
-    (void)state;
     struct credentials member;
     struct credentials before;
     struct credentials other;
@@ -509,9 +488,8 @@ static enum status read_text(const char *start, struct slice rest)
     return status;
 }
 
-static void test_credentials__what_could_not_be_used_is_refused(void **state)
+UNIT(test_credentials__what_could_not_be_used_is_refused)
 {
-    (void)state;
     static const char *const texts[] = {
         "key 5\nhello\n",
         "key 0\n\n",
@@ -554,9 +532,8 @@ static void test_credentials__what_could_not_be_used_is_refused(void **state)
     credentials_deinit(&all);
 }
 
-static void test_credentials__damage_is_seen_wherever_it_is(void **state)
+UNIT(test_credentials__damage_is_seen_wherever_it_is)
 {
-    (void)state;
     struct credentials all;
     struct buf text;
     found(&all);
@@ -580,29 +557,4 @@ static void test_credentials__damage_is_seen_wherever_it_is(void **state)
     credentials_deinit(&read);
     buf_deinit(&text);
     credentials_deinit(&all);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_credentials__an_authority_is_tried_before_it_counts),
-        cmocka_unit_test(test_credentials__no_cluster_is_founded_on_a_costly_key),
-        cmocka_unit_test(test_credentials__a_node_keeps_its_key_and_its_id),
-        cmocka_unit_test(test_credentials__the_text_keeps_all_of_it),
-        cmocka_unit_test(test_credentials__others_get_nothing_of_our_own),
-        cmocka_unit_test(test_credentials__a_newcomer_becomes_a_member),
-        cmocka_unit_test(test_credentials__the_gossip_key_changes_without_a_gap),
-        cmocka_unit_test(test_credentials__a_certificate_is_due_at_two_thirds_of_its_life),
-        cmocka_unit_test(test_credentials__the_last_certificate_of_an_authority_is_not_renewed),
-        cmocka_unit_test(test_credentials__the_authority_changes_without_a_gap_U5),
-        cmocka_unit_test(test_credentials__an_authority_that_is_gone_counts_no_more_U5),
-        cmocka_unit_test(test_credentials__both_keys_go_together_while_both_authorities_count),
-        cmocka_unit_test(test_credentials__the_only_key_is_not_given_up_for_trust_without_one),
-        cmocka_unit_test(test_credentials__a_leader_claims_what_is_trusted_once),
-        cmocka_unit_test(test_credentials__older_trust_changes_nothing),
-        cmocka_unit_test(test_credentials__trust_that_does_not_know_us_is_refused),
-        cmocka_unit_test(test_credentials__what_could_not_be_used_is_refused),
-        cmocka_unit_test(test_credentials__damage_is_seen_wherever_it_is),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,12 @@
 /* Which of several wall clocks counts. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "node/cluster/trust/majority_clock.h"
+#include "tests/unit.h"
 
 #define YEAR_S 31536000u
 #define NOW_S  1800000000u
 
-static void test_majority_clock__most_clocks_count_whoever_is_asked_first(void **state)
+UNIT(test_majority_clock__most_clocks_count_whoever_is_asked_first)
 {
-    (void)state;
     static const struct {
         uint64_t clocks_s[5];
         unsigned count;
@@ -31,12 +25,4 @@ static void test_majority_clock__most_clocks_count_whoever_is_asked_first(void *
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         assert_int_equal(majority_clock_s(rows[i].clocks_s, rows[i].count), rows[i].expected_s);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_majority_clock__most_clocks_count_whoever_is_asked_first),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,18 +2,13 @@
  * address; strangers change nothing. How it goes with loss and hundreds is gossip_sim's. */
 #include "node/net/gossip/gossip.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "tests/node/drive.h"
+#include "tests/unit.h"
 
 #define NODES 4u
 
@@ -165,9 +160,8 @@ static bool agreed(void *ctx)
     return true;
 }
 
-static void test_gossip__nodes_find_each_other_a_death_and_a_new_address(void **state)
+UNIT(test_gossip__nodes_find_each_other_a_death_and_a_new_address)
 {
-    (void)state;
     struct bed bed;
     bed_open(&bed);
     for (unsigned i = 1; i < NODES; i++) {
@@ -194,9 +188,8 @@ static bool was_foreign(void *ctx)
 }
 
 /* X7, G7: what was not sealed with a key of ours is counted, named and never answered. */
-static void test_gossip__strangers_get_no_answer_X7(void **state)
+UNIT(test_gossip__strangers_get_no_answer_X7)
 {
-    (void)state;
     struct bed bed;
     bed_open(&bed);
     struct gossip *gossip = bed.nodes[0].gossip;
@@ -234,9 +227,8 @@ static void test_gossip__strangers_get_no_answer_X7(void **state)
 }
 
 /* G7: keys change while all run; for a while both are understood. */
-static void test_gossip__keys_change_without_a_stop_G7(void **state)
+UNIT(test_gossip__keys_change_without_a_stop_G7)
 {
-    (void)state;
     struct bed bed;
     bed_open(&bed);
     for (unsigned i = 1; i < NODES; i++) {
@@ -263,9 +255,8 @@ static void test_gossip__keys_change_without_a_stop_G7(void **state)
     bed_close(&bed);
 }
 
-static void test_gossip__an_address_that_is_taken_or_none_is_refused(void **state)
+UNIT(test_gossip__an_address_that_is_taken_or_none_is_refused)
 {
-    (void)state;
     struct bed bed;
     bed_open(&bed);
     struct gossip_callbacks callbacks = {&bed, on_changed, on_exchange};
@@ -276,15 +267,4 @@ static void test_gossip__an_address_that_is_taken_or_none_is_refused(void **stat
     assert_non_null(strstr(why, bed.nodes[0].address));
     assert_int_equal(gossip_open(bed.loop, "example:1", &callbacks, why, &gossip), STATUS_INVALID);
     bed_close(&bed);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_gossip__nodes_find_each_other_a_death_and_a_new_address),
-        cmocka_unit_test(test_gossip__strangers_get_no_answer_X7),
-        cmocka_unit_test(test_gossip__keys_change_without_a_stop_G7),
-        cmocka_unit_test(test_gossip__an_address_that_is_taken_or_none_is_refused),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,6 @@
 /* Gossip packets: what is written is read again, and nothing else. */
 #include "node/net/gossip/packet.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #include <string.h>
 
@@ -48,9 +43,8 @@ static void write_all(struct buf *out)
     }
 }
 
-static void test_gossip_packet__round_trip(void **state)
+UNIT(test_gossip_packet__round_trip)
 {
-    (void)state;
     struct buf bytes;
     write_all(&bytes);
     struct mp_reader reader = mp_reader_of(buf_slice(&bytes));
@@ -85,9 +79,8 @@ static void test_gossip_packet__round_trip(void **state)
 }
 
 /* A packet that was cut says nothing at all, unless it was cut between two rumours. */
-static void test_gossip_packet__is_cut_at_every_byte(void **state)
+UNIT(test_gossip_packet__is_cut_at_every_byte)
 {
-    (void)state;
     struct buf bytes;
     write_all(&bytes);
     unsigned sound = 0;
@@ -110,9 +103,8 @@ static void refuses(struct rumour rumour)
 }
 
 /* G11: such have been seen in production elsewhere, and nobody knows where they came from. */
-static void test_gossip_packet__refuses_what_nobody_could_have_said(void **state)
+UNIT(test_gossip_packet__refuses_what_nobody_could_have_said)
 {
-    (void)state;
     struct rumour by_nobody = samples[2];
     by_nobody.by_id = 0;
     refuses(by_nobody);
@@ -139,9 +131,8 @@ static void test_gossip_packet__refuses_what_nobody_could_have_said(void **state
     refuses(no_format);
 }
 
-static void test_gossip_packet__what_does_not_fit_is_left_out(void **state)
+UNIT(test_gossip_packet__what_does_not_fit_is_left_out)
 {
-    (void)state;
     struct buf bytes;
     buf_init(&bytes, PACKET_LEN_MAX);
     unsigned count = 0;
@@ -155,9 +146,8 @@ static void test_gossip_packet__what_does_not_fit_is_left_out(void **state)
 }
 
 /* Numbers that a later version adds are passed over, behind the one that is left out here. */
-static void test_gossip_packet__understands_a_later_version(void **state)
+UNIT(test_gossip_packet__understands_a_later_version)
 {
-    (void)state;
     struct buf bytes;
     buf_init(&bytes, PACKET_LEN_MAX);
     assert_true(packet_write_rumour(&samples[1], &bytes));
@@ -174,16 +164,4 @@ static void test_gossip_packet__understands_a_later_version(void **state)
     assert_true(rumour.about.isolated);
     assert_true(mp_done(&reader));
     buf_deinit(&bytes);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_gossip_packet__round_trip),
-        cmocka_unit_test(test_gossip_packet__is_cut_at_every_byte),
-        cmocka_unit_test(test_gossip_packet__refuses_what_nobody_could_have_said),
-        cmocka_unit_test(test_gossip_packet__understands_a_later_version),
-        cmocka_unit_test(test_gossip_packet__what_does_not_fit_is_left_out),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

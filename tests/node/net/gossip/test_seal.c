@@ -1,11 +1,6 @@
 /* Sealed packets: who may speak, and once. */
 #include "node/net/gossip/seal.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 static const struct cluster_identity cluster = {
     .id = {1, 2, 3},
@@ -40,9 +35,8 @@ static enum seal_verdict hear(struct seal *seal, const struct buf *datagram)
     return seal_read(seal, buf_slice(datagram), &sender_id, &packet, &mark);
 }
 
-static void test_seal__a_packet_arrives_once(void **state)
+UNIT(test_seal__a_packet_arrives_once)
 {
-    (void)state;
     struct seal_key key;
     seal_draw_key(&key);
     struct seal *from = seal_of(&cluster, 5, 1, &key);
@@ -64,9 +58,8 @@ static void test_seal__a_packet_arrives_once(void **state)
 }
 
 /* X7: every byte counts, and nothing shorter is understood. */
-static void test_seal__what_was_changed_is_not_heard(void **state)
+UNIT(test_seal__what_was_changed_is_not_heard)
 {
-    (void)state;
     struct seal_key key;
     seal_draw_key(&key);
     struct seal *from = seal_of(&cluster, 5, 1, &key);
@@ -89,9 +82,8 @@ static void test_seal__what_was_changed_is_not_heard(void **state)
 }
 
 /* G6: also where both were given the same key. */
-static void test_seal__another_cluster_is_not_understood(void **state)
+UNIT(test_seal__another_cluster_is_not_understood)
 {
-    (void)state;
     struct seal_key key;
     seal_draw_key(&key);
     struct cluster_identity recovered = cluster;
@@ -105,9 +97,8 @@ static void test_seal__another_cluster_is_not_understood(void **state)
     seal_destroy(to);
 }
 
-static void test_seal__follows_its_cluster_to_another_generation(void **state)
+UNIT(test_seal__follows_its_cluster_to_another_generation)
 {
-    (void)state;
     struct cluster_identity next = cluster;
     next.generation++;
     struct seal_key key;
@@ -133,9 +124,8 @@ static void test_seal__follows_its_cluster_to_another_generation(void **state)
 }
 
 /* G6: two clusters without a secret have two keys; one has the same at all its nodes. */
-static void test_seal__without_a_secret_clusters_differ(void **state)
+UNIT(test_seal__without_a_secret_clusters_differ)
 {
-    (void)state;
     struct cluster_identity other = cluster;
     other.id[CLUSTER_ID_LEN - 1] ^= 1;
     struct seal_key key;
@@ -148,9 +138,8 @@ static void test_seal__without_a_secret_clusters_differ(void **state)
     assert_int_not_equal(seal_key_mark(&key), seal_key_mark(&others));
 }
 
-static void test_seal__packets_may_overtake_each_other(void **state)
+UNIT(test_seal__packets_may_overtake_each_other)
 {
-    (void)state;
     struct seal_key key;
     seal_draw_key(&key);
     struct seal *from = seal_of(&cluster, 5, 1, &key);
@@ -174,9 +163,8 @@ static void test_seal__packets_may_overtake_each_other(void **state)
     seal_destroy(to);
 }
 
-static void test_seal__an_earlier_life_is_over(void **state)
+UNIT(test_seal__an_earlier_life_is_over)
 {
-    (void)state;
     struct seal_key key;
     seal_draw_key(&key);
     struct seal *before = seal_of(&cluster, 5, 1, &key);
@@ -196,9 +184,8 @@ static void test_seal__an_earlier_life_is_over(void **state)
 }
 
 /* G7: add, use, remove; whoever has neither is told which key it lacks. */
-static void test_seal__keys_change_without_a_stop(void **state)
+UNIT(test_seal__keys_change_without_a_stop)
 {
-    (void)state;
     struct seal_key keys[2];
     seal_draw_key(&keys[0]);
     seal_draw_key(&keys[1]);
@@ -225,19 +212,4 @@ static void test_seal__keys_change_without_a_stop(void **state)
     buf_deinit(&last);
     seal_destroy(from);
     seal_destroy(to);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_seal__a_packet_arrives_once),
-        cmocka_unit_test(test_seal__what_was_changed_is_not_heard),
-        cmocka_unit_test(test_seal__another_cluster_is_not_understood),
-        cmocka_unit_test(test_seal__follows_its_cluster_to_another_generation),
-        cmocka_unit_test(test_seal__without_a_secret_clusters_differ),
-        cmocka_unit_test(test_seal__packets_may_overtake_each_other),
-        cmocka_unit_test(test_seal__an_earlier_life_is_over),
-        cmocka_unit_test(test_seal__keys_change_without_a_stop),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

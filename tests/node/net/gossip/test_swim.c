@@ -1,16 +1,11 @@
 /* What members believe of each other: few of them, step by step. `gossip_sim` plays hundreds. */
 #include "node/net/gossip/swim.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <stdio.h>
 
 #include "fsm/codec/types.h"
 #include "tests/gossip/gossip_world.h"
+#include "tests/unit.h"
 
 #define SECOND NS_PER_S
 
@@ -43,9 +38,8 @@ static void whisper(struct world *world, uint32_t to, uint32_t from, struct rumo
     buf_deinit(&bytes);
 }
 
-static void test_swim__the_dead_are_found_and_come_back(void **state)
+UNIT(test_swim__the_dead_are_found_and_come_back)
 {
-    (void)state;
     struct world world;
     start_all(&world, 4, 1);
     world_stop(&world, 2);
@@ -76,9 +70,8 @@ static uint32_t ranked(const struct world *world, uint32_t rank)
 }
 
 /* Whatever chance does: past the dead, and around the end of the ids. */
-static void test_swim__among_many_each_is_missed_by_its_predecessor(void **state)
+UNIT(test_swim__among_many_each_is_missed_by_its_predecessor)
 {
-    (void)state;
     const uint32_t count = 4 * SWIM_RING_MEMBERS_MIN;
     struct world world;
     start_all(&world, count, 1);
@@ -95,9 +88,8 @@ static void test_swim__among_many_each_is_missed_by_its_predecessor(void **state
 }
 
 /* Who is doubted says so with a higher incarnation; nobody believes the doubt for long. */
-static void test_swim__a_doubt_is_refuted(void **state)
+UNIT(test_swim__a_doubt_is_refuted)
 {
-    (void)state;
     struct world world;
     start_all(&world, 4, 2);
     uint64_t before = seen(&world, 1, 1)->incarnation;
@@ -142,9 +134,8 @@ static bool says_alive(struct world *world, uint32_t from, uint32_t to)
 }
 
 /* An answer may be lost, and nobody knows: it is given each time. */
-static void test_swim__a_refutation_is_repeated(void **state)
+UNIT(test_swim__a_refutation_is_repeated)
 {
-    (void)state;
     struct world world;
     start_all(&world, 3, 10);
     struct rumour rumour = {
@@ -173,9 +164,8 @@ static void accuse(struct world *world)
 }
 
 /* A doubt that is read right after a pause has its time, too. */
-static void test_swim__a_pause_shortens_no_suspicion(void **state)
+UNIT(test_swim__a_pause_shortens_no_suspicion)
 {
-    (void)state;
     struct world world;
     start_all(&world, 4, 11);
     world.now_ns += 700 * NS_PER_MS;
@@ -187,9 +177,8 @@ static void test_swim__a_pause_shortens_no_suspicion(void **state)
 }
 
 /* Nor does a pause end one that had begun before it: the refutation may lie unread. */
-static void test_swim__a_pause_ends_no_suspicion(void **state)
+UNIT(test_swim__a_pause_ends_no_suspicion)
 {
-    (void)state;
     struct world world;
     start_all(&world, 4, 15);
     world.now_ns += 700 * NS_PER_MS;
@@ -202,9 +191,8 @@ static void test_swim__a_pause_ends_no_suspicion(void **state)
 }
 
 /* It restarts without its peers file, and nobody else would introduce it. */
-static void test_swim__a_member_without_memory_is_introduced(void **state)
+UNIT(test_swim__a_member_without_memory_is_introduced)
 {
-    (void)state;
     struct world world;
     start_all(&world, 2, 12);
     world_run(&world, 20 * SECOND); /* tables are rare from now on */
@@ -219,9 +207,8 @@ static void test_swim__a_member_without_memory_is_introduced(void **state)
 }
 
 /* No packets pass, and its link was away for a while: over the link it comes back to life. */
-static void test_swim__a_link_brings_back_the_dead(void **state)
+UNIT(test_swim__a_link_brings_back_the_dead)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 13);
     world.links = true;
@@ -243,9 +230,8 @@ static void test_swim__a_link_brings_back_the_dead(void **state)
 }
 
 /* A wrong number must not leave a member without an answer. */
-static void test_swim__no_number_is_too_large_to_refute(void **state)
+UNIT(test_swim__no_number_is_too_large_to_refute)
 {
-    (void)state;
     struct world world;
     start_all(&world, 3, 14);
     struct rumour rumour = {
@@ -292,9 +278,8 @@ static enum member_state told(struct swim *swim, enum member_state state, uint64
 }
 
 /* G3: who is badly connected finds everybody dead; it takes a second one to be believed. */
-static void test_swim__one_witness_makes_nobody_dead(void **state)
+UNIT(test_swim__one_witness_makes_nobody_dead)
 {
-    (void)state;
     struct swim *swim = start_alone(SWIM_LINK_NONE);
     assert_int_equal(told(swim, MEMBER_STATE_DEAD, 5, world_id(2)), MEMBER_STATE_SUSPECT);
     assert_int_equal(told(swim, MEMBER_STATE_DEAD, 5, world_id(2)), MEMBER_STATE_SUSPECT);
@@ -331,9 +316,8 @@ static const struct swim_member *run_unanswered(struct swim *swim, uint64_t from
     return swim_find(swim, world_id(1));
 }
 
-static void test_swim__a_sidecar_leaves_a_member_to_those_that_list_it(void **state)
+UNIT(test_swim__a_sidecar_leaves_a_member_to_those_that_list_it)
 {
-    (void)state;
     struct swim *swim = start_alone(SWIM_LINK_INDIRECT);
     show_in_table(swim, world_id(2), "one", 10 * SECOND);
     assert_int_equal(run_unanswered(swim, 10, 40)->state, MEMBER_STATE_ALIVE);
@@ -343,9 +327,8 @@ static void test_swim__a_sidecar_leaves_a_member_to_those_that_list_it(void **st
     swim_destroy(swim);
 }
 
-static void test_swim__a_table_corrects_a_sidecar_unless_its_sender_is_ephemeral(void **state)
+UNIT(test_swim__a_table_corrects_a_sidecar_unless_its_sender_is_ephemeral)
 {
-    (void)state;
     struct swim *swim = start_alone(SWIM_LINK_INDIRECT);
     show_in_table(swim, world_id(2), "one", 10 * SECOND);
     assert_int_equal(told(swim, MEMBER_STATE_SUSPECT, 5, world_id(2)), MEMBER_STATE_SUSPECT);
@@ -359,9 +342,8 @@ static void test_swim__a_table_corrects_a_sidecar_unless_its_sender_is_ephemeral
     swim_destroy(swim);
 }
 
-static void test_swim__who_has_a_link_is_there(void **state)
+UNIT(test_swim__who_has_a_link_is_there)
 {
-    (void)state;
     struct swim *swim = start_alone(SWIM_LINK_UP);
     assert_int_equal(told(swim, MEMBER_STATE_SUSPECT, 5, world_id(2)), MEMBER_STATE_ALIVE);
     assert_int_equal(told(swim, MEMBER_STATE_DEAD, 5, world_id(3)), MEMBER_STATE_ALIVE);
@@ -370,9 +352,8 @@ static void test_swim__who_has_a_link_is_there(void **state)
 
 /* G1: of two things that are said the one about the later life counts, in whatever order they come.
  */
-static void test_swim__old_rumours_change_nothing(void **state)
+UNIT(test_swim__old_rumours_change_nothing)
 {
-    (void)state;
     struct swim *swim = start_alone(SWIM_LINK_NONE);
     const uint64_t life = 7 * SWIM_INCARNATIONS;
     assert_int_equal(told(swim, MEMBER_STATE_ALIVE, life, world_id(1)), MEMBER_STATE_ALIVE);
@@ -385,9 +366,8 @@ static void test_swim__old_rumours_change_nothing(void **state)
 }
 
 /* G4, G5: half a way is a way, and it is told which half. */
-static void test_swim__one_way_is_enough(void **state)
+UNIT(test_swim__one_way_is_enough)
 {
-    (void)state;
     struct world world;
     world_init(&world, 4, 3);
     world.links = true;
@@ -432,9 +412,8 @@ static uint64_t suspicions(const struct world *world)
 }
 
 /* G3: one of ten reaches one only, which vouches for it and for the others. */
-static void test_swim__who_vouched_for_a_member_is_asked_again(void **state)
+UNIT(test_swim__who_vouched_for_a_member_is_asked_again)
 {
-    (void)state;
     struct world world;
     start_all(&world, 10, 17);
     world.cut = zero_reaches_one_only;
@@ -448,9 +427,8 @@ static void test_swim__who_vouched_for_a_member_is_asked_again(void **state)
 }
 
 /* G3: links tell most; packets get through all the time. */
-static void test_swim__who_reaches_few_is_isolated(void **state)
+UNIT(test_swim__who_reaches_few_is_isolated)
 {
-    (void)state;
     struct world world;
     world_init(&world, 5, 18);
     world.links = true;
@@ -484,9 +462,8 @@ static void test_swim__who_reaches_few_is_isolated(void **state)
 }
 
 /* Its links have broken meanwhile, and will be there again at once. */
-static void test_swim__a_pause_isolates_nobody(void **state)
+UNIT(test_swim__a_pause_isolates_nobody)
 {
-    (void)state;
     struct world world;
     start_all(&world, 3, 19);
     struct swim *swim = world.members[0].swim;
@@ -498,9 +475,8 @@ static void test_swim__a_pause_isolates_nobody(void **state)
 }
 
 /* A node that was stopped and goes on blames nobody for its own absence. */
-static void test_swim__a_pause_accuses_nobody(void **state)
+UNIT(test_swim__a_pause_accuses_nobody)
 {
-    (void)state;
     struct world world;
     start_all(&world, 3, 4);
     struct swim *swim = world.members[0].swim;
@@ -517,9 +493,8 @@ static void test_swim__a_pause_accuses_nobody(void **state)
 }
 
 /* M13: the id stays, the address is where it is now. */
-static void test_swim__a_member_moves(void **state)
+UNIT(test_swim__a_member_moves)
 {
-    (void)state;
     struct world world;
     start_all(&world, 5, 5);
     struct member_about about = seen(&world, 2, 2)->about;
@@ -542,9 +517,8 @@ static uint64_t sent_len(const struct world *world)
 }
 
 /* A cluster at rest costs next to nothing, and a death is found as soon as ever. */
-static void test_swim__asks_rarely_while_links_speak(void **state)
+UNIT(test_swim__asks_rarely_while_links_speak)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 9);
     world.links = true;
@@ -564,9 +538,8 @@ static void test_swim__asks_rarely_while_links_speak(void **state)
 }
 
 /* What a node knew before its start counts, so that starts don't make the dead younger. */
-static void test_swim__who_was_gone_before_a_start_stays_so(void **state)
+UNIT(test_swim__who_was_gone_before_a_start_stays_so)
 {
-    (void)state;
     struct world world;
     world_init(&world, 3, 4);
     world.no_peers = true;
@@ -587,9 +560,8 @@ static void test_swim__who_was_gone_before_a_start_stays_so(void **state)
     world_deinit(&world);
 }
 
-static void test_swim__the_dead_are_remembered_for_three_days(void **state)
+UNIT(test_swim__the_dead_are_remembered_for_three_days)
 {
-    (void)state;
     struct world world;
     start_all(&world, 3, 6);
     world_stop(&world, 2);
@@ -605,9 +577,8 @@ static void test_swim__the_dead_are_remembered_for_three_days(void **state)
 }
 
 /* However many names are dropped, there is room for the living. */
-static void test_swim__memory_is_that_of_the_members(void **state)
+UNIT(test_swim__memory_is_that_of_the_members)
 {
-    (void)state;
     struct world world;
     start_all(&world, 2, 7);
     struct rumour rumour = {
@@ -631,9 +602,8 @@ static void test_swim__memory_is_that_of_the_members(void **state)
     world_deinit(&world);
 }
 
-static void test_swim__members_are_listed_by_id(void **state)
+UNIT(test_swim__members_are_listed_by_id)
 {
-    (void)state;
     struct world world;
     start_all(&world, 9, 8);
     for (uint32_t i = 0; i < 9; i++) {
@@ -646,9 +616,8 @@ static void test_swim__members_are_listed_by_id(void **state)
     world_deinit(&world);
 }
 
-static void test_swim__bad_packets_change_nothing(void **state)
+UNIT(test_swim__bad_packets_change_nothing)
 {
-    (void)state;
     struct world world;
     start_all(&world, 2, 9);
     struct swim *swim = world.members[0].swim;
@@ -689,9 +658,8 @@ static void hear_nothing(struct world *world, struct slice rumours)
 }
 
 /* G11: one bad rumour, and the whole packet is noise. */
-static void test_swim__what_is_malformed_changes_no_incarnation_G11(void **state)
+UNIT(test_swim__what_is_malformed_changes_no_incarnation_G11)
 {
-    (void)state;
     struct world world;
     start_all(&world, 3, 16);
     uint64_t subject = world_id(1);
@@ -729,9 +697,8 @@ static void test_swim__what_is_malformed_changes_no_incarnation_G11(void **state
     world_deinit(&world);
 }
 
-static void test_swim__only_its_link_changes_what_a_member_wishes(void **state)
+UNIT(test_swim__only_its_link_changes_what_a_member_wishes)
 {
-    (void)state;
     struct world world;
     start_all(&world, 3, 1);
     struct swim *swim = world.members[0].swim;
@@ -761,9 +728,8 @@ static void test_swim__only_its_link_changes_what_a_member_wishes(void **state)
 
 /* Also of one that has been down since this node started: a voter would have it removed as its
  * predecessor. */
-static void test_swim__only_its_link_renames_a_member(void **state)
+UNIT(test_swim__only_its_link_renames_a_member)
 {
-    (void)state;
     struct swim_config config = {
         .self_id = 1,
         .incarnation = 1,
@@ -803,9 +769,8 @@ static void hear_table(struct swim *swim, uint64_t id, enum member_state state, 
     buf_deinit(&table);
 }
 
-static void test_swim__a_dead_ephemeral_node_is_soon_forgotten(void **state)
+UNIT(test_swim__a_dead_ephemeral_node_is_soon_forgotten)
 {
-    (void)state;
     struct swim_config config = {
         .self_id = 1,
         .incarnation = 1,
@@ -867,9 +832,8 @@ static struct swim *start_probing(uint64_t seed, struct packet *out_answer)
     return swim;
 }
 
-static void test_swim__old_packets_prove_nothing_after_a_restart(void **state)
+UNIT(test_swim__old_packets_prove_nothing_after_a_restart)
 {
-    (void)state;
     struct packet old_answer;
     struct packet answer;
     swim_destroy(start_probing(1000, &old_answer));
@@ -881,42 +845,4 @@ static void test_swim__old_packets_prove_nothing_after_a_restart(void **state)
     hear_packet(swim, 5, answer);
     assert_true(swim_find(swim, 5)->confirmed);
     swim_destroy(swim);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_swim__the_dead_are_found_and_come_back),
-        cmocka_unit_test(test_swim__among_many_each_is_missed_by_its_predecessor),
-        cmocka_unit_test(test_swim__a_doubt_is_refuted),
-        cmocka_unit_test(test_swim__old_packets_prove_nothing_after_a_restart),
-        cmocka_unit_test(test_swim__a_refutation_is_repeated),
-        cmocka_unit_test(test_swim__a_pause_shortens_no_suspicion),
-        cmocka_unit_test(test_swim__a_pause_ends_no_suspicion),
-        cmocka_unit_test(test_swim__a_member_without_memory_is_introduced),
-        cmocka_unit_test(test_swim__a_link_brings_back_the_dead),
-        cmocka_unit_test(test_swim__no_number_is_too_large_to_refute),
-        cmocka_unit_test(test_swim__one_witness_makes_nobody_dead),
-        cmocka_unit_test(test_swim__a_sidecar_leaves_a_member_to_those_that_list_it),
-        cmocka_unit_test(test_swim__a_table_corrects_a_sidecar_unless_its_sender_is_ephemeral),
-        cmocka_unit_test(test_swim__who_has_a_link_is_there),
-        cmocka_unit_test(test_swim__old_rumours_change_nothing),
-        cmocka_unit_test(test_swim__one_way_is_enough),
-        cmocka_unit_test(test_swim__who_vouched_for_a_member_is_asked_again),
-        cmocka_unit_test(test_swim__who_reaches_few_is_isolated),
-        cmocka_unit_test(test_swim__a_pause_isolates_nobody),
-        cmocka_unit_test(test_swim__a_pause_accuses_nobody),
-        cmocka_unit_test(test_swim__a_member_moves),
-        cmocka_unit_test(test_swim__only_its_link_changes_what_a_member_wishes),
-        cmocka_unit_test(test_swim__only_its_link_renames_a_member),
-        cmocka_unit_test(test_swim__a_dead_ephemeral_node_is_soon_forgotten),
-        cmocka_unit_test(test_swim__asks_rarely_while_links_speak),
-        cmocka_unit_test(test_swim__who_was_gone_before_a_start_stays_so),
-        cmocka_unit_test(test_swim__the_dead_are_remembered_for_three_days),
-        cmocka_unit_test(test_swim__memory_is_that_of_the_members),
-        cmocka_unit_test(test_swim__members_are_listed_by_id),
-        cmocka_unit_test(test_swim__bad_packets_change_nothing),
-        cmocka_unit_test(test_swim__what_is_malformed_changes_no_incarnation_G11),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

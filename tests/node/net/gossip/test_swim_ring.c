@@ -2,13 +2,8 @@
  * ids whose packets this file makes up, so that each question can be counted. */
 #include "node/net/gossip/swim.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "fsm/base/units.h"
+#include "tests/unit.h"
 
 #define SELF      1u /* ids are 1 .. the number of members */
 #define SUCCESSOR 2u
@@ -87,9 +82,8 @@ static void assert_asked_in_turn(struct asker *asker)
     }
 }
 
-static void test_swim_ring__among_few_all_are_asked_in_turn(void **state)
+UNIT(test_swim_ring__among_few_all_are_asked_in_turn)
 {
-    (void)state;
     struct asker asker;
     asker_init(&asker, SWIM_RING_MEMBERS_MIN - 1);
     assert_asked_in_turn(&asker);
@@ -97,9 +91,8 @@ static void test_swim_ring__among_few_all_are_asked_in_turn(void **state)
 }
 
 /* And it keeps its turn among the others. */
-static void test_swim_ring__with_one_more_the_successor_gets_every_other_question(void **state)
+UNIT(test_swim_ring__with_one_more_the_successor_gets_every_other_question)
 {
-    (void)state;
     const unsigned turns = ROUNDS * (SWIM_RING_MEMBERS_MIN - 1);
     struct asker asker;
     asker_init(&asker, SWIM_RING_MEMBERS_MIN);
@@ -111,9 +104,8 @@ static void test_swim_ring__with_one_more_the_successor_gets_every_other_questio
     swim_destroy(asker.swim);
 }
 
-static void test_swim_ring__a_successor_with_a_link_waits_for_its_turn(void **state)
+UNIT(test_swim_ring__a_successor_with_a_link_waits_for_its_turn)
 {
-    (void)state;
     struct asker asker;
     asker_init(&asker, SWIM_RING_MEMBERS_MIN);
     swim_link(asker.swim, SUCCESSOR, SWIM_LINK_UP);
@@ -122,9 +114,8 @@ static void test_swim_ring__a_successor_with_a_link_waits_for_its_turn(void **st
 }
 
 /* As after a pause of this node: all links are silent at once, and heard again. */
-static void test_swim_ring__whose_link_is_back_is_asked_at_once(void **state)
+UNIT(test_swim_ring__whose_link_is_back_is_asked_at_once)
 {
-    (void)state;
     struct asker asker;
     asker_init(&asker, SWIM_RING_MEMBERS_MIN);
     for (uint64_t id = SUCCESSOR; id <= SWIM_RING_MEMBERS_MIN; id++) {
@@ -145,9 +136,8 @@ static void test_swim_ring__whose_link_is_back_is_asked_at_once(void **state)
 }
 
 /* The first question goes to the successor: nothing is known to be wrong yet. */
-static void test_swim_ring__who_hears_nobody_has_asked_all_after_one_round(void **state)
+UNIT(test_swim_ring__who_hears_nobody_has_asked_all_after_one_round)
 {
-    (void)state;
     struct asker asker;
     asker_init(&asker, SWIM_RING_MEMBERS_MIN);
     asker.answered = false;
@@ -156,16 +146,4 @@ static void test_swim_ring__who_hears_nobody_has_asked_all_after_one_round(void 
         assert_int_not_equal(asker.asked[id], 0);
     }
     swim_destroy(asker.swim);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_swim_ring__among_few_all_are_asked_in_turn),
-        cmocka_unit_test(test_swim_ring__with_one_more_the_successor_gets_every_other_question),
-        cmocka_unit_test(test_swim_ring__a_successor_with_a_link_waits_for_its_turn),
-        cmocka_unit_test(test_swim_ring__whose_link_is_back_is_asked_at_once),
-        cmocka_unit_test(test_swim_ring__who_hears_nobody_has_asked_all_after_one_round),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -67,11 +67,15 @@ void bed_open(struct link_bed *bed);
 void bed_open_sealed(struct link_bed *bed);
 void bed_close(struct link_bed *bed);
 
-/* A case of cmocka that finds a bed in `state`, and the same case with TLS. */
-#define LINK_TEST(name) \
-    cmocka_unit_test_setup_teardown(test_link__##name, bed_set_up, bed_tear_down)
-#define LINK_TEST_SEALED(name) \
-    {"test_link__" #name "_sealed", test_link__##name, bed_set_up_sealed, bed_tear_down, NULL}
+/* Defines a test that finds a bed in `state`, and runs twice: in plaintext and with TLS. */
+#define LINK_UNIT_ALSO_TLS(name)                                                                   \
+    static void name(void **state);                                                                \
+    UNIT_WITH(name##_sealed, bed_set_up_sealed, bed_tear_down)                                     \
+    {                                                                                              \
+        name(state);                                                                               \
+    }                                                                                              \
+    UNIT_WITH(name, bed_set_up, bed_tear_down)
+
 int bed_set_up(void **state);
 int bed_set_up_sealed(void **state);
 int bed_tear_down(void **state);

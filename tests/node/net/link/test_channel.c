@@ -2,12 +2,6 @@
  * of a stranger. */
 #include "node/net/link/channel.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <arpa/inet.h>
 #include <malloc.h>
 #include <stdlib.h>
@@ -15,6 +9,7 @@
 #include "fsm/base/units.h"
 #include "tests/node/drive.h"
 #include "tests/node/net/tls/tls_people.h"
+#include "tests/unit.h"
 
 #define CHUNK_LEN 1000u /* the owner takes so many bytes at a time, and leaves the rest over */
 #define LONG_LEN  (3u << 20)
@@ -240,9 +235,8 @@ static void talk(struct bench *bench)
     assert_int_equal(channel_output_len(bench->ends[0].channel), 0);
 }
 
-static void test_channel__carries_both_ways_in_clear(void **state)
+UNIT(test_channel__carries_both_ways_in_clear)
 {
-    (void)state;
     struct bench bench;
     bench_open(&bench, NULL, NULL);
     talk(&bench);
@@ -250,9 +244,8 @@ static void test_channel__carries_both_ways_in_clear(void **state)
     bench_close(&bench);
 }
 
-static void test_channel__carries_both_ways_sealed_and_knows_the_peer(void **state)
+UNIT(test_channel__carries_both_ways_sealed_and_knows_the_peer)
 {
-    (void)state;
     struct bench bench;
     struct papers authority = people_found(people_cluster);
     bench_open(&bench, member(&authority, 5), member(&authority, 6));
@@ -269,9 +262,8 @@ static bool is_deferred(void *ctx)
     return !list_empty(&((struct channel_pacer *)ctx)->waiting);
 }
 
-static void test_channel__a_handshake_waits_when_the_turn_has_no_time_left(void **state)
+UNIT(test_channel__a_handshake_waits_when_the_turn_has_no_time_left)
 {
-    (void)state;
     struct bench bench;
     struct papers authority = people_found(people_cluster);
     struct channel_pacer pacer = {.spent_ns = ms_to_ns(1000)};
@@ -318,9 +310,8 @@ static bool has_passed(void *ctx)
     return torrent->passed_len >= 16 * QUEUE_LEN;
 }
 
-static void test_channel__a_queue_that_is_never_empty_keeps_nothing_that_was_sealed(void **state)
+UNIT(test_channel__a_queue_that_is_never_empty_keeps_nothing_that_was_sealed)
 {
-    (void)state;
     struct bench bench;
     struct papers authority = people_found(people_cluster);
     bench_open(&bench, member(&authority, 5), member(&authority, 6));
@@ -344,9 +335,8 @@ static bool listener_heard(void *ctx)
     return bench->ends[1].heard.len > 0;
 }
 
-static void test_channel__a_newcomer_without_a_certificate_has_no_id(void **state)
+UNIT(test_channel__a_newcomer_without_a_certificate_has_no_id)
 {
-    (void)state;
     struct bench bench;
     struct papers authority = people_found(people_cluster);
     bench_open(&bench, tls_of(&authority, NULL), member(&authority, 6));
@@ -380,9 +370,8 @@ static void expect_refusal(struct bench *bench, enum status status)
     bench_close(bench);
 }
 
-static void test_channel__hears_nothing_of_a_stranger(void **state)
+UNIT(test_channel__hears_nothing_of_a_stranger)
 {
-    (void)state;
     struct bench bench;
     struct papers authority = people_found(people_cluster);
     struct papers foreign = people_found(people_cluster);
@@ -398,9 +387,8 @@ static bool listener_ended(void *ctx)
     return bench->ends[1].ended;
 }
 
-static void test_channel__does_not_talk_in_clear_where_it_is_sealed(void **state)
+UNIT(test_channel__does_not_talk_in_clear_where_it_is_sealed)
 {
-    (void)state;
     struct bench bench;
     struct papers authority = people_found(people_cluster);
     bench_open(&bench, NULL, member(&authority, 6));
@@ -420,9 +408,8 @@ static bool session_ready(void *ctx)
 }
 
 /* A good record, and behind it one that nobody has sealed: the first counts, and whose it is. */
-static void test_channel__gives_on_what_came_before_the_damage(void **state)
+UNIT(test_channel__gives_on_what_came_before_the_damage)
 {
-    (void)state;
     static const char damage[] = "\x17\x03\x03\x00\x20"
                                  "0123456789abcdef0123456789abcdef";
     static const char good[CHUNK_LEN] = {0};
@@ -453,9 +440,8 @@ static void test_channel__gives_on_what_came_before_the_damage(void **state)
     people_free(&authority);
 }
 
-static void test_channel__tells_that_the_other_end_is_gone(void **state)
+UNIT(test_channel__tells_that_the_other_end_is_gone)
 {
-    (void)state;
     struct bench bench;
     struct papers authority = people_found(people_cluster);
     bench_open(&bench, member(&authority, 5), member(&authority, 6));
@@ -466,20 +452,4 @@ static void test_channel__tells_that_the_other_end_is_gone(void **state)
     assert_int_equal(bench.ends[1].status, STATUS_OK);
     bench_close(&bench);
     people_free(&authority);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_channel__carries_both_ways_in_clear),
-        cmocka_unit_test(test_channel__carries_both_ways_sealed_and_knows_the_peer),
-        cmocka_unit_test(test_channel__a_handshake_waits_when_the_turn_has_no_time_left),
-        cmocka_unit_test(test_channel__a_queue_that_is_never_empty_keeps_nothing_that_was_sealed),
-        cmocka_unit_test(test_channel__a_newcomer_without_a_certificate_has_no_id),
-        cmocka_unit_test(test_channel__hears_nothing_of_a_stranger),
-        cmocka_unit_test(test_channel__does_not_talk_in_clear_where_it_is_sealed),
-        cmocka_unit_test(test_channel__gives_on_what_came_before_the_damage),
-        cmocka_unit_test(test_channel__tells_that_the_other_end_is_gone),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

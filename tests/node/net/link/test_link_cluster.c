@@ -2,16 +2,13 @@
  * the other, and that they are not linked. */
 #include "node/net/link/links.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "tests/node/net/link/link_bed.h"
+#include "tests/unit.h"
 
-static void test_link__another_cluster_is_refused_with_both_ids_at_both_ends(void **state)
+UNIT_WITH(test_link__another_cluster_is_refused_with_both_ids_at_both_ends,
+          bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -37,7 +34,7 @@ static bool has_met_another(void *ctx)
 }
 
 /* Whoever dials, each hears of the other. */
-static void test_link__two_generations_learn_of_each_other(void **state)
+LINK_UNIT_ALSO_TLS(test_link__two_generations_learn_of_each_other)
 {
     struct link_bed *bed = *state;
     for (unsigned dials = 0; dials < 2; dials++) {
@@ -60,7 +57,7 @@ static void test_link__two_generations_learn_of_each_other(void **state)
     }
 }
 
-static void test_link__two_recoveries_of_one_cluster_both_learn_of_it(void **state)
+UNIT_WITH(test_link__two_recoveries_of_one_cluster_both_learn_of_it, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct cluster_identity other = bed_identity;
@@ -74,7 +71,7 @@ static void test_link__two_recoveries_of_one_cluster_both_learn_of_it(void **sta
 }
 
 /* A machine that was put back to what it was before the recovery has the id of the survivor. */
-static void test_link__an_old_copy_of_the_survivor_learns_that_it_is(void **state)
+LINK_UNIT_ALSO_TLS(test_link__an_old_copy_of_the_survivor_learns_that_it_is)
 {
     struct link_bed *bed = *state;
     struct cluster_identity recovered = bed_identity;
@@ -91,7 +88,8 @@ static bool has_met(void *ctx)
     return ((struct bed_node *)ctx)->met > 0;
 }
 
-static void test_link__a_node_without_a_cluster_meets_one_and_becomes_a_peer(void **state)
+UNIT_WITH(test_link__a_node_without_a_cluster_meets_one_and_becomes_a_peer,
+          bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -112,7 +110,7 @@ static void test_link__a_node_without_a_cluster_meets_one_and_becomes_a_peer(voi
     assert_int_equal(a->up[7], 1);
 }
 
-static void test_link__two_nodes_without_a_cluster_make_none(void **state)
+UNIT_WITH(test_link__two_nodes_without_a_cluster_make_none, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, NULL);
@@ -121,19 +119,4 @@ static void test_link__two_nodes_without_a_cluster_make_none(void **state)
     assert_true(drive(bed->loop, bed_was_refused, a));
     assert_string_equal(a->why, "the peer belongs to no cluster yet");
     assert_int_equal(a->met + b->met, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        LINK_TEST(another_cluster_is_refused_with_both_ids_at_both_ends),
-        LINK_TEST(two_generations_learn_of_each_other),
-        LINK_TEST(two_recoveries_of_one_cluster_both_learn_of_it),
-        LINK_TEST(an_old_copy_of_the_survivor_learns_that_it_is),
-        LINK_TEST(a_node_without_a_cluster_meets_one_and_becomes_a_peer),
-        LINK_TEST(two_nodes_without_a_cluster_make_none),
-        LINK_TEST_SEALED(two_generations_learn_of_each_other),
-        LINK_TEST_SEALED(an_old_copy_of_the_survivor_learns_that_it_is),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

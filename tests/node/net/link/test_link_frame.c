@@ -1,12 +1,9 @@
 /* Frames of the links: round trips, the bytes of a greeting, both sides of each length, and every
  * malformed greeting. */
 #include "node/net/link/link_frame.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
-#include <cmocka.h>
 
 static struct link_hello example(void)
 {
@@ -31,9 +28,8 @@ static struct link_frame scanned(const struct buf *bytes)
     return frame;
 }
 
-static void test_link_frame__greetings_come_back_as_they_were(void **state)
+UNIT(test_link_frame__greetings_come_back_as_they_were)
 {
-    (void)state;
     static const enum frame_type types[] = {FRAME_TYPE_HELLO, FRAME_TYPE_WELCOME};
     for (unsigned i = 0; i < 2; i++) {
         struct buf out;
@@ -54,9 +50,8 @@ static void test_link_frame__greetings_come_back_as_they_were(void **state)
     }
 }
 
-static void test_link_frame__the_bytes_of_a_hello(void **state)
+UNIT(test_link_frame__the_bytes_of_a_hello)
 {
-    (void)state;
     static const uint8_t expected[] = {
         71,   0,    0,    0,    1,    0,    0,    0,                          /* header */
         'T',  'N',  'R',  'L',  1,    0,    2,    0,                          /* versions */
@@ -75,9 +70,8 @@ static void test_link_frame__the_bytes_of_a_hello(void **state)
     buf_deinit(&out);
 }
 
-static void test_link_frame__refusals_come_back_as_they_were(void **state)
+UNIT(test_link_frame__refusals_come_back_as_they_were)
 {
-    (void)state;
     struct buf out;
     buf_init(&out, 4096);
     link_frame_refuse(LINK_REFUSAL_CLUSTER, "not ours", &out);
@@ -96,9 +90,8 @@ static void test_link_frame__refusals_come_back_as_they_were(void **state)
     buf_deinit(&out);
 }
 
-static void test_link_frame__shorter_payloads_are_malformed_and_longer_ones_not(void **state)
+UNIT(test_link_frame__shorter_payloads_are_malformed_and_longer_ones_not)
 {
-    (void)state;
     struct buf out;
     buf_init(&out, 4096);
     struct link_hello greeting = example();
@@ -141,9 +134,8 @@ static enum status with_byte(size_t at, uint8_t byte)
     return st;
 }
 
-static void test_link_frame__malformed_greetings(void **state)
+UNIT(test_link_frame__malformed_greetings)
 {
-    (void)state;
     assert_int_equal(with_byte(0, 't'), STATUS_MALFORMED);
     assert_int_equal(with_byte(3, 0), STATUS_MALFORMED);
     assert_int_equal(with_byte(4, 2), STATUS_OK);
@@ -185,9 +177,8 @@ static enum link_frame_verdict scan_header(uint32_t len, uint8_t type, uint8_t f
     return verdict;
 }
 
-static void test_link_frame__each_type_has_a_maximum_that_its_header_tells(void **state)
+UNIT(test_link_frame__each_type_has_a_maximum_that_its_header_tells)
 {
-    (void)state;
     for (unsigned type = 0; type < 256; type++) {
         size_t max = link_frame_len_max((enum frame_type)type);
         assert_true(max <= FRAME_LEN_MAX);
@@ -207,9 +198,8 @@ static void test_link_frame__each_type_has_a_maximum_that_its_header_tells(void 
     assert_int_equal(scan_header(0, FRAME_TYPE_PING, 0, 256), LINK_FRAME_VERDICT_REFUSED);
 }
 
-static void test_link_frame__scanning_waits_for_the_last_byte(void **state)
+UNIT(test_link_frame__scanning_waits_for_the_last_byte)
 {
-    (void)state;
     struct buf out;
     buf_init(&out, 64);
     link_frame_head(FRAME_TYPE_REPLICA, 3, &out);
@@ -226,9 +216,8 @@ static void test_link_frame__scanning_waits_for_the_last_byte(void **state)
     buf_deinit(&out);
 }
 
-static void test_link_frame__identities_as_text(void **state)
+UNIT(test_link_frame__identities_as_text)
 {
-    (void)state;
     struct link_hello greeting = example();
     char text[LINK_IDENTITY_TEXT_LEN];
     link_identity_text(&greeting.identity, text);
@@ -240,19 +229,4 @@ static void test_link_frame__identities_as_text(void **state)
     assert_true(link_identity_equal(&greeting.identity, &other));
     other.generation_random++;
     assert_false(link_identity_equal(&greeting.identity, &other));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_link_frame__greetings_come_back_as_they_were),
-        cmocka_unit_test(test_link_frame__the_bytes_of_a_hello),
-        cmocka_unit_test(test_link_frame__refusals_come_back_as_they_were),
-        cmocka_unit_test(test_link_frame__shorter_payloads_are_malformed_and_longer_ones_not),
-        cmocka_unit_test(test_link_frame__malformed_greetings),
-        cmocka_unit_test(test_link_frame__each_type_has_a_maximum_that_its_header_tells),
-        cmocka_unit_test(test_link_frame__scanning_waits_for_the_last_byte),
-        cmocka_unit_test(test_link_frame__identities_as_text),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,19 +4,15 @@
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "tests/node/net/link/link_bed.h"
+#include "tests/unit.h"
 
-static void test_link__comes_up_at_both_ends_and_carries_frames(void **state)
+LINK_UNIT_ALSO_TLS(test_link__comes_up_at_both_ends_and_carries_frames)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -40,7 +36,7 @@ static void test_link__comes_up_at_both_ends_and_carries_frames(void **state)
     assert_null(links_peer_address(a->links, 9));
 }
 
-static void test_link__two_that_dial_each_other_keep_one_connection(void **state)
+LINK_UNIT_ALSO_TLS(test_link__two_that_dial_each_other_keep_one_connection)
 {
     struct link_bed *bed = *state;
     for (unsigned round = 0; round < 20; round++) {
@@ -75,7 +71,7 @@ static void test_link__two_that_dial_each_other_keep_one_connection(void **state
     }
 }
 
-static void test_link__three_nodes_are_all_linked(void **state)
+LINK_UNIT_ALSO_TLS(test_link__three_nodes_are_all_linked)
 {
     struct link_bed *bed = *state;
     struct bed_node *nodes[3];
@@ -101,7 +97,7 @@ static bool is_down(void *ctx)
     return node->down[2] > 0;
 }
 
-static void test_link__a_peer_that_stops_is_down_at_once_and_back_when_it_returns(void **state)
+LINK_UNIT_ALSO_TLS(test_link__a_peer_that_stops_is_down_at_once_and_back_when_it_returns)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -126,7 +122,7 @@ static bool is_linked_across_loops(void *ctx)
     return links_peer_up(pair[0]->links, pair[1]->id);
 }
 
-static void test_link__a_restarted_peer_replaces_its_dead_connection(void **state)
+LINK_UNIT_ALSO_TLS(test_link__a_restarted_peer_replaces_its_dead_connection)
 {
     struct link_bed *bed = *state;
     struct link_bed machine;
@@ -149,7 +145,7 @@ static void test_link__a_restarted_peer_replaces_its_dead_connection(void **stat
 }
 
 /* M13: found by a seed, while we look for it where it was. */
-static void test_link__a_peer_that_moved_is_where_it_says(void **state)
+UNIT_WITH(test_link__a_peer_that_moved_is_where_it_says, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -161,7 +157,7 @@ static void test_link__a_peer_that_moved_is_where_it_says(void **state)
 }
 
 /* M13: a host that gets another address under a running node. */
-static void test_link__who_moves_while_it_runs_tells_its_peers(void **state)
+UNIT_WITH(test_link__who_moves_while_it_runs_tells_its_peers, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -188,7 +184,8 @@ static void set_flag(void *ctx)
     *(bool *)ctx = true;
 }
 
-static void test_link__nobody_is_dialled_before_there_is_an_address_to_tell(void **state)
+UNIT_WITH(test_link__nobody_is_dialled_before_there_is_an_address_to_tell,
+          bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -217,7 +214,7 @@ static void test_link__nobody_is_dialled_before_there_is_an_address_to_tell(void
 }
 
 /* M2: a machine that lost its disk joins anew, and others still know who was there before. */
-static void test_link__who_was_there_before_costs_no_link(void **state)
+UNIT_WITH(test_link__who_was_there_before_costs_no_link, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -235,7 +232,7 @@ static void test_link__who_was_there_before_costs_no_link(void **state)
     assert_true(after.dialled > before.dialled + 1);
 }
 
-static void test_link__removing_a_peer_and_another_self_close_links(void **state)
+UNIT_WITH(test_link__removing_a_peer_and_another_self_close_links, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -254,7 +251,7 @@ static void test_link__removing_a_peer_and_another_self_close_links(void **state
 
 /* --- addresses and ids that are wrong */
 
-static void test_link__does_not_link_with_itself_nor_with_its_own_id(void **state)
+LINK_UNIT_ALSO_TLS(test_link__does_not_link_with_itself_nor_with_its_own_id)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -272,7 +269,7 @@ static void test_link__does_not_link_with_itself_nor_with_its_own_id(void **stat
     assert_int_equal(a->up[1] + other->up[1], 0);
 }
 
-static void test_link__an_address_of_another_node_is_told_and_not_believed(void **state)
+LINK_UNIT_ALSO_TLS(test_link__an_address_of_another_node_is_told_and_not_believed)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -284,7 +281,7 @@ static void test_link__an_address_of_another_node_is_told_and_not_believed(void 
     assert_int_equal(a->up[9], 0);
 }
 
-static void test_link__an_address_that_may_not_be_used_is_refused(void **state)
+UNIT_WITH(test_link__an_address_that_may_not_be_used_is_refused, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -344,7 +341,7 @@ static void come_from(struct link_bed *bed, const char *address)
     assert_true(bed_linked(a, b));
 }
 
-static void test_link__m7_a_peer_is_found_where_it_says_beside_its_link(void **state)
+LINK_UNIT_ALSO_TLS(test_link__m7_a_peer_is_found_where_it_says_beside_its_link)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = &bed->nodes[0];
@@ -369,7 +366,7 @@ static void test_link__m7_a_peer_is_found_where_it_says_beside_its_link(void **s
     assert_true(drive(bed->loop, has_missed, a));
 }
 
-static void test_link__m7_a_peer_that_is_elsewhere_keeps_its_link_and_is_one_way(void **state)
+LINK_UNIT_ALSO_TLS(test_link__m7_a_peer_that_is_elsewhere_keeps_its_link_and_is_one_way)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = &bed->nodes[0];
@@ -396,7 +393,7 @@ static void test_link__m7_a_peer_that_is_elsewhere_keeps_its_link_and_is_one_way
 }
 
 /* A connection to where the peer was ends when it is elsewhere already. */
-static void test_link__m7_a_new_address_is_not_blamed_for_the_old_one(void **state)
+UNIT_WITH(test_link__m7_a_new_address_is_not_blamed_for_the_old_one, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = &bed->nodes[0];
@@ -417,7 +414,7 @@ static void test_link__m7_a_new_address_is_not_blamed_for_the_old_one(void **sta
 }
 
 /* M13: a name leads to one address of a peer that tells another one. */
-static void test_link__an_address_that_is_tried_costs_no_link(void **state)
+LINK_UNIT_ALSO_TLS(test_link__an_address_that_is_tried_costs_no_link)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -432,38 +429,4 @@ static void test_link__an_address_that_is_tried_costs_no_link(void **state)
     assert_true(bed_stats(b).accepted > accepted);
     assert_int_equal(a->up[2] + b->up[1], 2);
     assert_int_equal(a->refused + b->refused, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        LINK_TEST(comes_up_at_both_ends_and_carries_frames),
-        LINK_TEST(two_that_dial_each_other_keep_one_connection),
-        LINK_TEST(three_nodes_are_all_linked),
-        LINK_TEST(a_peer_that_stops_is_down_at_once_and_back_when_it_returns),
-        LINK_TEST(a_restarted_peer_replaces_its_dead_connection),
-        LINK_TEST(a_peer_that_moved_is_where_it_says),
-        LINK_TEST(who_moves_while_it_runs_tells_its_peers),
-        LINK_TEST(nobody_is_dialled_before_there_is_an_address_to_tell),
-        LINK_TEST(who_was_there_before_costs_no_link),
-        LINK_TEST(removing_a_peer_and_another_self_close_links),
-        LINK_TEST(does_not_link_with_itself_nor_with_its_own_id),
-        LINK_TEST(an_address_of_another_node_is_told_and_not_believed),
-        LINK_TEST(an_address_that_may_not_be_used_is_refused),
-        LINK_TEST(m7_a_peer_is_found_where_it_says_beside_its_link),
-        LINK_TEST(m7_a_peer_that_is_elsewhere_keeps_its_link_and_is_one_way),
-        LINK_TEST(m7_a_new_address_is_not_blamed_for_the_old_one),
-        LINK_TEST(an_address_that_is_tried_costs_no_link),
-        LINK_TEST_SEALED(comes_up_at_both_ends_and_carries_frames),
-        LINK_TEST_SEALED(two_that_dial_each_other_keep_one_connection),
-        LINK_TEST_SEALED(three_nodes_are_all_linked),
-        LINK_TEST_SEALED(a_peer_that_stops_is_down_at_once_and_back_when_it_returns),
-        LINK_TEST_SEALED(a_restarted_peer_replaces_its_dead_connection),
-        LINK_TEST_SEALED(does_not_link_with_itself_nor_with_its_own_id),
-        LINK_TEST_SEALED(an_address_of_another_node_is_told_and_not_believed),
-        LINK_TEST_SEALED(m7_a_peer_is_found_where_it_says_beside_its_link),
-        LINK_TEST_SEALED(m7_a_peer_that_is_elsewhere_keeps_its_link_and_is_one_way),
-        LINK_TEST_SEALED(an_address_that_is_tried_costs_no_link),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

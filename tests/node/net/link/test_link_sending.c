@@ -2,14 +2,10 @@
  * that does not read. */
 #include "node/net/link/links.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "tests/node/net/link/link_bed.h"
+#include "tests/unit.h"
 
 struct wish {
     struct bed_node *node;
@@ -22,7 +18,7 @@ static bool has_frames(void *ctx)
     return wish->node->frames >= wish->frames;
 }
 
-static void test_link__carries_the_largest_frame_and_refuses_a_larger_one(void **state)
+LINK_UNIT_ALSO_TLS(test_link__carries_the_largest_frame_and_refuses_a_larger_one)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -37,7 +33,7 @@ static void test_link__carries_the_largest_frame_and_refuses_a_larger_one(void *
     assert_int_equal(b->last_sequence, 2);
 }
 
-static void test_link__order_is_kept_over_many_frames(void **state)
+LINK_UNIT_ALSO_TLS(test_link__order_is_kept_over_many_frames)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -54,7 +50,7 @@ static void test_link__order_is_kept_over_many_frames(void **state)
     assert_int_equal(a->down[2], 0);
 }
 
-static void test_link__a_small_frame_overtakes_bulk(void **state)
+LINK_UNIT_ALSO_TLS(test_link__a_small_frame_overtakes_bulk)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -72,7 +68,7 @@ static void test_link__a_small_frame_overtakes_bulk(void **state)
 }
 
 /* It speaks, or it would be taken for dead where 64 MiB take long to copy. */
-static void test_link__the_queue_of_a_peer_that_does_not_read_is_bounded(void **state)
+UNIT_WITH(test_link__the_queue_of_a_peer_that_does_not_read_is_bounded, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -95,18 +91,4 @@ static void test_link__the_queue_of_a_peer_that_does_not_read_is_bounded(void **
     assert_int_equal(a->down[BED_STRANGER], 0);
     assert_true(transport.waits(transport.ctx, BED_STRANGER));
     (void)close(fd);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        LINK_TEST(carries_the_largest_frame_and_refuses_a_larger_one),
-        LINK_TEST(order_is_kept_over_many_frames),
-        LINK_TEST(a_small_frame_overtakes_bulk),
-        LINK_TEST(the_queue_of_a_peer_that_does_not_read_is_bounded),
-        LINK_TEST_SEALED(carries_the_largest_frame_and_refuses_a_larger_one),
-        LINK_TEST_SEALED(order_is_kept_over_many_frames),
-        LINK_TEST_SEALED(a_small_frame_overtakes_bulk),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,15 +2,11 @@
  * own is one. */
 #include "node/net/link/links.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "tests/node/net/link/link_bed.h"
+#include "tests/unit.h"
 
 static bool is_silent(void *ctx)
 {
@@ -28,7 +24,7 @@ static bool is_down(void *ctx)
     return ((struct bed_node *)ctx)->down[BED_STRANGER] > 0;
 }
 
-static void test_link__n3_silence_is_told_after_300_ms_and_ends_after_2_s(void **state)
+UNIT_WITH(test_link__n3_silence_is_told_after_300_ms_and_ends_after_2_s, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -45,7 +41,7 @@ static void test_link__n3_silence_is_told_after_300_ms_and_ends_after_2_s(void *
     (void)close(fd);
 }
 
-static void test_link__bytes_end_a_silence_and_the_next_one_is_told_again(void **state)
+UNIT_WITH(test_link__bytes_end_a_silence_and_the_next_one_is_told_again, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -68,7 +64,7 @@ static void say(int fd, enum frame_type type)
     assert_int_equal(send(fd, frame, sizeof frame, MSG_NOSIGNAL), (ssize_t)sizeof frame);
 }
 
-static void test_link__a_peer_that_rests_may_be_silent_for_600_ms(void **state)
+UNIT_WITH(test_link__a_peer_that_rests_may_be_silent_for_600_ms, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -100,7 +96,7 @@ static bool is_overdue(void *ctx)
     return ((struct bed_node *)ctx)->overdue[BED_STRANGER] > 0;
 }
 
-static void test_link__a_sidecar_is_overdue_once_by_the_time_it_is_silent(void **state)
+UNIT_WITH(test_link__a_sidecar_is_overdue_once_by_the_time_it_is_silent, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -118,7 +114,7 @@ static bool has_lost_second(void *ctx)
     return ((struct bed_node *)ctx)->down[2] > 0;
 }
 
-static void test_link__only_the_end_that_dialled_closes_an_unneeded_link(void **state)
+UNIT_WITH(test_link__only_the_end_that_dialled_closes_an_unneeded_link, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -137,7 +133,7 @@ static void test_link__only_the_end_that_dialled_closes_an_unneeded_link(void **
 }
 
 /* Each ping wakes somebody. */
-static void test_link__nodes_that_rest_speak_seldom_and_are_not_silent(void **state)
+UNIT_WITH(test_link__nodes_that_rest_speak_seldom_and_are_not_silent, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -156,7 +152,7 @@ static void test_link__nodes_that_rest_speak_seldom_and_are_not_silent(void **st
     assert_int_equal(a->silent[2] + b->silent[1], 0);
 }
 
-static void test_link__a_peer_knows_from_the_first_that_a_node_rests(void **state)
+UNIT_WITH(test_link__a_peer_knows_from_the_first_that_a_node_rests, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -170,7 +166,7 @@ static void test_link__a_peer_knows_from_the_first_that_a_node_rests(void **stat
     assert_int_equal(a->silent[2] + b->silent[1], 0);
 }
 
-static void test_link__idle_links_stay_up_and_are_not_silent(void **state)
+LINK_UNIT_ALSO_TLS(test_link__idle_links_stay_up_and_are_not_silent)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -181,7 +177,7 @@ static void test_link__idle_links_stay_up_and_are_not_silent(void **state)
 }
 
 /* Each one wakes somebody. Load can only make them fewer. */
-static void test_link__an_idle_link_pings_each_60_ms_at_most(void **state)
+UNIT_WITH(test_link__an_idle_link_pings_each_60_ms_at_most, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -195,7 +191,7 @@ static void test_link__an_idle_link_pings_each_60_ms_at_most(void **state)
 }
 
 /* The whole process stands still for a while: neither end was silent. */
-static void test_link__a_stall_of_our_own_is_no_silence_of_others(void **state)
+LINK_UNIT_ALSO_TLS(test_link__a_stall_of_our_own_is_no_silence_of_others)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -207,23 +203,4 @@ static void test_link__a_stall_of_our_own_is_no_silence_of_others(void **state)
     drive_for(bed->loop, 200);
     assert_int_equal(a->down[2] + b->down[1], 0);
     assert_int_equal(a->silent[2] + b->silent[1], 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        LINK_TEST(n3_silence_is_told_after_300_ms_and_ends_after_2_s),
-        LINK_TEST(bytes_end_a_silence_and_the_next_one_is_told_again),
-        LINK_TEST(a_peer_that_rests_may_be_silent_for_600_ms),
-        LINK_TEST(a_sidecar_is_overdue_once_by_the_time_it_is_silent),
-        LINK_TEST(only_the_end_that_dialled_closes_an_unneeded_link),
-        LINK_TEST(nodes_that_rest_speak_seldom_and_are_not_silent),
-        LINK_TEST(a_peer_knows_from_the_first_that_a_node_rests),
-        LINK_TEST(idle_links_stay_up_and_are_not_silent),
-        LINK_TEST(an_idle_link_pings_each_60_ms_at_most),
-        LINK_TEST(a_stall_of_our_own_is_no_silence_of_others),
-        LINK_TEST_SEALED(idle_links_stay_up_and_are_not_silent),
-        LINK_TEST_SEALED(a_stall_of_our_own_is_no_silence_of_others),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,12 @@
 /* Strangers: whoever does not greet as a node does is closed, and many of them keep nobody out. */
 #include "node/net/link/links.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "tests/node/net/link/link_bed.h"
+#include "tests/unit.h"
 
-static void test_link__strangers_are_closed_for_whatever_is_no_greeting(void **state)
+UNIT_WITH(test_link__strangers_are_closed_for_whatever_is_no_greeting, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -38,7 +34,7 @@ static void test_link__strangers_are_closed_for_whatever_is_no_greeting(void **s
     }
 }
 
-static void test_link__a_stranger_of_another_version_hears_why(void **state)
+UNIT_WITH(test_link__a_stranger_of_another_version_hears_why, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -64,7 +60,7 @@ static void test_link__a_stranger_of_another_version_hears_why(void **state)
     buf_deinit(&out);
 }
 
-static void test_link__who_one_is_may_not_change(void **state)
+UNIT_WITH(test_link__who_one_is_may_not_change, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -96,7 +92,7 @@ static bool has_come(void *ctx)
     return bed_stats(crowd->at).accepted >= crowd->accepted;
 }
 
-static void test_link__many_strangers_do_not_keep_a_peer_out(void **state)
+LINK_UNIT_ALSO_TLS(test_link__many_strangers_do_not_keep_a_peer_out)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -116,7 +112,7 @@ static void test_link__many_strangers_do_not_keep_a_peer_out(void **state)
     }
 }
 
-static void test_link__a_stranger_that_says_nothing_is_closed_after_5_s(void **state)
+UNIT_WITH(test_link__a_stranger_that_says_nothing_is_closed_after_5_s, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -130,17 +126,4 @@ static void test_link__a_stranger_that_says_nothing_is_closed_after_5_s(void **s
     assert_true(took_ns < ms_to_ns(15000));
     assert_int_equal(out.len, 0);
     buf_deinit(&out);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        LINK_TEST(strangers_are_closed_for_whatever_is_no_greeting),
-        LINK_TEST(a_stranger_of_another_version_hears_why),
-        LINK_TEST(who_one_is_may_not_change),
-        LINK_TEST(many_strangers_do_not_keep_a_peer_out),
-        LINK_TEST(a_stranger_that_says_nothing_is_closed_after_5_s),
-        LINK_TEST_SEALED(many_strangers_do_not_keep_a_peer_out),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

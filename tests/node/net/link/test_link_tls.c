@@ -1,15 +1,11 @@
 /* Sealed links: who is let in, who is not and hears why (X6), and what strangers cost. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "node/net/tls/session.h"
 #include "tests/node/net/link/link_bed.h"
+#include "tests/unit.h"
 
 #define DAY_S 86400u
 
@@ -42,7 +38,8 @@ static struct tls *expired(const struct link_bed *bed)
     return bed_tls(&bed->authority, 2, people_now_s() - CERTIFICATE_LIFETIME_S - 1);
 }
 
-static void test_link__x6_an_expired_certificate_is_refused_both_ways(void **state)
+UNIT_WITH(test_link__x6_an_expired_certificate_is_refused_both_ways,
+          bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     expect_refusal(bed, expired, "expired", "expired");
@@ -53,7 +50,8 @@ static struct tls *early(const struct link_bed *bed)
     return bed_tls(&bed->authority, 2, people_now_s() + 7 * DAY_S);
 }
 
-static void test_link__x6_a_certificate_of_next_week_is_refused_both_ways(void **state)
+UNIT_WITH(test_link__x6_a_certificate_of_next_week_is_refused_both_ways,
+          bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     expect_refusal(bed, early, "not yet valid", "bad certificate");
@@ -68,7 +66,7 @@ static struct tls *of_another_authority(const struct link_bed *bed)
     return tls;
 }
 
-static void test_link__x6_another_authority_is_refused_both_ways(void **state)
+UNIT_WITH(test_link__x6_another_authority_is_refused_both_ways, bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     expect_refusal(bed, of_another_authority, "", ""); /* the words are OpenSSL's, and vary */
@@ -80,7 +78,8 @@ static struct tls *of_another_node(const struct link_bed *bed)
     return bed_tls(&bed->authority, 3, people_now_s());
 }
 
-static void test_link__x6_who_claims_another_id_than_proved_is_refused_both_ways(void **state)
+UNIT_WITH(test_link__x6_who_claims_another_id_than_proved_is_refused_both_ways,
+          bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     static const char why[] =
@@ -89,7 +88,8 @@ static void test_link__x6_who_claims_another_id_than_proved_is_refused_both_ways
 }
 
 /* One that was to prove itself anew with each message would lose its links here. */
-static void test_link__x6_certificates_change_under_load_and_no_link_breaks(void **state)
+UNIT_WITH(test_link__x6_certificates_change_under_load_and_no_link_breaks,
+          bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start_pair(bed);
@@ -111,7 +111,8 @@ static void test_link__x6_certificates_change_under_load_and_no_link_breaks(void
     assert_true(bed_linked(c, a));
 }
 
-static void test_link__a_node_that_has_no_certificate_yet_is_linked_once_it_has(void **state)
+UNIT_WITH(test_link__a_node_that_has_no_certificate_yet_is_linked_once_it_has,
+          bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -153,7 +154,7 @@ static bool was_answered(void *ctx)
     return ((struct bed_node *)ctx)->answered > 0;
 }
 
-static void test_link__a_newcomer_asks_and_is_answered_later(void **state)
+UNIT_WITH(test_link__a_newcomer_asks_and_is_answered_later, bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *member = bed_start(bed, 0, 1, &bed_identity);
@@ -180,7 +181,8 @@ static void test_link__a_newcomer_asks_and_is_answered_later(void **state)
 }
 
 /* Somebody on the way passes for the cluster: the token's secret is not for him. */
-static void test_link__a_newcomer_tells_nothing_to_another_authority(void **state)
+UNIT_WITH(test_link__a_newcomer_tells_nothing_to_another_authority,
+          bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct papers other = people_found(bed_identity.id);
@@ -194,7 +196,8 @@ static void test_link__a_newcomer_tells_nothing_to_another_authority(void **stat
 
 /* --- with TLS and without ----------------------------------------------------------------------*/
 
-static void test_link__sealed_and_clear_refuse_each_other_and_say_so(void **state)
+UNIT_WITH(test_link__sealed_and_clear_refuse_each_other_and_say_so,
+          bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     for (unsigned round = 0; round < 2; round++) {
@@ -232,7 +235,8 @@ static bool has_found(void *ctx)
 }
 
 /* U5: while a cluster changes over, who can prove itself is linked to those of both kinds. */
-static void test_link__u5_a_node_in_clear_with_a_certificate_takes_both(void **state)
+UNIT_WITH(test_link__u5_a_node_in_clear_with_a_certificate_takes_both,
+          bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *sealed = bed_start(bed, 0, 1, &bed_identity);
@@ -265,7 +269,8 @@ static void test_link__u5_a_node_in_clear_with_a_certificate_takes_both(void **s
 
 /* --- strangers -------------------------------------------------------------------------------- */
 
-static void test_link__a_stranger_hears_nothing_before_its_certificate(void **state)
+UNIT_WITH(test_link__a_stranger_hears_nothing_before_its_certificate,
+          bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -292,7 +297,8 @@ static void test_link__a_stranger_hears_nothing_before_its_certificate(void **st
     assert_true(bed_linked(a, b));
 }
 
-static void test_link__a_stranger_in_the_middle_of_a_greeting_is_closed_after_5_s(void **state)
+UNIT_WITH(test_link__a_stranger_in_the_middle_of_a_greeting_is_closed_after_5_s,
+          bed_set_up_sealed, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
@@ -305,25 +311,4 @@ static void test_link__a_stranger_in_the_middle_of_a_greeting_is_closed_after_5_
     assert_true(loop_clock_ns() - start_ns >= ms_to_ns(4900));
     assert_int_equal(out.len, 0);
     buf_deinit(&out);
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, bed_set_up_sealed, bed_tear_down)
-    const struct CMUnitTest tests[] = {
-        TEST(test_link__x6_an_expired_certificate_is_refused_both_ways),
-        TEST(test_link__x6_a_certificate_of_next_week_is_refused_both_ways),
-        TEST(test_link__x6_another_authority_is_refused_both_ways),
-        TEST(test_link__x6_who_claims_another_id_than_proved_is_refused_both_ways),
-        TEST(test_link__x6_certificates_change_under_load_and_no_link_breaks),
-        TEST(test_link__a_node_that_has_no_certificate_yet_is_linked_once_it_has),
-        TEST(test_link__a_newcomer_asks_and_is_answered_later),
-        TEST(test_link__a_newcomer_tells_nothing_to_another_authority),
-        TEST(test_link__sealed_and_clear_refuse_each_other_and_say_so),
-        TEST(test_link__u5_a_node_in_clear_with_a_certificate_takes_both),
-        TEST(test_link__a_stranger_hears_nothing_before_its_certificate),
-        TEST(test_link__a_stranger_in_the_middle_of_a_greeting_is_closed_after_5_s),
-    };
-#undef TEST
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

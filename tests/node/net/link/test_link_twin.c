@@ -1,13 +1,9 @@
 /* Two processes with one node id on real links, and the frames about them. */
 #include "tests/node/net/link/link_bed.h"
+#include "tests/unit.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <sys/socket.h>
 #include <unistd.h>
-
-#include <cmocka.h>
 
 static bool has_yielded(void *node)
 {
@@ -31,7 +27,7 @@ static struct bed_node *start_later(struct link_bed *bed, unsigned idx)
     return bed_start(bed, idx, 2, &bed_identity);
 }
 
-static void test_link__a_twin_is_told_to_stop_and_costs_no_link(void **state)
+LINK_UNIT_ALSO_TLS(test_link__a_twin_is_told_to_stop_and_costs_no_link)
 {
     struct link_bed *bed = *state;
     struct bed_node *peer = bed_start_pair(bed);
@@ -46,7 +42,7 @@ static void test_link__a_twin_is_told_to_stop_and_costs_no_link(void **state)
     assert_string_equal(links_peer_address(peer->links, 2), links_address(original->links));
 }
 
-static void test_link__a_twin_that_is_dialled_is_told_as_well(void **state)
+UNIT_WITH(test_link__a_twin_that_is_dialled_is_told_as_well, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *peer = bed_start_pair(bed);
@@ -56,7 +52,7 @@ static void test_link__a_twin_that_is_dialled_is_told_as_well(void **state)
     assert_int_equal(peer->down[2] + bed->nodes[1].yields, 0);
 }
 
-static void test_link__the_original_takes_its_link_back_from_a_twin(void **state)
+UNIT_WITH(test_link__the_original_takes_its_link_back_from_a_twin, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *peer = bed_start(bed, 0, 1, &bed_identity);
@@ -70,7 +66,7 @@ static void test_link__the_original_takes_its_link_back_from_a_twin(void **state
     assert_int_equal(original->yields, 0);
 }
 
-static void test_link__of_two_that_meet_the_later_yields_whoever_probes(void **state)
+LINK_UNIT_ALSO_TLS(test_link__of_two_that_meet_the_later_yields_whoever_probes)
 {
     struct link_bed *bed = *state;
     struct bed_node *original = bed_start(bed, 0, 2, &bed_identity);
@@ -84,7 +80,7 @@ static void test_link__of_two_that_meet_the_later_yields_whoever_probes(void **s
     assert_int_equal(original->twin_id, 2);
 }
 
-static void test_link__a_probe_that_finds_another_node_or_itself_ends(void **state)
+UNIT_WITH(test_link__a_probe_that_finds_another_node_or_itself_ends, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *other = bed_start(bed, 0, 1, &bed_identity);
@@ -106,7 +102,7 @@ static bool has_hung_up(void *ctx)
     return bed_stats(node).malformed > 0;
 }
 
-static void test_link__a_twin_frame_that_is_cut_short_ends_the_link(void **state)
+UNIT_WITH(test_link__a_twin_frame_that_is_cut_short_ends_the_link, bed_set_up, bed_tear_down)
 {
     struct bed_node *node = bed_start(*state, 0, 1, &bed_identity);
     int fd = bed_greet(node);
@@ -116,19 +112,4 @@ static void test_link__a_twin_frame_that_is_cut_short_ends_the_link(void **state
     assert_int_equal(node->down[BED_STRANGER], 1);
     assert_int_equal(node->twins, 0);
     (void)close(fd);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        LINK_TEST(a_twin_is_told_to_stop_and_costs_no_link),
-        LINK_TEST(a_twin_that_is_dialled_is_told_as_well),
-        LINK_TEST(the_original_takes_its_link_back_from_a_twin),
-        LINK_TEST(of_two_that_meet_the_later_yields_whoever_probes),
-        LINK_TEST(a_probe_that_finds_another_node_or_itself_ends),
-        LINK_TEST(a_twin_frame_that_is_cut_short_ends_the_link),
-        LINK_TEST_SEALED(a_twin_is_told_to_stop_and_costs_no_link),
-        LINK_TEST_SEALED(of_two_that_meet_the_later_yields_whoever_probes),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

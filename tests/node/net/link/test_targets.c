@@ -2,14 +2,11 @@
  * bounds. */
 #include "node/net/link/targets.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "fsm/base/units.h"
+#include "tests/unit.h"
 
 #define NOW 5000000000ull
 
@@ -53,9 +50,8 @@ static void put_seed(unsigned port)
     link_targets_put_seed(targets, &address, false, NOW);
 }
 
-static void test_targets__are_found_in_the_order_of_their_ids(void **state)
+UNIT_WITH(test_targets__are_found_in_the_order_of_their_ids, setup, teardown)
 {
-    (void)state;
     static const uint64_t ids[] = {5, 1, UINT64_MAX, 3, 2};
     for (unsigned i = 0; i < 5; i++) {
         assert_int_equal(put(ids[i], 10 + i, NOW)->id, ids[i]);
@@ -71,9 +67,8 @@ static void test_targets__are_found_in_the_order_of_their_ids(void **state)
     assert_int_equal(targets->peer_count, 4);
 }
 
-static void test_targets__a_new_address_is_dialled_at_once_and_the_same_is_not(void **state)
+UNIT_WITH(test_targets__a_new_address_is_dialled_at_once_and_the_same_is_not, setup, teardown)
 {
-    (void)state;
     struct rng rng;
     rng_init(&rng, 1);
     struct link_target *target = put(1, 10, NOW);
@@ -88,9 +83,8 @@ static void test_targets__a_new_address_is_dialled_at_once_and_the_same_is_not(v
     assert_string_equal(target->text, "127.0.0.1:11");
 }
 
-static void test_targets__seeds_are_kept_once_and_never_beside_their_peer(void **state)
+UNIT_WITH(test_targets__seeds_are_kept_once_and_never_beside_their_peer, setup, teardown)
 {
-    (void)state;
     put_seed(1);
     put_seed(1);
     assert_int_equal(targets->seed_count, 1);
@@ -107,9 +101,8 @@ static void test_targets__seeds_are_kept_once_and_never_beside_their_peer(void *
 }
 
 /* To others the same address may not be dialled sooner either. */
-static void test_targets__a_seed_to_be_tried_once_is_forgotten_when_it_failed(void **state)
+UNIT_WITH(test_targets__a_seed_to_be_tried_once_is_forgotten_when_it_failed, setup, teardown)
 {
-    (void)state;
     struct rng rng;
     rng_init(&rng, 1);
     put_seed(1);
@@ -132,9 +125,8 @@ static void test_targets__a_seed_to_be_tried_once_is_forgotten_when_it_failed(vo
     assert_string_equal(targets->seeds[1]->text, "127.0.0.1:2");
 }
 
-static void test_targets__have_a_bound(void **state)
+UNIT_WITH(test_targets__have_a_bound, setup, teardown)
 {
-    (void)state;
     for (unsigned i = 1; i <= LINK_TARGETS_MAX; i++) {
         assert_non_null(put(i, i, NOW));
     }
@@ -143,9 +135,8 @@ static void test_targets__have_a_bound(void **state)
 }
 
 /* Bounds that docs and tests of fail-over rest on: within a second after a heal, dial included. */
-static void test_targets__back_off_doubles_up_to_its_maximum(void **state)
+UNIT_WITH(test_targets__back_off_doubles_up_to_its_maximum, setup, teardown)
 {
-    (void)state;
     struct rng rng;
     rng_init(&rng, 42);
     for (unsigned round = 0; round < 200; round++) {
@@ -167,9 +158,8 @@ static void test_targets__back_off_doubles_up_to_its_maximum(void **state)
 
 /* M7: who is linked and told a wrong address must not cost handshakes for good; and once its link
  * breaks it is missed like anybody. */
-static void test_targets__who_is_linked_is_looked_for_ever_less_often(void **state)
+UNIT_WITH(test_targets__who_is_linked_is_looked_for_ever_less_often, setup, teardown)
 {
-    (void)state;
     struct rng rng;
     rng_init(&rng, 42);
     for (unsigned refused = 0; refused < 2; refused++) {
@@ -190,9 +180,8 @@ static void test_targets__who_is_linked_is_looked_for_ever_less_often(void **sta
 }
 
 /* M7: what was found at one address says nothing about another. */
-static void test_targets__are_reached_where_they_say_they_are(void **state)
+UNIT_WITH(test_targets__are_reached_where_they_say_they_are, setup, teardown)
 {
-    (void)state;
     struct rng rng;
     rng_init(&rng, 1);
     struct link_target *target = put(1, 10, NOW);
@@ -211,21 +200,4 @@ static void test_targets__are_reached_where_they_say_they_are(void **state)
     assert_false(target->reached);
     link_target_found(target, &there); /* it has moved while we looked */
     assert_false(target->reached);
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(test_targets__are_found_in_the_order_of_their_ids),
-        TEST(test_targets__a_new_address_is_dialled_at_once_and_the_same_is_not),
-        TEST(test_targets__seeds_are_kept_once_and_never_beside_their_peer),
-        TEST(test_targets__a_seed_to_be_tried_once_is_forgotten_when_it_failed),
-        TEST(test_targets__have_a_bound),
-        TEST(test_targets__back_off_doubles_up_to_its_maximum),
-        TEST(test_targets__who_is_linked_is_looked_for_ever_less_often),
-        TEST(test_targets__are_reached_where_they_say_they_are),
-    };
-#undef TEST
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

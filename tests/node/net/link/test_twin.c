@@ -1,11 +1,6 @@
 /* Who of two processes with one node id keeps the link, and when that proves a twin. */
 #include "node/net/link/twin.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 #define LINKED_MS 100000u
 
@@ -39,18 +34,16 @@ static bool challenge(struct twin_incumbent *incumbent, uint64_t at_ms)
     return twin_challenge(incumbent, ms_to_ns(LINKED_MS + at_ms));
 }
 
-static void test_twin__the_same_process_may_dial_again(void **state)
+UNIT(test_twin__the_same_process_may_dial_again)
 {
-    (void)state;
     struct twin_incumbent incumbent = linked(process(1, 5000));
     assert_int_equal(greet(&incumbent, process(1, 5000), 10), TWIN_VERDICT_ADMIT);
     incumbent = linked(earlier_release(1));
     assert_int_equal(greet(&incumbent, earlier_release(1), 10), TWIN_VERDICT_ADMIT);
 }
 
-static void test_twin__only_an_older_process_takes_the_link(void **state)
+UNIT(test_twin__only_an_older_process_takes_the_link)
 {
-    (void)state;
     struct twin_incumbent incumbent = linked(process(1, 5000));
     assert_int_equal(greet(&incumbent, process(2, 6000), 1000), TWIN_VERDICT_WAIT);
     assert_int_equal(greet(&incumbent, process(2, 6001), 1000), TWIN_VERDICT_ADMIT);
@@ -58,9 +51,8 @@ static void test_twin__only_an_older_process_takes_the_link(void **state)
     assert_int_equal(greet(&incumbent, oldest, 1000), TWIN_VERDICT_ADMIT);
 }
 
-static void test_twin__a_restart_is_no_twin_however_long_the_link_lasts(void **state)
+UNIT(test_twin__a_restart_is_no_twin_however_long_the_link_lasts)
 {
-    (void)state;
     struct twin_incumbent incumbent = linked(process(1, 5000));
     for (uint64_t ms = 0; ms < 60000; ms += 400) {
         assert_int_equal(greet(&incumbent, process(2, ms), 1000 + ms), TWIN_VERDICT_WAIT);
@@ -68,9 +60,8 @@ static void test_twin__a_restart_is_no_twin_however_long_the_link_lasts(void **s
     }
 }
 
-static void test_twin__an_answered_challenge_stops_the_later_one(void **state)
+UNIT(test_twin__an_answered_challenge_stops_the_later_one)
 {
-    (void)state;
     struct twin_incumbent incumbent = linked(process(1, 5000));
     assert_int_equal(greet(&incumbent, process(2, 0), 1000), TWIN_VERDICT_WAIT);
     assert_true(challenge(&incumbent, 1000));
@@ -78,9 +69,8 @@ static void test_twin__an_answered_challenge_stops_the_later_one(void **state)
     assert_int_equal(greet(&incumbent, process(2, 50), 1050), TWIN_VERDICT_STOP);
 }
 
-static void test_twin__an_answer_counts_only_for_who_ran_at_its_challenge(void **state)
+UNIT(test_twin__an_answer_counts_only_for_who_ran_at_its_challenge)
 {
-    (void)state;
     struct twin_incumbent incumbent = linked(process(1, 5000));
     assert_true(challenge(&incumbent, 1000));
     twin_answered(&incumbent);
@@ -90,18 +80,16 @@ static void test_twin__an_answer_counts_only_for_who_ran_at_its_challenge(void *
     assert_int_equal(greet(&incumbent, process(4, 800), 1700), TWIN_VERDICT_STOP);
 }
 
-static void test_twin__an_answer_without_a_challenge_proves_nothing(void **state)
+UNIT(test_twin__an_answer_without_a_challenge_proves_nothing)
 {
-    (void)state;
     struct twin_incumbent incumbent = linked(process(1, 5000));
     assert_int_equal(greet(&incumbent, process(2, 500), 1000), TWIN_VERDICT_WAIT);
     twin_answered(&incumbent);
     assert_int_equal(greet(&incumbent, process(2, 550), 1050), TWIN_VERDICT_WAIT);
 }
 
-static void test_twin__a_newcomer_of_an_earlier_release_is_found_out(void **state)
+UNIT(test_twin__a_newcomer_of_an_earlier_release_is_found_out)
 {
-    (void)state;
     struct twin_incumbent incumbent = linked(process(1, 0));
     assert_int_equal(greet(&incumbent, earlier_release(2), 1000), TWIN_VERDICT_WAIT);
     assert_true(challenge(&incumbent, 1000));
@@ -110,27 +98,11 @@ static void test_twin__a_newcomer_of_an_earlier_release_is_found_out(void **stat
     assert_int_equal(greet(&incumbent, earlier_release(3), 1060), TWIN_VERDICT_WAIT);
 }
 
-static void test_twin__an_incumbent_of_an_earlier_release_keeps_its_link(void **state)
+UNIT(test_twin__an_incumbent_of_an_earlier_release_keeps_its_link)
 {
-    (void)state;
     struct twin_incumbent incumbent = linked(earlier_release(1));
     assert_int_equal(greet(&incumbent, process(2, 90000), 1000), TWIN_VERDICT_WAIT);
     assert_false(challenge(&incumbent, 1000));
     assert_int_equal(greet(&incumbent, process(2, 93999), 4999), TWIN_VERDICT_WAIT);
     assert_int_equal(greet(&incumbent, process(2, 94000), 5000), TWIN_VERDICT_SUSPECT);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_twin__the_same_process_may_dial_again),
-        cmocka_unit_test(test_twin__only_an_older_process_takes_the_link),
-        cmocka_unit_test(test_twin__a_restart_is_no_twin_however_long_the_link_lasts),
-        cmocka_unit_test(test_twin__an_answered_challenge_stops_the_later_one),
-        cmocka_unit_test(test_twin__an_answer_counts_only_for_who_ran_at_its_challenge),
-        cmocka_unit_test(test_twin__an_answer_without_a_challenge_proves_nothing),
-        cmocka_unit_test(test_twin__a_newcomer_of_an_earlier_release_is_found_out),
-        cmocka_unit_test(test_twin__an_incumbent_of_an_earlier_release_keeps_its_link),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,22 +1,16 @@
 /* Certificates: what they say, and what is not signed or not believed. */
 #include "node/net/tls/certificate.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
 #include "tests/node/net/tls/tls_people.h"
+#include "tests/unit.h"
 
 #define DAY_S (24ull * 3600)
 
-static void test_certificate__names_cluster_and_node(void **state)
+UNIT(test_certificate__names_cluster_and_node)
 {
-    (void)state;
     struct papers authority = people_found(people_cluster);
     uint64_t now_s = people_now_s();
     struct papers node = people_admit(&authority, people_cluster, 0x1234567890abcdef, now_s);
@@ -47,9 +41,8 @@ static struct papers operators_ca(void)
 }
 
 /* The clock may have been wrong by any amount when the CA was made. */
-static void test_certificate__a_generated_authority_signs_at_any_date(void **state)
+UNIT(test_certificate__a_generated_authority_signs_at_any_date)
 {
-    (void)state;
     struct papers authority = people_found(people_cluster);
     const uint64_t dates_s[] = {5, people_now_s() - 365 * DAY_S,
                                 people_now_s() + 2 * CERTIFICATE_CA_LIFETIME_S};
@@ -64,17 +57,15 @@ static void test_certificate__a_generated_authority_signs_at_any_date(void **sta
     people_free(&authority);
 }
 
-static void test_certificate__one_that_ends_before_it_begins_is_due_when_it_begins(void **state)
+UNIT(test_certificate__one_that_ends_before_it_begins_is_due_when_it_begins)
 {
-    (void)state;
     const struct certificate_about about = {.from_s = 2000, .until_s = 1000};
     assert_int_equal(certificate_renewal_s(&about), 2000);
 }
 
 /* No node outlives an operator's CA. */
-static void test_certificate__ends_with_its_authority(void **state)
+UNIT(test_certificate__ends_with_its_authority)
 {
-    (void)state;
     struct papers authority = operators_ca();
     uint64_t end_s = people_now_s() + CERTIFICATE_CA_LIFETIME_S;
     struct papers node = people_admit(&authority, people_cluster, 5, end_s - 10 * DAY_S);
@@ -98,9 +89,8 @@ static void expect_unsigned(const struct certificate_signer *signer, struct slic
     buf_deinit(&out);
 }
 
-static void test_certificate__is_signed_by_an_authority_for_the_owner_of_a_key(void **state)
+UNIT(test_certificate__is_signed_by_an_authority_for_the_owner_of_a_key)
 {
-    (void)state;
     struct papers authority = operators_ca();
     struct papers other = people_found(people_cluster);
     uint64_t now_s = people_now_s();
@@ -173,9 +163,8 @@ static enum status read_named(const char *names, struct certificate_about *out_a
 
 #define GOOD_NAME "URI:tenure://000102030405060708090a0b0c0d0e0f/00000000000000ff"
 
-static void test_certificate__has_exactly_one_name(void **state)
+UNIT(test_certificate__has_exactly_one_name)
 {
-    (void)state;
     static const char *const bad[] = {
         "DNS:tenure",
         GOOD_NAME ",URI:tenure://000102030405060708090a0b0c0d0e0f/00000000000000fe",
@@ -201,9 +190,8 @@ static void test_certificate__has_exactly_one_name(void **state)
     }
 }
 
-static void test_certificate__request_with_a_costly_key_is_none_X7(void **state)
+UNIT(test_certificate__request_with_a_costly_key_is_none_X7)
 {
-    (void)state;
     struct papers costly = people_found_written("encoding", "explicit");
     struct buf request;
     uint64_t node_id = 0;
@@ -212,18 +200,4 @@ static void test_certificate__request_with_a_costly_key_is_none_X7(void **state)
     assert_int_equal(certificate_node_id(buf_slice(&request), &node_id), STATUS_MALFORMED);
     buf_deinit(&request);
     people_free(&costly);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_certificate__names_cluster_and_node),
-        cmocka_unit_test(test_certificate__a_generated_authority_signs_at_any_date),
-        cmocka_unit_test(test_certificate__one_that_ends_before_it_begins_is_due_when_it_begins),
-        cmocka_unit_test(test_certificate__ends_with_its_authority),
-        cmocka_unit_test(test_certificate__is_signed_by_an_authority_for_the_owner_of_a_key),
-        cmocka_unit_test(test_certificate__has_exactly_one_name),
-        cmocka_unit_test(test_certificate__request_with_a_costly_key_is_none_X7),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

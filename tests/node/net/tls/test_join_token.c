@@ -1,11 +1,6 @@
 /* Join tokens: copied by people, so that every slip is told apart from a token. */
 #include "node/net/tls/join_token.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
+#include "tests/unit.h"
 
 static struct join_token token_of(const char *addresses)
 {
@@ -24,9 +19,8 @@ static struct buf text_of(const struct join_token *token)
     return text;
 }
 
-static void test_join_token__comes_back_as_it_was(void **state)
+UNIT(test_join_token__comes_back_as_it_was)
 {
-    (void)state;
     char longest[JOIN_TOKEN_ADDRESSES_LEN_MAX + 1] = {0};
     memset(longest, '1', JOIN_TOKEN_ADDRESSES_LEN_MAX);
     const char *addresses[] = {"10.0.0.1:7420", "[::1]:1,10.0.0.2:65535", "1", longest};
@@ -60,9 +54,8 @@ static void expect_refused(struct slice text, enum status status, const char *wo
 }
 
 /* Every letter changed into each other one, every letter lost, every two that change places. */
-static void test_join_token__every_slip_is_noticed(void **state)
+UNIT(test_join_token__every_slip_is_noticed)
 {
-    (void)state;
     static const char letters[] =
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     struct join_token token = token_of("10.0.0.1:7420");
@@ -90,9 +83,8 @@ static void test_join_token__every_slip_is_noticed(void **state)
     buf_deinit(&text);
 }
 
-static void test_join_token__others_are_refused_with_a_reason(void **state)
+UNIT(test_join_token__others_are_refused_with_a_reason)
 {
-    (void)state;
     expect_refused(slice_text(""), STATUS_MALFORMED, "begins with tenure-join-");
     expect_refused(slice_text("SWMTKN-1-3pu6hszjas19xyp7ghgosyx9k8atbfcr8p2is99znpy26u2lkl"),
                    STATUS_MALFORMED, "begins with tenure-join-");
@@ -110,23 +102,11 @@ static void test_join_token__others_are_refused_with_a_reason(void **state)
 }
 
 /* What the cluster keeps must be the same on all its nodes, and of no help to find the secret. */
-static void test_join_token__hash_is_sha256(void **state)
+UNIT(test_join_token__hash_is_sha256)
 {
-    (void)state;
     static const uint8_t secret[JOIN_TOKEN_SECRET_LEN] = "0123456789abcdef";
     static const uint8_t expected[] = {0x9f, 0x9f, 0x51, 0x11, 0xf7, 0xb2, 0x7a, 0x78};
     uint8_t hash[JOIN_TOKEN_HASH_LEN];
     join_token_hash(secret, hash);
     assert_memory_equal(hash, expected, sizeof expected);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_join_token__comes_back_as_it_was),
-        cmocka_unit_test(test_join_token__every_slip_is_noticed),
-        cmocka_unit_test(test_join_token__others_are_refused_with_a_reason),
-        cmocka_unit_test(test_join_token__hash_is_sha256),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

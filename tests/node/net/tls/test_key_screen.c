@@ -1,13 +1,8 @@
 /* Which keys OpenSSL gets to see, on certificates that have nothing but the way to their key. */
 #include "node/net/tls/key_screen.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "tests/node/net/tls/tls_people.h"
+#include "tests/unit.h"
 
 #define BYTES(text) slice_from(text, sizeof(text) - 1)
 #define EC          "\x06\x07\x2a\x86\x48\xce\x3d\x02\x01"
@@ -40,35 +35,31 @@ static bool passes(struct slice info, unsigned count)
     return passed;
 }
 
-static void test_key_screen__usual_keys_pass(void **state)
+UNIT(test_key_screen__usual_keys_pass)
 {
-    (void)state;
     assert_true(passes(BYTES(GOOD), 1));
     assert_true(passes(BYTES("\x30\x05\x06\x03\x2b\x65\x70\x03\x00"), 1)); /* Ed25519 */
     assert_true(passes(BYTES("\x30\x0d" PKCS1 "\x01\x05\x00\x03\x00"), 1)); /* RSA */
     assert_true(passes(BYTES("\x30\x0d" PKCS1 "\x0a\x30\x00\x03\x00"), 1)); /* RSA-PSS */
 }
 
-static void test_key_screen__curves_are_named_and_points_uncompressed_X7(void **state)
+UNIT(test_key_screen__curves_are_named_and_points_uncompressed_X7)
 {
-    (void)state;
     assert_false(passes(BYTES("\x30\x0b" EC "\x30\x00" POINT), 1));
     assert_false(passes(BYTES("\x30\x0c" SM2 "\x30\x00" POINT), 1));
     assert_false(passes(BYTES("\x30\x10" EC P384 "\x03\x02\x00\x02"), 1));
 }
 
-static void test_key_screen__other_spellings_do_not_pass(void **state)
+UNIT(test_key_screen__other_spellings_do_not_pass)
 {
-    (void)state;
     assert_false(passes(BYTES("\x30\x80" EC P384 "\x00\x00" POINT), 1)); /* indefinite */
     assert_false(passes(BYTES("\x30\x0b" EC "\x05\x80" POINT), 1));      /* which is not 0 */
     assert_false(passes(BYTES("\x30\x0c" EC "\x3f\x10\x00" POINT), 1));  /* a long tag */
     assert_false(passes(BYTES("\x30\x10" EC P384 "\x23\x04" POINT), 1)); /* in pieces */
 }
 
-static void test_key_screen__a_chain_is_whole_and_bounded(void **state)
+UNIT(test_key_screen__a_chain_is_whole_and_bounded)
 {
-    (void)state;
     assert_true(passes(BYTES(GOOD), 0)); /* a newcomer's */
     assert_true(passes(BYTES(GOOD), KEY_SCREEN_CHAIN_MAX));
     assert_false(passes(BYTES(GOOD), KEY_SCREEN_CHAIN_MAX + 1));
@@ -77,15 +68,4 @@ static void test_key_screen__a_chain_is_whole_and_bounded(void **state)
         assert_false(key_screen_chain(slice_from(chain.base, len)));
     }
     buf_deinit(&chain);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_key_screen__usual_keys_pass),
-        cmocka_unit_test(test_key_screen__curves_are_named_and_points_uncompressed_X7),
-        cmocka_unit_test(test_key_screen__other_spellings_do_not_pass),
-        cmocka_unit_test(test_key_screen__a_chain_is_whole_and_bounded),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

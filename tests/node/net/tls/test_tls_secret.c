@@ -1,11 +1,6 @@
 /* TLS under a shared secret, between ends that have no certificates. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "node/net/tls/session.h"
+#include "tests/unit.h"
 
 #define SECRET  "0123456789abcdef0123456789abcdef"
 #define OTHER   "0123456789abcdef0123456789abcdee"
@@ -75,9 +70,8 @@ static void expect_no_session(const struct pair *pair)
     }
 }
 
-static void test_tls_secret__is_proved_by_both_and_never_sent(void **state)
+UNIT(test_tls_secret__is_proved_by_both_and_never_sent)
 {
-    (void)state;
     struct pair pair;
     pair_greet(&pair, SECRET, SECRET);
     tls_session_send(pair.ends[DIALLER], slice_text("question"), &pair.said[DIALLER]);
@@ -96,9 +90,8 @@ static void test_tls_secret__is_proved_by_both_and_never_sent(void **state)
     pair_deinit(&pair);
 }
 
-static void test_tls_secret__another_one_is_refused(void **state)
+UNIT(test_tls_secret__another_one_is_refused)
 {
-    (void)state;
     struct pair pair;
     pair_greet(&pair, OTHER, SECRET);
     expect_no_session(&pair);
@@ -106,23 +99,12 @@ static void test_tls_secret__another_one_is_refused(void **state)
     pair_deinit(&pair);
 }
 
-static void test_tls_secret__a_dialler_without_one_hears_nothing(void **state)
+UNIT(test_tls_secret__a_dialler_without_one_hears_nothing)
 {
-    (void)state;
     struct pair pair;
     pair_greet(&pair, NULL, SECRET);
     expect_no_session(&pair);
     assert_int_not_equal(pair.statuses[ACCEPTOR], STATUS_OK);
     assert_int_equal(pair.said[ACCEPTOR].len, 0);
     pair_deinit(&pair);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_tls_secret__is_proved_by_both_and_never_sent),
-        cmocka_unit_test(test_tls_secret__another_one_is_refused),
-        cmocka_unit_test(test_tls_secret__a_dialler_without_one_hears_nothing),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

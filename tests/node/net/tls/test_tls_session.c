@@ -1,16 +1,11 @@
 /* Two ends in one process: who gets through, what both are told, and what a stranger costs. */
 #include "node/net/tls/session.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include <openssl/ssl.h>
 #include <stdlib.h>
 
 #include "tests/node/net/tls/tls_people.h"
+#include "tests/unit.h"
 
 #define PLAIN_LEN_MAX (4u << 20)
 #define DAY_S         (24ull * 3600)
@@ -125,9 +120,8 @@ static void say(struct end *end, const void *bytes, size_t len)
     assert_true(end->out.len - before <= TLS_CIPHERTEXT_LEN_MAX(len));
 }
 
-static void test_tls_session__two_nodes_of_a_cluster_know_each_other(void **state)
+UNIT(test_tls_session__two_nodes_of_a_cluster_know_each_other)
 {
-    (void)state;
     static const size_t pieces[] = {1, 7, 1u << 20};
     struct bench bench;
     bench_init(&bench);
@@ -153,9 +147,8 @@ static void test_tls_session__two_nodes_of_a_cluster_know_each_other(void **stat
     bench_deinit(&bench);
 }
 
-static void test_tls_session__long_messages_arrive(void **state)
+UNIT(test_tls_session__long_messages_arrive)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     struct tls_options five = options_of(&bench.five, &bench.authority);
@@ -192,9 +185,8 @@ static void expect_refusal(struct bench *bench, const struct tls_options *dialle
     part(bench);
 }
 
-static void test_tls_session__bad_certificates_are_refused_both_ways_X6(void **state)
+UNIT(test_tls_session__bad_certificates_are_refused_both_ways_X6)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     uint64_t now_s = people_now_s();
@@ -233,9 +225,8 @@ static uint64_t told_s(void *ctx)
 }
 
 /* T3: an end whose machine shows a wrong time is told the right one, or that nobody knows it. */
-static void test_tls_session__the_owner_says_by_which_time_others_are_judged(void **state)
+UNIT(test_tls_session__the_owner_says_by_which_time_others_are_judged)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     uint64_t made_s = people_now_s() + 365 * DAY_S; /* the authority is there by then */
@@ -257,10 +248,8 @@ static void test_tls_session__the_owner_says_by_which_time_others_are_judged(voi
     bench_deinit(&bench);
 }
 
-static void
-test_tls_session__another_cluster_is_refused_although_its_authority_is_ours(void **state)
+UNIT(test_tls_session__another_cluster_is_refused_although_its_authority_is_ours)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     struct papers other = people_admit(&bench.authority, people_other_cluster, 5, people_now_s());
@@ -277,9 +266,8 @@ test_tls_session__another_cluster_is_refused_although_its_authority_is_ours(void
     bench_deinit(&bench);
 }
 
-static void test_tls_session__keys_that_do_not_fit_make_none(void **state)
+UNIT(test_tls_session__keys_that_do_not_fit_make_none)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     struct certificate_why why;
@@ -306,9 +294,8 @@ static void test_tls_session__keys_that_do_not_fit_make_none(void **state)
 }
 
 /* Who joins knows the fingerprint from its token, and nobody knows it. */
-static void test_tls_session__newcomer_finds_its_cluster_by_a_fingerprint(void **state)
+UNIT(test_tls_session__newcomer_finds_its_cluster_by_a_fingerprint)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     uint8_t fingerprint[CERTIFICATE_FINGERPRINT_LEN];
@@ -329,9 +316,8 @@ static void test_tls_session__newcomer_finds_its_cluster_by_a_fingerprint(void *
 }
 
 /* A member of the same cluster without the anchor, or with another, cannot pass for one with it. */
-static void test_tls_session__newcomer_finds_its_cluster_by_the_anchor(void **state)
+UNIT(test_tls_session__newcomer_finds_its_cluster_by_the_anchor)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     struct papers earlier = people_found(people_cluster);
@@ -357,9 +343,8 @@ static void test_tls_session__newcomer_finds_its_cluster_by_the_anchor(void **st
 }
 
 /* U5: while an authority is replaced both count, and what is under way goes on. */
-static void test_tls_session__two_authorities_count_at_one_time_U5(void **state)
+UNIT(test_tls_session__two_authorities_count_at_one_time_U5)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     struct papers next = people_found(people_cluster);
@@ -383,9 +368,8 @@ static void test_tls_session__two_authorities_count_at_one_time_U5(void **state)
 }
 
 /* Whoever dials is through first, and what it says at once comes with its certificate. */
-static void test_tls_session__much_may_follow_the_greeting_in_one_read(void **state)
+UNIT(test_tls_session__much_may_follow_the_greeting_in_one_read)
 {
-    (void)state;
     static const uint8_t message[3 * TLS_UNAUTHENTICATED_LEN_MAX];
     struct bench bench;
     bench_init(&bench);
@@ -404,9 +388,8 @@ static void test_tls_session__much_may_follow_the_greeting_in_one_read(void **st
 }
 
 /* People bring along what they have. An Ed25519 key signs without a digest of our choice. */
-static void test_tls_session__authority_with_another_kind_of_key(void **state)
+UNIT(test_tls_session__authority_with_another_kind_of_key)
 {
-    (void)state;
     static const char *const kinds[] = {"ED25519", "RSA"};
     for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
         struct bench bench = {0};
@@ -423,9 +406,8 @@ static void test_tls_session__authority_with_another_kind_of_key(void **state)
 }
 
 /* An authority of one's own may be below another one, and either may be what others know. */
-static void test_tls_session__authority_below_another_one(void **state)
+UNIT(test_tls_session__authority_below_another_one)
 {
-    (void)state;
     struct bench bench = {0};
     struct papers known[2];
     people_found_two(&known[0], &known[1]);
@@ -454,9 +436,8 @@ static void test_tls_session__authority_below_another_one(void **state)
 }
 
 /* Certificates are renewed for as long as a node runs. */
-static void test_tls_session__keys_can_be_changed_any_number_of_times(void **state)
+UNIT(test_tls_session__keys_can_be_changed_any_number_of_times)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     struct tls_options five = options_of(&bench.five, &bench.authority);
@@ -471,9 +452,8 @@ static void test_tls_session__keys_can_be_changed_any_number_of_times(void **sta
 }
 
 /* X7: bytes that are no greeting end the session at once, and are not answered with more. */
-static void test_tls_session__strangers_are_cheap_X7(void **state)
+UNIT(test_tls_session__strangers_are_cheap_X7)
 {
-    (void)state;
     static const uint8_t long_greeting[] = {22, 3, 1, 0x40, 0, 1, 0, 0x10, 1};
     struct bench bench;
     bench_init(&bench);
@@ -542,9 +522,8 @@ static void exchange(SSL *stranger, struct end *listener)
 }
 
 /* X7: a stranger can't make us work on keys for ever, nor remember a second, longer greeting. */
-static void test_tls_session__keys_are_agreed_on_once_X7(void **state)
+UNIT(test_tls_session__keys_are_agreed_on_once_X7)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     struct tls_options six = options_of(&bench.six, &bench.authority);
@@ -568,9 +547,8 @@ static void test_tls_session__keys_are_agreed_on_once_X7(void **state)
     bench_deinit(&bench);
 }
 
-static void test_tls_session__damage_is_never_heard(void **state)
+UNIT(test_tls_session__damage_is_never_heard)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     struct tls_options five = options_of(&bench.five, &bench.authority);
@@ -589,9 +567,8 @@ static void test_tls_session__damage_is_never_heard(void **state)
 }
 
 /* The chain is good but for a certificate that nobody needs: if OpenSSL read it, it would pass. */
-static void test_tls_session__costly_keys_are_never_read_X7(void **state)
+UNIT(test_tls_session__costly_keys_are_never_read_X7)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     struct papers costly[] = {people_found_written("encoding", "explicit"),
@@ -609,9 +586,8 @@ static void test_tls_session__costly_keys_are_never_read_X7(void **state)
     bench_deinit(&bench);
 }
 
-static void test_tls_session__relative_distribution_points_are_refused_X7(void **state)
+UNIT(test_tls_session__relative_distribution_points_are_refused_X7)
 {
-    (void)state;
     struct bench bench;
     bench_init(&bench);
     struct papers usual = people_found_odd(NID_crl_distribution_points, "URI:ldap:///list");
@@ -630,30 +606,4 @@ static void test_tls_session__relative_distribution_points_are_refused_X7(void *
     people_free(&usual);
     people_free(&costly);
     bench_deinit(&bench);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_tls_session__two_nodes_of_a_cluster_know_each_other),
-        cmocka_unit_test(test_tls_session__long_messages_arrive),
-        cmocka_unit_test(test_tls_session__bad_certificates_are_refused_both_ways_X6),
-        cmocka_unit_test(test_tls_session__the_owner_says_by_which_time_others_are_judged),
-        cmocka_unit_test(
-            test_tls_session__another_cluster_is_refused_although_its_authority_is_ours),
-        cmocka_unit_test(test_tls_session__keys_that_do_not_fit_make_none),
-        cmocka_unit_test(test_tls_session__newcomer_finds_its_cluster_by_a_fingerprint),
-        cmocka_unit_test(test_tls_session__newcomer_finds_its_cluster_by_the_anchor),
-        cmocka_unit_test(test_tls_session__two_authorities_count_at_one_time_U5),
-        cmocka_unit_test(test_tls_session__much_may_follow_the_greeting_in_one_read),
-        cmocka_unit_test(test_tls_session__authority_with_another_kind_of_key),
-        cmocka_unit_test(test_tls_session__authority_below_another_one),
-        cmocka_unit_test(test_tls_session__keys_can_be_changed_any_number_of_times),
-        cmocka_unit_test(test_tls_session__strangers_are_cheap_X7),
-        cmocka_unit_test(test_tls_session__keys_are_agreed_on_once_X7),
-        cmocka_unit_test(test_tls_session__damage_is_never_heard),
-        cmocka_unit_test(test_tls_session__costly_keys_are_never_read_X7),
-        cmocka_unit_test(test_tls_session__relative_distribution_points_are_refused_X7),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }
