@@ -142,19 +142,28 @@ function(tenure_program name)
 endfunction()
 
 # tenure_test([SUBFOLDER/]NAME [SOURCES FILE...] [LIBS TARGET...] [ARGS ARG...] [LABELS LABEL...]
-#             [TIMEOUT SECONDS]): a cmocka program made of NAME.c and SOURCES. ctest knows it as
+#             [TIMEOUT SECONDS]): a program (tests/unit.h) of NAME.c and SOURCES. ctest knows it as
 # FOLDER/NAME, with the labels FOLDER and `unit`, or FOLDER and LABELS where they are given. The
 # target `threads` builds what has that label: tests of code that several threads run.
 add_custom_target(threads)
 function(tenure_test path)
     cmake_parse_arguments(PARSE_ARGV 1 arg "" "TIMEOUT" "SOURCES;LIBS;ARGS;LABELS")
-    list(PREPEND arg_SOURCES ${path}.c)
     cmake_path(GET path FILENAME name)
     if(NOT arg_TIMEOUT)
         set(arg_TIMEOUT 120)
     endif()
-    add_executable(${name} ${arg_SOURCES})
-    target_link_libraries(${name} PRIVATE ${arg_LIBS} PkgConfig::CMOCKA)
+    add_executable(${name} ${path}.c)
+    target_link_libraries(${name} PRIVATE unit ${arg_LIBS})
+    # A fixture that several programs name is compiled once.
+    foreach(source IN LISTS arg_SOURCES)
+        cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME folder)
+        string(MAKE_C_IDENTIFIER ${folder}/${source} fixture)
+        if(NOT TARGET ${fixture})
+            add_library(${fixture} OBJECT ${source})
+            target_link_libraries(${fixture} PRIVATE unit ${arg_LIBS})
+        endif()
+        target_link_libraries(${name} PRIVATE ${fixture})
+    endforeach()
     if("threads" IN_LIST arg_LABELS)
         add_dependencies(threads ${name})
     endif()

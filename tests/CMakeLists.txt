@@ -1,5 +1,10 @@
 # Tests by folder. A folder with unit tests lists them with tenure_test() or tenure_register() of
 # the top file; a folder with a `run` script has its cases in the table tests/rounds.
+add_library(unit STATIC unit.c)
+target_link_libraries(unit PUBLIC PkgConfig::CMOCKA)
+target_compile_definitions(unit PRIVATE
+    TENURE_BUILD_DIR="${PROJECT_BINARY_DIR}" TENURE_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
+
 file(GLOB lists RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS */CMakeLists.txt)
 foreach(list IN LISTS lists)
     cmake_path(GET list PARENT_PATH folder)

@@ -39,6 +39,7 @@ tenure_test(test_fsm_queue SOURCES driver.c LIBS fsm)
 get_target_property(counted_sources fsm SOURCES)
 list(FILTER counted_sources EXCLUDE REGEX "^(snapshot|invariants)")
 list(TRANSFORM counted_sources PREPEND ${PROJECT_SOURCE_DIR}/fsm/)
-tenure_test(test_handover_cost
-    SOURCES driver.c ${counted_sources} ${PROJECT_SOURCE_DIR}/fsm/base/tree.c LIBS fsm)
+tenure_test(test_handover_cost LIBS fsm)
+target_sources(test_handover_cost PRIVATE
+    driver.c ${counted_sources} ${PROJECT_SOURCE_DIR}/fsm/base/tree.c)
 target_compile_options(test_handover_cost PRIVATE -finstrument-functions)
