@@ -4,6 +4,8 @@ names for them.
 `Network(count)` starts virtual_hosts (see virtual_hosts.c); `on(host)` is the beginning of a
 command that runs on that host. It needs root, and skips the case where it can't be had.
 """
+import contextlib
+import ctypes
 import os
 import subprocess
 
@@ -51,6 +53,19 @@ class Network:
     def on(self, host):
         """The process that this begins becomes the command itself, with its id."""
         return ["nsenter", f"--net={self.spaces[host]}", "--"]
+
+    @contextlib.contextmanager
+    def inside(self, host):
+        """Sockets that this thread opens in the block belong to that host."""
+        def enter(space):
+            check(ctypes.CDLL(None).setns(space.fileno(), 0) == 0, f"cannot enter {space.name}")
+
+        with open("/proc/thread-self/ns/net", "rb") as home, open(self.spaces[host], "rb") as there:
+            enter(there)
+            try:
+                yield
+            finally:
+                enter(home)
 
     def way(self, from_host, to_host, delay_ms=0, lost_per_mille=0, protocol=0):
         """How packets fare from one host to another; without more words: as on a good network.

@@ -31,7 +31,7 @@
 
 #include "fsm/base/rng.h"
 
-#define HOSTS_MAX      8u
+#define HOSTS_MAX      12u
 #define NETWORK        0x0a4d0000u /* 10.77.0.0 */
 #define PACKET_LEN_MAX 2048u       /* the interfaces carry 1,500 bytes */
 #define WAITING_MAX    4096u       /* packets on one slow way; a full one loses what comes */

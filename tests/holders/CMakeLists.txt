@@ -1,0 +1,5 @@
+# It uses the shared library, so that LD_LIBRARY_PATH can give it that of another tree.
+add_executable(holder_driver driver.c)
+target_include_directories(holder_driver PRIVATE ${PROJECT_SOURCE_DIR}/client)
+target_link_libraries(holder_driver PRIVATE tenure-shared Threads::Threads)
+set_target_properties(holder_driver PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

@@ -1,0 +1,182 @@
+"""The clients of the table, and how each is told to hold, check and end."""
+import contextlib
+import fcntl
+import os
+import select
+import shutil
+import subprocess
+import sys
+import warnings
+
+from bed import HANG_S, HTTP_NAME, HTTP_PORT
+from harness import check
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+KINDS = ("lock", "fair", "semaphore", "quota", "election", "keeper")
+WORK = ["sh", "-c", 'echo started "$TENURE_TOKEN" $$; exec sleep 600']
+
+
+class Process:
+    """A process on the clients' host. Its errors go to a file in the bed's directory."""
+
+    def __init__(self, bed, name, command, environment):
+        self.name, self.unread = name, b""
+        self.log_path = f"{bed.folder}/{name}.log"
+        with open(self.log_path, "wb") as log:
+            self.popen = subprocess.Popen(
+                [*bed.client_prefix, *command], env={**os.environ, **environment}, bufsize=0,
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
+        bed.callback(self.close)
+
+    def close(self):
+        """SIGTERM comes first, because the work of lock.sh would outlive a SIGKILL."""
+        self.popen.terminate()
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.popen.wait(1)
+        self.popen.kill()
+        self.popen.wait()
+
+    def lines(self, wait_s=0):
+        """The words of each new line."""
+        if select.select([self.popen.stdout], [], [], wait_s)[0]:
+            data = self.popen.stdout.read(1 << 16)
+            check(data or not wait_s, f"{self.name} has ended: {self.errors()}")
+            self.unread += data
+        else:
+            check(not wait_s, f"{self.name} hangs")
+        *lines, self.unread = self.unread.split(b"\n")
+        return [line.decode().split() for line in lines]
+
+    def errors(self):
+        with open(self.log_path, encoding="utf-8", errors="replace") as log:
+            return log.read()[-600:].strip()
+
+
+class Driver:
+    """A library, through a process that speaks the protocol of README.md."""
+
+    is_example = False
+
+    def __init__(self, name, kinds, process):
+        self.name, self.kinds, self.process, self.holds = name, kinds, process, {}
+
+    def order(self, *words):
+        self.process.popen.stdin.write(f"{' '.join(map(str, words))}\n".encode())
+
+    def start(self, hold):
+        self.holds[hold.id] = hold
+        self.order("hold", hold.id, hold.kind, hold.key, hold.limit, hold.wait_ms)
+
+    def end(self, hold):
+        self.order("end", hold.id)
+
+    def believed(self):
+        """Brings its holds up to date, and returns those that it believes in."""
+        self.order("check")
+        believed = None
+        while believed is None:
+            for word, *rest in self.process.lines(HANG_S):
+                if word == "holds":
+                    believed = [self.holds[name] for name in rest]
+                else:
+                    self.holds[rest[0]].hear(word, " ".join(rest[1:]))
+        return believed
+
+
+class Program:
+    """A program that runs once for each hold, and believes in it while its work runs. The work says
+    `started TOKEN PID`, or else `started TOKEN` and later `stopped`."""
+
+    def __init__(self, name, kinds, launch, is_example=False):
+        self.name, self.kinds, self.launch, self.is_example = name, kinds, launch, is_example
+        self.processes, self.works = {}, {}
+
+    def start(self, hold):
+        self.processes[hold] = self.launch(hold)
+
+    def end(self, hold):
+        self.processes[hold].popen.terminate()
+
+    def believed(self):
+        for hold, process in list(self.processes.items()):
+            code = process.popen.poll()
+            for word, *rest in process.lines():
+                if word == "started" and not hold.token:
+                    hold.hear("in", rest[0])
+                    self.works[hold] = rest[1] if rest[1:] else process.popen.pid
+                elif word == "stopped":
+                    self.works.pop(hold, None)
+            if hold in self.works and not is_running(self.works[hold]):
+                del self.works[hold]
+            if hold.token and hold not in self.works:
+                hold.hear("lost", process.errors())
+            if code is not None:
+                hold.hear("out" if hold.token else "failed", f"exit {code}: {process.errors()}")
+            if hold.state == "done":
+                del self.processes[hold]
+        return list(self.works)
+
+
+def is_running(pid):
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/stat", "rb") as stat:
+        return stat.read().rsplit(b")", 1)[1].split()[0] not in b"ZX"
+    return False
+
+
+def command_line(bed, address):
+    def launch(hold):
+        words = {
+            "lock": ["hold", hold.key],
+            "fair": ["hold", hold.key, "--fair"],
+            "semaphore": ["hold", hold.key, "--limit", str(hold.limit)],
+            "quota": ["hold", hold.id, "--permit", f"{hold.key}=1",
+                      "--permit", f"all={hold.limit}"],
+            "election": ["elect", hold.key, "--meta", hold.id],
+        }[hold.kind]
+        return Process(bed, hold.id, [f"{bed.build}/tenure", *words, "--ttl", "10s", "--wait",
+                                      f"{hold.wait_ms}ms", "--socket", address, "--", *WORK], {})
+    return Program("cli", KINDS[:5], launch)
+
+
+def libraries(bed, address):
+    def driver(name, kinds, *command, **environment):
+        return Driver(name, kinds, Process(bed, name, [*command, address], environment))
+
+    yield command_line(bed, address)
+    yield driver("c", KINDS[:4], f"{os.environ['TENURE_BUILD']}/holder_driver",
+                 LD_LIBRARY_PATH=bed.build)
+    for flavour in ("blocking", "asyncio", "uvloop"):
+        yield driver(flavour, KINDS, sys.executable, f"{HERE}/driver.py", flavour,
+                     PYTHONPATH=f"{bed.source}/client/python", PYTHONDONTWRITEBYTECODE="",
+                     PYTHONPYCACHEPREFIX=f"{os.environ['TENURE_BUILD']}/holders/pycache")
+
+
+def go_program(folder, target, name):
+    """Builds a Go program into the build directory, unless it is up to date."""
+    search = f"/usr/lib/go/bin:{os.environ['PATH']}:/usr/local/go/bin"
+    program = f"{os.environ['TENURE_BUILD']}/holders/{name}{folder.replace('/', '-')}"
+    os.makedirs(os.path.dirname(program), exist_ok=True)
+    with open(f"{program}.lock", "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        subprocess.run([shutil.which("go", path=search), "build", "-buildvcs=false", "-o", program,
+                        target], cwd=folder, check=True)
+    return program
+
+
+def examples(bed):
+    folder = f"{bed.source}/client/examples/http"
+    files = "TENURE_TOKEN_FILE", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS", "CURL_CA_BUNDLE"
+    environment = {"TENURE_HTTP": f"https://{HTTP_NAME}:{HTTP_PORT}", "NO_PROXY": "*",
+                   "no_proxy": "*", **dict.fromkeys(files, bed.token_file)}
+
+    def example(name, command, work):
+        def launch(hold):
+            return Process(bed, hold.id, [*command, "lock", hold.key, *work], environment)
+        return Program(name, ("fair",), launch, is_example=True)
+
+    yield example("lock.sh", [f"{folder}/lock.sh"], WORK)
+    yield example("lock.go", [go_program(folder, "lock.go", "example")], ["600"])
+    if shutil.which("node"):
+        yield example("lock.mjs", ["node", f"{folder}/lock.mjs"], ["600"])
+    else:
+        warnings.warn("lock.mjs takes no part: `scripts/setup --all` installs Node")

@@ -1,0 +1,193 @@
+/* The driver of the C library; README.md has its protocol. One keeper renews all holds, and each
+ * wait and each release has a thread. */
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "client/tenure.h"
+
+#define TTL_MS            10000u
+#define CLAIM_WAIT_MS_MAX 50000u /* a claim's deadline, at most a minute, must cover its wait */
+#define HOLDS_MAX         32u
+#define NS_PER_MS         1000000u
+
+struct hold {
+    struct tenure_keeper *keeper;
+    char id[64];
+    char kind[16];
+    char key[64];
+    uint64_t limit;
+    uint64_t wait_ms;
+    struct tenure_item item; /* of its lease */
+    atomic_bool is_in;
+};
+
+struct driver {
+    struct tenure_keeper *keeper;
+    struct hold holds[HOLDS_MAX];
+    atomic_uint count;
+};
+
+static void require(bool condition)
+{
+    if (!condition) {
+        abort();
+    }
+}
+
+static void on_event(void *ctx, const struct tenure_event *event)
+{
+    struct driver *driver = ctx;
+    for (unsigned i = 0; i < driver->count && event->kind == TENURE_EVENT_LOST; i++) {
+        if (strcmp(driver->holds[i].item.key, event->verdict.key) == 0) {
+            (void)printf("lost %s\n", driver->holds[i].id);
+        }
+    }
+}
+
+/* The library has no plain lock, so this repeats a waiting claim, as a program would. */
+static enum tenure_error claim(struct hold *hold, struct tenure_reply **out_reply,
+                               struct tenure_failure *out_failure)
+{
+    uint64_t end_ns = tenure_now_ns() + hold->wait_ms * NS_PER_MS;
+    const struct tenure_call call = {.ttl_ms = TTL_MS,
+                                     .wait_ms = CLAIM_WAIT_MS_MAX,
+                                     .deadline_ms = CLAIM_WAIT_MS_MAX + TENURE_DEADLINE_MS_DEFAULT,
+                                     .items = &hold->item,
+                                     .item_count = 1};
+    for (;;) {
+        enum tenure_error error = tenure_keeper_claim(hold->keeper, &call, out_reply, out_failure);
+        bool is_refused =
+            error == TENURE_ERROR_NONE && (*out_reply)->outcomes[0].kind == TENURE_OUTCOME_HELD;
+        bool may_pass = error == TENURE_ERROR_UNAVAILABLE || error == TENURE_ERROR_UNKNOWN;
+        if (!(is_refused || may_pass) || tenure_now_ns() >= end_ns) {
+            return error;
+        }
+        if (is_refused) {
+            tenure_reply_free(*out_reply);
+        }
+        (void)usleep(100000);
+    }
+}
+
+static enum tenure_error acquire(struct hold *hold, struct tenure_reply **out_reply,
+                                 struct tenure_failure *out_failure)
+{
+    bool is_quota = strcmp(hold->kind, "quota") == 0;
+    const struct tenure_permit permits[] = {{.key = hold->key, .limit = is_quota ? 1 : hold->limit},
+                                            {.key = "all", .limit = hold->limit}};
+    size_t permit_count = is_quota ? 2 : 1;
+    const struct tenure_permit_call ask = {
+        .call = {.ttl_ms = TTL_MS, .wait_ms = hold->wait_ms, .items = &hold->item, .item_count = 1},
+        .permits = permits,
+        .permit_count = hold->item.key == hold->id ? permit_count : 0,
+        .never_reestablish = true,
+    };
+    return tenure_keeper_acquire(hold->keeper, &ask, out_reply, out_failure);
+}
+
+static void *wait_for_hold(void *ctx)
+{
+    struct hold *hold = ctx;
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    enum tenure_error error = strcmp(hold->kind, "lock") == 0 ? claim(hold, &reply, &failure)
+                                                              : acquire(hold, &reply, &failure);
+    if (error != TENURE_ERROR_NONE) {
+        (void)printf("failed %s %s: %s\n", hold->id, tenure_error_name(error), failure.message);
+        return NULL;
+    }
+    if (reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED) {
+        hold->is_in = true;
+        (void)printf("in %s %" PRIu64 "\n", hold->id, reply->outcomes[0].token);
+    } else {
+        (void)printf("failed %s %s\n", hold->id, tenure_outcome_name(reply->outcomes[0].kind));
+    }
+    tenure_reply_free(reply);
+    return NULL;
+}
+
+static void *release_hold(void *ctx)
+{
+    struct hold *hold = ctx;
+    const struct tenure_call call = {.items = &hold->item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    if (tenure_keeper_release(hold->keeper, &call, &reply, NULL) == TENURE_ERROR_NONE) {
+        tenure_reply_free(reply);
+    }
+    (void)printf("out %s\n", hold->id);
+    return NULL;
+}
+
+static void start_thread(void *(*run)(void *ctx), struct hold *hold)
+{
+    pthread_t thread;
+    require(pthread_create(&thread, NULL, run, hold) == 0 && pthread_detach(thread) == 0);
+}
+
+static void start_hold(struct driver *driver, const char *order)
+{
+    require(driver->count < HOLDS_MAX);
+    struct hold *hold = &driver->holds[driver->count];
+    int len = 0;
+    require(sscanf(order, "hold %63s %15s %63s%n", hold->id, hold->kind, hold->key, &len) == 3);
+    char *rest = NULL;
+    hold->limit = strtoull(order + len, &rest, 10);
+    hold->wait_ms = strtoull(rest, NULL, 10);
+    hold->keeper = driver->keeper;
+    bool has_permits = strcmp(hold->kind, "semaphore") == 0 || strcmp(hold->kind, "quota") == 0;
+    hold->item.key = has_permits ? hold->id : hold->key;
+    driver->count++;
+    start_thread(wait_for_hold, hold);
+}
+
+static void end_hold(struct driver *driver, const char *id)
+{
+    for (unsigned i = 0; i < driver->count; i++) {
+        if (strcmp(driver->holds[i].id, id) == 0) {
+            driver->holds[i].is_in = false;
+            start_thread(release_hold, &driver->holds[i]);
+        }
+    }
+}
+
+static void check_holds(struct driver *driver)
+{
+    char line[HOLDS_MAX * sizeof driver->holds[0].id + 1] = "";
+    size_t len = 0;
+    for (unsigned i = 0; i < driver->count; i++) {
+        const struct hold *hold = &driver->holds[i];
+        if (hold->is_in && tenure_keeper_holds(driver->keeper, NULL, hold->item.key)) {
+            len += (size_t)snprintf(line + len, sizeof line - len, " %s", hold->id);
+        }
+    }
+    (void)printf("holds%s\n", line);
+}
+
+int main(int argc, char **argv)
+{
+    require(argc == 2);
+    struct driver driver = {0};
+    struct tenure_client *client = NULL;
+    const struct tenure_options options = {.socket = argv[1]};
+    const struct tenure_keeper_options listener = {.on_event = on_event, .ctx = &driver};
+    (void)setvbuf(stdout, NULL, _IOLBF, 0);
+    require(tenure_client_create(&options, &client, NULL) == TENURE_ERROR_NONE);
+    require(tenure_keeper_create(client, &listener, &driver.keeper, NULL) == TENURE_ERROR_NONE);
+    char order[256];
+    while (fgets(order, sizeof order, stdin) != NULL) {
+        order[strcspn(order, "\n")] = '\0';
+        if (strncmp(order, "hold ", strlen("hold ")) == 0) {
+            start_hold(&driver, order);
+        } else if (strncmp(order, "end ", strlen("end ")) == 0) {
+            end_hold(&driver, order + strlen("end "));
+        } else {
+            check_holds(&driver);
+        }
+    }
+    _exit(0); /* threads may still wait */
+}

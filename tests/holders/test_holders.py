@@ -1,0 +1,63 @@
+"""The table: each path with each fault. README.md says what a cell checks."""
+import itertools
+import time
+
+import pytest
+
+import clients
+from bed import HANG_S, Bed
+from faults import FAULTS, OUTAGES
+from paths import PATHS
+from trial import Trial
+
+EVERY_PATH = ("socket", "list", "moving", "silent", "roundrobin", "leastconn", "source", "manual")
+EVERY_FAULT = ("killed", "restarted", "frozen", "cut", "unreachable", "leader_dies", "rotated")
+MEANINGLESS = {
+    ("socket", "unreachable"): "no network lies between a client and its socket",
+    ("socket", "rotated"): "a socket's path names no token; socket_token-rotated has one",
+}
+MORE = [
+    ("socket_token", "rotated"), ("socket_token", "restarted_rotated"),
+    ("list", "restarted_rotated"),
+    # Where a client can move to another node, it does not matter how soon a killed one returns.
+    ("socket", "crashed"), ("source", "crashed"),
+    # Elsewhere the victim is a follower.
+    *(("list", f"leading_{fault}") for fault in ("killed", "restarted", "frozen", "cut")),
+]
+QUICK = [("socket", "restarted"), ("list", "frozen"), ("silent", "killed")]
+CELLS = [pytest.param(*cell, marks=[pytest.mark.quick] if cell in QUICK else [])
+         for cell in [*itertools.product(EVERY_PATH, EVERY_FAULT), *MORE]
+         if cell not in MEANINGLESS]
+
+
+@pytest.mark.time_bound
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("path_name, fault_name", CELLS)
+def case_holders(path_name, fault_name):
+    fault, path_class = fault_name.removeprefix("leading_"), PATHS[path_name]
+    with Bed() as bed:
+        bed.start(path_class.node_count, path_class.spare_count)
+        path = path_class(bed)
+        with path.steering():
+            examples = list(clients.examples(bed)) if path.has_http else []
+            trial = Trial(bed, list(clients.libraries(bed, path.address())), examples,
+                          is_promised=not (path.is_pinned and fault in OUTAGES))
+            trial.line_up()
+        path.disturb(trial.watch)
+        if fault == fault_name:
+            bed.let_follow()
+        else:
+            bed.let_lead(bed.victim)
+        trial.await_renewals()
+        with FAULTS[fault](bed, path, trial.watch):
+            trial.outlast()
+            trial.await_notices()
+            trial.hand_over(trial.promised)
+        path.heal()
+        bed.cluster.wait_ready(deadline_s=HANG_S)
+        trial.hand_over(trial.queues)
+        trial.check_order()
+        trial.check_nothing_left()
+        trial.conclude()
+    return (f"{sum(bool(hold.token) for hold in trial.holds)} of {len(trial.holds)} entered; "
+            f"done {time.monotonic() - trial.fault_s:.1f} s after the fault")

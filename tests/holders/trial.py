@@ -1,0 +1,219 @@
+"""Who holds and waits for what in a cell, and the checks that every cell makes.
+
+Safety is judged without a clock, so load cannot fake a finding. A look first reads the cluster's
+leases, and then asks the clients what they believe. A hold that was in before the look, and is
+believed in after the read, was believed in at the instant of the read.
+"""
+import collections
+import time
+
+from bed import HANG_S
+from clients import KINDS
+from harness import TestFailure, check_time
+
+TTL_S = 10
+PLACES = 2  # of a semaphore
+WAITS_MS = (50_000, 600_000)  # of the first waiter and the second: one request, and many
+LOOK_S = 0.25
+
+
+class Hold:
+    """One client's wait for one key, and then its lease."""
+
+    def __init__(self, client, queue, role, wait_ms):
+        self.client, self.kind, self.key = client, queue.kind, queue.key
+        self.limit, self.wait_ms = queue.limit, wait_ms
+        self.id = f"{client.name}-{role}-{queue.key}"
+        self.state = "new"  # then waiting, in, perhaps lost, ending, and done
+        self.token = self.ticket = self.started_s = self.failure = self.loss = None
+        self.is_confirmed = False  # whether a look has counted it as a holder
+
+    def start(self):
+        self.state, self.started_s = "waiting", time.monotonic()
+        self.client.start(self)
+
+    def end(self):
+        self.state = "ending"
+        self.client.end(self)
+
+    def hear(self, word, text):
+        if word == "in":
+            self.state, self.token = "in", int(text)
+        elif word == "lost":
+            self.loss = self.loss or text or "reported"
+        elif word == "failed":
+            self.state, self.failure = "done", text
+        elif self.state == "ending":
+            self.state = "done"
+
+    def has_waited_enough(self):
+        """On a slow machine the shorter wait may run out, which is no fault."""
+        return time.monotonic() - self.started_s >= self.wait_ms / 1000
+
+
+class Queue:
+    """A key whose places are all held, and its waiters. Each of them is another client."""
+
+    def __init__(self, kind, clients, waits_ms):
+        self.kind, self.key = kind, f"{kind}.{clients[0].name}"
+        self.places = PLACES if kind == "semaphore" else 1
+        self.limit = len(clients) if kind == "quota" else self.places
+        self.holders = [Hold(client, self, "holds", WAITS_MS[-1])
+                        for client in clients[:self.places]]
+        self.waiters = [Hold(client, self, "awaits", wait_ms)
+                        for client, wait_ms in zip(clients[self.places:], waits_ms)]
+        self.holds = self.holders + self.waiters
+
+    def having(self, *states):
+        return [hold for hold in self.holds if hold.state in states]
+
+
+def queues_of(clients, waits_ms):
+    """Each client holds one key of each of its kinds, and waits for those of its neighbours."""
+    for kind in KINDS:
+        ring = [client for client in clients if kind in client.kinds]
+        for first in range(len(ring)):
+            yield Queue(kind, ring[first:] + ring[:first], waits_ms)
+
+
+class Trial:
+    """The libraries and the command line share keys. The HTTP examples have their own, because
+    they promise less: they have a TTL of 5 s and one URL, and read their token once."""
+
+    def __init__(self, bed, libraries, examples, is_promised):
+        self.bed, self.clients = bed, libraries + examples
+        self.library_queues = list(queues_of(libraries, WAITS_MS))
+        self.queues = self.library_queues + list(queues_of(examples, WAITS_MS[-1:]))
+        self.promised = self.library_queues if is_promised else []  # keep leases and places
+        self.holds = [hold for queue in self.queues for hold in queue.holds]
+        self.findings = {}  # the first of each subject
+        self.fault_s = time.monotonic()
+
+    def find(self, subject, text):
+        self.findings.setdefault(subject, f"{time.monotonic() - self.fault_s:+.1f} s: {text}")
+
+    def conclude(self, *more):
+        if lines := [*(f"{subject} at {text}" for subject, text in self.findings.items()), *more]:
+            raise TestFailure("\n".join([f"{len(lines)} findings", *lines]))
+
+    def look(self):
+        were_in = [hold for hold in self.holds if hold.state == "in"]
+        tokens = {lease["token"] for lease in self.bed.ask("list")["leases"]}
+        believed = {hold for client in self.clients for hold in client.believed()}
+        holders = collections.defaultdict(list)
+        for hold in were_in:
+            if hold not in believed:
+                hold.state = "lost"
+            elif hold.token not in tokens and hold.client.is_example:
+                check_time(False, f"{hold.id} works on")  # its timer has a margin of 50 ms
+            else:
+                hold.is_confirmed = True
+                holders[hold.key].append(hold.id)
+                if hold.token not in tokens:
+                    self.find(f"{hold.id} is UNSAFE", "it believes in a lease that has ended")
+        for queue in self.queues:
+            if len(holders[queue.key]) > queue.places:
+                self.find(f"{queue.key} has TOO MANY HOLDERS", holders[queue.key])
+            for hold in queue.holds:
+                self.judge(hold, queue in self.promised)
+
+    def judge(self, hold, is_promised):
+        if hold.state == "lost" and is_promised:
+            self.find(f"{hold.id} lost its lease", hold.loss or "")
+        if hold.state == "lost" and hold.loss:
+            hold.end()
+        if hold.failure and not hold.client.is_example and not hold.has_waited_enough():
+            self.find(f"{hold.id} gave up", hold.failure)
+
+    def watch_until(self, pending, what):
+        """Looks until `pending` returns nothing. It returns the holds that are waited for."""
+        end_s = time.monotonic() + HANG_S
+        while True:
+            self.look()
+            if not (left := pending()):
+                return
+            if time.monotonic() > end_s:
+                self.conclude(f"not within {HANG_S} s: {what}: " + ", ".join(
+                    f"{hold.id} ({hold.state})" if isinstance(hold, Hold) else str(hold)
+                    for hold in left))
+            time.sleep(LOOK_S)
+
+    def watch(self, seconds):
+        end_s = time.monotonic() + seconds
+        self.watch_until(lambda: [] if time.monotonic() >= end_s else [seconds], "time passes")
+
+    def tickets(self, queue):
+        return [waiter["ticket"] for waiter in self.bed.ask("describe", key=queue.key)["waiters"]]
+
+    def line_up(self):
+        """Starts the holders, and then one waiter of each key at a time."""
+        self.look()  # which waits until the drivers have started
+        for queue in self.queues:
+            for hold in queue.holders:
+                hold.start()
+        self.watch_until(lambda: [hold for hold in self.holds if hold.state == "waiting"],
+                         "the holders enter")
+        for place in range(len(WAITS_MS)):
+            turn = {queue: queue.waiters[place] for queue in self.queues if queue.waiters[place:]}
+            for hold in turn.values():
+                hold.start()
+            self.watch_until(lambda: [hold for queue, hold in turn.items()
+                                      if self.lacks_ticket(queue, hold)], "the waiters queue")
+        self.conclude()
+
+    def lacks_ticket(self, queue, hold):
+        if hold.ticket or hold.kind == "lock" or hold.state != "waiting":
+            return False
+        known = {waiter.ticket for waiter in queue.waiters}
+        hold.ticket = next((each for each in self.tickets(queue) if each not in known), None)
+        return not hold.ticket
+
+    def await_renewals(self):
+        """Returns shortly before most leases are due for renewal, when a fault hurts most."""
+        left_s = sorted(lease["ms_left"] / 1000 for lease in self.bed.ask("list")["leases"]
+                        if lease["ttl_ms"] == TTL_S * 1000)
+        self.watch(left_s[len(left_s) // 4] - TTL_S * 2 / 3 - 2 * LOOK_S)
+        self.fault_s = time.monotonic()
+
+    def outlast(self):
+        """Watches until every lease and ticket from before the fault was renewed or has expired."""
+        end_ms = self.bed.ask("count")["clock_ms"] + TTL_S * 1000
+        self.watch_until(lambda: [] if self.bed.ask("count")["clock_ms"] > end_ms else [end_ms],
+                         "the cluster's clock advances")
+        for queue in self.promised:
+            tickets = self.tickets(queue)
+            for hold in queue.having("waiting"):
+                if hold.ticket and hold.ticket not in tickets and not hold.has_waited_enough():
+                    self.look()
+                    if hold.state == "waiting" and not queue.having("lost", "ending", "done"):
+                        self.find(f"{hold.id} lost its place", f"{hold.ticket} not in {tickets}")
+
+    def await_notices(self):
+        """Each holder whose lease has ended is told so while the fault lasts."""
+        def untold():
+            tokens = {lease["token"] for lease in self.bed.ask("list")["leases"]}
+            return [hold for hold in self.holds
+                    if hold.state == "lost" or hold.state == "in" and hold.token not in tokens]
+        self.watch_until(untold, "the holders are told of their loss")
+
+    def hand_over(self, queues):
+        """Frees one place of each key at a time, until everybody has been in and out."""
+        def step():
+            for queue in queues:
+                inside = queue.having("in")
+                is_full = len(inside) == queue.places or not queue.having("waiting")
+                if inside and is_full and all(hold.is_confirmed for hold in inside):
+                    inside[0].end()
+            return [hold for queue in queues for hold in queue.holds if hold.state != "done"]
+        self.watch_until(step, "everybody has had a turn")
+
+    def check_order(self):
+        for queue in self.promised:
+            tokens = [hold.token for hold in queue.waiters if hold.ticket and hold.token]
+            if tokens != sorted(tokens):
+                self.find(f"{queue.key} is out of order", [hold.id for hold in queue.waiters])
+
+    def check_nothing_left(self):
+        """The drivers still run, so a forgotten renewal or wait would go on for ever."""
+        self.watch_until(lambda: self.bed.ask("list")["leases"] + self.bed.ask("queues")["queues"],
+                         "nothing is left")
