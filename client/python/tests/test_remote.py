@@ -219,8 +219,12 @@ def test_a_resolver_that_hangs_holds_up_neither_the_loop_nor_a_deadline(token, m
         calls = (client.claim("a", ttl_ms=LONG_MS, wait_ms=number) for number in range(5))
         return await asyncio.gather(*calls, return_exceptions=True)
 
+    def hang():
+        ended.wait(60)
+        return []
+
     lookups, ended = [], threading.Event()
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: lookups.append(1) or ended.wait(60))
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: lookups.append(1) or hang())
     with Stopwatch() as watch:
         errors = asyncio.run(main())
     ended.set()

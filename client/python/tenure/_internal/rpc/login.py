@@ -32,6 +32,7 @@ from tenure._internal.rpc.url import TOKEN
 from tenure.errors import DeniedError, TenureError, UnavailableError
 from tenure.results import Fields
 
+_HELLO = Request("hello", version=PROTOCOL_VERSION)
 _FILE_LEN_MAX = 64 * 1024
 _FIRST_LINE = re.compile(rb"(?:\xef\xbb\xbf)?\s*(%s)[ \t\r]*(?:\n|$)" % TOKEN.pattern)
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]*-----END CERTIFICATE-----")
@@ -101,20 +102,16 @@ class TokenConnection(Connection):
         self._file = file
         self._used = used
 
-    async def log_in(self, until_ns: int) -> Fields | TenureError:
-        """The answer to ``hello``. After an error the connection is of no use."""
-        request = Request("hello", version=PROTOCOL_VERSION)
-        hello = _Secret(encode_request(request, PROBE_NUMBER, None, {"!token": self._used.token}))
-        error = await self.send(hello, until_ns)
-        if error is not None:
-            return error
+    def login_message(self) -> bytes:
+        """The ``hello`` that has the token."""
+        return _Secret(encode_request(_HELLO, PROBE_NUMBER, None, {"!token": self._used.token}))
+
+    def login_result(self) -> Fields | TenureError | None:
+        """The answer to it, once it has been read. After an error the connection is of no use."""
         try:
-            while (reply := self.next_reply()) is None:
-                if self.reader.is_ended:
-                    return not_connected()
-                if not await self.listen(until_ns):
-                    return UnavailableError("no answer to hello", status="NOT_CONNECTED")
-            fields = reply.error or answers.fields(decode_result(request, reply.result, 0))
+            if (reply := self.next_reply()) is None:
+                return not_connected() if self.reader.is_ended else None
+            fields = reply.error or answers.fields(decode_result(_HELLO, reply.result, 0))
         except BrokenReply:
             return not_connected()
         self.reader.clear()
@@ -139,7 +136,11 @@ async def log_in_locally(
         return connected
     connection = TokenConnection(connected, runtime, file, used)
     try:
-        hello = await connection.log_in(deadline_ns)
+        hello: Fields | TenureError | None
+        hello = await connection.send(connection.login_message(), deadline_ns)
+        while hello is None and (hello := connection.login_result()) is None:
+            if not await connection.listen(deadline_ns):
+                hello = UnavailableError("no answer to hello", status="NOT_CONNECTED")
     except BaseException:
         connection.close()
         raise

@@ -9,24 +9,32 @@ from __future__ import annotations
 import contextlib
 import random
 import socket
+import sys
 import threading
-from typing import Any, Iterable
+import weakref
+from typing import Any, Iterable, NamedTuple
 
 from tenure._internal.rpc.process import now_ns
-from tenure._internal.rpc.runtime import Latch, Runtime
 from tenure._internal.rpc.session import NS_PER_MS
-from tenure.errors import TenureError, UnavailableError
 
 SILENCE_NS = 2000 * NS_PER_MS
-"""How long a node may take to accept a connection and answer ``hello``."""
+"""How long a node may take to answer ``hello``, beyond the round trip."""
+
+_LOOKUP_PAUSE_NS = 500 * NS_PER_MS  # between the starts of two lookups of one name
+
+
+class Address(NamedTuple):
+    """One address of a host. If it is a load balancer's, it leads to several nodes."""
+
+    host: Host
+    family: int
+    place: Any
 
 
 class Node:
-    """One address of a host. An instant is 0 while there is none."""
+    """A node as it is reached at one address. An instant is 0 while there is none."""
 
-    def __init__(self, host: Host, family: int, address: Any) -> None:
-        self.host = host
-        self.family = family
+    def __init__(self, address: Address) -> None:
         self.address = address
         self.checked_ns = 0
         """When the node last answered ``hello``."""
@@ -39,95 +47,63 @@ class Node:
         """The client has failed over, and gives up the requests that this node has."""
         self._last_asked_ns = 0
 
-    def ask(self) -> int:
-        """Notes that the node owes an answer, and returns by when."""
+    def ask(self) -> None:
+        """Notes that the node owes an answer."""
         at_ns = now_ns()
         if not self.asked_ns or at_ns - self._last_asked_ns > SILENCE_NS:  # Nobody has listened.
             self.asked_ns = at_ns
         self._last_asked_ns = at_ns
-        return self.asked_ns + SILENCE_NS
-
-
-class _Lookup:
-    """Resolves a name in a thread of its own, since the system's resolver cannot be interrupted."""
-
-    def __init__(self, name: str, port: int) -> None:
-        self.end_ns = now_ns() + SILENCE_NS
-        self.found: list[Any] = []
-        self.failure = "the lookup of its name takes too long"
-        self.is_done = False
-        self.waiters: set[Latch] = set()
-        self.thread = threading.Thread(
-            target=self._run, args=(name, port), name="tenure-dns", daemon=True
-        )
-
-    def _run(self, name: str, port: int) -> None:
-        try:
-            self.found = socket.getaddrinfo(name.encode(), port, type=socket.SOCK_STREAM)
-        except OSError as error:
-            self.failure = error.strerror or str(error)
-        finally:
-            self.is_done = True
-            for waiter in list(self.waiters):
-                waiter.open()
 
 
 class Host:
-    """A name or address of the URL. ``nodes`` has its addresses that have not failed yet."""
+    """A name or address of the URL. ``addresses`` are those of the last lookup that succeeded."""
 
     def __init__(self, name: str, port: int) -> None:
         self.name = name
         self.port = port
-        self.nodes: tuple[Node, ...] = ()
-        self._lookup: _Lookup | None = None
-        self._found: list[Any] = []  # by the last lookup that succeeded
+        self.addresses: tuple[Address, ...] = ()
+        self.failure = ""
+        """Why a name has no addresses."""
+        self.is_stale = True
+        self._lookup: threading.Thread | None = None
+        self._next_lookup_ns = 0
+        for family in (socket.AF_INET, socket.AF_INET6):
+            with contextlib.suppress(OSError):
+                socket.inet_pton(family, name)
+                self.addresses = (Address(self, family, (name, port)),)
+        self._is_name = not self.addresses
 
     def __str__(self) -> str:
         return f"[{self.name}]:{self.port}" if ":" in self.name else f"{self.name}:{self.port}"
 
-    async def resolve(self, runtime: Runtime, deadline_ns: int) -> TenureError | None:
-        """Fills ``nodes`` if it is empty. If the lookup fails, the last addresses are used again.
-        """
-        if self.nodes:
-            return None
-        failure = None if self._parse_address() else await self._look_up(runtime, deadline_ns)
-        if not self._found:
-            return UnavailableError(f"{failure}", status="NOT_CONNECTED")
-        nodes = [Node(self, family, address) for family, *_, address in self._found]
-        random.shuffle(nodes)
-        self.nodes = self.nodes or tuple(nodes)
-        return None
-
-    def _parse_address(self) -> bool:
-        for family in (socket.AF_INET, socket.AF_INET6):
-            with contextlib.suppress(OSError):
-                socket.inet_pton(family, self.name)
-                self._found = [(family, (self.name, self.port))]
+    def refresh(self) -> bool:
+        """Starts a lookup if one is due, and returns True while one is under way. It runs in a
+        thread, since the resolver cannot be interrupted, and all callers share it."""
+        if self._lookup is not None and self._lookup.is_alive():  # It is dead after a fork.
+            return True
+        if not (self._is_name and self.is_stale and now_ns() >= self._next_lookup_ns):
+            return False
+        self.is_stale, self._next_lookup_ns = False, now_ns() + _LOOKUP_PAUSE_NS
+        self.failure = "the lookup of its name takes too long"
+        with contextlib.suppress(RuntimeError):  # There is no thread left, or the program exits.
+            if not sys.is_finalizing():  # Thread.start would wait for ever.
+                self._lookup = threading.Thread(target=self._find, name="tenure-dns", daemon=True)
+                self._lookup.start()
                 return True
+        if not self.addresses:
+            self._find()
         return False
 
-    async def _look_up(self, runtime: Runtime, deadline_ns: int) -> str:
-        """All callers share one lookup, so a resolver that hangs costs one thread."""
-        lookup = self._lookup
-        if lookup is None or not (lookup.is_done or lookup.thread.is_alive()):  # dead after a fork
-            lookup = _Lookup(self.name, self.port)
-            if runtime.latch().is_stranded:  # Thread.start would wait for ever.
-                return "the interpreter is exiting"
-            try:
-                lookup.thread.start()
-            except RuntimeError as error:
-                return f"cannot start a thread for the lookup of its name: {error}"
-            self._lookup = lookup
-        done = runtime.latch()
-        lookup.waiters.add(done)
+    def _find(self) -> None:
         try:
-            if not lookup.is_done:
-                await done.wait(min(deadline_ns, lookup.end_ns))
-        finally:
-            lookup.waiters.discard(done)
-        if lookup.is_done:
-            self._lookup, self._found = None, lookup.found or self._found
-        return lookup.failure
+            # A name as bytes needs no import of the codec ``idna``, which a fork could interrupt.
+            found = socket.getaddrinfo(self.name.encode(), self.port, type=socket.SOCK_STREAM)
+        except OSError as error:
+            self.failure = error.strerror or str(error)
+            return
+        new = [Address(self, family, place) for family, *_, place in found]
+        random.shuffle(new)
+        self.addresses = tuple(dict.fromkeys([one for one in self.addresses if one in new] + new))
 
 
 class Nodes:
@@ -138,31 +114,40 @@ class Nodes:
         random.shuffle(shuffled)
         self.hosts = tuple(shuffled)
         self.chosen: Node | None = None
+        self.login_ns = 0
+        """How long the last connection that was chosen took to open; 0 before the first."""
+        self.redials: weakref.WeakSet[object] = weakref.WeakSet()
+        """The additional attempts that all searches have open."""
+        self._known: weakref.WeakValueDictionary[object, Node] = weakref.WeakValueDictionary()
+
+    def meet(self, new: Node, node_id: object) -> Node:
+        """For a connection that has logged in: the node that all connections to it share."""
+        node = self._known.get((new.address, node_id))
+        if node is None or node.is_left:
+            node = self._known[new.address, node_id] = new
+        node.checked_ns, node.asked_ns = new.checked_ns, 0
+        node.leaderless_ns = new.leaderless_ns and (node.leaderless_ns or new.leaderless_ns)
+        return node
 
     def choose(self, node: Node) -> None:
-        """Puts the node first, unless another caller has left it meanwhile."""
-        if node.is_left:
-            return
-        host = node.host
-        host.nodes = (node, *(one for one in host.nodes if one is not node))
-        self.hosts = (host, *(one for one in self.hosts if one is not host))
-        self.chosen = node
+        """Puts the node's address first, unless another caller has left the node meanwhile."""
+        if not node.is_left:
+            host = node.address.host
+            host.addresses = tuple(sorted(host.addresses, key=lambda one: one != node.address))
+            self.hosts = tuple(sorted(self.hosts, key=lambda one: one is not host))
+            self.chosen = node
 
-    def pass_over(self, node: Node) -> None:
-        """New connections go elsewhere. A host without addresses goes last, and is resolved again
-        when its turn comes."""
-        host = node.host
-        host.nodes = tuple(one for one in host.nodes if one is not node)
-        if not host.nodes:
-            self.put_last(host)
-        if self.chosen is node:
-            self.chosen = None
-
-    def put_last(self, host: Host) -> None:
-        """The other hosts are tried before it."""
-        self.hosts = (*(one for one in self.hosts if one is not host), host)
+    def pass_over(self, address: Address) -> None:
+        """The address goes last. All names are looked up again, since any node may have moved."""
+        host = address.host
+        host.addresses = tuple(sorted(host.addresses, key=lambda one: one == address))
+        self.hosts = tuple(sorted(self.hosts, key=lambda one: one is host))
+        for one in self.hosts:
+            one.is_stale = True
 
     def leave(self, node: Node) -> None:
         """Passes the node over, and has its connections given up."""
         node.is_left = True
-        self.pass_over(node)
+        self.pass_over(node.address)
+        if self.chosen is node:
+            self.chosen = None

@@ -21,6 +21,7 @@ from tenure._internal.protocol import rules
 from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.rpc.connection import Connection, connection_count, open_socket
 from tenure._internal.rpc.login import TokenFile, log_in_locally
+from tenure._internal.rpc.process import fork_guard
 from tenure._internal.rpc.runtime import Runtime
 from tenure._internal.rpc.shared import Sharing, Source
 from tenure._internal.rpc.slots import Lane, Slot, open_files_max
@@ -201,7 +202,8 @@ class RenewalConnections:
 
 
 def _new_remote(url: Url) -> Remote:
-    from tenure._internal.rpc.remote import Remote  # A local client does without ``ssl``.
+    with fork_guard():
+        from tenure._internal.rpc.remote import Remote  # A local client does without ``ssl``.
 
     return Remote(url)
 

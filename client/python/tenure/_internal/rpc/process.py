@@ -5,9 +5,11 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
+import sys
+import threading
 import time
 import uuid
-from typing import Callable
+from typing import Callable, ContextManager
 
 NEVER_NS = 2**63
 """Later than any time."""
@@ -26,6 +28,18 @@ def after_fork(function: Callable[[], object]) -> None:
     """Has the function called in each forked child, on a system that can fork."""
     if hasattr(os, "register_at_fork"):
         os.register_at_fork(after_in_child=function)
+
+
+_fork_lock = threading.RLock()  # A signal handler may call the client, or fork, on top of a holder.
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_fork_lock.acquire, after_in_parent=_fork_lock.release)
+after_fork(_fork_lock.release)
+
+
+def fork_guard() -> ContextManager[object]:
+    """A fork waits for the end of this block, so that the child finds no lock of OpenSSL or of an
+    import held. The block must not wait. At exit a thread may have been ended inside one."""
+    return threading.RLock() if sys.is_finalizing() else _fork_lock
 
 
 def _start_process() -> None:

@@ -10,6 +10,8 @@ import contextlib
 import os
 import socket
 import ssl
+from functools import partial
+from typing import Generator
 
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Reply, Request, encode_request, has_unknown_outcome
@@ -21,21 +23,15 @@ from tenure._internal.rpc.connection import (
     lack_of_descriptors,
     raise_if_foreign,
 )
+from tenure._internal.rpc.dial import SEARCH_NS, Attempt, Dial, UntrustedError
 from tenure._internal.rpc.login import Credentials, TokenConnection, TokenFile
-from tenure._internal.rpc.nodes import SILENCE_NS, Node, Nodes
-from tenure._internal.rpc.process import now_ns, process_stamp
+from tenure._internal.rpc.nodes import SILENCE_NS, Address, Node, Nodes
+from tenure._internal.rpc.process import NEVER_NS, fork_guard, now_ns, process_stamp
 from tenure._internal.rpc.runtime import Runtime, is_ready, try_spawn
-from tenure._internal.rpc.session import NS_PER_MS, not_submitted, retryable
+from tenure._internal.rpc.session import NS_PER_MS
 from tenure._internal.rpc.tls import TlsStream
 from tenure._internal.rpc.url import Url
-from tenure.errors import (
-    ERRORS_BY_CODE,
-    DeniedError,
-    IncompatibleError,
-    TenureError,
-    UnavailableError,
-    UnknownError,
-)
+from tenure.errors import IncompatibleError, TenureError, UnavailableError, UnknownError
 from tenure.results import Fields
 
 _ROOT_NAME = "api.tenure.invalid"  # in every certificate from the cluster's root
@@ -45,7 +41,7 @@ _WATCH_QUIET_NS = 2000 * NS_PER_MS  # the same for a watch, which is silent most
 _CONNECTION_QUIET_NS = 5000 * NS_PER_MS  # the same, while other connections hear from the node
 _LEADERLESS_NS = 1000 * NS_PER_MS  # before the other nodes are asked for a leader
 _LOOK_NS = 100 * NS_PER_MS  # between looks at a node that is in doubt
-_SEARCH_NS = 10_000 * NS_PER_MS
+_PAUSE_NS_PER_ATTEMPT = 200 * NS_PER_MS  # the longest pause after a search that has failed
 
 _LEAVING = frozenset(("CLOSING", "QUARANTINED", "UNINITIALISED"))
 _PROBE = encode_request(Request("hello"), PROBE_NUMBER)
@@ -78,68 +74,44 @@ class Remote:
         """Waits until each write that has ended UNKNOWN has either happened or never will."""
         return await self.channels.wait_until_closed(runtime, self.connect, deadline_ns)
 
-    async def connect(
-        self, runtime: Runtime, deadline_ns: int, leaderless: Node | None = None
-    ) -> Connection | TenureError:
-        """Connects to the chosen node, else to the first one with a leader, else to any.
-
-        With ``leaderless`` only another node that has a leader will do.
-        """
-        used = self.token_file.read()
-        if isinstance(used, TenureError):
-            return used
-        context = self._context(used)
-        if isinstance(context, TenureError):
-            return context
-        failures: list[tuple[object, TenureError]] = []
-        best: RemoteConnection | None = None
-        try:
-            for host in self.nodes.hosts:
-                if (error := await host.resolve(runtime, deadline_ns)) is not None:
-                    failures.append((host, error))
-                    self.nodes.put_last(host)
-                for node in host.nodes:
-                    if now_ns() >= deadline_ns or node is leaderless:
-                        continue
-                    made = await self._open(runtime, node, used, context, deadline_ns)
-                    if isinstance(made, TenureError):
-                        if _denies_token(made) or made.status == "NO_MEMORY":
-                            return made
-                        failures.append((host, made))
-                    elif not node.leaderless_ns or node is self.nodes.chosen:
-                        self.nodes.choose(node)
-                        return made
-                    elif best is None and leaderless is None:
-                        best = made
-                    else:
-                        made.close()
-                if now_ns() >= deadline_ns:
-                    break
-            if best is None:
-                return _summary(failures)
-            self.nodes.choose(best.node)
-            made, best = best, None
-            return made
-        finally:
-            if best is not None:
-                best.close()
+    async def connect(self, runtime: Runtime, deadline_ns: int) -> Connection | TenureError:
+        """Connects to the chosen node, else to the first one with a leader, else to any."""
+        if isinstance(dial := self._new_dial(runtime), TenureError):
+            return dial
+        made = await dial.run(runtime, deadline_ns, needs_leader=False)
+        return made if isinstance(made, TenureError) else made[0]
 
     def search(self, runtime: Runtime, leaderless: Node) -> None:
         """Has a worker fail over if another node has a leader. While none has, as in an election,
-        the requests at that node are better off there."""
+        the requests at that node are better off there, and the searches become rarer."""
 
         async def run() -> None:
+            pause_ns = _LOOK_NS
             try:
-                made = await self.connect(runtime, now_ns() + _SEARCH_NS, leaderless)
-                if isinstance(made, Connection):
-                    made.close()
+                if isinstance(dial := self._new_dial(runtime), TenureError):
+                    return
+                made = await dial.run(runtime, NEVER_NS, needs_leader=True)
+                if isinstance(made, TenureError):
+                    pause_ns = min(len(dial.begun) * _PAUSE_NS_PER_ATTEMPT, now_ns() - since_ns)
+                    return
+                made[0].close()
+                if made[1] is not leaderless:
                     self.nodes.leave(leaderless)
             finally:
-                self._next_search_ns = now_ns() + _QUIET_NS
+                self._next_search_ns = now_ns() + max(pause_ns, _LOOK_NS)
 
         if now_ns() >= self._next_search_ns:
-            self._next_search_ns = now_ns() + _SEARCH_NS
+            self._next_search_ns, since_ns = now_ns() + SEARCH_NS, leaderless.leaderless_ns
             try_spawn(runtime, run, "tenure-failover")
+
+    def _new_dial(self, runtime: Runtime) -> Dial | TenureError:
+        if isinstance(used := self.token_file.read(), TenureError):
+            return used
+        with fork_guard():
+            context = self._context(used)
+        if isinstance(context, TenureError):
+            return context
+        return Dial(self.nodes, partial(self._attempt, runtime, used, context))
 
     def _context(self, used: Credentials) -> ssl.SSLContext | TenureError:
         """A CA file is read again after a certificate was refused, since it may have changed."""
@@ -164,39 +136,31 @@ class Remote:
         self._contexts = {root: context}
         return context
 
-    async def _open(
-        self,
-        runtime: Runtime,
-        node: Node,
-        used: Credentials,
-        context: ssl.SSLContext,
-        deadline_ns: int,
-    ) -> RemoteConnection | TenureError:
-        """Passes the node over if the failure is the node's."""
+    def _attempt(
+        self, runtime: Runtime, used: Credentials, context: ssl.SSLContext, address: Address
+    ) -> Attempt:
         try:
-            connecting = socket.socket(node.family, socket.SOCK_STREAM)
+            connecting = socket.socket(address.family, socket.SOCK_STREAM)
         except OSError as error:
             raise_if_foreign(error)
-            return lack_of_descriptors(error, f"cannot connect to {node.host}") or _failure(error)
-        name = _ROOT_NAME if used.root and not self._ca_file else node.host.name.rstrip(".")
-        connection = RemoteConnection(connecting, runtime, self, node, used)
-        silent_ns = max(node.ask(), now_ns() + _LOOK_NS)
+            return lack_of_descriptors(error, "cannot open a socket") or _failure(error)
+        name = _ROOT_NAME if used.root and not self._ca_file else address.host.name.rstrip(".")
+        connection = RemoteConnection(connecting, runtime, self, Node(address), used)
         try:
-            hello = await connection.open(context, name, min(silent_ns, deadline_ns))
+            hello = yield from connection.open(context, name)
         except BaseException:
             connection.close()
             raise
-        failure = hello if isinstance(hello, TenureError) else self._check_cluster(hello, used)
-        if failure is None:
-            return connection
+        if isinstance(hello, TenureError):
+            failure = hello
+        elif (other := self._check_cluster(hello, used)) is not None:
+            failure = other
+        else:
+            connection.node = self.nodes.meet(connection.node, hello.values.get("node_id"))
+            return connection, connection.node
         connection.close()
-        if isinstance(failure, _UntrustedError) and self._ca_file:
+        if isinstance(failure, UntrustedError) and self._ca_file:
             self._contexts = {}
-        if node.asked_ns and now_ns() >= min(node.asked_ns + SILENCE_NS, silent_ns):
-            self.nodes.leave(node)
-        elif now_ns() < deadline_ns and not _denies_token(failure):
-            node.asked_ns = 0
-            self.nodes.pass_over(node)
         return failure
 
     def _check_cluster(self, hello: Fields, used: Credentials) -> TenureError | None:
@@ -235,8 +199,10 @@ class RemoteConnection(TokenConnection):
         self._heard_ns = 0
         self._asked_ns = 0  # when the ``hello`` was sent that has no answer yet
 
-    async def open(self, context: ssl.SSLContext, name: str, until_ns: int) -> Fields | TenureError:
-        """Connects, verifies the node and logs in."""
+    def open(
+        self, context: ssl.SSLContext, name: str
+    ) -> Generator[tuple[socket.socket, bool], None, Fields | TenureError]:
+        """Connects, verifies the node and logs in. It yields as an ``Attempt`` does."""
         try:
             self._stream = tls = TlsStream(self._socket, context, name)
         except ValueError:
@@ -245,33 +211,23 @@ class RemoteConnection(TokenConnection):
             self._socket.setblocking(False)
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             with contextlib.suppress(BlockingIOError):
-                self._socket.connect(self.node.address)
+                self._socket.connect(self.node.address.place)
             while not is_ready(self._socket, to_write=True):
-                if now_ns() >= until_ns:
-                    return _timed_out()
-                await self._runtime.ready(self._socket, until_ns, to_write=True)
+                yield self._socket, True
             if number := self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
                 raise OSError(number, os.strerror(number))
-            if not await self._shake_hands(tls, until_ns):
-                return _timed_out()
+            while not _shake_hands(tls):
+                yield self._socket, tls.must_write
+            began_ns = now_ns()
+            tls.post(self.login_message())
         except OSError as error:
             raise_if_foreign(error)
             return _failure(error)
-        began_ns = now_ns()
-        hello = await self.log_in(until_ns)
-        self._tls, self._round_trip_ns = tls, min(now_ns() - began_ns, _QUIET_NS)
+        while (hello := self.login_result()) is None:
+            yield self._socket, False
+            self.read()
+        self._tls, self._round_trip_ns = tls, min(now_ns() - began_ns, SILENCE_NS)
         return hello
-
-    async def _shake_hands(self, tls: TlsStream, until_ns: int) -> bool:
-        while True:
-            try:
-                tls.shake_hands()
-                return True
-            except BlockingIOError as error:
-                raise_if_foreign(error)
-            if now_ns() >= until_ns:
-                return False
-            await self._runtime.ready(self._socket, until_ns, tls.must_write)
 
     def is_outdated(self) -> bool:
         return self._tls is not None and (self.node.is_left or super().is_outdated())
@@ -330,17 +286,15 @@ class RemoteConnection(TokenConnection):
             self._note_leader(False)
         elif error.status in _LEAVING and self._tls is not None:
             self._remote.nodes.leave(self.node)
-            reply.error = UnavailableError(f"{self.node.host}: {error}", status="NOT_CONNECTED")
+            host = self.node.address.host
+            reply.error = UnavailableError(f"{host}: {error}", status="NOT_CONNECTED")
         super().note(reply)
 
     def _note_leader(self, has_leader: bool) -> None:
         node = self.node
         node.leaderless_ns = 0 if has_leader else node.leaderless_ns or now_ns()
         if not has_leader and now_ns() - node.leaderless_ns >= _LEADERLESS_NS:
-            if node is self._remote.nodes.chosen:
-                self._remote.search(self._runtime, node)
-            elif self._remote.nodes.chosen and not self._remote.nodes.chosen.leaderless_ns:
-                self._remote.nodes.leave(node)
+            self._remote.search(self._runtime, node)
 
     def look_after(self) -> int:
         at_ns, node, tls = now_ns(), self.node, self._tls
@@ -351,7 +305,7 @@ class RemoteConnection(TokenConnection):
         if at_ns < self._heard_ns + pause_ns:
             return self._heard_ns + pause_ns
         since_ns = min(self._asked_ns, node.asked_ns or at_ns)
-        is_silent = 0 < since_ns <= at_ns - SILENCE_NS
+        is_silent = 0 < since_ns <= at_ns - SILENCE_NS - self._round_trip_ns
         if (is_silent or node.is_left) and not is_ready(self._socket, to_write=False):
             self._remote.nodes.leave(node)
             with ignoring_kernel_errors():
@@ -384,38 +338,20 @@ class RemoteConnection(TokenConnection):
             self.give_up(number)
 
 
-class _UntrustedError(DeniedError):
-    """The client has refused one node's certificate. Another node's may be trusted."""
-
-
-def _denies_token(error: TenureError) -> bool:
-    """Every other node would deny it too, and count a wrong secret."""
-    return isinstance(error, DeniedError) and not isinstance(error, _UntrustedError)
-
-
-def _timed_out() -> TenureError:
-    return UnavailableError("no answer", status="NOT_CONNECTED")
+def _shake_hands(tls: TlsStream) -> bool:
+    """Returns True once the handshake is complete."""
+    try:
+        tls.shake_hands()
+    except BlockingIOError as error:
+        raise_if_foreign(error)
+        return False
+    return True
 
 
 def _failure(error: OSError) -> TenureError:
     if isinstance(error, ssl.SSLCertVerificationError):
-        return _UntrustedError(f"its certificate is not trusted: {error.verify_message}")
+        return UntrustedError(f"its certificate is not trusted: {error.verify_message}")
     reason = error.reason if isinstance(error, ssl.SSLError) else error.strerror
     if reason == "WRONG_VERSION_NUMBER":
         reason = "it does not speak TLS"
     return UnavailableError(reason or str(error), status="NOT_CONNECTED")
-
-
-def _summary(failures: list[tuple[object, TenureError]]) -> TenureError:
-    """One error that names each node's. A call retries it if that can help with any node."""
-    if not failures:
-        return not_submitted()
-    errors = [error for _, error in failures]
-    first = next(filter(retryable, errors), errors[0])
-    reasons = "; ".join(dict.fromkeys(f"{host}: {error}" for host, error in failures))
-    return ERRORS_BY_CODE["UNAVAILABLE" if first.code == "UNKNOWN" else first.code](
-        f"cannot connect to any node ({reasons}); check the URL, its token file, and that the "
-        "nodes run with --api",
-        status=first.status,
-        detail=first.detail,
-    )

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import socket
 import ssl
+from typing import cast
 
 from tenure._internal.rpc.connection import NO_SIGNAL
 
@@ -20,7 +21,8 @@ class TlsStream:
     def __init__(self, connected: socket.socket, context: ssl.SSLContext, name: str) -> None:
         self._socket = connected
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
+        # A name as bytes needs no import of the codec ``idna``, which fails at exit.
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, False, cast(str, name.encode()))
         self._unsent = b""  # ciphertext that the socket has not taken yet
         self._record_len = 0  # bytes of the caller's data that are in ``_unsent``
         self.is_mid_message = False

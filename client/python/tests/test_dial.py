@@ -1,0 +1,116 @@
+"""When the search for a node begins which attempt, in virtual time. The attempts are scripted;
+tests/holders has real balancers."""
+
+import socket
+
+import pytest
+
+from tenure import UnavailableError, now_ns
+from tenure._internal.rpc.dial import Dial
+from tenure._internal.rpc.nodes import Node, Nodes
+from tenure._internal.rpc.tasks import TASKS
+
+pytestmark = pytest.mark.pure
+
+LOOK_MS = 20  # An attempt may begin or end so much later than it is due.
+
+
+class Network:
+    """`route(port)` gives the name of the node that an attempt reaches: "good", "silent",
+    "refusing", or any other for one without a leader. `open` has the names of open connections."""
+
+    def __init__(self, world, ports, route, login_ms=0):
+        self.nodes = Nodes(("127.0.0.1", port) for port in ports)
+        self.nodes.hosts = tuple(sorted(self.nodes.hosts, key=lambda host: host.port))
+        self.open, self.begun = [], []
+        self._world, self._route, self._login_ms = world, route, login_ms
+
+    async def dial(self, deadline_ms=5000, needs_leader=False):
+        dial = Dial(self.nodes, self._attempt)
+        return await dial.run(TASKS, now_ns() + deadline_ms * 10**6, needs_leader)
+
+    def _attempt(self, address):
+        name, end_ms = self._route(address.host.port), self._world.ms + self._login_ms
+        self.begun.append(self._world.ms)
+        if name == "refusing":
+            return UnavailableError("refused", status="NOT_CONNECTED")
+        connection = Connection(self.open, name)
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as quiet:
+            try:
+                while name == "silent" or self._world.ms < end_ms:
+                    yield quiet, False
+            except GeneratorExit:
+                connection.close()
+                raise
+        node = Node(address)
+        node.leaderless_ns = 0 if name == "good" else now_ns()
+        return connection, self.nodes.meet(node, name)
+
+
+class Connection:
+    def __init__(self, names, name):
+        names.append(name)
+        self.close = lambda: names.remove(name)
+
+
+def least_connected(network, bad, others):
+    """A balancer whose good node has so many connections of other clients."""
+    return lambda _: bad if network().open.count(bad) < others else "good"
+
+
+@pytest.mark.parametrize("bad, round_ms", [("leaderless", 100), ("silent", 500)])
+async def test_a_balancer_is_dialled_until_it_gives_up_its_bad_node(world, bad, round_ms):
+    network = Network(world, [1], least_connected(lambda: network, bad, 100))
+    network.nodes.login_ns = 1  # It has been connected.
+    await network.dial()
+    assert network.open == ["good"] and len(network.begun) == 101
+    assert 4 * round_ms <= world.ms <= 4 * (round_ms + LOOK_MS)
+
+
+async def test_a_client_that_is_pinned_to_a_node_without_a_leader_searches_once(world):
+    network = Network(world, [1], lambda _: "leaderless")
+    for _ in range(2):
+        await network.dial()
+    assert network.open == ["leaderless"] * 2 and len(network.begun) == 1 + 128 + 1
+    assert isinstance(await network.dial(needs_leader=True), UnavailableError)
+    assert network.open == ["leaderless"] * 2
+
+
+@pytest.mark.parametrize("ports, attempts", [([1], 16), ([1, 2, 3], 3)])
+async def test_an_election_costs_few_attempts(world, ports, attempts):
+    network = Network(world, ports, lambda _: f"leaderless-{len(network.begun) % 3}")
+    await network.dial()
+    assert len(network.open) == 1 and len(network.begun) == attempts
+
+
+async def test_a_call_keeps_half_of_its_time_for_a_node_without_a_leader(world):
+    network = Network(world, [1], lambda _: "leaderless")
+    await network.dial(deadline_ms=100)
+    assert network.open == ["leaderless"] and 50 <= world.ms <= 50 + LOOK_MS
+
+
+@pytest.mark.parametrize("login_ms", [2250, 9000])
+async def test_a_slow_attempt_goes_on_beside_the_next(world, login_ms):
+    network = Network(world, [1, 2, 3], lambda _: "good", login_ms)
+    for number in (1, 2):
+        network.begun.clear()
+        await network.dial(deadline_ms=20_000)
+        assert 0 <= world.ms - number * login_ms <= number * LOOK_MS
+    assert network.open == ["good"] * 2 and len(network.begun) == 3
+
+
+async def test_calls_too_short_to_try_two_addresses_get_past_the_silent_ones(world):
+    network = Network(world, [1, 2, 3], lambda port: "good" if port == 3 else "silent")
+    for port in (1, 2):
+        assert f":{port}: no answer" in str(await network.dial(deadline_ms=100))
+    await network.dial(deadline_ms=100)
+    assert network.open == ["good"] and world.ms == 200
+
+
+async def test_a_node_that_comes_back_is_found_while_another_is_silent(world):
+    def route(port):
+        return "silent" if port == 2 else "good" if port == 1 and world.ms > 1000 else "refusing"
+
+    network = Network(world, [1, 2, 3], route)
+    await network.dial()
+    assert network.open == ["good"] and world.ms <= 1000 + 3 * (500 + LOOK_MS)

@@ -1,0 +1,198 @@
+"""A real node behind names that change, a silent resolver and a slow link, and first connections
+during a fork or at exit."""
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+
+import pytest
+
+from harness import Cluster
+from keeper_bed import WAIT_S, wait_for
+from tenure import Client, aio
+from tenure._internal.rpc.tls import TlsStream
+
+
+@pytest.fixture(scope="module")
+def served():
+    with Cluster(1, with_api=True) as cluster:
+        cluster.token = cluster.token_file()
+        yield cluster
+
+
+def url_of(served, hosts):
+    return f"tenure://{hosts}?token_file={served.token}"
+
+
+class Link:
+    """A port in front of the node. Each piece of the node's takes `delay_s`."""
+
+    def __init__(self, node, delay_s=0):
+        self._target, self._delay_s = ("127.0.0.1", node.api_port), delay_s
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.place = self._listener.getsockname()
+        self.is_silent = False
+        self._sockets = [self._listener]
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def close(self):
+        for one in self._sockets:
+            with contextlib.suppress(OSError), one:
+                one.shutdown(socket.SHUT_RDWR)
+
+    def _accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                self._sockets.append(near := self._listener.accept()[0])
+                if not self.is_silent:
+                    self._sockets.append(far := socket.create_connection(self._target))
+                    for ends in ((near, far, 0), (far, near, self._delay_s)):
+                        threading.Thread(target=self._copy, args=ends, daemon=True).start()
+
+    @staticmethod
+    def _copy(source, target, delay_s):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 16):
+                time.sleep(delay_s)
+                target.sendall(data)
+
+
+@pytest.fixture
+def link(served):
+    with contextlib.ExitStack() as stack:
+        yield lambda **options: stack.enter_context(
+            contextlib.closing(Link(served.nodes[0], **options)))
+
+
+class Resolver:
+    """`places` has the addresses of each name."""
+
+    def __init__(self):
+        self.places, self.asked = {}, []
+        self.answers = threading.Event()
+        self.answers.set()
+
+    def find(self, name, *_, **__):
+        self.answers.wait()
+        self.asked.append(name.decode())
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", place)
+                for place in self.places[name.decode()]]
+
+
+@pytest.fixture
+def resolver(monkeypatch):
+    made, find = Resolver(), socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda name, *rest, **options: (
+        find if name == "127.0.0.1" else made.find)(name, *rest, **options))
+    yield made
+    made.answers.set()
+
+
+@pytest.fixture(params=["blocking", "aio"])
+def connecting(request):
+    """Makes a function that opens a new connection of one client."""
+    async def connect(client):
+        async with client:
+            await client.hello()
+
+    def make(url, deadline_ms=20_000):
+        if request.param == "aio":
+            client = aio.Client(url, deadline_ms=deadline_ms)
+            return lambda: asyncio.run(connect(client))
+        return Client(url, deadline_ms=deadline_ms, connections_idle_max=0).hello
+
+    return make
+
+
+def test_every_name_stays_usable_when_the_resolver_goes_silent(served, link, resolver, connecting):
+    links = {name: link() for name in "abc"}
+    resolver.places = {name: [one.place] for name, one in links.items()}
+    connect = connecting(url_of(served, "a,b,c"))
+    connect()
+    wait_for(lambda: set(resolver.asked) == set("abc"), "all names are looked up")
+    resolver.answers.clear()
+    for name in "ab":
+        links[name].close()
+        connect()
+
+
+def test_a_name_is_looked_up_again_before_its_old_addresses_are_used_up(
+        served, link, resolver, connecting):
+    old = link()
+    resolver.places = {"nodes": [old.place]}
+    silent = [link() for _ in range(60)]  # The deadline has no time for half of them.
+    resolver.places["nodes"] += [one.place for one in silent]
+    connect = connecting(url_of(served, "nodes"), deadline_ms=15_000)
+    connect()
+    for one in (old, *silent):
+        one.is_silent = True
+    resolver.places["nodes"] = [link().place]
+    connect()
+
+
+def test_a_login_may_take_longer_than_a_node_may_be_silent(served, link):
+    assert Client(url_of(served, "%s:%d" % link(delay_s=1.1).place), deadline_ms=60_000).hello()
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_fork_waits_for_a_step_of_a_handshake_in_another_thread(served, monkeypatch):
+    make, inside, has_begun = TlsStream.__init__, threading.Lock(), threading.Event()
+
+    def slowly(*arguments):
+        with inside:  # It stands for a lock of OpenSSL.
+            if not has_begun.is_set():
+                has_begun.set()
+                time.sleep(0.1)
+            make(*arguments)
+
+    monkeypatch.setattr(TlsStream, "__init__", slowly)
+    client = Client(served.url(token_file=served.token), deadline_ms=60_000)
+    thread = threading.Thread(target=client.hello)
+    thread.start()
+    assert has_begun.wait(WAIT_S)
+    if (child := os.fork()) == 0:
+        try:
+            signal.signal(signal.SIGALRM, signal.SIG_DFL)
+            signal.alarm(int(WAIT_S))
+            os._exit(inside.locked() or not client.hello())
+        finally:
+            os._exit(2)
+    thread.join()
+    assert os.waitpid(child, 0)[1] == 0
+
+
+AT_EXIT = """
+import atexit, sys, threading, tenure
+
+class Finalizer:
+    def __del__(self):
+        self.call()
+
+def no_thread(_):
+    raise RuntimeError("can't create new thread at interpreter shutdown")  # as Python 3.12 does
+
+def call(client=tenure.Client(sys.argv[1], deadline_ms=20_000), write=sys.stdout.write,
+         modules=sys.modules):
+    write(f"{client.release('free').kind.value} {'encodings.idna' in modules}")
+
+if sys.argv[2] == "finalizer":
+    last = Finalizer()
+    last.call = call
+else:
+    threading.Thread.start = no_thread
+    atexit.register(call)
+"""
+
+
+@pytest.mark.parametrize("when", ["atexit", "finalizer"])
+def test_the_first_connection_may_be_made_at_exit(served, environment, when):
+    url = url_of(served, f"localhost:{served.nodes[0].api_port}")
+    done = subprocess.run([sys.executable, "-c", AT_EXIT, url, when], env=environment, text=True,
+                          capture_output=True, timeout=60)
+    assert (done.stdout, done.stderr) == ("NOT_OWNER False", "")
