@@ -1,6 +1,7 @@
 /* The driver of the C library; README.md has its protocol. One keeper renews all holds, and each
  * wait and each release has a thread. */
 #include <inttypes.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -12,6 +13,7 @@
 
 #define TTL_MS            10000u
 #define CLAIM_WAIT_MS_MAX 50000u /* a claim's deadline, at most a minute, must cover its wait */
+#define PAUSE_MS          100
 #define HOLDS_MAX         32u
 #define NS_PER_MS         1000000u
 
@@ -70,7 +72,7 @@ static enum tenure_error claim(struct hold *hold, struct tenure_reply **out_repl
         if (is_refused) {
             tenure_reply_free(*out_reply);
         }
-        (void)usleep(100000);
+        (void)poll(NULL, 0, PAUSE_MS);
     }
 }
 
