@@ -7,37 +7,37 @@
 
 UNIT(test_channel_state__spoiled_channel_is_replaced_and_closed)
 {
-    struct channel_state state = {.clock_ms = 5};
-    struct client_channel first = channel_state_use(&state);
-    state.clock_ms = 9;
-    assert_int_equal(channel_state_use(&state).opened_ms, 5);
-    channel_state_spoil(&state, first.id, NULL);
-    struct client_channel second = channel_state_use(&state);
+    struct channel_state local = {.clock_ms = 5};
+    struct client_channel first = channel_state_use(&local);
+    local.clock_ms = 9;
+    assert_int_equal(channel_state_use(&local).opened_ms, 5);
+    channel_state_spoil(&local, first.id, NULL);
+    struct client_channel second = channel_state_use(&local);
     assert_int_not_equal(second.id, first.id);
     assert_int_equal(second.opened_ms, 9);
-    assert_int_equal(state.closing.id, first.id);
-    channel_state_spoil(&state, first.id, NULL); /* by another thread */
-    channel_state_note_closed(&state, first.id);
-    assert_int_equal(state.closing.id, 0);
-    assert_int_equal(channel_state_use(&state).id, second.id);
+    assert_int_equal(local.closing.id, first.id);
+    channel_state_spoil(&local, first.id, NULL); /* by another thread */
+    channel_state_note_closed(&local, first.id);
+    assert_int_equal(local.closing.id, 0);
+    assert_int_equal(channel_state_use(&local).id, second.id);
 }
 
 UNIT(test_channel_state__second_failure_waits_for_the_first_close)
 {
-    struct channel_state state = {0};
-    uint64_t first = channel_state_use(&state).id;
-    channel_state_spoil(&state, first, NULL);
-    uint64_t second = channel_state_use(&state).id;
-    channel_state_spoil(&state, second, NULL);
-    assert_int_equal(channel_state_use(&state).id, second);
-    assert_int_equal(state.closing.id, first);
-    channel_state_note_closed(&state, first);
-    channel_state_note_closed(&state, first); /* by another thread */
-    assert_int_equal(state.closing.id, second);
-    uint64_t third = channel_state_use(&state).id;
-    channel_state_note_closed(&state, second);
-    assert_int_equal(state.closing.id, 0);
-    assert_int_equal(channel_state_use(&state).id, third);
+    struct channel_state local = {0};
+    uint64_t first = channel_state_use(&local).id;
+    channel_state_spoil(&local, first, NULL);
+    uint64_t second = channel_state_use(&local).id;
+    channel_state_spoil(&local, second, NULL);
+    assert_int_equal(channel_state_use(&local).id, second);
+    assert_int_equal(local.closing.id, first);
+    channel_state_note_closed(&local, first);
+    channel_state_note_closed(&local, first); /* by another thread */
+    assert_int_equal(local.closing.id, second);
+    uint64_t third = channel_state_use(&local).id;
+    channel_state_note_closed(&local, second);
+    assert_int_equal(local.closing.id, 0);
+    assert_int_equal(channel_state_use(&local).id, third);
 }
 
 static struct op op_of(struct key_item *item, const char *key, uint64_t ttl_ms)
@@ -63,40 +63,40 @@ static bool waits(const struct channel_state *state, const char *key, uint64_t t
 
 UNIT(test_channel_state__renewal_waits_only_for_a_shorter_write_of_its_key)
 {
-    struct channel_state state = {0};
-    uint64_t first = channel_state_use(&state).id;
-    lose(&state, first, "a", 100);
-    lose(&state, first, "released", 0);
-    uint64_t second = channel_state_use(&state).id;
-    lose(&state, second, "b", 100);
-    assert_true(waits(&state, "a", 101) && waits(&state, "b", 101));
-    assert_true(waits(&state, "released", 10) && waits(&state, NULL, 10));
-    assert_false(waits(&state, "a", 100) || waits(&state, "c", 101));
-    channel_state_note_closed(&state, first);
-    lose(&state, first, "a", 100); /* by another thread */
-    assert_true(waits(&state, "b", 101));
-    assert_false(waits(&state, "a", 101) || waits(&state, NULL, 100));
-    lose(&state, second, NULL, 50);
-    assert_true(waits(&state, "c", 51));
-    channel_state_note_closed(&state, second);
-    assert_false(waits(&state, NULL, 1000));
+    struct channel_state local = {0};
+    uint64_t first = channel_state_use(&local).id;
+    lose(&local, first, "a", 100);
+    lose(&local, first, "released", 0);
+    uint64_t second = channel_state_use(&local).id;
+    lose(&local, second, "b", 100);
+    assert_true(waits(&local, "a", 101) && waits(&local, "b", 101));
+    assert_true(waits(&local, "released", 10) && waits(&local, NULL, 10));
+    assert_false(waits(&local, "a", 100) || waits(&local, "c", 101));
+    channel_state_note_closed(&local, first);
+    lose(&local, first, "a", 100); /* by another thread */
+    assert_true(waits(&local, "b", 101));
+    assert_false(waits(&local, "a", 101) || waits(&local, NULL, 100));
+    lose(&local, second, NULL, 50);
+    assert_true(waits(&local, "c", 51));
+    channel_state_note_closed(&local, second);
+    assert_false(waits(&local, NULL, 1000));
 }
 
 UNIT(test_channel_state__no_write_is_forgotten_among_many)
 {
-    struct channel_state state = {0};
-    uint64_t id = channel_state_use(&state).id;
+    struct channel_state local = {0};
+    uint64_t id = channel_state_use(&local).id;
     char keys[3 * UNRESOLVED_KEYS_MAX][8];
     for (unsigned i = 0; i < 3 * UNRESOLVED_KEYS_MAX; i++) {
         (void)snprintf(keys[i], sizeof keys[i], "%u", i);
-        lose(&state, id, keys[i], 100);
+        lose(&local, id, keys[i], 100);
     }
-    lose(&state, id, "released", 0);
+    lose(&local, id, "released", 0);
     for (unsigned i = 0; i < 3 * UNRESOLVED_KEYS_MAX; i++) {
-        assert_true(waits(&state, keys[i], 101));
-        assert_false(waits(&state, keys[i], 100));
+        assert_true(waits(&local, keys[i], 101));
+        assert_false(waits(&local, keys[i], 100));
     }
-    assert_true(waits(&state, "released", 100));
+    assert_true(waits(&local, "released", 100));
 }
 
 UNIT(test_channel_state__lost_call_holds_back_a_longer_renewal)
