@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from tenure._internal import old_names as _old_names  # noqa: F401
 from tenure._internal.rpc.process import new_owner, now_ns
+from tenure._internal.wrong_with import explain_missing as _explain_missing
 from tenure.client import Client
 from tenure.derived import DerivedId, derive_id
 from tenure.duration import Duration
@@ -69,6 +70,12 @@ from tenure.teardown import Teardown
 from tenure.watch import Watch
 
 __version__ = "0.3.0"
+
+_explain_missing(
+    "__aenter__",
+    "blocks: use `with`, or for `async with` make the client with tenure.aio.Client",
+    *(Client, Keeper, Lock, Observer, Reservation, Teardown, Watch),
+)
 
 __all__ = [
     "Blocked",

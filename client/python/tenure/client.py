@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Callable, Collection
+from typing import TYPE_CHECKING, Any, Callable, Collection, Iterable
 
 from tenure._internal.keeper.full_client import FullClient
 from tenure._internal.keeper.shutdown import Stop
@@ -18,6 +18,7 @@ from tenure._internal.rpc.threads import THREADS, run
 from tenure.duration import Duration
 from tenure.election import Election
 from tenure.lock import Lock, LockLease
+from tenure.results import Permit
 from tenure.teardown import Teardown
 from tenure.watch import Watch
 
@@ -115,6 +116,7 @@ class Client:
         wait_ms: Duration | None = None,
         fair: bool = False,
         shared: bool = False,
+        permits: Iterable[Permit] | None = None,
         meta: bytes | None = None,
         namespace: str | None = None,
         on_lost: Callable[[LockLease], object] | None = None,
@@ -125,6 +127,7 @@ class Client:
             wait_ms=wait_ms,
             fair=fair,
             shared=shared,
+            permits=permits,
             meta=meta,
             namespace=namespace,
             on_lost=on_lost,

@@ -8,7 +8,7 @@ import pytest
 import tenure
 from keeper_bed import LONG_MS, SHORT_MS, WAIT_S, wait_for
 from queue_bed import client_of_either_node, line_up, thread_pool  # noqa: F401
-from tenure import InvalidError, LockLostError, LockTimeoutError
+from tenure import InvalidError, LockLostError, LockTimeoutError, Permit
 from tenure.testing import ManualClock, MemoryNode
 from test_interrupts import sweep
 
@@ -17,6 +17,7 @@ KINDS = {
     "shared": lambda client, key, **more: client.lock(key, shared=True, **more),
     "list": lambda client, key, **more: client.lock([key, key + "-2"], **more),
     "semaphore": lambda client, key, **more: client.semaphore(key, limit=1, **more),
+    "quota": lambda client, key, **more: client.lock(key, permits=[Permit("all")], **more),
 }
 each_kind = pytest.mark.parametrize("make", KINDS.values(), ids=KINDS)
 
@@ -90,6 +91,50 @@ def test_a_waiter_for_two_keys_blocks_no_later_key_and_opposite_orders_finish(cl
     assert [future.result(WAIT_S) for future in futures] and order == [1, 2]
 
 
+def test_nested_quotas_limit_each_user_and_one_users_backlog_blocks_no_other(client, threads):
+    def job(key, user, **more):
+        permits = iter([Permit(user, limit=1), Permit("all", limit=2)])
+        return client.lock(key, ttl_ms=LONG_MS, permits=permits, **more)
+
+    order = []
+    with job("a", "alice") as lease:
+        assert client.owner("a").token == lease.token
+        backlog = line_up(threads, client, "alice", [
+            noting(order, number, job(f"job-{number}", "alice")) for number in range(3)])
+        with job("b", "bob", wait_ms=0):
+            with pytest.raises(LockTimeoutError, match="lock 'c' .* 'all' has 2 of 2 in use"):
+                job("c", "carol", wait_ms=0).acquire()
+        assert job("a", "carol").acquire(blocking=False) is False
+    assert [future.result(WAIT_S) for future in backlog] and order == [0, 1, 2]
+    assert is_clean(client)
+
+
+@pytest.mark.parametrize("key, shared, keys", [
+    ("a", True, ["all", "a"]), (["a", "b"], False, ["a", "b", "all"])])
+def test_a_quota_goes_before_a_readers_permit_and_after_exclusive_ones(client, key, shared, keys):
+    with client.lock(key, ttl_ms=LONG_MS, shared=shared, permits=[Permit("all", limit=2)]) as lease:
+        assert [permit.key for permit in client.describe(lease.owner).permits] == keys
+
+
+@pytest.mark.parametrize("key", ["box", ["box"]])
+@pytest.mark.parametrize("permits", [
+    "all", ["all"], [Permit("box")], [Permit("all", limit=0)], list(map(Permit, "123456789"))])
+def test_wrong_permits_are_refused_at_once(key, permits):
+    with pytest.raises(InvalidError):
+        tenure.Client("/nobody/listens").lock(key, ttl_ms=LONG_MS, permits=permits)
+
+
+def test_a_shutdown_ends_the_campaign_of_another_thread(client, threads):
+    with client.lock("boss", ttl_ms=LONG_MS) as held:
+        campaign = client.election("boss").campaign(ttl_ms=LONG_MS)
+        [waiting] = line_up(threads, client, "boss", [campaign.acquire])
+        assert client.shutdown() == 0
+        with pytest.raises(InvalidError, match="shut down"):
+            waiting.result(WAIT_S)
+        assert client.describe("boss").waiting == 0 and held.holds()
+    assert is_clean(client)
+
+
 def test_a_timeout_names_all_keys_and_the_one_in_the_way(client):
     with client.lock(["b", "c"], ttl_ms=LONG_MS):
         with pytest.raises(LockTimeoutError, match="lock 'a', 'b' within 0 ms: 'b' is locked"):
@@ -122,7 +167,7 @@ def test_a_loss_is_reported_and_the_permit_is_not_taken_again(client):
 
 
 def test_a_waiter_keeps_its_place_across_calls_and_a_restart(threads, monkeypatch):
-    monkeypatch.setattr("tenure._internal.keeper.lock.WAIT_MS_MAX", 10)
+    monkeypatch.setattr("tenure._internal.rpc.waiting_call.WAIT_MS_MAX", 10)
     with MemoryNode() as node, tenure.Client(node.socket_path) as client:
         order, lock = [], client.semaphore("box", limit=1, ttl_ms=LONG_MS)
         with lock:

@@ -55,7 +55,7 @@ def test_it_raises_after_wait_ms_and_names_the_holder(client, wait_ms):
 
 
 def test_it_waits_longer_than_one_claim_may(client, monkeypatch):
-    monkeypatch.setattr("tenure._internal.keeper.lock.WAIT_MS_MAX", 50)
+    monkeypatch.setattr("tenure._internal.rpc.waiting_call.WAIT_MS_MAX", 50)
     held = client.claim("box", ttl_ms=SHORT_MS, owner="you")
     with client.lock("box", ttl_ms=LONG_MS) as lease:
         assert lease.token > held.token and lease.holds()

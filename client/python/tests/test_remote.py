@@ -14,6 +14,7 @@ import subprocess
 import sys
 import threading
 import traceback
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -273,6 +274,22 @@ def test_an_interrupted_call_leaves_no_lease(url, local, monkeypatch, wait_ms):
         with pytest.raises(KeyboardInterrupt):
             client.claim("a", ttl_ms=LONG_MS, wait_ms=wait_ms)
         assert client.owner("a") is None
+
+
+@pytest.mark.parametrize("is_granted", [False, True])
+def test_a_shutdown_ends_a_wait_and_leaves_no_lease_and_no_ticket(url, local, is_granted):
+    local.claim("a", ttl_ms=LONG_MS)
+    with Client(url, namespace=local.namespace) as client, ThreadPoolExecutor() as pool:
+        waits = [pool.submit(client.acquire, "a", ttl_ms=LONG_MS, wait_ms=LONG_MS),
+                 pool.submit(client.lock("a", ttl_ms=LONG_MS, fair=True).acquire)]
+        wait_for(lambda: local.describe("a").waiting == 2, "both wait")
+        if is_granted:
+            client._core._pool.waits.cancel()
+            local.release("a")
+        client.shutdown()
+        assert [type(wait.exception()) for wait in waits] == [InvalidError] * 2
+        local.release("a")
+        wait_for(lambda: not local.queues() and not local.count().count, "nothing is left")
 
 
 @pytest.fixture

@@ -64,10 +64,22 @@ class Node(MemoryNode):
 
     def crash(self):
         """As `stop`, but no waiter is answered and every ticket stays."""
+        self._tick()
         for waiter in self._waiters._waiters:
             waiter.give_up(self._table, keeps_ticket=True)
         self._waiters._waiters.clear()
         self.stop()
+
+    def due_ns(self):
+        """The instants at which the passing of time alone gives a waiter or watcher news."""
+        if not self._is_awaited():
+            return []
+        table, waiters = self._table, self._waiters._waiters
+        due_ms = [expiry_ms + 1 for expiry_ms, *_ in table._due[:1]]
+        due_ms += [ticket.expiry_ms + 1 for ticket in table.queues.tickets.values()]
+        due_ms += [waiter.again_ms for waiter in waiters if waiter.again_ms is not None]
+        return [waiter.until_ns for waiter in waiters] + [
+            (ms - self._clock_offset_ms) * NS_PER_MS for ms in due_ms]
 
     def step(self):
         """Serves what has come. Returns False if nothing has."""
@@ -136,9 +148,8 @@ class World(selectors.DefaultSelector):
         if not ready and timeout != 0:
             assert self.ms < HANG_MS, "the test hangs"
             step_ns = HANG_MS * NS_PER_MS if timeout is None else max(round(timeout * 1e9), 1)
-            if self.node._is_awaited():
-                step_ns = min(step_ns, LOOK_NS - (self.now_ns - self._began_ns) % LOOK_NS)
-            self.now_ns += step_ns
+            looks_ns = [ns + (self._began_ns - ns) % LOOK_NS for ns in self.node.due_ns()]
+            self.now_ns = min([self.now_ns + step_ns, *(ns for ns in looks_ns if ns > self.now_ns)])
         return ready
 
     async def end(self):

@@ -15,9 +15,11 @@ from tenure._internal.keeper.full_client import FullClient
 from tenure._internal.keeper.keeper import Keeper
 from tenure._internal.keeper.lock import Lock, LockLease
 from tenure._internal.keeper.reservation import Reservation
+from tenure._internal.keeper.starting import Starting as _Starting
 from tenure._internal.keeper.teardown import Teardown
 from tenure._internal.rpc import tasks as _tasks
 from tenure._internal.rpc.watch import Watch
+from tenure._internal.wrong_with import explain_missing as _explain_missing
 
 __all__ = [
     "Client",
@@ -39,3 +41,10 @@ class Client(FullClient):
     ``tenure.Client``, needs no running loop to be made, and is bound to none."""
 
     runtime = _tasks.TASKS
+
+
+_explain_missing(
+    "__enter__",
+    "is for asyncio: use `async with`, or for `with` make the client with tenure.Client",
+    *(Client, Keeper, Lock, Observer, Reservation, _Starting, Teardown, Watch),
+)

@@ -39,20 +39,21 @@ class FairLease(LockLease):
         owner: str,
         *,
         permits: Permits,
+        quota: Permits = (),
     ) -> None:
         super().__init__(client, namespace, key, ttl_ms, owner)
-        self._permits = permits
+        self._permits, self._quota = permits, quota
         self._lease_key = owner if permits else key
         self._may_have_ticket = False
         self._is_refused = False  # The wait ran out, and none of its calls is under way.
 
-    async def _ask(self, meta: bytes | None, wait_ms: int | None, length_ms: int) -> Outcome:
+    async def _ask(self, meta: bytes | None, wait_ms: int | None, length_ms: int | None) -> Outcome:
         self._may_have_ticket |= wait_ms is not None
         return await self._client.acquire(
             self._lease_key,
             ttl_ms=self._ttl_ms,
             wait_ms=wait_ms,
-            permits=self._permits,
+            permits=_ordered(self._permits, self._quota),
             stay=wait_ms is not None,
             meta=meta,
             namespace=self._namespace,
@@ -83,8 +84,7 @@ class FairLease(LockLease):
 
     async def _leave_queue(self, end_ns: int) -> None:
         """The owner is recycled only if it certainly has neither ticket nor lease."""
-        if self.outcome.ok or self._may_be_granted:
-            await self._release(self._renewer, end_ns, None)
+        await self._release_unused(end_ns)
         if self._may_have_ticket and self._ended.is_ours:
             with contextlib.suppress(TenureError):  # The ticket then ends with its TTL.
                 await self._client.withdraw(
@@ -111,12 +111,14 @@ class FairLock(Lock):
         wait_ms: Duration | None,
         on_lost: Callable[[Any], object] | None,
         permits: Permits,
+        quota: Permits = (),
     ) -> None:
-        """For the client. Without ``permits`` it locks the item's key itself."""
+        """For the client. Without ``permits`` it locks the item's key itself. ``quota`` has the
+        further permits that the program named."""
         super().__init__(client, claim, item, wait_ms, on_lost)
-        check_permits(permits, None)
+        check_permits(permits + quota, None if permits else item.key)
         self._needs = permits or (Permit(item.key),)
-        self._new_lease = partial(FairLease, *self._new_lease.args, permits=permits)
+        self._new_lease = partial(FairLease, *self._new_lease.args, permits=permits, quota=quota)
 
     async def locked(self) -> bool:
         """Asks the node whether anybody has one of the keys, or whether a semaphore is full."""
@@ -138,6 +140,12 @@ def lock_permits(keys: object, is_shared: bool) -> Permits:
     if not 1 <= len(unique) <= rules.PERMITS_MAX:
         raise rules.invalid("key", f"{len(unique)} keys", _RULE_KEYS)
     return tuple(Permit(key, exclusive=not is_shared) for key in unique)
+
+
+def _ordered(own: Permits, quota: Permits) -> Permits:
+    """A waiter takes room in the queues up to the one that refused it, so the narrowest limit goes
+    first. An exclusive permit admits one holder, and a reader's any number."""
+    return own + quota if own and own[0].exclusive else quota + own
 
 
 def _checked(keys: Iterable[object]) -> list[str]:

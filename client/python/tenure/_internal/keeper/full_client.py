@@ -3,7 +3,7 @@ shutdown."""
 
 from __future__ import annotations
 
-from typing import Any, Callable, Collection
+from typing import Any, Callable, Collection, Iterable
 
 from tenure._internal.keeper.election import Election
 from tenure._internal.keeper.fair_lock import FairLock, lock_permits
@@ -13,10 +13,12 @@ from tenure._internal.keeper.shutdown import Stop
 from tenure._internal.keeper.starting import Starting
 from tenure._internal.keeper.teardown import Teardown
 from tenure._internal.protocol import rules
+from tenure._internal.protocol.permits import Permits, permits_of
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.access_verbs import AccessClient
 from tenure._internal.rpc.process import now_ns
 from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.waits import until_over
 from tenure.duration import Duration, to_ms
 from tenure.results import Item, Permit
 
@@ -32,6 +34,7 @@ class FullClient(AccessClient):
         wait_ms: Duration | None = None,
         fair: bool = False,
         shared: bool = False,
+        permits: Iterable[Permit] | None = None,
         meta: bytes | None = None,
         namespace: str | None = None,
         on_lost: Callable[[Any], object] | None = None,
@@ -45,15 +48,17 @@ class FullClient(AccessClient):
 
         ``fair`` serves the waiters of all nodes in order of arrival. ``shared`` makes a read lock,
         which admits other readers. A list of up to 8 keys is locked all at once or not at all.
-        Those two kinds are always fair.
+        ``permits`` are nested quotas that are held with the lock: name the narrowest first.
+        Those three kinds are always fair.
         """
         claim = Request("claim", self._space(namespace), ttl_ms=to_ms(ttl_ms))
         rules.check_flag("fair", fair)
+        own, quota = Permits(), permits_of(permits)
         if rules.check_flag("shared", shared) or not isinstance(key, str):
-            permits = lock_permits(key, shared)
-            return FairLock(self, claim, Item(permits[0].key, meta=meta), wait_ms, on_lost, permits)
-        if fair:
-            return FairLock(self, claim, Item(key, meta=meta), wait_ms, on_lost, ())
+            own = lock_permits(key, shared)
+            key = own[0].key
+        if fair or own or permits is not None:
+            return FairLock(self, claim, Item(key, meta=meta), wait_ms, on_lost, own, quota)
         return Lock(self, claim, Item(key, meta=meta), wait_ms, on_lost)
 
     def semaphore(
@@ -134,6 +139,9 @@ class FullClient(AccessClient):
 
         Returns how many leases or markers had to be left to their TTL: no time or no node for them.
 
+        A thread or task that waits for a key or a lock gets InvalidError within a second, and
+        leaves no ticket or grant. Locks that are held stay so.
+
         Where a call or a listener of the keeper hangs beyond the deadline nothing is let go, and
         ``keeper.is_closed`` is False: the process may end, or try again. No other call of the two
         may be under way, your reaper has ended, and no reservation is left. Not for signal
@@ -148,10 +156,10 @@ class FullClient(AccessClient):
                 rules.TTL_MS_MAX,
                 rules.RULE_TTL_MS,
             )
-        left = 0
-        if keeper is not None:
-            if not hasattr(keeper, "end"):
-                raise rules.wrong_type("keeper", keeper, "tenure.aio.Keeper")
-            left = await keeper.end(now_ns() + length_ms * NS_PER_MS, stop)
+        if keeper is not None and not hasattr(keeper, "end"):
+            raise rules.wrong_type("keeper", keeper, "tenure.aio.Keeper")
+        end_ns, waits = now_ns() + length_ms * NS_PER_MS, self._pool.waits.cancel()
+        left = 0 if keeper is None else await keeper.end(end_ns, stop)
+        await until_over(waits, self.runtime, end_ns)
         await self.close()
         return left

@@ -50,6 +50,7 @@ class LockLease(Held):
     _noun = "lock"
     _may_be_granted = False  # by an earlier claim than the one under way
     _on_lost: Callable[[Any], object] | None = None
+    _kind: object  # Equal for the locks that may take over each other's lease.
     _wrap: Callable[[LockLease], object]  # Makes the object that the program sees.
 
     @property
@@ -90,12 +91,17 @@ class LockLease(Held):
 
     async def begin(self, wait_ms: int | None, meta: bytes | None) -> None:
         """For the library. The caller does the waiting, so that it can be interrupted."""
+        wait = self._client._pool.waits.of_caller(self._runtime)
         try:
+            wait.depth += 1
             await self._claim(wait_ms, meta)
+            wait.check()
             self._runtime.spawn(self._run, "tenure-lock", self._on_worker_end)
         except BaseException:
             await self.abandon()
             raise
+        finally:
+            wait.depth -= 1
 
     async def _claim(self, wait_ms: int | None, meta: bytes | None) -> None:
         """A claim that does not wait comes first, and again after an error: so a node that stays
@@ -103,14 +109,17 @@ class LockLease(Held):
         end_ns = NEVER_NS if wait_ms is None else now_ns() + wait_ms * NS_PER_MS
         await self._claim_now(meta, end_ns)
         while not self.outcome.ok and (rest_ms := -((now_ns() - end_ns) // NS_PER_MS)) > 0:
-            rest_ms = min(rest_ms, WAIT_MS_MAX)
-            length_ms = min(rest_ms + self._client.deadline_ms, rules.DEADLINE_MS_MAX)
+            length_ms = None  # The client adds its deadline to a wait that is longer.
+            if rest_ms <= self._client.deadline_ms:
+                length_ms = min(rest_ms + self._client.deadline_ms, rules.DEADLINE_MS_MAX)
+            # The wait may lose an answer and go on, so an interrupt has to release in any case.
+            was_in_doubt, self._may_be_granted = self._may_be_granted, True
             try:
                 await self._claim_once(meta, rest_ms, length_ms)
+                self._may_be_granted = was_in_doubt
             except TenureError as error:
                 if not retryable(error) and not isinstance(error, UnknownError):
                     raise
-                self._may_be_granted |= isinstance(error, UnknownError)
                 await self._claim_now(meta, end_ns)
             if self.outcome.ok and not self.holds():
                 await self._claim_now(meta, end_ns)
@@ -159,13 +168,15 @@ class LockLease(Held):
                 raise error
             await self._runtime.sleep_until(now_ns() + PAUSE_NS)
 
-    async def _claim_once(self, meta: bytes | None, wait_ms: int | None, length_ms: int) -> None:
+    async def _claim_once(
+        self, meta: bytes | None, wait_ms: int | None, length_ms: int | None
+    ) -> None:
         called_ns = now_ns()
         self.outcome = await self._ask(meta, wait_ms, length_ms)
         if self.outcome.ok:
             self._note_claim(called_ns, self.outcome)
 
-    async def _ask(self, meta: bytes | None, wait_ms: int | None, length_ms: int) -> Outcome:
+    async def _ask(self, meta: bytes | None, wait_ms: int | None, length_ms: int | None) -> Outcome:
         return await self._client.claim(
             self._key,
             ttl_ms=self._ttl_ms,
@@ -179,12 +190,21 @@ class LockLease(Held):
     async def _run(self) -> None:
         if self._turn.acquire(blocking=False):
             await self._hold()
-            if self._release_outcome is not None and not self._may_be_granted:
+            if self._release_outcome is None:
+                self._client._lock_owners.give(self._owner, self._kind)
+            elif not self._may_be_granted:
                 self._client._lock_owners.give(self._owner)
 
     async def _cancel_start(self, end_ns: int) -> None:
-        if self.outcome.ok or self._may_be_granted:  # by whichever token: the owner is ours alone
-            await self._runtime.finish(self._release(self._renewer, end_ns, None))
+        if self.outcome.ok or self._may_be_granted:
+            await self._runtime.finish(self._release_unused(end_ns))
+
+    async def _release_unused(self, end_ns: int) -> None:
+        """Releases what may have been granted, by whichever token: the owner is ours alone."""
+        if (self.outcome.ok or self._may_be_granted) and self._ended.is_ours:
+            await self._release(self._renewer, end_ns, None)
+            if self._release_outcome is None:
+                self._client._lock_owners.give(self._owner, self._kind)
 
     def _bind_on_lost(self) -> Callable[[], object] | None:
         if self._on_lost is None:
@@ -342,8 +362,12 @@ class Lock:
                 self._entered.pop(one, None)
             elif one.is_vacant and not is_block and one.stack and one.stack[0] in stack:
                 block = one
-        owner = self._client._lock_owners.take(self._client.owner_id)
-        lease = self._new_lease(self._ttl_ms, owner)
+        owners, new_lease = self._client._lock_owners, self._new_lease
+        # A grant without metadata would keep that of the earlier lease.
+        kind = (new_lease.args[1:], tuple(new_lease.keywords.values()), self._meta is None)
+        earlier = owners.take_unreleased(kind)
+        lease = new_lease(self._ttl_ms, earlier or owners.take(self._client.owner_id))
+        lease._kind, lease._may_be_granted = kind, earlier is not None
         lease._on_lost, lease._wrap = self._on_lost, wrap
         acquisition = _Acquisition(lease, wrap(lease), stack, is_block)
         lease._watch_handle(acquisition.handle)

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+from dataclasses import replace
 from functools import partial
 from typing import Any, Awaitable, Callable, Generic, TypeVar
 
@@ -74,12 +75,15 @@ class Call(Generic[_Answer]):
     ``finish`` makes the caller's answer of the result and may raise a TenureError instead.
     """
 
+    check: Callable[[], None] | None = None
+    """It is called at least once a second while the call waits, and may raise to end it."""
     _connection: Connection | None = None
     _exchange: Exchange | None = None  # on a shared connection, until its end has been seen
     _is_asked = False  # the connection has some of the request and no answer was read
     _is_sent = False  # it has all of it
     _is_hurried = False  # Other calls are under way in its lane.
     _sent_ns = 0
+    _wait_end_ns = 0
     _stamp: tuple[int, int] | None = None  # of the process whose the connection is
     _result: Result | None = None
 
@@ -104,7 +108,16 @@ class Call(Generic[_Answer]):
         self._message = encode_request(request, self._number, self._deadline_ns)
 
     def _encode(self, connection: Connection) -> bytes:
-        return self._message
+        if self._message and not self._attempt.wait_ms:
+            return self._message
+        return connection.encode(self._shorten(self._attempt), self._number, self._deadline_ns)
+
+    def _shorten(self, request: Request) -> Request:
+        """A wait that is sent again ends when the first would have."""
+        if not request.wait_ms:
+            return request
+        rest_ms = -((now_ns() - self._wait_end_ns) // NS_PER_MS)
+        return replace(request, wait_ms=max(min(request.wait_ms, rest_ms), 1))
 
     async def run(self) -> _Answer:
         """The answer; raises a TenureError, by the deadline + 50 ms at the latest.
@@ -198,12 +211,12 @@ class Call(Generic[_Answer]):
     async def _wait_for_key(self) -> TenureError | None:
         """Waits at the node when there is a slot for that, and polls until then: the waiters that
         have the slots may be after other keys, and may never leave."""
+        self._wait_end_ns = self._wait_end_ns or now_ns() + (self._request.wait_ms or 0) * NS_PER_MS
         with self._pool.slot(Lane.WAIT) as slot:
             if slot.is_granted:
                 return await self._converse()
-            wait_ns = (self._request.wait_ms or 0) * NS_PER_MS
             # The last poll needs time for its answer.
-            end_ns = min(now_ns() + wait_ns, self._deadline_ns - _POLL_NS_MIN)
+            end_ns = min(self._wait_end_ns, self._deadline_ns - _POLL_NS_MIN)
             while not slot.is_granted and now_ns() < end_ns:
                 with self._pool.slot(Lane.POLL) as poll:
                     if await poll.wait(end_ns) and not slot.is_granted:
@@ -221,6 +234,8 @@ class Call(Generic[_Answer]):
         session = session or Session(self._deadline_ns, self._request.read_only)
         action = session.start()
         while action is not Action.FINISH:
+            if self.check is not None:
+                self.check()
             connection = self._connection
             if action is Action.WAIT:
                 await self._pool.runtime.sleep_until(session.wait_until_ns)
@@ -263,7 +278,7 @@ class Call(Generic[_Answer]):
         try:
             while True:
                 # Where nothing came until then, nothing can come after the last look.
-                if not await connection.listen(until_ns) and not connection.last_look():
+                if not await connection.listen(until_ns, self.check) and not connection.last_look():
                     self._disconnect()
                     return Event.TIMED_OUT, None
                 if (reply := self._find(connection)) is not None:

@@ -20,7 +20,6 @@ from typing import (
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.permits import permits_of
 from tenure._internal.protocol.protocol import PROTOCOL_VERSION, Request, Result
-from tenure._internal.protocol.rules import WAIT_MS_MAX
 from tenure._internal.rpc import answers
 from tenure._internal.rpc.answers import Leases, Members
 from tenure._internal.rpc.lock_owners import LockOwners
@@ -32,6 +31,7 @@ from tenure._internal.rpc.remote_call import new_call
 from tenure._internal.rpc.runtime import Runtime
 from tenure._internal.rpc.session import NS_PER_MS
 from tenure._internal.rpc.url import is_url, parse_url
+from tenure._internal.rpc.waiting_call import wait_for_key
 from tenure._internal.rpc.watch import Watch
 from tenure.duration import Duration, to_ms
 from tenure.errors import InternalError
@@ -652,28 +652,14 @@ class BaseClient:
     def _run_waiting(
         self, request: Request, deadline_ms: Duration | None, finish: Callable[[Result], Outcome]
     ) -> Awaitable[Outcome]:
-        wait_ms = request.wait_ms
-        if deadline_ms is None and isinstance(wait_ms, int) and wait_ms > self._deadline_ms:
-            return self._wait_long(request, now_ns() + wait_ms * NS_PER_MS, finish)
-        return self._run(request, deadline_ms, finish)
-
-    async def _wait_long(
-        self, request: Request, end_ns: int, finish: Callable[[Result], Outcome]
-    ) -> Outcome:
-        """Waits longer than the client's deadline, in several calls if one cannot last so long."""
-        rules.check_wait_ms(request.wait_ms, rules.U64_MAX)
-        while True:
-            rest_ms = max(-((now_ns() - end_ns) // NS_PER_MS), 0)
-            is_last = rest_ms <= WAIT_MS_MAX
-            part = request.with_wait(min(rest_ms, WAIT_MS_MAX), is_last)
-            length_ms = min((part.wait_ms or 0) + self._deadline_ms, rules.DEADLINE_MS_MAX)
-            # The node does not wait out every refusal of permits or of an acquire, and says so by
-            # answering early.
-            may_be_final = request.method == "acquire" or bool(request.permits)
-            early_ns = now_ns() + WAIT_MS_MAX * NS_PER_MS // 2
-            outcome = await self._run(part, length_ms, finish)
-            if outcome.token is not None or is_last or (may_be_final and now_ns() < early_ns):
-                return outcome
+        if not request.wait_ms:
+            return self._run(request, deadline_ms, finish)
+        length_ms = rules.deadline_ms_or(deadline_ms, self._deadline_ms)
+        request.check()
+        wait_ms_max = rules.U64_MAX if deadline_ms is None else length_ms
+        if (wait_ms := rules.check_wait_ms(request.wait_ms, wait_ms_max)) > length_ms:
+            length_ms += wait_ms
+        return wait_for_key(self._pool, request, length_ms, finish)
 
     async def _many(self, request: Request, keys: Keys, deadline_ms: Duration | None) -> Outcomes:
         began_ns = now_ns()

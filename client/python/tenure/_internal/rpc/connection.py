@@ -16,7 +16,7 @@ import os
 import socket
 import weakref
 from types import CodeType
-from typing import Awaitable, Iterator, Protocol
+from typing import Awaitable, Callable, Iterator, Protocol
 
 from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.protocol.protocol import Reply, Request, encode_request, parse_reply
@@ -225,10 +225,12 @@ class Connection:
         await self._wait(until_ns, to_write=False)
         self.read()
 
-    async def listen(self, until_ns: int) -> bool:
+    async def listen(self, until_ns: int, check: Callable[[], None] | None = None) -> bool:
         """True when the reader got something, be it that there is no more; False: nothing came
-        until then."""
+        until then. ``check`` is called before each slice of the wait."""
         while now_ns() < until_ns:
+            if check is not None:
+                check()
             await self._wait(until_ns, to_write=False)
             if self.read():
                 return True

@@ -8,29 +8,41 @@ import queue
 from tenure._internal.protocol import rules
 from tenure._internal.rpc.process import process_stamp
 
+_KINDS_MAX = 1024
+
 
 class LockOwners:
     """The owners of a client's locks. A cluster remembers each owner for minutes, so one that has
-    certainly nothing left is used again. A copy, a pickle and a forked child start with none."""
+    certainly nothing left is used again. A copy, a pickle and a forked child start with none.
+
+    An owner whose release failed goes to the next lock of the same kind. The cluster's clock stands
+    still in an outage, so under another owner that lock would wait a whole TTL for the old lease.
+    """
 
     def __init__(self) -> None:
-        self._unused: dict[tuple[int, int], queue.SimpleQueue[str]] = {}  # by process
+        self._unused: dict[object, queue.SimpleQueue[str]] = {}  # by process and kind
 
     def __reduce__(self) -> tuple[type[LockOwners], tuple[()]]:
         return LockOwners, ()
 
     def take(self, client_owner: str) -> str:
         """One that nobody else uses."""
+        if (owner := self.take_unreleased(None)) is not None:
+            return owner
+        suffix = f"/lock-{os.urandom(8).hex()}"
+        prefix = client_owner.encode()[: rules.OWNER_LEN_MAX - len(suffix)]
+        return prefix.decode(errors="ignore") + suffix
+
+    def take_unreleased(self, kind: object) -> str | None:
+        """One that was given with that kind, if there is any."""
+        unused = self._unused.get((process_stamp(), kind))
         try:
-            return self._of_this_process().get_nowait()
+            return None if unused is None else unused.get_nowait()
         except queue.Empty:
-            suffix = f"/lock-{os.urandom(8).hex()}"
-            prefix = client_owner.encode()[: rules.OWNER_LEN_MAX - len(suffix)]
-            return prefix.decode(errors="ignore") + suffix
+            return None
 
-    def give(self, owner: str) -> None:
-        """It has no lease, and no claim of its is under way."""
-        self._of_this_process().put(owner)
-
-    def _of_this_process(self) -> queue.SimpleQueue[str]:
-        return self._unused.setdefault(process_stamp(), queue.SimpleQueue())
+    def give(self, owner: str, kind: object = None) -> None:
+        """No call of its is under way. It has no lease, or perhaps one of a lock of that kind."""
+        if len(self._unused) > _KINDS_MAX:
+            self._unused.clear()
+        self._unused.setdefault((process_stamp(), kind), queue.SimpleQueue()).put(owner)

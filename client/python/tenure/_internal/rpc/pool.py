@@ -28,6 +28,7 @@ from tenure._internal.rpc.slots import Lane, Slot, open_files_max
 from tenure._internal.rpc.threads import THREADS
 from tenure._internal.rpc.undoing import Undoing
 from tenure._internal.rpc.url import Url
+from tenure._internal.rpc.waits import Waits
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
@@ -63,6 +64,7 @@ class Pool:
         self.remote = _new_remote(url) if url is not None and url.nodes else None
         self.sharing = Sharing()
         self.undoing = Undoing()
+        self.waits = Waits()
         self._url = url
         self._token_file = None if url is None else TokenFile(url.token_file)
         self.runtime = runtime

@@ -12,6 +12,7 @@ from tenure._internal.rpc import answers
 from tenure._internal.rpc.client import BaseClient
 from tenure._internal.rpc.process import now_ns, process_stamp
 from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.waits import is_shutdown
 from tenure.duration import Duration
 from tenure.errors import DeniedError, IncompatibleError, InvalidError, TenureError
 from tenure.results import Count, Description, Item, Outcome, Permit, QueueCount
@@ -54,20 +55,23 @@ class QueueClient(BaseClient):
     ) -> Outcome:
         """For the keeper too. The node withdraws a ticket when the connection of its wait closes.
         It cannot between two calls of a long wait, or if it has died, so the client does it."""
-        stamp, began_ns = process_stamp(), now_ns()
+        stamp, began_ns, wait = process_stamp(), now_ns(), self._pool.waits.of_caller(self.runtime)
         try:
+            wait.depth += 1
             return await self._run_waiting(request, deadline_ms, finish)
-        except (InvalidError, DeniedError, IncompatibleError):
-            raise  # The request has left no ticket.
         except BaseException as error:
-            if request.wait_ms and not request.stay and stamp == process_stamp():
+            is_refused = isinstance(error, (InvalidError, DeniedError, IncompatibleError))
+            must_withdraw = request.wait_ms and not request.stay and not is_refused
+            if (must_withdraw or is_shutdown(error)) and stamp == process_stamp():
                 length_ms = _WITHDRAW_MS_MAX
                 if isinstance(error, TenureError):  # A call that fails keeps its deadline.
-                    call_ms = max(request.wait_ms, self._deadline_ms)
+                    call_ms = max(request.wait_ms or 0, self._deadline_ms)
                     call_ms = rules.deadline_ms_or(deadline_ms, call_ms)
                     length_ms = min(length_ms, call_ms - (now_ns() - began_ns) // NS_PER_MS)
                 await self.runtime.finish(self._try_withdraw(request, length_ms))
             raise
+        finally:
+            wait.depth -= 1
 
     async def _try_withdraw(self, request: Request, length_ms: int) -> None:
         if length_ms < rules.DEADLINE_MS_MIN:

@@ -3,7 +3,6 @@ its caller leaves: no node holds the owner back, or takes a grant back."""
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from typing import Callable, TypeVar
 
@@ -35,33 +34,20 @@ def new_call(
 class RemoteCall(Call[_Answer]):
     """Its connection encodes the request for each attempt, with the time left and the channel."""
 
-    _wait_end_ns = 0
-
     def _prepare(self, request: Request) -> None:
         self._attempt, self._message = request, b""
-
-    def _encode(self, connection: Connection) -> bytes:
-        return connection.encode(self._shorten(self._attempt), self._number, self._deadline_ns)
-
-    def _shorten(self, request: Request) -> Request:
-        """A wait that is sent again ends when the first would have."""
-        if not request.wait_ms:
-            return request
-        rest_ms = -((now_ns() - self._wait_end_ns) // NS_PER_MS)
-        return replace(request, wait_ms=max(min(request.wait_ms, rest_ms), 1))
 
     async def _perform(self) -> TenureError | None:
         request, remote, runtime = self._request, self._pool.remote, self._pool.runtime
         if remote is None:
             raise AssertionError("a remote call has a cluster")
-        self._wait_end_ns = now_ns() + (request.wait_ms or 0) * NS_PER_MS
         unknown: UnknownError | None = None
         while True:
             if remote.channels.unclosed and remote.channels.must_wait(request):
                 if error := await remote.wait_until_closed(runtime, self._deadline_ns):
                     return unknown or error
             if unknown is not None:
-                if not _is_repeatable(request) or now_ns() + PAUSE_NS_MIN >= self._deadline_ns:
+                if not is_repeatable(request) or now_ns() + PAUSE_NS_MIN >= self._deadline_ns:
                     return unknown
                 await runtime.sleep_until(now_ns() + PAUSE_NS_MIN)
                 self._request = self._shorten(request)
@@ -113,7 +99,7 @@ class RemoteCall(Call[_Answer]):
         return not leases or any(one is not None and one.owner == request.owner for one in leases)
 
 
-def _is_repeatable(request: Request) -> bool:
+def is_repeatable(request: Request) -> bool:
     """True if doing the write twice takes nothing from a peer, and does not change its answer."""
     if request.method == "claim" or request.reestablish:  # A grant changes the token.
         return all(item.if_token is None for item in request.items)

@@ -22,7 +22,8 @@ class TlsStream:
         self._socket = connected
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         # A name as bytes needs no import of the codec ``idna``, which fails at exit.
-        self._tls = context.wrap_bio(self._incoming, self._outgoing, False, cast(str, name.encode()))
+        host = cast(str, name.encode())
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._unsent = b""  # ciphertext that the socket has not taken yet
         self._record_len = 0  # bytes of the caller's data that are in ``_unsent``
         self.is_mid_message = False

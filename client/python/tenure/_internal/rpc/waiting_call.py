@@ -1,0 +1,72 @@
+"""A ``take``, ``claim`` or ``acquire`` that waits: "Waiting" in docs/protocol.md, section 3.
+
+It makes several calls if one cannot last so long, or if its node restarts.
+"""
+
+from __future__ import annotations
+
+from typing import Callable
+
+from tenure._internal.protocol.protocol import Request, Result
+from tenure._internal.protocol.rules import DEADLINE_MS_MAX, WAIT_MS_MAX
+from tenure._internal.rpc.pool import Pool
+from tenure._internal.rpc.process import now_ns
+from tenure._internal.rpc.remote_call import is_repeatable, new_call
+from tenure._internal.rpc.session import NS_PER_MS, retryable
+from tenure._internal.rpc.waits import is_shutdown
+from tenure.errors import TenureError, UnknownError
+from tenure.results import Outcome
+
+_PAUSE_NS = 50 * NS_PER_MS  # after a call that has failed
+_LAST_CALL_NS = 250 * NS_PER_MS  # of the deadline, for the call that ends the ticket
+_MISSES_MAX = 2  # calls in a row that get no answer by their deadline: one whole minute at least
+
+
+async def wait_for_key(
+    pool: Pool, request: Request, length_ms: int, finish: Callable[[Result], Outcome]
+) -> Outcome:
+    """``length_ms`` is the deadline of all calls together."""
+
+    def answer(result: Result) -> Outcome:
+        wait.check()  # The call then releases what it was granted.
+        return finish(result)
+
+    end_ns = now_ns() + (request.wait_ms or 0) * NS_PER_MS
+    limit_ns = now_ns() + length_ms * NS_PER_MS
+    part_ms_max = WAIT_MS_MAX if length_ms > DEADLINE_MS_MAX else length_ms
+    # A node that stops leaves a local caller's ticket only if its call has ``stay``.
+    must_stay = request.method == "acquire" and not request.stay and pool.remote is None
+    stay_ns = min(end_ns, limit_ns - _LAST_CALL_NS) if must_stay else 0
+    unknown: UnknownError | None = None
+    misses, wait = 0, pool.waits.of_caller(pool.runtime)
+    try:
+        wait.depth += 1
+        while True:
+            at_ns = now_ns()
+            rest_ms = max(-((at_ns - (stay_ns if at_ns < stay_ns else end_ns)) // NS_PER_MS), 0)
+            is_last = at_ns >= stay_ns and rest_ms <= part_ms_max
+            part_ms = min(rest_ms, part_ms_max)
+            deadline_ns = min(limit_ns, at_ns + DEADLINE_MS_MAX * NS_PER_MS)
+            call = new_call(pool, request.with_wait(part_ms, is_last), deadline_ns, answer)
+            call.check = wait.check
+            try:
+                outcome = await call.run()
+            except TenureError as error:
+                again_ns = now_ns() + _PAUSE_NS
+                misses = misses + 1 if again_ns >= deadline_ns else 0
+                if is_shutdown(error):
+                    raise
+                if isinstance(error, UnknownError):
+                    unknown, goes_on = error, is_repeatable(request)
+                else:
+                    goes_on = misses > 0 or retryable(error)
+                if not goes_on or misses == _MISSES_MAX or again_ns >= limit_ns:
+                    raise unknown or error from None  # An earlier call may have been granted.
+                await pool.runtime.sleep_until(again_ns)
+                continue
+            # The node does not wait out every refusal, and says so by answering early.
+            if outcome.token is not None or is_last or now_ns() < at_ns + part_ms * NS_PER_MS // 2:
+                return outcome
+            unknown, misses = None, 0
+    finally:
+        wait.depth -= 1

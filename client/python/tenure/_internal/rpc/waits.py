@@ -1,0 +1,66 @@
+"""The threads and tasks of one client that wait for a key, so that its shutdown can end them.
+
+A waiter counts itself in and out by assignments alone, since a signal handler could raise in a call
+that follows a grant. It notices a shutdown at the end of a slice, and cleans up as if interrupted.
+"""
+
+from __future__ import annotations
+
+import weakref
+from functools import partial
+
+from tenure._internal.protocol import rules
+from tenure._internal.rpc.process import now_ns, process_stamp
+from tenure._internal.rpc.runtime import Runtime
+from tenure._internal.rpc.session import NS_PER_MS, PAUSE_NS_MIN
+from tenure.errors import TenureError
+
+_RULE = "was shut down during the wait"
+_LEAVE_NS = 3000 * NS_PER_MS  # a second each to notice, to release a grant, and to withdraw
+
+
+class Wait:
+    """``depth`` counts the functions of one caller that wait or clean up; 0: it is over."""
+
+    depth = 0
+    is_cancelled = False
+
+    def check(self) -> None:
+        """Raises InvalidError after a shutdown, but only once, so that the cleanup can run."""
+        if self.is_cancelled:
+            self.is_cancelled = False
+            raise rules.misused("client", "", _RULE, f"the client {_RULE}")
+
+
+def is_shutdown(error: BaseException) -> bool:
+    """True for what ``Wait.check`` raises."""
+    return isinstance(error, TenureError) and error.rule == _RULE
+
+
+class Waits:
+    """The waits by process and caller."""
+
+    def __init__(self) -> None:
+        self._known: dict[tuple[object, object], weakref.ref[Wait]] = {}
+
+    def of_caller(self, runtime: Runtime) -> Wait:
+        """The one that the caller is in, else a new one."""
+        key = (process_stamp(), runtime.current())
+        if (known := self._known.get(key)) is None or (wait := known()) is None or not wait.depth:
+            wait = Wait()
+            self._known[key] = weakref.ref(wait, partial(self._known.pop, key))
+        return wait
+
+    def cancel(self) -> list[Wait]:
+        """Cancels those of this process, and returns them."""
+        ours = [known() for key, known in self._known.copy().items() if key[0] == process_stamp()]
+        for wait in (waits := list(filter(None, ours))):
+            wait.is_cancelled = True
+        return waits
+
+
+async def until_over(waits: list[Wait], runtime: Runtime, deadline_ns: int) -> None:
+    """Lets cancelled waits clean up, since the program may end next."""
+    end_ns = min(deadline_ns, now_ns() + _LEAVE_NS)
+    while any(wait.depth for wait in waits) and now_ns() < end_ns:
+        await runtime.sleep_until(now_ns() + PAUSE_NS_MIN)
