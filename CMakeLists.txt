@@ -17,7 +17,7 @@ if(NOT CMAKE_BUILD_TYPE)
     set(CMAKE_BUILD_TYPE Debug CACHE STRING "Debug or Release" FORCE)
 endif()
 option(TENURE_TESTS "build the tests" ON)
-option(TENURE_QUICK "of tests/rounds, register the quick counts and not the short ones" OFF)
+option(TENURE_QUICK "register the quick counts of tenure_case(), and not the short ones" OFF)
 option(TENURE_FUZZ "build the libFuzzer targets (clang only)" OFF)
 set(TENURE_RAFT_SOURCE "" CACHE PATH "libraft source tree to build with its asserts on")
 
@@ -141,16 +141,16 @@ function(tenure_program name)
     install(TARGETS ${name} COMPONENT tenure)
 endfunction()
 
-# tenure_test([SUBFOLDER/]NAME [SOURCES FILE...] [LIBS TARGET...] [ARGS ARG...] [LABELS LABEL...]
-#             [TIMEOUT SECONDS]): a program (tests/unit.h) of NAME.c and SOURCES. ctest knows it as
-# FOLDER/NAME, with the labels FOLDER and `unit`, or FOLDER and LABELS where they are given. The
-# target `threads` builds what has that label: tests of code that several threads run.
+# tenure_test([SUBFOLDER/]NAME [PURE] [SOURCES FILE...] [LIBS TARGET...] [ARGS ARG...]
+#             [LABELS LABEL...] [TIMEOUT SECONDS]): a program (tests/unit.h) of NAME.c and SOURCES,
+# registered as below with the label `unit`, and with `pure` if it uses no real time. The target
+# `threads` builds what has that label: tests of code that several threads run.
 add_custom_target(threads)
 function(tenure_test path)
-    cmake_parse_arguments(PARSE_ARGV 1 arg "" "TIMEOUT" "SOURCES;LIBS;ARGS;LABELS")
+    cmake_parse_arguments(PARSE_ARGV 1 arg "PURE" "TIMEOUT" "SOURCES;LIBS;ARGS;LABELS")
     cmake_path(GET path FILENAME name)
-    if(NOT arg_TIMEOUT)
-        set(arg_TIMEOUT 120)
+    if(arg_PURE)
+        list(APPEND arg_LABELS pure)
     endif()
     add_executable(${name} ${path}.c)
     target_link_libraries(${name} PRIVATE unit ${arg_LIBS})
@@ -168,16 +168,18 @@ function(tenure_test path)
         add_dependencies(threads ${name})
     endif()
     tenure_register(${name} COMMAND $<TARGET_FILE:${name}> ${arg_ARGS}
-        LABELS ${arg_LABELS} TIMEOUT ${arg_TIMEOUT})
+        LABELS unit ${arg_LABELS} TIMEOUT ${arg_TIMEOUT})
 endfunction()
 
-# tenure_register(NAME COMMAND ARG... [LABELS LABEL...] [TIMEOUT SECONDS]): any other test; exit
-# code 77 means that it skipped itself and has said why.
+# tenure_register(NAME COMMAND ARG... [LABELS LABEL...] [TIMEOUT SECONDS]): a test that ctest knows
+# as FOLDER/NAME, with the labels FOLDER and LABELS. One that is neither `pure` nor `engine` is
+# `real`. Exit code 77 means that it skipped itself and has said why. Tests with a longer TIMEOUT
+# start first, or they would run alone at the end.
 function(tenure_register name)
     cmake_parse_arguments(PARSE_ARGV 1 arg "" "TIMEOUT" "COMMAND;LABELS")
     cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME folder)
-    if(NOT arg_LABELS)
-        set(arg_LABELS unit)
+    if(NOT "pure" IN_LIST arg_LABELS AND NOT "engine" IN_LIST arg_LABELS)
+        list(APPEND arg_LABELS real)
     endif()
     if(NOT arg_TIMEOUT)
         set(arg_TIMEOUT 120)
@@ -185,7 +187,7 @@ function(tenure_register name)
     set(labels ${folder} ${arg_LABELS})
     add_test(NAME ${folder}/${name} COMMAND ${arg_COMMAND})
     set_tests_properties(${folder}/${name} PROPERTIES
-        LABELS "${labels}" TIMEOUT ${arg_TIMEOUT} SKIP_RETURN_CODE 77)
+        LABELS "${labels}" TIMEOUT ${arg_TIMEOUT} COST ${arg_TIMEOUT} SKIP_RETURN_CODE 77)
 endfunction()
 
 # --- the folders, from below to above ------------------------------------------------------------

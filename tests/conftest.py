@@ -1,6 +1,6 @@
 """Loads suite.py, as client/python/tests/conftest.py does."""
 
-collect_ignore = ["client", "lint", "tidy"]  # programs that ctest runs
+collect_ignore = ["client"]  # test_manual.py there is a linter of the help, which ctest runs
 
 
 def pytest_addoption(pluginmanager):

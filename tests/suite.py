@@ -7,6 +7,7 @@ import random
 import signal
 import sys
 import tempfile
+import textwrap
 import time
 
 import pytest
@@ -29,11 +30,48 @@ def pytest_addoption(parser):
     parser.addoption("--rounds", default="short", type=count_or_name,
                      help="how long a case runs: quick, short, long or a number")
     parser.addoption("--seed", default=1, type=int, help="of the faults that a case draws")
+    parser.addoption("--progress", metavar="STEP",
+                     help="prints each tenth of the way and each failure at once, to stderr")
 
 
-def pytest_configure():
+class Progress:
+    """For scripts/check, which sends pytest's own report to a log."""
+
+    def __init__(self, step):
+        self.step = step
+        self.done = self.total = 0
+
+    def pytest_collection_finish(self, session):
+        self.total = len(session.items)
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_xdist_node_collection_finished(self, ids):
+        self.total = len(ids)
+
+    def pytest_runtest_logreport(self, report):
+        if report.failed:
+            said = f"{report.longreprtext}\n{report.capstdout[-8000:]}{report.capstderr[-2000:]}"
+            print(f"FAILED: {self.step} {report.nodeid}", textwrap.indent(said.rstrip(), "    "),
+                  sep="\n", file=sys.stderr)
+        if report.when == "teardown":
+            self.done += 1
+            if self.total > 10 and self.done * 10 % self.total < 10:
+                print(f"   {self.step}: {self.done} of {self.total}", file=sys.stderr)
+
+
+def pytest_configure(config):
+    if (step := config.getoption("progress")) and not hasattr(config, "workerinput"):
+        config.pluginmanager.register(Progress(step))
+    # As the test preset `asan` has them.
+    os.environ.setdefault("ASAN_OPTIONS", "detect_stack_use_after_return=1:strict_string_checks=1")
+    os.environ.setdefault("UBSAN_OPTIONS", "print_stacktrace=1")
     os.environ["TENURE_BUILD"] = os.path.abspath(
         os.environ.get("TENURE_BUILD") or ROOT / "build" / "dev")
+
+
+def time_limit_of(item):
+    marker = item.get_closest_marker("timeout")
+    return marker.args[0] if marker else 0
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -50,6 +88,8 @@ def pytest_collection_modifyitems(config, items):
     if choice != "long":
         items[:] = [item for item in items if not item.get_closest_marker("long_only")]
     yield
+    if hasattr(config, "workerinput"):  # the longest first, or they would run alone at the end
+        items.sort(key=lambda item: -time_limit_of(item))
 
 
 def require_build():
@@ -70,6 +110,11 @@ def pytest_runtest_setup(item):
 def build():
     """The build directory."""
     return require_build()
+
+
+@pytest.fixture
+def seed(pytestconfig):
+    return pytestconfig.getoption("seed")
 
 
 @pytest.fixture

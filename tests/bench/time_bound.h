@@ -1,5 +1,5 @@
 /* Bounds on times in unit tests. A busy machine misses them, so they are enforced only by
- * `tests/bench/run bounds`. */
+ * `tests/bench/run bounds`, in the programs that have the label `time_bound`. */
 #ifndef TESTS_BENCH_TIME_BOUND_H_
 #define TESTS_BENCH_TIME_BOUND_H_
 

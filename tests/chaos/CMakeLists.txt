@@ -4,3 +4,6 @@ target_link_libraries(chaos_load PRIVATE tenure-client)
 set_target_properties(chaos_load PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
 add_subdirectory(gateway)
+
+tenure_case(compose LABELS engine time_bound SHORT 2 LONG 20 TIMEOUT 1800)
+tenure_case(gateways LONG 5)

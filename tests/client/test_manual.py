@@ -6,6 +6,7 @@ Usage: test_manual.py BUILD_DIRECTORY [--update]
 It walks the commands that `tenure --help` and the help of each group list. --update first rewrites
 the parts of tenure.1 and completion.sh that are generated from the command table.
 """
+import functools
 import os
 import re
 import shutil
@@ -18,6 +19,7 @@ OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
 COMMON = {"--socket": "value", "--deadline": "value", "--json": "flag", "--help": "flag"}
 
 
+@functools.cache
 def output(*command):
     """What the command prints; it has to succeed."""
     return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
@@ -78,6 +80,7 @@ def check_zsh(known):
                 yield f"zsh and bash do not agree about `{words}`"
 
 
+@functools.cache
 def completed(words):
     """What completion offers behind these words; None: it knows no such command."""
     script = os.path.join(CLIENT, "completion.sh")
@@ -169,6 +172,8 @@ def check_format():
 def main():
     if len(sys.argv) < 2 or sys.argv[2:] not in ([], ["--update"]):
         sys.exit(__doc__)
+    # The leak check at exit is most of the cost of a short process, and this starts a thousand.
+    os.environ["ASAN_OPTIONS"] = "detect_leaks=0"
     tenure = f"{sys.argv[1]}/tenure"
     known = commands(tenure)
     shared = set().union(*known.values())

@@ -7,6 +7,8 @@ import stat
 import subprocess
 import time
 
+import pytest
+
 from access_bed import (TTL_MS, WRONG_TOKEN, Token, as_user, basic, change, denial, grant,
                         http_connection, metric, open_cluster, spread, with_token)
 from api import ApiError
@@ -21,6 +23,7 @@ GUESSERS = 12
 LEASE = {"key": "k", "owner": "o", "ttl_ms": TTL_MS}
 
 
+@pytest.mark.quick
 def case_manual_access():
     return f"{follow_tour('docs/access.md', 'tenure-dev')} commands"
 

@@ -7,6 +7,8 @@ import re
 import select
 import subprocess
 
+import pytest
+
 from harness import Cluster, check, wait_until
 
 
@@ -35,6 +37,7 @@ def expect(result, code, pattern):
           f"expected exit {code} and {pattern!r}, got {result}"[:2000])
 
 
+@pytest.mark.quick
 def case_cli_terminal():
     """Tables, colour and the question before a purge appear at a terminal, and only there."""
     with Cluster(1) as cluster:
@@ -69,6 +72,7 @@ def case_cli_terminal():
         check(len(token.split()) == 1 and "tenured --join-file" in hint, f"invite: {hint}")
 
 
+@pytest.mark.quick
 def case_cli_members():
     """The verdict on a new cluster and on one without a voter; members by name and by prefix."""
     with Cluster(3, ready=False) as cluster:
@@ -99,6 +103,7 @@ def case_cli_members():
         expect(cluster.cli(first, "doctor"), 1, "2 of 3 voters .* If one more fails")
 
 
+@pytest.mark.quick
 def case_cli_input():
     """Keys from standard input, durations, typos, and verbs without an owner."""
     with Cluster(1) as cluster:
@@ -191,6 +196,7 @@ def case_cli_all_namespaces():
                 watch.terminate()
 
 
+@pytest.mark.quick
 def case_cli_restore():
     """Save and restore show progress at a terminal only; a restore says what it ended."""
     with Cluster(1) as cluster:

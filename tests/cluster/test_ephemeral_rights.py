@@ -46,9 +46,7 @@ class Guest:
         self.path = os.path.join(cluster.folder, "guest.pem")
         self.request = openssl("req", "-new", "-newkey", "ec", "-pkeyopt", "group:P-256", "-nodes",
                                "-subj", "/CN=Tenure node", "-keyout", self.path)
-        self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self.context.check_hostname = False
-        self.context.verify_mode = ssl.CERT_NONE
+        self.context = peer.tls_context()
         self.number = 0
         secret = base64.urlsafe_b64decode(token.split("-", 3)[3] + "==")[48:64]
         self.link = self.context.wrap_socket(peer.connect(leader))

@@ -4,6 +4,8 @@ import pathlib
 import socket
 import subprocess
 
+import pytest
+
 from harness import Cluster, check, free_port, wait_until
 from test_socket_file import SMALL, log_of, mode_of, unshare, wait_answers
 
@@ -29,6 +31,7 @@ def run(command):
     return done.returncode, done.stdout.decode(errors="replace")
 
 
+@pytest.mark.quick
 def case_fresh_host():
     """With every default path, and with the sample configuration, a node starts and serves."""
     fresh = [*unshare("--map-root-user", "--mount", "--net"), "/usr/bin/python3", "-c", FRESH_HOST]

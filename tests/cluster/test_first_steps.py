@@ -6,6 +6,8 @@ import select
 import shutil
 import subprocess
 
+import pytest
+
 from harness import READY_DEADLINE_S, Cluster, Skip, check, free_port, wait_until
 from redis_port import await_port, redis_cluster
 from test_cli_people import at_terminal, expect
@@ -18,6 +20,7 @@ def saved_as(path, encoding):
     return str(copy)
 
 
+@pytest.mark.quick
 def case_saved_pem():
     """PEM files work with CR LF and a UTF-8 byte order mark. The refusal of UTF-16 names it."""
     with Cluster(1, options=["--reserve", "1MiB"], ready=False) as cluster:
@@ -42,6 +45,7 @@ def case_saved_pem():
         expect(init(cert, key), 0, r"\AThis node has created")
 
 
+@pytest.mark.quick
 def case_redis_pipe():
     """`redis-cli --pipe` finds the end of its replies by an ECHO of binary bytes."""
     if not shutil.which("redis-cli"):
@@ -62,6 +66,7 @@ def read_until(terminal, words):
         shown += os.read(terminal, 65536)
 
 
+@pytest.mark.quick
 def case_cli_confirmed():
     """A command that has to wait after its question was answered says so."""
     with Cluster(1) as cluster:

@@ -91,6 +91,7 @@ def expect_waiting(cluster, node, *words):
     check(not {"charter", "identity"} & set(os.listdir(node.data)), "it has stored a cluster")
 
 
+@pytest.mark.quick
 def case_formation():
     """Three voters form when the last one comes; an emptied one takes its seat again."""
     with voters() as cluster:

@@ -52,6 +52,7 @@ def expect_known_addresses(cluster):
                    f"node {node.number} knows where all are: {there}, not {listed(node)}")
 
 
+@pytest.mark.quick
 @pytest.mark.time_bound
 @pytest.mark.rounds(1, long=20)
 def case_moved(rounds):

@@ -100,6 +100,7 @@ def case_cut_from_leader(rounds):
     return f"all nodes serve {took_s:.1f} s after the cut"
 
 
+@pytest.mark.quick
 def case_doctor_on_quorum():
     """A node that hears nobody does not advise a recovery; one whose peers have stopped does."""
     with Network(3) as network, Cluster(3, network=network) as cluster:

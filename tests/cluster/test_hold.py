@@ -228,6 +228,7 @@ def check_end_of_output(cluster):
         check(held.process.wait() == 3, f"exit {held.process.returncode}")
 
 
+@pytest.mark.quick
 @pytest.mark.time_bound
 def case_hold_queue():
     """They wait at the node, in the order of arrival, until a signal comes; not until it ends."""
@@ -328,6 +329,7 @@ def check_befallen(cluster, node, api, ways, slack_s):
             wait_until(lambda way=way: not name_of(guards[way]), f"{way}: its second process ends")
 
 
+@pytest.mark.quick
 def case_hold_teardown():
     """D3: nobody gets the key while its command runs, which takes longer than the TTL."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
@@ -398,6 +400,7 @@ class Typist:
             self.seen = self.seen.partition(text)[2] if text in self.seen else self.seen
 
 
+@pytest.mark.quick
 def case_hold_terminal():
     """At a terminal the command is in the foreground: it reads, ^C is its, ^Z stops the job."""
     with Cluster(1) as cluster:

@@ -193,6 +193,7 @@ def check_not_a_loss(cluster, api):
         check(held.process.wait() == 0, f"after its own release: exit {held.process.returncode}")
 
 
+@pytest.mark.quick
 def case_renew_default():
     """Without --ttl a renewal gives a lease 30 s, or its own TTL if that is longer."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:

@@ -7,6 +7,8 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from harness import Cluster, Skip, check, wait_until
 from test_hold import Held
 
@@ -39,6 +41,7 @@ def inherited(ignored=(), blocked=()):
             signal.signal(number, handler)
 
 
+@pytest.mark.quick
 def case_hold_signals():
     """Each signal reaches the command alone, however `hold` was started."""
     with Cluster(1) as cluster:
@@ -117,6 +120,7 @@ def case_hold_as_init():
                     parent.kill()
 
 
+@pytest.mark.quick
 def case_hold_early():
     """--wait covers a node that has no socket yet, and then one that is in no cluster yet."""
     with Cluster(1, ready=False) as cluster, contextlib.ExitStack() as stack:
@@ -148,6 +152,7 @@ def expect_unavailable(cluster, wait_ms):
         check(code in (123, 124), f"exit {code}: {held.process.stderr.read()}")
 
 
+@pytest.mark.quick
 def case_hold_environment():
     """A `tenure` inside the command sees the same lease, also from another directory."""
     with Cluster(1) as cluster:

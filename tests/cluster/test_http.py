@@ -50,6 +50,7 @@ def expect_page(node, path, code, words):
     check(reply[0] == code and words in reply[1], f"{path}: {code} with {words!r}, not {reply}")
 
 
+@pytest.mark.quick
 def case_probes():
     """/readyz follows `status --ready` and says why not; /livez holds without a quorum."""
     with Cluster(4, options=HTTP) as cluster:
@@ -126,6 +127,7 @@ def expect_refused(node, options, words):
         check(not os.listdir(node.data), "nothing was touched")
 
 
+@pytest.mark.quick
 def case_http_start():
     """A bad port or password file stops the start before any write; the log can be JSON."""
     with Cluster(1, ready=False) as cluster:
@@ -153,6 +155,7 @@ def case_http_start():
         check("http_address" not in wait_until(node.status, "an answer"), "HTTP is off by default")
 
 
+@pytest.mark.quick
 def case_http_password():
     """The dashboard wants the password of the file and a known host; probes and metrics don't."""
     with Cluster(1, options=HTTP, ready=False) as cluster:

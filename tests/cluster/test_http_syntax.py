@@ -3,6 +3,8 @@ import contextlib
 import re
 import socket
 
+import pytest
+
 from harness import Cluster, check
 from test_http import HTTP, address_of
 
@@ -54,6 +56,7 @@ def padded(header, length, lines=""):
     return start + "x" * (length - len(start) - 4) + "\r\n\r\n"
 
 
+@pytest.mark.quick
 def case_http_syntax():
     with Cluster(1, options=HTTP) as cluster:
         address = address_of(cluster.nodes[0])

@@ -5,7 +5,6 @@ import os
 import random
 import shutil
 import socket
-import ssl
 import struct
 import threading
 import time
@@ -15,7 +14,7 @@ import pytest
 from clocks import give_clocks
 from credentials_file import crc32c, credentials_of, replace_credential
 from harness import Cluster, check, check_time, equal_digests, free_port, wait_until
-from peer import connect, frame, hello
+from peer import connect, frame, hello, tls_context
 from test_gossip import metric
 from test_hostile import SEED, judge_memory, noise, rests, rss_kib, serves
 
@@ -330,6 +329,7 @@ def case_four_commands():
     return f"three voters after {took_s:.1f} s"
 
 
+@pytest.mark.quick
 def case_key_like_text():
     """A gossip key that looks like lines of its file is read, handed on and saved as it is."""
     key = b"\n\r\n\0\xff\nkey 1\ncrc 00000000".ljust(32, b"\n")
@@ -366,6 +366,7 @@ def case_leader_without_authority():
     return "in once the founder was back"
 
 
+@pytest.mark.quick
 def case_own_authority():
     """A cluster may be founded by an authority that there is; not by one whose key is another's."""
     with Cluster(1, options=SMALL) as other:
@@ -394,6 +395,7 @@ def case_own_authority():
     return "refused three times, then two members"
 
 
+@pytest.mark.quick
 @pytest.mark.rounds(1, long=10)
 def case_rotated_keys(rounds):
     """G7: gossip gets another key, asked for anywhere; nobody is lost, nor who was away."""
@@ -437,10 +439,7 @@ def forged(token):
 
 def speak(node):
     """TLS with the node, of somebody who has no certificate."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context.wrap_socket(connect(node))
+    return tls_context().wrap_socket(connect(node))
 
 
 def hear(connection):
@@ -478,6 +477,7 @@ def send_packets(node, rng, count):
     return 0
 
 
+@pytest.mark.quick
 def case_stranger():
     """X7: without certificate, token or key one reads and changes nothing, and costs little."""
     rng = random.Random(SEED)

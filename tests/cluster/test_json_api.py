@@ -274,6 +274,7 @@ def case_json_api():
             check(api.token[7:-1] not in log.read(), "the log has a token")
 
 
+@pytest.mark.quick
 def case_json_api_tls():
     """Beyond loopback a token needs TLS, or the option; an operator's certificate is renewed."""
     with Cluster(1, options=["--http", "0.0.0.0:0"]) as cluster:

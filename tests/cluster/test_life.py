@@ -105,6 +105,7 @@ def case_stopped(rounds):
     return f"no service for {worst_ms:.0f} ms at worst when a leader stops"
 
 
+@pytest.mark.quick
 def case_voters():
     """A cluster made for one voter stays so, whatever its nodes are configured for."""
     with Cluster(3, ready=False) as cluster:
@@ -134,6 +135,7 @@ def case_voters():
     return "one voter of three nodes"
 
 
+@pytest.mark.quick
 def case_one_process():
     """K15: a second process on a data directory exits 3 and names the first; kill -9 frees it."""
     with Cluster(1) as cluster:

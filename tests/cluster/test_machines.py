@@ -9,6 +9,8 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from harness import Cluster, Skip, check, wait_until
 from hosts import Names
 
@@ -166,6 +168,7 @@ def case_address_families():
             expect_grant(cluster, node, f"key-{node.number}")
 
 
+@pytest.mark.quick
 def case_ipv6_loopback():
     """Nodes are found, and joined, by a name that stands for ::1 alone."""
     with own_network() as network, Cluster(2, ready=False, options=["--insecure-network"]) as pair:

@@ -144,6 +144,7 @@ def case_former_voter():
     return "a spare with a voter's log knew the roles, and missed nobody"
 
 
+@pytest.mark.quick
 @pytest.mark.time_bound
 @pytest.mark.rounds(1, long=20)
 @pytest.mark.timeout(180)

@@ -7,6 +7,7 @@ from api import ApiError
 from harness import Cluster, check, check_time, wait_until
 
 
+@pytest.mark.quick
 @pytest.mark.rounds(1, long=10)
 @pytest.mark.timeout(180)
 def case_paused_leader(rounds):

@@ -120,6 +120,7 @@ def check_spare(cluster, token_file):
           "a voter with a certificate of its own no longer has the cluster's")
 
 
+@pytest.mark.quick
 def case_port_other_cluster():
     """A client refuses a restored cluster that has its token and certificate, until its token file
     changes. Plaintext between the nodes does not matter with a certificate of one's own."""

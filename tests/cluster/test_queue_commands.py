@@ -115,7 +115,7 @@ def check_limit(queues):
         check(waiter.process.wait(20) in (128 + number, -number), f"exit after signal {number}")
         began_s = time.monotonic()
         wait_until(lambda: queues.describe("jobs")["waiting"] == 0, "the ticket has gone")
-        check(time.monotonic() - began_s < 6, "the ticket was left to expire")
+        check_time(time.monotonic() - began_s < 6, "the ticket was left to expire")
     heavy, light = queues.queue("jobs", *limit, "--weight", "3"), queues.queue("jobs", *limit)
     leave(second)
     check(queues.describe("jobs")["waiting"] == 2, "the light one overtook the heavy one")
@@ -215,6 +215,7 @@ def play_checks(cluster, node):
 
 
 @pytest.mark.quick
+@pytest.mark.time_bound
 @pytest.mark.time_bound
 def case_queue_commands():
     with Cluster(1) as cluster:

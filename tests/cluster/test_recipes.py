@@ -27,6 +27,7 @@ def case_recipes():
     return f"{count} commands"
 
 
+@pytest.mark.quick
 @pytest.mark.timeout(180)
 def case_recipes_election():
     with Network(2) as network, checkout("build/shared", network.on(0)) as first, \
@@ -74,6 +75,7 @@ def case_recipes_fencing():
     return f"{count} commands"
 
 
+@pytest.mark.quick
 @pytest.mark.timeout(180)
 def case_dev_remote():
     """`cluster dev --remote` refuses what cannot work, and keeps its URL and token on a restart."""

@@ -132,6 +132,7 @@ def case_merely_down():
     return "a standby and one of two survivors were not recovered, and went on"
 
 
+@pytest.mark.quick
 @pytest.mark.rounds(1, long=10)
 def case_quorum_lost(rounds):
     """Two of three disks are gone: the most advanced survivor goes on with every lease."""
@@ -433,6 +434,7 @@ def expect_restored(node, number, highest):
     return again["token"]
 
 
+@pytest.mark.quick
 def case_recovery_floor():
     """A wall clock that would let tokens go back is refused; a floor by hand is taken (P5)."""
     with Cluster(1, ready=False) as cluster:

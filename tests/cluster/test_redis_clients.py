@@ -233,6 +233,7 @@ def case_redis_client_errors(rounds):
     return f"{len(names)} clients raised every time"
 
 
+@pytest.mark.quick
 def case_manual_redis():
     """The page's tour, and its program that gets a fencing token."""
     if not shutil.which("redis-cli"):

@@ -386,5 +386,6 @@ def case_remote_names():
     return "both as documented"
 
 
+@pytest.mark.quick
 def case_manual_remote():
     return f"{follow_tour('docs/remote.md', 'build/remote')} commands"

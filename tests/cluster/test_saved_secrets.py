@@ -3,6 +3,8 @@ import os
 import pathlib
 import subprocess
 
+import pytest
+
 from harness import Cluster, check, wait_until
 from test_formation import configure, expect_waiting, wait_formed
 
@@ -22,6 +24,7 @@ def give_secrets(cluster, contents):
         configure(node, cluster.nodes, str(path))
 
 
+@pytest.mark.quick
 def case_quoted_token():
     with Cluster(2, options=OPTIONS, ready=False) as cluster:
         first, second = cluster.nodes
@@ -37,6 +40,7 @@ def case_quoted_token():
         wait_until(second.is_member, "the token in quotes admits the node")
 
 
+@pytest.mark.quick
 def case_saved_secret():
     """Each voter has the secret in another form. One that has another secret stays out."""
     with Cluster(3, options=OPTIONS, ready=False) as cluster:

@@ -100,6 +100,7 @@ def case_sidecar_links():
     return f"{VOTERS} links for each of {len(sidecars)} sidecars"
 
 
+@pytest.mark.quick
 @pytest.mark.rounds(1, long=5)
 @pytest.mark.timeout(180)
 def case_sidecar_dies(rounds):

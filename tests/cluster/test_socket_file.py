@@ -7,6 +7,8 @@ import stat
 import subprocess
 import time
 
+import pytest
+
 from api import Api, ApiError
 from harness import Cluster, Skip, check, wait_until
 
@@ -72,6 +74,7 @@ def case_socket_removed():
     return "three new sockets, none stolen"
 
 
+@pytest.mark.quick
 def case_socket_folder():
     """A folder that everybody may write to serves if it is allowed, or is a mount point."""
     with Cluster(1, options=SMALL, ready=False) as cluster:

@@ -241,6 +241,7 @@ def other_versions(cluster, place):
     cluster.wait_ready()
 
 
+@pytest.mark.quick
 def case_start():
     """Whatever must not start says why in one line, exits 2 or 3 and leaves files as they were."""
     with Cluster(1, options=SMALL) as cluster:
@@ -281,6 +282,7 @@ def case_quiet():
     return "nothing said while idle"
 
 
+@pytest.mark.quick
 def case_spare():
     """A spare lists all members with the roles that the leader told last, across a fail-over."""
     with Cluster(6, ready=False) as cluster:

@@ -3,6 +3,8 @@ import os
 import socket
 import subprocess
 
+import pytest
+
 from harness import Cluster, Skip, check, free_port, wait_until
 from test_start import Place, expect_refusal, run_node
 
@@ -17,6 +19,7 @@ def path_of_length(folder, length):
     return os.path.join(folder, "e" * (length - len(folder) - 1))
 
 
+@pytest.mark.quick
 def case_impossible_options():
     with Cluster(1, ready=False) as cluster:
         place, port = Place(cluster), free_port()
@@ -52,6 +55,7 @@ def case_impossible_options():
     return f"{len(refused)} refused"
 
 
+@pytest.mark.quick
 def case_longest_data_path():
     """The longest path that is accepted holds a log and snapshots, and is read again."""
     with Cluster(1, ready=False, options=["--snapshot-entries", "16"]) as cluster:

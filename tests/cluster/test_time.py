@@ -14,6 +14,7 @@ from test_gossip import metric
 LATE_MS = 150.0
 
 
+@pytest.mark.quick
 @pytest.mark.time_bound
 @pytest.mark.rounds(20, long=200)
 @pytest.mark.timeout(180)

@@ -132,6 +132,7 @@ def case_older_newcomer():
     return "a spare until it could read the log"
 
 
+@pytest.mark.quick
 def case_upgrade_redis(before=BEFORE, before_format=1):
     """The Redis port waits for the last old node; until its first write `redis:0` is anybody's."""
     with Cluster(4, program=before, tls=False, ready=False) as cluster:

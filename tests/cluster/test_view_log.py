@@ -1,4 +1,6 @@
 """What the log of a healthy cluster says about leadership."""
+import pytest
+
 from harness import Cluster, check, wait_until
 from test_socket_file import log_of
 
@@ -9,6 +11,7 @@ def views(node):
             for line in log_of(node).splitlines() if " event=view " in line]
 
 
+@pytest.mark.quick
 def case_view_log():
     """Only a leader logs `serving`: on a follower, `serving=no` would read like a fault."""
     with Cluster(3, options=["--reserve", "1MiB", "--log-level", "info"]) as cluster:

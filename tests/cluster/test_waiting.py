@@ -23,6 +23,7 @@ def with_spare(cluster):
     return leader, next(node for node in voters if node is not leader), spare
 
 
+@pytest.mark.quick
 @pytest.mark.time_bound
 def case_waiting():
     """Three wait for one key at a leader, a follower and a spare, and get it in their order."""

@@ -2,6 +2,8 @@
 import json
 import subprocess
 
+import pytest
+
 from api import ApiError
 from harness import Cluster, check, wait_until
 from test_waiting import with_spare
@@ -45,6 +47,7 @@ class Watcher:
         return [(change["change"], change["key"], change["owner"]) for change in seen]
 
 
+@pytest.mark.quick
 def case_watching():
     """Each change once and in order, over a change of leader; what was missed comes on resuming."""
     with Cluster(3) as cluster:
@@ -91,6 +94,7 @@ def case_watching_spare():
     return "through a spare"
 
 
+@pytest.mark.quick
 def case_watching_restart():
     """`tenure watch` outlives its node, and says so if the next one can't know what was missed."""
     with Cluster(1) as cluster:

@@ -1,7 +1,7 @@
 """The tables of contract.py, played through each path."""
 import pytest
 
-import paths
+import interfaces
 from contract import Player
 from harness import Cluster, wait_until
 from http_api import HttpApi
@@ -20,15 +20,15 @@ def cluster_paths(cluster, wanted):
     followers, spares = wait_until(settled, "three voters, two standbys and a spare")
     for role, node in (("leader", leader), ("follower", followers[0]), ("spare", spares[0])):
         if wanted == "api":
-            yield paths.Socket(f"API of the {role}", node.api())
+            yield interfaces.Socket(f"API of the {role}", node.api())
         if wanted == "port" and role != "spare":  # A spare has no certificate.
-            yield paths.Port(f"network port of the {role}", node.remote(cluster.token_file()))
+            yield interfaces.Port(f"network port of the {role}", node.remote(cluster.token_file()))
         if wanted == "http" and role != "leader":  # a spare has no certificate
-            yield paths.Http(f"HTTP at the {role}",
-                             HttpApi(node, cluster.token_file(), tls=role != "spare"))
+            yield interfaces.Http(f"HTTP at the {role}",
+                                  HttpApi(node, cluster.token_file(), tls=role != "spare"))
         if wanted == "cli" and role != "follower":
-            yield paths.CommandLine(f"CLI at the {role}", cluster.program("tenure"),
-                                    node.socket_path)
+            yield interfaces.CommandLine(f"CLI at the {role}", cluster.program("tenure"),
+                                         node.socket_path)
 
 
 def play(path):
@@ -46,7 +46,7 @@ def play(path):
 @pytest.mark.usefixtures("build")
 @pytest.mark.quick
 def case_state_machine():
-    play(paths.StateMachine(paths.driver_path()))
+    play(interfaces.StateMachine(interfaces.driver_path()))
 
 
 @pytest.mark.parametrize("kind", [pytest.param("api", marks=pytest.mark.quick),

@@ -12,7 +12,7 @@ function(tenure_fuzz name)
     endif()
     target_link_libraries(${name} PRIVATE ${arg_LIBS})
     file(GLOB inputs CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${corpus}/*)
-    tenure_register(${name} COMMAND $<TARGET_FILE:${name}> ${inputs})
+    tenure_register(${name} COMMAND $<TARGET_FILE:${name}> ${inputs} LABELS unit pure)
 endfunction()
 
 tenure_fuzz(fuzz_message_codec LIBS raft-side)

@@ -1,3 +1,9 @@
-# The linters are rows of tests/rounds; this shows that they can fail.
-tenure_register(self COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/test_lint.py
-    LABELS tidy)
+# The linters. Under the preset `quick` they see only the files that have changed.
+if(TENURE_QUICK)
+    set(scope --changed)
+endif()
+foreach(linter IN ITEMS clang-tidy go-vet clang-format flake8 mypy shellcheck)
+    tenure_register(${linter} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run ${linter} ${scope}
+        LABELS pure TIMEOUT 3600)
+    set_property(TEST lint/${linter} PROPERTY ENVIRONMENT TENURE_BUILD=${PROJECT_BINARY_DIR})
+endforeach()

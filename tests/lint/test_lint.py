@@ -3,11 +3,15 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
+
+import pytest
+
+pytestmark = [pytest.mark.pure, pytest.mark.quick]
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SKIPPED = 77
+GIT = ("git", "-c", "user.name=test", "-c", "user.email=test@localhost")
 REDUNDANT = "static inline int same(int a) { return a == a; }\n"
 
 # What is good for each linter, so that none is left without files.
@@ -32,7 +36,7 @@ CASES = [
 ]
 
 
-def lint(linter, files):
+def lint(linter, files, *options, commit=False):
     with tempfile.TemporaryDirectory() as root:
         subprocess.run(["git", "init", "-q", root], check=True)
         shutil.copy(os.path.join(HERE, "..", "..", ".clang-tidy"), root)
@@ -42,32 +46,26 @@ def lint(linter, files):
             os.makedirs(os.path.dirname(os.path.join(root, path)), exist_ok=True)
             with open(os.path.join(root, path), "w", encoding="utf-8") as file:
                 file.write(text)
-        return subprocess.run([os.path.join(HERE, "run"), "--root", root, linter], text=True,
+        subprocess.run([*GIT, "add", "." if commit else ".clang-tidy"], cwd=root, check=True)
+        subprocess.run([*GIT, "commit", "-q", "--no-gpg-sign", "-m", "x"], cwd=root, check=True)
+        return subprocess.run([os.path.join(HERE, "run"), "--root", root, linter, *options],
                               env={**os.environ, "TENURE_BUILD": root}, capture_output=True,
-                              check=False)
+                              text=True, check=False)
 
 
-def play(linter, path, text, finding):
+@pytest.mark.parametrize("linter, path, text, finding", CASES,
+                         ids=[f"{case[0]}-{case[1]}" for case in CASES])
+def test_a_planted_fault_is_found_unless_excepted(linter, path, text, finding):
     seen = lint(linter, {path: text, "tests/lint/exceptions": f"[another]\n{path}\n"})
     if seen.returncode == SKIPPED:
-        return " SKIPPED"
-    excepted = lint(linter, {path: text, "tests/lint/exceptions": f"[{linter}]\n{path}\n"})
-    is_right = seen.returncode == 1 and finding in seen.stdout if finding else seen.returncode == 0
-    if is_right and excepted.returncode == 0:
-        return "      OK"
-    print(f"    {seen}\n    {excepted}")
-    return " FAILED "
+        pytest.skip(seen.stdout)
+    assert seen.returncode == 1 and finding in seen.stdout if finding else seen.returncode == 0
+    assert lint(linter, {path: text, "tests/lint/exceptions": f"[{linter}]\n{path}\n"}
+                ).returncode == 0
 
 
-def main():
-    states = []
-    for case in CASES:
-        name = f"lint__{case[0]}_on_{case[1]}"
-        print(f"[ RUN      ] {name}")
-        states.append(play(*case))
-        print(f"[ {states[-1]} ] {name}")
-    sys.exit(1 if " FAILED " in states else 0)
-
-
-if __name__ == "__main__":
-    main()
+def test_changed_leaves_out_what_is_committed():
+    files = {"tests/x/test_x.py": "import os\n", "tests/lint/exceptions": ""}
+    assert lint("flake8", files, "--changed").returncode == 1
+    assert lint("flake8", files, "--changed", commit=True).returncode == 0
+    assert lint("flake8", files, commit=True).returncode == 1

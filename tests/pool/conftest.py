@@ -1,5 +1,4 @@
 """Options of the pool's cases."""
-import pytest
 
 
 def pytest_addoption(parser):
@@ -8,8 +7,3 @@ def pytest_addoption(parser):
     parser.addoption("--deerflow", metavar="CHECKOUT",
                      help="a DeerFlow work tree or git directory, for case_provisioner")
     parser.addoption("--ref", help="with --deerflow: a commit in place of the work tree")
-
-
-@pytest.fixture
-def seed(pytestconfig):
-    return pytestconfig.getoption("seed")

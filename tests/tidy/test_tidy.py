@@ -1,4 +1,3 @@
-#!/usr/bin/python3
 """Plants one fault per rule in a small tree and expects tidy.py to find exactly that.
 
 A checker that nothing can fail proves nothing.
@@ -7,6 +6,8 @@ import os
 import subprocess
 import sys
 import tempfile
+
+import pytest
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 HEAD = "/* What it is for. */\n"
@@ -99,18 +100,10 @@ def findings(path, content):
         return out.stdout.splitlines()[:-1] if out.stdout else [out.stderr]
 
 
-def main():
-    failed = 0
-    for name, path, content, expected in CASES:
-        print(f"[ RUN      ] tidy__{name}")
-        found = findings(path, content)
-        is_right = not found if expected is None else len(found) == 1 and expected in found[0]
-        if not is_right:
-            print(f"    expected {expected or 'nothing'}, found {found}")
-            failed += 1
-        print(f"[ {'      OK' if is_right else ' FAILED '} ] tidy__{name}")
-    sys.exit(1 if failed else 0)
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.pure
+@pytest.mark.quick
+@pytest.mark.parametrize("path, content, expected",
+                         [pytest.param(*case, id=name) for name, *case in CASES])
+def test_a_planted_fault_is_found(path, content, expected):
+    found = findings(path, content)
+    assert not found if expected is None else len(found) == 1 and expected in found[0], found

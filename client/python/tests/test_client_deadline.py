@@ -56,6 +56,7 @@ def test_an_answer_just_after_the_deadline_counts(fake: FakeNode) -> None:
         assert client.take("a", ttl_ms=1000).ok
 
 
+@pytest.mark.time_bound
 def test_an_answer_that_does_not_come_is_unknown_and_can_come_no_more(fake: FakeNode) -> None:
     late = threading.Event()
     written: list[bool] = []
@@ -77,6 +78,7 @@ def test_an_answer_that_does_not_come_is_unknown_and_can_come_no_more(fake: Fake
     assert watch.ms <= 1000 + SLACK_MS and written == [False]
 
 
+@pytest.mark.time_bound
 def test_a_full_backlog_is_unavailable_by_the_deadline(tmp_path: os.PathLike[str]) -> None:
     path = os.path.join(tmp_path, "full")
     with socket.socket(socket.AF_UNIX) as listener:

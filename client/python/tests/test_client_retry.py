@@ -25,6 +25,7 @@ def test_what_is_not_done_is_asked_again_on_the_same_connection(fake: FakeNode) 
 
 
 @pytest.mark.usefixtures("patient")
+@pytest.mark.time_bound
 def test_what_stays_not_done_is_unavailable_by_the_deadline(fake: FakeNode) -> None:
     fake.on_request = lambda peer, number, *_: peer.refuse(number, "UNAVAILABLE", "NO_LEADER")
     with Client(fake.path, deadline_ms=1000) as client, Stopwatch() as watch:

@@ -9,6 +9,7 @@ import pytest
 
 from client_bed import NS_PER_MS
 from keeper_bed import wait_for
+from harness import check_time
 from tenure import Client, InvalidError, Kind, now_ns
 
 TTL_MS = 60_000
@@ -35,13 +36,15 @@ def test_a_lease_that_was_waited_for_counts_from_its_grant(socket_path: str, ns:
     assert called_ns + outcome.waited_ms * NS_PER_MS <= begun_ns <= returned_ns
 
 
+@pytest.mark.time_bound
 def test_a_refusal_waits_for_so_long_and_is_returned(socket_path: str, ns: str) -> None:
     with Client(socket_path, namespace=ns, owner="me") as client:
         client.claim("k", ttl_ms=TTL_MS, destroy=True, owner="you")
         called_ns = now_ns()
         outcome = client.take("k", ttl_ms=TTL_MS, wait_ms=200, deadline_ms=5000)
-        assert outcome.kind is Kind.TEARDOWN and outcome.waited_ms < 200
-        assert 200 <= (now_ns() - called_ns) / NS_PER_MS < 5000
+        took_ms = (now_ns() - called_ns) / NS_PER_MS
+        assert outcome.kind is Kind.TEARDOWN and took_ms >= 200
+        check_time(outcome.waited_ms < 200 and took_ms < 5000, f"{outcome} after {took_ms} ms")
 
 
 @pytest.mark.parametrize("wait_ms, shown", [(5001, "5001"), (-1, "-1"), (1.5, "a float")])

@@ -5,6 +5,8 @@ import pytest
 from nodes import ROOT
 from trace_player import play, read_traces
 
+pytestmark = pytest.mark.pure
+
 TRACES = [
     pytest.param(path, events, id=f"{path.stem}-{name}")
     for path in sorted((ROOT / "tests" / "golden" / "keeper").glob("*.trace"))

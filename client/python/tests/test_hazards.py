@@ -380,6 +380,7 @@ def silent_listener(path: str) -> Iterator[None]:
 )
 # Only the share of a core needs a long call.
 @pytest.mark.parametrize("deadline_ms", [10, 3000 if TIME_BOUNDS else 500])
+@pytest.mark.time_bound
 def test_c9_a_call_without_a_server_ends_by_its_deadline(
     tmp_path: os.PathLike[str], server: Any, error: type[TenureError], deadline_ms: int
 ) -> None:

@@ -10,6 +10,8 @@ from tenure import Kind
 from tenure._internal.lease.holding import Holding, Standing
 from tenure._internal.rpc.process import NEVER_NS
 
+pytestmark = pytest.mark.pure
+
 MS = 1_000_000
 
 

@@ -11,6 +11,8 @@ from tenure._internal.lease.keeping import BATCH_LEN_MAX, Keeping, Kept, Mark
 from tenure._internal.rpc.process import NEVER_NS
 from tenure._internal.rpc.schedule import Schedule
 
+pytestmark = pytest.mark.pure
+
 NS = "default"
 
 

@@ -14,6 +14,8 @@ from tenure import Change, ChangeKind, Item, Kind, Outcome, State
 from tenure._internal.lease.holding import Standing
 from tenure._internal.lease.keeping import Keeping, News
 
+pytestmark = pytest.mark.pure
+
 PLACE = NS, KEY = "default", "a"
 PLAYS, STEPS, TTL_NS = 2000, 50, TTL_MS * 10**6
 

@@ -11,6 +11,8 @@ import pytest
 
 import tenure
 
+pytestmark = pytest.mark.pure
+
 PACKAGE = Path(tenure.__file__).parent
 ROOT = Path(__file__).resolve().parents[3]
 

@@ -20,6 +20,8 @@ from tenure.testing.table import (
     Verb,
 )
 
+pytestmark = pytest.mark.pure
+
 NS, OURS, THEIRS = b"default", b"gw-1", b"gw-2"
 TTL_MS = 1000
 

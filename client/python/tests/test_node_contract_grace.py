@@ -15,14 +15,14 @@ def _adopt(wire: Wire, ns: str, grace_ms: int, key: str = "k", **more: object) -
 
 def test_a_key_is_adopted_after_the_grace_and_not_before(wire: Wire, ns: str) -> None:
     wire.one("take", "k", ns=ns, owner=A, ttl_ms=TTL_MS)
+    released_s = time.monotonic()
     wire.one("release", "k", ns=ns, owner=A)
-    refused = _adopt(wire, ns, 400)
-    assert refused["outcome"] == "GRACE" and 200 < refused["grace_ms_left"] <= 400
-    asked_s = time.monotonic()
+    refused = _adopt(wire, ns, 60_000)
+    assert refused["outcome"] == "GRACE" and 30_000 < refused["grace_ms_left"] <= 60_000
     while _adopt(wire, ns, 400)["outcome"] == "GRACE":
-        assert time.monotonic() < asked_s + 5
+        assert time.monotonic() < released_s + 20
         time.sleep(0.02)
-    assert time.monotonic() - asked_s > 0.15
+    assert time.monotonic() - released_s > 0.35
 
 
 def test_a_grace_of_zero_is_over_at_once(wire: Wire, ns: str) -> None:

@@ -15,14 +15,14 @@ import pytest
 from nodes import load
 
 contract = load("contract", "contract")
-paths = load("contract", "paths")
+interfaces = load("contract", "interfaces")
 api = load("cluster", "api")
 
 
 @pytest.fixture
 def player(socket_path: str) -> Iterator[Any]:
     """Plays the tables of tests/contract; raises contract.Wrong."""
-    player = contract.Player(paths.Socket("API", api.Api(socket_path)))
+    player = contract.Player(interfaces.Socket("API", api.Api(socket_path)))
     yield player
     player.path.close()
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from harness import check_time
 from nodes import A, B, TTL_MS, Map, Wire
 
 WAIT_MS = 4000  # within the deadline of who names none
@@ -96,12 +97,14 @@ def test_a_take_waits_for_the_end_of_a_teardown(wire: Wire, ns: str, waiting: An
     assert caller.hear()[0]["outcome"] == "GRANTED"
 
 
+@pytest.mark.time_bound
 def test_an_adoption_waits_for_the_end_of_the_grace(wire: Wire, ns: str) -> None:
     wire.one("take", "k", ns=ns, owner=A, ttl_ms=TTL_MS)
     wire.one("release", "k", ns=ns, owner=A)
     asked = {"ns": ns, "key": "k", "owner": B, "ttl_ms": TTL_MS, "adopt": True, "grace_ms": 1000}
     reply = wire.ask("claim", wait_ms=WAIT_MS, **asked)
-    assert reply["outcomes"][0]["outcome"] == "GRANTED" and 0 < reply["waited_ms"] <= 1100
+    assert reply["outcomes"][0]["outcome"] == "GRANTED" and reply["waited_ms"] > 0
+    check_time(reply["waited_ms"] <= 1100, reply)
 
 
 def test_an_expiry_is_waited_for(wire: Wire, ns: str) -> None:

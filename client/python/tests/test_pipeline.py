@@ -108,13 +108,13 @@ def test_more_than_the_sockets_hold_goes_both_ways(socket_path, ns):
 
 
 def test_a_pass_and_a_shutdown_cost_one_round_trip_for_all_groups(tmp_path, socket_path, ns):
-    """One call for each group would take 5 s, which is more than a TTL or the deadline."""
+    """One call for each group would take 10 s, which is more than a TTL or the deadline."""
     spaces = [f"{ns}-{number}" for number in range(100)]
     with Relay(tmp_path / "relay", socket_path) as relay, Gateway(relay.path, ns) as gateway:
         for number, space in enumerate(spaces):
-            assert gateway.keeper.claim("box", ttl_ms=KEPT_MS + number, namespace=space).ok
+            assert gateway.keeper.claim("box", ttl_ms=2 * KEPT_MS + number, namespace=space).ok
         gateway.claim("long", LONG_MS)
-        relay.delay_s = 0.05
+        relay.delay_s = 0.1
         outlast(2 * KEPT_MS)
         assert all(gateway.keeper.holds("box", namespace=space) for space in spaces)
-        assert gateway.client.shutdown(gateway.keeper, deadline_ms=3000) == 0
+        assert gateway.client.shutdown(gateway.keeper, deadline_ms=6000) == 0

@@ -57,6 +57,8 @@ from tenure.results import (
     Waiter,
 )
 
+pytestmark = pytest.mark.pure
+
 LONG_TEXT = (
     "a text that is longer than thirty-one bytes and so has a header of its own, and more than "
     "two hundred and fifty-five bytes together with what follows here: 0123456789 0123456789 "

@@ -3,9 +3,13 @@
 import re
 from pathlib import Path
 
+import pytest
+
 import tenure
 import tenure.aio
 import tenure.testing
+
+pytestmark = pytest.mark.pure
 
 ROOT = Path(__file__).resolve().parents[3]
 

@@ -214,6 +214,7 @@ def test_nodes_that_are_down_are_passed_over_or_named(served, token):
         assert Client(f"tenure://{down},{served.nodes[0].api_address}?token_file={token}").hello()
 
 
+@pytest.mark.time_bound
 def test_a_resolver_that_hangs_holds_up_neither_the_loop_nor_a_deadline(token, monkeypatch):
     async def main():
         client = aio.Client(f"tenure://hangs?token_file={token}", deadline_ms=100)

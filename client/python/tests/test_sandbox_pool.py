@@ -424,6 +424,7 @@ async def test_shutdown_can_leave_the_sandboxes_to_other_gateways(bed):
 
 
 @both_faces
+@pytest.mark.time_bound
 async def test_shutdown_has_one_deadline_and_counts_what_it_left(bed):
     pool = bed.pool()
     for number in range(12):

@@ -25,6 +25,8 @@ from tenure.errors import (
     UnknownError,
 )
 
+pytestmark = pytest.mark.pure
+
 END_NS = 5_000 * NS_PER_MS
 BUSY = UnavailableError("busy", status="BUSY")
 

@@ -8,13 +8,12 @@ from typing import Callable
 
 import pytest
 
-from client_bed import Stopwatch
+from client_bed import SLACK_MS, Stopwatch
 from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, Gateway, outlast
 from tenure import Client, EventKind, InvalidError, Keeper, Kind, now_ns
 from tenure.testing import MemoryNode
 
 DEADLINE_MS = 20_000
-SLACK_MS = 1000  # of a busy machine
 
 
 def end(gateway: Gateway, stop: Callable[[str], object]) -> int:
@@ -37,6 +36,7 @@ def test_leases_are_released(gateway: Gateway) -> None:
     assert gateway.other.release("a", namespace="elsewhere").ok
 
 
+@pytest.mark.time_bound
 def test_sandboxes_are_stopped_one_by_one_under_claim(gateway: Gateway, ns: str) -> None:
     stopped: list[str] = []
     deadlines: set[int] = set()
@@ -119,6 +119,7 @@ def test_a_stop_that_fails_does_not_keep_the_others_from_it(
     assert gateway.claimed_by_other("a") is Kind.GRANTED
 
 
+@pytest.mark.time_bound
 def test_a_silent_node_costs_the_deadline_and_no_more() -> None:
     with MemoryNode() as node, Gateway(node.socket_path, "default") as gateway:
         gateway.claim("a")

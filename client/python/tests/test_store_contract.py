@@ -509,6 +509,7 @@ def run_all(jobs: list[Callable[[], object]], deadline_s: float = 60.0) -> None:
         raise failures[0]
 
 
+@pytest.mark.time_bound
 def test_silent_node_costs_five_seconds_in_all_and_no_more(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "silent.sock"
     took_s: dict[str, float] = {}

@@ -153,6 +153,7 @@ def test_a_refresh_that_fails_by_a_bug_is_not_the_last(
         assert gateway.claimed_by_other("box") is Kind.HELD
 
 
+@pytest.mark.time_bound
 def test_a_refresh_that_was_not_answered_comes_again_soon(fake: FakeNode) -> None:
     """And not a third of the TTL later, which two of them would not survive."""
 

@@ -105,6 +105,7 @@ def test_a_stop_that_outlasts_the_shutdown_keeps_its_marker(relay, socket_path, 
     assert seen == [Kind.HELD]
 
 
+@pytest.mark.time_bound
 def test_a_refresh_that_hangs_does_not_hold_up_the_shutdown(fake):
     def stop(*_):
         wait_for(lambda: "heartbeat" in fake.methods(), "the marker is refreshed")

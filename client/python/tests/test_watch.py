@@ -177,6 +177,7 @@ def test_what_the_node_has_forgotten_is_listed_again(fake: FakeNode) -> None:
     assert [names.get("from") for _, _, names in fake.requests] == [b"1", None]
 
 
+@pytest.mark.time_bound
 def test_a_node_that_comes_back_is_found_by_the_stream(memory: MemoryNode) -> None:
     with Client(memory.socket_path) as client, watching(client, deadline_ms=1000) as watch:
         assert isinstance(next(watch), ListAgain)
@@ -192,6 +193,7 @@ def test_a_node_that_comes_back_is_found_by_the_stream(memory: MemoryNode) -> No
         assert isinstance(next(watch), ListAgain)
 
 
+@pytest.mark.time_bound
 def test_a_node_that_hangs_is_told(memory: MemoryNode, monkeypatch: pytest.MonkeyPatch) -> None:
     """One on which nothing happens is not."""
     monkeypatch.setattr("tenure._internal.rpc.watch._QUIET_NS", 0)

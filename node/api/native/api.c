@@ -94,7 +94,9 @@ enum status api_open(struct loop *loop, const struct api_config *config,
             config->connections_max > 0 ? config->connections_max : API_CONNECTIONS_MAX,
         .full_reply = buf_slice(&api->busy),
         .input_len_max = API_POOL_LEN_MAX,
-        .wait_ns = {[PORT_WAIT_MESSAGE] = ms_to_ns(API_MESSAGE_AGE_MS_MAX),
+        .wait_ns = {[PORT_WAIT_MESSAGE] =
+                        ms_to_ns(config->message_ms_max > 0 ? config->message_ms_max
+                                                            : API_MESSAGE_AGE_MS_MAX),
                     [PORT_WAIT_READ] = ms_to_ns(config->unread_ms_max > 0 ? config->unread_ms_max
                                                                           : API_UNREAD_MS_MAX)},
     });

@@ -116,6 +116,7 @@ struct api_config {
     struct log *log;          /* borrowed; NULL: nothing is logged */
     uint32_t connections_max; /* limit on open connections; 0: API_CONNECTIONS_MAX */
     uint32_t unread_ms_max;   /* how long a client may read nothing; 0: API_UNREAD_MS_MAX */
+    uint32_t message_ms_max;  /* how long a message may be incomplete; 0: API_MESSAGE_AGE_MS_MAX */
 };
 
 /* Binds the unix socket and starts listening. An existing file is replaced only if it is a socket

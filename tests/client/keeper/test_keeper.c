@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "client/rpc/client.h"
+#include "tests/bench/time_bound.h"
 #include "tests/client/fake_node.h"
 #include "tests/client/keeper/keeper_bed.h"
 #include "tests/unit.h"
@@ -521,7 +522,7 @@ UNIT_WITH(test_teardown__ends_by_itself_when_the_node_is_silent, gateway_set_up,
     assert_true(tenure_now_ns() >= until_ns);
     uint64_t began_ns = tenure_now_ns();
     assert_int_not_equal(tenure_teardown_end(teardown, 300, NULL), TENURE_ERROR_NONE);
-    assert_true(tenure_now_ns() - began_ns < 2000000000u);
+    assert_true(!time_bounds_apply() || tenure_now_ns() - began_ns < 2000000000u);
     assert_int_equal(kill(fixture->node, SIGCONT), 0);
 }
 

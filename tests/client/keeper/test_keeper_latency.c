@@ -7,6 +7,7 @@
 
 #include "client/rpc/client.h"
 #include "fsm/base/units.h"
+#include "tests/bench/time_bound.h"
 #include "tests/client/keeper/keeper_bed.h"
 #include "tests/unit.h"
 
@@ -133,5 +134,5 @@ UNIT_WITH(test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refresh,
     sleep_ms(2100);
     uint64_t began_ns = tenure_now_ns();
     assert_int_not_equal(tenure_teardown_end(teardown, 50, NULL), TENURE_ERROR_NONE);
-    assert_in_range(tenure_now_ns() - began_ns, 0, 1300 * NS_PER_MS);
+    assert_true(!time_bounds_apply() || tenure_now_ns() - began_ns <= 1300 * NS_PER_MS);
 }

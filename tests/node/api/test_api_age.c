@@ -1,7 +1,6 @@
 /* What ends a connection by its age. I8: an incomplete message that is too old, counted from its
  * first byte; one that goes on with whole messages does not. I9: a reply that nobody reads; one
- * that is read slowly does not. In a program of its own, since it takes half a minute of doing
- * nothing. */
+ * that is read slowly does not. */
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -16,15 +15,6 @@ static bool has_connections(void *ctx)
     return stats.connections == 1;
 }
 
-/* Dripping: a byte each time. */
-static void drip(struct api_bed *bed, int fd, struct slice bytes, uint64_t ms)
-{
-    for (size_t i = 0; i < bytes.len; i++) {
-        (void)bed_write(fd, slice_from(bytes.base + i, 1));
-        drive_for(bed->loop, ms / bytes.len);
-    }
-}
-
 UNIT(test_api__i8_a_message_that_drips_in_is_ended_by_its_age)
 {
     struct api_bed bed;
@@ -32,31 +22,29 @@ UNIT(test_api__i8_a_message_that_drips_in_is_ended_by_its_age)
     char why[256];
     bed_open(&bed);
     buf_init(&in, 1000);
-    assert_int_equal(
-        bed_listen(&bed, (struct api_config){.socket = {.mode = 0600, .gid = -1}}, why), STATUS_OK);
+    const struct api_config config = {.socket = {.mode = 0600, .gid = -1}, .message_ms_max = 1000};
+    assert_int_equal(bed_listen(&bed, config, why), STATUS_OK);
     int bad = bed_connect(&bed);
     int good = bed_connect(&bed);
-    bed_message(1, 100, &in);
+    bed_message(1, 500, &in);
     uint64_t start_ns = loop_clock_ns();
-    (void)bed_write(bad, slice_from(in.base, 1));
-    uint64_t age_ns = ms_to_ns(API_MESSAGE_AGE_MS_MAX);
-    for (unsigned i = 0; i < 5; i++) {
+    struct api_stats stats = {0};
+    size_t sent = 0;
+    /* The message would be whole after 25 s, and its last byte is never a second old. */
+    while (stats.refused == 0) {
+        assert_true(sent + 1 < in.len);
+        (void)bed_write(bad, slice_from(in.base + sent++, 1));
         (void)bed_write(good, buf_slice(&in));
-        drip(&bed, bad, slice_from(in.base + 1 + i, 1), API_MESSAGE_AGE_MS_MAX / 5 - 400);
+        drive_for(bed.loop, 50);
+        api_stats(bed.api, &stats);
     }
-    struct api_stats stats;
-    api_stats(bed.api, &stats);
-    assert_true(loop_clock_ns() - start_ns < age_ns);
-    assert_int_equal(stats.connections, 2);
-    uint64_t end_ns = start_ns + age_ns + ms_to_ns(DRIVE_MS);
-    while (!has_connections(&bed) && loop_clock_ns() < end_ns) {
+    assert_true(loop_clock_ns() - start_ns >= ms_to_ns(config.message_ms_max));
+    assert_true(drive(bed.loop, has_connections, &bed));
+    while (bed.messages < sent) {
         (void)uv_run(loop_uv(bed.loop), UV_RUN_ONCE);
     }
-    assert_true(has_connections(&bed));
-    assert_true(loop_clock_ns() - start_ns >= age_ns);
     api_stats(bed.api, &stats);
     assert_int_equal(stats.refused, 1);
-    assert_int_equal(bed.messages, 5);
     (void)close(bad);
     (void)close(good);
     buf_deinit(&in);
@@ -113,12 +101,10 @@ UNIT(test_api__i9_a_reply_that_nobody_reads_is_ended_by_its_age)
 
     /* The one that reads stays, and its last byte counts from when it came. */
     for (unsigned i = 0; i < 4; i++) {
+        start_ns = loop_clock_ns();
         assert_true(read_some(slow) > 0);
         drive_for(bed.loop, 1000);
     }
-    api_stats(bed.api, &stats);
-    assert_int_equal(stats.connections, 1);
-    drive_for(bed.loop, API_UNREAD_MS_MAX - 1500); /* 1000 have passed */
     api_stats(bed.api, &stats);
     assert_int_equal(stats.connections, 1);
     uint64_t end_ns = loop_clock_ns() + ms_to_ns(DRIVE_MS);
@@ -126,6 +112,7 @@ UNIT(test_api__i9_a_reply_that_nobody_reads_is_ended_by_its_age)
         (void)uv_run(loop_uv(bed.loop), UV_RUN_ONCE);
         api_stats(bed.api, &stats);
     }
+    assert_true(loop_clock_ns() - start_ns >= age_ns);
     assert_int_equal(stats.unread, 2);
     assert_int_equal(bed.unwritten, 2);
     (void)close(slow);

@@ -411,7 +411,7 @@ static struct proto_reply part_of(uint64_t snapshot, uint64_t offset)
     return reply;
 }
 
-/* How one is begun needs a whole node: tests/cluster/run snapshot_saved. */
+/* How one is begun needs a whole node: see case_snapshot_saved in tests/cluster. */
 UNIT_WITH(test_service__a_snapshot_goes_on_where_it_was_left, setup, teardown)
 {
     struct proto_reply reply = part_of(KEPT, 5);

@@ -7,6 +7,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "tests/bench/time_bound.h"
 #include "tests/node/drive.h"
 #include "tests/unit.h"
 
@@ -245,7 +246,7 @@ UNIT_WITH(test_loop__turn_again_keeps_it_from_blocking, setup, teardown)
         (void)uv_run(loop_uv(trace->loop), UV_RUN_ONCE);
     }
     /* Blocking would take 75 ms for each of ten turns. */
-    assert_true(loop_clock_ns() - start_ns < ms_to_ns(450));
+    assert_true(!time_bounds_apply() || loop_clock_ns() - start_ns < ms_to_ns(450));
 }
 
 static void busy_for(uint64_t ms)

@@ -1,19 +1,14 @@
 """Random commands through the state machine and through the model; every answer is compared.
 
-Usage: tests/model/run [--commands N] [--seed S] [--driver FILE] [--keep-going]
-       tests/model/run random N        (a row of tests/rounds)
-
 Episodes of some thousand commands, each with limits and periods of its own, on few keys and many
 owners, so that everything meets everything: leases that end while they are written, repeats of old
 numbers, settles, purges, clock jumps, a full table, forgotten tombstones, snapshots in the middle.
 A difference prints the seed of its episode and the entries that led to it.
 """
-import argparse
-import os
 import random
 import subprocess
-import sys
-import time
+
+import pytest
 
 from model import DEL, OWN, REDIS, TTL_MAX, Difference
 from queues import LIMITS, QueueModel
@@ -500,42 +495,24 @@ class Episode:
             print("      ->", answer)
 
 
-def main():
-    parser = argparse.ArgumentParser(description="state machine against model")
-    parser.add_argument("case", nargs="?", default="random")
-    parser.add_argument("rounds", nargs="?", type=int)
-    parser.add_argument("--commands", type=int, default=200000)
-    parser.add_argument("--seed", type=int)
-    parser.add_argument("--driver", default=os.path.join(os.environ.get("TENURE_BUILD", "."),
-                                                         "tests/model/fsm_driver"))
-    parser.add_argument("--keep-going", action="store_true")
-    arguments = parser.parse_args()
-    wanted = arguments.rounds or arguments.commands
-    seed = arguments.seed if arguments.seed is not None else random.SystemRandom().getrandbits(32)
-    print(f"seed {seed}")
-    done = differences = episode_number = 0
-    started = time.monotonic()
-    while done < wanted:
-        driver = Driver(arguments.driver)
-        episode = Episode(driver, f"{seed}/{episode_number}")
+@pytest.mark.pure
+@pytest.mark.quick
+@pytest.mark.rounds(20000, long=1000000, quick=2000)
+@pytest.mark.timeout(1200)
+def case_model(rounds, seed, build):
+    """A round is a command."""
+    done = number = 0
+    while done < rounds:
+        driver = Driver(build / "tests" / "model" / "fsm_driver")
+        episode = Episode(driver, f"{seed}/{number}")
         try:
-            episode.play(min(EPISODE_COMMANDS, wanted - done))
+            episode.play(min(EPISODE_COMMANDS, rounds - done))
             driver.close()
-        except Difference as difference:
-            differences += 1
-            driver.process.kill()
-            print(f"seed {seed}, episode {episode_number}, after {episode.commands} commands, "
+        except Difference:
+            print(f"seed {seed}, episode {number}, after {episode.commands} commands, "
                   f"settings {episode.settings}")
             episode.show()
-            print(f"  {difference}")
-            if not arguments.keep_going:
-                done += episode.commands
-                break
+            raise
         done += episode.commands
-        episode_number += 1
-    print(f"{done} commands, {differences} differences ({time.monotonic() - started:.0f} s)")
-    return 1 if differences or done < wanted else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        number += 1
+    return f"{done} commands, no difference"

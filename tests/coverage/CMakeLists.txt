@@ -1,0 +1,2 @@
+# What the tests reach.
+tenure_case(all LONG 1)

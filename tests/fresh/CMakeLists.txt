@@ -1,0 +1,3 @@
+# The README's commands on a new Debian.
+tenure_case(bookworm LONG 1)
+tenure_case(trixie LONG 1)

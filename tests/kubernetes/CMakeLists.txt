@@ -1,0 +1,4 @@
+# The manifests.
+tenure_case(decode LABELS pure SHORT 1 LONG 1 TIMEOUT 2400)
+tenure_case(restarts LABELS real SHORT 1 LONG 1 TIMEOUT 600)
+tenure_case(pods LABELS engine SHORT 1 LONG 3 TIMEOUT 1800)

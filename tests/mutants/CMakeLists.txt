@@ -1,0 +1,2 @@
+# Planted bugs.
+tenure_case(all LONG 1)

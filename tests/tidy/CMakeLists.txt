@@ -1,0 +1,19 @@
+# The house rules.
+set(here ${CMAKE_CURRENT_SOURCE_DIR})
+tenure_register(rules COMMAND ${here}/tidy.py LABELS pure)
+tenure_register(sources COMMAND ${here}/test_sources.sh LABELS pure)
+tenure_register(methods COMMAND ${here}/methods.py LABELS pure)
+tenure_register(sample_config COMMAND ${here}/sample_config.py $<TARGET_FILE:tenured> LABELS pure)
+tenure_register(headers LABELS pure
+    COMMAND ${here}/headers.py ${CMAKE_C_COMPILER} -D_GNU_SOURCE -Wall -Wextra ${LUA_CFLAGS})
+
+# Planted bugs are found by the code around them, which goes on changing.
+tenure_register(mutants LABELS pure
+    COMMAND ${Python3_EXECUTABLE} -B ${here}/../mutants/plant.py ${PROJECT_SOURCE_DIR})
+
+# The state machine must not reach for a clock, a file or a socket: its undefined symbols are
+# listed. Sanitizers and fuzzers add symbols of their own.
+if(NOT CMAKE_C_FLAGS MATCHES "sanitize" AND NOT CMAKE_INTERPROCEDURAL_OPTIMIZATION)
+    tenure_register(fsm_symbols LABELS pure
+        COMMAND ${here}/symbols.py $<TARGET_FILE:fsm> $<TARGET_FILE:fsm-base>)
+endif()
