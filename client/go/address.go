@@ -1,0 +1,125 @@
+// This file parses a client's address, and reads the files that it names (protocol.md, 3.2).
+
+package tenure
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"net/netip"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+var (
+	hostPattern  = regexp.MustCompile(`^(?:([\w.-]+)|\[([0-9A-Fa-f:.]+)\])(?::([1-9]\d*))?$`)
+	tokenPattern = regexp.MustCompile(`tenure_[0-9a-fA-F]{64}`)
+)
+
+// An address has either a socket or hosts. The paths of a URL are made absolute.
+type address struct {
+	socket, tokenFile, caFile string
+	hosts                     []hostPort
+}
+
+type hostPort struct{ host, port string }
+
+// badURL never repeats the URL, which may hold a secret by mistake.
+func badURL(rule string) error {
+	return errorf(ErrInvalid, "the address %s; the form is tenure://HOST,...?token_file=PATH", rule)
+}
+
+func parseAddress(text string) (a address, err error) {
+	scheme, rest, isURL := strings.Cut(text, "://")
+	switch {
+	case tokenPattern.MatchString(text):
+		return a, badURL("must name a file with the access token, not the token")
+	case !isURL:
+		return address{socket: text}, nil
+	case !strings.EqualFold(scheme, "tenure") || strings.Contains(rest, "#"):
+		return a, badURL("must be a socket's path, or a tenure URL without a fragment")
+	}
+	hosts, query, _ := strings.Cut(rest, "?")
+	files := map[string]*string{"token_file": &a.tokenFile, "ca_file": &a.caFile}
+	for _, pair := range strings.Split(query, "&") {
+		name, value, _ := strings.Cut(pair, "=")
+		if file := files[name]; file == nil || *file != "" {
+			return a, badURL("takes token_file and perhaps ca_file, each once")
+		} else if *file, err = parsePath(value); err != nil {
+			return a, err
+		}
+	}
+	switch {
+	case a.tokenFile == "":
+		err = badURL("needs token_file")
+	case !strings.HasPrefix(hosts, "/"):
+		a.hosts, err = parseHosts(strings.TrimSuffix(hosts, "/"))
+	case a.caFile != "":
+		err = badURL("of a socket takes no ca_file")
+	default:
+		a.socket, err = parsePath(hosts)
+	}
+	return a, err
+}
+
+func parsePath(text string) (string, error) {
+	path, err := url.PathUnescape(text)
+	if err != nil || path == "" || strings.ContainsFunc(path, unicode.IsControl) {
+		return "", badURL("has a path that is empty, badly escaped or has a control character")
+	}
+	return filepath.Abs(path)
+}
+
+func parseHosts(text string) (hosts []hostPort, _ error) {
+	for _, host := range strings.Split(text, ",") {
+		parts := hostPattern.FindStringSubmatch(host)
+		if parts == nil || len(hosts) == 16 {
+			return nil, badURL("needs 1 to 16 hosts, each NAME or [IPV6] and perhaps :PORT")
+		}
+		name, ipv6, port := parts[1], parts[2], parts[3]
+		if port == "" {
+			port = "7422"
+		}
+		ip, _ := netip.ParseAddr(ipv6)
+		if _, err := strconv.ParseUint(port, 10, 16); err != nil || ipv6 != "" && !ip.Is6() {
+			return nil, badURL("has a port above 65535, or a malformed IPv6 address")
+		}
+		hosts = append(hosts, hostPort{name + ipv6, port})
+	}
+	return hosts, nil
+}
+
+// credentials reads the access token, if there is a token file, and what TLS is to trust at host:
+// ca_file, or else the root certificate in the token file, or else the system's CAs.
+func (a *address) credentials(host string) (token string, _ *tls.Config, _ *Error) {
+	if a.tokenFile == "" {
+		return "", nil, nil
+	}
+	file, err := os.ReadFile(a.tokenFile)
+	if err != nil {
+		return "", nil, errorf(ErrInvalid, "cannot read token_file: %w", err)
+	}
+	token, _, _ = strings.Cut(strings.TrimSpace(strings.TrimPrefix(string(file), "\ufeff")), "\n")
+	if token = strings.TrimSpace(token); token == "" || tokenPattern.FindString(token) != token {
+		return "", nil, errorf(ErrInvalid, "%s does not begin with an access token", a.tokenFile)
+	}
+	path, config := a.caFile, &tls.Config{RootCAs: x509.NewCertPool(), ServerName: host}
+	if path != "" {
+		if file, err = os.ReadFile(path); err != nil {
+			return "", nil, errorf(ErrInvalid, "cannot read ca_file: %w", err)
+		}
+	} else if bytes.Contains(file, []byte("-----BEGIN")) {
+		path, config.ServerName = a.tokenFile, "api.tenure.invalid"
+	} else {
+		return token, &tls.Config{ServerName: host}, nil
+	}
+	if !config.RootCAs.AppendCertsFromPEM(file) {
+		return "", nil, errorf(ErrInvalid, "%s has no valid certificate", path)
+	}
+	return token, config, nil
+}

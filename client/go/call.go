@@ -1,0 +1,225 @@
+// This file takes a call to a connection and repeats it (protocol.md, 3 and 3.1). A write whose
+// outcome is unknown must not take effect after later calls. So those wait until the client is
+// settled: until that write has been answered, or the cluster has closed the channel that it names.
+
+package tenure
+
+import (
+	"context"
+	"hash/maphash"
+	"slices"
+	"time"
+)
+
+const (
+	callTimeout = 5 * time.Second // of a call without a deadline, and the most of one attempt
+	// An attempt gets this long even if its caller leaves sooner, since a write that runs out of
+	// time costs the whole client its channel.
+	attemptMin         = time.Second
+	retryMin, retryMax = 5 * time.Millisecond, 200 * time.Millisecond
+	waitsPerConn       = 768 // A node reads 1,024 requests of a connection; renewals need room.
+)
+
+// A call is a request, and what has become of it so far.
+type call struct {
+	request
+	limit     time.Duration // for all attempts; if 0, the context's deadline or else callTimeout
+	last      *attempt      // still under way if the caller has left it
+	isUnknown bool          // an attempt may have taken effect unseen
+	trouble   *Error        // why the last attempt failed
+}
+
+// A dialing is a search on behalf of all callers. It outlasts those that have little time.
+type dialing struct {
+	done chan struct{}
+	err  *Error
+}
+
+type channel struct{ id, clockMs uint64 }
+
+// do makes a call for the package's user that needs no cleanup.
+func (c *Client) do(ctx context.Context, k *call) error {
+	if !c.enter() {
+		return ErrClosed
+	}
+	defer c.calls.Done()
+	return c.run(ctx, k)
+}
+
+// run repeats a call until it has a reply, which is then in k.last.
+func (c *Client) run(ctx context.Context, k *call) error {
+	left, life := k.limit, c.running
+	if deadline, ok := ctx.Deadline(); left == 0 && ok {
+		left = max(time.Until(deadline), 0) + time.Second // The context ends first.
+	} else if left == 0 {
+		left = callTimeout
+	}
+	if k.wait > 0 {
+		life = c.open
+	}
+	isRepeatable := k.method != "take" && !(k.destroy && k.ifToken != 0)
+	k.trouble = nil
+	for end, pause := time.Now().Add(left), retryMin; ctx.Err() == nil && left > 0; left = time.Until(end) {
+		if life.Err() != nil {
+			return ErrClosed
+		}
+		n, err := c.route(ctx, life, k, left)
+		if n != nil {
+			k.timeout = k.wait + min(max(left, attemptMin), callTimeout)
+			k.last = n.send(k.request)
+			select {
+			case <-k.last.done:
+			case <-ctx.Done():
+				k.isUnknown = k.owner != ""
+				continue
+			}
+			if err = n.review(k.last.err); err == nil {
+				return nil
+			}
+			k.isUnknown = k.isUnknown || err.Kind == ErrUnknown && k.owner != ""
+		}
+		if err != nil {
+			if err.Kind != ErrUnavailable && (err.Kind != ErrUnknown || !isRepeatable) {
+				return err
+			}
+			sleep(ctx, pause)
+			k.trouble, pause = err, min(2*pause, retryMax)
+		}
+	}
+	return c.giveUp(ctx, k)
+}
+
+// review closes the connection if an attempt's error means that another could do better.
+func (n *conn) review(err *Error) *Error {
+	switch {
+	case err == nil:
+	case err.Kind == ErrDenied && n.hasOldToken():
+		n.close()
+		return err.notDone()
+	case n.client.isRemote() && slices.Contains([]string{"CLOSING", "QUARANTINED", "UNINITIALISED"}, err.Status):
+		n.close()
+	}
+	return err
+}
+
+// giveUp returns the error of a call whose time is over, with the best cause that is known.
+func (c *Client) giveUp(ctx context.Context, k *call) error {
+	if trouble := c.trouble.Load(); trouble != nil && (k.trouble == nil || k.trouble.Status == "") {
+		k.trouble = trouble
+	}
+	e := &Error{Kind: ErrUnavailable, Message: "no node has answered", Err: ctx.Err()}
+	if k.isUnknown {
+		e.Kind = ErrUnknown // A later "not done" says nothing about an earlier attempt.
+	}
+	if k.trouble != nil {
+		e.Status, e.Message = k.trouble.Status, k.trouble.Message
+	}
+	if e.Err != nil {
+		e.Message += " (" + e.Err.Error() + ")"
+	}
+	return e
+}
+
+// route returns a connection that has room for the call, and gives a write its channel. If the call
+// cannot be sent yet, route waits for a change, at most for left, and returns no connection.
+func (c *Client) route(ctx, life context.Context, k *call, left time.Duration) (*conn, *Error) {
+	c.mu.Lock()
+	c.conns = slices.DeleteFunc(c.conns, func(n *conn) bool { return n.ctx.Err() != nil })
+	i := slices.IndexFunc(c.conns, func(n *conn) bool { return k.wait == 0 || n.waits.Load() < waitsPerConn })
+	// A renewal need not wait, as a Grant sends none after a write that could end its lease.
+	isExempt := k.method == "renew" || k.method == "heartbeat" || k.method == "close_channel"
+	if i >= 0 && (isExempt || c.unsettled.Err() != nil) {
+		defer c.mu.Unlock()
+		if k.wait > 0 {
+			c.conns[i].waits.Add(1)
+			c.conns[i].hasWaited.Store(true)
+		}
+		if k.owner != "" && c.isRemote() {
+			if c.channel == nil { // Unlike math/rand, maphash cannot be seeded alike in two programs.
+				c.channel = &channel{maphash.String(maphash.MakeSeed(), k.owner) | 1, c.clockMs.Load()}
+			}
+			k.channel = c.channel
+		}
+		return c.conns[i], nil
+	}
+	dialing, change := new(dialing), c.unsettled.Done()
+	if i < 0 {
+		dialing = c.dialLocked()
+		change = dialing.done
+	}
+	c.mu.Unlock()
+	life, cancel := context.WithTimeout(life, left)
+	defer cancel()
+	select {
+	case <-change:
+		return nil, dialing.err
+	case <-ctx.Done():
+	case <-life.Done():
+	}
+	return nil, nil
+}
+
+// dialLocked starts a search for one more connection, unless one is under way.
+func (c *Client) dialLocked() *dialing {
+	if c.dialing == nil {
+		d := &dialing{done: make(chan struct{})}
+		c.dialing = d
+		c.spawn(func() {
+			defer close(d.done)
+			n, err := c.dialer.search(c.running)
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			if c.dialing, d.err = nil, err; n != nil {
+				c.conns, c.hasConnected = append(c.conns, n), true
+			}
+		})
+	}
+	return c.dialing
+}
+
+// outwaits reports whether a wait goes on after an error. Without a deadline it does so only once
+// the client has reached a node, so that a wrong address is an error and not a hang.
+func (c *Client) outwaits(ctx context.Context, err error) bool {
+	_, hasDeadline := ctx.Deadline()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return ctx.Err() == nil && isTransient(err) && (hasDeadline || c.hasConnected)
+}
+
+// retireChannel closes a channel in the background, if new writes still use it.
+func (c *Client) retireChannel(old *channel) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.channel != old {
+		return
+	}
+	c.channel = nil
+	c.settleLocked(func() {
+		k := call{request: request{method: "close_channel", channel: old}}
+		for c.run(c.running, &k) != nil {
+			if !sleep(c.running, retryMax) {
+				return
+			}
+		}
+		c.clockMs.Store(k.last.clockMs)
+	})
+}
+
+// settleLocked holds later calls back while settle runs in the background.
+func (c *Client) settleLocked(settle func()) {
+	earlier := c.unsettled
+	unsettled, settled := context.WithCancel(c.running)
+	c.unsettled = unsettled
+	c.spawn(func() {
+		defer settled()
+		settle()
+		<-earlier.Done()
+	})
+}
+
+// settling returns a context that ends when the client is settled, or has stopped.
+func (c *Client) settling() context.Context {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.unsettled
+}

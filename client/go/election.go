@@ -1,0 +1,72 @@
+package tenure
+
+import "context"
+
+// Campaign waits like [Client.Lock] until the caller leads the election named key. Observers see
+// value, such as the leader's address, as the lease's Meta. Unlock resigns.
+func (c *Client) Campaign(ctx context.Context, key, value string, o Options) (*Lock, error) {
+	if o.Shared || o.Limit != 0 || len(o.Meta) > 0 {
+		return nil, errorf(ErrInvalid, "a campaign takes no Shared, Limit or Meta")
+	}
+	o.Meta = []byte(value)
+	return c.Lock(ctx, key, o)
+}
+
+// Observe calls report with the lease on key, at first and after each change of its holder, and
+// with nil while there is none. It skips terms that are over when it gets to them.
+//
+// Observe uses a connection of its own, and goes on through outages as [Client.Lock] does. It
+// returns when ctx ends, or with an error that waiting does not cure.
+func (c *Client) Observe(ctx context.Context, key string, report func(leader *Lease)) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	defer context.AfterFunc(c.open, func() { stop(ErrClosed) })()
+	var last *Lease
+	isFirst := true
+	read := func() error {
+		lease, err := c.Holder(ctx, key)
+		if err == nil && (isFirst || (lease == nil) != (last == nil) || lease != nil && lease.Token != last.Token) {
+			isFirst, last = false, lease
+			report(lease)
+		}
+		return err
+	}
+	for ; ; sleep(ctx, retryMax) {
+		err := read()
+		if err == nil {
+			err = c.watch(ctx, key, read)
+		}
+		if ctx.Err() != nil && (!isFirst || c.open.Err() != nil) {
+			return context.Cause(ctx)
+		} else if err != nil && !c.outwaits(ctx, err) {
+			return err
+		} else if err != nil {
+			c.logger.Warn("tenure: still observing", "key", key, "error", err)
+		}
+	}
+}
+
+// watch calls read once the node watches key, and after each change, until the watch ends. Since a
+// change only says when to read, no position has to be kept from one watch to the next.
+func (c *Client) watch(ctx context.Context, key string, read func() error) error {
+	n, err := c.dialer.search(ctx)
+	if err != nil {
+		return err
+	}
+	defer n.close()
+	for stream := n.send(request{method: "watch", ns: c.namespace, prefix: key}); ; {
+		select {
+		case <-n.changed:
+			if err := read(); err != nil {
+				return err
+			}
+		case <-stream.done:
+			if err := n.review(stream.err); err != nil {
+				return err
+			}
+			return nil
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}

@@ -1,0 +1,67 @@
+package tenure
+
+import (
+	"errors"
+	"fmt"
+)
+
+// The kinds of an [*Error].
+var (
+	ErrInvalid      = errors.New("tenure: invalid")         // a bad argument, address or token file
+	ErrUnavailable  = errors.New("tenure: unavailable")     // certainly not done; may be repeated
+	ErrUnknown      = errors.New("tenure: outcome unknown") // may have been done
+	ErrDenied       = errors.New("tenure: denied")          // no right, or an untrusted certificate
+	ErrIncompatible = errors.New("tenure: incompatible")    // the cluster is too old for the call
+	ErrInternal     = errors.New("tenure: internal error")  // a node's bug or broken disk; not done
+)
+
+// Other errors, for [errors.Is].
+var (
+	ErrRefused = errors.New("tenure: refused")       // any *Refusal
+	ErrLost    = errors.New("tenure: lease lost")    // no longer certain to be the caller's
+	ErrClosed  = errors.New("tenure: client closed") // Client.Close was called
+)
+
+// An Error is a call that the cluster did not decide, or whose decision did not arrive.
+type Error struct {
+	Kind    error  // such as ErrUnavailable; errors.Is matches it
+	Status  string // the node's exact reason, such as NO_LEADER; empty if the client gave up
+	Message string // the cause in words
+	Err     error  // the error of the context or the system, if there is one
+}
+
+func (e *Error) Error() string        { return fmt.Sprintf("%v: %s", e.Kind, e.Message) }
+func (e *Error) Is(target error) bool { return target == e.Kind }
+func (e *Error) Unwrap() error        { return e.Err }
+
+// errorf formats an Error. The operand of a %w becomes its Err.
+func errorf(kind error, format string, args ...any) *Error {
+	err := fmt.Errorf(format, args...)
+	return &Error{Kind: kind, Message: err.Error(), Err: errors.Unwrap(err)}
+}
+
+// notDone returns the error for a call that met e before it was sent.
+func (e *Error) notDone() *Error { return &Error{ErrUnavailable, e.Status, e.Message, e.Err} }
+
+func isTransient(err error) bool {
+	return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrUnknown)
+}
+
+// A Refusal is the cluster's decision not to grant, renew or release a lease. It matches
+// [ErrRefused], and also [ErrLost] if it is about a lease that the caller had.
+type Refusal struct {
+	Key     string // the key that was asked for; after FULL, the one that has no room
+	Outcome string // HELD, FULL, TEARDOWN, GRACE, LOST, LAPSED, STALE or NOT_OWNER
+	Holder  *Lease // the lease that is in the way, without Meta; or nil
+	isLoss  bool
+}
+
+func (r *Refusal) Error() string {
+	text := fmt.Sprintf("%v: %q is %s", ErrRefused, r.Key, r.Outcome)
+	if r.Holder != nil {
+		text += fmt.Sprintf(" (owner %s, token %d)", r.Holder.Owner, r.Holder.Token)
+	}
+	return text
+}
+
+func (r *Refusal) Is(target error) bool { return target == ErrRefused || r.isLoss && target == ErrLost }

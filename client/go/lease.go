@@ -1,0 +1,222 @@
+package tenure
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+	"time"
+)
+
+// waitMax is how long one request waits at the node. The protocol cannot cancel it, so this bounds
+// how long a canceled wait stays in the queue. The next request continues the same ticket.
+const waitMax = 1250 * time.Millisecond
+
+// A Lease is a key's lease as anyone can read it.
+type Lease struct {
+	Owner    string
+	Token    uint64 // the fencing token
+	Meta     []byte // from Options.Meta, or the value of a campaign
+	Teardown bool   // it is a teardown marker
+}
+
+// A Grant is a lease of the caller's own, which nothing renews. It is safe for concurrent use.
+type Grant struct {
+	client     *Client
+	key, owner string
+	ttl        time.Duration
+	token      uint64
+	isTeardown bool
+	deadline   atomic.Int64 // on the clock of now
+	isOver     atomic.Bool  // released, torn down or refused
+}
+
+// Holder returns the lease on key, or nil if there is none. It does not see the holders of a
+// semaphore or of read locks, whose leases are on keys of their own.
+func (c *Client) Holder(ctx context.Context, key string) (*Lease, error) {
+	k := call{request: request{method: "owner", ns: c.namespace, key: key}}
+	if err := checkKey(key); err != nil {
+		return nil, err
+	} else if err := c.do(ctx, &k); err != nil {
+		return nil, err
+	}
+	return k.last.lease, nil
+}
+
+// Claim gets key if it is free, even ahead of waiters. Otherwise it returns a [*Refusal].
+func (c *Client) Claim(ctx context.Context, key string, o Options) (*Grant, error) {
+	return c.grant(ctx, request{method: "claim", key: key}, &o)
+}
+
+// Take gets key even from another owner, who notices at its next renewal. A teardown marker, read
+// locks and a full quota refuse it. After [ErrUnknown] the other owner may have lost the key.
+func (c *Client) Take(ctx context.Context, key string, o Options) (*Grant, error) {
+	return c.grant(ctx, request{method: "take", key: key}, &o)
+}
+
+// Teardown puts a teardown marker on a free key. Until Unlock nobody gets the key, not even by
+// Take, so the caller can destroy what it stands for. For a held key, use [Grant.Teardown].
+func (c *Client) Teardown(ctx context.Context, key string, o Options) (*Lock, error) {
+	return keep(c.grant(ctx, request{method: "claim", key: key, destroy: true}, &o))
+}
+
+// grant asks for a lease under an owner of its own. So the holders of one client exclude each
+// other, and a request that comes late cannot touch another lease.
+func (c *Client) grant(ctx context.Context, r request, o *Options) (*Grant, error) {
+	r.ns, r.owner = c.namespace, c.ownerPrefix+strconv.FormatUint(c.owners.Add(1), 10)
+	if err := o.apply(&r); err != nil {
+		return nil, err
+	}
+	return c.obtain(ctx, &call{request: r})
+}
+
+// obtain makes a call that may grant. If it returns an error, no lease or ticket stays behind.
+func (c *Client) obtain(ctx context.Context, k *call) (*Grant, error) {
+	if !c.enter() {
+		return nil, ErrClosed
+	}
+	defer c.calls.Done()
+	g := &Grant{client: c, key: k.key, owner: k.owner, ttl: k.ttl.Truncate(time.Millisecond), isTeardown: k.destroy}
+	var err error
+	if k.wait > 0 {
+		err = g.wait(ctx, k)
+	} else {
+		err = g.ask(ctx, k)
+	}
+	if err == nil {
+		return g, nil
+	}
+	if last := k.last; k.isUnknown || k.wait > 0 && last != nil {
+		if k.method == "take" { // It could take the key from a later call.
+			c.mu.Lock()
+			c.settleLocked(func() { <-last.done })
+			c.mu.Unlock()
+		}
+		g.abandon(last, k.wait > 0)
+	}
+	return nil, err
+}
+
+// ask makes a call that may grant, and records the grant.
+func (g *Grant) ask(ctx context.Context, k *call) error {
+	if err := g.client.run(ctx, k); err != nil {
+		return err
+	} else if err := g.accept(k, "GRANTED"); err != nil {
+		return err
+	} else if g.token = k.last.token; g.Left() < g.ttl/10 {
+		k.isUnknown = true
+		return errorf(ErrUnknown, "the grant of %q came too late for its TTL of %v", g.key, g.ttl)
+	}
+	return nil
+}
+
+// wait asks until the lease is granted or ctx ends, also through an outage.
+func (g *Grant) wait(ctx context.Context, k *call) error {
+	for k.limit = callTimeout; ; {
+		if deadline, ok := ctx.Deadline(); ok {
+			k.wait = min(waitMax, max(time.Until(deadline), 0)+retryMin)
+		}
+		switch err := g.ask(ctx, k); {
+		case errors.Is(err, ErrRefused):
+		case err != nil && ctx.Err() != nil && k.trouble == nil && k.last != nil:
+			return ctx.Err() // Nothing is wrong with the cluster.
+		case err == nil || !g.client.outwaits(ctx, err):
+			return err
+		default:
+			g.client.logger.Warn("tenure: still waiting", "key", g.key, "error", err)
+		}
+	}
+}
+
+// accept sets the local deadline if the call has the wanted outcome, or returns the refusal. Of two
+// renewals at once either may set it, since each one's deadline is certain.
+func (g *Grant) accept(k *call, outcome string) error {
+	a := k.last
+	if a.outcome != outcome {
+		key := append(a.keys, g.key)[0] // A reply names a key only if that has no room.
+		return &Refusal{Key: key, Outcome: a.outcome, Holder: a.lease, isLoss: k.ifToken != 0}
+	}
+	g.deadline.Store(int64(a.sent + time.Duration(a.waitedMs)*time.Millisecond + g.ttl - g.ttl/100))
+	return nil
+}
+
+func (g *Grant) newCall(method string, ttl time.Duration) *call {
+	return &call{request: request{
+		method: method, ns: g.client.namespace, owner: g.owner, key: g.key, ifToken: g.token, ttl: ttl,
+	}}
+}
+
+// abandon gives up the lease, and the ticket of a wait, in the background. It lets the last attempt
+// end, if there is one. It needs no guard, as the owner has no other lease. The caller has entered.
+func (g *Grant) abandon(last *attempt, isWait bool) {
+	c := g.client
+	undo := func(method string) {
+		k := g.newCall(method, 0)
+		k.ifToken, k.limit = 0, g.ttl+callTimeout
+		if method == "release" || isWait {
+			c.run(c.running, k) // If that fails too, the TTL has ended the lease.
+		}
+	}
+	c.calls.Add(1)
+	if !c.spawn(func() {
+		defer c.calls.Done()
+		undo("withdraw") // Those behind it move up now, though the wait may draw another ticket.
+		if last != nil {
+			<-last.done
+		}
+		undo("withdraw")
+		undo("release")
+	}) {
+		c.calls.Done()
+	}
+}
+
+// Token returns the fencing token, which is larger than that of every earlier grant of the key.
+func (g *Grant) Token() uint64 { return g.token }
+
+// Left returns how long the lease is certain not to expire, or 0. It asks no node.
+func (g *Grant) Left() time.Duration {
+	if g.isOver.Load() {
+		return 0
+	}
+	return max(time.Duration(g.deadline.Load())-now(), 0)
+}
+
+// Renew starts the TTL again. If the lease has ended or was taken, the error matches [ErrLost].
+func (g *Grant) Renew(ctx context.Context) error {
+	k := g.newCall("renew", g.ttl)
+	if g.isTeardown {
+		k.method = "heartbeat"
+	}
+	if g.isOver.Load() {
+		return fmt.Errorf("%w: %q was given up or refused", ErrLost, g.key)
+	} else if err := g.client.do(ctx, k); err != nil {
+		return err
+	} else if err := g.accept(k, "RENEWED"); err != nil {
+		g.isOver.Store(true)
+		return err
+	}
+	return nil
+}
+
+// Release ends the lease. If that had expired or was taken unnoticed, the error matches [ErrLost].
+// After any other error, call Release again or leave the lease to expire.
+func (g *Grant) Release(ctx context.Context) error {
+	k, wasOver := g.newCall("release", 0), g.isOver.Swap(true)
+	if err := g.client.do(ctx, k); err != nil || wasOver || k.isUnknown {
+		return err // An earlier attempt may have released it.
+	}
+	return g.accept(k, "RELEASED")
+}
+
+// Teardown turns the lease into a teardown marker, like that of [Client.Teardown]. If the lease has
+// ended or was taken, the error matches [ErrLost]. The Grant is over, whatever the result.
+func (g *Grant) Teardown(ctx context.Context) (*Lock, error) {
+	if g.isOver.Swap(true) {
+		return nil, fmt.Errorf("%w: %q was given up or refused", ErrLost, g.key)
+	}
+	k := g.newCall("claim", g.ttl)
+	k.destroy = true
+	return keep(g.client.obtain(ctx, k))
+}

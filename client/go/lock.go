@@ -1,0 +1,165 @@
+package tenure
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// Go's timers stand still during a suspend, so a lock reads the clock at least this often.
+const clockCheckMax = time.Second
+
+// A Lock is a lease that is renewed in the background, every third of its TTL, until Unlock.
+// It is safe for concurrent use.
+type Lock struct {
+	grant     *Grant
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+	unlock    sync.Once
+	unlockErr error
+
+	mu         sync.Mutex
+	timer      *time.Timer // calls tick, which no request can block
+	isRenewing bool
+}
+
+// Lock waits for key until ctx ends. Waiters are served in the order of their arrival, across all
+// clients. The options can make it a read lock or a semaphore, and add quotas.
+//
+// The lock is not reentrant, and ctx does not bound how long it is held. The wait goes on through
+// restarts, failover and outages. But if ctx has no deadline and the client has never reached a
+// node, Lock returns [ErrUnavailable] after 5 s.
+func (c *Client) Lock(ctx context.Context, key string, o Options) (*Lock, error) {
+	return keep(c.grant(ctx, request{method: "acquire", key: key, wait: waitMax}, &o))
+}
+
+// TryLock is like [Client.Lock], but returns a [*Refusal] if it would have to wait for others.
+func (c *Client) TryLock(ctx context.Context, key string, o Options) (*Lock, error) {
+	return keep(c.grant(ctx, request{method: "acquire", key: key}, &o))
+}
+
+// Do runs work under the lock, and unlocks when it returns or panics. The context of work ends
+// with ctx, or when the lock is lost. Do returns the errors of Lock, work and Unlock.
+func (c *Client) Do(
+	ctx context.Context, key string, o Options, work func(ctx context.Context, token uint64) error,
+) (err error) {
+	l, err := c.Lock(ctx, key, o)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if unlockErr := l.Unlock(); unlockErr != nil {
+			err = errors.Join(err, unlockErr)
+		}
+	}()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(l.ctx, func() { cancel(context.Cause(l.ctx)) })()
+	return work(heldContext{ctx, cancel, l}, l.Token())
+}
+
+// Keep renews the lease in the background from now on, until the Lock is unlocked or the Grant is
+// released or torn down.
+func (g *Grant) Keep() *Lock {
+	l := &Lock{grant: g}
+	l.ctx, l.cancel = context.WithCancelCause(g.client.open)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.timer = time.AfterFunc(min(g.Left()-g.ttl*2/3, clockCheckMax), l.tick)
+	return l
+}
+
+func keep(g *Grant, err error) (*Lock, error) {
+	if err != nil {
+		return nil, err
+	}
+	return g.Keep(), nil
+}
+
+// tick ends the context at the deadline, and starts a renewal when one is due.
+func (l *Lock) tick() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.Err() != nil {
+		return
+	}
+	next := l.grant.Left()
+	if margin := l.grant.ttl * 2 / 3; next > margin {
+		next -= margin
+	} else if !l.isRenewing {
+		l.isRenewing = l.grant.client.spawn(l.renew)
+	}
+	l.timer.Reset(min(next, clockCheckMax))
+}
+
+// renew tries to renew the lease once. Even ErrDenied may pass, with a new token file.
+func (l *Lock) renew() {
+	if err := l.grant.Renew(l.ctx); errors.Is(err, ErrLost) {
+		l.cancel(err)
+	} else if err != nil && l.ctx.Err() == nil {
+		l.grant.client.logger.Warn("tenure: a renewal failed", "key", l.grant.key, "error", err)
+		sleep(l.ctx, min(l.grant.ttl/20, time.Second))
+	}
+	l.mu.Lock()
+	l.isRenewing = false
+	l.mu.Unlock()
+	l.tick()
+}
+
+// Token returns the fencing token, which is larger than that of every earlier holder of the key.
+// The holders of a semaphore or of read locks have different tokens at the same time.
+func (l *Lock) Token() uint64 { return l.grant.token }
+
+// Context returns a context that ends when the lock is no longer held, with the cause [Lock.Err].
+func (l *Lock) Context() context.Context { return heldContext{l.ctx, l.cancel, l} }
+
+// Err returns nil while the lock is held. Afterwards it returns an error that matches [ErrLost], or
+// [ErrClosed], or [context.Canceled] after Unlock. It reads the clock and asks no node.
+func (l *Lock) Err() error {
+	if g := l.grant; l.ctx.Err() == nil && g.Left() == 0 {
+		cause := "no renewal has succeeded"
+		if trouble := g.client.trouble.Load(); trouble != nil {
+			cause = trouble.Message
+		}
+		l.cancel(fmt.Errorf("%w: %q is no longer held: %s", ErrLost, g.key, cause))
+	}
+	return context.Cause(l.ctx)
+}
+
+// Unlock ends the context and releases the lease. If the lock had been lost, the error matches
+// [ErrLost]. After any other error the lease ends with its TTL. Later calls return the same result.
+// Unlock takes no context, since the caller's is often over by now. It tries for 5 s.
+func (l *Lock) Unlock() error {
+	l.unlock.Do(func() {
+		g := l.grant
+		l.unlockErr = l.Err()
+		l.cancel(nil)
+		l.mu.Lock()
+		l.timer.Stop()
+		l.mu.Unlock()
+		if l.unlockErr == nil {
+			l.unlockErr = g.Release(context.Background())
+		} else if !g.isOver.Swap(true) && g.client.enter() { // A renewal may have come through unseen.
+			defer g.client.calls.Done()
+			g.abandon(nil, false)
+		}
+	})
+	return l.unlockErr
+}
+
+// A heldContext reads the clock in Err. So a process that wakes from a pause beyond the deadline
+// sees the loss at once, even before the lock's timer has run.
+type heldContext struct {
+	context.Context
+	cancel context.CancelCauseFunc
+	lock   *Lock
+}
+
+func (h heldContext) Err() error {
+	if err := h.lock.Err(); err != nil {
+		h.cancel(err)
+	}
+	return h.Context.Err()
+}

@@ -1,0 +1,266 @@
+// Tests of locks, leases and elections on a healthy node.
+
+package tenure_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"tenure.invalid/tenure"
+	"tenure.invalid/tenure/tenuretest"
+)
+
+var none tenure.Options
+
+// begin lets a test run beside the others on the shared node. Its name is its key.
+func begin(t *testing.T) (*tenure.Client, string) {
+	t.Parallel()
+	return tenuretest.NewClient(t, shared.socket()), t.Name()
+}
+
+func wantRefusal(t *testing.T, err error, outcome, key string) *tenure.Refusal {
+	t.Helper()
+	var refusal *tenure.Refusal
+	if !errors.As(err, &refusal) || refusal.Outcome != outcome || refusal.Key != key {
+		t.Fatalf("got %v, want %s at %s", err, outcome, key)
+	}
+	return refusal
+}
+
+func TestLockOutlastsItsContextAndTTL(t *testing.T) {
+	c, key := begin(t)
+	ctx, cancel := context.WithCancel(background)
+	l, err := c.Lock(ctx, key, tenure.Options{TTL: 3 * time.Second})
+	must(t, err)
+	cancel()
+	if _, err := c.Lock(within(t, 4*time.Second), key, none); !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatal(err)
+	}
+	must(t, l.Context().Err())
+	_, err = c.TryLock(background, key, none)
+	if wantRefusal(t, err, "HELD", key).Holder.Token != l.Token() || errors.Is(err, tenure.ErrLost) {
+		t.Fatal(err)
+	}
+	must(t, l.Unlock())
+	must(t, l.Unlock())
+	wantError(t, context.Cause(l.Context()), context.Canceled)
+	if next := lock(t, c, key, none); next.Token() <= l.Token() {
+		t.Fatal("the token has not grown")
+	}
+}
+
+func TestGoroutinesStayWithinTheLimit(t *testing.T) {
+	c, key := begin(t)
+	for places, o := range map[int]tenure.Options{1: none, 3: {Limit: 7, Weight: 2}} {
+		inside := make(chan struct{}, places)
+		var group sync.WaitGroup
+		for i := 0; i < 40; i++ {
+			group.Add(1)
+			go func(o tenure.Options) {
+				defer group.Done()
+				err := c.Do(background, key, o, func(context.Context, uint64) error {
+					select {
+					case inside <- struct{}{}:
+					default:
+						return errors.New("one holder too many")
+					}
+					time.Sleep(5 * time.Millisecond)
+					<-inside
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			}(o)
+		}
+		group.Wait()
+	}
+}
+
+func TestWaitingWriterGoesBeforeLaterReaders(t *testing.T) {
+	c, key := begin(t)
+	read := tenure.Options{Shared: true}
+	first, second := lock(t, c, key, read), lock(t, c, key, read)
+	writer := startLock(background, c, key, none)
+	shared.awaitWaiting(t, key, 1)
+	_, err := c.TryLock(background, key, read)
+	wantRefusal(t, err, "FULL", key)
+	must(t, errors.Join(first.Unlock(), second.Unlock()))
+	must(t, receive(t, writer).err)
+}
+
+func TestOneUsersBacklogBlocksNoOther(t *testing.T) {
+	c, key := begin(t)
+	all := tenure.Permit{Key: key + "/all", Limit: 3}
+	for name, ask := range map[string]func(user string) (string, tenure.Options){
+		"semaphore for all": func(user string) (string, tenure.Options) {
+			return all.Key, tenure.Options{Limit: 3, Permits: []tenure.Permit{{Key: user, Limit: 1}}}
+		},
+		"semaphore for the user": func(user string) (string, tenure.Options) {
+			return user, tenure.Options{Limit: 1, Permits: []tenure.Permit{all}}
+		},
+		"permits alone": func(user string) (string, tenure.Options) {
+			return "", tenure.Options{Permits: []tenure.Permit{{Key: user, Limit: 1}, all}}
+		},
+	} {
+		alice, o := ask(key + "/alice")
+		held := lock(t, c, alice, o)
+		ctx, cancel := context.WithCancel(background)
+		for i := 0; i < 4; i++ {
+			startLock(ctx, c, alice, o)
+		}
+		shared.awaitWaiting(t, key+"/alice", 4)
+		bob, o := ask(key + "/bob")
+		entered, err := c.TryLock(background, bob, o)
+		if err != nil {
+			t.Fatal(name, err)
+		}
+		cancel()
+		must(t, errors.Join(entered.Unlock(), held.Unlock()))
+		eventually(t, func() bool { return isFree(t, key+"/alice") })
+	}
+}
+
+func isFree(t *testing.T, key string) bool {
+	d := shared.describe(t, key)
+	return d.Lease == nil && d.Holding == 0 && d.Waiting == 0
+}
+
+func TestTakeEndsTheHoldersContext(t *testing.T) {
+	c, key := begin(t)
+	var taker *tenure.Grant
+	err := c.Do(background, key, tenure.Options{TTL: 3 * time.Second}, func(ctx context.Context, token uint64) (err error) {
+		taker, err = c.Take(background, key, none)
+		must(t, err)
+		receive(t, ctx.Done())
+		wantError(t, context.Cause(ctx), tenure.ErrLost, "LOST")
+		return nil
+	})
+	wantError(t, err, tenure.ErrLost)
+	must(t, taker.Renew(background))
+}
+
+func TestUnlockReportsAnUnnoticedLoss(t *testing.T) {
+	c, key := begin(t)
+	l := lock(t, c, key, tenure.Options{TTL: time.Hour})
+	taker, err := c.Take(background, key, none)
+	must(t, err)
+	wantError(t, l.Unlock(), tenure.ErrLost)
+	must(t, taker.Release(background))
+	must(t, taker.Release(background))
+	wantError(t, taker.Renew(background), tenure.ErrLost)
+}
+
+func TestDoUnlocksAfterAPanic(t *testing.T) {
+	c, key := begin(t)
+	defer func() {
+		if recover() == nil || !isFree(t, key) {
+			t.Error("no panic, or the key is held")
+		}
+	}()
+	c.Do(background, key, none, func(context.Context, uint64) error { panic("work") })
+}
+
+func TestGrantExpiresNoEarlierThanItSays(t *testing.T) {
+	c, key := begin(t)
+	g, err := c.Claim(background, key, tenure.Options{TTL: 2 * time.Second, Meta: []byte{0, 0xff}})
+	must(t, err)
+	if lease, err := c.Holder(background, key); err != nil || lease.Token != g.Token() || string(lease.Meta) != "\x00\xff" {
+		t.Fatal(lease, err)
+	}
+	if lock(t, c, key, none); g.Left() != 0 {
+		t.Fatal("two holders")
+	}
+	wantError(t, g.Renew(background), tenure.ErrLost)
+	_, err = g.Teardown(background)
+	wantError(t, err, tenure.ErrLost)
+}
+
+func TestTeardownRefusesEveryone(t *testing.T) {
+	c, key := begin(t)
+	g, err := c.Take(background, key, tenure.Options{TTL: 3 * time.Second})
+	must(t, err)
+	kept := g.Keep()
+	marker, err := g.Teardown(background)
+	must(t, err)
+	wantError(t, kept.Unlock(), tenure.ErrLost) // It must not release the marker.
+	_, err = c.Lock(within(t, 4*time.Second), key, none)
+	wantError(t, err, context.DeadlineExceeded)
+	_, err = c.Take(background, key, none)
+	if !wantRefusal(t, err, "TEARDOWN", key).Holder.Teardown {
+		t.Error("the holder is no marker")
+	}
+	_, err = c.Teardown(background, key, none)
+	wantRefusal(t, err, "HELD", key)
+	eventually(t, func() bool { return shared.describe(t, key).Waiting == 0 })
+	must(t, marker.Unlock())
+	_, err = c.Teardown(background, key, tenure.Options{Grace: 5 * time.Minute})
+	wantRefusal(t, err, "GRACE", key)
+}
+
+func TestObserveFollowsTheLeaders(t *testing.T) {
+	c, key := begin(t)
+	ctx, cancel := context.WithCancel(background)
+	leaders, ended := make(chan string, 10), make(chan error)
+	go func() {
+		ended <- c.Observe(ctx, key, func(leader *tenure.Lease) {
+			if leader == nil {
+				leader = &tenure.Lease{Meta: []byte("nobody")}
+			}
+			leaders <- string(leader.Meta)
+		})
+	}()
+	expect := func(want string) {
+		t.Helper()
+		if got := receive(t, leaders); got != want {
+			t.Fatalf("got %s, want %s", got, want)
+		}
+	}
+	expect("nobody")
+	for _, name := range []string{"a", "b"} {
+		lock(t, c, key+name, none) // another key with the same prefix
+		term, err := c.Campaign(background, key, name, none)
+		must(t, err)
+		expect(name)
+		must(t, term.Unlock())
+		expect("nobody")
+	}
+	cancel()
+	wantError(t, receive(t, ended), context.Canceled)
+}
+
+func TestBadInputNamesItsCause(t *testing.T) {
+	c, key := begin(t)
+	for _, bad := range []struct {
+		key, cause string
+		o          tenure.Options
+	}{
+		{"", "key", none},
+		{"", "key", tenure.Options{Limit: 2}},
+		{strings.Repeat("k", 9<<20), "512", none},
+		{"a\nb", "key", none},
+		{key, "ttl_ms", tenure.Options{TTL: 10}},
+		{key, "ttl_ms", tenure.Options{TTL: -time.Second}},
+		{key, "ttl_ms", tenure.Options{TTL: 25 * time.Hour}},
+		{key, "Meta", tenure.Options{Meta: make([]byte, 1025)}},
+		{key, "limit", tenure.Options{Limit: -1}},
+		{key, "weight", tenure.Options{Limit: 2, Weight: 3}},
+		{key, "Weight", tenure.Options{Weight: 3}},
+		{key, "Shared", tenure.Options{Limit: 2, Shared: true}},
+		{key, "permits", tenure.Options{Permits: make([]tenure.Permit, 9)}},
+		{key, "adopt", tenure.Options{Grace: time.Second}},
+	} {
+		_, err := c.Lock(background, bad.key, bad.o)
+		wantError(t, err, tenure.ErrInvalid, bad.cause)
+	}
+	wantError(t, c.Observe(background, "", nil), tenure.ErrInvalid, "key")
+	other, err := tenure.New(tenure.Config{Namespace: "Upper"})
+	must(t, err)
+	defer other.Close()
+	_, err = other.Holder(background, key)
+	wantError(t, err, tenure.ErrInvalid, "namespace")
+}

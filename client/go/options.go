@@ -1,0 +1,85 @@
+package tenure
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// The node checks the other rules, but a huge request would cost all callers their connection.
+const keyMax, metaMax, permitsMax = 512, 1024, 8
+
+// Options describe the lease that a call asks for. The zero value asks for the key alone.
+type Options struct {
+	// TTL is how long the lease lasts without a renewal, and so how long others wait after its
+	// holder has died: 10 ms to 24 h, or 0 for 30 s. Failover needs 10 s or more.
+	TTL time.Duration
+	// Meta is up to 1 KiB that others can read with the lease.
+	Meta []byte
+	// Shared asks for a read lock. It admits other read locks, and no plain lock on the key.
+	Shared bool
+	// Limit makes the key a semaphore with that many places, of which the lease needs Weight, or 1.
+	// All callers must agree on the limit.
+	Limit, Weight int
+	// Permits are quotas that are granted with the lease, all or none. Name the narrowest first: a
+	// waiter blocks the queues up to the one that refused it. The key may then be empty.
+	Permits []Permit
+	// Grace refuses a Claim or Teardown until the key has had no owner for that long.
+	Grace time.Duration
+}
+
+// A Permit counts a lease towards a limit on another key.
+type Permit struct {
+	Key       string
+	Limit     int  // the most that all permits on Key may weigh; 0 for no limit, as in a read lock
+	Weight    int  // 0 means 1
+	Exclusive bool // admits no other permit, as a lock on Key does; excludes Limit and Weight
+}
+
+// places returns how many permits like this one fit.
+func (p Permit) places() int {
+	if p.Exclusive {
+		return 1
+	} else if p.Limit == 0 {
+		return math.MaxInt
+	}
+	return p.Limit / max(p.Weight, 1)
+}
+
+// apply completes a request for the lease. Whoever shares a key holds a lease on a key of its own,
+// which is named like its owner, with a permit on the shared one.
+func (o *Options) apply(r *request) error {
+	r.ttl, r.grace, r.meta, r.permits = o.TTL, o.Grace, o.Meta, o.Permits
+	if r.ttl == 0 {
+		r.ttl = 30 * time.Second
+	}
+	switch {
+	case o.Shared && o.Limit != 0 || o.Weight != 0 && o.Limit == 0:
+		return errorf(ErrInvalid, "Shared excludes Limit, and Weight needs it")
+	case o.Shared || o.Limit != 0:
+		own, i := Permit{Key: r.key, Limit: o.Limit, Weight: o.Weight}, len(r.permits)
+		for i > 0 && r.permits[i-1].places() >= own.places() {
+			i-- // It goes behind the last narrower one, whose backlog then does not block it.
+		}
+		r.key, r.permits = r.owner, slices.Insert(slices.Clone(r.permits), i, own)
+	case r.key == "" && len(r.permits) > 0:
+		r.key = r.owner
+	}
+	if len(r.meta) > metaMax || len(r.permits) > permitsMax {
+		return errorf(ErrInvalid, "a lease has at most %d bytes of Meta and %d permits (got %d and %d)",
+			metaMax, permitsMax, len(r.meta), len(r.permits))
+	}
+	for _, p := range r.permits {
+		if err := checkKey(p.Key); err != nil {
+			return err
+		}
+	}
+	return checkKey(r.key)
+}
+
+func checkKey(key string) error {
+	if key == "" || len(key) > keyMax {
+		return errorf(ErrInvalid, "a key must have 1 to %d bytes (got %d)", keyMax, len(key))
+	}
+	return nil
+}
