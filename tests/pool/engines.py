@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import io
 import json
+import os
 import random
 import re
 import shutil
@@ -12,6 +13,7 @@ import tarfile
 import time
 import uuid
 
+import tenure
 from harness import Skip
 from tenure.sandbox import Instance, MemoryBackend
 
@@ -25,6 +27,11 @@ while (accept(my $client, S)) {
     shift(@open) if push(@open, $client) > 100;
 }
 '''
+
+
+def environment(**more):
+    """For a gateway's process, which imports the same package as the test."""
+    return {**os.environ, "PYTHONPATH": os.path.dirname(tenure.__path__[0]), **more}
 
 
 def docker(*arguments, **options):

@@ -17,12 +17,14 @@ import subprocess
 import sys
 import time
 
+from engines import environment
 from harness import check
 from history import History, Turn
 from tenure import Change, aio
 
 NAMESPACE = "sandboxes"
 FAULTS = ("kill_gateway", "pause_gateway", "cut_gateway", "kill_node", "pause_node", "cut_node")
+WORKER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "worker.py")
 HANG_S = 60
 
 
@@ -90,7 +92,7 @@ class Gateway:
                     "docker": fleet.engine.options, "sabotage": fleet.sabotage}
         with open(os.path.join(self.node.folder, "gateway.log"), "ab") as log:
             self.process = await asyncio.create_subprocess_exec(
-                sys.executable, "-B", "worker.py", json.dumps(settings),
+                sys.executable, "-B", WORKER, json.dumps(settings), env=environment(),
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
         self.reader = fleet.spawn(self.read(self.process))
         check(await until(lambda: self.is_ready, HANG_S), "a gateway does not start")

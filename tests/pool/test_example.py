@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from engines import DockerEngine
+from engines import DockerEngine, environment
 from harness import Cluster, check, free_port, wait_until
 
 GATEWAY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "client", "python",
@@ -34,7 +34,7 @@ def case_example():
             process = stack.enter_context(subprocess.Popen(
                 [sys.executable, "-B", GATEWAY, f"--port={port}", f"--name={engine.name}",
                  "--ttl-ms=2000", f"--idle-ms={idle_ms}", engine.name, *engine.command],
-                env={**os.environ, "TENURE_SOCKET": cluster.nodes[0].socket_path}))
+                env=environment(TENURE_SOCKET=cluster.nodes[0].socket_path)))
             stack.callback(process.kill)
             check(wait_until(lambda: get(port, "/"), "it listens")[0] == 404, "no usage")
             return process, port
