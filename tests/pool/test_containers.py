@@ -1,14 +1,18 @@
 """The Docker backend on a real engine, one behaviour after the other."""
 import asyncio
 import contextlib
+import json
 import os
 import subprocess
+import sys
 import tempfile
+import urllib.request
 
 import pytest
+import uvloop
 
-from engines import DockerEngine, docker
-from harness import TestFailure, check, wait_until
+from engines import DockerEngine, docker, environment
+from harness import Skip, TestFailure, check, wait_until
 from tenure import derive_id
 from tenure.sandbox import (
     BackendError, Config, DockerBackend, Layout, Mount, NotReadyError, Pool, Spec,
@@ -159,9 +163,41 @@ def containers_of_version_0_2_are_reused_replaced_and_reaped(bed):
     wait_until(lambda: old["idle"][:12] not in bed.engine.containers(), "it is reaped", 60, 0.2)
 
 
-def a_network_needs_no_published_port_and_a_stop_can_be_graceful(bed):
-    docker("network", "create", "--internal", network := bed.engine.name)
-    bed.callback(docker, "network", "rm", network)
+def the_environment_reaches_the_container_on_uvloop(bed):
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        created = runner.run(bed.backend().create("id", "0" * 64, spec=Spec(env={"A": "b"})))
+    check(docker("exec", created.incarnation, "/perl", "-e", "print $ENV{A}") == "b", "no A")
+
+
+def the_error_has_the_path_and_the_status(bed):
+    server = bed.engine.command[-1].replace("? 500 : 200", "? 500 : 404")
+    pool = bed.pool(Config(ready_timeout_ms=2000), ready_path="/up",
+                    command=["/perl", "-e", server])
+    message = error_of(NotReadyError, lambda: pool.acquire("dave", "chat"))
+    check("it is running, and GET /up returns status 404" in message, message)
+
+
+def answers(url):
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=30):
+            return True
+    except OSError:
+        return False
+
+
+def make_network(bed, *options):
+    docker("network", "create", *options, bed.engine.name)
+    bed.callback(docker, "network", "rm", bed.engine.name)
+    return bed.engine.name
+
+
+def need_root():
+    if os.geteuid() != 0:
+        raise Skip("needs root")
+
+
+def an_internal_network_needs_no_port_and_a_stop_can_be_graceful(bed):
+    network = make_network(bed, "--internal")
     handler = '$SIG{TERM} = sub { open(F, ">/mnt/shared/bye"); exit };'
     layout = Layout(bed.folder)
     pool = bed.pool(spec=layout, network=network, stop_timeout_ms=60_000,
@@ -184,7 +220,7 @@ def play(*steps):
 def case_health():
     return play(failing_checks_remove_nothing, labels_of_an_image_prove_nothing,
                 a_container_that_was_never_started_is_started,
-                the_error_has_the_exit_code_and_the_log)
+                the_error_has_the_exit_code_and_the_log, the_error_has_the_path_and_the_status)
 
 
 @pytest.mark.engine
@@ -193,4 +229,56 @@ def case_specs():
     return play(files_outlive_the_container_and_stay_with_their_user,
                 environment_and_limits_reach_the_container, a_create_that_fails_leaves_nothing,
                 containers_of_version_0_2_are_reused_replaced_and_reaped,
-                a_network_needs_no_published_port_and_a_stop_can_be_graceful)
+                an_internal_network_needs_no_port_and_a_stop_can_be_graceful,
+                the_environment_reaches_the_container_on_uvloop)
+
+
+@pytest.mark.engine
+def case_a_file_system_below_a_read_only_mount_is_not_writable():
+    need_root()
+    with Bed() as bed:
+        os.mkdir(below := os.path.join(bed.folder, "below"))
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", below], check=True)
+        bed.callback(subprocess.run, ["umount", below], check=True)
+        spec = Spec(mounts=[Mount(bed.folder, "/data", read_only=True)], read_only=["/data"])
+        with bed.pool(spec=lambda *_: spec).turn("alice", "chat") as turn:
+            check("Read-only" in write(turn, "/data/below/note"), "it is writable")
+
+
+@pytest.mark.engine
+@pytest.mark.parametrize("has_network", [False, True])
+def case_the_url_of_a_dead_container_leads_nowhere(has_network):
+    with Bed() as bed:
+        options = {"network": make_network(bed)} if has_network else {}
+        alice = bed.pool(**options).acquire("alice", "chat")
+        docker("kill", alice.instance.incarnation)
+        bob = bed.pool(**options).acquire("bob", "chat")
+        check(answers(bob.url) and not answers(alice.url), f"{alice.url} leads to {bob.url}")
+
+
+@pytest.mark.engine
+def case_a_gateway_on_the_network_gets_names_that_are_never_reused():
+    """The gateway has the network namespace and the resolver of a container."""
+    program = """if True:
+        import json, subprocess, sys, tenure.sandbox as sandbox
+        backend = sandbox.DockerBackend(**json.loads(sys.argv[1]))
+        with sandbox.Pool(backend, socket_path=sys.argv[2]) as pool:
+            alice = pool.acquire("alice", "chat")
+            subprocess.run(["docker", "kill", alice.instance.incarnation], check=True)
+            bob = pool.acquire("bob", "chat")
+            assert bob.url != alice.url and bob.url.startswith("http://tenure-sandbox-"), bob.url
+            assert not subprocess.check_output(["docker", "port", bob.instance.incarnation])
+    """
+    need_root()
+    with Bed() as bed:
+        network = make_network(bed, "--internal")
+        gateway = docker("run", "--detach", f"--network={network}", bed.engine.name,
+                         "/perl", "-e", "sleep").strip()
+        bed.callback(docker, "rm", "--force", gateway)
+        resolver = docker("inspect", "--format={{.ResolvConfPath}}", gateway).strip()
+        subprocess.run(
+            ["nsenter", f"--net=/proc/{state_of(gateway, 'Pid')}/ns/net", "unshare", "--mount",
+             "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', resolver,
+             sys.executable, "-B", "-c", program,
+             json.dumps({**bed.engine.options, "network": network}), bed.node.socket_path],
+            env=environment(), check=True)

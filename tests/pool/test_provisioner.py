@@ -126,8 +126,12 @@ def life_cycle(api, make_pool):
 
 
 def specifications(api, make_pool, root):
-    layout = Layout(root, shared=["acp-workspace"], read_only=["acp-workspace"])
-    specs = [layout("carol", "chat").extend(options={"provision_lark_cli_runtime": True})]
+    layout = Layout(root, shared=[])
+    acp = layout.path("carol", "chat", "workspace").parents[1] / "acp-workspace"
+    specs = [layout("carol", "chat").extend(
+        mounts=[Mount(acp, "/mnt/acp-workspace", read_only=True)],
+        options={"provision_lark_cli_runtime": True})]
+    acp.mkdir()
     pool = make_pool(spec=lambda *_: specs[-1], mounts=True)
     found = pool.capabilities()
     is_supported = found.support is Support.SUPPORTED
@@ -139,6 +143,7 @@ def specifications(api, make_pool, root):
         check(root.parent / mounts["/mnt/user-data"]["subPath"] / "outputs"
               == layout.path("carol", "chat", "outputs"), f"another workspace: {mounts}")
         check(mounts["/mnt/acp-workspace"]["readOnly"] and pod["initContainers"], f"got {pod}")
+        check(root.parent / mounts["/mnt/acp-workspace"]["subPath"] == acp, f"got {mounts}")
         specs.append(Spec(mounts=[Mount(root / "other", "/etc")]))
         count = api.created_count
         message = error_of(BackendError, lambda: pool.acquire("carol", "chat"))

@@ -9,6 +9,7 @@ import threading
 import time
 
 import pytest
+import uvloop
 
 import tenure
 from tenure.sandbox import AsyncPool, Config, Health, MemoryBackend, Pool
@@ -170,7 +171,11 @@ async def warm(pool, *pair):
 
 
 def on_faces(*faces):
-    """Makes a test of `async def test(bed)`."""
+    """Makes a test of `async def test(bed)`. `AsyncPool` also runs on uvloop."""
+    kinds = [pytest.param(face, asyncio.new_event_loop, id=face.__name__) for face in faces]
+    if AsyncPool in faces:
+        kinds.append(pytest.param(AsyncPool, uvloop.new_event_loop, id="uvloop"))
+
     def decorate(test):
         async def play(face):
             clock = ManualClock()
@@ -185,9 +190,10 @@ def on_faces(*faces):
                             await pool.shutdown(timeout_ms=500)
             await until(lambda: asyncio.all_tasks() == {asyncio.current_task()})
 
-        @pytest.mark.parametrize("face", faces)
-        def run(face):
-            asyncio.run(play(face))
+        @pytest.mark.parametrize("face, new_loop", kinds)
+        def run(face, new_loop):
+            with asyncio.Runner(loop_factory=new_loop) as runner:
+                runner.run(play(face))
         return run
     return decorate
 

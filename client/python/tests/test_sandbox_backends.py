@@ -6,6 +6,8 @@ import contextlib
 import dataclasses
 import http.server
 import json
+import subprocess
+import sys
 import threading
 import urllib.parse
 import uuid
@@ -15,9 +17,10 @@ from sandbox_bed import ID, IDENTITY, PAIR, both_faces, warm
 
 from tenure import InvalidError
 from tenure.sandbox import (
-    AsyncPool, BackendError, Config, DockerBackend, Health, HttpBackend, Instance, MemoryBackend,
-    Presence,
+    AsyncPool, BackendError, Config, DeerFlowBackend, DockerBackend, Health, HttpBackend, Instance,
+    MemoryBackend, Presence,
 )
+from tenure.testing import MemoryNode
 
 PREFIX = "/api/v1/namespaces/blue/sandboxes"
 
@@ -114,6 +117,52 @@ async def test_only_the_provisioners_own_answer_means_absent(bed):
             await backend.stop(instance)
         server.raw = answer(sandbox=None)
         assert (await pool.locate(instance)).presence is Presence.ABSENT
+
+
+@both_faces
+async def test_a_create_keeps_its_slot_if_the_provisioners_answer_was_lost(bed):
+    with provisioner() as (server, backend):
+        pool, create, used = bed.pool(backend, fleet_capacity=9), backend.create, []
+
+        async def create_with_answer(*arguments):
+            server.raw = raw
+            try:
+                return await create(*arguments)
+            finally:
+                server.raw = None
+                server.sandboxes.clear()  # it has not appeared yet
+        backend.create = create_with_answer
+        for raw in (answer(400), answer(504), answer(502), answer(sandbox=None)[:-12]):
+            with pytest.raises(BackendError):
+                await pool.acquire("alice")
+            used.append(bed.peer.describe("quota/fleet").used)
+        assert used == [0, 1, 2, 3]
+
+
+def test_a_shutdown_at_exit_reaches_a_provisioner_by_its_name(environment):
+    program = """if True:
+        import atexit, sys, tenure.sandbox as sandbox
+        backend = sandbox.HttpBackend(sys.argv[1], namespace="blue")
+        pool = sandbox.Pool(backend, socket_path=sys.argv[2])
+        atexit.register(lambda: print(pool.shutdown()))
+        pool.acquire("alice", "thread-1").release()
+    """
+    with provisioner() as (server, _), MemoryNode() as node:
+        url = f"http://localhost:{server.server_port}/api"
+        left = subprocess.check_output([sys.executable, "-c", program, url, node.socket_path],
+                                       env=environment, timeout=60)
+        assert left == b"0\n" and not server.sandboxes
+
+
+def test_an_explanation_names_the_path_and_the_status_of_the_probe():
+    with provisioner() as (server, _):
+        server.raw = answer(404, detail=f"tenure-{ID}")
+        url = f"http://127.0.0.1:{server.server_port}"
+        inspect = ["sh", "-c", """echo '{"Status": "running", "Running": true}'"""]
+        for backend in (DockerBackend("image", docker=inspect, ready_path="/up"),
+                        DeerFlowBackend(url, ready_path="/up")):
+            reason = asyncio.run(backend.explain(Instance("any", ID, "c0ffee", IDENTITY, url)))
+            assert "GET /up returns status 404" in reason
 
 
 def scripted(state="running", status="Up 1 second", others="exit 0", **options):

@@ -6,10 +6,11 @@ import os
 import sys
 
 import pytest
+import uvloop
 from sandbox_bed import ID, IDENTITY, PAIR
 
 from tenure import InvalidError
-from tenure.sandbox import BackendError, DockerBackend, Layout, SandboxError, Spec
+from tenure.sandbox import BackendError, DockerBackend, Layout, Mount, SandboxError, Spec
 
 KEY = "-----BEGIN-----\nsecret\n"
 
@@ -55,10 +56,40 @@ def test_limits_are_written_as_docker_reads_them(tmp_path):
     assert {"--cpus=0.333333333", "--memory=1Gib", "--user=kai"} <= set(words)
 
 
+def scripted_run(script):
+    """A backend whose `docker run` is that script, with the arguments from `run` on."""
+    return DockerBackend("image", docker=["sh", "-c", f"{script}; exit 1", "docker"])
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+@pytest.mark.parametrize("count", [1, 100])  # the second is more than a pipe holds
+def test_docker_can_open_its_standard_input_on_any_loop(tmp_path, new_loop, count):
+    env = {f"A{number}": "b" * 10_000 for number in range(count)}
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        for script in ("true", f"cat /dev/stdin >{tmp_path}/env"):
+            with pytest.raises(BackendError):
+                runner.run(scripted_run(script).create(ID, IDENTITY, spec=Spec(env=env)))
+    assert dict(line.split("=") for line in (tmp_path / "env").read_text().split()) == env
+
+
+def test_a_read_only_mount_is_not_recursive_in_the_spelling_that_docker_knows(tmp_path):
+    backend = scripted_run(f'echo "$*" >>{tmp_path}/calls; '
+                           'case "$*" in *bind-recursive*) echo unknown: bind-recursive; esac')
+    spec = Spec(mounts=[Mount("/a", "/a", read_only=True), Mount("/b", "/b")])
+    for _ in range(2):
+        with pytest.raises(BackendError):
+            asyncio.run(backend.create(ID, IDENTITY, spec=spec))
+    words = (tmp_path / "calls").read_text().split()
+    assert [word.partition("target=")[2] for word in words if "--mount" in word] == [
+        "/a,readonly,bind-recursive=disabled", "/b", *["/a,readonly,bind-nonrecursive", "/b"] * 2]
+
+
 @pytest.mark.parametrize("network, host", [("ab", "10.0.1.2"), ("abcdef012345", "10.0.0.2")])
-def test_a_network_is_found_by_name_or_else_by_id(network, host):
-    networks = json.dumps({"first": {"NetworkID": "abcdef0123456789", "IPAddress": "10.0.0.2"},
-                           "ab": {"NetworkID": "0123", "IPAddress": "10.0.1.2"}})
+def test_a_network_is_found_by_name_or_else_by_id(monkeypatch, network, host):
+    monkeypatch.setattr("tenure.sandbox.docker._uses_docker_resolver", lambda: False)
+    networks = json.dumps({"Networks": {
+        "first": {"NetworkID": "abcdef0123456789", "IPAddress": "10.0.0.2"},
+        "ab": {"NetworkID": "0123", "IPAddress": "10.0.1.2"}}})
     line = "\t".join(("c0ffee", "running", "Up", ID, IDENTITY, "", f"sandboxes-{ID}", "", ""))
     script = f"case $1 in ps) echo '{line}';; inspect) echo '{networks}';; esac"
     backend = DockerBackend("image", docker=["sh", "-c", script, "docker"], port=80,

@@ -65,24 +65,6 @@ async def test_a_turn_protects_no_longer_once_it_is_released(bed):
 
 
 @both_faces
-async def test_a_turn_protects_no_longer_after_turn_timeout_ms(bed):
-    turn = await bed.pool(turn_timeout_ms=20).acquire(*PAIR)
-    await until(lambda: bed.peer.count(prefix="turn/").count == 0)
-    assert not turn.is_protected()
-
-
-@both_faces
-async def test_the_turn_of_a_dead_gateway_protects_for_its_ttl(bed):
-    bed.peer.claim(f"turn/{ID}/dead", ttl_ms=1000)
-    for is_expired in (False, True):
-        pool = bed.pool()
-        await warm(pool)
-        await pool.shutdown()
-        assert (ID not in bed.backend.instances) == is_expired
-        bed.clock.advance(1001)
-
-
-@both_faces
 async def test_a_turn_is_renewed_and_claimed_again_after_a_loss(bed):
     pool = bed.pool(ttl_ms=1500)
     await pool.acquire(*PAIR)
@@ -287,17 +269,6 @@ async def test_orphans_are_evicted_before_the_gateways_own_sandboxes(bed):
 
 
 @async_face
-async def test_queued_acquires_share_one_short_check(bed):
-    pool = bed.pool()
-    await warm(pool)
-    bed.backend.before["find"], bed.backend.finds = lambda _: asyncio.Event().wait(), 0
-    with pytest.MonkeyPatch.context() as monkeypatch:
-        monkeypatch.setattr("tenure.sandbox.health.CHECK_TIMEOUT_MS", 50)
-        await asyncio.gather(*(warm(pool) for _ in range(5)))  # backend_timeout_ms would hang this
-    assert bed.backend.finds == 1
-
-
-@async_face
 async def test_queued_acquires_share_the_failure_of_a_check(bed):
     pool = bed.pool(backend_timeout_ms=50)
     bed.backend.before["find"] = Gate()
@@ -315,22 +286,6 @@ async def test_one_limit_covers_a_whole_acquire_and_those_queued_behind_it(bed):
     assert all(isinstance(one, BusyError) and "total_timeout_ms" in str(one) for one in errors)
     gate.is_open = True
     await until(lambda: not bed.backend.instances and bed.peer.count().count == 0)
-
-
-@async_face
-async def test_a_handle_that_hangs_blocks_neither_later_acquires_nor_the_release(bed):
-    hangs = ["enter", "exit"]
-
-    @contextlib.asynccontextmanager
-    async def connect(_):
-        if (where := hangs.pop(0)) == "enter":
-            await asyncio.Event().wait()
-        yield where
-        await asyncio.Event().wait()
-    pool = bed.pool(connect=connect, total_timeout_ms=2000, backend_timeout_ms=500)
-    with pytest.raises(BusyError, match="connect"):
-        await pool.acquire(*PAIR)
-    assert (await warm(pool)).handle == "exit" and pool.get(ID) is None
 
 
 @both_faces

@@ -104,6 +104,14 @@ async def test_an_old_provisioner_gets_the_old_request_until_it_is_upgraded(bed)
         await pool.shutdown()
 
 
+@async_face
+async def test_destroy_by_thread_finds_a_sandbox_whose_id_covers_its_spec(bed):
+    with DeerFlows({}) as server:
+        owner, other = (bed.pool(server.backend(), spec=lambda *_: DATA) for _ in range(2))
+        await warm(owner)
+        assert await other.destroy(*PAIR) and not server.sandboxes and len(server.created) == 1
+
+
 @both_faces
 async def test_a_provisioner_that_is_away_is_not_too_old_and_is_asked_again(bed):
     for kind, make, features in (

@@ -3,10 +3,8 @@
 import asyncio
 import dataclasses
 import json
-import time
 
 import pytest
-from harness import check_time
 from sandbox_bed import ID, IDENTITY, PAIR, TTL_MS, Gate, both_faces, fails, until, warm
 
 import tenure
@@ -270,32 +268,7 @@ async def test_a_running_turn_gets_its_lapsed_lease_back(bed):
     await until(sandbox.holds)
 
 
-@both_faces
-async def test_leases_are_renewed_while_reaping_is_off(bed):
-    pool = bed.pool(ttl_ms=1500, idle_timeout_ms=None)
-    await warm(pool)
-    bed.clock.advance(1000)
-    await until(lambda: bed.peer.owner(ID).ms_left == 1500)
-
-
 # --- reaping and capacity ---
-
-
-@both_faces
-async def test_abandoned_turns_end_first_and_then_warm_sandboxes_expire(bed):
-    pool = bed.pool(idle_timeout_ms=0, turn_timeout_ms=1000)
-    abandoned, busy = await pool.acquire(*PAIR), await pool.acquire("bob", "thread-1")
-    await until(lambda: busy.touch() or ID not in bed.backend.instances)
-    assert bed.backend.log == ["create", "create", "close", "stop"]
-    assert busy.holds() and not abandoned.holds()
-
-
-@both_faces
-async def test_a_warm_sandbox_stays_for_the_idle_timeout(bed):
-    pool, began = bed.pool(idle_timeout_ms=200), time.monotonic()
-    await warm(pool)
-    await until(lambda: not bed.backend.instances)
-    assert time.monotonic() - began >= 0.2
 
 
 @both_faces
@@ -421,17 +394,6 @@ async def test_shutdown_can_leave_the_sandboxes_to_other_gateways(bed):
     sandbox = await pool.acquire(*PAIR)
     assert await pool.shutdown(stop=False) == 0 and bed.lease() is None
     assert (await bed.pool().acquire(*PAIR)).instance == sandbox.instance
-
-
-@both_faces
-@pytest.mark.time_bound
-async def test_shutdown_has_one_deadline_and_counts_what_it_left(bed):
-    pool = bed.pool()
-    for number in range(12):
-        await warm(pool, "alice", str(number))
-    bed.backend.before["stop"], began = lambda _: asyncio.Event().wait(), time.monotonic()
-    assert await pool.shutdown(timeout_ms=100) == 12
-    check_time(time.monotonic() - began < 3, "the shutdown took 3 s")
 
 
 @both_faces

@@ -288,6 +288,14 @@ async def test_a_sandbox_without_a_thread_is_new_each_time_and_stopped_after_its
     assert list(backend.instances) == [second.id] and backend.log[0] == ("alice", None, Spec())
 
 
+@both_faces
+async def test_destroy_by_thread_calls_no_spec_function_and_spares_other_versions(bed):
+    await warm(bed.pool(version=1))
+    kept, calls = await warm(bed.pool(version=2)), []
+    assert await bed.pool(version=1, spec=lambda *pair: calls.append(pair)).destroy(*PAIR)
+    assert list(bed.backend.instances) == [kept.id] and not calls
+
+
 # --- versions ---
 
 

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from typing import Any, AsyncContextManager, Callable
 
 from tenure import Kind, TenureError, derive_id, now_ns
-from tenure.sandbox.backend import BoundedBackend, Health, Instance
+from tenure.sandbox.backend import BoundedBackend, Health, Instance, may_take_effect
 from tenure.sandbox.config import Config
 from tenure.sandbox.errors import (
     BackendError,
@@ -82,15 +82,10 @@ class Acquirer:
 
     async def acquire(self, user: str, thread: str | None) -> AsyncSandbox:
         derive_id(user, "" if thread is None else thread)  # refuses what is not text
-        config, began_ns = self._config, now_ns()
-        total_ms = config.total_timeout_ms or (
-            config.acquire_timeout_ms + config.backend_timeout_ms + config.ready_timeout_ms
-        )
-        deadline_ns = began_ns + config.acquire_timeout_ms * NS_PER_MS
-        request = _Request(began_ns, deadline_ns, began_ns + total_ms * NS_PER_MS)
+        request = self._begin()
         task = self._registry.spawn(self._serve(request, user, thread))
         try:
-            await asyncio.wait([task], timeout=total_ms / 1000)
+            await asyncio.wait([task], timeout=(request.end_ns - request.began_ns) / 1e9)
             if task.cancelled() and self.is_closed:
                 raise ClosedError("the pool was shut down during the acquire")
             if not task.done():
@@ -100,6 +95,32 @@ class Acquirer:
             self._registry.spawn(_release_when_done(task))
             raise
         return task.result()
+
+    async def destroy(self, user: str, thread: str) -> bool:
+        """Takes the pair's sandbox over as an acquire does, and stops it. False: there is none."""
+        request = self._begin()
+        request.plan = await self._planner.plan(user, thread, "", id_only=True)
+        async with self._registry.locked(request.id):
+            try:
+                while True:
+                    if await self._take(request) is not None:
+                        if (found := await self._find(request)) is None:
+                            return False
+                        entry = self._register(request, found)
+                        if await self._stopper.stop(entry, lambda _: True, force=True):
+                            return True
+                        self._check_time(request, "its lease was lost")
+                    await self._pause(request)
+            finally:
+                await self._roll_back(request)
+
+    def _begin(self) -> _Request:
+        config, began_ns = self._config, now_ns()
+        total_ms = config.total_timeout_ms or (
+            config.acquire_timeout_ms + config.backend_timeout_ms + config.ready_timeout_ms
+        )
+        deadline_ns = began_ns + config.acquire_timeout_ms * NS_PER_MS
+        return _Request(began_ns, deadline_ns, began_ns + total_ms * NS_PER_MS)
 
     async def _serve(self, request: _Request, user: str, thread: str | None) -> AsyncSandbox:
         nonce = uuid.uuid4().hex if thread is None else ""
@@ -136,6 +157,8 @@ class Acquirer:
             entry = await self._find_or_create(request)
             if entry is None or not await self._wait_ready(request, entry):
                 return None
+            if not entry.is_verified:
+                await self._health.end_displaced_turns(entry)
             request.created = None
             await self._health.record_ready(entry)
             handle = await self._open_handle(request, entry, closer)
@@ -188,12 +211,7 @@ class Acquirer:
         entry = self._registry.entries.get(request.id)
         is_verified = entry is not None and entry.is_verified
         recorded = set() if is_verified else await self._stopper.recorded(request.id)
-        request.step = "the backend"
-        found = await self._health.check(request.id, request.began_ns)
-        if entry is not None and not entry.is_for(found):
-            self._registry.forget(entry)
-            await self._registry.end_turns(entry)
-        if found is None:
+        if (found := await self._find(request)) is None:
             if self._quota.is_on:
                 await self._admit(request)
             await self._make_room(request)
@@ -211,6 +229,16 @@ class Acquirer:
                 await self._quota.count(entry, request.plan.user)
             return entry
         return None
+
+    async def _find(self, request: _Request) -> Instance | None:
+        """Also forgets an incarnation that is gone."""
+        entry, request.step = self._registry.entries.get(request.id), "the backend"
+        found = await self._health.check(request.id, request.began_ns)
+        if entry is not None and not entry.is_for(found):
+            self._registry.forget(entry)
+            await self._registry.end_turns(entry)
+            request.has_empty_slot = found is None
+        return found
 
     async def _replace(self, request: _Request, entry: Entry) -> None:
         """Stops a sandbox that runs but must not be handed out, or waits for its turns to end."""
@@ -236,16 +264,18 @@ class Acquirer:
         self._check_wanted(request)
         plan, request.step = request.plan, "the backend to create it"
         self._creating += 1
-        request.has_empty_slot = False
+        was_empty, request.has_empty_slot = request.has_empty_slot, False
         try:
             instance = await self._backend.create(
                 plan.id, plan.identity, user=plan.user, thread=plan.thread, spec=plan.spec
             )
-        except BackendError:
+        except BackendError as error:
+            if is_unknown := may_take_effect(error):
+                self._registry.expected[request.id] = now_ns() + self._quota.ttl_ms * NS_PER_MS
             with contextlib.suppress(BackendError):  # it may exist all the same
                 if (partial := await self._backend.find(request.id)) is not None:
                     request.created = self._register(request, partial)
-                request.has_empty_slot = partial is None
+                request.has_empty_slot = was_empty and partial is None and not is_unknown
             await self._planner.negotiate()  # it may have refused a contract that is outdated
             raise
         finally:
@@ -264,6 +294,7 @@ class Acquirer:
     async def _admit(self, request: _Request) -> None:
         """Waits in line for a slot within the limits of the user and the fleet."""
         request.step, user, wait_ms = "user_capacity or fleet_capacity", request.plan.user, 1
+        was_empty, failure = request.has_empty_slot, None
         request.has_empty_slot = True  # also if the answer is lost
         try:
             while not (outcome := await self._quota.ask(request.id, user, wait_ms)):
@@ -271,27 +302,37 @@ class Acquirer:
                 if (blocked := outcome.blocked) is None:
                     raise BusyError(f"another program holds the key {outcome.key}")
                 # Below the limit, the room is only waiting for older tickets to take it.
-                is_full = blocked.used >= blocked.limit
-                if is_full and await self._evictor.evict(blocked.key, request.began_ns):
-                    wait_ms = 1
-                elif (left_ms := (request.deadline_ns - now_ns()) // NS_PER_MS) > 0:
+                is_full, wait_ms = blocked.used >= blocked.limit, 1
+                try:
+                    if is_full and await self._evictor.evict(blocked.key, request.began_ns):
+                        continue
+                except BackendError as error:  # that sandbox is an orphan now, and is passed over
+                    _log.warning("%s", failure := error)
+                    continue
+                if (left_ms := (request.deadline_ns - now_ns()) // NS_PER_MS) > 0:
                     wait_ms = min(left_ms, _SLOT_WAIT_MS)
                 else:
-                    raise self._quota.refusal(blocked, user)
+                    raise failure or self._quota.refusal(blocked, user)
         except Exception:
             await self._quota.withdraw(request.id)
             raise
+        # A slot that existed already may be that of an earlier create, which is still under way.
+        request.has_empty_slot = was_empty or not outcome.held_before
 
     async def _make_room(self, request: _Request) -> None:
         registry, capacity = self._registry, self._config.capacity
-        request.step = "capacity"
-        while capacity is not None and registry.count_owned() + self._creating >= capacity:
+        request.step, failure = "capacity", None
+        while capacity and registry.count_places(request.id) + self._creating >= capacity:
+            self._check_wanted(request)
             if warm := registry.warm():
-                await self._stopper.stop(warm[0], registry.is_warm)
+                try:
+                    await self._stopper.stop(warm[0], registry.is_warm)
+                except BackendError as error:
+                    _log.warning("%s", failure := error)
                 if not registry.is_current(warm[0]):
                     continue
             if now_ns() >= request.deadline_ns:
-                raise CapacityError(
+                raise failure or CapacityError(
                     f"all {capacity} sandboxes of this gateway are in use; release one, or raise "
                     f"capacity or acquire_timeout_ms ({self._config.acquire_timeout_ms})",
                     detail="capacity",
@@ -338,6 +379,8 @@ class Acquirer:
     async def _roll_back(self, request: _Request) -> None:
         """Stops what the acquire created. What it found stays, and a lease on nothing ends."""
         created, request.created, keeper = request.created, None, self._registry.keeper
+        if request.plan.thread is None:  # no later acquire can use it
+            created = self._registry.entries.get(request.id)
         if created is not None:
             await self._stopper.try_stop(created, lambda _: True)
         if request.has_empty_slot and request.id not in self._registry.entries:

@@ -116,7 +116,9 @@ class Backend(Protocol):
     """Runs sandboxes. All gateways of one Tenure namespace must see the same ones.
 
     A method that cannot tell raises. Methods are called concurrently on the pool's event loop, must
-    not block it, and are cancelled after ``Config.backend_timeout_ms``.
+    not block it, and are cancelled after ``Config.backend_timeout_ms``. A ``create`` that is
+    cancelled, or whose error is caused by a timeout or a broken connection, may still take effect,
+    so the sandbox counts towards the limits. Any other error means that it will not appear later.
 
     A ``create`` that has the keyword arguments ``user``, ``thread`` and ``spec`` gets them. A
     backend may also have ``check_spec(spec)``, which raises InvalidError for what it cannot create,
@@ -207,6 +209,14 @@ class BoundedBackend:
             if isinstance(error, asyncio.TimeoutError):
                 reason = f"no answer within {timeout_ms} ms"
             raise BackendError(f"cannot {what} in {self.scope}: {reason}") from error
+
+
+def may_take_effect(error: BaseException | None) -> bool:
+    """True if a call that raised this may have reached the engine, which may still be working."""
+    if error is None or isinstance(error, ConnectionRefusedError):
+        return False
+    is_lost = isinstance(error, (TimeoutError, asyncio.TimeoutError, ConnectionError, EOFError))
+    return is_lost or may_take_effect(error.__cause__)
 
 
 def check_name(field: str, value: str) -> str:

@@ -187,9 +187,9 @@ class Pool:
         turn = self._pool.get(sandbox_id)
         return None if turn is None else Sandbox(self._loop, turn)
 
-    def destroy(self, instance: Instance) -> bool:
+    def destroy(self, instance: Instance | str, thread: str | None = None) -> bool:
         """See ``AsyncPool.destroy``."""
-        return self._loop.run(lambda: self._pool.destroy(instance))
+        return self._loop.run(lambda: self._pool.destroy(instance, thread))
 
     def locate(self, instance: Instance) -> Location:
         """See ``AsyncPool.locate``."""

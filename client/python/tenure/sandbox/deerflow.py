@@ -35,7 +35,10 @@ _DELETE_ATTEMPTS = 3
 
 
 class DeerFlowBackend:
-    """Args:
+    """``Spec.options`` may have ``user_id`` and ``thread_id``, which default to the layout's names,
+    ``include_legacy_skills``, ``provision_lark_cli_runtime`` and ``provision_lark_cli_broker``.
+
+    Args:
         url: of the provisioner, such as ``http://provisioner:8002``.
         api_key: its ``PROVISIONER_API_KEY``.
         name: the prefix of this pool's sandboxes there. Other sandboxes are never touched.
@@ -149,7 +152,8 @@ class DeerFlowBackend:
 
     async def explain(self, instance: Instance) -> str:
         status = (await self._get(instance.id) or {}).get("status", _NO_POD)
-        return f"the Pod sandbox-{self._name}-{instance.id} is {status}, at {instance.url}"
+        probe = await http_client.explain_probe(instance, self._ready_path)
+        return f"the Pod sandbox-{self._name}-{instance.id} is {status}, at {instance.url}{probe}"
 
     def _creation_fields(
         self, sandbox_id: str, user: str, thread: str | None, spec: Spec

@@ -3,6 +3,9 @@
 A container is this pool's only if its name is ``POOL-ID`` and its labels agree: an image that was
 committed from a sandbox carries the labels, but no image carries a name. The name also makes a
 second create of one id fail. A container is removed by container id, which is its incarnation.
+
+Docker gives the IP address of a container that has exited to the next one, so a URL has that
+address only if the gateway has no other way to the container; see ``_url_on_network``.
 """
 
 from __future__ import annotations
@@ -16,15 +19,18 @@ import logging
 import math
 import os
 import re
+import socket
+import uuid
 from dataclasses import replace
+from pathlib import Path
 from subprocess import DEVNULL, PIPE, STDOUT
 from typing import Any, Sequence
 
 from tenure.duration import Duration
+from tenure.sandbox import http_client
 from tenure.sandbox.backend import Health, Instance, check_name
 from tenure.sandbox.config import invalid, milliseconds
 from tenure.sandbox.errors import BackendError
-from tenure.sandbox.http_client import check_path, probed
 from tenure.sandbox.spec import Mount, Spec
 
 _FORMAT = (
@@ -45,6 +51,12 @@ _CLIENT_VARIABLES = re.compile(
     r"(?i)(DOCKER|LD|XDG|OTEL|GLIBC|SSL_CERT|SSH_SK)_.*|.*_PROXY|SSH_(AUTH_SOCK|ASKPASS.*)"
     r"|GO(DEBUG|GC|MAXPROCS|MEMLIMIT|TRACEBACK)|(BASH_)?ENV|PATH|HOME|SHELL|TMPDIR"
 )
+# Docker 20.10 leaves the file systems below a read-only mount writable, so they are left out. The
+# docker command has the first spelling from version 25 on, and the second before version 29.
+_NO_RECURSION, _NO_RECURSION_OLD = "bind-recursive=disabled", "bind-nonrecursive"
+_ALIAS_PREFIX = "tenure-sandbox-"
+_DOCKER_RESOLVER = "127.0.0.11"  # in the containers of every network but the default one
+_LOOPBACK = "127.0.0.1"
 _LOG_LINES = 20
 _LOG_LEN_MAX = 2000
 # Another gateway is creating or removing the same container: wait up to 10 s for the result.
@@ -65,7 +77,8 @@ class DockerBackend:
         ready_path: a GET of it must return a status below 400. None: no probe.
         run_args: more options for ``docker run``, such as ``["--memory", "1g"]``.
         docker: the command, such as ``["docker", "--context", "sandboxes"]``.
-        network: a Docker network that the gateway is on. Containers join it and publish no port.
+        network: a Docker network that containers join. They publish no port on ``host``; for a
+            gateway that cannot look up their names, they publish one on 127.0.0.1.
         stop_timeout_ms: between the stop signal and SIGKILL. 0: SIGKILL at once.
         mounts: False if the engine does not see the gateway's files; mounts are then left out.
     """
@@ -92,14 +105,13 @@ class DockerBackend:
         self._image, self._command = _check_image(image), _check_words("command", command)
         self._name = check_name("name", name)
         self._port, self._host = port, host
-        self._ready_path = check_path("ready_path", ready_path)
+        self._ready_path = http_client.check_path("ready_path", ready_path)
         self._docker = _check_words("docker", docker)
         self._network, self._mounts = network, mounts
         self._stop_timeout_s = math.ceil(milliseconds("stop_timeout_ms", stop_timeout_ms, 0) / 1000)
-        reach = () if port is None else ("--publish", f"{host}::{port}")
-        if network is not None:
-            reach = ("--network", network)
-        self._run_args = (*reach, *_check_words("run_args", run_args))
+        self._run_args = _check_words("run_args", run_args)
+        self._has_names = network is not None and _uses_docker_resolver()
+        self._no_recursion = _NO_RECURSION
         self.scope = f"docker:{name}"
 
     def check_spec(self, spec: Spec) -> None:
@@ -132,11 +144,13 @@ class DockerBackend:
         labels = {"pool": self._name, "id": sandbox_id, "identity": identity, "spec": spec.digest}
         labels["mounts"] = "yes" if self._mounts and spec.mounts else "no"
         env_options, env_file, env = _env_options(spec, self._docker[0])
+        no_recursion = self._no_recursion
         arguments = (
+            *self._network_options(),
             *self._run_args,
             *(_limit_option(key, spec.options[key]) for key in _LIMITS if key in spec.options),
             *spec.options.get("run_args", ()),
-            *(_mount_option(mount) for mount in spec.mounts if self._mounts),
+            *(_mount_option(mount, no_recursion) for mount in spec.mounts if self._mounts),
             *env_options,
             *(f"--label=tenure.{key}={value}" for key, value in labels.items()),
             f"--name={name}",
@@ -148,6 +162,9 @@ class DockerBackend:
         try:
             await self._run("run", "--detach", *arguments, stdin=env_file, env=env)
         except BackendError as error:
+            if no_recursion == _NO_RECURSION and "bind-recursive" in str(error):
+                self._no_recursion = _NO_RECURSION_OLD
+                return await DockerBackend.create(self, sandbox_id, identity, spec=spec)
             if "already in use" not in str(error):
                 raise
             failure, polls = error, _RACE_POLLS
@@ -176,15 +193,16 @@ class DockerBackend:
         return [instance for instance, _ in await self._containers("label=tenure.id")]
 
     async def explain(self, instance: Instance) -> str:
-        """The container's state or exit code, and the last lines of its log."""
+        """The container's state or exit code, the probe's result, and the last lines of its log."""
         container = instance.incarnation
         state = json.loads(await self._run("inspect", "--format={{json .State}}", container))
         reason = f"it is {state['Status']}"
         if not state["Running"]:
             cause = "out of memory" if state["OOMKilled"] else state["Error"]
             reason = f"exit code {state['ExitCode']}" + (cause and f" ({cause})")
-        elif state.get("Health"):
-            reason += f" and {state['Health']['Status']}"
+        else:
+            reason += f" and {state['Health']['Status']}" if state.get("Health") else ""
+            reason += await http_client.explain_probe(instance, self._ready_path)
         with contextlib.suppress(BackendError):  # not every log driver can be read
             log = await self._run("logs", f"--tail={_LOG_LINES}", container, stderr=STDOUT)
             reason += log.strip() and f"; its last lines:\n{log.rstrip()[-_LOG_LEN_MAX:]}"
@@ -237,16 +255,41 @@ class DockerBackend:
         if self._port is None:
             return instance
         if self._network is not None:
-            form = "--format={{json .NetworkSettings.Networks}}"
-            networks = json.loads(await self._run("inspect", form, instance.incarnation)) or {}
             # A container from before the network was set has no address there, but a host port.
-            if address := _address(networks, self._network):
-                instance = replace(instance, url=f"http://{address}:{self._port}")
+            url = await self._url_on_network(instance.incarnation, self._network)
+            instance = replace(instance, url=url or instance.url)
         if instance.url is None:
             return replace(instance, health=Health.STARTING)
         if self._ready_path is None:
             return instance
-        return await probed(instance, self._ready_path)
+        return await http_client.probed(instance, self._ready_path)
+
+    def _network_options(self) -> Sequence[str]:
+        options = [] if self._network is None else ["--network", self._network]
+        if self._has_names and self._network != "bridge":
+            options.append(f"--network-alias={_ALIAS_PREFIX}{uuid.uuid4().hex}")
+        elif self._port is not None:
+            options += ["--publish", f"{_LOOPBACK if options else self._host}::{self._port}"]
+        return options
+
+    async def _url_on_network(self, container: str, network: str) -> str | None:
+        """The first that this gateway can use: a name that no other container ever has, a port of
+        the engine's host, which Docker assigns in rotation, or the container's IP address."""
+        form = "--format={{json .NetworkSettings}}"
+        settings = json.loads(await self._run("inspect", form, container))
+        endpoint = _endpoint(settings["Networks"] or {}, network)
+        if not (address := endpoint.get("IPAddress")):
+            return None
+        if self._has_names:
+            aliases = [*(endpoint.get("Aliases") or ()), container[:12]]
+            name = next((one for one in aliases if one.startswith(_ALIAS_PREFIX)), aliases[-1])
+            with contextlib.suppress(OSError):  # the gateway is on another network
+                if address in await http_client.resolve(name):
+                    return f"http://{name}:{self._port}"
+        for binding in (settings.get("Ports") or {}).get(f"{self._port}/tcp") or ():
+            if binding["HostIp"] == _LOOPBACK and _is_local(endpoint["Gateway"]):
+                return f"http://{_LOOPBACK}:{binding['HostPort']}"
+        return f"http://{address}:{self._port}"
 
     async def _run(
         self,
@@ -255,19 +298,23 @@ class DockerBackend:
         stderr: int = PIPE,
         env: dict[str, str] | None = None,
     ) -> str:
+        source = await _pipe_with(stdin) if stdin else DEVNULL
         try:
             process = await asyncio.create_subprocess_exec(
                 *self._docker,
                 *arguments,
-                stdin=PIPE if stdin else DEVNULL,
+                stdin=source,
                 stdout=PIPE,
                 stderr=stderr,
                 env={**os.environ, **env} if env else None,
             )
         except OSError as error:
             raise BackendError(f"cannot run {self._docker[0]}: {error}") from error
+        finally:
+            if stdin:
+                os.close(source)
         try:
-            output, errors = await process.communicate(stdin or None)
+            output, errors = await process.communicate()
         except asyncio.CancelledError:
             with contextlib.suppress(OSError, asyncio.TimeoutError):
                 process.kill()
@@ -275,15 +322,28 @@ class DockerBackend:
             raise
         if process.returncode != 0:
             reason = (errors or output).decode(errors="replace").strip()[-500:]
-            raise BackendError(f"docker {arguments[0]} exited with {process.returncode}: {reason}")
+            message = f"docker {arguments[0]} exited with {process.returncode}: {reason}"
+            is_cut_off = (process.returncode or 0) < 0 or "error during connect" in reason
+            raise BackendError(message) from (ConnectionAbortedError() if is_cut_off else None)
         return output.decode(errors="replace")
 
 
-def _mount_option(mount: Mount) -> str:
+async def _pipe_with(data: bytes) -> int:
+    """The end to read from. For ``PIPE`` uvloop makes a socket, which /dev/stdin cannot open."""
+    source, sink = os.pipe()
+    loop = asyncio.get_running_loop()
+    transport, _ = await loop.connect_write_pipe(asyncio.Protocol, open(sink, "wb", buffering=0))
+    transport.write(data)
+    transport.close()  # after the last byte
+    return source
+
+
+def _mount_option(mount: Mount, no_recursion: str) -> str:
     """Docker reads the value as a line of CSV, so a quoted path may hold commas and colons."""
     fields = ["type=bind", f"source={mount.source}", f"target={mount.target}"]
+    fields += ["readonly", no_recursion] * mount.read_only
     line = io.StringIO()
-    csv.writer(line, lineterminator="").writerow(fields + ["readonly"] * mount.read_only)
+    csv.writer(line, lineterminator="").writerow(fields)
     return f"--mount={line.getvalue()}"
 
 
@@ -315,11 +375,23 @@ def _env_options(spec: Spec, program: str) -> tuple[list[str], bytes, dict[str, 
     return options + ["--env-file=/dev/stdin"] * bool(text), text.encode(), env
 
 
-def _address(networks: dict[str, Any], network: str) -> str:
+def _endpoint(networks: dict[str, dict[str, Any]], network: str) -> dict[str, Any]:
     """Docker takes a network's name or the start of its id, and a name wins."""
     with_id = (one for one in networks.values() if one["NetworkID"].startswith(network))
-    found = networks.get(network) or next(with_id, None)
-    return str(found["IPAddress"]) if found else ""
+    return networks.get(network) or next(with_id, None) or {}
+
+
+def _uses_docker_resolver() -> bool:
+    with contextlib.suppress(OSError):
+        return _DOCKER_RESOLVER in Path("/etc/resolv.conf").read_text("latin-1").split()
+    return False
+
+
+def _is_local(address: str) -> bool:
+    with contextlib.suppress(OSError), socket.socket() as probe:
+        probe.bind((address, 0))
+        return bool(address)
+    return False
 
 
 def _check_image(image: object) -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from dataclasses import dataclass, field
 
 from tenure import State, TenureError, aio, now_ns
 from tenure.sandbox.backend import BoundedBackend
@@ -19,25 +20,18 @@ _CANDIDATES_MAX = 1000  # whose leases one call reads
 _SEARCH_AGE_NS_MAX = 250 * NS_PER_MS
 
 
+@dataclass
 class Evictor:
     """Prefers this gateway's own sandboxes, and among the others the least recently acquired."""
 
-    def __init__(
-        self,
-        client: aio.Client,
-        registry: Registry,
-        quota: Quota,
-        stopper: Stopper,
-        backend: BoundedBackend,
-        ttl_ms: int,
-    ) -> None:
-        self._client = client
-        self._registry = registry
-        self._quota = quota
-        self._stopper = stopper
-        self._backend = backend
-        self._ttl_ms = ttl_ms
-        self._searches: dict[str, tuple[int, asyncio.Task[set[str]]]] = {}  # with their start
+    _client: aio.Client
+    _registry: Registry
+    _quota: Quota
+    _stopper: Stopper
+    _backend: BoundedBackend
+    _ttl_ms: int
+    # Each with its start.
+    _searches: dict[str, tuple[int, asyncio.Task[set[str]]]] = field(default_factory=dict)
 
     async def evict(self, quota_key: str, began_ns: int) -> bool:
         """Stops one sandbox that counts on that key and has no turn. False: none was stopped.

@@ -7,6 +7,7 @@ writes the *ready record* ``ready/ID/INCARNATION``.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from dataclasses import replace
 
@@ -63,6 +64,17 @@ class HealthChecker:
             if is_known or await self._client.owner(ready_key(found)) is not None:
                 return replace(found, health=Health.READY)
         return found
+
+    async def end_displaced_turns(self, entry: Entry) -> None:
+        """Ends this gateway's turns on a sandbox that has lost its URL to this one. If many
+        sandboxes have the same URL, it is that of a router."""
+        url, entries = entry.instance.url, set(self._registry.entries.values()) - {entry}
+        others = [one for one in entries if url in (one.instance.url, *(t.url for t in one.turns))]
+        if url is not None and len(others) == 1:
+            found = await self.find(others[0].instance.id, CHECK_TIMEOUT_MS)
+            if found is None or found.health is Health.DEAD or found.url != url:
+                others[0].is_verified = False
+                await asyncio.gather(*(one.release() for one in others[0].turns if one.url == url))
 
     async def record_ready(self, entry: Entry) -> None:
         """Costs one write in the life of a sandbox, and none for a backend without a probe."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import http.client
 import io
 import re
@@ -66,7 +67,7 @@ async def request(
     fields = {"Host": parts.netloc, "Connection": "close", "Content-Length": str(len(body))}
     head = "".join(f"{name}: {value}\r\n" for name, value in {**fields, **(headers or {})}.items())
     port = parts.port or (443 if tls else 80)
-    reader, writer = await asyncio.open_connection(parts.hostname, port, ssl=tls, limit=1 << 20)
+    reader, writer = await _connect(parts.hostname or "", port, tls)
     received = _Received()
     with contextlib.closing(writer):
         writer.write(f"{method} {target} HTTP/1.1\r\n{head}\r\n".encode("latin-1") + body)
@@ -79,6 +80,15 @@ async def request(
                 return _parse(received, method, wants_body)
 
 
+async def resolve(host: str) -> list[str]:
+    """The addresses of a name. Raises OSError."""
+    try:
+        found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except RuntimeError:  # executors have ended before the functions of ``atexit`` run
+        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    return [str(address[0]) for *_, address in found]
+
+
 def check_path(field: str, path: str | None) -> str | None:
     if path is not None and not (isinstance(path, str) and re.fullmatch("/[!-~]*", path)):
         raise invalid(field, path, "must be a URL path or None")
@@ -86,15 +96,43 @@ def check_path(field: str, path: str | None) -> str | None:
 
 
 async def probed(instance: Instance, path: str) -> Instance:
-    """The instance after a GET of ``path``: it stays READY only with a status below 400. The body
-    may be endless, and is not read."""
-    probe = request("GET", f"{instance.url}{path}", wants_body=False)
+    """The instance after a GET of ``path``: it stays READY only with a status below 400."""
     try:
-        status, _ = await asyncio.wait_for(probe, _PROBE_TIMEOUT_S)
+        status = await _status(f"{instance.url}{path}")
     except (OSError, asyncio.TimeoutError):
         return replace(instance, health=Health.STARTING)
     health = instance.health if status < 400 else Health.STARTING
     return replace(instance, health=health, is_answering=True)
+
+
+async def explain_probe(instance: Instance, path: str | None) -> str:
+    """A clause for the error of a sandbox that is not ready. Empty if there is no probe."""
+    if path is None or instance.url is None:
+        return ""
+    try:
+        return f", and GET {path} returns status {await _status(instance.url + path)}"
+    except (OSError, asyncio.TimeoutError) as error:
+        return f", and GET {path} gets no answer ({str(error) or 'timed out'})"
+
+
+async def _status(url: str) -> int:
+    """The body may be endless, and is not read."""
+    return (await asyncio.wait_for(request("GET", url, wants_body=False), _PROBE_TIMEOUT_S))[0]
+
+
+async def _connect(
+    host: str, port: int, tls: ssl.SSLContext | None
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    name = host if tls else None
+    connect = functools.partial(asyncio.open_connection, ssl=tls, server_hostname=name)
+    try:
+        return await connect(host, port, limit=1 << 20)
+    except RuntimeError:  # the loop can no longer look up a name; see ``resolve``
+        *others, last = await resolve(host)
+    for address in others:
+        with contextlib.suppress(OSError):
+            return await connect(address, port)
+    return await connect(last, port)
 
 
 def _parse(received: _Received, method: str, wants_body: bool) -> tuple[int, bytes]:
@@ -103,7 +141,9 @@ def _parse(received: _Received, method: str, wants_body: bool) -> tuple[int, byt
         while True:
             response = http.client.HTTPResponse(cast(socket.socket, received), method=method)
             response.begin()
+            if response.status in (502, 504) and method != "GET":  # the server may still be working
+                raise ConnectionAbortedError(f"status {response.status} from a proxy")
             if response.status >= 200:  # an interim response, such as 103, precedes the real one
                 return response.status, response.read() if wants_body else b""
     except (http.client.HTTPException, OverflowError) as error:
-        raise OSError(f"bad HTTP response: {error!r}") from error
+        raise ConnectionAbortedError(f"bad HTTP response: {error!r}") from error

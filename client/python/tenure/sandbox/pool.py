@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import math
 import os
 from typing import AsyncIterator
@@ -31,6 +32,7 @@ from tenure.sandbox.registry import AsyncSandbox, Registry
 from tenure.sandbox.stopper import Stopper
 
 SHUTDOWN_MS_DEFAULT = 30_000
+_log = logging.getLogger("tenure.sandbox")
 
 
 class AsyncPool:
@@ -104,7 +106,7 @@ class AsyncPool:
         self._acquirer = Acquirer(
             registry, planner, health, quota, evictor, stopper, backend, config, connect
         )
-        self._reaper = Reaper(client, registry, quota, stopper, planner, backend, config)
+        self._reaper = Reaper(client, registry, quota, stopper, planner, health, backend, config)
         self._timers = [
             asyncio.create_task(self._reaper.reconcile_forever()),
             asyncio.create_task(self._reaper.reap_forever()),
@@ -135,13 +137,23 @@ class AsyncPool:
         entry = self._registry.entries.get(sandbox_id) if self._timers else None
         return next(iter(entry.turns[-1:]), None) if entry else None
 
-    async def destroy(self, instance: Instance) -> bool:
-        """Ends this pool's turns on the instance and stops it, even under other gateways' turns.
+    async def destroy(self, instance: Instance | str, thread: str | None = None) -> bool:
+        """Ends this pool's turns on a sandbox and stops it, even under other gateways' turns.
 
-        False: this gateway does not own that incarnation, or is stopping it already.
+        ``destroy(user, thread)`` works on any gateway of the same version, creates nothing, and
+        waits for a teardown that is under way. False: the thread has no sandbox.
+
+        ``destroy(instance)`` stops that incarnation only. False: this gateway does not own it, or
+        is stopping it already.
         """
         await self.start()
-        return await asyncio.shield(self._registry.spawn(self._destroy(instance)))
+        if isinstance(instance, str) and isinstance(thread, str):
+            work = self._acquirer.destroy(instance, thread)
+        elif isinstance(instance, Instance) and thread is None:
+            work = self._destroy(instance)
+        else:
+            raise invalid("instance", instance, "must be an Instance, or a user with a thread")
+        return await asyncio.shield(self._registry.spawn(work))
 
     async def locate(self, instance: Instance) -> Location:
         """Does this exact incarnation still exist, and where? Takes no lease, creates nothing."""
@@ -215,6 +227,8 @@ class AsyncPool:
         await self._client.close()
         if not drain.cancelled():
             drain.result()
+        if left:
+            _log.warning("the shutdown leaves %d sandboxes for adoption", len(left))
         return len(left)
 
     async def _drain(self, stop: bool, left: set[str]) -> None:
@@ -223,11 +237,13 @@ class AsyncPool:
         slots = asyncio.Semaphore(STOPS_MAX)
 
         async def let_go(sandbox_id: str) -> None:
-            with contextlib.suppress(TenureError):
+            try:
                 async with registry.locked(sandbox_id), slots:
                     left.add(sandbox_id)
                     if await self._let_go(sandbox_id, stop):
                         left.discard(sandbox_id)
+            except TenureError as error:
+                _log.warning("cannot shut down sandbox %s: %s", sandbox_id, error)
 
         await asyncio.gather(*(registry.spawn(let_go(key)) for key in tuple(left)))
         while registry.tasks:  # acquires that are rolling back, and the reaper's stops

@@ -38,7 +38,7 @@ class Quota:
         # Adoption takes up to TTL + grace + one interval. The second TTL covers the renewals just
         # before and after it.
         ttl_ms = 2 * config.ttl_ms + config.grace_ms + config.reconcile_interval_ms
-        self._ttl_ms = min(ttl_ms, DAY_MS)
+        self.ttl_ms = min(ttl_ms, DAY_MS)
         self.is_on = config.fleet_capacity is not None or config.user_capacity is not None
 
     async def ask(self, sandbox_id: str, user: str, wait_ms: int) -> Outcome:
@@ -52,7 +52,7 @@ class Quota:
         ]
         return await self._client.acquire(
             SLOT_PREFIX + sandbox_id,
-            ttl_ms=self._ttl_ms,
+            ttl_ms=self.ttl_ms,
             wait_ms=wait_ms,
             permits=permits,
             stay=True,
@@ -83,7 +83,7 @@ class Quota:
         keys = [_FLEET_KEY] if user is None else [_key_of(user), _FLEET_KEY]
         outcome = await self._client.claim(
             SLOT_PREFIX + entry.instance.id,
-            ttl_ms=self._ttl_ms,
+            ttl_ms=self.ttl_ms,
             permits=[Permit(key) for key in keys],
             owner=RECORD_OWNER,
         )
@@ -123,7 +123,7 @@ class Quota:
         lapsed = []
         for start in range(0, len(ids), _BATCH_COUNT):
             keys = [SLOT_PREFIX + one for one in ids[start:start + _BATCH_COUNT]]
-            outcomes = await self._client.renew_many(keys, ttl_ms=self._ttl_ms, owner=RECORD_OWNER)
+            outcomes = await self._client.renew_many(keys, ttl_ms=self.ttl_ms, owner=RECORD_OWNER)
             lapsed += [one.key for one in outcomes if one.kind is Kind.LAPSED]
         for key in lapsed:
             sandbox_id = key.removeprefix(SLOT_PREFIX)

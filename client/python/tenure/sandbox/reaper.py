@@ -9,12 +9,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Callable, Iterable, Sequence
 
 from tenure import Item, TenureError, aio, now_ns
 from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend, Health, Instance
 from tenure.sandbox.config import Config
+from tenure.sandbox.health import HealthChecker
 from tenure.sandbox.planner import Planner
 from tenure.sandbox.quota import Quota
 from tenure.sandbox.registry import NS_PER_MS, Entry, Registry
@@ -26,27 +27,21 @@ _TICK_MS_MIN = 10
 _log = logging.getLogger("tenure.sandbox")
 
 
+@dataclass
 class Reaper:
     """Each pass may also be called directly, beside the timers."""
 
-    def __init__(
-        self,
-        client: aio.Client,
-        registry: Registry,
-        quota: Quota,
-        stopper: Stopper,
-        planner: Planner,
-        backend: BoundedBackend,
-        config: Config,
-    ) -> None:
-        self._client = client
-        self._registry = registry
-        self._keeper = registry.keeper
-        self._quota = quota
-        self._stopper = stopper
-        self._planner = planner
-        self._backend = backend
-        self._config = config
+    _client: aio.Client
+    _registry: Registry
+    _quota: Quota
+    _stopper: Stopper
+    _planner: Planner
+    _health: HealthChecker
+    _backend: BoundedBackend
+    _config: Config
+
+    def __post_init__(self) -> None:
+        self._keeper = self._registry.keeper
         self._stops = asyncio.Semaphore(STOPS_MAX)
         self._checks = asyncio.Semaphore(STOPS_MAX)
 
@@ -81,6 +76,7 @@ class Reaper:
         await self._planner.negotiate()
         listed = await self._backend.list()
         registry.abandoned -= abandoned - {instance.id for instance in listed}
+        registry.stuck &= {*registry.entries, *registry.abandoned}
         unknown = [instance for instance in listed if self._is_unknown(instance)]
         grace_ends_ns: list[int] = []
         for start in range(0, len(unknown), _BATCH_COUNT):
@@ -88,8 +84,9 @@ class Reaper:
         alive = {(one.id, one.incarnation) for one in listed if one.health is not Health.DEAD}
         missing = [
             entry
-            for entry in registry.warm()
-            if (entry.instance.id, entry.instance.incarnation) not in alive
+            for entry in registry.entries.values()
+            if (entry.turns or registry.is_warm(entry))
+            and (entry.instance.id, entry.instance.incarnation) not in alive
         ]
         await asyncio.gather(*map(self._confirm_death, missing))
         await self._quota.renew()
@@ -109,11 +106,16 @@ class Reaper:
 
     async def _confirm_death(self, entry: Entry) -> None:
         """A list may be stale or incomplete, so ``find`` decides. A sandbox that it does not find
-        is only forgotten: if it exists after all, it is adopted again."""
+        is only forgotten: if it exists after all, it is adopted again. The turns on a dead
+        sandbox end, because the backend may give its URL to another."""
         registry, used_ns = self._registry, entry.used_ns
         with contextlib.suppress(TenureError):  # the next pass asks again, or the TTL ends it
             async with self._checks:
-                found = await self._backend.find(entry.instance.id)
+                find = self._health.find if entry.turns else self._backend.find
+                turns, found = tuple(entry.turns), await find(entry.instance.id)
+            if turns and (found is None or not entry.is_for(found) or found.health is Health.DEAD):
+                await asyncio.gather(*(turn.release() for turn in turns))
+                used_ns = entry.used_ns
             if not registry.is_warm(entry) or entry.used_ns != used_ns:
                 return
             if found is None or not entry.is_for(found):

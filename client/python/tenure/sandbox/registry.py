@@ -67,6 +67,8 @@ class Registry:
 
     ``abandoned`` has the ids that this gateway gave up without a stop, because their lease lapsed
     or their stop failed. They stay there until the sandbox is gone or has an owner again.
+    ``stuck`` has those whose stop failed, also after their adoption. ``expected`` has those whose
+    create may still take effect, each with the time until which it counts towards ``capacity``.
     """
 
     def __init__(self, keeper: aio.Keeper) -> None:
@@ -74,6 +76,8 @@ class Registry:
         self.entries: dict[str, Entry] = {}
         self.stopping: set[str] = set()
         self.abandoned: set[str] = set()
+        self.stuck: set[str] = set()
+        self.expected: dict[str, int] = {}
         self.queues: dict[str, Queue] = {}
         self.tasks: set[asyncio.Task[Any]] = set()
         self._loop = asyncio.get_running_loop()
@@ -111,20 +115,30 @@ class Registry:
         return self.owns(entry) and not entry.turns and entry.instance.id not in self.queues
 
     def warm(self) -> list[Entry]:
-        """In the order of eviction: garbage, then orphans, then the least recently used."""
+        """In the order of eviction: garbage, then orphans, then the least recently used. Those
+        whose stop has failed before come last."""
         entries = (one for one in self.entries.values() if one.instance.id not in self.stopping)
         return sorted(
             filter(self.is_warm, entries),
-            key=lambda entry: (not entry.is_garbage, not entry.is_orphan, entry.used_ns),
+            key=lambda one: (
+                one.instance.id in self.stuck, not one.is_garbage, not one.is_orphan, one.used_ns
+            ),
         )
 
     def count_owned(self) -> int:
         """A sandbox that is being stopped still takes its place."""
         return sum(key in self.stopping or self.keeper.holds(key) for key in self.entries)
 
+    def count_places(self, new_id: str) -> int:
+        """Also counts the other sandboxes that have no entry but may be running."""
+        self.expected = {key: end_ns for key, end_ns in self.expected.items() if end_ns > now_ns()}
+        unsettled = {*self.expected, *(self.stuck & self.abandoned)} - {*self.entries, new_id}
+        return self.count_owned() + len(unsettled)
+
     def forget(self, entry: Entry) -> None:
         if self.is_current(entry):
             del self.entries[entry.instance.id]
+            self.expected.pop(entry.instance.id, None)
             self.abandoned.discard(entry.instance.id)
 
     def abandon(self, entry: Entry) -> None:

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+from dataclasses import dataclass
 from typing import Callable
 
 from tenure import TenureError, aio
@@ -31,22 +32,15 @@ from tenure.sandbox.turn import has_turns_elsewhere
 _log = logging.getLogger("tenure.sandbox")
 
 
+@dataclass
 class Stopper:
     """Stops sandboxes, and knows which ones any gateway has begun to stop."""
 
-    def __init__(
-        self,
-        client: aio.Client,
-        registry: Registry,
-        quota: Quota,
-        backend: BoundedBackend,
-        ttl_ms: int,
-    ) -> None:
-        self._client = client
-        self._registry = registry
-        self._quota = quota
-        self._backend = backend
-        self._ttl_ms = ttl_ms
+    _client: aio.Client
+    _registry: Registry
+    _quota: Quota
+    _backend: BoundedBackend
+    _ttl_ms: int
 
     async def stop(
         self, entry: Entry, is_due: Callable[[Entry], bool], force: bool = False
@@ -111,7 +105,9 @@ class Stopper:
         record = await self._client.claim(key, ttl_ms=DAY_MS, destroy=True, owner=RECORD_OWNER)
         if not (record.ok and teardown.holds()):
             return False
+        self._registry.stuck.add(entry.instance.id)
         await self._backend.stop(entry.instance)
+        self._registry.stuck.discard(entry.instance.id)
         _log.info("stopped sandbox %s", entry.instance.id)
         self._registry.forget(entry)
         if teardown.holds():  # else the slot may be that of a successor
