@@ -11,7 +11,7 @@ import pytest
 
 from tenure import Client, aio
 
-FUNCTIONS_MAX = 110
+FUNCTIONS_MAX = 40
 
 
 def profile(call):
@@ -40,14 +40,14 @@ def is_system_call(called):
     return called.__qualname__ in ("poll.poll", "getpid")
 
 
-@pytest.mark.parametrize("verb", ["take", "renew"])
+@pytest.mark.parametrize("verb", ["take", "claim", "renew", "heartbeat"])
 def test_a_call_on_an_idle_connection_does_little(fake, monkeypatch, verb):
     # One wait, however slow the machine.
-    monkeypatch.setattr("tenure._internal.rpc.threads.SLICE_S", 60)
+    monkeypatch.setattr("tenure._internal.rpc.connection._SLICE_MS", 60_000)
     with Client(fake.path, owner="me", deadline_ms=60_000) as client:
-        client.take("a", ttl_ms=1000)
+        getattr(client, verb)("a", ttl_ms=1000)
         functions, system_calls = profile(lambda: getattr(client, verb)("a", ttl_ms=1000))
-    assert system_calls == ["getpid", "poll", "getpid", "send", "poll", "getpid"]
+    assert system_calls == ["getpid", "poll", "send", "poll"]
     assert len(functions) <= FUNCTIONS_MAX, functions
 
 
@@ -59,7 +59,7 @@ def test_a_call_beside_another_thread_does_not_check_its_connection(fake, monkey
         peer.grant(number)
         return names["key"] != "last"
 
-    monkeypatch.setattr("tenure._internal.rpc.threads.SLICE_S", 60)
+    monkeypatch.setattr("tenure._internal.rpc.connection._SLICE_MS", 60_000)
     asked, done, fake.on_request = threading.Event(), threading.Event(), serve
     with Client(fake.path, owner="me", deadline_ms=60_000) as client:
         other = threading.Thread(target=lambda: client.take("slow", ttl_ms=1000))

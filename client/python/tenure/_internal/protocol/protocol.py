@@ -16,7 +16,7 @@ import msgpack  # type: ignore
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.protocol.permits import Permits, check_permits, encode_permit
-from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, REPLY_ITEMS_MAX, BrokenReply
+from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, BrokenReply
 from tenure.errors import (
     ERRORS_BY_CODE,
     IncompatibleError,
@@ -54,6 +54,8 @@ PROTOCOL_VERSION = 1
 
 Wire = dict[Any, Any]  # a map of a message; names and texts are bytes
 Members = tuple[dict[str, Value], ...]
+ItemFields = tuple[str, Union[int, None], Union[bytes, None], Union[bytes, None]]
+"""The fields of an ``Item``, whose constructor is slow."""
 
 
 @dataclass(frozen=True)
@@ -307,12 +309,54 @@ class Request:
     def _check_items(self) -> None:
         if not 1 <= len(self.items) <= rules.KEYS_MAX:
             raise rules.invalid("keys", str(len(self.items)), rules.RULE_KEYS)
+        guarded, attaching = self.item_rules()
+        for item in self.items:
+            _check_item(item, guarded, attaching)
+
+    def item_rules(self) -> tuple[bool, bool]:
+        """Whether its items may have a token, and whether they may have meta and identity."""
         guarded = self.method in _GUARDED or (self.method == "claim" and self.destroy)
         attaching = self.method in ("take", "claim", "acquire") or (
             self.method == "renew" and self.reestablish
         )
-        for item in self.items:
-            _check_item(item, guarded, attaching)
+        return guarded, attaching
+
+
+class Form:
+    """A request of one key, of which all but the item is checked and named once for many calls."""
+
+    def __init__(self, request: Request) -> None:
+        """Takes a request without items. Raises InvalidError."""
+        request.items = (Item("key"),)
+        request.check()
+        request.items = ()
+        self.request = request
+        self._names = _names_of(request)
+        self._guarded, self._attaching = request.item_rules()
+
+    def complete(self, item: ItemFields) -> Request:
+        """The request with that item."""
+        return replace(self.request, items=(Item(*item),))
+
+    def encode(self, item: ItemFields, number: int, deadline_ns: int, offset_ns: int) -> bytes:
+        """Checks the item, and returns the message with it. ``offset_ns``: of the clock."""
+        key, if_token, meta, identity = item
+        names = self._names.copy()
+        if if_token is None and meta is None and identity is None:
+            rules.check_text("key", key, rules.KEY_LEN_MAX, rules.RULE_KEY)
+            names["key"] = key
+        else:
+            _check_item(whole := Item(*item), self._guarded, self._attaching)
+            names.update(_names_of_item(whole))
+        _add_deadline(names, deadline_ns, offset_ns)
+        packer = _idle_packer.pop(None, None) or msgpack.Packer()
+        data: bytes = packer.pack((0, number, self.request.method, names))
+        _idle_packer[None] = packer
+        return data
+
+
+# A new packer allocates a megabyte. ``pop`` is atomic, so no thread or signal handler shares one.
+_idle_packer: dict[None, Any] = {}
 
 
 _TIMED = frozenset(("take", "claim", "acquire", "renew", "heartbeat", "renew_all"))
@@ -365,9 +409,7 @@ def encode_request(
     if extra is not None:
         names.update(extra)
     if deadline_ns is not None:
-        names["deadline_ns"] = deadline_ns
-        if request.clock_offset_ns != 0:
-            names["host_deadline_ns"] = deadline_ns - request.clock_offset_ns
+        _add_deadline(names, deadline_ns, request.clock_offset_ns)
     data: bytes = msgpack.packb([0, number, request.method, names], use_bin_type=True)
     if len(data) > MESSAGE_LEN_MAX:
         raise InvalidError(
@@ -376,6 +418,12 @@ def encode_request(
             status="TOO_LARGE",
         )
     return data
+
+
+def _add_deadline(names: dict[str, object], deadline_ns: int, clock_offset_ns: int) -> None:
+    names["deadline_ns"] = deadline_ns
+    if clock_offset_ns:
+        names["host_deadline_ns"] = deadline_ns - clock_offset_ns
 
 
 def _names_of(request: Request) -> dict[str, object]:
@@ -503,14 +551,8 @@ def parse_reply(message: bytes) -> Reply:
         parts = msgpack.unpackb(
             message,
             raw=True,
-            use_list=True,
-            strict_map_key=True,
             object_pairs_hook=_map_of,
             ext_hook=_refuse_extension,
-            max_str_len=MESSAGE_LEN_MAX,
-            max_bin_len=MESSAGE_LEN_MAX,
-            max_array_len=REPLY_ITEMS_MAX,
-            max_map_len=REPLY_ITEMS_MAX,
             max_ext_len=0,
         )
     except BrokenReply:
@@ -520,12 +562,12 @@ def parse_reply(message: bytes) -> Reply:
         if not is_raised_in(cause, _DECODING):
             raise
         raise BrokenReply(f"not MessagePack: {cause}") from None
-    if isinstance(parts, list) and len(parts) == 3:
-        return _notification(parts)
-    if not isinstance(parts, list) or len(parts) != 4:
+    if type(parts) is not list or len(parts) != 4:
+        if type(parts) is list and len(parts) == 3:
+            return _notification(parts)
         raise BrokenReply("not an array of four")
     kind, number, error, result = parts
-    if type(kind) is not int or kind != 1 or not _is_number(number, rules.U32_MAX):
+    if not type(kind) is type(number) is int or kind != 1 or number >> 32:
         raise BrokenReply("not a reply")
     return Reply(number, None if error is None else _error_of(error), result)
 
@@ -563,27 +605,24 @@ def _error_of(value: object) -> TenureError:
     return known(text, status=status, detail=detail, field=field, value=shown, rule=rule)
 
 
-def decode_result(request: Request, result: object, sent_ns: int) -> Result:
+def decode_result(request: Request, result: object, sent_ns: int, key: str = "") -> Result:
     """What a reply without an error says in answer to ``request``; BrokenReply if it does not.
 
     ``sent_ns``: CLOCK_BOOTTIME before the request was written; local deadlines count from there.
+    ``key``: for the request of a ``Form``, which has no items.
     """
     names = _wire_map(result)
     if request.method == "watch":
         return _changes(names)
-    position = Position(
-        _number(names, b"index"),
-        _number(names, b"place", rules.U32_MAX),
-        _number(names, b"clock_ms"),
-    )
+    position = _position(names)
     if request.method in _KEYED:
-        return _outcomes(request, names, position, sent_ns)
+        return _outcomes(request, key, names, position, sent_ns)
     if request.method == "renew_all":
         return _renew_all(names, position, _local_deadline_ns(request, sent_ns))
     if request.method in _COUNTS:
         return Count(_number(names, b"count"), _flag(names, b"stale"), position)
     if request.method == "owner":
-        return _leases(names, position, len(request.items))
+        return _leases(names, position, 1 if key else len(request.items))
     if request.method == "list":
         return _page(names, position)
     if request.method == "namespaces":
@@ -603,19 +642,33 @@ def decode_result(request: Request, result: object, sent_ns: int) -> Result:
     raise ValueError(f"this client has no method {request.method!r}")
 
 
+def _position(names: Wire) -> Position:
+    """Every reply has one, so it is checked in one expression, and built as in ``_outcome``."""
+    index, place, clock_ms = names.get(b"index"), names.get(b"place"), names.get(b"clock_ms")
+    if type(index) is int and type(place) is int and type(clock_ms) is int:
+        if not (index | clock_ms) >> 64 and not place >> 32:
+            position = _new(Position)
+            _set(position, "__dict__", {"index": index, "place": place, "clock_ms": clock_ms})
+            return position
+    raise BrokenReply("index, place or clock_ms is no number")
+
+
 def _local_deadline_ns(request: Request, sent_ns: int) -> int:
     ttl_ns = (request.ttl_ms or 0) * 1_000_000
     return sent_ns + ttl_ns - ttl_ns // 100
 
 
 def _outcomes(
-    request: Request, names: Wire, position: Position, sent_ns: int
+    request: Request, key: str, names: Wire, position: Position, sent_ns: int
 ) -> tuple[Outcome, ...]:
     values = _array(names, b"outcomes")
-    if len(values) != len(request.items):
-        raise BrokenReply(f"{len(values)} outcomes for {len(request.items)} keys")
+    count = 1 if key else len(request.items)
+    if len(values) != count:
+        raise BrokenReply(f"{len(values)} outcomes for {count} keys")
     waited_ms = _number(names, b"waited_ms", rules.DEADLINE_MS_MAX) if b"waited_ms" in names else 0
     deadline_ns = _local_deadline_ns(request, sent_ns + waited_ms * 1_000_000)
+    if key:
+        return (_outcome(key, values[0], position, deadline_ns, waited_ms),)
     outcomes = []
     for item, value in zip(request.items, values):
         outcomes.append(_outcome(item.key, value, position, deadline_ns, waited_ms))
@@ -628,7 +681,8 @@ _REASONS = {reason.value.encode(): reason for reason in Reason}
 _CHANGES = {kind.value.encode(): kind for kind in ChangeKind}
 _PLACED = frozenset((b"index", b"place", b"clock_ms"))
 _LEASED = frozenset((Kind.GRANTED, Kind.RENEWED, Kind.REESTABLISHED))
-_OUTCOME_DEFAULTS = vars(Outcome("", Kind.UNKNOWN, Position(0, 0, 0)))
+_OUTCOME_DEFAULTS = dict(vars(Outcome("", Kind.UNKNOWN, Position(0, 0, 0))).items())
+_new, _set = object.__new__, object.__setattr__
 
 
 def has_unknown_outcome(result: Wire) -> bool:
@@ -659,17 +713,15 @@ def _outcome(
     names = _wire_map(value)
     kind = _word(names, b"outcome", _KINDS)
     position = shared
-    if not names.keys().isdisjoint(_PLACED):
-        position = Position(
-            _number_or(names, b"index", shared.index),
-            _number_or(names, b"place", shared.place, rules.U32_MAX),
-            _number_or(names, b"clock_ms", shared.clock_ms),
-        )
+    if not _PLACED.isdisjoint(names):
+        inherited = {b"index": shared.index, b"place": shared.place, b"clock_ms": shared.clock_ms}
+        position = _position(inherited | names)
     # The constructor of a frozen class costs a call for each field, also for those that keep their
     # defaults. This is the hottest place of the client.
-    outcome = object.__new__(Outcome)
-    fields = outcome.__dict__
-    fields.update(_OUTCOME_DEFAULTS, key=key, kind=kind, position=position, waited_ms=waited_ms)
+    outcome, fields = _new(Outcome), _OUTCOME_DEFAULTS.copy()
+    _set(outcome, "__dict__", fields)
+    fields["key"], fields["kind"] = key, kind
+    fields["position"], fields["waited_ms"] = position, waited_ms
     if kind in _LEASED:
         fields["token"], fields["ms_left"] = _number(names, b"token"), _number(names, b"ms_left")
         fields["deadline_ns"] = deadline_ns

@@ -94,22 +94,22 @@ class Reader:
         """The last piece was empty: there is no more."""
         return bool(self._pieces) and not self._pieces[-1]
 
-    @property
-    def last_len(self) -> int:
-        """Bytes of the last piece."""
-        return len(self._pieces[-1]) if self._pieces else 0
-
     def feed(self, data: bytes) -> None:
         """Adds what came."""
         self._pieces.append(data)
 
-    def fill(self, receive: Callable[[int], bytes], size: int) -> None:
-        """Adds what ``receive(size)`` gives.
+    def fill(self, receive: Callable[[int], bytes], size: int) -> bytes:
+        """Adds what ``receive(size)`` gives, and returns it.
 
         As one step: a signal handler that raises when ``receive`` is done finds the piece kept,
         where it would be lost on its way to ``feed``.
         """
         self._pieces.extend(map(receive, (size,)))
+        return self._pieces[-1]
+
+    def drop_piece(self) -> None:
+        """As ``clear``, for a caller that has read the only piece itself."""
+        self._pieces = []
 
     def forget(self) -> None:
         """Keeps nothing of the messages that were handed out: for a stream, which has no end. Only

@@ -60,10 +60,14 @@ _RENEWING = frozenset(("renew", "heartbeat", "renew_all", "release", "release_al
 _SHARING = ACQUIRING | _RENEWING | {"withdraw", "owner", "count", "hello", "status"}
 _SHARING_KEYS_MAX = 16
 
-_numbers = itertools.count()
+# The numbers of calls start again below that of probes. ``itertools.cycle`` would store them all.
+next_number = itertools.chain.from_iterable(itertools.repeat(range(1, PROBE_NUMBER))).__next__
 
 # Looking a member up in its enum costs as much as calling a function.
-_ANSWERED, _CALL, _RENEW = Event.ANSWERED, Lane.CALL, Lane.RENEW
+_ANSWERED, _CALL, _GRANTED = Event.ANSWERED, Lane.CALL, Kind.GRANTED
+
+LANES = dict.fromkeys(_RENEWING, Lane.RENEW)
+"""The methods that do not use ``Lane.CALL``."""
 
 
 _Answer = TypeVar("_Answer")
@@ -97,7 +101,7 @@ class Call(Generic[_Answer]):
         self._pool = pool
         self._request = request
         self._deadline_ns = deadline_ns
-        self._number = next(_numbers) % (PROBE_NUMBER - 1) + 1
+        self._number = next_number()
         self._finish = finish
         request.clock_offset_ns = clock_offset_ns()
         self._prepare(request)
@@ -118,6 +122,22 @@ class Call(Generic[_Answer]):
             return request
         rest_ms = -((now_ns() - self._wait_end_ns) // NS_PER_MS)
         return replace(request, wait_ms=max(min(request.wait_ms, rest_ms), 1))
+
+    def take_over(
+        self,
+        number: int,
+        sent_ns: int,
+        stamp: tuple[int, int],
+        connection: Connection | None,
+        result: Result | None = None,
+    ) -> Call[_Answer]:
+        """Continues a call that ``rpc.straight`` has sent. With a ``result`` it can only be
+        abandoned, and may have given its connection back."""
+        self._number, self._sent_ns, self._stamp = number, sent_ns, stamp
+        self._connection, self._result = connection, result
+        self._is_asked = self._is_sent = True
+        self._prepare(self._request)
+        return self
 
     async def run(self) -> _Answer:
         """The answer; raises a TenureError, by the deadline + 50 ms at the latest.
@@ -154,7 +174,9 @@ class Call(Generic[_Answer]):
         request, pool = self._request, self._pool
         if request.wait_ms:
             return self._wait_for_key()
-        lane = pool.lane or (_RENEW if request.method in _RENEWING else _CALL)
+        if self._is_asked:  # ``take_over``: the caller has a slot.
+            return self._converse()
+        lane = pool.lane or LANES.get(request.method) or _CALL
         if pool.runtime.is_event_loop and request.method in _SHARING:
             if len(request.items) <= _SHARING_KEYS_MAX:
                 return self._share(lane)
@@ -196,7 +218,7 @@ class Call(Generic[_Answer]):
             exchange.shared.is_retired = True
             return Event.LOST
         if self._request.method in ACQUIRING and self._pool.lacks_spare():
-            if _has_grant(self._result):
+            if has_grant(self._result):
                 exchange.shared.set_aside()
         return _ANSWERED
 
@@ -222,7 +244,7 @@ class Call(Generic[_Answer]):
                     if await poll.wait(end_ns) and not slot.is_granted:
                         self._prepare(self._request.with_wait(None, is_last=False))
                         error = await self._converse()
-                        if error is not None or _has_grant(self._result):
+                        if error is not None or has_grant(self._result):
                             return error
                 pause_ns = max(_POLL_NS_MIN, slot.queue_length * _POLL_NS_PER_WAITER)
                 await slot.wait(min(now_ns() + pause_ns, end_ns))
@@ -232,7 +254,7 @@ class Call(Generic[_Answer]):
 
     async def _converse(self, session: Session | None = None) -> TenureError | None:
         session = session or Session(self._deadline_ns, self._request.read_only)
-        action = session.start()
+        action = session.start(is_sent=self._is_asked)
         while action is not Action.FINISH:
             if self.check is not None:
                 self.check()
@@ -247,10 +269,10 @@ class Call(Generic[_Answer]):
             else:
                 event, error = await self._receive(connection)
             action = session.step(event, error, now_ns())
-        has_grant = self._request.method in ACQUIRING and _has_grant(self._result)
+        is_granted = self._request.method in ACQUIRING and has_grant(self._result)
         connection, self._connection = self._connection, None
         if connection is not None:
-            self._pool.give(connection, has_grant)
+            self._pool.give(connection, is_granted)
         return session.error
 
     async def _connect(self, is_fresh: bool) -> tuple[Event, TenureError | None]:
@@ -276,15 +298,13 @@ class Call(Generic[_Answer]):
     async def _receive(self, connection: Connection) -> tuple[Event, TenureError | None]:
         until_ns = self._deadline_ns + ANSWER_GRACE_NS
         try:
-            while True:
+            while connection.reader.is_new or (reply := self._find(connection)) is None:
+                if connection.reader.is_ended:
+                    raise BrokenReply("the connection ended")
                 # Where nothing came until then, nothing can come after the last look.
                 if not await connection.listen(until_ns, self.check) and not connection.last_look():
                     self._disconnect()
                     return Event.TIMED_OUT, None
-                if (reply := self._find(connection)) is not None:
-                    break
-                if connection.reader.is_ended:
-                    raise BrokenReply("the connection ended")
             if reply.error is None:
                 self._decode(reply.result)
         except BrokenReply:
@@ -340,6 +360,7 @@ class Call(Generic[_Answer]):
                 connection.close()
         # A child that was forked on top of the call leaves the answer to the parent.
         dropped = _new_grants(self._result) if is_ours else ()
+        self._result = None  # A second call of this method releases nothing.
         if dropped:
             began_ns = now_ns()
             length_ns = min(max(self._deadline_ns - began_ns, _RELEASE_NS_MIN), _RELEASE_NS_MAX)
@@ -388,9 +409,10 @@ def _ignore(result: Result) -> None:
     """Of a release that nobody waits for."""
 
 
-def _has_grant(result: Result | None) -> bool:
+def has_grant(result: Result | None) -> bool:
+    """True if some key of the result was granted."""
     for one in result if isinstance(result, tuple) else ():
-        if isinstance(one, Outcome) and one.kind is Kind.GRANTED:
+        if isinstance(one, Outcome) and one.kind is _GRANTED:
             return True
     return False
 

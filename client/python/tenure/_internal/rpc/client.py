@@ -19,7 +19,7 @@ from typing import (
 
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.permits import permits_of
-from tenure._internal.protocol.protocol import PROTOCOL_VERSION, Request, Result
+from tenure._internal.protocol.protocol import PROTOCOL_VERSION, ItemFields, Request, Result
 from tenure._internal.rpc import answers
 from tenure._internal.rpc.answers import Leases, Members
 from tenure._internal.rpc.lock_owners import LockOwners
@@ -30,6 +30,7 @@ from tenure._internal.rpc.process import GeneratedOwner, now_ns
 from tenure._internal.rpc.remote_call import new_call
 from tenure._internal.rpc.runtime import Runtime
 from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.straight import FORM_TYPES, call_straight, form_of
 from tenure._internal.rpc.url import is_url, parse_url
 from tenure._internal.rpc.waiting_call import wait_for_key
 from tenure._internal.rpc.watch import Watch
@@ -146,6 +147,11 @@ class BaseClient:
 
         ``wait_ms`` and ``permits``: as for ``claim``. HELD: other leases have permits on the key.
         """
+        if wait_ms is None and permits is None:
+            item = (key, None, meta, identity)
+            done = self._straight("take", item, namespace, owner, deadline_ms, ttl_ms)
+            if done is not None:
+                return done
         request = self._write(
             "take", namespace, owner, ttl_ms=ttl_ms, wait_ms=wait_ms, permits=permits
         )
@@ -176,6 +182,11 @@ class BaseClient:
         the call lasts as long as the wait needs. ``permits``: up to 8, granted with the lease or
         not at all; one that does not fit gives FULL at once, since only ``acquire`` waits for room.
         """
+        if wait_ms is None and permits is None and grace_ms is None and destroy is False:
+            item = (key, if_token, meta, identity)
+            done = self._straight("claim", item, namespace, owner, deadline_ms, ttl_ms)
+            if done is not None:
+                return done
         request = self._write(
             "claim",
             namespace,
@@ -207,6 +218,11 @@ class BaseClient:
         ``reestablish``: grants it anew where nobody has it; with that ``meta``, ``identity`` and
         ``permits``.
         """
+        if permits is None:
+            item = (key, if_token, meta, identity)
+            done = self._straight("renew", item, namespace, owner, deadline_ms, ttl_ms, reestablish)
+            if done is not None:
+                return done
         request = self._write(
             "renew", namespace, owner, ttl_ms=ttl_ms, reestablish=reestablish, permits=permits
         )
@@ -223,6 +239,10 @@ class BaseClient:
         deadline_ms: Duration | None = None,
     ) -> Outcome:
         """Extends our teardown marker: RENEWED, LAPSED, LOST or STALE."""
+        item = (key, if_token, None, None)
+        done = self._straight("heartbeat", item, namespace, owner, deadline_ms, ttl_ms)
+        if done is not None:
+            return done
         request = self._write("heartbeat", namespace, owner, ttl_ms=ttl_ms)
         return await self._one(request, Item(key, if_token), deadline_ms)
 
@@ -236,6 +256,9 @@ class BaseClient:
         deadline_ms: Duration | None = None,
     ) -> Outcome:
         """Ends our lease or marker: RELEASED, NOT_OWNER or STALE."""
+        done = self._straight("release", (key, if_token, None, None), namespace, owner, deadline_ms)
+        if done is not None:
+            return done
         request = self._write("release", namespace, owner)
         return await self._one(request, Item(key, if_token), deadline_ms)
 
@@ -322,8 +345,13 @@ class BaseClient:
         deadline_ms: Duration | None = None,
     ) -> Lease | None:
         """The lease of the key, None where nobody has it. ``stale``: as this node knows it."""
+        space, pool = self._space(namespace), self._pool
+        if pool.straight_lanes is not None and stale is False and type(space) is type(key) is str:
+            length_ms = rules.deadline_ms_or(deadline_ms, self._deadline_ms)
+            form = form_of("owner", space, None, None, False)
+            return call_straight(pool, form, (key, None, None, None), length_ms, answers.leases)[0]
         item = key if isinstance(key, Item) else Item(key)
-        request = Request("owner", self._space(namespace), None, (item,), stale=stale)
+        request = Request("owner", space, None, (item,), stale=stale)
         return (await self._run(request, deadline_ms, answers.leases))[0]
 
     async def owners(
@@ -613,6 +641,32 @@ class BaseClient:
 
     def _space(self, namespace: str | None) -> str:
         return self._namespace if namespace is None else namespace
+
+    def _straight(
+        self,
+        method: str,
+        item: ItemFields,
+        namespace: str | None,
+        owner: str | None,
+        deadline_ms: Duration | None,
+        ttl_ms: Duration | None = None,
+        reestablish: bool = False,
+    ) -> Outcome | None:
+        """Makes a write that does not wait by ``rpc.straight``. Returns None, with nothing done,
+        for a client that cannot and for arguments of unusual types."""
+        if self._pool.straight_lanes is None:
+            return None
+        if namespace is None:
+            namespace = self._namespace
+        if owner is None:
+            owner = self._owner or self._generated.get()
+        if (type(namespace), type(owner), type(ttl_ms), type(reestablish)) not in FORM_TYPES:
+            return None
+        length_ms = self._deadline_ms
+        if deadline_ms is not None:
+            length_ms = rules.check_deadline_ms(deadline_ms)
+        form = form_of(method, namespace, owner, ttl_ms, reestablish)
+        return call_straight(self._pool, form, item, length_ms, answers.outcome)
 
     def _write(
         self,

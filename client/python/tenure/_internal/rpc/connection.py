@@ -23,7 +23,7 @@ from tenure._internal.protocol.protocol import Reply, Request, encode_request, p
 from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, Reader
 from tenure._internal.protocol.rules import U32_MAX
 from tenure._internal.rpc.process import NEVER_NS, after_fork, now_ns, process_stamp
-from tenure._internal.rpc.runtime import Runtime, is_ready
+from tenure._internal.rpc.runtime import SLICE_S, Runtime, read_poller
 from tenure._internal.rpc.session import not_connected, not_submitted
 from tenure.errors import DeniedError, IncompatibleError, TenureError, UnavailableError
 
@@ -31,6 +31,10 @@ PROBE_NUMBER = U32_MAX
 """No call has it: for what is asked beside one."""
 
 _RECEIVE_LEN = 64 * 1024
+# A reply about one key is shorter. So few bytes can exceed none of the reader's limits but that of
+# depth, which is left to msgpack as in ``Reader.split``.
+_SHORT_LEN = 2048
+_SLICE_MS, _SLICE_NS = int(SLICE_S * 1e3), int(SLICE_S * 1e9)
 NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)  # without it: Python ignores SIGPIPE
 _OURS = frozenset(
     (__name__, Reader.__module__, socket.__name__, "ssl")
@@ -100,6 +104,7 @@ class Connection:
         _sockets.add(weakref.ref(connected, _sockets.discard))
         self.stamp = process_stamp()
         self._is_spent = False
+        self._is_readable = read_poller(connected)
 
     @property
     def is_ours(self) -> bool:
@@ -117,9 +122,9 @@ class Connection:
         A caller among other threads ``is_hurried``, since the check would hand them the GIL. It can
         do without on a unix socket, where a send fails if the node has closed the connection.
         """
-        if not self.is_ours or self.is_outdated():
+        if self.stamp != process_stamp() or self.is_outdated():
             return False
-        return (is_hurried and not self.is_remote) or not is_ready(self._socket, to_write=False)
+        return (is_hurried and not self.is_remote) or not self._is_readable(0)
 
     def fileno(self) -> int:
         """The socket's descriptor."""
@@ -171,6 +176,22 @@ class Connection:
             self._is_spent = not self.is_reusable
             self.reader.clear()
 
+    def ask(self, data: bytes, left_ns: int) -> bytes | None:
+        """Sends a short request on a unix socket, and blocks for one slice at most. Returns the
+        first bytes that came, if any, which the reader has too. None: the request was not sent.
+
+        A child that a signal handler forks meanwhile reads nothing: see ``_drop_copies``.
+        """
+        piece = None
+        try:
+            if self._socket.send(data, NO_SIGNAL) == len(data):
+                piece = b""
+                if self._is_readable(_SLICE_MS if left_ns > _SLICE_NS else left_ns / 1e6):
+                    return self.reader.fill(self._socket.recv, _SHORT_LEN)
+        except OSError as error:
+            raise_if_foreign(error)
+        return piece
+
     async def send(self, data: bytes, deadline_ns: int) -> TenureError | None:
         """None when the last byte was handed over; else it was not, and why."""
         if self.is_outdated():
@@ -200,8 +221,8 @@ class Connection:
         """Gives the reader what has come, be it that there is no more. False: nothing has."""
         try:
             if self.is_ours:
-                self.reader.fill(self._stream.recv, _RECEIVE_LEN)
-                self._drain()
+                if len(self.reader.fill(self._stream.recv, _RECEIVE_LEN)) >= _RECEIVE_LEN:
+                    self._drain()
                 return True
         except OSError as error:
             if _is_only_late(error):
@@ -239,12 +260,9 @@ class Connection:
     def _drain(self) -> None:
         """Adds what else is there, a whole message at most: the node can write on while this side
         reads what came."""
-        if self.reader.last_len < _RECEIVE_LEN:
-            return
         try:
             for _ in range(MESSAGE_LEN_MAX // _RECEIVE_LEN):
-                self.reader.fill(self._stream.recv, _RECEIVE_LEN)
-                if self.reader.last_len < _RECEIVE_LEN:
+                if len(self.reader.fill(self._stream.recv, _RECEIVE_LEN)) < _RECEIVE_LEN:
                     return
         except BlockingIOError as error:
             raise_if_foreign(error)

@@ -24,7 +24,7 @@ from tenure._internal.rpc.login import TokenFile, log_in_locally
 from tenure._internal.rpc.process import fork_guard
 from tenure._internal.rpc.runtime import Runtime
 from tenure._internal.rpc.shared import Sharing, Source
-from tenure._internal.rpc.slots import Lane, Slot, open_files_max
+from tenure._internal.rpc.slots import Lane, Lanes, Slot, lanes_of, open_files_max
 from tenure._internal.rpc.threads import THREADS
 from tenure._internal.rpc.undoing import Undoing
 from tenure._internal.rpc.url import Url
@@ -57,6 +57,8 @@ class Pool:
     If ``path`` is a URL, ``url`` is what it says."""
 
     lane: Lane | None = None
+    straight_lanes: Lanes | None
+    """The lanes of its node if its calls block on a unix socket, and may use ``rpc.straight``."""
 
     def __init__(
         self, path: bytes, idle_max: int, runtime: Runtime = THREADS, url: Url | None = None
@@ -70,6 +72,8 @@ class Pool:
         self.runtime = runtime
         self._path = path
         self._lane_path = path  # ``connect`` may replace the path, and the lanes must stay.
+        is_straight = self.remote is None and not runtime.is_event_loop
+        self.straight_lanes = lanes_of(runtime, path) if is_straight else None
         self._idle_max = idle_max
         self._idle: deque[Connection] = deque()
         self._spare: deque[Connection] = deque()  # Only renewals take from here.
@@ -120,6 +124,10 @@ class Pool:
             connection.close()
             return
         connection.reader.clear()
+        self.keep(connection, has_grant)
+
+    def keep(self, connection: Connection, has_grant: bool) -> None:
+        """Takes back a connection that is reusable, and whose reader is clear."""
         if has_grant and self._holders:
             spare = self.take_spare()  # This drops one of a parent process or of an earlier node.
             self._spare.append(spare or connection)
@@ -155,6 +163,7 @@ class Pool:
         """A pool of the same node whose calls block, and which keeps no connection."""
         copy = Pool(self._path, 0)
         copy.remote, copy._url, copy._token_file = self.remote, self._url, self._token_file
+        copy.straight_lanes = None
         return copy
 
     async def finish(self, until_ns: int) -> None:
@@ -180,6 +189,7 @@ class RenewalConnections:
     def __init__(self, pool: Pool) -> None:
         self.runtime, self.remote = pool.runtime, pool.remote
         self.sharing, self.undoing = pool.sharing, pool.undoing
+        self.straight_lanes = pool.straight_lanes
         self._pool = pool
 
     def take(self, is_hurried: bool = False) -> Connection | None:
@@ -198,6 +208,10 @@ class RenewalConnections:
         """The connection becomes the spare, if there is none."""
         self._pool.give(connection, has_grant=True)
 
+    def keep(self, connection: Connection, has_grant: bool) -> None:
+        """Likewise."""
+        self._pool.keep(connection, has_grant=True)
+
     def slot(self, lane: Lane) -> Slot:
         """No call of the program uses this lane."""
         return self._pool.slot(Lane.BACKGROUND)
@@ -211,10 +225,10 @@ def _new_remote(url: Url) -> Remote:
 
 
 def _take_fit(connections: deque[Connection], is_hurried: bool = False) -> Connection | None:
-    while True:
+    while connections:
         try:
             connection = connections.pop()
-        except IndexError as error:
+        except IndexError as error:  # Another thread has taken the last one.
             if not is_raised_in(error, _OURS):
                 raise
             return None
@@ -225,6 +239,7 @@ def _take_fit(connections: deque[Connection], is_hurried: bool = False) -> Conne
             connection.close()
             raise
         connection.close()
+    return None
 
 
 def _shrink(connections: deque[Connection], count: int) -> None:

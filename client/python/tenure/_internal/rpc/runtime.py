@@ -38,6 +38,16 @@ def is_ready(connected: socket.socket, to_write: bool, within_s: float = 0) -> b
     return bool(poll.poll(within_s * 1000))
 
 
+def read_poller(connected: socket.socket) -> Callable[[float], object]:
+    """As ``is_ready`` for reading, prepared once for a socket that stays open. The function takes
+    milliseconds."""
+    if not hasattr(select, "poll"):
+        return lambda within_ms: is_ready(connected, False, within_ms / 1000)
+    poll = select.poll()
+    poll.register(connected.fileno(), select.POLLIN)
+    return poll.poll
+
+
 class Latch:
     """Something that happens once. One worker opens it, any number of others wait."""
 

@@ -137,9 +137,12 @@ class Session:
         """How the last attempt ended; None: with a result."""
         return self._error if self._is_tried else not_submitted()
 
-    def start(self) -> Action:
-        """The first thing to do."""
-        return Action.CONNECT
+    def start(self, is_sent: bool = False) -> Action:
+        """The first thing to do. ``is_sent``: an idle connection has taken the request already."""
+        if not is_sent:
+            return Action.CONNECT
+        self._connected = self._pooled = True
+        return Action.RECEIVE
 
     def step(self, event: Event, error: TenureError | None, now_ns: int) -> Action:
         """What to do after that event; ``error`` counts where the event has one."""

@@ -74,14 +74,28 @@ class _Queue:
     def __init__(self, lane: Lane) -> None:
         self.lane = lane
         # The references are weak so that an interrupt on the way out cannot leak a slot.
-        self.in_use: set[weakref.ref[Slot]] = set()
+        self.in_use: set[weakref.ref[object]] = set()
         self.waiting: OrderedDict[Slot, Latch] = OrderedDict()
+        self.size = 1  # as ``has_room`` has last found it
 
     def has_room(self) -> bool:
-        return len(self.in_use) < _size(self.lane)
+        self.size = _size(self.lane)
+        return len(self.in_use) < self.size
+
+    def occupy(self, user: object) -> weakref.ref[object]:
+        """Uses a slot until ``vacate``, or until the user is collected."""
+        place = weakref.ref(user, self.in_use.discard)
+        self.in_use.add(place)
+        return place
+
+    def vacate(self, place: weakref.ref[object]) -> None:
+        """Harmless a second time."""
+        self.in_use.discard(place)
+        if self.waiting:
+            self.admit_waiting()
 
     def admit(self, slot: Slot) -> None:
-        self.in_use.add(weakref.ref(slot, self.in_use.discard))
+        self.occupy(slot)
         slot.is_granted = True
 
     def admit_waiting(self) -> None:
@@ -98,18 +112,35 @@ class _Queue:
             granted.open()
 
 
-_queues: weakref.WeakKeyDictionary[object, dict[tuple[bytes, Lane], _Queue]]
-_queues = weakref.WeakKeyDictionary()
-after_fork(_queues.clear)
+Lanes = dict[Lane, _Queue]
+
+_lanes: weakref.WeakKeyDictionary[object, dict[bytes, Lanes]] = weakref.WeakKeyDictionary()
+
+
+def lanes_of(runtime: Runtime, path: bytes) -> Lanes:
+    """The lanes to that node for the caller's event loop, or for all threads."""
+    scheduler = runtime.scheduler()
+    nodes = _lanes.get(scheduler) or _lanes.setdefault(scheduler, {})
+    return nodes.get(path) or nodes.setdefault(path, {lane: _Queue(lane) for lane in Lane})
+
+
+def _empty_lanes() -> None:
+    """A forked child has none of the callers, but its pools still refer to the lanes."""
+    for nodes in list(_lanes.values()):
+        for lanes in nodes.values():
+            for queue in lanes.values():
+                queue.in_use.clear()
+                queue.waiting.clear()
+
+
+after_fork(_empty_lanes)
 
 
 class Slot:
     """A place in a lane for a ``with`` block. Entering never waits: see ``is_granted``."""
 
     def __init__(self, runtime: Runtime, path: bytes, lane: Lane) -> None:
-        scheduler = runtime.scheduler()
-        queues = _queues.get(scheduler) or _queues.setdefault(scheduler, {})
-        self._queue = queues.get((path, lane)) or queues.setdefault((path, lane), _Queue(lane))
+        self._queue = lanes_of(runtime, path)[lane]
         self._runtime = runtime
         self._granted: Latch | None = None
         self.is_granted = False
@@ -127,9 +158,7 @@ class Slot:
     def __exit__(self, *_: object) -> None:
         self.has_left = True
         self._queue.waiting.pop(self, None)
-        self._queue.in_use.discard(weakref.ref(self))
-        if self._queue.waiting:
-            self._queue.admit_waiting()
+        self._queue.vacate(weakref.ref(self))
 
     @property
     def queue_length(self) -> int:
