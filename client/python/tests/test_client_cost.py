@@ -73,6 +73,20 @@ def test_a_call_beside_another_thread_does_not_check_its_connection(fake, monkey
     assert [name for name in system_calls if name != "getpid"] == ["send", "poll"]
 
 
+def test_short_locks_share_one_thread_and_wake_none(fake, standbys_asleep):
+    fake.on_request = lambda peer, number, method, _: peer.grant(
+        number, outcome="RELEASED" if method == "release" else "GRANTED")
+    with Client(fake.path, deadline_ms=60_000) as client:
+        def lock():
+            with client.lock("a", ttl_ms=600_000):
+                pass
+
+        lock()
+        functions, system_calls = profile(lock)
+    assert "spawn" not in functions and system_calls.count("send") == 2
+    assert fake.methods() == ["claim", "release"] * 2
+
+
 def test_an_answer_that_comes_within_a_turn_of_the_loop_is_taken_in_the_next(fake):
     answered = threading.Event()
 

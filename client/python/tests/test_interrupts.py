@@ -102,3 +102,17 @@ def test_an_interrupted_promote_leaves_the_lease_or_nothing(gateway):
 def test_an_interrupted_release_of_another_token_leaves_the_lease(gateway):
     for key in sweep(lambda key: gateway.keeper.release(key, if_token=1), gateway.claim):
         assert gateway.keeper.holds(key), key
+
+
+def test_an_interrupted_release_of_a_short_lock_frees_its_key(client, standbys_asleep):
+    leases = []
+
+    def acquire(key):
+        leases.append(client.lock(key, ttl_ms=LONG_MS).acquire())
+
+    for key in sweep(lambda key: leases[-1].release(), acquire):
+        if leases[-1].holds():  # The interrupt came before anything was done.
+            leases[-1].release()
+        wait_for(lambda: client.owner(key) is None, f"{key} is released")
+    with client.lock("a", ttl_ms=LONG_MS) as one, client.lock("b", ttl_ms=LONG_MS) as other:
+        assert one.owner != other.owner

@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 import inspect
 import math
+import threading
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
@@ -21,8 +22,10 @@ from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.protocol.rules import WAIT_MS_MAX
 from tenure._internal.rpc.process import NEVER_NS, now_ns
+from tenure._internal.rpc.runtime import try_spawn
 from tenure._internal.rpc.session import NS_PER_MS, retryable
 from tenure._internal.rpc.slots import Lane
+from tenure._internal.rpc.standby import DELAY_NS, spawn_late
 from tenure.duration import Duration, to_ms
 from tenure.errors import (
     LockLostError,
@@ -50,6 +53,7 @@ class LockLease(Held):
     _noun = "lock"
     _may_be_granted = False  # by an earlier claim than the one under way
     _on_lost: Callable[[Any], object] | None = None
+    _recall: Callable[[], bool] | None = None  # of a worker that begins late
     _kind: object  # Equal for the locks that may take over each other's lease.
     _wrap: Callable[[LockLease], object]  # Makes the object that the program sees.
 
@@ -96,7 +100,11 @@ class LockLease(Held):
             wait.depth += 1
             await self._claim(wait_ms, meta)
             wait.check()
-            self._runtime.spawn(self._run, "tenure-lock", self._on_worker_end)
+            soon_ns = now_ns() + 2 * DELAY_NS
+            if self._runtime.is_event_loop or self._holding.renewal_ns(0) < soon_ns:
+                self._runtime.spawn(self._run, "tenure-lock", self._on_worker_end)
+            else:
+                self._recall = spawn_late(self._run, "tenure-lock", self._on_worker_end)
         except BaseException:
             await self.abandon()
             raise
@@ -194,6 +202,24 @@ class LockLease(Held):
                 self._client._lock_owners.give(self._owner, self._kind)
             elif not self._may_be_granted:
                 self._client._lock_owners.give(self._owner)
+
+    async def _stand_in(self, end_ns: int) -> None:
+        """If the worker has not begun, the caller releases the lease in its place. After an
+        interrupt a worker goes on with that."""
+        recall, self._recall = self._recall, None
+        if recall is None or not self._ended.is_in_reach or not recall():
+            return
+        try:
+            await self._run()
+            self._on_worker_end()
+        except BaseException:
+            self._turn = threading.Lock()
+            self._orders.put(end_ns)
+            if self._is_release_tried or not try_spawn(
+                self._runtime, self._run, "tenure-lock", self._on_worker_end
+            ):
+                self._on_worker_end()
+            raise
 
     async def _cancel_start(self, end_ns: int) -> None:
         if self.outcome.ok or self._may_be_granted:

@@ -1,0 +1,63 @@
+"""Threads for work that is usually called off before it is due, such as renewing a short lock.
+
+Starting a thread and waking it costs several times as much as a lock's two calls. A standby thread
+sleeps for ``DELAY_NS``, runs the work that it has by then, if any, and ends. Work that is recalled
+before leaves its standby to the next. Each piece of work has a running thread from the start, so a
+process that has no thread left learns that at once.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from typing import Callable
+
+from tenure._internal.rpc.process import after_fork
+from tenure._internal.rpc.runtime import Work
+from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.threads import THREADS
+
+DELAY_NS = 20 * NS_PER_MS
+
+
+class _Standby:
+    """Whoever pops the work from ``work`` has it: the thread, or the caller that recalls it."""
+
+    def __init__(self) -> None:
+        self.work: dict[None, tuple[Work, Callable[[], None]]] = {}
+        self.is_awake = False
+
+    async def run(self) -> None:
+        time.sleep(DELAY_NS / 1e9)
+        self.is_awake = True
+        _unused.pop(self, None)
+        if (job := self.work.pop(None, None)) is not None:
+            work, on_end = job
+            try:
+                await work()
+            finally:
+                on_end()
+
+    def recall(self) -> bool:
+        if self.work.pop(None, None) is None:
+            return False
+        _unused[self] = True
+        return True
+
+
+_unused: dict[_Standby, bool] = {}
+after_fork(_unused.clear)
+
+
+def spawn_late(work: Work, name: str, on_end: Callable[[], None]) -> Callable[[], bool]:
+    """As ``Threads.spawn``, but the work begins up to ``DELAY_NS`` later. Returns a function, to be
+    called at most once, that recalls it. If that returns True, neither it nor ``on_end`` runs."""
+    for standby in () if sys.is_finalizing() else list(_unused):
+        if _unused.pop(standby, False):
+            standby.work[None] = (work, on_end)
+            if not standby.is_awake or standby.work.pop(None, None) is None:
+                return standby.recall
+    standby = _Standby()
+    standby.work[None] = (work, on_end)
+    THREADS.spawn(standby.run, name)
+    return standby.recall
