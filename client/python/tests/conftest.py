@@ -22,7 +22,7 @@ ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", "..")
 
 pytest_generate_tests = faces.parametrize
 pytest_collection_modifyitems = faces.drop_repeats
-face = faces.face
+face, each_loop = faces.face, faces.each_loop
 pytest_pyfunc_call = virtual_time.run_test
 world = virtual_time.world
 

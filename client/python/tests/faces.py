@@ -2,7 +2,7 @@
 
 With the face `aio`, the blocking classes that a test makes wrap a `tenure.aio.Client` in place of
 their own core, and each call is a task on an event loop in another thread. So all sockets, timers
-and workers are those of asyncio.
+and workers are those of asyncio. The face `uvloop` does the same on that loop.
 """
 
 import asyncio
@@ -23,14 +23,14 @@ MODULES = {
     "test_client_snapshot", "test_queue_verbs", "test_fair_lock", "test_election",
 }
 
+# These use each way in which the client waits on a loop. test_aio.py runs on both loops too.
+UVLOOP_MODULES = {"test_client_deadline", "test_lock", "test_shutdown", "test_watch"}
+TOO_SLOW_FOR_UVLOOP = ("a_thousand", "node_that_hangs", "in_real_time")
+
 # Tests with these in their names are about signals, forks and threads. test_aio.py has what
 # corresponds to them on an event loop.
 BLOCKING_ONLY = ("interrupt", "handler", "signal", "fork", "child", "no_thread", "listener_may",
                  "listener_that_fails", "lost_on_its_way")
-
-# These sleep through a TTL to see a decision that no runtime has a part in: once is enough.
-SLOW = ("fails_by_a_bug", "shows_no_changes", "failed_release_of_an_older", "came_back_too_late",
-        "its_teardown_keeps_everybody_out", "outlasts_the_shutdown")
 
 
 class _Runtime(Tasks):
@@ -48,18 +48,37 @@ class _Client(tenure.aio.Client):
 
 def parametrize(metafunc):
     name = metafunc.function.__name__
-    is_once = any(word in name for word in BLOCKING_ONLY + SLOW)
+    is_once = any(word in name for word in BLOCKING_ONLY)
     if metafunc.module.__name__ in MODULES and not is_once:
-        metafunc.parametrize("face", ["blocking", "aio"], indirect=True)
+        loops = ["aio", "uvloop"] if metafunc.module.__name__ in UVLOOP_MODULES else ["aio"]
+        metafunc.parametrize("face", ["blocking", *loops], indirect=True)
 
 
 def drop_repeats(items):
     """Where a test runs on a real node and on one in memory, asyncio gets only the real one."""
     def is_repeat(item):
         given = item.callspec.params if hasattr(item, "callspec") else {}
-        return given.get("face") == "aio" and given.get("socket_path") == "memory"
+        is_on_uvloop = "uvloop" in (given.get("face"), given.get("each_loop"))
+        if is_on_uvloop and any(word in item.name for word in TOO_SLOW_FOR_UVLOOP):
+            return True
+        return given.get("face", "blocking") != "blocking" and given.get("socket_path") == "memory"
 
     items[:] = [item for item in items if not is_repeat(item)]
+
+
+def loop_policy(name):
+    """That of "uvloop", else asyncio's own."""
+    if name == "uvloop":
+        return pytest.importorskip("uvloop").EventLoopPolicy()
+    return asyncio.DefaultEventLoopPolicy()
+
+
+@pytest.fixture(params=["asyncio", "uvloop"])
+def each_loop(request):
+    """`asyncio.run` makes a loop of that kind."""
+    asyncio.set_event_loop_policy(loop_policy(request.param))
+    yield
+    asyncio.set_event_loop_policy(None)
 
 
 @pytest.fixture(autouse=True)
@@ -67,7 +86,7 @@ def face(request):
     if getattr(request, "param", "blocking") == "blocking":
         yield
         return
-    loop, failures = asyncio.new_event_loop(), []
+    loop, failures = loop_policy(request.param).new_event_loop(), []
     loop.set_exception_handler(lambda _, context: failures.append(context))
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()

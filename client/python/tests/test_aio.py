@@ -14,6 +14,8 @@ import tenure
 from keeper_bed import KEPT_MS, LONG_MS, WAIT_S
 from tenure import EventKind, Kind, aio
 
+pytestmark = pytest.mark.usefixtures("each_loop")
+
 CANCELLED = 1000
 STEPS_MIN = 2
 

@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 import tenure
-from keeper_bed import LONG_MS, SHORT_MS, WAIT_S, wait_for
+from keeper_bed import LONG_MS, WAIT_S, wait_for
 from queue_bed import client_of_either_node, line_up, thread_pool  # noqa: F401
 from tenure import InvalidError, LockLostError, LockTimeoutError, Permit
 from tenure.testing import ManualClock, MemoryNode
@@ -155,15 +155,6 @@ def test_each_reader_has_its_own_ttl_and_a_dead_holder_frees_its_share():
             with pytest.raises(LockLostError), client.lock("box", ttl_ms=LONG_MS, shared=True):
                 clock.advance(LONG_MS + 1)
                 assert [one.token for one in client.describe("box").holders] == [lasting.token]
-
-
-def test_a_loss_is_reported_and_the_permit_is_not_taken_again(client):
-    lost = []
-    with pytest.raises(LockLostError, match="'box'"):
-        with client.semaphore("box", limit=1, ttl_ms=SHORT_MS, on_lost=lost.append) as lease:
-            client.release(lease.owner, owner=lease.owner)
-            wait_for(lambda: lost, "on_lost is called")
-            assert lost[0].token == lease.token and client.describe("box").used == 0
 
 
 def test_a_waiter_keeps_its_place_across_calls_and_a_restart(threads, monkeypatch):

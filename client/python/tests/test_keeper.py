@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import queue
 import signal
 import threading
 from typing import Any, Iterator
@@ -12,7 +11,7 @@ import pytest
 
 from client_bed import in_threads
 from fake_node import GRANTED, FakeNode, Peer
-from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, Gateway, outlast, wait_for
+from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, Gateway, wait_for
 from tenure import (
     Client,
     EventKind,
@@ -24,7 +23,6 @@ from tenure import (
     UnknownError,
 )
 from tenure._internal.keeper.desk import Step
-from tenure.testing import MemoryNode
 
 
 KINDS = {"claim": "GRANTED", "renew": "RENEWED"}
@@ -44,28 +42,6 @@ def struck() -> Iterator[None]:
     before = signal.signal(signal.SIGUSR1, on_signal)
     yield
     signal.signal(signal.SIGUSR1, before)
-
-
-def test_a_lease_outlives_its_ttl(gateway: Gateway) -> None:
-    token = gateway.claim("box", KEPT_MS)
-    gateway.expect(EventKind.SAFE, "box")
-    outlast(KEPT_MS)
-    lease = gateway.other.owner("box")
-    assert lease is not None and (lease.owner, lease.token) == ("gateway-a", token)
-    assert gateway.keeper.holds("box")
-    assert gateway.keeper.release("box").kind is Kind.RELEASED
-    assert not gateway.keeper.holds("box") and gateway.other.owner("box") is None
-
-
-def test_what_a_table_has_lost_comes_back_with_its_metadata() -> None:
-    with MemoryNode() as node, Gateway(node.socket_path, "default") as gateway:
-        gateway.keeper.claim("box", ttl_ms=KEPT_MS, meta=b"url", identity=b"alice")
-        node.stop()
-        node.start(forget=True)
-        wait_for(lambda: gateway.other.owner("box") is not None, "established again")
-        lease = gateway.other.owner("box")
-        assert lease is not None and (lease.meta, lease.identity) == (b"url", b"alice")
-        assert gateway.keeper.holds("box")
 
 
 def test_a_verdict_counts_until_the_next_acquire(gateway: Gateway) -> None:
@@ -138,58 +114,6 @@ def test_a_loss_names_the_present_token(gateway: Gateway) -> None:
     assert gateway.expect(EventKind.SAFE, "box").present_token == 0
     taken = gateway.other.take("box", ttl_ms=LONG_MS)
     assert gateway.expect_loss("box").present_token == taken.token
-
-
-def test_a_node_that_shows_no_changes_is_left_alone(fake: FakeNode) -> None:
-    def refuse(peer: Peer, number: int, method: str, names: dict[str, Any]) -> None:
-        if method == "watch":
-            peer.refuse(number, "INCOMPATIBLE", "METHOD")
-        else:
-            peer.answer(number, outcomes=[{**GRANTED, "outcome": KINDS[method]}])
-
-    fake.shows_changes = True
-    fake.on_request = refuse
-    with Gateway(fake.path, "default") as gateway:
-        gateway.claim("box", KEPT_MS)
-        outlast(KEPT_MS)
-        assert gateway.keeper.holds("box")
-    assert fake.methods().count("watch") == 1 and "renew" in fake.methods()
-
-
-def test_a_silent_node_ends_belief_in_time(fake: FakeNode) -> None:
-    with Gateway(fake.path, "default") as gateway:
-        gateway.claim("box", KEPT_MS)
-        gateway.expect(EventKind.SAFE, "box")
-        fake.on_request = lambda peer, number, *_: peer.refuse(number, "UNAVAILABLE", "LIMIT")
-        gateway.expect(EventKind.JEOPARDY, "box")
-        assert not gateway.expect(EventKind.LOST, "box").is_final
-        assert not gateway.keeper.holds("box")
-
-
-def test_what_came_back_too_late_is_let_go(fake: FakeNode) -> None:
-    """It was established again, which nobody heard of before the deadline."""
-    released: queue.Queue[object] = queue.Queue()
-    holder = {"owner": "gateway-a", "state": "own", "token": 8, "ms_left": 1000}
-
-    def act(peer: Peer, number: int, method: str, names: dict[str, Any]) -> bool:
-        if method == "claim":
-            peer.grant(number)
-        elif method == "release":
-            peer.answer(number, outcomes=[{"outcome": "RELEASED"}])
-            released.put([names["key"], names["if_token"]])
-        elif fake.methods().count("renew") == 1:
-            peer.answer(number, outcomes=[{"outcome": "LAPSED"}])
-        elif gateway.keeper.holds("box"):
-            return False
-        else:
-            peer.answer(number, outcomes=[{"outcome": "STALE", "holder": holder}])
-        return True
-
-    fake.on_request = act
-    with Gateway(fake.path, "default") as gateway:
-        gateway.claim("box", KEPT_MS)
-        assert released.get(timeout=WAIT_S) == ["box", 8]
-        assert gateway.expect_loss("box").verdict.token == 7
 
 
 def test_many_are_claimed_in_one_call(gateway: Gateway) -> None:

@@ -2,9 +2,8 @@
 
 import pytest
 
-from keeper_bed import KEPT_MS, LONG_MS, Gateway, outlast
-from tenure import Client, EventKind, InvalidError, Kind, UnavailableError, UnknownError
-from tenure.testing import MemoryNode
+from keeper_bed import LONG_MS, Gateway
+from tenure import Client, EventKind, InvalidError, Kind, UnknownError
 
 
 @pytest.mark.parametrize("is_kept", [True, False])
@@ -23,17 +22,6 @@ def test_the_lease_of_another_process_of_our_owner_stays(gateway, socket_path, n
         token = twin.take("box", ttl_ms=LONG_MS).token
     assert gateway.keeper.release("box").kind is Kind.NOT_OWNER
     assert gateway.other.owner("box").token == token
-
-
-def test_a_failed_release_of_an_older_token_leaves_the_lease():
-    with MemoryNode() as node, Gateway(node.socket_path, "default") as gateway:
-        older, newer = gateway.claim("box", KEPT_MS), gateway.claim("box", KEPT_MS)
-        node.stop()
-        with pytest.raises(UnavailableError):
-            gateway.keeper.release("box", if_token=older, deadline_ms=20)
-        node.start()
-        outlast(KEPT_MS)
-        assert gateway.keeper.holds("box") and gateway.other.owner("box").token == newer
 
 
 def test_the_release_of_a_later_token_is_told_as_a_loss(fake):

@@ -6,23 +6,24 @@ import threading
 
 import pytest
 
-from client_bed import Stopwatch, in_threads
-from keeper_bed import KEPT_MS, LONG_MS, SHORT_MS, WAIT_S, outlast, wait_for
+from client_bed import in_threads
+from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, outlast, wait_for
 from relay import Relay
-from tenure import (Client, InvalidError, Kind, LockLostError, LockTimeoutError, UnavailableError,
-                    UnknownError)
+from tenure import Client, InvalidError, Keeper, LockLostError, LockTimeoutError
 from tenure.testing import MemoryNode
 from test_interrupts import sweep
 
 
-def test_it_is_renewed_and_released(client):
-    with client.lock("box", ttl_ms=KEPT_MS, meta=b"job") as lease:
-        outlast(KEPT_MS)
-        listed = client.owner("box")
-        assert (listed.owner, listed.token, listed.meta) == (lease.owner, lease.token, b"job")
-        assert lease.holds() and lease.owner.startswith("me/lock-")
-        assert client.claim("box", ttl_ms=LONG_MS).kind is Kind.HELD
-    assert not lease.holds() and client.owner("box") is None
+def test_workers_renew_a_lock_a_marker_and_a_keepers_lease_in_real_time(client):
+    """When they do is tested in virtual time: see test_*_timing.py."""
+    with client.lock("box", ttl_ms=KEPT_MS) as lease, Keeper(client) as keeper:
+        with client.teardown("gone", ttl_ms=KEPT_MS) as teardown:
+            kept = keeper.claim("kept", ttl_ms=KEPT_MS)
+            tokens = [lease.token, teardown.outcome.token, kept.token]
+            outlast(KEPT_MS)
+            assert [one.token for one in client.owners(["box", "gone", "kept"])] == tokens
+            assert lease.holds() and teardown.holds() and keeper.holds("kept")
+    assert not lease.holds() and client.owners(["box", "gone"]) == [None, None]
 
 
 def test_it_is_released_when_the_block_raises(client):
@@ -46,44 +47,10 @@ def test_it_excludes_the_threads_of_one_client(client, is_shared):
     assert steps == sorted(steps) and len(steps) == 40 and len(set(steps)) == 20
 
 
-@pytest.mark.parametrize("wait_ms", [0, 200])
-def test_it_raises_after_wait_ms_and_names_the_holder(client, wait_ms):
-    client.claim("box", ttl_ms=LONG_MS, owner="you")
-    with Stopwatch() as watch, pytest.raises(LockTimeoutError, match="you holds it") as caught:
-        client.lock("box", ttl_ms=LONG_MS, wait_ms=wait_ms).acquire()
-    assert wait_ms <= watch.ms < wait_ms + 2000 and isinstance(caught.value, TimeoutError)
-
-
-def test_it_waits_longer_than_one_claim_may(client, monkeypatch):
-    monkeypatch.setattr("tenure._internal.rpc.waiting_call.WAIT_MS_MAX", 50)
-    held = client.claim("box", ttl_ms=SHORT_MS, owner="you")
-    with client.lock("box", ttl_ms=LONG_MS) as lease:
-        assert lease.token > held.token and lease.holds()
-
-
 def test_a_takeover_is_raised_at_the_end(client):
     with pytest.raises(LockLostError, match="you has it now"), client.lock("box", ttl_ms=LONG_MS):
         client.take("box", ttl_ms=LONG_MS, owner="you")
     assert client.owner("box").owner == "you"
-
-
-def test_the_exception_of_the_block_goes_before_a_loss(client):
-    with pytest.raises(ZeroDivisionError), client.lock("box", ttl_ms=SHORT_MS) as lease:
-        client.take("box", ttl_ms=LONG_MS, owner="you")
-        wait_for(lambda: not lease.holds(), "the loss is noticed")
-        raise ZeroDivisionError
-
-
-def test_a_node_that_is_gone_costs_the_lock_only_after_its_ttl():
-    with MemoryNode() as node, Client(node.socket_path, deadline_ms=300) as client:
-        lasting = client.lock("lasting", ttl_ms=LONG_MS).acquire()
-        with pytest.raises(LockLostError, match="not renewed"):
-            with client.lock("box", ttl_ms=SHORT_MS) as lease:
-                node.stop()
-                wait_for(lambda: not lease.holds(), "its deadline passes")
-        lasting.release()
-        with pytest.raises(UnavailableError):
-            client.lock("box", ttl_ms=LONG_MS).acquire()
 
 
 def test_a_waiter_outlasts_a_restart_of_its_node():
@@ -93,7 +60,7 @@ def test_a_waiter_outlasts_a_restart_of_its_node():
         lock = client.lock("box", ttl_ms=LONG_MS)
         waiter = threading.Thread(target=lambda: leases.append(lock.acquire()))
         waiter.start()
-        outlast(100)
+        wait_for(lambda: client.metrics().values["tenure_waiting"] == 1, "it waits")
         node.stop()
         node.start()
         assert not leases and client.release("box", owner="you").ok
@@ -110,26 +77,6 @@ def test_lost_answers_cost_neither_the_lock_nor_a_false_alarm(node, space, tmp_p
                 assert relay.drops == 0 and client.owner("box").token == lease.token
                 relay.drops = 1
             assert relay.drops == 0 and client.owner("box") is None
-
-
-def test_a_grant_that_comes_after_its_ttl_is_asked_for_again(fake):
-    def answer(peer, number, method, names):
-        if len(fake.requests) == 1:
-            outlast(KEPT_MS)
-        peer.grant(number, token=len(fake.requests),
-                   outcome="RELEASED" if method == "release" else "GRANTED")
-
-    fake.on_request = answer
-    with Client(fake.path) as client, client.lock("box", ttl_ms=KEPT_MS) as lease:
-        assert lease.holds() and lease.token == 2
-
-
-def test_a_ttl_shorter_than_the_round_trip_is_an_error(node, space, tmp_path):
-    with Relay(tmp_path / "s", node.socket_path) as relay:
-        relay.delay_s = 0.02
-        with Client(relay.path, namespace=space, deadline_ms=200) as client:
-            with pytest.raises((UnavailableError, UnknownError)):  # the last try may be cut short
-                client.lock("box", ttl_ms=10).acquire()
 
 
 def test_an_owner_is_used_again_but_not_by_a_copy_of_the_client(client):

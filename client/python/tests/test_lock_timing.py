@@ -1,11 +1,11 @@
-"""When a lock is renewed, handed over and given up, in virtual time."""
+"""When a lock or a term as leader is renewed, handed over and given up, in virtual time."""
 
 import asyncio
 import contextlib
 
 import pytest
 
-from tenure import Kind, LockLostError, UnavailableError
+from tenure import Kind, LockLostError, LockTimeoutError, UnavailableError
 from virtual_time import Fault
 
 pytestmark = pytest.mark.pure
@@ -84,3 +84,100 @@ async def test_an_old_lease_is_taken_over_once_and_only_by_a_lock_of_its_kind(wo
     async with reading as first, reading as second:
         assert lease.owner == first.owner != second.owner and first.token > lease.token
         assert (await client.describe("box")).used == 2
+
+
+@pytest.mark.parametrize("wait_ms", [0, 200, 120_000])
+async def test_it_raises_after_wait_ms_and_names_the_holder(world, wait_ms):
+    await world.client("you").claim("box", ttl_ms=600_000)
+    with pytest.raises(LockTimeoutError, match="you holds it") as caught:
+        await world.client().lock("box", ttl_ms=1000, wait_ms=wait_ms).acquire()
+    assert world.ms == wait_ms and isinstance(caught.value, TimeoutError)
+
+
+async def test_it_waits_longer_than_one_claim_may(world):
+    held = await world.client("you").claim("box", ttl_ms=119_999)
+    async with world.client().lock("box", ttl_ms=1000) as lease:
+        assert lease.token > held.token and lease.holds() and world.ms == 120_000
+        assert world.node.times("claim") == [0, 0, 0, 50_000, 100_000]
+
+
+async def test_a_takeover_is_noticed_at_the_next_renewal_and_the_blocks_exception_goes_first(world):
+    with pytest.raises(ZeroDivisionError):
+        async with world.client().lock("box", ttl_ms=3000) as lease:
+            await world.client("you").take("box", ttl_ms=60_000)
+            await world.at(999)
+            assert lease.holds()
+            await world.at(1000)
+            assert not lease.holds()
+            raise ZeroDivisionError
+
+
+async def test_a_node_that_is_gone_costs_the_lock_only_after_its_ttl(world):
+    client = world.client(deadline_ms=300)
+    lasting = await client.lock("lasting", ttl_ms=60_000).acquire()
+    with pytest.raises(LockLostError, match="not renewed"):
+        async with client.lock("box", ttl_ms=1000) as lease:
+            world.node.stop()
+            await world.at(989)
+            assert lease.holds()
+            await world.at(990)
+            assert not lease.holds()
+    await lasting.release()
+    began_ms = world.ms
+    with pytest.raises(UnavailableError):
+        await client.lock("box", ttl_ms=60_000).acquire()
+    assert 290 <= world.ms - began_ms <= 300
+
+
+async def test_a_grant_that_comes_after_its_ttl_is_asked_for_again(world):
+    world.node.fail_next("claim", 1000)
+    async with world.client().lock("box", ttl_ms=1000) as lease:
+        assert lease.holds() and world.node.times("claim") == [0, 1050]
+
+
+async def test_a_ttl_shorter_than_the_round_trip_is_an_error(world):
+    world.node.fault = lambda _: 20
+    with pytest.raises(UnavailableError, match="raise ttl_ms"):
+        await world.client(deadline_ms=200).lock("box", ttl_ms=10).acquire()
+    assert world.node.times("claim") == [0, 70, 140]
+
+
+@pytest.mark.parametrize("make", HOLDING.values(), ids=HOLDING)
+async def test_it_is_lost_in_a_restore_and_not_established_again(world, make):
+    client = world.client()
+    with pytest.raises(LockLostError, match="'box'"):
+        async with make(client) as lease:
+            world.node.stop()
+            world.node.start(forget=True)
+            await world.at(3333)
+            assert lease.holds()
+            await world.at(3334)
+            assert not lease.holds()
+            await world.at(20_000)
+            assert (await client.count()).count == 0
+
+
+async def test_the_loss_of_a_permit_is_reported_and_it_is_not_taken_again(world):
+    client, lost = world.client(), []
+    semaphore = client.semaphore(
+        "box", limit=1, ttl_ms=300, on_lost=lambda lease: lost.append((world.ms, lease.token)))
+    with pytest.raises(LockLostError, match="'box'"):
+        async with semaphore as lease:
+            await client.release(lease.owner, owner=lease.owner)
+            await world.at(1000)
+            assert lost == [(100, lease.token)] and (await client.describe("box")).used == 0
+
+
+async def test_a_leader_that_is_cut_off_steps_down_before_the_next_one_leads(world):
+    steps, election = [], world.client().election("boss")
+    first = await election.campaign(
+        ttl_ms=9999, on_lost=lambda _: steps.append(("lost", world.ms))).acquire()
+    world.node.fault = lambda method: Fault.REFUSE if method == "renew" else None
+    async with election.observe() as leaders:
+        assert (await anext(leaders)).token == first.token
+        async with world.client("you").election("boss").campaign(ttl_ms=60_000) as second:
+            assert steps == [("lost", 9899.01)] and world.ms == 10_000
+            assert await anext(leaders) is None and (await anext(leaders)).token == second.token
+            assert world.ms == 10_000
+    with pytest.raises(LockLostError):
+        await first.release()

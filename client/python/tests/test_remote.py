@@ -234,6 +234,7 @@ def test_a_resolver_that_hangs_holds_up_neither_the_loop_nor_a_deadline(token, m
     assert watch.ms <= 100 + SLACK_MS
 
 
+@pytest.mark.usefixtures("each_loop")
 @pytest.mark.parametrize("verb, wait_ms", [("claim", None), ("claim", 9000), ("acquire", 9000)])
 def test_cancelled_calls_leave_no_lease_and_no_ticket(url, local, verb, wait_ms):
     """A waiter's key is released just before its cancellation, so that grant and cancel race."""

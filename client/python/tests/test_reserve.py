@@ -11,7 +11,7 @@ from typing import Any, Iterator
 import pytest
 
 from fake_node import FakeNode, Peer
-from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, Gateway, outlast
+from keeper_bed import LONG_MS, WAIT_S, Gateway
 from tenure import EventKind, InvalidError, Kind, Reservation, State, UnavailableError
 from tenure.testing import MemoryNode
 
@@ -124,19 +124,18 @@ def test_its_teardown_keeps_everybody_out(gateway: Gateway) -> None:
     gateway.expect(EventKind.SAFE, "box")
     reservation = reserve(gateway)
     assert gateway.keeper.holds("box") and not gateway.keeper.reusable("box")
-    with reservation, reservation.promote(ttl_ms=KEPT_MS) as teardown:
+    with reservation, reservation.promote(ttl_ms=LONG_MS) as teardown:
         assert teardown.ok and not gateway.keeper.holds("box")
         reservation.end()  # the teardown has it now
         with pytest.raises(InvalidError):
-            reservation.promote(ttl_ms=KEPT_MS)
-        outlast(KEPT_MS)
+            reservation.promote(ttl_ms=LONG_MS)
         assert gateway.claimed_by_other("box") is Kind.HELD
         assert gateway.keeper.claim("box", ttl_ms=LONG_MS).kind is Kind.TEARDOWN
         assert gateway.keeper.reserve("box") is None
     assert gateway.events.empty()  # what one tears down oneself is not lost
     gateway.claim("box")
     with pytest.raises(InvalidError):
-        reservation.promote(ttl_ms=KEPT_MS)
+        reservation.promote(ttl_ms=LONG_MS)
 
 
 def test_it_lasts_until_the_marker_is_released(fake: FakeNode) -> None:

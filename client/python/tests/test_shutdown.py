@@ -8,10 +8,8 @@ from typing import Callable
 
 import pytest
 
-from client_bed import SLACK_MS, Stopwatch
-from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, Gateway, outlast
-from tenure import Client, EventKind, InvalidError, Keeper, Kind, now_ns
-from tenure.testing import MemoryNode
+from keeper_bed import LONG_MS, WAIT_S, Gateway
+from tenure import Client, EventKind, InvalidError, Keeper, Kind
 
 DEADLINE_MS = 20_000
 
@@ -34,29 +32,6 @@ def test_leases_are_released(gateway: Gateway) -> None:
     assert gateway.other.release("lost").ok  # which was not ours to release
     assert gateway.other.claim("a", ttl_ms=LONG_MS, namespace="elsewhere").ok
     assert gateway.other.release("a", namespace="elsewhere").ok
-
-
-@pytest.mark.time_bound
-def test_sandboxes_are_stopped_one_by_one_under_claim(gateway: Gateway, ns: str) -> None:
-    stopped: list[str] = []
-    deadlines: set[int] = set()
-
-    def stop(namespace: str, key: str, deadline_ns: int) -> None:
-        """The first stop outlasts both leases: the second has lapsed when its turn comes."""
-        if not stopped:
-            outlast(KEPT_MS)
-        assert namespace == ns and gateway.claimed_by_other(key) is Kind.HELD
-        stopped.append(key)
-        deadlines.add(deadline_ns)
-
-    gateway.claim("b", KEPT_MS)
-    gateway.claim("a", KEPT_MS)
-    before_ns = now_ns()
-    assert gateway.client.shutdown(gateway.keeper, stop=stop, deadline_ms=DEADLINE_MS) == 0
-    assert stopped == ["a", "b"]
-    [deadline_ns] = deadlines
-    assert 0 <= deadline_ns - before_ns - DEADLINE_MS * 1_000_000 < SLACK_MS * 1_000_000
-    assert [gateway.claimed_by_other(key) for key in ("a", "b")] == [Kind.GRANTED] * 2
 
 
 def test_what_a_peer_has_by_then_is_left_alone(gateway: Gateway) -> None:
@@ -117,19 +92,6 @@ def test_a_stop_that_fails_does_not_keep_the_others_from_it(
     assert end(gateway, fail) == 0
     assert reported == list(failures.values())
     assert gateway.claimed_by_other("a") is Kind.GRANTED
-
-
-@pytest.mark.time_bound
-def test_a_silent_node_costs_the_deadline_and_no_more() -> None:
-    with MemoryNode() as node, Gateway(node.socket_path, "default") as gateway:
-        gateway.claim("a")
-        gateway.claim("b")
-        with node.silent(), Stopwatch() as watch:
-            assert gateway.client.shutdown(gateway.keeper, deadline_ms=200) == 2
-        assert watch.ms < 200 + SLACK_MS
-        if not gateway.keeper.is_closed:  # a renewal hung: nothing was let go
-            assert gateway.client.shutdown(gateway.keeper, deadline_ms=int(WAIT_S * 1000)) == 0
-        assert gateway.keeper.is_closed
 
 
 def test_where_a_listener_hangs_nothing_is_closed_and_it_may_be_tried_again(

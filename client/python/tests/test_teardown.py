@@ -2,29 +2,16 @@
 
 from __future__ import annotations
 
-import threading
 from typing import Any
 
 import pytest
 
-from client_bed import TIME_BOUNDS
 from fake_node import FakeNode, Peer
-from keeper_bed import KEPT_MS, LONG_MS, SHORT_MS, Gateway, outlast, wait_for
-from tenure import Client, InvalidError, Keeper, Kind, UnknownError, now_ns
+from keeper_bed import LONG_MS, Gateway, wait_for
+from tenure import Client, InvalidError, Keeper, Kind, UnknownError
 from tenure._internal.keeper import teardown as core
 
 DEADLINE_MS = 20_000  # for hangs
-
-
-def test_it_keeps_everybody_out_until_it_ends(gateway: Gateway) -> None:
-    with gateway.client.teardown("box", ttl_ms=KEPT_MS) as teardown:
-        assert teardown.ok and teardown.holds()
-        outlast(KEPT_MS)
-        assert gateway.claimed_by_other("box") is Kind.HELD
-        assert teardown.holds()
-    assert not teardown.holds()
-    assert gateway.claimed_by_other("box") is Kind.GRANTED
-    assert teardown.end()
 
 
 def test_it_ends_when_the_stop_fails(gateway: Gateway) -> None:
@@ -78,13 +65,6 @@ def test_what_may_have_been_claimed_stays_unknown(fake: FakeNode) -> None:
         client.teardown("box", ttl_ms=LONG_MS)
 
 
-def test_a_node_that_breaks_each_connection_is_not_flooded(fake: FakeNode) -> None:
-    fake.on_request = lambda *_: False
-    with Client(fake.path) as client, pytest.raises(UnknownError):
-        client.teardown("box", ttl_ms=LONG_MS, deadline_ms=1000)
-    assert 1 < len(fake.requests) < 25
-
-
 @pytest.mark.parametrize("ending", ["teardown", "shutdown"])
 def test_a_release_that_was_not_answered_is_asked_again(fake: FakeNode, ending: str) -> None:
     def answer(peer: Peer, number: int, method: str, names: dict[str, Any]) -> object:
@@ -134,57 +114,12 @@ def test_a_gateway_lets_go_what_it_was_granted_unheard(fake: FakeNode, stops: bo
     assert ends[0] == ("claim" if stops else "release", 9)
 
 
-def test_a_refresh_that_fails_by_a_bug_is_not_the_last(
-    gateway: Gateway, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    reported: list[object] = []
-    monkeypatch.setattr(threading, "excepthook", lambda given: reported.append(given.exc_value))
-    heartbeat, failure = gateway.client._core.heartbeat, RuntimeError("a bug")
-
-    def fail_once(*given: Any, **names: Any) -> Any:
-        if not reported:
-            raise failure
-        return heartbeat(*given, **names)
-
-    monkeypatch.setattr(gateway.client._core, "heartbeat", fail_once)
-    with gateway.client.teardown("box", ttl_ms=KEPT_MS) as teardown:
-        outlast(KEPT_MS)
-        assert reported == [failure] and teardown.holds()
-        assert gateway.claimed_by_other("box") is Kind.HELD
-
-
-@pytest.mark.time_bound
-def test_a_refresh_that_was_not_answered_comes_again_soon(fake: FakeNode) -> None:
-    """And not a third of the TTL later, which two of them would not survive."""
-
-    def answer(peer: Peer, number: int, method: str, names: dict[str, Any]) -> object:
-        if len(fake.requests) in (2, 3):
-            return False
-        return peer.grant(number, outcome="RENEWED" if method == "heartbeat" else "GRANTED")
-
-    fake.on_request = answer
-    with Client(fake.path) as client:
-        began_ns = now_ns()
-        with client.teardown("box", ttl_ms=2 * KEPT_MS) as teardown:
-            wait_for(lambda: len(fake.requests) > 3, "it is asked again")
-            assert teardown.holds()
-            assert not TIME_BOUNDS or now_ns() - began_ns < 2 * KEPT_MS * 900_000
-
-
 def test_it_ends_in_time_where_the_node_is_gone(fake: FakeNode) -> None:
     with Client(fake.path) as client:
         teardown = client.teardown("box", ttl_ms=LONG_MS)
         fake.on_request = lambda peer, number, *_: peer.refuse(number, "UNAVAILABLE", "LIMIT")
         assert teardown.end(deadline_ms=50) is False
         assert not teardown.holds()
-
-
-def test_belief_ends_before_others_may_have_it(fake: FakeNode) -> None:
-    with Client(fake.path) as client:
-        teardown = client.teardown("box", ttl_ms=SHORT_MS)
-        fake.on_request = lambda peer, number, *_: peer.refuse(number, "UNAVAILABLE", "LIMIT")
-        wait_for(lambda: not teardown.holds(), "it can't be believed any more")
-        teardown.end(deadline_ms=50)
 
 
 @pytest.mark.parametrize("wrong", [{"ttl_ms": 9}, {"ttl_ms": LONG_MS, "deadline_ms": 60_001}])

@@ -7,10 +7,10 @@ import threading
 
 import pytest
 
-from client_bed import TIME_BOUNDS, Stopwatch, in_threads
-from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, Gateway, outlast, wait_for
+from client_bed import in_threads
+from keeper_bed import LONG_MS, WAIT_S
 from relay import Relay
-from tenure import Client, Keeper, Kind, UnknownError
+from tenure import Client, Kind, UnknownError
 
 SECOND = """
 import sys, tenure
@@ -88,34 +88,3 @@ def test_a_marker_that_may_be_anothers_is_not_taken(fake):
     with Client(fake.path, owner="me") as client, pytest.raises(UnknownError):
         client.teardown("box", ttl_ms=LONG_MS)
     assert [names.get("if_token") for *_, names in fake.requests] == [None, 7, 7]
-
-
-def test_a_stop_that_outlasts_the_shutdown_keeps_its_marker(relay, socket_path, ns):
-    seen = []
-
-    def stop(*_):
-        outlast(2 * KEPT_MS)
-        with Client(socket_path, namespace=ns) as peer:
-            seen.append(peer.claim("box", ttl_ms=LONG_MS).kind)
-
-    relay.delay_s = 0.015
-    with Gateway(relay.path, ns) as gateway:
-        gateway.claim("box", KEPT_MS)
-        gateway.client.shutdown(gateway.keeper, stop=stop, deadline_ms=KEPT_MS // 2)
-    assert seen == [Kind.HELD]
-
-
-@pytest.mark.time_bound
-def test_a_refresh_that_hangs_does_not_hold_up_the_shutdown(fake):
-    def stop(*_):
-        wait_for(lambda: "heartbeat" in fake.methods(), "the marker is refreshed")
-        watch.__enter__()
-
-    watch = Stopwatch()
-    fake.on_request = lambda peer, number, method, _: method == "heartbeat" or peer.grant(number)
-    with Client(fake.path) as client:
-        keeper = Keeper(client)
-        assert keeper.claim("box", ttl_ms=6000).ok  # a refresh may take 2 s
-        assert client.shutdown(keeper, stop=stop, deadline_ms=1500) == 1
-        watch.__exit__()
-    assert not TIME_BOUNDS or watch.ms < 1000

@@ -45,7 +45,8 @@ class Seen(NamedTuple):
 
 
 class Node(MemoryNode):
-    """Serves only in `step`. `fault` maps a request's method to a `Fault` or None."""
+    """Serves only in `step`. `fault` maps a request's method to None, a `Fault`, an error to answer
+    with, or the milliseconds for which the request is held up."""
 
     def __init__(self, world):
         super().__init__()
@@ -101,13 +102,21 @@ class Node(MemoryNode):
         fault = self.fault(method)
         if fault is None:
             super()._handle(connection, message)
-        elif fault is Fault.REFUSE:
-            error = answer.error_map(UnavailableError("refused", status="LIMIT"))
-            self._put(connection, [1, message[1], error, None], [])
+        elif isinstance(fault, int):
+            self._world.loop.call_later(fault / 1000, self._handle_late, connection, message)
+        elif fault is Fault.REFUSE or isinstance(fault, tenure.TenureError):
+            error = UnavailableError("refused", status="LIMIT") if fault is Fault.REFUSE else fault
+            self._put(connection, [1, message[1], answer.error_map(error), None], [])
         elif fault is not Fault.IGNORE:
             if fault is Fault.DROP_REPLY:
                 self._carry_out(connection, message)
             raise ConnectionResetError
+
+    def _handle_late(self, connection, message):
+        if connection in self._connections:
+            self._tick()
+            super()._handle(connection, message)
+            self._attend(connection, 0)
 
 
 class World(selectors.DefaultSelector):

@@ -79,12 +79,9 @@ class FairLease(LockLease):
             state = f"has {blocked.used} of {blocked.limit} in use"
         return f"{blocked.key!r} {state}, with {blocked.waiting} earlier in its queue"
 
-    async def _cancel_start(self, end_ns: int) -> None:
-        await self._runtime.finish(self._leave_queue(end_ns))
-
-    async def _leave_queue(self, end_ns: int) -> None:
+    async def _give_up(self, end_ns: int) -> None:
         """The owner is recycled only if it certainly has neither ticket nor lease."""
-        await self._release_unused(end_ns)
+        await super()._give_up(end_ns)
         if self._may_have_ticket and self._ended.is_ours:
             with contextlib.suppress(TenureError):  # The ticket then ends with its TTL.
                 await self._client.withdraw(

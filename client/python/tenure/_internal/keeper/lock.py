@@ -52,6 +52,7 @@ class LockLease(Held):
 
     _noun = "lock"
     _may_be_granted = False  # by an earlier claim than the one under way
+    _is_inherited = False  # The owner may have an earlier lock's lease, and no claim has told yet.
     _on_lost: Callable[[Any], object] | None = None
     _recall: Callable[[], bool] | None = None  # of a worker that begins late
     _kind: object  # Equal for the locks that may take over each other's lease.
@@ -180,7 +181,7 @@ class LockLease(Held):
         self, meta: bytes | None, wait_ms: int | None, length_ms: int | None
     ) -> None:
         called_ns = now_ns()
-        self.outcome = await self._ask(meta, wait_ms, length_ms)
+        self.outcome, self._is_inherited = await self._ask(meta, wait_ms, length_ms), False
         if self.outcome.ok:
             self._note_claim(called_ns, self.outcome)
 
@@ -222,15 +223,17 @@ class LockLease(Held):
             raise
 
     async def _cancel_start(self, end_ns: int) -> None:
-        if self.outcome.ok or self._may_be_granted:
-            await self._runtime.finish(self._release_unused(end_ns))
+        await self._runtime.finish(self._give_up(end_ns))
 
-    async def _release_unused(self, end_ns: int) -> None:
+    async def _give_up(self, end_ns: int) -> None:
         """Releases what may have been granted, by whichever token: the owner is ours alone."""
-        if (self.outcome.ok or self._may_be_granted) and self._ended.is_ours:
+        may_have_lease = self.outcome.ok or self._may_be_granted
+        if not self._ended.is_ours:
+            return
+        if may_have_lease:
             await self._release(self._renewer, end_ns, None)
-            if self._release_outcome is None:
-                self._client._lock_owners.give(self._owner, self._kind)
+        if (may_have_lease or self._is_inherited) and self._release_outcome is None:
+            self._client._lock_owners.give(self._owner, self._kind)
 
     def _bind_on_lost(self) -> Callable[[], object] | None:
         if self._on_lost is None:
@@ -393,7 +396,7 @@ class Lock:
         kind = (new_lease.args[1:], tuple(new_lease.keywords.values()), self._meta is None)
         earlier = owners.take_unreleased(kind)
         lease = new_lease(self._ttl_ms, earlier or owners.take(self._client.owner_id))
-        lease._kind, lease._may_be_granted = kind, earlier is not None
+        lease._kind, lease._is_inherited = kind, earlier is not None
         lease._on_lost, lease._wrap = self._on_lost, wrap
         acquisition = _Acquisition(lease, wrap(lease), stack, is_block)
         lease._watch_handle(acquisition.handle)
