@@ -208,6 +208,7 @@ tenure_library(node-resp SOURCES
     api/resp/task.c
     api/resp/task_transaction.c
     api/resp/transaction.c
+    api/resp/turns.c
     api/resp/core/lua_message.c
     api/resp/core/names.c
     api/resp/core/refusals.c

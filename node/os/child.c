@@ -8,12 +8,15 @@
 #include <spawn.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "fsm/base/check.h"
+
+#define LIBRARY_PATH "LD_LIBRARY_PATH"
 
 static void find_program(const char *program, char out_path[PATH_MAX]);
 static bool find_near(const char *file, const char *way, const char *program,
@@ -99,13 +102,26 @@ static bool find_near(const char *file, const char *way, const char *program,
 
 static int spawn_program(char *const argv[], int fd, pid_t *out_pid)
 {
-    sigset_t none;
+    char libraries[PATH_MAX + sizeof LIBRARY_PATH];
+    const char *library_path = secure_getenv(LIBRARY_PATH);
+    bool has_path = library_path != NULL &&
+                    snprintf(libraries, sizeof libraries, "%s=%s", LIBRARY_PATH, library_path) <
+                        (int)sizeof libraries;
+    char *const environment[] = {has_path ? libraries : NULL, NULL};
+
+    /* A signal to the node's process group or service is meant for the node. The child exits when
+     * its socket closes. */
+    static const int node_signals[] = {SIGHUP, SIGINT, SIGTERM, SIGUSR1, SIGUSR2};
+    sigset_t blocked;
     sigset_t all;
     posix_spawnattr_t attributes;
     posix_spawn_file_actions_t actions;
-    CHECK(sigemptyset(&none) == 0 && sigfillset(&all) == 0);
+    CHECK(sigemptyset(&blocked) == 0 && sigfillset(&all) == 0);
+    for (size_t i = 0; i < sizeof node_signals / sizeof node_signals[0]; i++) {
+        CHECK(sigaddset(&blocked, node_signals[i]) == 0);
+    }
     CHECK(posix_spawnattr_init(&attributes) == 0 &&
-          posix_spawnattr_setsigmask(&attributes, &none) == 0 &&
+          posix_spawnattr_setsigmask(&attributes, &blocked) == 0 &&
           posix_spawnattr_setsigdefault(&attributes, &all) == 0 &&
           posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF) ==
               0);
@@ -115,7 +131,10 @@ static int spawn_program(char *const argv[], int fd, pid_t *out_pid)
         error = posix_spawn_file_actions_addclosefrom_np(&actions, STDIN_FILENO + 1);
     }
     if (error == 0) {
-        error = posix_spawn(out_pid, argv[0], &actions, &attributes, argv, (char *const[]){NULL});
+        error = posix_spawn_file_actions_adddup2(&actions, STDIN_FILENO, STDERR_FILENO);
+    }
+    if (error == 0) {
+        error = posix_spawn(out_pid, argv[0], &actions, &attributes, argv, environment);
     }
     (void)posix_spawn_file_actions_destroy(&actions);
     (void)posix_spawnattr_destroy(&attributes);

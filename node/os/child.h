@@ -1,6 +1,7 @@
-/* Runs a helper program of Tenure's as a child process. The child inherits no memory, environment
- * or descriptor; its standard input is a socket to the node. No signal handler is installed, so an
- * embedded node does not disturb its host. */
+/* Runs a helper program of Tenure's as a child process. The child inherits no memory or descriptor,
+ * and of the environment only LD_LIBRARY_PATH. Its standard input and error are a socket to the
+ * node, which so learns why the loader has failed. No signal handler is installed, so an embedded
+ * node does not disturb its host. */
 #ifndef NODE_OS_CHILD_H_
 #define NODE_OS_CHILD_H_
 

@@ -237,8 +237,11 @@ def check_process(node, wire):
         with open(f"/proc/{pid}/status", encoding="ascii") as status, \
                 open(f"/proc/{pid}/environ", "rb") as environment:
             check("Seccomp:\t2" in status.read(), "the process has no filter")
-            check(environment.read() == b"", "the process has an environment")
-        check(os.listdir(f"/proc/{pid}/fd") == ["0"], "the process has further descriptors")
+            check(all(line.startswith(b"LD_LIBRARY_PATH=")
+                      for line in environment.read().split(b"\0")[:-1]),
+                  "the process has an environment")
+        files = {os.readlink(f"/proc/{pid}/fd/{fd}") for fd in os.listdir(f"/proc/{pid}/fd")}
+        check(len(files) == 1, f"the process has more than its socket: {files}")
     node.kill()
     wait_until(lambda: not any(map(is_running, pids)), "the processes end with their node")
 
@@ -280,3 +283,26 @@ def case_redis_script_limits():
             check_process(node, wire)
         check_without_program(cluster, node)
     return f"{len(REFUSED)} refusals and {len(UNBOUNDED)} limits changed nothing"
+
+
+def case_redis_script_process():
+    """Signals for the node spare its Lua process, which finds libraries as the node does."""
+    with redis_cluster(1) as cluster:
+        node = cluster.nodes[0]
+        await_port(node.redis_port)
+        with Wire(node.redis_port) as wire:
+            wait_until(lambda: wire.ask("EVAL", "return 1", 0) == 1, "a script runs")
+            pids = lua_pids(node)
+            for signal_number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+                os.kill(pids[0], signal_number)
+                check(patiently(wire, "EVAL", "return 2", 0) == 2 and pids[0] in lua_pids(node),
+                      f"{signal_number.name} has ended the process")
+        with open(f"/proc/{pids[0]}/maps", encoding="utf-8") as maps:
+            check("liblua5.1.so.0" in maps.read(), "the library has another name")
+        with open(os.path.join(cluster.folder, "liblua5.1.so.0"), "wb"):
+            pass
+        node.kill()
+        node.environment = dict(os.environ, LD_LIBRARY_PATH=cluster.folder)
+        cluster.restart(node)
+        wait_until(lambda: "liblua5.1.so.0: file too short" in node.tail(200),
+                   "the log has the loader's error")

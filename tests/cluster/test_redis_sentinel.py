@@ -8,7 +8,7 @@ import pytest
 
 from harness import check, free_port, wait_until
 from lock_clients import LockClient, available
-from redis_port import Error, Wire, encode, is_error, redis_cluster, redis_server
+from redis_port import Error, Wire, await_port, encode, is_error, redis_cluster, redis_server
 from test_redis_guards import make_certificate, tls_option, write
 
 PASSWORD = "a-password-for-these-locks"
@@ -44,7 +44,7 @@ def insist(client, verb):
 
 
 def check_listeners(victim, other):
-    """Kills the victim. Jedis and Lettuce wait to be told of the next master."""
+    """Kills the victim. These clients wait to be told of the next master."""
     with logged_in(other) as jedis, logged_in(other) as lettuce:
         jedis.ask(*WHERE)
         jedis.ask("SUBSCRIBE", "+switch-master")
@@ -151,6 +151,29 @@ def has_ipv6():
     with contextlib.suppress(OSError), socket.create_server(("::1", 0), family=socket.AF_INET6):
         return True
     return False
+
+
+def case_redis_sentinel_listeners():
+    """A node that nobody has asked for a master tells each kind of listener of a frozen one."""
+    rueidis = ["+sentinel", "+slave", "-sdown", "+sdown", "+switch-master", "+reboot"]
+    node_redis = ["switch-master", "[-+]sdown", "+slave", "+sentinel", "[-+]odown",
+                  "+slave-reconf-done"]
+    listeners = {"ioredis": (["SUBSCRIBE", "+switch-master"], [b"message"]),
+                 "rueidis": (["SUBSCRIBE", *rueidis], [b"message"]),
+                 "node-redis": (["PSUBSCRIBE", *node_redis], [b"pmessage", b"switch-master"])}
+    with redis_cluster(3) as cluster, contextlib.ExitStack() as stack:
+        node, frozen = cluster.leader(), cluster.followers()[0]
+        await_port(node.redis_port)
+        wires = {name: stack.enter_context(Wire(node.redis_port, timeout_s=30.0))
+                 for name in listeners}
+        for name, (words, _) in listeners.items():
+            counts = [wires[name].ask(*words)[2], *(wires[name].reply()[2] for _ in words[2:])]
+            check(counts == list(range(1, len(words))), f"{name} subscribes: {counts}")
+        frozen.pause()
+        for name, (_, head) in listeners.items():
+            said = wires[name].reply()
+            check(said == [*head, b"+switch-master",
+                           b" ".join([b"mymaster", *address_of(node) * 2])], f"{name}: {said}")
 
 
 def case_redis_sentinel_replies():

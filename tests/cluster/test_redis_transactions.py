@@ -193,3 +193,29 @@ def case_redis_lost_updates(rounds):
             list(pool.map(count_up, ports * 2, [rounds] * 6))
             total = int(wire.ask("GET", "counter"))
             check(total == 6 * rounds, f"{6 * rounds} additions made {total}")
+
+
+def case_redis_hot_key():
+    """100 clients poll one lock with SETNX and EXPIRE in a transaction, at one node or at three."""
+    def poll(port):
+        with Wire(port, timeout_s=60.0) as wire:
+            replies = []
+            for _ in range(10):
+                for words in (["MULTI"], ["SETNX", "hot", "mine"], ["EXPIRE", "hot", 600]):
+                    wire.ask(*words)
+                replies.append(wire.ask("EXEC"))
+                time.sleep(0.01)
+            return replies
+
+    with redis_cluster(3) as cluster, concurrent.futures.ThreadPoolExecutor(100) as pool:
+        ports = [node.redis_port for node in cluster.nodes]
+        for port in ports:
+            await_port(port)
+        for used in (ports[:1], ports):
+            replies = sum(pool.map(poll, [used[i % len(used)] for i in range(100)]), [])
+            errors = [reply for reply in replies if isinstance(reply, Error)]
+            check(not errors, f"{len(errors)} errors at {len(used)} nodes: {set(errors)}")
+            check(replies.count([1, 1]) == 1 and replies.count([0, 1]) == len(replies) - 1,
+                  f"{replies.count([1, 1])} clients got the lock")
+            with Wire(ports[0]) as wire:
+                check(wire.ask("DEL", "hot") == 1, "the lock is gone")

@@ -12,6 +12,7 @@
 
 #include "node/api/front_end.h"
 #include "node/api/resp/session.h"
+#include "node/api/resp/turns.h"
 #include "node/net/tls/server_tls.h"
 
 struct client {
@@ -24,6 +25,7 @@ struct client {
     bool revoked;     /* its token was revoked, so it must log in again or be closed */
     struct dispatch_call call;
     struct lua_job job;
+    struct resp_turn turn;
 
     /* The digest of the client's last script if that exceeded even the large budget. The same
      * script then skips the small one, where it would hold up others or crash the process again. */
@@ -52,6 +54,8 @@ static void on_refused(void *ctx);
 static void on_listening(void *ctx);
 static size_t on_bytes(struct port_client *base, struct slice bytes);
 static void advance(struct client *client);
+static enum resp_next run_session(struct client *client, uint64_t now_ns);
+static void end_turn(struct client *client);
 static enum status log_in(struct resp_caller *session_caller, const struct resp_login *given);
 static void on_login(struct login *login);
 static void on_policy_change(struct access_listener *listener);
@@ -88,6 +92,7 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
         .on_listening = on_listening,
     };
     list_init(&clients->dirty);
+    list_init(&clients->turns);
     clients->shared->log_in = log_in;
     clients->shared->on_refusal = on_refusal;
     clients->shared->table.may_read = may_read;
@@ -136,7 +141,7 @@ void resp_clients_announce(struct resp_clients *clients)
     const struct list *all = port_clients(clients->port);
     for (struct list *link = all->next; link != all; link = link->next) {
         struct client *client = CONTAINER_OF(link, struct client, base.link);
-        if (client->session.caller.sentinel.channels != 0 && client->next != RESP_NEXT_END) {
+        if (client->session.caller.sentinel.count > 0 && client->next != RESP_NEXT_END) {
             resp_announce_master(&client->session.caller);
             mark_dirty(client);
         }
@@ -181,6 +186,7 @@ static bool on_open(void *ctx, struct port_client *base)
     struct client *client = CONTAINER_OF(base, struct client, base);
     client->clients = clients;
     list_init(&client->dirty_link);
+    resp_turn_init(&client->turn);
     uv_os_fd_t fd = -1;
     (void)uv_fileno((const uv_handle_t *)conn_stream(base->conn), &fd);
     access_caller_init(&client->caller, CALLER_REDIS, fd);
@@ -222,7 +228,7 @@ static void advance(struct client *client)
 {
     uint64_t now_ns = loop_now_ns(client->clients->config->loop);
     struct resp_session *session = &client->session;
-    while ((client->next = resp_session_run(session, now_ns)) == RESP_NEXT_ASK) {
+    while ((client->next = run_session(client, now_ns)) == RESP_NEXT_ASK) {
         const char *detail = NULL;
         enum status st = submit_request(client, now_ns, &detail);
         if (st == STATUS_OK) {
@@ -238,6 +244,33 @@ static void advance(struct client *client)
     client->base.input_ended = client->base.input_ended || client->next == RESP_NEXT_END;
     if (session->caller.writer.bytes.len > 0 || client->base.input_ended) {
         mark_dirty(client);
+    }
+}
+
+/* Runs the session, and holds its request back while another transaction has the key's turn. */
+static enum resp_next run_session(struct client *client, uint64_t now_ns)
+{
+    struct resp_task *task = &client->session.task;
+    if (!client->session.asking) {
+        end_turn(client);
+    }
+    enum resp_next next = resp_session_run(&client->session, now_ns);
+    if (next != RESP_NEXT_ASK || task->action.verb != RESP_VERB_TRANSACTION ||
+        resp_turn_take(&client->turn, &client->clients->turns, resp_task_key_hash(task),
+                       task->attempts > 0)) {
+        return next;
+    }
+    resp_task_read_again(task);
+    return RESP_NEXT_TURN;
+}
+
+/* The next client resumes in flush_client(), so that a long queue does not deepen the stack. */
+static void end_turn(struct client *client)
+{
+    struct resp_turn *next = resp_turn_end(&client->turn, &client->clients->turns);
+    if (next != NULL) {
+        mark_dirty(CONTAINER_OF(next, struct client, turn));
+        loop_turn_again(client->clients->config->loop);
     }
 }
 
@@ -447,8 +480,8 @@ static void write_together(struct resp_clients *clients)
 }
 
 /* Writes the client's replies, and closes the connection if it has finished. A session that was
- * paused for a full output buffer resumes here; its next request is dispatched in the next loop
- * turn. */
+ * paused for a full output buffer or for its key's turn resumes here; its next request is
+ * dispatched in the next loop turn. */
 static void flush_client(struct client *client)
 {
     struct resp_clients *clients = client->clients;
@@ -471,7 +504,8 @@ static void flush_client(struct client *client)
         port_client_drop(&client->base, client->session.fault);
     } else if (written && client->next == RESP_NEXT_END) {
         port_client_close(&client->base);
-    } else if (written && client->next == RESP_NEXT_WRITE) {
+    } else if ((written && client->next == RESP_NEXT_WRITE) ||
+               (client->next == RESP_NEXT_TURN && resp_turn_is_due(&client->turn))) {
         advance(client);
         bound_input(client);
         loop_turn_again(clients->config->loop);
@@ -532,6 +566,7 @@ static void on_closing(struct port_client *base)
         lua_pool_cancel(&client->job);
     }
     access_login_cancel(&client->login);
+    end_turn(client);
     client->next = RESP_NEXT_END;
     list_remove(&client->dirty_link);
 }

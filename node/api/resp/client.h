@@ -28,6 +28,8 @@ struct resp_clients {
     /* Clients to write replies to, resume or close at the end of this turn of the event loop. */
     struct list dirty;
 
+    struct list turns; /* the head of each contended key's queue (turns.h) */
+
     size_t input_cap; /* bytes that all sessions keep for their input and transactions */
 };
 

@@ -213,7 +213,7 @@ static void fail_start(struct worker *worker, struct slice why)
 {
     bool is_news = worker->why[0] == '\0';
     (void)snprintf(worker->why, sizeof worker->why, PROGRAM " cannot start: %.*s",
-                   (int)min_u64(why.len, WHY_LEN / 2), (const char *)why.base);
+                   (int)min_u64(why.len, WHY_LEN - 32), (const char *)why.base);
     if (is_news) {
         LOG_EVENT(worker->pool->log, LOG_LEVEL_WARN, "redis_lua_unavailable",
                   log_text("why", worker->why));
@@ -261,6 +261,8 @@ static size_t on_bytes(void *ctx, struct slice bytes)
         }
         if (verdict == RESP_VERDICT_WHOLE) {
             receive(worker, &message);
+        } else if (!worker->ready && bytes.base[bytes.len - 1] == '\n') {
+            fail_start(worker, slice_from(bytes.base, bytes.len - 1)); /* the loader's error */
         } else {
             lose_worker(worker, "its messages are malformed, or of another release",
                         LUA_KIND_EXHAUSTED);

@@ -1,33 +1,37 @@
-/* Tenure has no messages of programs. It accepts a subscription only to the channels on which
- * client libraries listen for a change of the master, and refuses any other, so that no program
- * waits for a message that cannot come. */
+/* Tenure has no messages of programs. It accepts a subscription only to the channels of a real
+ * sentinel, and refuses any other, so that no program waits for a message that cannot come. */
 #include "node/api/resp/sentinel.h"
 
 #include <stdio.h>
 
 #include "node/api/resp/commands.h"
+#include "node/api/resp/scan.h"
 
 #define DEFAULT_NAME "mymaster" /* as in Redis's sample sentinel.conf */
 
-/* The channels, in the order of their bits in `struct resp_sentinel`. Only the first is a
- * pattern. */
+#define SWITCH_CHANNEL "+switch-master"
+
+/* Nearly all channels of a sentinel begin with + or -, and any such name is accepted. Other names
+ * and patterns must match one of these. */
 static const char *const channels[] = {
-    "*",
-    "+switch-master",
-    "+replica-reconf-done",
-    "+slave-reconf-done",
+    SWITCH_CHANNEL,
+    "+sdown",
+    "+odown",
     "+sentinel",
     "+slave",
-    "+sdown",
-    "-sdown",
-    "+odown",
-    "-odown",
+    "+failover-end",
+    "no-good-slave",
+    "selected-slave",
+    "failover-end-for-timeout",
+    "failover-state-send-slaveof-noone",
+    "__sentinel__:hello",
     "__Booksleeve_MasterChanged", /* StackExchange.Redis subscribes to it at every server */
 };
 
-#define CHANNEL_COUNT (sizeof channels / sizeof channels[0])
-#define PATTERN_BIT   1u
-#define SWITCH_BIT    2u
+struct subscription {
+    bool is_pattern;
+    struct slice name;
+};
 
 static struct slice listed_names(const struct resp_caller *caller)
 {
@@ -141,97 +145,152 @@ void resp_sentinel(struct resp_caller *caller, const struct slice *args, uint32_
     }
 }
 
-/* Returns the bit of the channel with this name if it is among the bits `among`, and else 0. */
-static uint32_t channel_bit(struct slice name, uint32_t among)
+/* Reads the subscription at the offset *at, and moves that on. Returns false after the last. */
+static bool next_subscription(const struct resp_sentinel *sentinel, size_t *at,
+                              struct subscription *out_subscription)
 {
-    for (uint32_t i = 0; i < CHANNEL_COUNT; i++) {
-        if (slice_equal(name, slice_text(channels[i]))) {
-            return 1u << i & among;
-        }
+    if (*at == sentinel->subscriptions.len) {
+        return false;
     }
-    return 0;
+    const uint8_t *entry = sentinel->subscriptions.base + *at;
+    *out_subscription = (struct subscription){entry[0] != 0, slice_from(entry + 2, entry[1])};
+    *at += 2u + entry[1];
+    return true;
 }
 
-/* Confirms a change of the subscriptions. `channel` is NULL if there was none to end. */
-static void confirm(struct resp_caller *caller, const char *verb, const struct slice *channel)
+/* Returns true if the subscription gets the channel's messages. The sign may be missing, as it is
+ * in Redis's manual and in node-redis. */
+static bool covers(struct subscription subscription, const char *channel)
 {
-    struct resp_writer *writer = &caller->writer;
+    bool (*matches)(struct slice, struct slice) =
+        subscription.is_pattern ? resp_pattern_matches : slice_equal;
+    return matches(subscription.name, slice_text(channel)) ||
+           (channel[0] == '+' && matches(subscription.name, slice_text(channel + 1)));
+}
+
+static bool is_offered(struct subscription subscription)
+{
+    struct slice name = subscription.name;
+    if (name.len == 0 || name.len > UINT8_MAX) {
+        return false;
+    }
+    bool offered = name.base[0] == '+' || name.base[0] == '-';
+    for (size_t i = 0; !offered && i < sizeof channels / sizeof channels[0]; i++) {
+        offered = covers(subscription, channels[i]);
+    }
+    return offered;
+}
+
+/* Ends the subscription if the client has it. */
+static void forget(struct resp_sentinel *sentinel, struct subscription ended)
+{
+    struct buf *all = &sentinel->subscriptions;
+    struct subscription each;
+    for (size_t at = 0, end = 0; next_subscription(sentinel, &end, &each); at = end) {
+        if (each.is_pattern == ended.is_pattern && slice_equal(each.name, ended.name)) {
+            memmove(all->base + at, all->base + end, all->len - end);
+            all->len -= end - at;
+            sentinel->count--;
+            return;
+        }
+    }
+}
+
+/* Confirms a change that leaves `count` subscriptions. `name` is NULL if there was none to end. */
+static void confirm(struct resp_writer *writer, const char *verb, const struct slice *name,
+                    uint32_t count)
+{
     resp_put_push(writer, 3);
     resp_put_bulk(writer, slice_text(verb));
-    if (channel != NULL) {
-        resp_put_bulk(writer, *channel);
+    if (name != NULL) {
+        resp_put_bulk(writer, *name);
     } else {
         resp_put_nil(writer);
     }
-    resp_put_integer(writer, __builtin_popcount(caller->sentinel.channels));
+    resp_put_integer(writer, count);
 }
 
 static void subscribe(struct resp_caller *caller, const struct slice *args, uint32_t count,
-                      uint32_t among)
+                      bool is_pattern)
 {
+    struct resp_sentinel *sentinel = &caller->sentinel;
+    size_t len = sentinel->subscriptions.len;
     for (uint32_t i = 0; i < count; i++) {
-        if (channel_bit(args[i], among) == 0) {
+        len += 2 + args[i].len;
+        if (!is_offered((struct subscription){is_pattern, args[i]})) {
             resp_put_error(&caller->writer, "INVALID Tenure carries no messages: only Sentinel's "
                                             "channels, such as +switch-master, are offered");
             return;
         }
     }
-    if (among == PATTERN_BIT) {
-        caller->shared->sentinel.in_use = true; /* Lettuce asks only one of its sentinels */
+    if (len > RESP_SUBSCRIPTIONS_LEN_MAX) {
+        resp_put_error(&caller->writer, "INVALID a connection's channels have at most %u bytes",
+                       RESP_SUBSCRIPTIONS_LEN_MAX);
+        return;
     }
     for (uint32_t i = 0; i < count; i++) {
-        caller->sentinel.channels |= channel_bit(args[i], among);
-        confirm(caller, among == PATTERN_BIT ? "psubscribe" : "subscribe", &args[i]);
+        struct subscription added = {is_pattern, args[i]};
+        forget(sentinel, added);
+        buf_append(&sentinel->subscriptions, (uint8_t[]){is_pattern, (uint8_t)args[i].len}, 2);
+        buf_append(&sentinel->subscriptions, args[i].base, args[i].len);
+        confirm(&caller->writer, is_pattern ? "psubscribe" : "subscribe", &args[i],
+                ++sentinel->count);
+        /* ioredis and Lettuce listen to all their sentinels, but ask only one. */
+        caller->shared->sentinel.in_use |= covers(added, SWITCH_CHANNEL);
     }
 }
 
 static void unsubscribe(struct resp_caller *caller, const struct slice *args, uint32_t count,
-                        uint32_t among)
+                        bool is_pattern)
 {
-    const char *verb = among == PATTERN_BIT ? "punsubscribe" : "unsubscribe";
-    uint32_t *subscribed = &caller->sentinel.channels;
-    if (count == 0 && (*subscribed & among) == 0) {
-        confirm(caller, verb, NULL);
+    struct resp_sentinel *sentinel = &caller->sentinel;
+    const char *verb = is_pattern ? "punsubscribe" : "unsubscribe";
+    uint32_t count_before = sentinel->count;
+    struct subscription each;
+    for (size_t at = 0; count == 0 && next_subscription(sentinel, &at, &each);) {
+        if (each.is_pattern == is_pattern) {
+            confirm(&caller->writer, verb, &each.name, sentinel->count - 1);
+            forget(sentinel, each);
+            at = 0;
+        }
     }
-    while (count == 0 && (*subscribed & among) != 0) {
-        struct slice name = slice_text(channels[__builtin_ctz(*subscribed & among)]);
-        *subscribed &= ~channel_bit(name, among);
-        confirm(caller, verb, &name);
+    if (count == 0 && sentinel->count == count_before) {
+        confirm(&caller->writer, verb, NULL, sentinel->count);
     }
     for (uint32_t i = 0; i < count; i++) {
-        *subscribed &= ~channel_bit(args[i], among);
-        confirm(caller, verb, &args[i]);
+        forget(sentinel, (struct subscription){is_pattern, args[i]});
+        confirm(&caller->writer, verb, &args[i], sentinel->count);
     }
 }
 
 void resp_subscribe(struct resp_caller *caller, const struct slice *args, uint32_t count)
 {
-    subscribe(caller, args, count, ~PATTERN_BIT);
+    subscribe(caller, args, count, false);
 }
 
 void resp_psubscribe(struct resp_caller *caller, const struct slice *args, uint32_t count)
 {
-    subscribe(caller, args, count, PATTERN_BIT);
+    subscribe(caller, args, count, true);
 }
 
 void resp_unsubscribe(struct resp_caller *caller, const struct slice *args, uint32_t count)
 {
-    unsubscribe(caller, args, count, ~PATTERN_BIT);
+    unsubscribe(caller, args, count, false);
 }
 
 void resp_punsubscribe(struct resp_caller *caller, const struct slice *args, uint32_t count)
 {
-    unsubscribe(caller, args, count, PATTERN_BIT);
+    unsubscribe(caller, args, count, true);
 }
 
 bool resp_only_listens(const struct resp_caller *caller)
 {
-    return caller->sentinel.channels != 0 && !caller->writer.resp3;
+    return caller->sentinel.count > 0 && !caller->writer.resp3;
 }
 
 /* Writes a +switch-master message. The node does not know the client's old master, and clients do
  * not use that part, so the message has the new one twice. */
-static void put_switch(struct resp_caller *caller, struct slice name, bool by_pattern)
+static void put_switch(struct resp_caller *caller, struct slice name, struct subscription by)
 {
     struct resp_writer *writer = &caller->writer;
     struct resp_master master;
@@ -241,24 +300,29 @@ static void put_switch(struct resp_caller *caller, struct slice name, bool by_pa
     char text[RESP_MASTER_NAME_LEN_MAX + 2 * (ENDPOINT_TEXT_LEN_MAX + 1) + 1];
     (void)snprintf(text, sizeof text, "%.*s %s %u %s %u", (int)name.len, (const char *)name.base,
                    master.host, master.port, master.host, master.port);
-    resp_put_push(writer, by_pattern ? 4 : 3);
-    resp_put_bulk(writer, slice_text(by_pattern ? "pmessage" : "message"));
-    if (by_pattern) {
-        resp_put_bulk(writer, slice_text("*"));
+    resp_put_push(writer, by.is_pattern ? 4 : 3);
+    resp_put_bulk(writer, slice_text(by.is_pattern ? "pmessage" : "message"));
+    if (by.is_pattern) {
+        resp_put_bulk(writer, by.name);
     }
-    resp_put_bulk(writer, slice_text("+switch-master"));
+    resp_put_bulk(writer, by.is_pattern ? slice_text(SWITCH_CHANNEL) : by.name);
     resp_put_bulk(writer, slice_text(text));
 }
 
 void resp_announce_master(struct resp_caller *caller)
 {
     const struct resp_sentinel *sentinel = &caller->sentinel;
-    if ((sentinel->channels & SWITCH_BIT) != 0 && sentinel->name_len > 0) {
-        put_switch(caller, slice_from(sentinel->name, sentinel->name_len), false);
-    }
-    if ((sentinel->channels & PATTERN_BIT) != 0) {
+    struct subscription each;
+    for (size_t at = 0; next_subscription(sentinel, &at, &each);) {
+        if (!covers(each, SWITCH_CHANNEL)) {
+            continue;
+        }
+        if (!each.is_pattern && sentinel->name_len > 0) {
+            put_switch(caller, slice_from(sentinel->name, sentinel->name_len), each);
+            continue;
+        }
         for (struct slice rest = listed_names(caller); rest.len > 0;) {
-            put_switch(caller, take_name(&rest), true);
+            put_switch(caller, take_name(&rest), each);
         }
     }
 }

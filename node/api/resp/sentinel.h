@@ -12,7 +12,8 @@
 #include "node/api/resp/core/wire.h"
 #include "node/os/endpoint.h"
 
-#define RESP_MASTER_NAME_LEN_MAX 128u
+#define RESP_MASTER_NAME_LEN_MAX   128u
+#define RESP_SUBSCRIPTIONS_LEN_MAX 2048u /* enough for all channels of a real sentinel */
 
 struct resp_caller;
 
@@ -31,11 +32,15 @@ enum resp_use {
     RESP_USE_SENTINEL, /* the client has asked for the list of masters */
 };
 
-/* The Sentinel state of one connection. It starts zeroed. */
+/* The Sentinel state of one connection. */
 struct resp_sentinel {
     enum resp_use use;
-    bool has_asked;    /* the client has asked for a master */
-    uint32_t channels; /* a bit for each channel that the client has subscribed to */
+    bool has_asked; /* the client has asked for a master */
+    uint32_t count; /* of its subscriptions */
+
+    /* For each subscription: a byte that is 1 for a pattern, the length of the name, the name. */
+    struct buf subscriptions;
+
     uint32_t name_len;
     uint8_t name[RESP_MASTER_NAME_LEN_MAX]; /* the master whose address the client last asked for */
 };
@@ -62,9 +67,8 @@ void resp_punsubscribe(struct resp_caller *caller, const struct slice *args, uin
 /* Returns true if the connection has a subscription in RESP2, which forbids most commands. */
 bool resp_only_listens(const struct resp_caller *caller);
 
-/* Writes a +switch-master message that names this node, if the client depends on such messages.
- * Jedis and Lettuce's MasterReplica do: they do not ask again when their master fails. Other
- * subscribers get none, since some would drop a working connection for it. */
+/* Writes a +switch-master message that names this node, for each subscription that covers it. Many
+ * clients do not ask again when their master hangs, and would keep a lock that has expired. */
 void resp_announce_master(struct resp_caller *caller);
 
 #endif

@@ -18,6 +18,7 @@ void resp_session_init(struct resp_session *session, struct resp_shared *shared,
     resp_task_init(&session->task);
     session->caller.transaction = &session->task.transaction;
     buf_init(&session->caller.eval.command, RESP_COMMAND_LEN_MAX);
+    buf_init(&session->caller.sentinel.subscriptions, RESP_SUBSCRIPTIONS_LEN_MAX);
     buf_init(&session->input, SIZE_MAX / 2);
     buf_init(&session->caller.writer.bytes, SIZE_MAX / 2);
 }
@@ -26,6 +27,7 @@ void resp_session_deinit(struct resp_session *session)
 {
     resp_task_deinit(&session->task);
     buf_deinit(&session->caller.eval.command);
+    buf_deinit(&session->caller.sentinel.subscriptions);
     buf_deinit(&session->input);
     buf_deinit(&session->caller.writer.bytes);
 }

@@ -30,6 +30,7 @@ enum resp_next {
      * pass the answer to resp_session_ran(). */
     RESP_NEXT_LUA,
 
+    RESP_NEXT_TURN,  /* set by the caller: the request waits for its key's turn (turns.h) */
     RESP_NEXT_LOGIN, /* a login has to wait: run again when its verdict is there */
     RESP_NEXT_WRITE, /* the output buffer is full: write it before running again */
     RESP_NEXT_END,   /* write the remaining output, then close the connection */

@@ -59,7 +59,6 @@ static void put_held(struct resp_task *task, struct slice holder, struct resp_wr
 static void put_styled(enum resp_style style, int64_t number, struct resp_writer *writer);
 static void put_failure(const struct proto_reply *reply, struct resp_writer *writer);
 static struct slice keep_in(uint8_t *room, struct slice bytes);
-static uint64_t key_hash(const struct resp_task *task);
 static bool is_acquiring(enum resp_verb verb);
 static bool is_deerflow(enum resp_verb verb);
 
@@ -212,7 +211,7 @@ static bool begin_scan(struct resp_task *task, const struct resp_table *table,
  * although a follower's may still show a lock that was just released, and a spare has none. */
 static bool seems_held(const struct resp_task *task, const struct resp_table *table)
 {
-    uint64_t hash = key_hash(task);
+    uint64_t hash = resp_task_key_hash(task);
     if (hash == task->refused_hash || hash == task->released_hash) {
         return hash == task->refused_hash;
     }
@@ -292,7 +291,7 @@ static bool step_write(struct resp_task *task, const struct outcome *outcome,
     const struct resp_action *action = &task->action;
     switch (outcome->kind) {
     case OUTCOME_KIND_RELEASED:
-        task->released_hash = key_hash(task);
+        task->released_hash = resp_task_key_hash(task);
         task->refused_hash = 0;
         put_styled(action->style, 1, writer);
         return false;
@@ -397,7 +396,7 @@ static void put_page(const struct resp_action *action, struct resp_table *table,
 static void put_held(struct resp_task *task, struct slice holder, struct resp_writer *writer)
 {
     const struct resp_action *action = &task->action;
-    task->refused_hash = key_hash(task);
+    task->refused_hash = resp_task_key_hash(task);
     if (action->token_len > 0 &&
         slice_starts_with(holder, slice_from(action->value.base, action->token_len))) {
         resp_put_error(writer, "INVALID the lock is held with this token and other metadata: "
@@ -452,7 +451,7 @@ static struct slice keep_in(uint8_t *room, struct slice bytes)
     return slice_from(room, bytes.len);
 }
 
-static uint64_t key_hash(const struct resp_task *task)
+uint64_t resp_task_key_hash(const struct resp_task *task)
 {
     return hash64(task->action.database, task->action.key.base, task->action.key.len);
 }

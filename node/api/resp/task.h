@@ -19,8 +19,9 @@
 #include "node/api/resp/draft.h"
 #include "node/api/resp/scan.h"
 
-/* How often a transaction runs again because another client changed its key meanwhile. */
-#define RESP_ATTEMPTS_MAX 32u
+/* How often a transaction runs again because a client of another node changed its key meanwhile.
+ * The deadline of the command usually comes first. */
+#define RESP_ATTEMPTS_MAX 1024u
 
 enum resp_verb {
     RESP_VERB_GET,
@@ -150,6 +151,12 @@ bool resp_task_step(struct resp_task *task, struct resp_table *table,
 /* Likewise continues a command that has set `wants_lua` with the answer to its job. */
 bool resp_task_ran(struct resp_task *task, struct resp_table *table,
                    const struct lua_message *answer, struct resp_writer *writer);
+
+/* Replaces the request of a transaction that has to wait with a read, since its key will change. */
+void resp_task_read_again(struct resp_task *task);
+
+/* Returns a hash of the command's database and key. */
+uint64_t resp_task_key_hash(const struct resp_task *task);
 
 /* Returns the role that the command needs beyond that of its request's method, or 0. DEL and
  * DeerFlow's scripts end other clients' locks. */

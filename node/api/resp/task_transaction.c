@@ -80,6 +80,12 @@ bool resp_attempt_ran(struct resp_task *task, struct resp_table *table,
     return false;
 }
 
+void resp_task_read_again(struct resp_task *task)
+{
+    task->guessed = false;
+    (void)ask_read(task);
+}
+
 static bool guess(struct resp_task *task, struct resp_table *table, struct resp_writer *writer)
 {
     struct lease_view lease;
