@@ -484,8 +484,9 @@ void replica_read_cancel(struct replica *replica, struct replica_read *read);
 
 typedef void (*replica_change_cb)(void *ctx, enum status status);
 
-/* Adds a node to the cluster as a spare. If it is already a member, the change completes with OK
- * without an entry. Returns BUSY while another change is in progress. */
+/* Adds a node to the cluster as a spare. If it is a member, or this replica has seen it removed,
+ * the change completes with OK without an entry: that node was admitted, and its id never returns.
+ * Returns BUSY while another change is in progress. */
 NODISCARD enum status replica_admit(struct replica *replica, uint64_t node_id, replica_change_cb cb,
                                     void *ctx);
 

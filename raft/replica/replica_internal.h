@@ -102,6 +102,18 @@ struct replica_change {
     enum role role;
 };
 
+#define REPLICA_REMOVED_MAX 256u
+
+/* The members that this replica has seen leave the committed configuration since it started. The
+ * configuration does not record them, and a node's request for admission may arrive late. */
+struct replica_removed {
+    uint64_t index; /* of the configuration whose ids are in `members` */
+    uint64_t members[REPLICA_MEMBERS_MAX];
+    unsigned member_count;
+    uint64_t ids[REPLICA_REMOVED_MAX]; /* a ring; 0 in an unused place */
+    unsigned next_idx;
+};
+
 struct replica_transfer {
     bool running;
     bool done;
@@ -176,6 +188,7 @@ struct replica {
     struct list applied_waits;
 
     struct replica_change change;
+    struct replica_removed removed;
     struct replica_transfer transfer;
 
     struct replica_peer *peers[REPLICA_PEERS_MAX];

@@ -12,6 +12,8 @@
 #include "fsm/base/check.h"
 
 static enum status may_change(const struct replica *replica);
+static void note_removals(struct replica *replica);
+static bool was_removed(const struct replica_removed *removed, uint64_t node_id);
 static void view_of_change(const struct replica *replica, struct replica_member *members,
                            struct change_view *out_view);
 static const struct replica_member *find(const struct change_view *view, uint64_t node_id);
@@ -63,7 +65,8 @@ enum status replica_admit(struct replica *replica, uint64_t node_id, replica_cha
     struct replica_member members[REPLICA_MEMBERS_MAX];
     struct change_view view;
     view_of_change(replica, members, &view);
-    bool member = find(&view, node_id) != NULL;
+    note_removals(replica);
+    bool member = find(&view, node_id) != NULL || was_removed(&replica->removed, node_id);
     if (replica->change.running || (!member && !change_rules_may_admit(&view))) {
         return STATUS_BUSY;
     }
@@ -148,6 +151,9 @@ enum status replica_transfer(struct replica *replica, uint64_t node_id, replica_
 
 void replica_members_turn(struct replica *replica)
 {
+    if (replica_running(replica)) {
+        note_removals(replica);
+    }
     if (replica->change.done) {
         finish_change(replica);
     }
@@ -194,6 +200,40 @@ static enum status may_change(const struct replica *replica)
         return STATUS_NOT_LEADER;
     }
     return replica_serving(replica) ? STATUS_OK : STATUS_NOT_SERVING;
+}
+
+/* Only committed configurations count: a node whose addition was lost has not been removed. */
+static void note_removals(struct replica *replica)
+{
+    struct replica_removed *removed = &replica->removed;
+    const struct raft_configuration *committed = &replica->raft.configuration_committed;
+    if (replica->raft.configuration_committed_index <= removed->index) {
+        return;
+    }
+    for (unsigned i = 0; i < removed->member_count; i++) {
+        bool stays = false;
+        for (unsigned j = 0; j < committed->n; j++) {
+            stays = stays || committed->servers[j].id == removed->members[i];
+        }
+        if (!stays) {
+            removed->ids[removed->next_idx++ % REPLICA_REMOVED_MAX] = removed->members[i];
+        }
+    }
+    removed->index = replica->raft.configuration_committed_index;
+    removed->member_count = (unsigned)min_u64(committed->n, REPLICA_MEMBERS_MAX);
+    for (unsigned i = 0; i < removed->member_count; i++) {
+        removed->members[i] = committed->servers[i].id;
+    }
+}
+
+static bool was_removed(const struct replica_removed *removed, uint64_t node_id)
+{
+    for (unsigned i = 0; i < REPLICA_REMOVED_MAX; i++) {
+        if (removed->ids[i] == node_id) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static void view_of_change(const struct replica *replica, struct replica_member *members,

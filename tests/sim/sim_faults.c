@@ -440,7 +440,7 @@ static bool begin_process(struct fault *fault)
     return true;
 }
 
-/* The leader may be told to remove a voter before it notices the split. Its side then counts by a
+/* The leader may be told to remove a member before it notices the split. Its side then counts by a
  * configuration that the other side never gets. */
 static bool begin_split(struct fault *fault)
 {
@@ -449,13 +449,10 @@ static bool begin_split(struct fault *fault)
         return false;
     }
     begin_network(fault, 1);
-    struct sim_node *leader = &sim->nodes[fault->a];
-    struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned count = replica_members(leader->replica, members);
-    const struct replica_member *removed = &members[rng_below(&sim->rng, count)];
-    if (removed->role == ROLE_VOTER && removed->id != leader->node_id && may_lose_disk(sim) &&
+    const struct sim_node *removed = &sim->nodes[rng_below(&sim->rng, sim->config.nodes)];
+    if (removed->idx != fault->a && removed->node_id != 0 && may_lose_disk(sim) &&
         rng_chance(&sim->rng, 500)) {
-        sim_members_remove(leader, removed->id);
+        sim_members_remove(&sim->nodes[fault->a], removed->node_id);
     }
     return true;
 }

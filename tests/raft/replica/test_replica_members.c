@@ -133,6 +133,24 @@ UNIT(test_replica__growth_survives_the_death_of_a_candidate)
     }
 }
 
+UNIT(test_replica__a_late_admission_does_not_add_a_removed_node_again)
+{
+    struct world world;
+    world_init(&world, 2, 18);
+    world_form(&world, 1);
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    assert_int_equal(replica_members(world.nodes[0].replica, members), 2);
+    struct world_done done = {0};
+    assert_int_equal(
+        replica_assign(world.nodes[0].replica, members[1].id, ROLE_NONE, world_on_done, &done),
+        STATUS_OK);
+    world_run(&world, 1000);
+    assert_true(done.count == 1 && done.status == STATUS_OK);
+    assert_int_equal(world_admit(&world, 1), STATUS_OK);
+    assert_int_equal(replica_members(world.nodes[0].replica, members), 1);
+    world_deinit(&world);
+}
+
 UNIT(test_replica__admits_a_member_twice_but_adds_it_once)
 {
     struct world world;
