@@ -41,8 +41,8 @@
     "Nothing was changed. Run this on every survivor, and recover only the one with the highest "  \
     "generation, then the highest term, then the highest index.\n"
 #define ADVICE_LEFT                                                                                \
-    "The nodes that are left behind must never start again with their data: empty their "          \
-    "directories and let them join as new nodes.\n"
+    "The voters and standbys that are left behind must never start again with their data: empty "  \
+    "their directories and let them join as new nodes. Sidecars follow by themselves.\n"
 #define ADVICE_RESTORED                                                                            \
     "Leases ended by the restore: %" PRIu64 ". Teardown markers kept: %" PRIu64 ".\n"              \
     "Next, start tenured on this data directory, and add nodes with `tenure cluster invite`.\n"
