@@ -92,6 +92,7 @@ static const struct rule {
 
 #define RULE_COUNT (sizeof rules / sizeof rules[0])
 
+static void report_all(struct findings_report *report);
 static bool applies(const struct rule *rule, const struct tenure_reply *reply);
 static void report_warning(struct findings_report *report, const struct tenure_field *field);
 static void report_rule(struct findings_report *report, const struct rule *rule);
@@ -99,20 +100,28 @@ static void report_rule(struct findings_report *report, const struct rule *rule)
 unsigned findings_examine(const struct tenure_reply *status, finding_cb cb, void *ctx)
 {
     struct findings_report report = {.status = status, .cb = cb, .ctx = ctx};
+    for (; report.severity <= FINDING_SEVERITY_NOTE; report.severity++) {
+        report_all(&report);
+    }
+    return report.problems;
+}
+
+static void report_all(struct findings_report *report)
+{
+    const struct tenure_reply *status = report->status;
     for (size_t i = 0; i < status->field_count; i++) {
-        report_warning(&report, &status->fields[i]);
+        report_warning(report, &status->fields[i]);
     }
     if (findings_field(status, WARNING_PREFIX "bootstrap_waiting") != NULL) {
-        return report.problems; /* the rules' advice is for nodes that are joined by hand */
+        return; /* the rules' advice is for nodes that are joined by hand */
     }
-    member_findings_report(&report);
+    member_findings_report(report);
     for (size_t i = 0; i < RULE_COUNT; i++) {
         const struct rule *rule = &rules[i];
         if (applies(rule, status)) {
-            report_rule(&report, rule);
+            report_rule(report, rule);
         }
     }
-    return report.problems;
 }
 
 static bool applies(const struct rule *rule, const struct tenure_reply *reply)

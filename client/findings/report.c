@@ -3,8 +3,27 @@
 
 #include <string.h>
 
+enum finding_severity finding_severity(const struct finding *finding)
+{
+    static const char *const outages[] = {"no_writes",     "cut_off",      "no_cluster",
+                                          "states_differ", "two_clusters", "bootstrap_waiting"};
+    for (size_t i = 0; i < sizeof outages / sizeof outages[0]; i++) {
+        if (strcmp(finding->name, outages[i]) == 0) {
+            return FINDING_SEVERITY_OUTAGE;
+        }
+    }
+    if (!finding->problem) {
+        return FINDING_SEVERITY_NOTE;
+    }
+    return strncmp(finding->name, "redis_", strlen("redis_")) == 0 ? FINDING_SEVERITY_CLIENT
+                                                                   : FINDING_SEVERITY_FAULT;
+}
+
 void findings_add(struct findings_report *report, const struct finding *finding)
 {
+    if (finding_severity(finding) != report->severity) {
+        return;
+    }
     report->problems += finding->problem ? 1 : 0;
     if (report->cb != NULL) {
         report->cb(report->ctx, finding);

@@ -8,6 +8,7 @@ struct findings_report {
     const struct tenure_reply *status;
     finding_cb cb; /* receives each finding; may be NULL */
     void *ctx;
+    enum finding_severity severity; /* findings of another severity are left out */
     /* The number of problems reported so far. Findings that are only informational do not count. */
     unsigned problems;
 };

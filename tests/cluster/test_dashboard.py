@@ -371,6 +371,7 @@ def check_queues(browser, node, api):
         check("waits 1" in browser.wait_for("#share-rows tr", "worker-3"), "the waiter")
         check("holds" in browser.wait_for("#share-rows tr", "worker-1"), "a holder")
         browser.wait_for("#queue-note", "4 of 4 in use")
+        check("job-" in browser.wait_for("#lease-rows tr", "slots"), "a holder's semaphore")
         browser.wait_for("#queue-rows tr", MARKUP)
         browser.click("#queue-rows tr:last-child")
         check("holds" in browser.wait_for("#share-rows tr", "writer-1"), "the lock's holder")

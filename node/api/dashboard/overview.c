@@ -111,6 +111,8 @@ static void on_finding(void *ctx, const struct finding *finding)
     json_t *object = json_object();
     dashboard_json_set(object, "name", dashboard_json_text(slice_text(finding->name)));
     dashboard_json_set(object, "problem", json_boolean(finding->problem));
+    dashboard_json_set(object, "outage",
+                       json_boolean(finding_severity(finding) == FINDING_SEVERITY_OUTAGE));
     dashboard_json_set(object, "what", dashboard_json_text(slice_text(finding->what)));
     dashboard_json_set(object, "advice", dashboard_json_text(slice_text(finding->advice)));
     if (finding->shown != NULL) {

@@ -123,6 +123,23 @@ UNIT(test_doctor__says_what_is_wrong_and_what_to_do)
     }
 }
 
+UNIT(test_doctor__the_worst_finding_comes_first)
+{
+    const struct proto_field fields[] = {
+        {NAMED("warning_redis_refused"), .kind = PROTO_VALUE_KIND_TEXT, .text = slice_text("No.")},
+        {NAMED("owner_shared"), .kind = PROTO_VALUE_KIND_TEXT, .text = slice_text("gw")},
+        FLAG("wall_clocks_agree", 0),
+        FLAG("write", 0),
+    };
+    assert_int_equal(ask_with(fields, 4, ""), 1);
+    const char *const order[] = {"no_writes", "wall_clocks", "redis_refused", "owner_shared"};
+    const char *rest = output;
+    for (size_t i = 0; i < 4; i++) {
+        rest = strstr(rest, order[i]);
+        assert_non_null(rest);
+    }
+}
+
 UNIT(test_doctor__findings_are_objects_in_json)
 {
     const struct proto_field down = NUMBER("members_down", 2);

@@ -60,7 +60,12 @@ export function visible(text) {
 }
 
 export function name(text) {
-  return html("bdi", { class: "name", title: visible(text) }, visible(text));
+  const shown = visible(text);
+  // Generated names differ at their end, so a name that does not fit loses its middle. The style
+  // sheet counts the last 10 characters as 10 columns, which holds only for ASCII.
+  const parts = /^[!-~]{20,}$/.test(shown)
+    ? [html("span", { class: "head" }, shown.slice(0, -10)), shown.slice(-10)] : [shown];
+  return html("bdi", { class: "name", title: shown }, ...parts);
 }
 
 export const exact = (digits) => BigInt(digits).toLocaleString("en");

@@ -42,7 +42,8 @@ function findingItem(finding, status) {
   const value = status[finding.field];
   const hasValue = value !== undefined && value !== "" && finding.field !== "reason";
   const field = finding.field === finding.name ? "" : ` · ${finding.field}`;
-  return html("li", { "data-tone": finding.problem ? "warn" : "idle" },
+  const tone = finding.problem ? "warn" : "idle";
+  return html("li", { "data-tone": finding.outage ? "bad" : tone },
     html("p", { class: "what" }, ...prose(finding.what)),
     html("p", { class: "advice" }, ...prose(finding.advice)),
     html("p", { class: "source" }, finding.name, hasValue && `${field}: ${visible(String(value))}`));

@@ -3,6 +3,7 @@
 // other, the page fetches the first SORTED_MAX matches, sorts those, and says so if there are more.
 import { $, ask, duration, exact, html, name, plural, route, setChildren, setPressed, setText,
   visible } from "./common.js";
+import { permitKeyOf } from "./queues.js";
 import { onView, setView, view } from "./view.js";
 
 const PAGE = 25;
@@ -38,9 +39,11 @@ const withheld = () => html("span", {
 }, "value hidden");
 
 function cells(lease) {
+  const permitKey = permitKeyOf(lease);
   const share = Math.min(1, lease.left_ms / lease.ttl_ms).toFixed(2);
   return [
     html("td", { class: "key" }, html("div", {},
+      permitKey && html("span", { class: "tag permit", "data-tone": "good" }, name(permitKey)),
       html("button", { type: "button" }, name(lease.key)),
       lease.state === "del" && html("span", { class: "tag teardown" }, "teardown"))),
     html("td", { class: "ns" }, name(lease.ns)),

@@ -13,6 +13,11 @@ let run = 0; // a refresh ends when a later one has begun
 let refreshAt = 0;
 let typing = 0;
 
+let permitKeys = new Map(); // by lease, for the holders that the card shows
+
+// Returns the key on which this lease has a permit, if the card shows that.
+export const permitKeyOf = (lease) => permitKeys.get(`${lease.ns} ${lease.key}`);
+
 const isChosen = (queue) => queue.ns === chosen?.ns && queue.key === chosen?.key;
 
 // Callers may name different limits; this is the smallest.
@@ -49,6 +54,7 @@ function showShares({ lease, holding, waiting, shares }) {
   const holders = lease ? [{ ...lease, for_ms: lease.held_ms }]
     : shares.filter((share) => !share.waits);
   const waiters = shares.filter((share) => share.waits);
+  permitKeys = new Map(lease ? [] : holders.map(({ key }) => [`${chosen.ns} ${key}`, chosen.key]));
   showRows($("share-rows"), [...holders.map((share) => shareCells(share, 0)),
     ...waiters.map((share, index) => shareCells(share, index + 1))]);
   return [
@@ -89,6 +95,7 @@ async function refresh() {
   }
   if (queues.length === 0) {
     showRows($("share-rows"), []);
+    permitKeys.clear();
   }
   showRows($("queue-rows"), queues.map(queueCells));
   setText($("queue-note"), notes.filter(Boolean).join(" · "));
