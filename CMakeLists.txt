@@ -4,7 +4,7 @@
 # compiled, which libraries there are, and in which order the folders may see each other. Use a
 # preset (CMakePresets.json): `cmake --preset dev && cmake --build --preset dev`.
 cmake_minimum_required(VERSION 3.25)
-project(tenure VERSION 0.3.0 LANGUAGES C)
+project(tenure VERSION 0.4.0 LANGUAGES C)
 # The sonames name the oldest release whose programs still run: tests/compat checks that they do.
 set(TENURE_SOVERSION 0.1)
 
