@@ -5,6 +5,7 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -21,6 +22,13 @@ struct client_tls_session {
     SSL *ssl;
 };
 
+/* OpenSSL takes a global lock when a thread first uses it, and when that thread ends. This key
+ * marks such threads, so that both happen under FORK_LOCK_OPENSSL. */
+static pthread_key_t thread_key;
+static bool has_thread_key;
+
+static bool enter_openssl(void);
+static void on_thread_end(void *unused);
 static void leave_openssl(void);
 static bool add_trusted(SSL_CTX *context, struct slice trusted);
 static bool expect_name(SSL *ssl, const char *name);
@@ -28,12 +36,16 @@ static int read_plain(SSL *ssl, struct buf *out_plain);
 static struct client_tls_failure describe_failure(const SSL *ssl, int error);
 static void take_ciphertext(SSL *ssl, struct buf *out);
 
+bool client_tls_is_available(void)
+{
+    bool available = enter_openssl();
+    leave_openssl();
+    return available;
+}
+
 struct client_tls *client_tls_create(struct slice trusted)
 {
-    fork_lock_take(FORK_LOCK_OPENSSL);
-    /* A keeper renews until the process ends, so OpenSSL must not clean itself up at exit. */
-    (void)OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL);
-    SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+    SSL_CTX *context = enter_openssl() ? SSL_CTX_new(TLS_client_method()) : NULL;
     bool fine = context != NULL && add_trusted(context, trusted);
     if (fine) {
         SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
@@ -58,8 +70,7 @@ struct client_tls *client_tls_create(struct slice trusted)
 void client_tls_destroy(struct client_tls *tls)
 {
     if (tls != NULL) {
-        fork_lock_take(FORK_LOCK_OPENSSL);
-        SSL_CTX_free(tls->context);
+        SSL_CTX_free(enter_openssl() ? tls->context : NULL);
         leave_openssl();
         free(tls);
     }
@@ -68,14 +79,15 @@ void client_tls_destroy(struct client_tls *tls)
 struct client_tls_session *client_tls_connect(struct client_tls *tls, const char *name)
 {
     struct client_tls_session *session = xmalloc(sizeof *session);
-    fork_lock_take(FORK_LOCK_OPENSSL);
-    BIO *in = BIO_new(BIO_s_mem());
-    BIO *out = BIO_new(BIO_s_mem());
-    session->ssl = SSL_new(tls->context);
-    CHECK(in != NULL && out != NULL && session->ssl != NULL);
-    SSL_set_bio(session->ssl, in, out);
-    SSL_set_connect_state(session->ssl);
-    bool named = expect_name(session->ssl, name);
+    session->ssl = enter_openssl() ? SSL_new(tls->context) : NULL;
+    if (session->ssl != NULL) {
+        BIO *in = BIO_new(BIO_s_mem());
+        BIO *out = BIO_new(BIO_s_mem());
+        CHECK(in != NULL && out != NULL);
+        SSL_set_bio(session->ssl, in, out);
+        SSL_set_connect_state(session->ssl);
+    }
+    bool named = session->ssl != NULL && expect_name(session->ssl, name);
     leave_openssl();
     if (!named) {
         client_tls_session_destroy(session);
@@ -87,8 +99,7 @@ struct client_tls_session *client_tls_connect(struct client_tls *tls, const char
 void client_tls_session_destroy(struct client_tls_session *session)
 {
     if (session != NULL) {
-        fork_lock_take(FORK_LOCK_OPENSSL);
-        SSL_free(session->ssl);
+        SSL_free(enter_openssl() ? session->ssl : NULL);
         leave_openssl();
         free(session);
     }
@@ -103,9 +114,9 @@ bool client_tls_receive(struct client_tls_session *session, struct slice bytes,
                         struct buf *out_plain, struct buf *out,
                         struct client_tls_failure *out_failure)
 {
-    bool shakes_hands = !client_tls_ready(session);
-    if (shakes_hands) {
-        fork_lock_take(FORK_LOCK_OPENSSL);
+    bool locks = !client_tls_ready(session) || pthread_getspecific(thread_key) == NULL;
+    if (locks) {
+        (void)enter_openssl();
     }
     ERR_clear_error();
     CHECK(bytes.len == 0 ||
@@ -116,7 +127,7 @@ bool client_tls_receive(struct client_tls_session *session, struct slice bytes,
         *out_failure = describe_failure(session->ssl, error);
         ERR_clear_error();
     }
-    if (shakes_hands) {
+    if (locks) {
         leave_openssl();
     }
     return error == SSL_ERROR_WANT_READ;
@@ -130,6 +141,34 @@ bool client_tls_send(struct client_tls_session *session, struct slice plain, str
         ERR_clear_error();
     }
     return fine && !buf_overflown(out);
+}
+
+/* Takes FORK_LOCK_OPENSSL, and returns false if OpenSSL has cleaned itself up. A keeper renews
+ * until the process ends, so OpenSSL is asked not to do that, but only its first user decides. */
+static bool enter_openssl(void)
+{
+    fork_lock_take(FORK_LOCK_OPENSSL);
+    /* The destructor of the older key runs first, so this one is created before OpenSSL's. */
+    CHECK(has_thread_key || pthread_key_create(&thread_key, on_thread_end) == 0);
+    has_thread_key = true;
+    (void)pthread_setspecific(thread_key, &thread_key);
+    return OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL) == 1;
+}
+
+static void on_thread_end(void *unused)
+{
+    (void)unused;
+    fork_lock_take(FORK_LOCK_OPENSSL);
+    OPENSSL_thread_stop();
+    fork_lock_release(FORK_LOCK_OPENSSL);
+}
+
+/* A thread that ends after libtenure was unloaded must not call into it. */
+__attribute__((destructor)) static void delete_thread_key(void)
+{
+    if (has_thread_key) {
+        (void)pthread_key_delete(thread_key);
+    }
 }
 
 /* Empties this thread's queue of errors, and releases FORK_LOCK_OPENSSL. */

@@ -8,13 +8,18 @@
 struct client_tls;
 struct client_tls_session;
 
+/* False once OpenSSL has cleaned itself up, as it does at exit if the application has started it.
+ * No context or session can be created from then on. */
+bool client_tls_is_available(void);
+
 /* Trusts only the certificates in the PEM string `trusted`, or the system's CAs if that is absent.
  * Returns NULL if `trusted` has no certificate. Sessions may outlive the result. */
 struct client_tls *client_tls_create(struct slice trusted);
 void client_tls_destroy(struct client_tls *tls);
 
 /* Starts a session with a server that must prove `name`, a host name or an IP address. Returns NULL
- * if it is neither. The first call of client_tls_receive(), with no bytes, begins the handshake. */
+ * if it is neither, or if OpenSSL is not available. The first call of client_tls_receive(), with no
+ * bytes, begins the handshake. */
 struct client_tls_session *client_tls_connect(struct client_tls *tls, const char *name);
 void client_tls_session_destroy(struct client_tls_session *session);
 

@@ -11,6 +11,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "client/net/fork_lock.h"
 #include "fsm/base/alloc.h"
 
 /* The most threads that wait for a name server at once. Abandoned ones pile up while it is down. */
@@ -24,11 +25,20 @@ struct lookup {
     int fd; /* an eventfd; -1 if there is no thread */
 };
 
+/* The last addresses of a name. The list has an entry for each name that has ever resolved. */
+struct known_name {
+    struct known_name *next;
+    struct url_node node;
+    struct lookup_result result;
+};
+
 static _Atomic unsigned thread_count;
+static struct known_name *known_names; /* guarded by FORK_LOCK_REMOTE */
 
 static bool start_thread(struct lookup *lookup);
 static void *run_thread(void *ctx);
 static void resolve(struct lookup *lookup, int flags);
+static struct known_name **find_name(const struct url_node *node);
 
 struct lookup *lookup_start(const struct url_node *node)
 {
@@ -52,6 +62,15 @@ const struct lookup_result *lookup_result(const struct lookup *lookup)
 int lookup_fd(const struct lookup *lookup)
 {
     return lookup->fd;
+}
+
+struct lookup_result lookup_last(const struct url_node *node)
+{
+    fork_lock_take(FORK_LOCK_REMOTE);
+    const struct known_name *known = *find_name(node);
+    struct lookup_result result = known != NULL ? known->result : (struct lookup_result){0};
+    fork_lock_release(FORK_LOCK_REMOTE);
+    return result;
 }
 
 void lookup_abandon(struct lookup *lookup)
@@ -90,6 +109,13 @@ static void *run_thread(void *ctx)
 {
     struct lookup *lookup = ctx;
     resolve(lookup, 0);
+    if (lookup->result.count > 0) {
+        fork_lock_take(FORK_LOCK_REMOTE);
+        struct known_name **known = find_name(&lookup->node);
+        *known = *known != NULL ? *known : xcalloc(1, sizeof **known);
+        **known = (struct known_name){(*known)->next, lookup->node, lookup->result};
+        fork_lock_release(FORK_LOCK_REMOTE);
+    }
     atomic_store(&lookup->done, true);
     (void)eventfd_write(lookup->fd, 1);
     lookup_abandon(lookup);
@@ -116,4 +142,15 @@ static void resolve(struct lookup *lookup, int flags)
         }
     }
     freeaddrinfo(all);
+}
+
+/* Returns the pointer to the node's entry, or the NULL pointer that ends the list. */
+static struct known_name **find_name(const struct url_node *node)
+{
+    struct known_name **at = &known_names;
+    while (*at != NULL &&
+           ((*at)->node.port != node->port || strcmp((*at)->node.host, node->host) != 0)) {
+        at = &(*at)->next;
+    }
+    return at;
 }

@@ -30,6 +30,10 @@ struct lookup *lookup_start(const struct url_node *node);
 const struct lookup_result *lookup_result(const struct lookup *lookup);
 int lookup_fd(const struct lookup *lookup);
 
+/* Returns the addresses that this process last found for the node's name, if any. They stand in
+ * while the name server is slow or down. */
+struct lookup_result lookup_last(const struct url_node *node);
+
 /* Frees the lookup, now or when its thread has ended. */
 void lookup_abandon(struct lookup *lookup);
 

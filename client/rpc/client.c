@@ -49,6 +49,8 @@ struct exchange {
     struct retry retry;
     struct remote_call remote; /* used only by a client with a URL */
     uint64_t sent_ns;          /* the time just before the request was last sent */
+    uint64_t wait_until_ns;    /* when the request's wait_ms is over */
+    bool lost;                 /* true if the reply to an attempt was lost */
     struct proto_reply reply;
     size_t reply_len;
     bool replied; /* true if `reply` holds the node's reply to the last attempt */
@@ -93,6 +95,7 @@ static bool read_message(struct exchange *exchange, struct slice message,
 static const char *owner_of_process(struct tenure_client *client);
 static struct generated_owner *owner_make(void);
 static bool read_only(enum proto_method method);
+static bool is_waiting_claim(const struct proto_request *request);
 static enum tenure_error refuse_argument(struct tenure_failure *out_failure, const char *field,
                                          struct slice value, const char *rule);
 
@@ -483,7 +486,10 @@ static enum tenure_error run(struct tenure_client *client, struct proto_request 
     uint64_t now_ns = client->io->now(client->io->ctx);
     request->deadline_ns = now_ns + ms_to_ns(length_ms);
     request->id = client_draw_ids(client, 1);
-    struct exchange exchange = {.client = client, .request = request, .cancel_fd = end.cancel_fd};
+    struct exchange exchange = {.client = client,
+                                .request = request,
+                                .wait_until_ns = now_ns + ms_to_ns(request->wait_ms),
+                                .cancel_fd = end.cancel_fd};
     exchange.pooled = pooled_conn_take(client, request->op.key_count);
     buf_clear(&exchange.pooled->out);
     pooled_conn_encode(exchange.pooled, request);
@@ -491,12 +497,19 @@ static enum tenure_error run(struct tenure_client *client, struct proto_request 
         pooled_conn_return(client, exchange.pooled);
         return failure_set(out_failure, STATUS_TOO_LARGE, (struct slice){0}, NULL);
     }
-    enum retry_action action = retry_start(&exchange.retry, request->deadline_ns,
-                                           read_only(request->method), now_ns ^ request->id);
+    bool repeats = read_only(request->method) || is_waiting_claim(request);
+    enum retry_action action =
+        retry_start(&exchange.retry, request->deadline_ns, repeats, now_ns ^ request->id);
     if (client->remote != NULL) {
         remote_call_begin(client->remote, &exchange.remote, request, &exchange.retry);
     }
     run_steps(&exchange, action);
+    enum status_class class = status_class(exchange.retry.status);
+    if (exchange.lost && is_waiting_claim(request) && class != STATUS_CLASS_DONE &&
+        class != STATUS_CLASS_MAYBE) {
+        exchange.retry.status = STATUS_LINK_LOST; /* a later attempt cannot undo the lost one */
+        exchange.unconnected = false;
+    }
     enum tenure_error error = conclude(&exchange, out_reply, out_failure);
     if (error == TENURE_ERROR_UNKNOWN && exchange.remote.lost) {
         close_lost_channel(&exchange);
@@ -511,6 +524,7 @@ static void run_steps(struct exchange *exchange, enum retry_action action)
     while (action != RETRY_ACTION_FINISH && !exchange->cancelled) {
         enum status status = STATUS_OK;
         enum retry_event event = perform(exchange, action, &status);
+        exchange->lost = exchange->lost || event == RETRY_EVENT_LOST;
         if (client->remote == NULL) {
             action = retry_step(&exchange->retry, event, status, client->io->now(client->io->ctx));
         } else {
@@ -650,10 +664,17 @@ static enum retry_event perform_send(struct exchange *exchange, enum status *out
     buf_clear(&pooled->in);
     exchange->replied = false;
     exchange->sent_ns = io->now(io->ctx);
+    struct proto_request *request = exchange->request;
+    uint64_t left_ms = ns_to_ms_floor(sub_or_zero_u64(exchange->wait_until_ns, exchange->sent_ns));
+    bool has_waited = left_ms + 1 < request->wait_ms;
+    request->wait_ms = has_waited ? left_ms + 1 : request->wait_ms;
     if (exchange->client->remote != NULL) {
         buf_clear(&pooled->out);
-        remote_call_encode(exchange->client->remote, &exchange->remote, pooled->conn,
-                           exchange->request, &pooled->out);
+        remote_call_encode(exchange->client->remote, &exchange->remote, pooled->conn, request,
+                           &pooled->out);
+    } else if (has_waited) {
+        buf_clear(&pooled->out);
+        pooled_conn_encode(pooled, request);
     }
     enum status st = buf_overflown(&pooled->out)
                          ? STATUS_TOO_LARGE
@@ -798,6 +819,14 @@ static bool read_only(enum proto_method method)
     enum proto_handler handler = proto_method_spec(method)->handler;
     return handler == PROTO_HANDLER_READ || handler == PROTO_HANDLER_REPORT ||
            handler == PROTO_HANDLER_SNAPSHOT;
+}
+
+/* True for a claim that is repeated after its node has crashed, so that its wait goes on. It takes
+ * nothing from a peer, but a guard would fail on the token that the lost attempt drew. */
+static bool is_waiting_claim(const struct proto_request *request)
+{
+    return request->method == PROTO_METHOD_CLAIM && request->wait_ms > 0 &&
+           request->op.key_count == 1 && !request->op.keys[0].has_if_token;
 }
 
 static enum tenure_error refuse_argument(struct tenure_failure *out_failure, const char *field,

@@ -2,13 +2,15 @@
  *
  * A request may wait at its node for a minute at most, so a longer tenure_acquire() is a series of
  * requests. All but the last ask with `stay`, and their ticket then outlives them long enough for
- * the next one to continue it. */
+ * the next one to continue it, also after a restart of the node. The last one is short, and leaves
+ * it to the node to withdraw the ticket unless another call of this owner needs it. */
 #include <string.h>
 
 #include "client/rpc/base/reply.h"
 #include "client/rpc/client.h"
 
 #define WAIT_MS_MAX 50000u /* of one request, which leaves its node time to answer */
+#define LAST_MS     100u   /* the wait of the last request */
 #define PAUSE_MS    100u   /* after a failed request, before the next */
 /* The timeout for giving up a place in the queue. If it passes, the ticket's TTL does that. */
 #define WITHDRAW_MS    1000u
@@ -216,8 +218,8 @@ static bool ask_in_queue(struct queued_call *queued, struct tenure_reply **out_r
     uint64_t left_ns = sub_or_zero_u64(queued->end_ns, sent_ns);
     uint64_t left_ms = left_ns / NS_PER_MS + 1;
     struct proto_request request = queued->request;
-    request.wait_ms = min_u64(left_ms, WAIT_MS_MAX);
-    request.stay = left_ms > WAIT_MS_MAX;
+    request.stay = left_ms > 2 * LAST_MS;
+    request.wait_ms = request.stay ? min_u64(left_ms - LAST_MS, WAIT_MS_MAX) : left_ms;
     const struct tenure_call timing = {
         .deadline_ms = min_u64(request.wait_ms + queued->deadline_ms, DEADLINE_MS_MAX),
         .cancel_fd = queued->ask->call.cancel_fd};

@@ -8,9 +8,15 @@
  *     node                              the id of its node
  *     crowd COUNT                       the failures among COUNT takes in each of four threads and
  *                                       of the children that are forked meanwhile
+ *     fork                              1 if a child can take a key, 0 if not. It is forked while
+ *                                       OpenSSL cleans up after a thread
+ *     exit KEY                          exits; an atexit handler releases KEY, and answers
  *
- * An error is answered with its name, status and message. Usage: remote_client URL */
+ * An error is answered with its name, status and message. Usage: remote_client URL [openssl]
+ * With `openssl` the program starts OpenSSL itself, which then cleans up before that handler. */
 #include <inttypes.h>
+#include <openssl/ssl.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -37,6 +43,11 @@ struct program {
     _Atomic unsigned failures;
     uint64_t count;
 };
+
+static struct program *exiting; /* for the atexit handler */
+static const char *exiting_key;
+static _Thread_local bool is_ending; /* this thread's next free in OpenSSL is slow */
+static atomic_bool is_freeing;
 
 static void on_event(void *ctx, const struct tenure_event *event)
 {
@@ -86,6 +97,41 @@ static void run_crowd(struct program *program, uint64_t count)
     (void)printf("%u\n", (unsigned)program->failures);
 }
 
+static void free_slowly(void *memory, const char *file, int line)
+{
+    (void)file;
+    (void)line;
+    if (is_ending) {
+        is_ending = false;
+        is_freeing = true;
+        (void)poll(NULL, 0, 500);
+    }
+    free(memory);
+}
+
+static void *take_and_end(void *ctx)
+{
+    is_ending = take_once(ctx);
+    return NULL;
+}
+
+static void fork_beside_thread(struct program *program)
+{
+    pthread_t thread;
+    CHECK(pthread_create(&thread, NULL, take_and_end, program) == 0);
+    while (!is_freeing) {
+        (void)poll(NULL, 0, 1);
+    }
+    pid_t child = fork();
+    if (child == 0) {
+        (void)alarm(30);
+        _exit(CHILD_COUNT == 0 || take_once(program) ? 0 : 1);
+    }
+    int status = -1;
+    CHECK(pthread_join(thread, NULL) == 0 && waitpid(child, &status, 0) == child);
+    (void)printf("%d\n", status == 0);
+}
+
 static void run_call(struct program *program, const char *verb, const struct tenure_call *call)
 {
     struct tenure_client *client = program->client;
@@ -116,6 +162,16 @@ static void run_call(struct program *program, const char *verb, const struct ten
     tenure_reply_free(reply);
 }
 
+static void release_at_exit(void)
+{
+    if (exiting != NULL) {
+        const struct tenure_item item = {.key = exiting_key};
+        run_call(exiting, "release",
+                 &(struct tenure_call){.deadline_ms = 30000, .items = &item, .item_count = 1});
+        tenure_client_destroy(exiting->client);
+    }
+}
+
 static uint64_t next_number(char **rest)
 {
     const char *word = strtok_r(NULL, " \n", rest);
@@ -138,6 +194,12 @@ static void obey(struct program *program, char *line)
     }
     if (strcmp(verb, "crowd") == 0) {
         run_crowd(program, strtoull(item.key, NULL, 10));
+    } else if (strcmp(verb, "fork") == 0) {
+        fork_beside_thread(program);
+    } else if (strcmp(verb, "exit") == 0) {
+        exiting = program;
+        exiting_key = item.key;
+        exit(0);
     } else if (strcmp(verb, "holds") == 0) {
         (void)printf("%d %u\n", tenure_keeper_holds(program->keeper, NULL, item.key),
                      (unsigned)program->losses);
@@ -157,7 +219,9 @@ static void obey(struct program *program, char *line)
 int main(int argc, char **argv)
 {
     struct program program = {0};
-    CHECK(argc == 2);
+    CHECK(argc >= 2 && atexit(release_at_exit) == 0);
+    CHECK(CRYPTO_set_mem_functions(NULL, NULL, free_slowly) == 1);
+    CHECK(argc == 2 || OPENSSL_init_ssl(0, NULL) == 1);
     const struct tenure_options options = {.socket = argv[1]};
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
     CHECK(tenure_client_create(&options, &program.client, NULL) == TENURE_ERROR_NONE);

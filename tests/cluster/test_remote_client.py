@@ -21,10 +21,11 @@ PATIENT_MS = 30_000
 class Client:
     """A process of remote_client.c."""
 
-    def __init__(self, cluster, url, folder=None):
+    def __init__(self, cluster, url, folder=None, arguments=()):
         self.cluster = cluster
-        self.process = subprocess.Popen([cluster.program("remote_client"), url], text=True,
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=folder)
+        self.process = subprocess.Popen([cluster.program("remote_client"), url, *arguments],
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+                                        cwd=folder)
 
     def __enter__(self):
         return self

@@ -1,6 +1,6 @@
 /* An attempt goes through these stages. A lookup ends by adding its addresses to the queue.
  *
- *   LOOKUP ──► (queue) ──► CONNECT ──► HANDSHAKE ──► LOGIN ──► winner, or fallback
+ *   LOOKUP ──► (queue) ──► CONNECT ──► HANDSHAKE ──► LOGIN ──► winner, fallback or HELD
  *                   a unix socket ────────────────────┘ */
 #include "client/rpc/remote/dial.h"
 
@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 
 #include "client/rpc/base/io.h"
@@ -18,13 +19,20 @@
 #include "fsm/base/rng.h"
 #include "fsm/base/units.h"
 
-#define ATTEMPTS_MAX 16u
-#define REPEATS_MAX  2u /* see may_repeat() */
-#define QUEUE_MAX    (URL_NODES_MAX * LOOKUP_ADDRESSES_MAX + 1)
+/* How often a search dials a balancer again. Under `leastconn` it needs as many connections to the
+ * bad node as each good node has. If several nodes have no leader, probably none has one. */
+#define REDIALS_NARROW     4u
+#define REDIALS_LEADERLESS 32u
+#define REDIALS_MAX        128u
+
+#define RUNNING_MAX  16u /* the attempts under way at once, but for a silent balancer */
+#define ATTEMPTS_MAX (URL_NODES_MAX + 2 + REDIALS_MAX) /* so that a redial always has room */
+#define QUEUE_MAX    (2 * URL_NODES_MAX * LOOKUP_ADDRESSES_MAX) /* the last and the new results */
 
 #define STAGGER_NS (500 * NS_PER_MS) /* how long an attempt runs alone */
 
-/* How long the last attempt may take if another has failed, which may succeed in a new search. */
+/* How long the attempts may make no progress if a new search could do better: an attempt has
+ * failed, or no address accepts a connection and the names may have new ones. */
 #define PATIENCE_NS (2 * NS_PER_S)
 
 /* How long it may take otherwise. A busy node has a queue of handshakes, and a new search would
@@ -37,6 +45,7 @@ enum stage {
     STAGE_CONNECT,
     STAGE_HANDSHAKE,
     STAGE_LOGIN,
+    STAGE_HELD, /* its node has no leader; the connection only counts at the balancer */
 };
 
 struct attempt {
@@ -56,10 +65,14 @@ struct dial {
     struct dial_target queue[QUEUE_MAX];
     unsigned queue_head;
     unsigned queue_count;
-    struct dial_target latest; /* of the latest attempt to connect */
-    unsigned repeats;
+    unsigned addresses; /* how many have been dialled */
+    unsigned redials;
     struct attempt attempts[ATTEMPTS_MAX];
-    uint64_t begun_ns;       /* when the latest attempt began */
+    uint64_t begun_ns;       /* when the latest attempt began, not counting redials */
+    uint64_t progress_ns;    /* the same, or when an attempt last advanced */
+    uint64_t redialled_ns;   /* when the latest redial began */
+    uint64_t fallback_ns;    /* when the redials end, and a node without a leader will do */
+    bool several_leaderless; /* true if different nodes have answered that they have no leader */
     bool may_begin;          /* true if the next attempt need not wait for its turn */
     struct dial_result best; /* the winner, or else the first node that answered */
     bool settled;            /* true if there is a winner, or the token was refused */
@@ -72,10 +85,14 @@ static bool begin_next(struct dial *dial, struct attempt *attempt);
 static void begin_connect(struct dial *dial, struct attempt *attempt, struct dial_target target);
 static void begin_unix(struct dial *dial, struct attempt *attempt);
 static bool has_more(const struct dial *dial);
-static bool may_repeat(const struct dial *dial);
+static unsigned count_attempts(const struct dial *dial, enum stage first, enum stage last);
+static const struct dial_target *redial_target(const struct dial *dial);
+static uint64_t redial_due_ns(const struct dial *dial);
+static void redial(struct dial *dial);
 static uint64_t next_step_ns(const struct dial *dial);
 static bool await_attempts(struct dial *dial, uint64_t until_ns, const int interrupt_fds[2]);
 static void finish_lookup(struct dial *dial, struct attempt *attempt);
+static void queue_addresses(struct dial *dial, unsigned node, const struct lookup_result *result);
 static void finish_connect(struct dial *dial, struct attempt *attempt);
 static void advance_login(struct dial *dial, struct attempt *attempt);
 static void judge_node(struct dial *dial, struct attempt *attempt);
@@ -93,6 +110,7 @@ struct dial *dial_create(const struct dial_plan *plan)
     rng_init(&dial->rng, io_system()->now(NULL) ^ dial->process);
     dial->last_begun = plan->last.address.any.sa_family == 0 && plan->url->node_count > 0;
     dial->may_begin = true;
+    dial->fallback_ns = UINT64_MAX;
     return dial;
 }
 
@@ -114,13 +132,17 @@ enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrup
 {
     for (;;) {
         begin_attempts(dial);
-        if (!await_attempts(dial, min_u64(next_step_ns(dial), deadline_ns), interrupt_fds)) {
+        uint64_t until_ns = min_u64(next_step_ns(dial), redial_due_ns(dial));
+        if (!await_attempts(dial, min_u64(until_ns, deadline_ns), interrupt_fds)) {
             return STATUS_DEADLINE;
         }
         uint64_t now_ns = io_system()->now(NULL);
-        if (may_repeat(dial) && now_ns >= next_step_ns(dial)) {
-            dial->queue[dial->queue_count++] = dial->latest;
-            dial->repeats++;
+        if (dial->best.conn != NULL && !dial->plan.needs_leader) {
+            uint64_t spare_ns = min_u64(sub_or_zero_u64(deadline_ns, now_ns) / 2, 2 * STAGGER_NS);
+            dial->fallback_ns = min_u64(dial->fallback_ns, now_ns + spare_ns);
+        }
+        while (now_ns >= redial_due_ns(dial)) {
+            redial(dial);
         }
         if (dial->settled || (!has_more(dial) && now_ns >= next_step_ns(dial)) ||
             now_ns >= dial->begun_ns + PATIENCE_NS_MAX) {
@@ -135,12 +157,19 @@ enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrup
         dial->best.conn = NULL;
         return STATUS_OK;
     }
-    for (unsigned i = 0; i < ATTEMPTS_MAX && !dial->settled; i++) {
-        if (dial->attempts[i].stage != STAGE_FREE) {
-            return STATUS_NOT_CONNECTED;
-        }
-    }
-    return dial->failure != STATUS_OK ? dial->failure : STATUS_NOT_CONNECTED;
+    bool runs = !dial->settled && count_attempts(dial, STAGE_LOOKUP, STAGE_LOGIN) > 0;
+    return dial->failure != STATUS_OK && !runs ? dial->failure : STATUS_NOT_CONNECTED;
+}
+
+void dial_put_back(struct dial *dial, const struct dial_result *result)
+{
+    CHECK(dial->settled && dial->best.conn == NULL);
+    dial->best = *result;
+}
+
+bool dial_was_wide(const struct dial *dial)
+{
+    return dial->redials > REDIALS_NARROW;
 }
 
 void dial_explain(const struct dial *dial, char out_why[DIAL_WHY_LEN])
@@ -148,7 +177,7 @@ void dial_explain(const struct dial *dial, char out_why[DIAL_WHY_LEN])
     memcpy(out_why, dial->why, DIAL_WHY_LEN);
     for (unsigned i = 0; i < ATTEMPTS_MAX && !dial->settled; i++) {
         const struct attempt *attempt = &dial->attempts[i];
-        if (attempt->stage != STAGE_FREE) {
+        if (attempt->stage != STAGE_FREE && attempt->stage != STAGE_HELD) {
             add_reason(dial->plan.url, attempt->target.node,
                        attempt->stage == STAGE_LOOKUP ? "no answer from DNS" : "no answer",
                        out_why);
@@ -169,6 +198,7 @@ static void begin_attempts(struct dial *dial)
         dial->may_begin = false;
         if (begin_next(dial, &dial->attempts[i])) {
             dial->begun_ns = now_ns;
+            dial->progress_ns = now_ns;
         }
     }
 }
@@ -184,13 +214,17 @@ static bool begin_next(struct dial *dial, struct attempt *attempt)
         if (url->node_count == 0) {
             begin_unix(dial, attempt);
         } else {
+            dial->addresses++;
             begin_connect(dial, attempt, plan->last);
         }
     } else if (dial->queue_head < dial->queue_count) {
+        dial->addresses++;
         begin_connect(dial, attempt, dial->queue[dial->queue_head++]);
     } else if (others) {
         unsigned first = plan->last.node + (plan->avoids_last ? 1 : 0);
         unsigned node = (first + dial->nodes_begun++) % url->node_count;
+        const struct lookup_result last = lookup_last(&url->nodes[node]);
+        queue_addresses(dial, node, &last); /* for the next turn, unless the lookup is quicker */
         *attempt = (struct attempt){.stage = STAGE_LOOKUP,
                                     .target = {.node = node},
                                     .lookup = lookup_start(&url->nodes[node])};
@@ -207,7 +241,6 @@ static void begin_connect(struct dial *dial, struct attempt *attempt, struct dia
     socklen_t len = address->any.sa_family == AF_INET ? sizeof address->v4 : sizeof address->v6;
     int fd = socket(address->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     *attempt = (struct attempt){.target = target, .fd = fd};
-    dial->latest = target;
     if (fd >= 0) {
         int yes = 1;
         io_system_adopt(fd);
@@ -241,33 +274,85 @@ static bool has_more(const struct dial *dial)
            dial->nodes_begun < dial->plan.url->node_count;
 }
 
-/* Returns true if the URL's only host is silent. It may be a load balancer, which would hand
- * another connection to another node. The earlier attempts go on meanwhile. */
-static bool may_repeat(const struct dial *dial)
+static unsigned count_attempts(const struct dial *dial, enum stage first, enum stage last)
 {
-    return dial->plan.url->node_count == 1 && dial->latest.address.any.sa_family != 0 &&
-           !has_more(dial) && dial->failure == STATUS_OK && dial->best.conn == NULL &&
-           dial->repeats < REPEATS_MAX;
+    unsigned count = 0;
+    for (unsigned i = 0; i < ATTEMPTS_MAX; i++) {
+        count += dial->attempts[i].stage >= first && dial->attempts[i].stage <= last ? 1 : 0;
+    }
+    return count;
 }
 
-/* Returns when the next attempt begins, or else when the search ends. */
+/* Returns the address to dial again, which is the one that got furthest, or NULL. */
+static const struct dial_target *redial_target(const struct dial *dial)
+{
+    if (dial->settled || has_more(dial) || dial->addresses == 0 || dial->addresses > 2) {
+        return NULL;
+    }
+    const struct attempt *furthest = &dial->attempts[0];
+    for (unsigned i = 1; i < ATTEMPTS_MAX; i++) {
+        furthest = dial->attempts[i].stage > furthest->stage ? &dial->attempts[i] : furthest;
+    }
+    return dial->best.conn != NULL            ? &dial->best.target
+           : furthest->stage >= STAGE_CONNECT ? &furthest->target
+                                              : NULL;
+}
+
+/* Returns when to dial again: at once after an answer without a leader, else after some silence. */
+static uint64_t redial_due_ns(const struct dial *dial)
+{
+    unsigned most = dial->several_leaderless ? REDIALS_LEADERLESS : REDIALS_MAX;
+    if (redial_target(dial) == NULL ||
+        dial->redials >= (dial->plan.is_wide ? most : REDIALS_NARROW)) {
+        return UINT64_MAX;
+    }
+    unsigned answers = count_attempts(dial, STAGE_HELD, STAGE_HELD) + (dial->best.conn != NULL);
+    bool has_room = count_attempts(dial, STAGE_CONNECT, STAGE_LOGIN) < RUNNING_MAX;
+    if (has_room && dial->redials < 3 * answers) {
+        return 0;
+    }
+    return max_u64(dial->progress_ns, dial->redialled_ns) +
+           (dial->plan.is_failover ? STAGGER_NS : PATIENCE_NS);
+}
+
+/* Begins two attempts, or in a failover three more for each one that is silent. The search becomes
+ * narrow before it takes the application's last descriptors. */
+static void redial(struct dial *dial)
+{
+    const struct dial_target target = *redial_target(dial);
+    bool grows = dial->plan.is_wide && dial->plan.is_failover && redial_due_ns(dial) != 0;
+    unsigned count = 2 + (grows ? 3 * count_attempts(dial, STAGE_CONNECT, STAGE_LOGIN) : 0);
+    unsigned end = (unsigned)min_u64(dial->redials + count, REDIALS_MAX);
+    struct rlimit files;
+    CHECK(getrlimit(RLIMIT_NOFILE, &files) == 0);
+    for (unsigned i = 0; i < ATTEMPTS_MAX && dial->redials < end; i++) {
+        if (dial->attempts[i].stage == STAGE_FREE) {
+            begin_connect(dial, &dial->attempts[i], target);
+            dial->redials++;
+            dial->plan.is_wide &= (rlim_t)dial->attempts[i].fd < files.rlim_cur / 4 * 3;
+            end = dial->plan.is_wide || dial->redials < REDIALS_NARROW ? end : 0;
+        }
+    }
+    dial->redialled_ns = io_system()->now(NULL);
+}
+
+/* Returns when the next address is tried, or else when the search ends. */
 static uint64_t next_step_ns(const struct dial *dial)
 {
-    unsigned running = 0;
-    for (unsigned i = 0; i < ATTEMPTS_MAX; i++) {
-        running += dial->attempts[i].stage != STAGE_FREE ? 1 : 0;
-    }
+    unsigned running = count_attempts(dial, STAGE_LOOKUP, STAGE_LOGIN);
     if (running == 0 || dial->settled) {
         return 0;
     }
-    if (running == ATTEMPTS_MAX) {
-        return dial->begun_ns + PATIENCE_NS_MAX;
+    if (has_more(dial)) {
+        bool is_full = count_attempts(dial, STAGE_FREE, STAGE_FREE) == 0;
+        return dial->begun_ns + (is_full ? PATIENCE_NS_MAX : STAGGER_NS);
     }
-    if (has_more(dial) || dial->best.conn != NULL) {
-        return dial->begun_ns + STAGGER_NS;
+    if (dial->best.conn != NULL && !dial->plan.needs_leader) {
+        return dial->redials > 0 ? dial->fallback_ns : dial->begun_ns + STAGGER_NS;
     }
-    bool has_choice = dial->failure != STATUS_OK || may_repeat(dial);
-    return dial->begun_ns + (has_choice ? PATIENCE_NS : PATIENCE_NS_MAX);
+    bool has_choice = dial->failure != STATUS_OK || dial->best.conn != NULL ||
+                      running == count_attempts(dial, STAGE_CONNECT, STAGE_CONNECT);
+    return has_choice ? dial->progress_ns + PATIENCE_NS : dial->begun_ns + PATIENCE_NS_MAX;
 }
 
 /* Waits for the attempts and advances those that are ready. Returns false if interrupted. */
@@ -278,7 +363,7 @@ static bool await_attempts(struct dial *dial, uint64_t until_ns, const int inter
     struct attempt *polled[ATTEMPTS_MAX];
     for (unsigned i = 0; i < ATTEMPTS_MAX; i++) {
         struct attempt *attempt = &dial->attempts[i];
-        if (attempt->stage != STAGE_FREE) {
+        if (attempt->stage != STAGE_FREE && attempt->stage != STAGE_HELD) {
             polled[count] = attempt;
             files[count++] =
                 (struct pollfd){.fd = attempt->stage == STAGE_LOOKUP    ? lookup_fd(attempt->lookup)
@@ -296,6 +381,10 @@ static bool await_attempts(struct dial *dial, uint64_t until_ns, const int inter
         if (files[i].revents == 0) {
             continue;
         }
+        /* A balancer, or a frozen node's kernel, accepts every redial: that is no progress. */
+        if (polled[i]->stage != STAGE_CONNECT || dial->redials == 0) {
+            dial->progress_ns = io_system()->now(NULL);
+        }
         if (polled[i]->stage == STAGE_LOOKUP) {
             finish_lookup(dial, polled[i]);
         } else if (polled[i]->stage == STAGE_CONNECT) {
@@ -308,7 +397,7 @@ static bool await_attempts(struct dial *dial, uint64_t until_ns, const int inter
     return files[count].revents == 0 && files[count + 1].revents == 0;
 }
 
-/* Queues the node's addresses in random order, since one name may stand for all nodes. */
+/* Replaces the node's addresses in the queue with those that the lookup has found. */
 static void finish_lookup(struct dial *dial, struct attempt *attempt)
 {
     const struct lookup_result *result = lookup_result(attempt->lookup);
@@ -319,17 +408,36 @@ static void finish_lookup(struct dial *dial, struct attempt *attempt)
         fail_attempt(dial, attempt, STATUS_NOT_CONNECTED, result->why);
         return;
     }
-    unsigned first = dial->queue_count;
-    for (unsigned i = 0; i < result->count; i++) {
-        const union lookup_address *address = &result->addresses[i];
-        if (memcmp(&address->v6, &dial->plan.last.address.v6, sizeof address->v6) != 0) {
-            unsigned at = first + (unsigned)rng_below(&dial->rng, dial->queue_count - first + 1);
-            dial->queue[dial->queue_count++] = dial->queue[at];
-            dial->queue[at] = (struct dial_target){attempt->target.node, *address};
+    unsigned count = dial->queue_count;
+    dial->queue_count = dial->queue_head;
+    for (unsigned i = dial->queue_head; i < count; i++) {
+        if (dial->queue[i].node != attempt->target.node) {
+            dial->queue[dial->queue_count++] = dial->queue[i];
         }
     }
+    queue_addresses(dial, attempt->target.node, result);
     end_attempt(dial, attempt);
     dial->may_begin = true;
+}
+
+/* Queues the addresses that are new to this search. Their order is random, since one name may stand
+ * for all nodes. */
+static void queue_addresses(struct dial *dial, unsigned node, const struct lookup_result *result)
+{
+    unsigned first = dial->queue_count;
+    for (unsigned i = 0; i < result->count; i++) {
+        const struct sockaddr_in6 *address = &result->addresses[i].v6;
+        bool is_new = memcmp(address, &dial->plan.last.address.v6, sizeof *address) != 0;
+        for (unsigned j = 0; j < first && is_new; j++) {
+            is_new = dial->queue[j].node != node ||
+                     memcmp(address, &dial->queue[j].address.v6, sizeof *address) != 0;
+        }
+        if (is_new) {
+            unsigned at = first + (unsigned)rng_below(&dial->rng, dial->queue_count - first + 1);
+            dial->queue[dial->queue_count++] = dial->queue[at];
+            dial->queue[at] = (struct dial_target){node, result->addresses[i]};
+        }
+    }
 }
 
 static void finish_connect(struct dial *dial, struct attempt *attempt)
@@ -399,9 +507,11 @@ static void judge_node(struct dial *dial, struct attempt *attempt)
         remote_conn_destroy(dial->best.conn);
         dial->best = (struct dial_result){conn, attempt->target, dial->plan.login->files_hash};
         dial->settled = conn->has_leader;
-        attempt->conn = NULL;
+        *attempt = (struct attempt){0};
+    } else {
+        dial->several_leaderless |= strcmp(conn->node_id, dial->best.conn->node_id) != 0;
+        attempt->stage = STAGE_HELD;
     }
-    end_attempt(dial, attempt);
     dial->may_begin = true;
 }
 

@@ -4,6 +4,10 @@
  * slow, as in Happy Eyeballs (RFC 8305). So a dead node costs no time, and a frozen one half a
  * second. The first node that has a leader wins. If none has, the first that answered does.
  *
+ * One or two addresses may be load balancers, which hand each connection to another node. So the
+ * search dials them again while their nodes are silent or have no leader. It keeps those
+ * connections open: a balancer that counts connections prefers the node that all clients have left.
+ *
  * A search that reaches its caller's deadline can be continued by the next caller. Otherwise calls
  * with short deadlines would never get through a handshake over a slow network. */
 #ifndef CLIENT_RPC_REMOTE_DIAL_H_
@@ -30,6 +34,9 @@ struct dial_plan {
     struct dial_target last;
     bool avoids_last;
 
+    bool is_wide;     /* it may dial an address again many times, and not just a few */
+    bool is_failover; /* a node has failed lately, so a silent address is not just busy */
+
     bool needs_leader;                       /* a node without a leader will not do */
     char cluster_id[REMOTE_CONN_ID_LEN + 1]; /* the cluster to expect; empty: any */
 };
@@ -51,6 +58,12 @@ struct dial_result {
  * of another cluster or too old; OVERLOADED; or NOT_CONNECTED. */
 NODISCARD enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrupt_fds[2],
                                struct dial_result *out_result);
+
+/* Takes back the result of dial_run(), whose next call returns it again. */
+void dial_put_back(struct dial *dial, const struct dial_result *result);
+
+/* Returns true if the search has dialled an address again more often than a narrow one may. */
+bool dial_was_wide(const struct dial *dial);
 
 /* Says what became of each node so far, such as "a:7422: Connection refused; b:7422: ...". */
 void dial_explain(const struct dial *dial, char out_why[DIAL_WHY_LEN]);

@@ -25,6 +25,14 @@
 #define SEARCH_PAUSE_NS_MIN (250 * NS_PER_MS)
 #define SEARCH_PAUSE_NS_MAX (4 * NS_PER_S)
 
+/* The pauses after a wide search has failed, which double. */
+#define WIDE_PAUSE_NS_MIN (500 * NS_PER_MS)
+#define WIDE_PAUSE_NS_MAX (30 * NS_PER_S)
+
+/* How long a balancer is assumed to go on using a node that has failed. */
+#define FAILOVER_NS (60 * NS_PER_S)
+
+#define WHY_NO_OPENSSL "the process is exiting, and OpenSSL has ended before this call"
 #define RULE_DIRECTORY "must have absolute paths, since the working directory cannot be named"
 
 _Static_assert(REMOTE_WHY_LEN == DIAL_WHY_LEN, "a search's reason is kept whole");
@@ -35,6 +43,8 @@ static void shuffle_nodes(struct url *url);
 static bool refresh_login(struct remote *remote, uint64_t *out_files_hash);
 static struct dial *create_dial(struct remote *remote, bool needs_leader);
 static struct dial *unpark_dial(struct remote *remote);
+static void park_dial(struct remote *remote, struct dial **dial);
+static void pause_wide_searches(struct remote *remote, const struct dial *dial);
 static void adopt_node(struct remote *remote, const struct dial_result *result);
 static int add_link(struct remote *remote, const struct dial_result *result);
 static void set_leaderless(struct remote *remote, bool leaderless);
@@ -83,6 +93,10 @@ const struct io *remote_io(struct remote *remote)
 enum status remote_connect(struct remote *remote, uint64_t deadline_ns, int cancel_fd,
                            int *out_conn)
 {
+    if (remote->url.node_count > 0 && !client_tls_is_available()) {
+        remote_set_why(remote, WHY_NO_OPENSSL);
+        return STATUS_HINDERED;
+    }
     uint64_t files_hash = 0;
     struct dial *dial = unpark_dial(remote);
     if (dial == NULL && !refresh_login(remote, &files_hash)) {
@@ -92,7 +106,14 @@ enum status remote_connect(struct remote *remote, uint64_t deadline_ns, int canc
     struct dial_result result;
     enum status st = dial_run(dial, deadline_ns, (const int[2]){cancel_fd, 0}, &result);
     uint64_t now_ns = io_system()->now(NULL);
+    uint64_t new_hash = 0;
+    if (st == STATUS_DENIED && refresh_login(remote, &new_hash) && new_hash != files_hash) {
+        st = STATUS_NOT_CONNECTED; /* the search may have begun with the old token */
+    }
     remote_lock(remote);
+    if (st != STATUS_DEADLINE) {
+        pause_wide_searches(remote, dial);
+    }
     if (st == STATUS_OK) {
         adopt_node(remote, &result);
         *out_conn = add_link(remote, &result);
@@ -100,10 +121,8 @@ enum status remote_connect(struct remote *remote, uint64_t deadline_ns, int canc
         dial_explain(dial, remote->why);
         remote->failed_ns = st != STATUS_DEADLINE ? now_ns : 0;
     }
-    if (st == STATUS_DEADLINE && remote->parked == NULL) {
-        remote->parked = dial;
-        remote->parked_ns = now_ns;
-        dial = NULL;
+    if (st == STATUS_DEADLINE) {
+        park_dial(remote, &dial);
     }
     remote_unlock();
     dial_destroy(dial);
@@ -125,7 +144,10 @@ bool remote_is_current(struct remote *remote, int conn)
         remote->target_failed = true;
         remote->epoch++;
     }
-    bool current = remote->links[conn]->epoch == remote->epoch;
+    /* Behind a balancer, a connection may lead to another node than the client's others. */
+    const struct remote_link *link = remote->links[conn];
+    bool is_behind = link->leaderless_ns != 0 && remote->leaderless_ns == 0;
+    bool current = link->epoch == remote->epoch && !(is_behind && link->conn->tls != NULL);
     remote_unlock();
     return current;
 }
@@ -201,6 +223,7 @@ void remote_link_close(struct remote *remote, int conn)
 void remote_move_on(struct remote *remote, uint64_t epoch)
 {
     remote_lock(remote);
+    remote->moved_ns = io_system()->now(NULL);
     if (epoch == remote->epoch) {
         remote->target_failed = true;
         remote->epoch++;
@@ -226,24 +249,29 @@ bool remote_find_leader(struct remote *remote, const struct remote_link *link, u
     remote_lock(remote);
     bool found = link->epoch != remote->epoch && !remote->target_failed &&
                  remote->leaderless_ns == 0; /* by another thread */
+    bool searches = !found && (remote->leaderless_ns == 0 || take_search_turn(remote));
     set_leaderless(remote, !found);
-    bool searches = !found && take_search_turn(remote);
     remote_unlock();
-    if (!searches) {
+    uint64_t files_hash = 0;
+    if (!searches || !client_tls_is_available() || !refresh_login(remote, &files_hash)) {
         return found;
     }
     struct dial *dial = create_dial(remote, true);
     struct dial_result result;
-    if (dial_run(dial, until_ns, (const int[2]){cancel_fd, link->conn->fd}, &result) == STATUS_OK) {
+    enum status st = dial_run(dial, until_ns, (const int[2]){cancel_fd, link->conn->fd}, &result);
+    if (st == STATUS_OK) {
         found = strcmp(result.conn->node_id, link->conn->node_id) != 0;
-        if (found) {
-            remote_lock(remote);
-            remote->epoch++; /* behind a load balancer the address stays the same */
-            adopt_node(remote, &result);
-            remote_unlock();
-        }
-        remote_conn_destroy(result.conn);
+        dial_put_back(dial, &result);
     }
+    remote_lock(remote);
+    if (found) {
+        remote->epoch++; /* behind a load balancer the address stays the same */
+        adopt_node(remote, &result);
+        park_dial(remote, &dial); /* and a new connection could reach the old node */
+    } else if (st != STATUS_OK && st != STATUS_DEADLINE) {
+        pause_wide_searches(remote, dial);
+    }
+    remote_unlock();
     dial_destroy(dial);
     return found;
 }
@@ -307,19 +335,29 @@ static bool refresh_login(struct remote *remote, uint64_t *out_files_hash)
     return usable;
 }
 
+/* The first search also looks up the names that it may not need. Their addresses are then known if
+ * the name server is down when the client's node fails. */
 static struct dial *create_dial(struct remote *remote, bool needs_leader)
 {
+    uint64_t now_ns = io_system()->now(NULL);
     remote_lock(remote);
     struct dial_plan plan = {
         .url = &remote->url,
         .login = remote->login,
         .last = remote->target,
         .avoids_last = remote->target_failed || needs_leader,
+        .is_wide = now_ns >= remote->wide_ns,
+        .is_failover = remote->moved_ns != 0 && now_ns < remote->moved_ns + FAILOVER_NS,
         .needs_leader = needs_leader,
     };
     memcpy(plan.cluster_id, remote->cluster_id, sizeof plan.cluster_id);
     struct dial *dial = dial_create(&plan);
+    bool is_first = !remote->has_searched;
+    remote->has_searched = true;
     remote_unlock();
+    for (unsigned i = 1; is_first && i < remote->url.node_count; i++) {
+        lookup_abandon(lookup_start(&remote->url.nodes[i]));
+    }
     return dial;
 }
 
@@ -343,7 +381,29 @@ static struct dial *unpark_dial(struct remote *remote)
     return old ? NULL : dial;
 }
 
-/* Makes the result of a search the client's node. The caller holds the lock. */
+/* Takes over *dial, unless a search is parked already. The caller of this function and the next two
+ * holds the lock. */
+static void park_dial(struct remote *remote, struct dial **dial)
+{
+    if (remote->parked == NULL) {
+        remote->parked = *dial;
+        remote->parked_ns = io_system()->now(NULL);
+        *dial = NULL;
+    }
+}
+
+/* Starts a pause if the search that has ended was wide. adopt_node() ends it if there is a leader.
+ */
+static void pause_wide_searches(struct remote *remote, const struct dial *dial)
+{
+    if (dial_was_wide(dial)) {
+        uint64_t pause_ns = max_u64(2 * remote->wide_pause_ns, WIDE_PAUSE_NS_MIN);
+        remote->wide_pause_ns = min_u64(pause_ns, WIDE_PAUSE_NS_MAX);
+        remote->wide_ns = io_system()->now(NULL) + remote->wide_pause_ns;
+    }
+}
+
+/* Makes the result of a search the client's node. */
 static void adopt_node(struct remote *remote, const struct dial_result *result)
 {
     const struct sockaddr_in6 *address = &result->target.address.v6;
@@ -354,6 +414,10 @@ static void adopt_node(struct remote *remote, const struct dial_result *result)
     remote->target_failed = false;
     remote->why[0] = '\0';
     remote->failed_ns = 0;
+    if (result->conn->has_leader) {
+        remote->wide_ns = 0;
+        remote->wide_pause_ns = 0;
+    }
     if (remote->cluster_id[0] == '\0' && result->files_hash == remote->login->files_hash) {
         memcpy(remote->cluster_id, result->conn->cluster_id, sizeof remote->cluster_id);
     }

@@ -33,8 +33,8 @@ void remote_destroy(struct remote *remote);
 const struct io *remote_io(struct remote *remote);
 
 /* Opens a connection to the client's node, or else to another. Returns OK, a status of dial_run()
- * other than DEADLINE, or INVALID if the token file cannot be used. remote_explain() then says
- * why. */
+ * other than DEADLINE, INVALID if the token file cannot be used, or HINDERED if OpenSSL cannot.
+ * remote_explain() then says why. */
 NODISCARD enum status remote_connect(struct remote *remote, uint64_t deadline_ns, int cancel_fd,
                                      int *out_conn);
 void remote_explain(struct remote *remote, char out_why[REMOTE_WHY_LEN]);
@@ -50,11 +50,10 @@ bool remote_note_answer(struct remote *remote, int conn, enum status status);
 /* The state of one call across its attempts. */
 struct remote_call {
     const struct proto_request *request; /* borrowed */
-    uint64_t wait_until_ns; /* when the request's wait_ms is over; 0 if it does not wait */
-    uint64_t channel_id;    /* the channel of the last attempt; 0 if it had none */
-    uint64_t epoch;         /* the client's choice of node at the last attempt */
-    bool lost;              /* an attempt may have taken effect, and its reply was lost */
-    bool moved;             /* the call has been repeated once after remote_note_answer() */
+    uint64_t channel_id;                 /* the channel of the last attempt; 0 if it had none */
+    uint64_t epoch;                      /* the client's choice of node at the last attempt */
+    bool lost;  /* an attempt may have taken effect, and its reply was lost */
+    bool moved; /* the call has been repeated once because its node gave it up */
 };
 
 /* Starts a call, and lets `retry` repeat the request after a lost reply if that is safe. */

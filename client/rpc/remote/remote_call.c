@@ -18,9 +18,6 @@ void remote_call_begin(struct remote *remote, struct remote_call *call,
                        const struct proto_request *request, struct retry *retry)
 {
     *call = (struct remote_call){.request = request};
-    if (is_network(remote) && request->wait_ms > 0) {
-        call->wait_until_ns = io_system()->now(NULL) + ms_to_ns(request->wait_ms);
-    }
     retry->read_only = retry->read_only || (is_network(remote) && is_repeatable(request));
 }
 
@@ -91,10 +88,6 @@ void remote_call_encode(struct remote *remote, struct remote_call *call, int con
     sent.timeout_ms = timeout_ms_of(link, request->deadline_ns);
     sent.deadline_ns = 0;
     sent.host_deadline_ns = 0;
-    if (call->wait_until_ns != 0) {
-        uint64_t left_ns = sub_or_zero_u64(call->wait_until_ns, io_system()->now(NULL));
-        sent.wait_ms = min_u64(ns_to_ms_floor(left_ns) + 1, request->wait_ms);
-    }
     remote_lock(remote);
     if (proto_method_takes(request->method, PROTO_PARAM_CHANNEL)) {
         sent.op.channel = channel_state_use(&remote->channel);
@@ -210,8 +203,9 @@ static enum status review_answer(struct remote *remote, struct remote_call *call
         remote_unlock();
         remote_note_leader(remote, remote_link_of(remote, step->conn), true);
     } else if (reply->status != STATUS_OK &&
-               remote_note_answer(remote, step->conn, reply->status) && !call->moved) {
-        call->moved = true;
+               remote_note_answer(remote, step->conn, reply->status) &&
+               (reply->status == STATUS_DENIED || !call->moved)) {
+        call->moved = call->moved || reply->status != STATUS_DENIED; /* each new token is tried */
         return STATUS_NOT_CONNECTED;
     }
     return reply->status;

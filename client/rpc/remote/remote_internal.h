@@ -34,12 +34,16 @@ struct remote {
      * connections, and lets only the first of many failures on one node count. */
     struct dial_target target;
     bool target_failed;
+    bool has_searched;
     uint64_t epoch;
+    uint64_t moved_ns; /* when the client last gave up a node; 0 if it never has */
 
     uint64_t leaderless_ns; /* since when the client's node has had no leader; 0 if it has one */
     uint64_t search_ns;     /* when to look for a node that has one */
+    uint64_t wide_ns;       /* before this, no search is wide (dial_plan.is_wide) */
+    uint64_t wide_pause_ns; /* the last pause of that kind; 0 after a leader was found */
 
-    struct dial *parked; /* a search that its caller's deadline has interrupted, or NULL */
+    struct dial *parked; /* a search for the next remote_connect() to continue, or NULL */
     uint64_t parked_ns;
 
     struct remote_link **links; /* indexed by the io's number for a connection; NULL if unused */

@@ -10,7 +10,7 @@
 #define QUIET_LEADERLESS_NS (250 * NS_PER_MS)
 #define QUIET_WATCH_NS      (2 * NS_PER_S)
 
-#define PROBE_NS (2 * NS_PER_S) /* the time that a node has to answer a probe */
+#define PROBE_NS (2 * NS_PER_S) /* a node's time to answer a probe, beside the round trip */
 
 static enum status link_send(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
                              int cancel_fd);
@@ -128,7 +128,8 @@ static uint64_t probe_due_ns(const struct remote_link *link)
         return UINT64_MAX; /* a unix socket leads to one node only */
     }
     if (conn->hello.sent_ns != 0) {
-        return max_u64(conn->hello.sent_ns, conn->heard_ns) + PROBE_NS;
+        return max_u64(conn->hello.sent_ns, conn->heard_ns) + PROBE_NS +
+               min_u64(link->round_trip_ns, PROBE_NS);
     }
     uint64_t quiet_ns = !link->has_calls           ? QUIET_WATCH_NS
                         : link->leaderless_ns != 0 ? QUIET_LEADERLESS_NS

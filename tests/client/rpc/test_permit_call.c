@@ -80,7 +80,10 @@ UNIT(test_permit_call__a_wait_keeps_its_place_and_leaves_no_ticket)
         const char *result;
     } cases[] = {
         {0, 0, false, {ANSWER(full)}, "a", "FULL"},
-        {120000, 50, false, {ANSWER(full), ANSWER(full), ANSWER(full)}, "ssa", "FULL"},
+        {100000, 50, false, {ANSWER(full), ANSWER(full), ANSWER(full)}, "ssa", "FULL"},
+        /* A short wait stays too, so that a node that stops leaves its ticket. */
+        {40000, 0, false, {FAILURE(STATUS_CLOSING), ANSWER(granted)}, "ss", "GRANTED"},
+        {40000, 40, false, {ANSWER(full), ANSWER(full)}, "sa", "FULL"},
         {TENURE_WAIT_FOREVER, 50, false, {ANSWER(full), ANSWER(granted)}, "ss", "GRANTED"},
         /* A refusal that the node did not wait for is final. */
         {TENURE_WAIT_FOREVER, 0, false, {ANSWER(full), WITHDRAWN}, "sw", "FULL"},
@@ -89,7 +92,7 @@ UNIT(test_permit_call__a_wait_keeps_its_place_and_leaves_no_ticket)
         {TENURE_WAIT_FOREVER, 0, false, {FAILURE(STATUS_INCOMPATIBLE)}, "s", "INCOMPATIBLE"},
         {TENURE_WAIT_FOREVER, 0, false, {FAILURE(STATUS_LIMIT)}, "s", "UNAVAILABLE"},
         /* A later "not done" does not make up for a request that may have been. */
-        {20000, 30, false, {HANG_UP, FAILURE(STATUS_UNINITIALISED), WITHDRAWN}, "aaw", "UNKNOWN"},
+        {20000, 30, false, {HANG_UP, FAILURE(STATUS_UNINITIALISED), WITHDRAWN}, "ssw", "UNKNOWN"},
     };
     struct io io = *io_system();
     io.now = now_ahead;
