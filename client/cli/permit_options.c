@@ -13,6 +13,8 @@
 #define RULE_OTHER_KEY                                                                             \
     "must name another key than the lease's; a semaphore is `tenure hold KEY --limit N`"
 
+static void insert_share(const struct options *options, struct permit_list *list);
+static uint64_t places_of(const struct tenure_permit *permit);
 static bool check_sharing(const struct cli *cli);
 static bool check_amount(const struct cli *cli, const char *option, uint64_t amount);
 static bool parse_amounts(const char *text, struct tenure_permit *permit);
@@ -32,10 +34,6 @@ bool permit_list_parse(const struct cli *cli, struct permit_list *out_list)
     if (!check_sharing(cli)) {
         return false;
     }
-    if (options_share_key(options)) {
-        out_list->permits[out_list->count++] = (struct tenure_permit){
-            .key = options->args[0], .weight = options->weight, .limit = options->permit_limit};
-    }
     for (size_t i = 0; i < options->permit_count; i++) {
         const char *text = options->permits[i];
         const char *equals = strrchr(text, '='); /* the last one, since a key may contain others */
@@ -53,6 +51,9 @@ bool permit_list_parse(const struct cli *cli, struct permit_list *out_list)
             return refuse_value(cli, "--permit", text, RULE_OTHER_KEY);
         }
     }
+    if (options_share_key(options)) {
+        insert_share(options, out_list);
+    }
     return true;
 }
 
@@ -65,6 +66,25 @@ struct amount_text amount_text(uint64_t amount, const char *whole)
         (void)snprintf(result.text, sizeof result.text, "%" PRIu64, amount);
     }
     return result;
+}
+
+/* Puts the permit on the command's key behind the last narrower one. A waiter keeps its place at
+ * each key up to the one that refuses it, so one user's backlog would otherwise block all users. */
+static void insert_share(const struct options *options, struct permit_list *list)
+{
+    const struct tenure_permit share = {
+        .key = options->args[0], .weight = options->weight, .limit = options->permit_limit};
+    size_t at = list->count++;
+    for (; at > 0 && places_of(&list->permits[at - 1]) >= places_of(&share); at--) {
+        list->permits[at] = list->permits[at - 1];
+    }
+    list->permits[at] = share;
+}
+
+static uint64_t places_of(const struct tenure_permit *permit)
+{
+    uint64_t limit = permit->limit != 0 ? permit->limit : TENURE_WHOLE_KEY;
+    return permit->exclusive ? 1 : limit / max_u64(permit->weight, 1);
 }
 
 static bool check_sharing(const struct cli *cli)

@@ -15,10 +15,9 @@ struct permit_list {
 /* Returns true if the options ask for a share of the command's key, and not for the key itself. */
 bool options_share_key(const struct options *options);
 
-/* Fills *out_list: first with the permit on the command's key if options_share_key(), then with
- * each
- * --permit. Prints an error and returns false if a number is out of range or the options contradict
- * each other. The node checks the keys. */
+/* Fills *out_list with each --permit, and with the permit on the command's key if
+ * options_share_key(). Prints an error and returns false if a number is out of range or the options
+ * contradict each other. The node checks the keys. */
 bool permit_list_parse(const struct cli *cli, struct permit_list *out_list);
 
 struct amount_text {

@@ -1,8 +1,11 @@
-/* The short lock is never renewed. Its TTL is the deadline of one call, which also bounds how long
- * a process that dies with it delays the others. */
+/* The lock's TTL is the deadline of one call, which also bounds how long a process that dies with
+ * it delays the others. The short lock is never renewed. */
 #include "client/cli/hold/acquire_lock.h"
 
 #include <stdlib.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 #define LOCK_NAMESPACE "tenure.hold"
 /* Timeout of the call that releases the lock. It is short because the user's command cannot start
@@ -16,10 +19,13 @@ struct acquire_lock {
     const char *ns;               /* the namespace of the key */
     struct tenure_item item;
     int cancel_fd;
+    int lost_fd;   /* an eventfd that the keeper signals when another process has the lock */
+    int either_fd; /* an epoll descriptor on both */
     uint64_t ttl_ms;
     uint64_t until_ns;
 };
 
+static void on_lock_event(void *ctx, const struct tenure_event *event);
 static void fail_to_lock(const struct tenure_outcome *outcome, struct tenure_failure *out_failure);
 
 struct acquire_lock *acquire_lock_create(const struct options *options, const char *key,
@@ -36,6 +42,14 @@ struct acquire_lock *acquire_lock_create(const struct options *options, const ch
     lock->cancel_fd = cancel_fd;
     lock->ttl_ms = options->deadline_ms > TENURE_DEADLINE_MS_DEFAULT ? options->deadline_ms
                                                                      : TENURE_DEADLINE_MS_DEFAULT;
+    lock->lost_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    lock->either_fd = epoll_create1(EPOLL_CLOEXEC);
+    struct epoll_event readable = {.events = EPOLLIN};
+    if (epoll_ctl(lock->either_fd, EPOLL_CTL_ADD, lock->lost_fd, &readable) != 0 ||
+        epoll_ctl(lock->either_fd, EPOLL_CTL_ADD, cancel_fd, &readable) != 0) {
+        acquire_lock_destroy(lock);
+        return NULL;
+    }
     return lock;
 }
 
@@ -44,7 +58,11 @@ void acquire_lock_destroy(struct acquire_lock *lock)
     if (lock != NULL) {
         const struct tenure_shutdown how = {.deadline_ms = RELEASE_MS};
         (void)tenure_client_shutdown(&lock->client, &lock->keeper, &how);
-        free(lock);
+        if (lock->keeper == NULL) { /* else its thread hangs, and may still report an event */
+            (void)close(lock->either_fd);
+            (void)close(lock->lost_fd);
+            free(lock);
+        }
     }
 }
 
@@ -76,8 +94,10 @@ bool acquire_lock_keep(struct acquire_lock *lock, const char *owner,
     struct tenure_derived_id derived;
     tenure_derive_id((const char *const[]){lock->ns, lock->item.key, owner}, 3, &derived);
     *out_failure = (struct tenure_failure){.error = TENURE_ERROR_NONE};
-    if (lock->keeper == NULL &&
-        tenure_keeper_create(lock->client, NULL, &lock->keeper, out_failure) != TENURE_ERROR_NONE) {
+    const struct tenure_keeper_options events = {.on_event = on_lock_event, .ctx = lock};
+    (void)eventfd_read(lock->lost_fd, &(eventfd_t){0});
+    if (lock->keeper == NULL && tenure_keeper_create(lock->client, &events, &lock->keeper,
+                                                     out_failure) != TENURE_ERROR_NONE) {
         return false;
     }
     if (tenure_keeper_holds(lock->keeper, NULL, derived.id)) {
@@ -85,6 +105,7 @@ bool acquire_lock_keep(struct acquire_lock *lock, const char *owner,
     }
     const struct tenure_item item = {.key = derived.id};
     struct tenure_permit_call ask = {.call = *timing};
+    ask.call.ttl_ms = min_u64(timing->ttl_ms, lock->ttl_ms);
     ask.call.cancel_fd = lock->cancel_fd;
     ask.call.items = &item;
     ask.call.item_count = 1;
@@ -98,6 +119,11 @@ bool acquire_lock_keep(struct acquire_lock *lock, const char *owner,
     }
     tenure_reply_free(reply);
     return kind == TENURE_OUTCOME_GRANTED;
+}
+
+int acquire_lock_cancel_fd(const struct acquire_lock *lock)
+{
+    return lock->either_fd;
 }
 
 uint64_t acquire_lock_left_ms(const struct acquire_lock *lock)
@@ -114,6 +140,14 @@ void acquire_lock_release(struct acquire_lock *lock)
     lock->until_ns = 0;
     (void)tenure_release(lock->client, &call, &reply, NULL);
     tenure_reply_free(reply);
+}
+
+static void on_lock_event(void *ctx, const struct tenure_event *event)
+{
+    const struct acquire_lock *lock = ctx;
+    if (event->final) {
+        (void)eventfd_write(lock->lost_fd, 1);
+    }
 }
 
 static void fail_to_lock(const struct tenure_outcome *outcome, struct tenure_failure *out_failure)

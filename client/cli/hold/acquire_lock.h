@@ -16,7 +16,7 @@ struct acquire_lock;
 
 /* Creates, but does not take, the lock that keeps `hold` processes with the same owner name from
  * claiming `key` at the same time. The lock borrows `key`. Its calls end early once `cancel_fd` is
- * readable. Returns NULL if out of memory. */
+ * readable. Returns NULL if out of memory or descriptors. */
 struct acquire_lock *acquire_lock_create(const struct options *options, const char *key,
                                          int cancel_fd);
 
@@ -29,10 +29,14 @@ void acquire_lock_destroy(struct acquire_lock *lock);
 bool acquire_lock_take(struct acquire_lock *lock, struct tenure_failure *out_failure);
 
 /* Acquires the lock for the key and `owner`, unless this process has it already, and renews it from
- * then on. `timing` gives the TTL, the wait and the deadline. Returns false if the lock was not
- * granted; out_failure->error is then TENURE_ERROR_NONE only if another process has it. */
+ * then on. `timing` gives the wait, the deadline and the longest TTL. Returns false if the lock was
+ * not granted; out_failure->error is then TENURE_ERROR_NONE only if another process has it. */
 bool acquire_lock_keep(struct acquire_lock *lock, const char *owner,
                        const struct tenure_call *timing, struct tenure_failure *out_failure);
+
+/* Returns a descriptor that is readable if `cancel_fd` is, or if another process has got the kept
+ * lock, as after a long outage. This one must then leave the queue, or both would be granted. */
+int acquire_lock_cancel_fd(const struct acquire_lock *lock);
 
 /* Returns the timeout for a call that must end before the lock expires, or 0 if too little time is
  * left for a call. */

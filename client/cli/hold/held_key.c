@@ -4,6 +4,7 @@
 #include "client/cli/hold/held_key.h"
 
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -36,6 +37,11 @@ struct held_key {
     struct tenure_item item;
     uint64_t ttl_ms;
     uint64_t token;
+    _Atomic uint64_t kept_token; /* the keeper's latest, which is newer after a re-establishment */
+    /* The token of a lease that this process has given up, but that may have outlasted an outage;
+     * 0 if there is none. Until `own_until_ns` a renewal proves that the key still has it. */
+    uint64_t old_token;
+    uint64_t own_until_ns;
     bool destroys;
     bool is_fair; /* true if the process waits in the cluster's queue, and not at its node */
     struct permit_list permits;
@@ -83,6 +89,7 @@ static uint64_t wait_end_ns(const struct held_key *held);
 static uint64_t ask_again_ns(const struct answer *answer, uint64_t asked_ns);
 static bool pause_until(const struct held_key *held, uint64_t until_ns, enum exit_code *out_code);
 static struct answer ask(struct held_key *held, bool again, uint64_t end_ns);
+static struct answer renew_old_lease(struct held_key *held, uint64_t deadline_ms);
 static struct answer claim_under_lock(struct held_key *held, uint64_t deadline_ms);
 static struct answer look_up_holder(struct held_key *held, uint64_t deadline_ms,
                                     bool only_namesake);
@@ -215,7 +222,8 @@ static bool start_keeper(struct held_key *held)
 /* Runs on the keeper's thread, and wakes the main thread when the lease is lost. */
 static void on_event(void *ctx, const struct tenure_event *event)
 {
-    const struct held_key *held = ctx;
+    struct held_key *held = ctx;
+    atomic_store(&held->kept_token, event->verdict.token);
     if (event->kind == TENURE_EVENT_LOST) {
         (void)eventfd_write(held->news_fd, 1);
     }
@@ -240,6 +248,9 @@ static bool obtain(struct held_key *held, enum exit_code *out_code)
         /* Without --wait a node that was never there is an error, not a reason to wait for ever. */
         bool gives_up = failed && !again && is_first_wait && !held->cli->options.has_wait;
         bool last = !answer.busy || gives_up || tenure_now_ns() >= end_ns;
+        if (!pause_until(held, 0, out_code)) {
+            return false; /* the signal has ended the attempt, which is no failure to report */
+        }
         if (!last && (!again || failed != failed_before)) {
             wait_notice_print(failed ? "the cluster to answer; Ctrl-C gives up"
                                      : "the key to become free; Ctrl-C gives up");
@@ -330,6 +341,12 @@ static struct answer ask(struct held_key *held, bool again, uint64_t end_ns)
     uint64_t deadline_ms = deadline_of_command_ms(&held->cli->options);
     uint64_t limit_ms = left_ms > ANSWER_MS_MIN ? left_ms : ANSWER_MS_MIN;
     deadline_ms = again && limit_ms < deadline_ms ? limit_ms : deadline_ms;
+    if (held->old_token != 0) {
+        struct answer answer = renew_old_lease(held, deadline_ms);
+        if (answer.code != EXIT_CODE_REFUSED) {
+            return answer.code == EXIT_CODE_DONE ? claim(held, 0, deadline_ms) : answer;
+        }
+    }
     if (held->is_fair) {
         return ask_in_turn(held, held->queues ? end_ns : 0, deadline_ms);
     }
@@ -338,6 +355,29 @@ static struct answer ask(struct held_key *held, bool again, uint64_t end_ns)
     }
     struct answer answer = look_up_holder(held, deadline_ms, false); /* waiters need not write */
     return answer.code == EXIT_CODE_DONE ? claim_under_lock(held, deadline_ms) : answer;
+}
+
+/* Finds out whether the key still has this process's old lease. If so, the result is DONE, and no
+ * process with the same owner name can get the key before the claim that follows. */
+static struct answer renew_old_lease(struct held_key *held, uint64_t deadline_ms)
+{
+    const struct tenure_item item = {
+        .key = held->item.key, .has_if_token = true, .if_token = held->old_token};
+    const struct tenure_call call = {.ttl_ms = held->ttl_ms,
+                                     .deadline_ms = deadline_ms,
+                                     .cancel_fd = held->signal_fd,
+                                     .items = &item,
+                                     .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    struct tenure_failure failure;
+    if (tenure_renew(held->cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+        return read_failure(held, &failure);
+    }
+    bool is_ours = reply->outcomes[0].kind == TENURE_OUTCOME_RENEWED;
+    held->own_until_ns = is_ours ? reply->outcomes[0].deadline_ns : 0;
+    held->old_token = is_ours ? held->old_token : 0;
+    tenure_reply_free(reply);
+    return (struct answer){.code = is_ours ? EXIT_CODE_DONE : EXIT_CODE_REFUSED};
 }
 
 /* Acquires the key in the fair queue, waiting until `end_ns`. The cluster gives an owner one place
@@ -427,10 +467,12 @@ static struct answer look_up_holder(struct held_key *held, uint64_t deadline_ms,
 
 static struct answer claim(struct held_key *held, uint64_t wait_ms, uint64_t deadline_ms)
 {
+    bool needs_lock = held->lock != NULL && wait_ms > 0;
     const struct tenure_call call = {.ttl_ms = held->ttl_ms,
                                      .wait_ms = wait_ms,
                                      .deadline_ms = deadline_ms,
-                                     .cancel_fd = held->signal_fd,
+                                     .cancel_fd = needs_lock ? acquire_lock_cancel_fd(held->lock)
+                                                             : held->signal_fd,
                                      .items = &held->item,
                                      .item_count = 1};
     const struct tenure_permit_call in_turn = {.call = call,
@@ -485,8 +527,12 @@ static struct answer read_answer(struct held_key *held, const struct tenure_outc
         fputs("tenure: ", stderr);
         print_outcome(stderr, held->cli, &shown, reply);
     }
-    /* A fair wait repeats a request whose reply was lost, and so may find its own grant. */
-    bool may_be_ours = held->unsettled || (held->is_fair && held->lock == NULL);
+    /* A wait or a remote call repeats a request whose reply was lost, and may find its own grant.
+     */
+    bool repeats =
+        held->unsettled || held->is_fair || held->queues || is_url(held->cli->options.socket);
+    bool may_be_ours = (repeats && held->lock == NULL) || tenure_now_ns() < held->own_until_ns;
+    held->own_until_ns = 0;
     if (outcome->held_before && !may_be_ours && !held->destroys) {
         /* A process that takes no lock acquired the key between the read and the claim. It stops
          * when it learns of our claim, at the latest when its lease ends. The command must not
@@ -531,6 +577,7 @@ static void release_grant(struct held_key *held, bool by_token)
         tenure_reply_free(reply);
     }
     held->unsettled = held->lock == NULL;
+    held->old_token = held->lock != NULL ? max_u64(held->token, atomic_load(&held->kept_token)) : 0;
 }
 
 /* A wait that a signal ended may have been granted at that moment. A local node takes such a grant
