@@ -200,6 +200,9 @@ int options_leading(int argc, char **argv);
  * mistaken for the command. Prints an error and returns true if it finds one. */
 bool options_refuse_leading(int leading, char **argv);
 
+/* Hints at what the user probably meant, if an argument looks like a TTL or a command. */
+void options_hint(const struct cli *cli, uint64_t groups);
+
 /* Returns true if the command has no positional argument. Otherwise prints a usage error. */
 bool no_args(const struct cli *cli);
 
@@ -268,6 +271,9 @@ enum exit_code exit_code_of_outcome(enum tenure_outcome_kind kind);
  * print_text(), except that backslashes are not doubled. This function, usage_error() and
  * report_failure() omit tokens and PEM blocks, which are secrets. */
 void complain(const char *what, const char *value);
+
+/* Prints a line of advice to standard error, escaped as by complain(), if that is a terminal. */
+__attribute__((format(printf, 1, 2))) void hint(const char *format, ...);
 
 /* Prints a usage error as complain() does and, with --json, also to standard output. Returns
  * EXIT_CODE_USAGE. */

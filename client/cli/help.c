@@ -59,6 +59,10 @@ void help_refuse(const struct cli_command *group, const char *typed)
     } else {
         help_print(stderr, group);
     }
+    if (typed != NULL && (strcmp(typed, "lease") == 0 || strcmp(typed, "session") == 0 ||
+                          strcmp(typed, "put") == 0 || strcmp(typed, "kv") == 0)) {
+        hint("A lease is granted with its key: `tenure claim KEY --ttl 30s --owner NAME`.");
+    }
 }
 
 static void print_overview(FILE *out)

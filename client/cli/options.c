@@ -231,6 +231,30 @@ bool options_refuse_leading(int leading, char **argv)
     return false;
 }
 
+void options_hint(const struct cli *cli, uint64_t groups)
+{
+    const struct options *options = &cli->options;
+    size_t count = options->from_stdin ? 0 : options->arg_count; /* the arguments before -- */
+    for (size_t i = 0; count > 0 && options->behind != NULL && options->behind[i] != NULL; i++) {
+        count--;
+    }
+    if (count < 2) {
+        return;
+    }
+    const char *last = options->args[count - 1];
+    const char *value = NULL;
+    uint64_t number = 0;
+    bool is_bare = count == 2 && parse_u64(last, &number) && !parse_u64(options->args[0], &number);
+    bool lacks_ttl = (find("--ttl", groups, &value)->groups & groups) != 0 && !options->has_ttl;
+    if ((groups & OPTION_GROUP_RUN) != 0 && options->behind == NULL) {
+        hint("Put -- before the command: `tenure %s %s -- %s ...`", cli->command, options->args[0],
+             options->args[1]);
+    } else if (lacks_ttl && (is_bare || duration_parse(last, &number))) {
+        hint("`%s` counts as a key. For a TTL, write `--ttl %s%s`.", last, last,
+             is_bare ? "s" : "");
+    }
+}
+
 bool no_args(const struct cli *cli)
 {
     if (cli->options.arg_count > 0) {
@@ -293,6 +317,11 @@ static bool refuse_unknown(const struct option_reader *reader, const char *text)
     (void)refuse_option(reader->cli, "unknown option", text);
     if (suggestion.best != NULL) {
         fprintf(stderr, "Did you mean %s?\n", suggestion.best);
+    } else if ((reader->groups & OPTION_GROUP_SHARE) != 0 && strncmp(text, "-n", 2) == 0) {
+        hint(
+            "Did you mean --limit N (N holders at once), --wait 0s (do not wait), or --namespace?");
+    } else if (strcmp(name, "-n") == 0 && (reader->groups & OPTION_GROUP_NAMESPACE) != 0) {
+        hint("Did you mean --namespace?");
     }
     return false;
 }

@@ -2,6 +2,7 @@
  * on one line in plain ASCII. */
 #include "client/cli/cli.h"
 
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -21,6 +22,7 @@
 
 static void print_complaint(const char *what, const char *value);
 static bool complain_of_duration(const struct cli *cli, const struct tenure_failure *failure);
+static bool advise_grant(const struct tenure_failure *failure);
 static const char *advice_for(const struct tenure_failure *failure);
 static size_t len_before_secret(const char *text);
 static void print_message(const char *text);
@@ -73,6 +75,19 @@ void complain(const char *what, const char *value)
     fputc('\n', stderr);
 }
 
+void hint(const char *format, ...)
+{
+    char line[1024];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    if (isatty(STDERR_FILENO)) {
+        print_message(line);
+        fputc('\n', stderr);
+    }
+}
+
 enum exit_code usage_error(const struct cli *cli, const char *what, const char *value)
 {
     print_complaint(what, value);
@@ -119,7 +134,9 @@ enum exit_code report_failure(const struct cli *cli, const struct tenure_failure
         complain(tenure_error_name(failure->error), failure->message);
     }
     const char *advice = is_url(cli->options.socket) ? url_advice_for(failure) : NULL;
-    fputs(advice != NULL ? advice : advice_for(failure), stderr);
+    if (!advise_grant(failure)) {
+        fputs(advice != NULL ? advice : advice_for(failure), stderr);
+    }
     if (cli->options.json) {
         json_t *error = json_object();
         json_set(error, "code", json_text(tenure_error_name(failure->error)));
@@ -316,6 +333,30 @@ static bool complain_of_duration(const struct cli *cli, const struct tenure_fail
         }
     }
     return false;
+}
+
+/* If the node's message names a missing role, prints the command that grants it and returns true.
+ */
+static bool advise_grant(const struct tenure_failure *failure)
+{
+    char name[64 + 1] = "NAME"; /* a caller that is bound to no principal has none */
+    char role[8];
+    char ns[64 + 1];
+    const char *who = strstr(failure->message, "principal ");
+    const char *lack = strstr(failure->message, " lacks the role ");
+    if (failure->error != TENURE_ERROR_DENIED || lack == NULL ||
+        sscanf(lack, " lacks the role %7[a-z] in namespace %64[a-z0-9._:-]", role, ns) != 2) {
+        return false;
+    }
+    (void)sscanf(who != NULL ? who : "", "principal %64[a-z0-9._-]", name);
+    if (strcmp(ns, "tenure.hold") == 0) {
+        fputs("With --owner or TENURE_OWNER, this command also locks a key there.\n", stderr);
+    }
+    fprintf(stderr,
+            "`tenure access whoami` shows your rules. An administrator adds this one with:\n  "
+            "tenure access grant %s %s %s\n",
+            name, role, ns);
+    return true;
 }
 
 /* Returns a line of advice for the failure, or "" if its message needs none. */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 #include <wchar.h>
 
@@ -27,6 +28,8 @@ struct table {
     const char *const *headings;
     size_t column_count;
     size_t widths[COLUMNS_MAX]; /* width of each column; 0 if it has had no text yet */
+    bool is_apart[COLUMNS_MAX]; /* true if the column's cells get lines of their own */
+    size_t width_max;           /* the terminal's width; 0 if the table need not fit */
     bool needs_headings;
     struct cell *cells; /* owned; the cells that have not been printed yet */
     size_t cell_count;
@@ -37,6 +40,7 @@ struct table {
 static void add_cell(struct table *table, enum colour colour, const void *bytes, size_t len);
 static void append_cell(struct table *table, enum colour colour, char *text);
 static size_t width_on_screen(const struct table *table, const char *text);
+static void fit_columns(struct table *table);
 static void print_row(const struct table *table, const struct cell *cells);
 static void *allocated(void *memory);
 
@@ -127,6 +131,15 @@ struct table *table_create(const char *const *headings)
     return table;
 }
 
+struct table *table_create_fitted(const char *const *headings)
+{
+    struct table *table = table_create(headings);
+    struct winsize window = {0};
+    (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &window);
+    table->width_max = window.ws_col != 0 ? window.ws_col : LINE_WIDTH;
+    return table;
+}
+
 void table_add(struct table *table, enum colour colour, const char *text)
 {
     add_cell(table, colour, text, strlen(text));
@@ -161,9 +174,10 @@ void table_flush(struct table *table)
     CHECK(table->cell_count % table->column_count == 0);
     if (table->needs_headings) {
         struct cell headings[COLUMNS_MAX] = {{0}};
+        fit_columns(table);
         for (size_t i = 0; i < table->column_count; i++) {
-            headings[i] = (struct cell){allocated(strdup(table->headings[i])),
-                                        strlen(table->headings[i]), COLOUR_BOLD};
+            const char *text = i > 0 && table->is_apart[i] ? "" : table->headings[i];
+            headings[i] = (struct cell){allocated(strdup(text)), strlen(text), COLOUR_BOLD};
         }
         print_row(table, headings);
         table->needs_headings = false;
@@ -229,21 +243,48 @@ static size_t width_on_screen(const struct table *table, const char *text)
     return width > 0 ? (size_t)width : len;
 }
 
+static void fit_columns(struct table *table)
+{
+    for (size_t round = 0; table->width_max != 0 && round < table->column_count; round++) {
+        size_t total = table->is_apart[0] ? COLUMN_GAP : 0;
+        size_t widest = COLUMNS_MAX;
+        for (size_t i = 0; i < table->column_count; i++) {
+            if (table->widths[i] > 0 && !table->is_apart[i]) {
+                total += table->widths[i] + COLUMN_GAP;
+                widest =
+                    widest == COLUMNS_MAX || table->widths[i] >= table->widths[widest] ? i : widest;
+            }
+        }
+        if (total > table->width_max + COLUMN_GAP) {
+            table->is_apart[widest] = true;
+        }
+    }
+}
+
 /* Prints one row and frees its cells' strings. Padding is printed only before text, so that no line
  * ends in spaces. */
 static void print_row(const struct table *table, const struct cell *cells)
 {
     size_t padding = 0;
     for (size_t i = 0; i < table->column_count; i++) {
-        if (table->widths[i] > 0 && cells[i].width > 0) {
+        if (table->widths[i] == 0 || (table->is_apart[i] && i > 0)) {
+            continue;
+        }
+        if (cells[i].width > 0) {
             printf("%*s", (int)padding, "");
             screen_print(cells[i].colour, cells[i].text);
             padding = 0;
         }
-        padding += table->widths[i] > 0 ? table->widths[i] - cells[i].width + COLUMN_GAP : 0;
-        free(cells[i].text);
+        fputs(table->is_apart[i] ? "\n" : "", stdout);
+        padding += (table->is_apart[i] ? 0 : table->widths[i] - cells[i].width) + COLUMN_GAP;
     }
     putchar('\n');
+    for (size_t i = 0; i < table->column_count; i++) {
+        if (i > 0 && table->is_apart[i] && cells[i].width > 0) {
+            printf("  %s %s\n", table->headings[i], cells[i].text);
+        }
+        free(cells[i].text);
+    }
 }
 
 static void *allocated(void *memory)

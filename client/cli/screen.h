@@ -42,6 +42,11 @@ struct table;
 
 /* Creates an empty table. It borrows `headings`, a NULL-terminated array of column titles. */
 struct table *table_create(const char *const *headings);
+
+/* The same for a table with long names. While it is wider than the terminal, its widest column
+ * moves to a line of its own in each row, so that no name is cut. */
+struct table *table_create_fitted(const char *const *headings);
+
 void table_add(struct table *table, enum colour colour, const char *text);
 void table_add_bytes(struct table *table, const void *bytes, size_t len);
 void table_add_number(struct table *table, uint64_t number);

@@ -8,6 +8,7 @@
 #include "client/cli/screen.h"
 
 #define KEY_LEN_MAX 512u
+#define PAGE_MAX    1000u /* the holders in a page */
 
 /* Where the rows of one description go: into a table, into JSON arrays, or else out as lines. */
 struct listing {
@@ -21,6 +22,8 @@ static void show_head(const struct cli *cli, const struct tenure_description *pa
                       struct listing *listing);
 static json_t *json_of_head(const struct tenure_lease *lease,
                             const struct tenure_description *page);
+static void show_holders(const struct cli *cli, const struct tenure_description *page,
+                         const struct listing *listing);
 static void show_share(const struct listing *listing, const struct tenure_share *share, bool waits,
                        uint64_t clock_ms);
 static json_t *json_of_share(const struct tenure_share *share, bool waits);
@@ -75,11 +78,12 @@ static enum exit_code describe_key(const struct cli *cli)
         } else {
             tenure_reply_free(&previous->reply);
         }
-        for (size_t i = 0; i < page->holder_count; i++) {
-            show_share(&listing, &page->holders[i], false, page->reply.clock_ms);
-        }
+        show_holders(cli, page, &listing);
         for (size_t i = 0; i < page->waiter_count; i++) {
             show_share(&listing, &page->waiters[i], true, page->reply.clock_ms);
+            if (listing.table != NULL) {
+                table_end_row(listing.table);
+            }
         }
         call.after = page->resume;
     } while (call.after != NULL && !ferror(stdout));
@@ -97,9 +101,9 @@ static enum exit_code describe_key(const struct cli *cli)
 static void show_head(const struct cli *cli, const struct tenure_description *page,
                       struct listing *listing)
 {
-    static const char *const headings[] = {
-        "KEY",          "STATE", "OWNER",   "WEIGHT",     "LIMIT",
-        "TOKEN/TICKET", "FOR",   "EXPIRES", "BLOCKED AT", NULL};
+    static const char *const headings[] = {"KEY",        "STATE",        "OWNER", "WEIGHT",
+                                           "LIMIT",      "TOKEN/TICKET", "FOR",   "EXPIRES",
+                                           "BLOCKED AT", "META",         NULL};
     struct tenure_lease lease = page->reply.leases[0];
     lease.key = cli->options.args[0];
     if (cli->options.json) {
@@ -137,7 +141,7 @@ static void show_head(const struct cli *cli, const struct tenure_description *pa
     }
     if (for_person && page->holder_count + page->waiter_count > 0) {
         putchar('\n');
-        listing->table = table_create(headings);
+        listing->table = table_create_fitted(headings);
     }
 }
 
@@ -164,6 +168,30 @@ static json_t *json_of_head(const struct tenure_lease *lease, const struct tenur
     json_set(object, "holders", json_array());
     json_set(object, "waiters", json_array());
     return object;
+}
+
+/* A table also shows the holders' metadata, which takes a read of their leases. */
+static void show_holders(const struct cli *cli, const struct tenure_description *page,
+                         const struct listing *listing)
+{
+    struct tenure_item items[PAGE_MAX] = {{0}};
+    struct tenure_call call = {.stale = cli->options.stale, .items = items};
+    for (; call.item_count < min_u64(page->holder_count, PAGE_MAX); call.item_count++) {
+        items[call.item_count].key = page->holders[call.item_count].key;
+    }
+    struct tenure_reply *reply = NULL;
+    if (listing->table != NULL && call.item_count > 0) {
+        (void)tenure_owner(cli->client, &call, &reply, NULL);
+    }
+    for (size_t i = 0; i < page->holder_count; i++) {
+        show_share(listing, &page->holders[i], false, page->reply.clock_ms);
+        const struct tenure_lease *lease =
+            reply != NULL && i < reply->lease_count ? &reply->leases[i] : &(struct tenure_lease){0};
+        if (listing->table != NULL) {
+            table_add_bytes(listing->table, lease->meta, lease->meta_len);
+        }
+    }
+    tenure_reply_free(reply);
 }
 
 static void show_share(const struct listing *listing, const struct tenure_share *share, bool waits,
@@ -241,7 +269,7 @@ static void json_set_weight(json_t *object, uint64_t weight)
 static enum exit_code list_queues(const struct cli *cli)
 {
     static const char *const headings[] = {"KEY", "USED", "LIMIT", "HOLDERS", "WAITING", NULL};
-    struct table *table = screen_is_used(cli) ? table_create(headings) : NULL;
+    struct table *table = screen_is_used(cli) ? table_create_fitted(headings) : NULL;
     json_t *array = cli->options.json ? json_array() : NULL;
     struct tenure_call call = {.stale = cli->options.stale, .prefix = cli->options.prefix};
     char after[KEY_LEN_MAX + 1];

@@ -30,6 +30,7 @@
 #define SOCKET_LEN_MAX 107u
 #define DIR_DEFAULT    "tenure-dev"
 #define START_NS_MAX   60000000000ull /* timeout of the whole start; generous, for slow disks */
+#define HINT_DIR       "Give --stop the --dir that the cluster was started with."
 #define STOP_NS_MAX    10000000000ull /* how long --stop waits before it sends SIGKILL */
 #define STEP_MS        50
 #define VOTERS_WANTED  3u
@@ -144,6 +145,8 @@ enum exit_code command_cluster_dev(struct cli *cli)
     enum exit_code code = EXIT_CODE_USAGE;
     if (dev_open(dev, dir, !options->stop)) {
         code = options->stop ? stop(cli, dev) : start(cli, dev);
+    } else if (options->stop && options->dir == NULL) {
+        hint(HINT_DIR);
     }
     for (unsigned i = 0; i < NODES_MAX; i++) {
         tenure_client_destroy(dev->nodes[i].client);
@@ -310,6 +313,9 @@ static enum exit_code stop(struct cli *cli, struct dev *dev)
         json_print(object);
     } else {
         printf("stopped %u nodes\n", stopped);
+    }
+    if (stopped == 0 && cli->options.dir == NULL) {
+        hint(HINT_DIR);
     }
     return EXIT_CODE_DONE;
 }

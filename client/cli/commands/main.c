@@ -179,6 +179,7 @@ static enum exit_code run(const struct cli_command *command, struct cli *cli, in
         code = cli->options.from_stdin ? keys_read_stdin(cli) : EXIT_CODE_DONE;
         code = code == EXIT_CODE_DONE ? run_with_client(command, cli) : code;
     }
+    options_hint(cli, command->groups);
     free(cli->options.args);
     free(cli->options.input);
     return code;

@@ -8,6 +8,7 @@
 #include "client/cli/screen.h"
 
 #define JSON_LIST_HEAD "{\"leases\": ["
+#define HINTS_MAX      8u /* the keys of `owner` whose permits are read, with a call for each */
 
 /* Only a list of all namespaces has the first column. */
 static const char *const headings[] = {
@@ -24,6 +25,7 @@ struct listing {
     bool more;                 /* matches are left that were not printed */
 };
 
+static void hint_at_sharers(const struct cli *cli, const char *key);
 static enum exit_code list_namespaces(struct listing *listing, struct tenure_call call);
 static enum exit_code list_pages(struct listing *listing, struct tenure_call call);
 static void show_listed(struct listing *listing, const struct tenure_lease *lease,
@@ -73,6 +75,11 @@ enum exit_code command_owner(struct cli *cli)
         }
     }
     table_destroy(table);
+    for (size_t i = 0; screen_is_used(cli) && i < min_u64(reply->lease_count, HINTS_MAX); i++) {
+        if (reply->leases[i].owner == NULL) {
+            hint_at_sharers(cli, options->args[i]);
+        }
+    }
     if (leases != NULL) {
         json_t *object = json_object();
         json_set(object, "leases", leases);
@@ -129,6 +136,21 @@ void show_reply_count(const struct cli *cli, const struct tenure_reply *reply)
         json_print(object);
     } else {
         printf("%llu\n", (unsigned long long)reply->count);
+    }
+}
+
+/* A key has no lease of its own while readers or a semaphore's holders have it. */
+static void hint_at_sharers(const struct cli *cli, const char *key)
+{
+    const struct tenure_item item = {.key = key};
+    const struct tenure_call call = {
+        .stale = cli->options.stale, .limit = 1, .items = &item, .item_count = 1};
+    struct tenure_description *page = NULL;
+    if (tenure_describe(cli->client, &call, &page, NULL) == TENURE_ERROR_NONE) {
+        if (page->holding > 0) {
+            hint("The key is shared. `tenure describe %s` shows its holders.", key);
+        }
+        tenure_reply_free(&page->reply);
     }
 }
 
@@ -262,13 +284,13 @@ static enum exit_code count_namespaces(const struct cli *cli, struct tenure_call
 
 static struct table *lease_table_if_terminal(const struct cli *cli)
 {
-    return screen_is_used(cli) ? table_create(&headings[cli->options.all_namespaces ? 0 : 1])
+    return screen_is_used(cli) ? table_create_fitted(&headings[cli->options.all_namespaces ? 0 : 1])
                                : NULL;
 }
 
 void show_lease_table(const struct tenure_lease *lease, uint64_t clock_ms)
 {
-    struct table *table = table_create(&headings[1]);
+    struct table *table = table_create_fitted(&headings[1]);
     add_lease_row(table, lease, clock_ms);
     table_destroy(table);
 }

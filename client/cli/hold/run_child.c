@@ -276,6 +276,9 @@ static void close_gate(struct child_run *run)
         char what[512];
         (void)snprintf(what, sizeof what, "cannot run %s", run->plan->argv[0]);
         complain(what, strerror(error));
+        if (error == ENOENT && strpbrk(run->plan->argv[0], " ;|&<>$=") != NULL) {
+            hint("No shell runs the command. For shell syntax, write `-- sh -c '...'`.");
+        }
     }
     (void)close(run->gate_fd);
     run->gate_fd = -1;
