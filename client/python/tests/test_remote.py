@@ -22,7 +22,7 @@ import pytest
 import tenure.deerflow
 from client_bed import SLACK_MS, Stopwatch
 from harness import Cluster, free_port
-from keeper_bed import LONG_MS, wait_for
+from keeper_bed import LONG_MS, WAIT_S, wait_for
 from tenure import (
     Client,
     DeniedError,
@@ -365,6 +365,20 @@ def test_a_renewal_waits_for_a_write_that_could_shorten_its_lease(
             ns = 30 * 10**9
             assert is_sent("b") == (True, True)
         assert is_sent("a") == (True, True)
+
+
+def test_a_shutdown_ends_a_wait_whose_channel_cannot_be_closed(url, space, lose_reply, monkeypatch):
+    async def fail_to_close(*_):
+        return UnavailableError("not yet", status="NO_LEADER")
+
+    with Client(url, namespace=space) as client, ThreadPoolExecutor() as pool:
+        with monkeypatch.context() as patch:
+            patch.setattr(Channels, "_close_on", fail_to_close)
+            lose_reply()
+            wait = pool.submit(client.claim, "a", ttl_ms=LONG_MS, wait_ms=LONG_MS)
+            wait_for(lambda: client._core._pool.remote.channels.unclosed, "the reply is lost")
+            client._core._pool.waits.cancel()
+            assert isinstance(wait.exception(WAIT_S), InvalidError)
 
 
 def test_deerflows_store_resolves_a_lost_reply_but_takes_no_key_back(url, local, lose_reply):

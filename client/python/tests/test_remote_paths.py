@@ -42,7 +42,11 @@ class Link:
         threading.Thread(target=self._accept, daemon=True).start()
 
     def close(self):
-        for one in self._sockets:
+        self.hang_up(first=0)
+
+    def hang_up(self, first=1):
+        """Ends the connections, and goes on listening."""
+        for one in self._sockets[first:]:
             with contextlib.suppress(OSError), one:
                 one.shutdown(socket.SHUT_RDWR)
 
@@ -134,6 +138,17 @@ def test_a_name_is_looked_up_again_before_its_old_addresses_are_used_up(
         one.is_silent = True
     resolver.places["nodes"] = [link().place]
     connect()
+
+
+def test_an_address_that_has_ended_a_connection_is_not_the_first_to_be_tried(served, link):
+    links = [link(), link()]
+    with Client(url_of(served, ",".join("%s:%d" % one.place for one in links))) as client:
+        client.hello()
+        pool = client._core._pool
+        place = pool.remote.nodes.chosen.address.place
+        first, other = sorted(links, key=lambda one: one.place != place)
+        first.hang_up()
+        assert pool.take() is None and pool.remote.nodes.hosts[0].port == other.place[1]
 
 
 def test_a_login_may_take_longer_than_a_node_may_be_silent(served, link):

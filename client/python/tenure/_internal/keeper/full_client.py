@@ -139,8 +139,8 @@ class FullClient(AccessClient):
 
         Returns how many leases or markers had to be left to their TTL: no time or no node for them.
 
-        A thread or task that waits for a key or a lock gets InvalidError within a second, and
-        leaves no ticket or grant. Locks that are held stay so.
+        A thread or task that waits for a key or a lock gets InvalidError, and leaves no ticket or
+        grant. Locks that are held stay so.
 
         Where a call or a listener of the keeper hangs beyond the deadline nothing is let go, and
         ``keeper.is_closed`` is False: the process may end, or try again. No other call of the two

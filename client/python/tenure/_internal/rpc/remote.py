@@ -333,6 +333,10 @@ class RemoteConnection(TokenConnection):
             self._heard_ns, self._asked_ns, self.node.asked_ns = now_ns(), 0, 0
 
     def close(self) -> None:
+        # The node has ended the connection, or a call has timed out. Trying that address first
+        # would cost a round trip or more.
+        if self._tls is not None and self.fileno() >= 0 and is_ready(self._socket, to_write=False):
+            self._remote.nodes.pass_over(self.node.address)
         super().close()
         for number in list(self._unanswered):
             self.give_up(number)

@@ -14,10 +14,11 @@ from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.pool import Connections
 from tenure._internal.rpc.process import now_ns
 from tenure._internal.rpc.session import NS_PER_MS, PAUSE_NS_MIN
-from tenure.errors import TenureError, UnknownError
+from tenure.errors import TenureError, UnavailableError, UnknownError
 from tenure.results import Item
 
 _UNDO_NS = 5000 * NS_PER_MS  # for finding out whether an abandoned wait was granted
+_CHECK_NS = 1000 * NS_PER_MS
 
 _Answer = TypeVar("_Answer")
 
@@ -44,7 +45,13 @@ class RemoteCall(Call[_Answer]):
         unknown: UnknownError | None = None
         while True:
             if remote.channels.unclosed and remote.channels.must_wait(request):
-                if error := await remote.wait_until_closed(runtime, self._deadline_ns):
+                until_ns = self._deadline_ns
+                if self.check is not None:
+                    self.check()
+                    until_ns = min(until_ns, now_ns() + _CHECK_NS)
+                if error := await remote.wait_until_closed(runtime, until_ns):
+                    if until_ns < self._deadline_ns and isinstance(error, UnavailableError):
+                        continue
                     return unknown or error
             if unknown is not None:
                 if not is_repeatable(request) or now_ns() + PAUSE_NS_MIN >= self._deadline_ns:
