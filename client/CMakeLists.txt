@@ -167,6 +167,17 @@ install(FILES ${PROJECT_SOURCE_DIR}/docs/protocol.md ${PROJECT_SOURCE_DIR}/LICEN
 install(FILES man/libtenure.3 DESTINATION ${CMAKE_INSTALL_MANDIR}/man3 COMPONENT libtenure)
 install(DIRECTORY ${PROJECT_SOURCE_DIR}/docs/ TYPE DOC COMPONENT tenure-doc)
 install(FILES ${PROJECT_SOURCE_DIR}/LICENSE TYPE DOC COMPONENT tenure-doc)
+# The installed manual has no checkout around it, so a link to a file there becomes its path.
+install(CODE "set(manual \"${CMAKE_INSTALL_DOCDIR}\")" COMPONENT tenure-doc)
+install(CODE [=[
+    cmake_path(ABSOLUTE_PATH manual BASE_DIRECTORY ${CMAKE_INSTALL_PREFIX})
+    file(GLOB pages $ENV{DESTDIR}${manual}/*.md)
+    foreach(page IN LISTS pages)
+        file(READ ${page} text)
+        string(REGEX REPLACE "\\[([^][]*)\\]\\(\\.\\./([^)#]*)[^)]*\\)" "\\1 (`\\2` in the source)"
+            text "${text}")
+        file(WRITE ${page} "${text}")
+    endforeach()]=] COMPONENT tenure-doc)
 install(FILES man/tenure.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1 COMPONENT tenure-doc)
 install(FILES man/tenured.8 DESTINATION ${CMAKE_INSTALL_MANDIR}/man8 COMPONENT tenure-doc)
 install(FILES completion.sh RENAME tenure COMPONENT tenure-doc

@@ -1,6 +1,7 @@
 """The packages, unpacked into a folder: that needs no container, and installs none of them."""
 import os
 import pathlib
+import re
 import subprocess
 import tempfile
 
@@ -17,6 +18,9 @@ def check_manual(root):
     for source in (ROOT / "docs").rglob("*"):
         copy = root / "usr/share/doc/tenure" / source.relative_to(ROOT / "docs")
         check(copy.exists(), f"no package has {copy.relative_to(root)}")
+        if copy.suffix == ".md":
+            for target in re.findall(r"\]\(([^)#:]+)[)#]", copy.read_text(encoding="utf-8")):
+                check((copy.parent / target).exists(), f"{copy.name} links to {target}")
 
 
 def check_lease(root, wheel):
