@@ -74,6 +74,7 @@ struct attempt {
 static bool adds_too_much(struct fsm *fsm, const struct op *op);
 static void attempt_key(struct attempt *attempt, const struct key_item *item,
                         struct outcome *out_outcome);
+static void regrant_with_all_permits(struct attempt attempt);
 static enum row row_of(const struct op *op);
 static enum key_state key_state_of(const struct lease *lease, const struct owner *owner);
 static bool is_refused(struct attempt *attempt, enum action action);
@@ -147,8 +148,29 @@ static void attempt_key(struct attempt *attempt, const struct key_item *item,
     }
     attempt->key_state = key_state_of(attempt->lease, attempt->owner);
     enum action action = decisions[attempt->row][attempt->key_state];
-    if (!is_refused(attempt, action)) {
+    if (is_refused(attempt, action)) {
+        return;
+    }
+    const struct op *op = attempt->op;
+    if (op->may_be_late && op->permit_count > 0 && action == ACTION_REGRANT &&
+        attempt->key_state != KEY_STATE_OWN_PEER) {
+        regrant_with_all_permits(*attempt);
+    } else {
         carry_out(attempt, action);
+    }
+}
+
+/* Grants the caller's own lease again, with its present permits beside the requested ones. The
+ * caller may rely on permits that it asked for after this request. */
+static void regrant_with_all_permits(struct attempt attempt)
+{
+    struct permit permits[PERMITS_MAX];
+    struct op op = *attempt.op;
+    attempt.op = &op;
+    if (fsm_merge_permits(attempt.lease, &op, permits)) {
+        carry_out(&attempt, ACTION_REGRANT);
+    } else {
+        (void)refuse_attempt(&attempt, OUTCOME_KIND_MISMATCH);
     }
 }
 
@@ -408,9 +430,12 @@ static void carry_out(struct attempt *attempt, enum action action)
  * time that the lease then has left, which is what a recovery would give it again. */
 static void extend(struct fsm *fsm, struct lease *lease, const struct op *op)
 {
-    uint64_t expiry_ms = fsm_after_ms(op->add ? lease_expiry_ms(lease) : fsm->clock_ms, op->ttl_ms);
-    uint64_t ttl_ms = max_u64(expiry_ms - fsm->clock_ms, TTL_MS_MIN);
-    lease_extend(&fsm->table, lease, ttl_ms, expiry_ms, fsm_position(fsm));
+    struct lifetime lifetime = fsm_own_lifetime(fsm, lease, op);
+    if (op->add) {
+        lifetime.expiry_ms = fsm_after_ms(lease_expiry_ms(lease), op->ttl_ms);
+        lifetime.ttl_ms = max_u64(lifetime.expiry_ms - fsm->clock_ms, TTL_MS_MIN);
+    }
+    lease_extend(&fsm->table, lease, lifetime.ttl_ms, lifetime.expiry_ms, fsm_position(fsm));
 }
 
 /* Fills in a refusal, with the key's holder if it has one. Always returns true, so that callers can

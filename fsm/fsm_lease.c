@@ -137,12 +137,16 @@ void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op
 {
     bool self = slice_equal(owner_name(lease->owner), op->owner);
     bool destroy = op->destroy;
-    bool keep = destroy && self && lease->state == LEASE_STATE_DEL;
+    bool keep = self && (destroy ? lease->state == LEASE_STATE_DEL
+                                 : op->may_be_late && op->kind != OP_KIND_TAKE);
+    struct lifetime lifetime =
+        self ? fsm_own_lifetime(fsm, lease, op)
+             : (struct lifetime){op->ttl_ms, fsm_after_ms(fsm->clock_ms, op->ttl_ms)};
     struct lease_grant grant = {
         .state = destroy ? LEASE_STATE_DEL : LEASE_STATE_OWN,
         .token = keep ? lease->token : fsm_draw_token(fsm),
-        .ttl_ms = op->ttl_ms,
-        .expiry_ms = fsm_after_ms(fsm->clock_ms, op->ttl_ms),
+        .ttl_ms = lifetime.ttl_ms,
+        .expiry_ms = lifetime.expiry_ms,
         .since_ms = self ? lease->since_ms : fsm->clock_ms,
         .written = fsm_position(fsm),
         .meta = item->meta,
@@ -150,6 +154,9 @@ void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op
     };
     if (keep) {
         lease_regrant(&fsm->table, lease, lease->owner, &grant);
+        if (!destroy) { /* its metadata may be new */
+            fsm_record_change(fsm, CHANGE_KIND_REGRANTED, lease, slice_from(NULL, 0));
+        }
         return;
     }
     CHECK(lease->state == LEASE_STATE_OWN);

@@ -56,6 +56,32 @@ bool fsm_room_refuses(struct fsm *fsm, const struct room_request *request,
     return false;
 }
 
+bool fsm_merge_permits(const struct lease *lease, struct op *op,
+                       struct permit out_permits[PERMITS_MAX])
+{
+    const struct permit_set *set = lease_permits(lease);
+    uint32_t count = op->permit_count;
+    memcpy(out_permits, op->permits, count * sizeof *out_permits);
+    for (uint32_t i = 0; set != NULL && i < set->count; i++) {
+        struct permit held = held_permit_request(&set->permits[i]);
+        uint32_t at = 0;
+        while (at < count && !slice_equal(out_permits[at].key, held.key)) {
+            at++;
+        }
+        if (at == PERMITS_MAX) {
+            return false;
+        }
+        if (at == count) {
+            out_permits[count++] = held;
+        } else if (permit_share(&out_permits[at], 0).weight < set->permits[i].node.own.weight) {
+            out_permits[at] = held;
+        }
+    }
+    op->permits = out_permits;
+    op->permit_count = count;
+    return true;
+}
+
 void fsm_grant_permits(struct fsm *fsm, struct lease *lease, const struct op *op)
 {
     struct permit_grant grants[PERMITS_MAX];

@@ -4,7 +4,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/fsm_state.h"
 
-static void extend_all(struct fsm *fsm, struct owner *owner, uint64_t ttl_ms);
+static void extend_all(struct fsm *fsm, struct owner *owner, const struct op *op);
 static void name_departures(struct fsm *fsm, const struct owner *owner, const struct op *op,
                             struct result *out_result);
 static uint64_t count_alive(const struct fsm *fsm, const struct lease_namespace *ns);
@@ -35,7 +35,7 @@ void fsm_apply_renew_all(struct fsm *fsm, const struct op *op, struct result *ou
     while (owner->departure_count > fsm->settings.departures_max) {
         owner_forget_departure(&fsm->owners, owner); /* the limit was lowered */
     }
-    extend_all(fsm, owner, op->ttl_ms);
+    extend_all(fsm, owner, op);
     out_result->count = owner->own_count;
     out_result->set_version = owner->set_version;
     if (op->has_set_version && op->set_version != owner->set_version) {
@@ -94,16 +94,16 @@ void fsm_apply_purge(struct fsm *fsm, const struct op *op, struct result *out_re
 
 /* Renews all leases of the owner except its teardown markers. If they are a large part of the
  * namespace, rebuilds the expiry queue once, in linear time, instead of moving each lease. */
-static void extend_all(struct fsm *fsm, struct owner *owner, uint64_t ttl_ms)
+static void extend_all(struct fsm *fsm, struct owner *owner, const struct op *op)
 {
-    uint64_t expiry_ms = fsm_after_ms(fsm->clock_ms, ttl_ms);
     bool many = owner->own_count > owner->ns->leases.count / 8;
     for (struct list *link = owner->own.next; link != &owner->own; link = link->next) {
         struct lease *lease = CONTAINER_OF(link, struct lease, owner_link);
+        struct lifetime next = fsm_own_lifetime(fsm, lease, op);
         if (many) {
-            lease_extend_many(&fsm->table, lease, ttl_ms, expiry_ms, fsm_position(fsm));
+            lease_extend_many(&fsm->table, lease, next.ttl_ms, next.expiry_ms, fsm_position(fsm));
         } else {
-            lease_extend(&fsm->table, lease, ttl_ms, expiry_ms, fsm_position(fsm));
+            lease_extend(&fsm->table, lease, next.ttl_ms, next.expiry_ms, fsm_position(fsm));
         }
     }
     if (many) {

@@ -92,6 +92,23 @@ static inline uint64_t fsm_after_ms(uint64_t start_ms, uint64_t period_ms)
     return add_u64(start_ms, period_ms, &end_ms) ? end_ms : EXPIRY_NEVER;
 }
 
+/* The TTL and the expiry of a lease. */
+struct lifetime {
+    uint64_t ttl_ms;
+    uint64_t expiry_ms;
+};
+
+/* Returns the lifetime that `op` gives a live lease of its caller. An operation that may be late
+ * never shortens it, because the caller may rely on the reply to a later one. */
+static inline struct lifetime fsm_own_lifetime(const struct fsm *fsm, const struct lease *lease,
+                                               const struct op *op)
+{
+    uint64_t expiry_ms = fsm_after_ms(fsm->clock_ms, op->ttl_ms);
+    return op->may_be_late && expiry_ms < lease_expiry_ms(lease)
+               ? (struct lifetime){lease->ttl_ms, lease_expiry_ms(lease)}
+               : (struct lifetime){op->ttl_ms, expiry_ms};
+}
+
 /* --- fsm_admin.c */
 
 void fsm_set_settings(struct fsm *fsm, const struct settings *settings);
@@ -240,6 +257,12 @@ struct room_request {
 /* Returns true, with the outcome FULL or UNAVAILABLE filled in, if the request has no room. */
 bool fsm_room_refuses(struct fsm *fsm, const struct room_request *request,
                       struct outcome *out_outcome);
+
+/* Adds the permits of the caller's own `lease` to those that `op` names, each with the larger of
+ * its weights, and points op->permits to the result in `out_permits`. Returns false, and leaves
+ * `op` as it is, if there are more than PERMITS_MAX. */
+bool fsm_merge_permits(const struct lease *lease, struct op *op,
+                       struct permit out_permits[PERMITS_MAX]);
 
 /* Replaces the permits of a lease that was just granted by those that the operation names. */
 void fsm_grant_permits(struct fsm *fsm, struct lease *lease, const struct op *op);

@@ -198,6 +198,9 @@ static enum status op_flags_validate(const struct op *op, struct violation *out_
         op->kind != OP_KIND_CLOSE_CHANNEL) {
         return refuse_u64("channel", op->channel.id, RULE_NOT_HERE, out_violation);
     }
+    if (op->may_be_late && (!op->remote || op->redis || op->ttl_ms == 0)) {
+        return refuse_field("may_be_late", slice_text("true"), RULE_NOT_HERE, out_violation);
+    }
     if (op->permit_count != 0 && op_permits_validate(op, out_violation) != STATUS_OK) {
         return STATUS_INVALID;
     }

@@ -18,11 +18,12 @@
  *   2  configure, invite, admit, revoke, loss, and what they change in the state
  *   3  operations with flags (enum op_flag), and what they change in the state
  *   4  permits and tickets, the access policy, and the channels of remote clients
+ *   5  operations that may be late; the state is as in format 4
  *
  * Tests build a node of an older release by defining FORMAT_VERSION. */
 #define FORMAT_FIRST 1u
 #ifndef FORMAT_VERSION
-#define FORMAT_VERSION 4u
+#define FORMAT_VERSION 5u
 #endif
 
 /* An operation, with the origin (the sending node's session) and the sequence number by which a
@@ -64,34 +65,45 @@ enum op_flag {
     OP_FLAG_TICKET = 16,
     OP_FLAG_REMOTE = 32,
     OP_FLAG_CHANNEL = 64,
+    OP_FLAG_LATE = 128,
 };
 
-/* The flags that format 3 can hold. The others need format 4. */
+#define OP_FLAG_LATE_FORMAT 5u
+
+/* The flags that format 3 can hold. The others need format 4 or later. */
 #define OP_FLAGS_FORMAT_3 ((uint32_t)(OP_FLAG_REDIS | OP_FLAG_ADD | OP_FLAG_EPHEMERAL))
 
 static inline uint32_t op_flags(const struct op *op)
 {
     /* Most operations have no flag, and every write asks several times. So test them all at once.
      */
-    uint8_t switches = (uint8_t)(op->redis + op->add + op->ephemeral + op->ticket + op->remote);
+    uint8_t switches =
+        (uint8_t)(op->redis + op->add + op->ephemeral + op->ticket + op->remote + op->may_be_late);
     if ((switches | op->permit_count | op->channel.id) == 0) {
         return 0;
     }
     return (op->redis ? OP_FLAG_REDIS : 0u) | (op->add ? OP_FLAG_ADD : 0u) |
            (op->ephemeral ? OP_FLAG_EPHEMERAL : 0u) |
            (op->permit_count != 0 ? OP_FLAG_PERMITS : 0u) | (op->ticket ? OP_FLAG_TICKET : 0u) |
-           (op->remote ? OP_FLAG_REMOTE : 0u) | (op->channel.id != 0 ? OP_FLAG_CHANNEL : 0u);
+           (op->remote ? OP_FLAG_REMOTE : 0u) | (op->channel.id != 0 ? OP_FLAG_CHANNEL : 0u) |
+           (op->may_be_late ? OP_FLAG_LATE : 0u);
 }
 
-/* Returns the oldest format version in which this operation can be written, or 0 for a read that
- * sets no enum op_flag. */
-static inline uint32_t op_format(const struct op *op)
+/* Returns the format version that the members must know to execute this operation, or 0 for a read
+ * that sets no enum op_flag. While they lack OP_FLAG_LATE_FORMAT, the leader clears that flag. */
+static inline uint32_t op_format_required(const struct op *op)
 {
     if ((op_flags(op) & ~OP_FLAGS_FORMAT_3) != 0 ||
         op->settings_given >> FORMAT_2_SETTINGS_COUNT != 0) {
         return 4;
     }
     return (uint32_t)max_u64(op_flags(op) != 0 ? 3 : 0, op_kind_format(op->kind));
+}
+
+/* Returns the oldest format version in which this operation can be written as it is. */
+static inline uint32_t op_format(const struct op *op)
+{
+    return op->may_be_late ? OP_FLAG_LATE_FORMAT : op_format_required(op);
 }
 
 /* Returns true if this operation's grant may be revoked when its reply does not reach the caller (a

@@ -17,7 +17,7 @@
  * ...], and OP_FLAG_CHANNEL [id opened_ms].
  *
  * A command of an older kind that needs format 4 has KIND_FORMAT_4 added to its kind. A configure
- * lists the settings of format 4 only then. */
+ * lists the settings of format 4 only then. One that needs format 5 has KIND_FORMAT_5 instead. */
 #include "fsm/codec/command_codec.h"
 
 #include <stddef.h>
@@ -36,7 +36,8 @@
 #define FIELDS_OF_PERMIT    4u
 #define KIND_FLAGGED        0x40u
 #define KIND_FORMAT_4       0x20u
-#define KIND_MARKS          (KIND_FLAGGED | KIND_FORMAT_4)
+#define KIND_FORMAT_5       0x80u
+#define KIND_MARKS          (KIND_FLAGGED | KIND_FORMAT_4 | KIND_FORMAT_5)
 
 _Static_assert(OP_KIND_LAST < KIND_FORMAT_4, "a kind and its marks share one byte");
 
@@ -182,12 +183,11 @@ enum status command_decode(struct command_decoder *decoder, struct slice bytes,
     return st;
 }
 
-/* Finds the format version from the command's kind. The kind is always the second byte, because
- * both the array header and the kind are small enough to take one byte each. */
 uint32_t command_format(struct slice command)
 {
-    CHECK(command.len >= 2);
-    uint32_t format = written_kind_format(command.base[1]);
+    struct mp_reader reader = mp_reader_of(command);
+    (void)mp_read_array(&reader);
+    uint32_t format = written_kind_format(mp_read_u64(&reader));
     CHECK(format != 0);
     return format;
 }
@@ -263,9 +263,9 @@ enum status entry_decode(struct command_decoder *decoder, struct slice bytes,
 /* Returns the operation's kind as it is encoded, with the marks that tell its format. */
 static uint64_t written_kind(const struct op *op)
 {
-    bool raised = op_format(op) >= 4 && op_spec(op->kind)->format < 4;
+    bool raised = op_format(op) == 4 && op_spec(op->kind)->format < 4;
     return (uint64_t)op->kind | (op_flags(op) != 0 ? KIND_FLAGGED : 0) |
-           (raised ? KIND_FORMAT_4 : 0);
+           (raised ? KIND_FORMAT_4 : 0) | (op_format(op) == 5 ? KIND_FORMAT_5 : 0);
 }
 
 /* Returns the oldest format version for a command's encoded kind, which may include KIND_MARKS, or
@@ -276,7 +276,8 @@ static uint32_t written_kind_format(uint64_t written)
     if (format == 0 || (written & KIND_MARKS) == 0) {
         return format;
     }
-    return (uint32_t)max_u64(format, (written & KIND_FORMAT_4) != 0 ? 4 : 3);
+    uint32_t marked = (written & KIND_FORMAT_5) != 0 ? 5 : (written & KIND_FORMAT_4) != 0 ? 4 : 3;
+    return (uint32_t)max_u64(format, marked);
 }
 
 /* Returns the number of elements that these flags add to a command: their sum, and the values that
@@ -516,6 +517,7 @@ static void decode_flags(struct command_decoder *decoder, struct mp_reader *read
         decode_permits(decoder, reader, out_op);
     }
     out_op->remote = (flags & OP_FLAG_REMOTE) != 0;
+    out_op->may_be_late = (flags & OP_FLAG_LATE) != 0;
     if ((flags & OP_FLAG_CHANNEL) != 0) {
         mp_read_array_of(reader, 2);
         out_op->channel.id = mp_read_u64(reader);

@@ -309,6 +309,10 @@ struct op {
     uint64_t if_expiry_ms;
     /* True if the caller came through the network port or HTTP; see op_grant_is_revocable(). */
     bool remote;
+    /* For an operation with a TTL: true if its caller cannot cancel it, as over HTTP, so that it
+     * may be applied after the caller's later ones. It then takes neither time nor permits from the
+     * caller's own lease, and a plain claim or an acquire keeps that lease's token. */
+    bool may_be_late;
     /* For an operation on leases, the channel that must still be open, if any. For close_channel,
      * the one to close. */
     struct client_channel channel;

@@ -44,7 +44,7 @@ struct dispatch_call {
 static inline uint32_t dispatch_request_format(const struct proto_request *request)
 {
     return proto_method_reads_queues(request->method) ? op_kind_format(OP_KIND_ACQUIRE)
-                                                      : op_format(&request->op);
+                                                      : op_format_required(&request->op);
 }
 
 /* One watch stream (watchers.h) of a client, on a connection of its own. Embedded in the

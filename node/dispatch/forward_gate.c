@@ -20,6 +20,7 @@ struct forward_gate {
     uint64_t suspect_until_ns;
     enum status why;
     struct command_decoder *decoder;
+    struct command command; /* the one validated last; it points into `decoder` and its frame */
 };
 
 static struct gate_peer *find(struct forward_gate *gate, uint64_t peer_id);
@@ -110,6 +111,11 @@ enum status forward_gate_why(const struct forward_gate *gate)
     return gate->why;
 }
 
+const struct command *forward_gate_command(const struct forward_gate *gate)
+{
+    return &gate->command;
+}
+
 void forward_gate_done(struct forward_gate *gate, uint64_t peer_id)
 {
     struct gate_peer *peer = find(gate, peer_id);
@@ -178,18 +184,18 @@ static uint32_t place_of(const struct forward_gate *gate, uint64_t peer_id)
 static enum status validate_command(struct forward_gate *gate, uint64_t peer_id, struct slice bytes,
                                     const struct forward_gate_self *self)
 {
-    struct command command;
-    enum status st = command_decode(gate->decoder, bytes, &command);
+    const struct op *op = &gate->command.op;
+    enum status st = command_decode(gate->decoder, bytes, &gate->command);
     if (st != STATUS_OK) {
         return st;
     }
-    if (op_format(&command.op) > self->format) {
-        return format_refusal(op_format(&command.op), command.op.redis, self->unreported);
+    if (op_format_required(op) > self->format) {
+        return format_refusal(op_format_required(op), op->redis, self->unreported);
     }
-    if (self->lease_refusal != STATUS_OK && command.op.ns.base != NULL) {
+    if (self->lease_refusal != STATUS_OK && op->ns.base != NULL) {
         return self->lease_refusal;
     }
-    enum op_forwarder allowed = op_spec(command.op.kind)->forwarder;
+    enum op_forwarder allowed = op_spec(op->kind)->forwarder;
     bool permitted = allowed == OP_FORWARDER_ANY ||
                      (allowed == OP_FORWARDER_PERMANENT && !node_id_is_ephemeral(peer_id));
     return permitted ? STATUS_OK : STATUS_DENIED;

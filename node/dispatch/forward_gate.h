@@ -19,6 +19,8 @@
 #include "fsm/codec/command_codec.h"
 #include "node/net/peer_frame.h"
 
+struct command;
+
 #define FORWARD_GATE_PEERS_MAX 1024u
 
 /* Most commands that one peer may have forwarded to this node and that are still unanswered. It
@@ -85,6 +87,10 @@ enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t p
 
 /* Returns the reason for the last FORWARD_VERDICT_REFUSE from forward_gate_validate(). */
 enum status forward_gate_why(const struct forward_gate *gate);
+
+/* Returns the command that was just accepted. It is valid as long as its frame, until the next call
+ * of forward_gate_validate(). */
+const struct command *forward_gate_command(const struct forward_gate *gate);
 
 /* Reports that an accepted command of this peer was answered, and so is no longer in flight. */
 void forward_gate_done(struct forward_gate *gate, uint64_t peer_id);

@@ -30,6 +30,8 @@ struct proposer {
     enum status fence;
 };
 
+static struct slice encode_for(struct proposer *proposer, const struct command *command,
+                               uint32_t format);
 static enum status propose_bytes(struct proposer *proposer, struct slice command,
                                  struct proposal *proposal);
 static uint64_t deadline_ns_of(uint32_t left_ms, uint64_t now_ns);
@@ -73,12 +75,12 @@ enum status proposer_fence(const struct proposer *proposer)
 
 void proposer_propose(struct proposer *proposer, const struct router_effect *effect)
 {
-    buf_clear(&proposer->command);
-    command_encode(&effect->command, &proposer->command);
+    struct slice command =
+        encode_for(proposer, &effect->command, view_command_format(proposer->deps.view));
     struct proposal *proposal = proposal_take(proposer);
     proposal->ticket = effect->ticket;
     proposal->replica.deadline_ns = effect->deadline_ns;
-    enum status st = propose_bytes(proposer, buf_slice(&proposer->command), proposal);
+    enum status st = propose_bytes(proposer, command, proposal);
     if (st == STATUS_OK) {
         router_proposed(proposer->deps.router, effect->ticket, proposal);
     } else {
@@ -92,15 +94,17 @@ void proposer_forward(struct proposer *proposer, const struct router_effect *eff
     uint32_t left = proposer_left_ms(effect->deadline_ns, view_now_ns(proposer->deps.view));
     enum status st = STATUS_DEADLINE;
     if (left > 0) {
-        buf_clear(&proposer->command);
-        command_encode(&effect->command, &proposer->command);
+        /* The leader decides about the members' format. It only has to understand the command. */
+        uint32_t format = effect->command.op.may_be_late
+                              ? view_peer_format(proposer->deps.view, effect->peer_id)
+                              : 0;
         struct frame_forward frame = {
             .number = ++proposer->forward_number,
             .ticket = effect->ticket.id,
             .attempt = effect->ticket.attempt,
             .term = effect->term,
             .left_ms = left,
-            .command = buf_slice(&proposer->command),
+            .command = encode_for(proposer, &effect->command, format),
         };
         frame_forward_encode(&frame, outbox_frame(proposer->deps.outbox));
         proposer->deps.stats->forwards_sent++;
@@ -171,7 +175,10 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
         proposal->peer_id = peer_id;
         proposal->replica.deadline_ns =
             deadline_ns_of(frame.left_ms, view_now_ns(proposer->deps.view));
-        st = propose_bytes(proposer, frame.command, proposal);
+        const struct command *command = forward_gate_command(proposer->deps.gate);
+        bool fits = op_format(&command->op) <= self.format;
+        st = propose_bytes(
+            proposer, fits ? frame.command : encode_for(proposer, command, self.format), proposal);
         if (st == STATUS_OK) {
             return;
         }
@@ -199,6 +206,22 @@ void proposer_receive_reply(struct proposer *proposer, struct slice payload)
         router_answered(proposer->deps.router, ticket, frame.status, frame.result,
                         view_now_ns(proposer->deps.view));
     }
+}
+
+/* Encodes a command for nodes that know `format`, which is 0 if they have not reported it. If they
+ * cannot read op.may_be_late, the command goes without, so that HTTP works during an upgrade. */
+static struct slice encode_for(struct proposer *proposer, const struct command *command,
+                               uint32_t format)
+{
+    buf_clear(&proposer->command);
+    if (command->op.may_be_late && format != 0 && format < OP_FLAG_LATE_FORMAT) {
+        struct command older = *command;
+        older.op.may_be_late = false;
+        command_encode(&older, &proposer->command);
+    } else {
+        command_encode(command, &proposer->command);
+    }
+    return buf_slice(&proposer->command);
 }
 
 /* Proposes an encoded command to the local replica, unless dispatch_set_fence() forbids proposals.

@@ -107,6 +107,8 @@ struct op driver_op(enum op_kind kind, const struct ask *ask, struct key_item *o
         .redis = ask->redis,
         .add = ask->add,
         .ticket = ask->ticket,
+        .remote = ask->late,
+        .may_be_late = ask->late,
         .permits = ask->permits,
         .permit_count = ask->permit_count,
         .has_set_version = ask->has_set_version,

@@ -58,6 +58,7 @@ struct ask {
     bool redis;
     bool add;
     bool ticket;
+    bool late;
     const struct permit *permits;
     uint32_t permit_count;
     bool guarded;

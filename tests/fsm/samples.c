@@ -189,6 +189,12 @@ static const struct sample_command commands[] = {
     {"access_grant",
      {NUMBERED, .op = {.kind = OP_KIND_ACCESS,
                        .access = TEXT("\x92\xc2\x95\x04\xc4\x02gw\xc4\x01*\xc4\x00\x03")}}},
+    {"acquire_late",
+     {NUMBERED, .op = {.kind = OP_KIND_ACQUIRE, ONE_KEY, .ttl_ms = 10, .remote = true,
+                       .may_be_late = true, PERMITS}}},
+    {"renew_late",
+     {NUMBERED, .op = {.kind = OP_KIND_RENEW, ONE_KEY, .ttl_ms = 90000, .remote = true,
+                       .may_be_late = true}}},
 };
 
 #define HOLDER \

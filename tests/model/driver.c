@@ -13,7 +13,7 @@
 #include "fsm/snapshot/invariants.h"
 #include "fsm/snapshot/snapshot.h"
 
-#define COMMANDS_MAX 4096u
+#define COMMANDS_MAX     4096u
 #define SNAPSHOT_LEN_MAX ((size_t)1 << 30)
 
 struct driver {
@@ -211,6 +211,8 @@ static void read_field(struct driver *driver, struct command *command, const cha
         op->redis = number(value) != 0;
     } else if (strcmp(name, "add") == 0) {
         op->add = number(value) != 0;
+    } else if (strcmp(name, "late") == 0) {
+        op->remote = op->may_be_late = number(value) != 0;
     } else if (strcmp(name, "ticket") == 0) {
         op->ticket = number(value) != 0;
     } else if (strcmp(name, "p") == 0) {
@@ -513,8 +515,8 @@ static void serve_info(const struct driver *driver)
 {
     struct fsm_stats stats;
     fsm_stats(driver->fsm, &stats);
-    printf("%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %d %d %" PRIu64 " %" PRIu64
-           " %" PRIu64 " %" PRIu64 " %" PRIu64,
+    printf("%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %d %d %" PRIu64 " %" PRIu64 " %" PRIu64
+           " %" PRIu64 " %" PRIu64,
            fsm_index(driver->fsm), fsm_clock_ms(driver->fsm), fsm_token(driver->fsm),
            fsm_next_due_ms(driver->fsm), fsm_timed(driver->fsm), fsm_bootstrapped(driver->fsm),
            stats.leases_own, stats.leases_del, stats.tombstones, stats.origins, stats.outcomes);
@@ -533,11 +535,11 @@ static void serve_settings(const struct driver *driver)
 static void serve_changes(const struct driver *driver)
 {
     static const char *const names[] = {
-        [CHANGE_KIND_GRANTED] = "granted",   [CHANGE_KIND_TRANSFERRED] = "transferred",
+        [CHANGE_KIND_GRANTED] = "granted",     [CHANGE_KIND_TRANSFERRED] = "transferred",
         [CHANGE_KIND_REGRANTED] = "regranted", [CHANGE_KIND_REESTABLISHED] = "reestablished",
-        [CHANGE_KIND_TEARDOWN] = "teardown", [CHANGE_KIND_RELEASED] = "released",
-        [CHANGE_KIND_EXPIRED] = "expired",   [CHANGE_KIND_SETTLED] = "settled",
-        [CHANGE_KIND_PURGED] = "purged",     [CHANGE_KIND_RESTORED] = "restored",
+        [CHANGE_KIND_TEARDOWN] = "teardown",   [CHANGE_KIND_RELEASED] = "released",
+        [CHANGE_KIND_EXPIRED] = "expired",     [CHANGE_KIND_SETTLED] = "settled",
+        [CHANGE_KIND_PURGED] = "purged",       [CHANGE_KIND_RESTORED] = "restored",
     };
     const struct changes *changes = fsm_changes(driver->fsm);
     for (uint32_t i = 0; i < changes_count(changes); i++) {
@@ -550,8 +552,8 @@ static void serve_changes(const struct driver *driver)
         put_escaped(change.owner);
         (void)putchar(' ');
         put_optional(change.previous_owner);
-        printf(" %s %" PRIu64 " %" PRIu64 " %" PRIu32, lease_state_name(change.state),
-               change.token, change.position.index, change.position.place);
+        printf(" %s %" PRIu64 " %" PRIu64 " %" PRIu32, lease_state_name(change.state), change.token,
+               change.position.index, change.position.place);
     }
 }
 

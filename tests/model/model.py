@@ -116,6 +116,7 @@ class Model:
         self.order = 0  # grows with every command that an origin sends
         self.events = []  # what this entry changed, as watchers are told
         self.fresh = []  # keys that the command at hand gave to who did not hold them
+        self.late = False  # the command at hand came over HTTP
         self.actual = ""  # answer to the command at hand
         self.handlers = {
             "take": self.take, "claim": self.claim, "renew": self.renew,
@@ -274,9 +275,10 @@ class Model:
                                          ("leases_per_namespace", inside))
                 if 0 < self.settings[name + "_max"] <= count}
 
-    def write(self, lease, ttl, item):
-        lease.ttl = ttl
-        lease.expiry = self.clock + ttl
+    def write(self, lease, ttl, item, own=True):
+        if not (self.late and own and self.clock + ttl < lease.expiry):
+            lease.ttl = ttl
+            lease.expiry = self.clock + ttl
         lease.written = (self.index, self.place)
         if item is not None:
             if item.get("m") is not None:
@@ -291,7 +293,7 @@ class Model:
         self.look_at(where[0], owner)
         lease.token, lease.traceless = token, self.reserved and where[0] in REDIS
         lease.since = self.clock
-        self.write(lease, ttl, item)
+        self.write(lease, ttl, item, own=False)
         return lease
 
     def refused_by_limit(self, ns, got):
@@ -336,9 +338,10 @@ class Model:
                 identity != lease.identity)
 
     def grant_held(self, cmd, item, lease, got, state=OWN):
-        """The holder's lease again, under a new token."""
+        """The holder's lease again, under a new token unless a claim may be late."""
         fields = got.split(",")
-        token = self.draw(fields[1] if len(fields) > 1 else "")
+        keeps = self.late and state == OWN and cmd["kind"] != "take"
+        token = lease.token if keeps else self.draw(fields[1] if len(fields) > 1 else "")
         if state == DEL and lease.state == OWN:
             self.depart(lease, "teardown")
         lease.token, lease.state, lease.traceless = token, state, "redis" in cmd
@@ -368,7 +371,7 @@ class Model:
         self.look_at(lease.where[0], lease.owner)
         self.tell("transferred", lease, previous_owner)
         lease.since = self.clock
-        self.write(lease, cmd["ttl"], item)
+        self.write(lease, cmd["ttl"], item, own=False)
         self.fresh.append(lease.where)
         return f"GRANTED,{token},{lease.expiry},0,{previous}"
 
@@ -438,7 +441,7 @@ class Model:
         if ttl > TTL_MAX:
             return "INVALID"
         self.write(lease, ttl, None)
-        lease.ttl = max(ttl, TTL_MIN)
+        lease.ttl = max(lease.ttl, TTL_MIN)
         return f"RENEWED,{lease.token},{lease.expiry}"
 
     def heartbeat(self, cmd, item, _got):
@@ -603,6 +606,7 @@ class Model:
         """Carries out what has not been carried out yet."""
         if kind in self.admin:
             return self.admin[kind](cmd)
+        self.late = cmd.get("late", False)
         if "redis" in cmd:
             self.reserved = True
         elif self.reserved and cmd["ns"] in REDIS and kind in PROLONGING:
@@ -619,6 +623,8 @@ class Model:
         if len(got) != len(items):
             got = [""] * len(items)
         outcomes = [handler(cmd, item, text) for item, text in zip(items, got)]
+        if self.late:
+            self.fresh.clear()  # settling never ends a remote client's lease
         if outcomes[0].startswith(("GRANTED", "REESTABLISHED")):
             self.granted(cmd, items[0])
         return self.head("INVALID", kind) if "INVALID" in outcomes else " ".join([head, *outcomes])

@@ -45,6 +45,7 @@ class QueueModel(Model):
         super().__init__({**LIMITS, **settings})
         self.tickets = {}  # by (namespace, key, owner)
         self.number = 0  # the command at hand respects the tickets with a smaller number
+        self.kept = {}  # the permits that the command at hand may not take from its lease
         self.permitted = set()  # the keys that had a permit at some time during this entry
         self.handlers.update(acquire=self.acquire, withdraw=self.withdraw)
 
@@ -104,6 +105,7 @@ class QueueModel(Model):
         if any(len(self.holders(ns, need.key)) >= self.settings["permits_per_key_max"]
                for need in permits_of(cmd) if need.key not in has):
             return "UNAVAILABLE,permits_per_key"
+        self.kept = has if cmd.get("late") and lease and lease.owner == cmd["owner"] else {}
         return None
 
     def granted(self, cmd, item):
@@ -124,6 +126,9 @@ class QueueModel(Model):
                     lease.owner, OWN, max(lease.token, token), "released", ended))
             if not old or old.weight < need.weight:
                 self.check_room_taken(ns, need)
+        for key, old in self.kept.items() if "permits" in cmd else ():
+            if key not in lease.permits or lease.permits[key].weight < old.weight:
+                lease.permits[key] = old
 
     def acquire(self, cmd, item, got):
         where = (cmd["ns"], item["k"], cmd["owner"])

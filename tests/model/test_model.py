@@ -239,7 +239,9 @@ class Episode:
             return cmd
         if roll < 0.1 + self.rarity:
             return self.rare_command(sender)
-        return self.number(sender, self.caller_command())
+        cmd = self.caller_command()
+        cmd["late"] = "ttl" in cmd and "redis" not in cmd and rng.random() < 0.2
+        return self.number(sender, cmd)
 
     def invite_command(self, kind):
         """Few invitations that end soon: each is made, used up, revoked and forgotten."""
@@ -290,7 +292,7 @@ class Episode:
                      "node", "nonce", "floor", "id", "generation", "hash", "now", "until", "uses"):
             if name in cmd:
                 words.append(f"{name}={cmd[name]}")
-        for name in ("destroy", "reestablish", "redis", "add", "ticket"):
+        for name in ("destroy", "reestablish", "redis", "add", "ticket", "late"):
             if cmd.get(name):
                 words.append(f"{name}=1")
         for name, value in cmd.get("settings", {}).items():

@@ -337,6 +337,7 @@ static void start_call(struct json_call *call)
     call->timeout_ms = request->timeout_ms > 0 ? request->timeout_ms : default_ms;
     request->timeout_ms = 0; /* a read may be forwarded to another node */
     request->op.remote = request->op.kind != 0;
+    request->op.may_be_late = request->op.ttl_ms != 0 && request->op.remote;
     bool waits = request->wait_ms > 0 || call->observes || request->method == PROTO_METHOD_WATCH;
     call->retained_len = call->message.len > SMALL_LEN ? call->message.len * RETAINED_PER_BYTE : 0;
     api->retained_len += call->retained_len;

@@ -24,7 +24,7 @@ struct json_stream {
     bool is_open;            /* the reply's head is sent, so an error has to be an event */
     uint64_t start_by_ns;    /* until when a refused watch is tried again; 0 if none was refused */
     uint64_t leader_seen_ns; /* watch: when this node last had a leader */
-    uint64_t token_sent;     /* observe: the token of the lease in the last event; 0 for none */
+    uint64_t lease_sent;     /* observe: a hash of the last event's token and metadata */
     bool is_outdated;        /* observe: the key has changed since the read under way began */
 };
 

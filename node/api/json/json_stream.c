@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "fsm/base/digits.h"
+#include "fsm/base/hash.h"
 #include "node/api/json/json_call.h"
 #include "node/api/json/json_reply.h"
 
@@ -61,8 +62,10 @@ enum status json_stream_observe(struct json_call *call, const struct proto_reply
             return start_later(call, st) ? STATUS_OK : st;
         }
     }
-    uint64_t token = reply->leases[0].key.base != NULL ? reply->leases[0].token : 0;
-    if (!stream->is_open || token != stream->token_sent) {
+    const struct lease_view *lease = &reply->leases[0];
+    uint64_t hash =
+        lease->key.base != NULL ? hash64(lease->token, lease->meta.base, lease->meta.len) : 0;
+    if (!stream->is_open || hash != stream->lease_sent) {
         struct proto_reply full = *reply;
         full.method = call->request.method;
         struct buf json;
@@ -70,7 +73,7 @@ enum status json_stream_observe(struct json_call *call, const struct proto_reply
         json_reply_write(&full, &json);
         (void)send_event(call, "lease", NULL, buf_slice(&json));
         buf_deinit(&json);
-        stream->token_sent = token;
+        stream->lease_sent = hash;
     }
     wake(call, stream->is_outdated ? 0 : READ_AGAIN_NS);
     return STATUS_OK;
