@@ -34,7 +34,7 @@ struct access {
 
     /* Lists of struct dispatch_call. */
     struct list held;              /* not submitted, because the policy is not confirmed yet */
-    struct list waits;             /* submitted with wait_ms, and allowed by the current policy */
+    struct list allowed;           /* submitted, and allowed by the current policy */
     struct list suspects;          /* the same, but not yet checked against the current policy */
     uint32_t held_count;           /* at least the length of `held` */
     struct loop_timer *held_timer; /* wakes the loop at the first deadline of a held call */
@@ -73,7 +73,7 @@ struct access *access_create(const struct access_config *config)
     access->held_timer = loop_timer_create(config->loop, on_held_timer, NULL);
     list_init(&access->listeners);
     list_init(&access->held);
-    list_init(&access->waits);
+    list_init(&access->allowed);
     list_init(&access->suspects);
     return access;
 }
@@ -81,7 +81,7 @@ struct access *access_create(const struct access_config *config)
 void access_destroy(struct access *access)
 {
     CHECK(list_empty(&access->listeners) && list_empty(&access->held) &&
-          list_empty(&access->waits) && list_empty(&access->suspects));
+          list_empty(&access->allowed) && list_empty(&access->suspects));
     loop_timer_destroy(access->held_timer);
     throttle_destroy(access->throttle);
     free(access);
@@ -94,7 +94,7 @@ void access_turn(struct access *access, uint64_t now_ns)
         LOG_EVENT(access->config.log, LOG_LEVEL_INFO, "access_policy",
                   log_u64("version", access->policy->version),
                   log_text("mode", policy_mode_name(access->policy->mode)));
-        move_all(&access->waits, &access->suspects);
+        move_all(&access->allowed, &access->suspects);
         struct list listeners;
         list_init(&listeners);
         move_all(&access->listeners, &listeners);
@@ -383,9 +383,9 @@ static enum status submit_checked(struct access *access, struct dispatch_call *c
                                   uint64_t now_ns)
 {
     enum status st = dispatch_submit(access->config.dispatch, call, now_ns);
-    if (st == STATUS_OK && call->request->wait_ms > 0 && call->caller->kind != CALLER_ADMIN) {
+    if (st == STATUS_OK && !call->request->stale && call->caller->kind != CALLER_ADMIN) {
         list_init(&call->access_link);
-        list_append(&access->waits, &call->access_link);
+        list_append(&access->allowed, &call->access_link);
     }
     return st;
 }
@@ -422,8 +422,8 @@ static void release_held(struct access *access, uint64_t now_ns)
     loop_timer_set(access->held_timer, wake_ns);
 }
 
-/* Ends the waits that the policy no longer allows. A call with a submission under way may be
- * granted, so it stays a suspect until it is answered or waits again. */
+/* Ends the calls that the policy no longer allows. A call with a submission under way may take
+ * effect, so it stays a suspect until it is answered or that submission has failed. */
 static void check_suspects(struct access *access, uint64_t now_ns)
 {
     struct list calls;
@@ -431,13 +431,13 @@ static void check_suspects(struct access *access, uint64_t now_ns)
     move_all(&access->suspects, &calls);
     for (struct list *link; (link = list_pop(&calls)) != NULL;) {
         struct dispatch_call *call = CONTAINER_OF(link, struct dispatch_call, access_link);
-        if (!dispatch_is_waiting(call)) {
+        if (!dispatch_is_undone(call)) {
             list_append(&access->suspects, link);
             continue;
         }
         struct need need = need_of(call->request, call->role);
         if (authorize_rules(access->policy, call->caller, &need).kind <= RULING_KIND_UNRULED) {
-            list_append(&access->waits, link);
+            list_append(&access->allowed, link);
             continue;
         }
         const char *why = check_need(access, call->caller, call->request->method, &need);

@@ -101,7 +101,7 @@ NODISCARD enum status access_policy_status(const struct access *access, const st
 
 /* Like dispatch_submit(), for a call whose `caller` and `role` are set. While
  * access_policy_status() is NO_LEADER, holds the call back, and checks it when the policy has come.
- * Ends a call that waits for a key with DENIED once the policy no longer allows it. */
+ * Ends a call with DENIED if the policy changes against it before it can have taken effect. */
 NODISCARD enum status access_submit(struct access *access, struct dispatch_call *call,
                                     uint64_t now_ns);
 

@@ -62,6 +62,7 @@ static void create_membership(struct dispatch *dispatch, const struct dispatch_c
 static enum status refusal_of_calls(const struct dispatch *dispatch);
 static struct request *take_request(struct dispatch_call *call);
 static void refresh_view(void *ctx);
+static void on_link_changed(struct dispatch *dispatch, uint64_t peer_id);
 static bool carry_out(struct dispatch *dispatch);
 static void pass_on_wakeups(struct dispatch *dispatch, uint64_t index);
 static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct slice payload);
@@ -161,10 +162,9 @@ void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uin
     }
 }
 
-bool dispatch_is_waiting(const struct dispatch_call *call)
+bool dispatch_is_undone(const struct dispatch_call *call)
 {
-    const struct request *request = call->internal;
-    return request != NULL && request->state == REQUEST_STATE_WAITING;
+    return call->internal != NULL && router_is_undone(call->internal);
 }
 
 const struct policy *dispatch_policy(const struct dispatch *dispatch)
@@ -228,7 +228,9 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
         reader_receive_point_reply(dispatch->reader, payload);
         return;
     case FRAME_TYPE_QUERY:
-        reader_receive_query(dispatch->reader, peer_id, payload);
+        if (!policy_sync_receive_query(dispatch->policy, peer_id, payload)) {
+            reader_receive_query(dispatch->reader, peer_id, payload);
+        }
         return;
     case FRAME_TYPE_QUERY_REPLY:
         if (!policy_sync_receive(dispatch->policy, payload)) {
@@ -280,6 +282,7 @@ void dispatch_peer_up(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_
     autopilot_wake(dispatch->autopilot);
     consistency_peer_up(dispatch->consistency, peer_id);
     policy_sync_peer_up(dispatch->policy, peer_id);
+    on_link_changed(dispatch, peer_id);
     role_notice_peer_up(dispatch->notice, peer_id);
 }
 
@@ -293,6 +296,7 @@ void dispatch_peer_down(struct dispatch *dispatch, uint64_t peer_id, uint64_t no
     health_peer_down(health_monitor_reports(dispatch->monitor), peer_id);
     role_notice_peer_down(dispatch->notice, peer_id);
     change_feed_peer_down(dispatch->feed, peer_id);
+    on_link_changed(dispatch, peer_id);
     if (view_route(dispatch->view)->peer_id == peer_id) {
         reconfig_retry_now(dispatch->reconfig);
     }
@@ -305,6 +309,7 @@ void dispatch_peer_silent(struct dispatch *dispatch, uint64_t peer_id, uint64_t 
     view_advance(dispatch->view, now_ns);
     replica_link_silent(dispatch->replica, peer_id, view_now_ns(dispatch->view));
     health_peer_silent(health_monitor_reports(dispatch->monitor), peer_id, true);
+    on_link_changed(dispatch, peer_id);
     autopilot_wake(dispatch->autopilot);
 }
 
@@ -315,6 +320,7 @@ void dispatch_peer_resumed(struct dispatch *dispatch, uint64_t peer_id, uint64_t
     view_advance(dispatch->view, now_ns);
     replica_link_up(dispatch->replica, peer_id);
     health_peer_silent(health_monitor_reports(dispatch->monitor), peer_id, false);
+    on_link_changed(dispatch, peer_id);
     autopilot_wake(dispatch->autopilot);
 }
 
@@ -438,6 +444,9 @@ void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t now
     view_advance(dispatch->view, now_ns);
     forward_gate_stalled(dispatch->gate, stall_ns, view_now_ns(dispatch->view));
     leadership_paused(view_leadership(dispatch->view), stall_ns);
+    if (stall_ns > FORWARD_GATE_STALL_NS) {
+        policy_sync_suspect(dispatch->policy);
+    }
 }
 
 void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_view)
@@ -607,9 +616,17 @@ static void refresh_view(void *ctx)
     consistency_update_voters(dispatch->consistency); /* first: it may end a quarantine */
     if (view_update_route(dispatch->view, consistency_is_ok(dispatch->consistency))) {
         reconfig_retry_now(dispatch->reconfig);
+        policy_sync_suspect(dispatch->policy);
     }
     router_set_route(dispatch->router, view_route(dispatch->view), view_now_ns(dispatch->view));
     role_notice_on_view(dispatch->notice);
+}
+
+static void on_link_changed(struct dispatch *dispatch, uint64_t peer_id)
+{
+    if (view_route(dispatch->view)->peer_id == peer_id) {
+        policy_sync_suspect(dispatch->policy);
+    }
 }
 
 /* Carries out all of the router's pending effects (actions such as forwarding a command or sending
@@ -619,9 +636,9 @@ static bool carry_out(struct dispatch *dispatch)
     bool worked = false;
     struct router_effect effect;
     const struct route *route = view_route(dispatch->view);
-    router_hold_forwards(dispatch->router,
-                         route->kind == ROUTE_KIND_PEER &&
-                             outbox_is_backlogged(dispatch->outbox, route->peer_id));
+    bool backlogged =
+        route->kind == ROUTE_KIND_PEER && outbox_is_backlogged(dispatch->outbox, route->peer_id);
+    router_hold_commands(dispatch->router, backlogged || !policy_sync_is_current(dispatch->policy));
     while (router_next_effect(dispatch->router, view_now_ns(dispatch->view), &effect)) {
         worked = true;
         switch (effect.kind) {

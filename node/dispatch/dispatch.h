@@ -68,9 +68,8 @@ void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, b
  * before. */
 void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns);
 
-/* Returns true if the call was refused its key and waits, with no submission under way. Abandoning
- * it now leaves nothing done. */
-bool dispatch_is_waiting(const struct dispatch_call *call);
+/* Returns true if the call is unanswered, and abandoning it now leaves nothing done. */
+bool dispatch_is_undone(const struct dispatch_call *call);
 
 /* Returns this node's copy of the access policy. The pointer stays valid, but any other call of the
  * dispatcher may change its target. */

@@ -1,6 +1,9 @@
 /* The policy travels as a QUERY_REPLY to no query, because older releases ignore that, but close a
  * link on an unknown type of frame. Its bytes are the cluster's generation and the encoded policy.
- * A recovery may lose changes, so a later generation wins over a higher version. */
+ * A recovery may lose changes, so a later generation wins over a higher version.
+ *
+ * The question about the version is a QUERY, which an ephemeral node may send too. It holds the
+ * round of the node that asks. The answer repeats that, and adds the generation and the version. */
 #include "node/dispatch/policy_sync.h"
 
 #include <stdlib.h>
@@ -11,7 +14,10 @@
 #include "node/net/peer_frame.h"
 
 #define GENERATION_LEN 8u
-#define RESEND_NS      (200 * NS_PER_MS) /* after a link's queue was full */
+#define ROUND_LEN      8u
+#define ANSWER_LEN     24u
+#define ASK_FORMAT     5u                /* releases with this format answer that question */
+#define RESEND_NS      (200 * NS_PER_MS) /* after a link's queue was full, or without an answer */
 
 struct policy_sync {
     struct dispatch_deps deps;
@@ -21,8 +27,14 @@ struct policy_sync {
     bool changed;        /* since the last turn */
     uint64_t led_term;   /* the last term in which this node led */
     uint64_t send_at_ns; /* when to send the policy to all peers; UINT64_MAX: never */
+    uint64_t round;      /* counts the calls of policy_sync_suspect() */
+    bool is_suspect;     /* the leader has not answered in this round */
+    uint64_t ask_at_ns;
 };
 
+static void receive_policy(struct policy_sync *sync, struct slice frame);
+static bool must_ask(const struct policy_sync *sync);
+static void ask_version(struct policy_sync *sync, uint64_t leader_id);
 static bool is_newer(const struct policy_sync *sync, uint64_t generation, uint64_t version);
 static void adopt(struct policy_sync *sync, uint64_t generation, struct slice bytes);
 static void confirm(struct policy_sync *sync);
@@ -55,6 +67,18 @@ bool policy_sync_is_confirmed(const struct policy_sync *sync)
     return sync->confirmed;
 }
 
+bool policy_sync_is_current(const struct policy_sync *sync)
+{
+    return !sync->changed && !must_ask(sync);
+}
+
+void policy_sync_suspect(struct policy_sync *sync)
+{
+    sync->round++;
+    sync->is_suspect = true;
+    sync->ask_at_ns = 0;
+}
+
 enum status policy_sync_admits(const struct dispatch_deps *deps, uint64_t peer_id)
 {
     const struct fsm *fsm = replica_fsm(deps->replica);
@@ -76,24 +100,39 @@ void policy_sync_applied(struct policy_sync *sync)
 bool policy_sync_receive(struct policy_sync *sync, struct slice payload)
 {
     struct frame_query_reply frame;
-    if (frame_query_reply_decode(payload, &frame) != STATUS_OK ||
-        frame.ticket != FRAME_NOTICE_TICKET_POLICY) {
+    if (frame_query_reply_decode(payload, &frame) != STATUS_OK) {
         return false;
     }
-    if (frame.reply.len < GENERATION_LEN) {
-        return true;
+    const uint8_t *bytes = frame.reply.base;
+    if (frame.ticket == FRAME_NOTICE_TICKET_POLICY && frame.reply.len >= GENERATION_LEN) {
+        receive_policy(sync, frame.reply);
+    } else if (frame.ticket == FRAME_NOTICE_TICKET_POLICY_VERSION &&
+               frame.reply.len >= ANSWER_LEN && bytes_load_u64(bytes) == sync->round &&
+               !is_newer(sync, bytes_load_u64(bytes + 8), bytes_load_u64(bytes + 16))) {
+        sync->is_suspect = false;
     }
-    uint64_t generation = bytes_load_u64(frame.reply.base);
-    struct slice bytes =
-        slice_from(frame.reply.base + GENERATION_LEN, frame.reply.len - GENERATION_LEN);
-    struct policy sent = {0};
-    if (bytes.len == 0 || policy_load(&sent, bytes) == STATUS_OK) {
-        if (is_newer(sync, generation, sent.version)) {
-            adopt(sync, generation, bytes);
-        }
-        confirm(sync);
+    return frame.ticket == FRAME_NOTICE_TICKET_POLICY ||
+           frame.ticket == FRAME_NOTICE_TICKET_POLICY_VERSION;
+}
+
+bool policy_sync_receive_query(struct policy_sync *sync, uint64_t peer_id, struct slice payload)
+{
+    struct frame_query query;
+    if (frame_query_decode(payload, &query) != STATUS_OK ||
+        query.ticket != FRAME_NOTICE_TICKET_POLICY_VERSION) {
+        return false;
     }
-    policy_deinit(&sent);
+    view_sync(sync->deps.view);
+    if (query.request.len >= ROUND_LEN && leads(sync)) {
+        struct buf *message = outbox_message(sync->deps.outbox);
+        buf_append(message, query.request.base, ROUND_LEN);
+        buf_append_u64(message, sync->generation);
+        buf_append_u64(message, sync->policy.version);
+        const struct frame_query_reply frame = {.ticket = query.ticket,
+                                                .reply = buf_slice(message)};
+        frame_query_reply_encode(&frame, outbox_frame(sync->deps.outbox));
+        (void)outbox_send(sync->deps.outbox, peer_id, FRAME_TYPE_QUERY_REPLY, false);
+    }
     return true;
 }
 
@@ -118,6 +157,9 @@ bool policy_sync_turn(struct policy_sync *sync)
             confirm(sync);
         }
     }
+    if (must_ask(sync) && view_now_ns(sync->deps.view) >= sync->ask_at_ns) {
+        ask_version(sync, route->peer_id);
+    }
     if (view_now_ns(sync->deps.view) >= sync->send_at_ns) {
         sync->send_at_ns = UINT64_MAX;
         if (leads(sync)) {
@@ -134,7 +176,40 @@ bool policy_sync_turn(struct policy_sync *sync)
 
 uint64_t policy_sync_next_timer_ns(const struct policy_sync *sync)
 {
-    return sync->send_at_ns;
+    return min_u64(sync->send_at_ns, must_ask(sync) ? sync->ask_at_ns : UINT64_MAX);
+}
+
+static void receive_policy(struct policy_sync *sync, struct slice frame)
+{
+    uint64_t generation = bytes_load_u64(frame.base);
+    struct slice bytes = slice_from(frame.base + GENERATION_LEN, frame.len - GENERATION_LEN);
+    struct policy sent = {0};
+    if (bytes.len == 0 || policy_load(&sent, bytes) == STATUS_OK) {
+        if (is_newer(sync, generation, sent.version)) {
+            adopt(sync, generation, bytes);
+        }
+        confirm(sync);
+        sync->ask_at_ns = 0; /* a new leader ignores the question until it has sent its policy */
+    }
+    policy_deinit(&sent);
+}
+
+static bool must_ask(const struct policy_sync *sync)
+{
+    const struct route *route = view_route(sync->deps.view);
+    return sync->is_suspect && route->kind == ROUTE_KIND_PEER &&
+           view_peer_format(sync->deps.view, route->peer_id) >= ASK_FORMAT;
+}
+
+static void ask_version(struct policy_sync *sync, uint64_t leader_id)
+{
+    struct buf *message = outbox_message(sync->deps.outbox);
+    buf_append_u64(message, sync->round);
+    const struct frame_query frame = {.ticket = FRAME_NOTICE_TICKET_POLICY_VERSION,
+                                      .request = buf_slice(message)};
+    frame_query_encode(&frame, outbox_frame(sync->deps.outbox));
+    (void)outbox_send(sync->deps.outbox, leader_id, FRAME_TYPE_QUERY, false);
+    sync->ask_at_ns = view_now_ns(sync->deps.view) + RESEND_NS;
 }
 
 static bool is_newer(const struct policy_sync *sync, uint64_t generation, uint64_t version)

@@ -3,7 +3,11 @@
  * The leader sends its policy to every linked peer: when it begins to lead, when a link comes up,
  * and after each change. So a spare has one too, and a revocation reaches a follower that lags. A
  * node uses the newer of what it was sent and what its own table has, and keeps that when it is cut
- * off. */
+ * off.
+ *
+ * A node that was out of touch with its leader may have missed a change, and the first frames that
+ * it reads afterwards may be older than that change. So it asks the leader for the policy's
+ * version, and submits nothing until its copy is that new. */
 #ifndef NODE_DISPATCH_POLICY_SYNC_H_
 #define NODE_DISPATCH_POLICY_SYNC_H_
 
@@ -23,6 +27,15 @@ const struct policy *policy_sync_policy(const struct policy_sync *sync);
  * whose release knows no policy. Until then its table may hold one that was replaced long ago. */
 bool policy_sync_is_confirmed(const struct policy_sync *sync);
 
+/* Returns true if requests may be sent to the leader: the copy was current at some time since the
+ * last policy_sync_suspect(), and access control has had a turn to act on it. A leader whose
+ * release cannot be asked is not waited for. */
+bool policy_sync_is_current(const struct policy_sync *sync);
+
+/* Reports that the copy may be out of date: the leader or its link has changed, or the process was
+ * stalled. */
+void policy_sync_suspect(struct policy_sync *sync);
+
 /* Returns the status with which the leader refuses a peer's requests about leases, or OK. An older
  * release checks no rules, so under `enforce` its clients must get nothing. */
 enum status policy_sync_admits(const struct dispatch_deps *deps, uint64_t peer_id);
@@ -30,8 +43,10 @@ enum status policy_sync_admits(const struct dispatch_deps *deps, uint64_t peer_i
 /* Takes the table's policy if that is newer than the copy. Call it after applying an entry. */
 void policy_sync_applied(struct policy_sync *sync);
 
-/* Returns true if the payload of this QUERY_REPLY frame was a policy, and is dealt with. */
+/* Returns true if the payload of this QUERY_REPLY frame was about the policy, and is dealt with. */
 bool policy_sync_receive(struct policy_sync *sync, struct slice payload);
+/* The same for a QUERY frame. */
+bool policy_sync_receive_query(struct policy_sync *sync, uint64_t peer_id, struct slice payload);
 void policy_sync_peer_up(struct policy_sync *sync, uint64_t peer_id);
 
 /* Sends what is due. Returns true if the copy has changed or was confirmed since the last turn. */

@@ -83,12 +83,13 @@ struct frame_query {
     struct slice request;
 };
 
-/* The tickets of the QUERY_REPLY frames that a leader sends unasked. Older releases ignore such a
+/* The tickets of the QUERY_REPLY frames that answer no read. Older releases ignore such a
  * frame, but would close the link on a new type. Queries count their tickets from a random 64-bit
  * number, so none has one of these. */
 enum frame_notice_ticket {
-    FRAME_NOTICE_TICKET_POLICY = 0,  /* the access policy (node/dispatch/policy_sync.h) */
-    FRAME_NOTICE_TICKET_WAKEUPS = 1, /* wake-ups (wakeup_frame.h) */
+    FRAME_NOTICE_TICKET_POLICY = 0,         /* the access policy (node/dispatch/policy_sync.h) */
+    FRAME_NOTICE_TICKET_WAKEUPS = 1,        /* wake-ups (wakeup_frame.h) */
+    FRAME_NOTICE_TICKET_POLICY_VERSION = 2, /* the policy's version; also of the QUERY for it */
 };
 
 struct frame_query_reply {

@@ -189,9 +189,9 @@ void router_read_done(struct router *router, struct request *request)
     list_append(&router->delivering, &request->link);
 }
 
-void router_hold_forwards(struct router *router, bool hold)
+void router_hold_commands(struct router *router, bool hold)
 {
-    router->forwards_held = hold;
+    router->commands_held = hold;
 }
 
 void router_cut_finely(struct router *router, bool finely)

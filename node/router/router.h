@@ -170,10 +170,14 @@ struct waiters *router_waiters(struct router *router);
  * reply for it: the caller sends the reply itself, and then calls router_delivered(). */
 void router_read_done(struct router *router, struct request *request);
 
-/* While `hold` is true the router forwards no commands to the leader. Use it when the link to the
+/* Returns true if the request is unanswered, and none of its commands has taken effect or still
+ * may. A read has no commands, and a refusal that the request waits out is no effect. */
+bool router_is_undone(const struct request *request);
+
+/* While `hold` is true the router proposes and forwards no commands. Use it when the link to the
  * leader is backlogged: a command that reaches its deadline inside the router certainly was not
  * executed, while one that waits in the link's queue would end UNKNOWN. */
-void router_hold_forwards(struct router *router, bool hold);
+void router_hold_commands(struct router *router, bool hold);
 
 /* While `finely` is true, new writes are split into commands of at most REQUEST_FINE_KEYS_MAX keys.
  * A write of many keys then takes longer, but delays other requests less. */

@@ -145,7 +145,7 @@ struct router {
     bool holds_shrunk;
 
     struct route route;
-    bool forwards_held;
+    bool commands_held;
     bool cuts_finely;
     /* The last full-size command of a split write was answered within ROUTER_SLOW_NS. */
     bool route_is_fast;

@@ -150,8 +150,7 @@ void jobs_pump(struct router *router, bool origin_wanted)
 
 bool jobs_next_effect(struct router *router, uint64_t now_ns, struct router_effect *out_effect)
 {
-    if (router->route.kind == ROUTE_KIND_NONE ||
-        (router->route.kind == ROUTE_KIND_PEER && router->forwards_held)) {
+    if (router->route.kind == ROUTE_KIND_NONE || router->commands_held) {
         return false;
     }
     struct job *job = next_sending(router, now_ns);
@@ -251,6 +250,16 @@ void router_answered(struct router *router, struct router_ticket ticket, enum st
         }
     }
     sending_failed(router, job, ticket.attempt, status, now_ns);
+}
+
+bool router_is_undone(const struct request *request)
+{
+    bool undone = request->state != REQUEST_STATE_ANSWERED &&
+                  request->state != REQUEST_STATE_DELIVERING && request->parts_done == 0;
+    for (uint32_t i = 0; undone && i < request->part_count; i++) {
+        undone = request->parts[i].job == NULL || !may_be_done(request->parts[i].job);
+    }
+    return undone;
 }
 
 void router_peer_down(struct router *router, uint64_t peer_id, uint64_t now_ns)

@@ -157,23 +157,23 @@ UNIT_WITH(test_router__a_forward_waits_here_and_not_on_its_way, bed_set_up, bed_
     struct bed *bed = *state;
     bed_open(bed);
     bed_follow(bed, 2, 1);
-    router_hold_forwards(bed->router, true);
+    router_hold_commands(bed->router, true);
     uint32_t late = bed_take(bed, "k", "a", 100);
     uint32_t call = bed_take(bed, "l", "a", 5000);
     bed_run(bed, 100);
     assert_int_equal(bed->sending_count, 0);
     assert_int_equal(status_api_error(bed->calls[late].status), API_ERROR_UNAVAILABLE);
     assert_int_equal(bed_stats(bed).settles, 0);
-    router_hold_forwards(bed->router, false);
+    router_hold_commands(bed->router, false);
     bed_turn(bed);
     assert_int_equal(bed->sending_count, 1);
     bed_settle_all(bed);
     assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_GRANTED);
-    /* Whoever leads proposes at once. */
-    router_hold_forwards(bed->router, true);
+    /* The same goes for a leader's own proposals. */
+    router_hold_commands(bed->router, true);
     bed_lead(bed, 2);
     bed_take(bed, "m", "a", 5000);
-    assert_int_equal(bed->sending_count, 2);
+    assert_int_equal(bed->sending_count, 1);
 }
 
 UNIT_WITH(test_router__strange_answers_change_nothing, bed_set_up, bed_tear_down)
