@@ -39,6 +39,7 @@ struct access {
     uint32_t held_count;           /* at least the length of `held` */
     struct loop_timer *held_timer; /* wakes the loop at the first deadline of a held call */
 
+    struct call_meter meter;
     uint64_t denied;
     uint64_t audited;
     uint64_t logins_failed;
@@ -68,6 +69,7 @@ struct access *access_create(const struct access_config *config)
     struct hash_key key;
     CHECK(getrandom(&key, sizeof key, 0) == (ssize_t)sizeof key);
     access->config = *config;
+    access->meter.loop = config->loop;
     access->policy = dispatch_policy(config->dispatch);
     access->throttle = throttle_create(config->loop, &key);
     access->held_timer = loop_timer_create(config->loop, on_held_timer, NULL);
@@ -247,6 +249,11 @@ void access_unlisten(struct access_listener *listener)
     list_remove(&listener->link);
 }
 
+struct call_meter *access_meter(struct access *access)
+{
+    return &access->meter;
+}
+
 void access_add_status(const struct access *access, struct fields *out_fields)
 {
     if (access->policy->version > 0) {
@@ -409,7 +416,6 @@ static void release_held(struct access *access, uint64_t now_ns)
             access->held_count++;
             wake_ns = min_u64(wake_ns, call->deadline_ns);
         } else if (st != STATUS_OK) {
-            dispatch_count_unavailable(access->config.dispatch);
             fail_call(call, st, NULL);
         } else {
             const char *why = access_check(access, call->caller, call->request, call->role);

@@ -10,7 +10,7 @@
 #define NODE_API_ACCESS_H_
 
 #include "fsm/base/list.h"
-#include "node/api/caller.h"
+#include "node/api/call_meter.h"
 #include "node/api/fields.h"
 #include "node/api/throttle.h"
 #include "node/dispatch/dispatch.h"
@@ -113,6 +113,9 @@ struct access_listener {
 };
 void access_listen(struct access *access, struct access_listener *listener);
 void access_unlisten(struct access_listener *listener);
+
+/* Returns the node's one meter, which lives here because every front end has this module. */
+struct call_meter *access_meter(struct access *access);
 
 void access_add_status(const struct access *access, struct fields *out_fields);
 void access_add_metrics(const struct access *access, struct fields *out_fields);

@@ -4,15 +4,39 @@
 #include "node/api/authorize.h"
 #include "node/api/validate.h"
 
+static enum status submit_call(const struct front_end *front_end, struct dispatch_call *call,
+                               uint64_t now_ns, struct front_end_refusal *out_refusal);
+static void on_done(struct dispatch_call *call, const struct proto_reply *reply);
+
 enum status front_end_submit(const struct front_end *front_end, const struct caller *caller,
                              struct dispatch_call *call, uint64_t now_ns,
                              struct front_end_refusal *out_refusal)
 {
+    struct call_meter *meter = access_meter(front_end->access);
+    call_meter_begin(meter, caller->kind);
+    call->caller = caller;
+    call->meter = meter;
+    call->durations = front_end->durations != NULL ? front_end->durations
+                      : call->request->wait_ms > 0 ? &meter->waits
+                                                   : &meter->durations;
+    call->submitted_ns = now_ns;
+    call->on_metered = call->on_done;
+    call->on_done = on_done;
+    enum status st = submit_call(front_end, call, now_ns, out_refusal);
+    if (st != STATUS_OK) { /* otherwise the call and its caller may be gone already */
+        call_meter_end(meter, caller->kind, st);
+    }
+    return st;
+}
+
+static enum status submit_call(const struct front_end *front_end, struct dispatch_call *call,
+                               uint64_t now_ns, struct front_end_refusal *out_refusal)
+{
+    const struct caller *caller = call->caller;
     enum status policy_status = access_policy_status(front_end->access, caller, call->request);
     if (policy_status != STATUS_OK && call->request->method == PROTO_METHOD_WATCH) {
         return policy_status;
     }
-    call->caller = caller;
     out_refusal->detail = policy_status != STATUS_OK
                               ? authorize(caller->kind, call->request)
                               : access_check(front_end->access, caller, call->request, call->role);
@@ -32,8 +56,15 @@ enum status front_end_submit(const struct front_end *front_end, const struct cal
     if (st == STATUS_HINDERED && !call->request->op.redis) {
         out_refusal->detail = "a voter or standby has not reported its format version yet";
     }
-    if (status_api_error(st) == API_ERROR_UNAVAILABLE && caller->kind != CALLER_HTTP) {
-        dispatch_count_unavailable(front_end->dispatch);
-    }
     return st;
+}
+
+static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
+{
+    call_meter_end(call->meter, call->caller->kind, reply->status);
+    if (call->caller->kind != CALLER_HTTP) {
+        histogram_add(call->durations,
+                      sub_or_zero_u64(loop_now_ns(call->meter->loop), call->submitted_ns));
+    }
+    call->on_metered(call, reply);
 }

@@ -1,5 +1,5 @@
 /* The one path from a front end (local API, Redis port, HTTP) to the dispatcher. A request is
- * authorized, completed, validated and submitted, in that order. */
+ * counted, authorized, completed, validated and submitted, in that order. */
 #ifndef NODE_API_FRONT_END_H_
 #define NODE_API_FRONT_END_H_
 
@@ -27,13 +27,16 @@ struct front_end {
      * dispatcher handles only methods marked PROTO_HANDLER_WRITE or PROTO_HANDLER_READ, so the
      * result must be true for all others. */
     bool (*intercept)(struct dispatch_call *call);
+
+    struct histogram *durations; /* optional: times the calls in place of the meter's histograms */
 };
 
 /* Authorizes the call's request, lets front_end->complete fill in what the node supplies, validates
  * the request, and submits it to the dispatcher for execution. Returns OK if the dispatcher or
  * front_end->intercept has taken the call. Otherwise nothing was executed, and the status is
  * DENIED, INVALID, DEADLINE, or an error of front_end->complete or dispatch_submit(). The caller
- * must zero *out_refusal first, and keep `caller` until the call is over. */
+ * must fill *call in again and zero *out_refusal first, and keep `caller` until the call is over.
+ */
 NODISCARD enum status front_end_submit(const struct front_end *front_end,
                                        const struct caller *caller, struct dispatch_call *call,
                                        uint64_t now_ns, struct front_end_refusal *out_refusal);

@@ -8,7 +8,9 @@
 #include "node/router/waiters.h"
 #include "node/router/watchers.h"
 
+struct call_meter;
 struct caller;
+struct histogram;
 
 /* One request of a client, as submitted to the dispatcher. Embedded in the caller's own struct,
  * which must live until dispatch_delivered() has returned. */
@@ -35,6 +37,12 @@ struct dispatch_call {
     const struct caller *caller;
     enum access_role role;
     struct list access_link;
+
+    /* Private to front_end_submit(), which puts itself in front of `on_done`. */
+    struct call_meter *meter;
+    struct histogram *durations;
+    uint64_t submitted_ns;
+    void (*on_metered)(struct dispatch_call *call, const struct proto_reply *reply);
 
     void *internal; /* private to the dispatcher */
 };
@@ -69,11 +77,8 @@ struct dispatch_watch {
 };
 
 struct dispatch_stats {
-    uint64_t calls;
     /* Gauge: writes that have no sequence number yet, and unanswered reads. */
     uint64_t calls_waiting;
-    uint64_t calls_unknown; /* calls that ended with the error UNKNOWN */
-    uint64_t calls_unavailable;
     uint64_t forwards_sent;
     uint64_t forwards_received;
     uint64_t forwards_refused;

@@ -133,14 +133,8 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
             router_await(dispatch->router, request, view_now_ns(dispatch->view));
         }
         call->internal = request;
-        dispatch->stats.calls++;
     }
     return st;
-}
-
-void dispatch_count_unavailable(struct dispatch *dispatch)
-{
-    dispatch->stats.calls_unavailable++;
 }
 
 void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, bool wholly,
@@ -503,8 +497,6 @@ void dispatch_stats(const struct dispatch *dispatch, struct dispatch_stats *out_
     router_stats(dispatch->router, &router);
     *out_stats = dispatch->stats;
     out_stats->calls_waiting = router.waiting;
-    out_stats->calls_unknown = router.unknown;
-    out_stats->calls_unavailable += router.unavailable;
     out_stats->resubmissions = router.resubmissions;
     out_stats->settles = router.settles;
     out_stats->withdrawals = router.withdrawals;

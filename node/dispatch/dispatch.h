@@ -55,9 +55,6 @@ void dispatch_set_fence(struct dispatch *dispatch, enum status fence);
 NODISCARD enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *call,
                                       uint64_t now_ns);
 
-/* Counts a call that a front end answered as UNAVAILABLE without the dispatcher having taken it. */
-void dispatch_count_unavailable(struct dispatch *dispatch);
-
 /* Ends a client's call after its on_done callback has received the reply. `wholly` is true if the
  * reply was completely written to the client, and false if it never will be. */
 void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, bool wholly,

@@ -589,9 +589,6 @@ static bool next_reply(struct router *router, struct router_effect *out_effect)
         make_holds(request);
         request_reply(request, &out_effect->reply);
     }
-    enum api_error error = status_api_error(out_effect->reply.status);
-    router->stats.unknown += error == API_ERROR_UNKNOWN ? 1 : 0;
-    router->stats.unavailable += error == API_ERROR_UNAVAILABLE ? 1 : 0;
     request->state = REQUEST_STATE_DELIVERING;
     list_append(&router->delivering, link);
     return true;

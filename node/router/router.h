@@ -206,8 +206,6 @@ bool router_idle(const struct router *router);
 
 struct router_stats {
     uint64_t requests;
-    uint64_t unknown;
-    uint64_t unavailable;
     uint64_t resubmissions;
     uint64_t settles;
     uint64_t withdrawals; /* tickets that the router has begun to withdraw */

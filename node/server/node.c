@@ -867,7 +867,8 @@ static struct status_sources sources_of(struct node *node)
                                    .api_port = node->api_port,
                                    .web = node->web,
                                    .resp = node->resp,
-                                   .service = node->service};
+                                   .service = node->service,
+                                   .meter = access_meter(node->access)};
 }
 
 static void on_status(void *ctx, struct fields *out_fields)

@@ -273,13 +273,14 @@ static void add_request_metrics(const struct status_sources *sources, struct fie
     service_stats(sources->service, &service);
     struct dispatch_stats dispatch;
     dispatch_stats(sources->context->dispatch, &dispatch);
+    const struct call_meter *meter = sources->meter;
     const struct metric_row rows[] = {
-        {"tenure_calls_total", service.calls},
-        {"tenure_calls_invalid_total", service.invalid},
-        {"tenure_calls_denied_total", service.denied},
+        {"tenure_calls_total", meter->calls},
+        {"tenure_calls_invalid_total", meter->invalid},
+        {"tenure_calls_denied_total", meter->denied},
         {"tenure_calls_in_flight", service.in_flight},
-        {"tenure_calls_unknown_total", dispatch.calls_unknown},
-        {"tenure_calls_unavailable_total", dispatch.calls_unavailable},
+        {"tenure_calls_unknown_total", meter->unknown},
+        {"tenure_calls_unavailable_total", meter->unavailable},
         {"tenure_forwards_sent_total", dispatch.forwards_sent},
         {"tenure_forwards_received_total", dispatch.forwards_received},
         {"tenure_forwards_refused_total", dispatch.forwards_refused},
@@ -302,8 +303,8 @@ static void add_request_metrics(const struct status_sources *sources, struct fie
         {"tenure_reads_waited_for_due_total", dispatch.reads_waited_due},
     };
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
-    fields_add_histogram(out, "tenure_request_duration_seconds", &service.durations);
-    fields_add_histogram(out, "tenure_wait_duration_seconds", &service.waits);
+    fields_add_histogram(out, "tenure_request_duration_seconds", &meter->durations);
+    fields_add_histogram(out, "tenure_wait_duration_seconds", &meter->waits);
 }
 
 static void add_raft_metrics(const struct status_sources *sources, struct fields *out)

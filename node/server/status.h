@@ -18,6 +18,7 @@ struct status_sources {
     struct api *api;
     const struct api_port *api_port; /* NULL: there is no network port */
     struct service *service;
+    const struct call_meter *meter;
     const struct web *web;   /* NULL: there is no HTTP port */
     const struct resp *resp; /* NULL: there is no Redis port */
 };

@@ -9,10 +9,8 @@
 
 void status_report_sample(const struct status_sources *sources, struct history_sample *out_sample)
 {
-    struct service_stats service;
-    service_stats(sources->service, &service);
-    out_sample->calls = service.calls;
-    out_sample->call_durations = service.durations;
+    out_sample->calls = sources->meter->calls;
+    out_sample->call_durations = sources->meter->durations;
 
     struct replica_stats raft;
     replica_stats(sources->context->replica, &raft);

@@ -54,7 +54,7 @@ static const struct help_row rows[] = {
     {"access_denied_total", "Requests that no access rule allowed, and that were denied."},
     {"access_audited_total", "Requests that no access rule allowed, and that were served."},
     {"access_logins_failed_total", "Wrong tokens and passwords, on all ports."},
-    {"calls_total", "Calls of the local API."},
+    {"calls_total", "Calls at the socket, the network port and the JSON API."},
     {"calls_invalid_total", "Calls answered INVALID."},
     {"calls_denied_total", "Calls answered DENIED."},
     {"calls_unknown_total", "Calls and Redis commands that ended UNKNOWN."},

@@ -35,6 +35,7 @@ static enum status decode_call(struct json_call *call, enum proto_method method,
                                struct violation *out_violation);
 static bool needs_key(enum proto_method method, bool is_post);
 static void start_call(struct json_call *call);
+static void count_refusal(const struct json_call *call, enum status status);
 static bool intercept_watch(struct dispatch_call *dispatch_call);
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply);
 static void leave_dispatcher(struct json_call *call);
@@ -207,6 +208,7 @@ static void on_login(struct login *login)
 {
     struct json_call *call = CONTAINER_OF(login, struct json_call, login);
     CHECK(login->status != STATUS_OK);
+    count_refusal(call, login->status);
     if (login->status == STATUS_DENIED) {
         on_refused(call->http, 401, login->detail != NULL ? login->detail : "");
         json_call_free(call);
@@ -236,6 +238,7 @@ static void route_call(struct json_call *call)
     struct proto_reply refusal = {0};
     refusal.status = decode_call(call, method, &refusal.violation);
     if (refusal.status != STATUS_OK) {
+        count_refusal(call, refusal.status);
         json_call_end(call, &refusal);
     } else {
         start_call(call);
@@ -342,15 +345,21 @@ static void start_call(struct json_call *call)
     call->retained_len = call->message.len > SMALL_LEN ? call->message.len * RETAINED_PER_BYTE : 0;
     api->retained_len += call->retained_len;
     const struct http_callbacks callbacks = {.ctx = call, .on_gone = json_call_free};
-    if (call->retained_len > 0 && api->retained_len > RETAINED_LEN_MAX) {
-        json_call_fail(call, STATUS_OVERLOADED, "too many large calls are under way at this node");
-    } else if (!http_hold(call->http, &callbacks, waits)) {
-        json_call_fail(call, STATUS_OVERLOADED,
-                       waits ? "too many HTTP calls wait or stream at this node"
-                             : "too many HTTP calls are under way at this node");
-    } else {
+    bool fits = call->retained_len == 0 || api->retained_len <= RETAINED_LEN_MAX;
+    if (fits && http_hold(call->http, &callbacks, waits)) {
         json_call_submit(call);
+        return;
     }
+    count_refusal(call, STATUS_OVERLOADED);
+    json_call_fail(call, STATUS_OVERLOADED,
+                   !fits   ? "too many large calls are under way at this node"
+                   : waits ? "too many HTTP calls wait or stream at this node"
+                           : "too many HTTP calls are under way at this node");
+}
+
+static void count_refusal(const struct json_call *call, enum status status)
+{
+    call_meter_refused(access_meter(call->api->config.access), call->caller.kind, status);
 }
 
 static bool intercept_watch(struct dispatch_call *dispatch_call)

@@ -158,7 +158,6 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
     }
     struct service_call *call = call_take(service);
     call_identify(call, peer);
-    service->stats.calls++;
     struct slice retained = call_keep_message(call, message);
     struct violation violation = {0};
     enum status st = decode_request(call, peer, retained, &violation);
@@ -170,6 +169,7 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
     api_call_begin(conn, &call->api);
     st = st == STATUS_OK ? validate_wait_len(&call->request, message.len, &violation) : st;
     if (st != STATUS_OK) {
+        call_meter_refused(access_meter(service->config.node.access), peer->caller.kind, st);
         call_answer_error(call, st, NULL, &violation);
         return;
     }
@@ -258,7 +258,6 @@ static void handle(struct service_call *call)
     struct service *service = call->service;
     uint64_t now_ns = call->request.wait_ms > 0 ? loop_refresh_ns(service->config.loop)
                                                 : loop_now_ns(service->config.loop);
-    call->submitted_ns = now_ns;
     call->dispatch = (struct dispatch_call){
         .request = &call->request,
         .deadline_ns = call_deadline_of(call, now_ns),
@@ -266,7 +265,7 @@ static void handle(struct service_call *call)
         .ctx = call,
     };
     const struct front_end front_end = {service->config.dispatch, service->config.node.access,
-                                        complete_request, intercept_request};
+                                        complete_request, intercept_request, NULL};
     struct front_end_refusal refusal = {0};
     enum status st =
         front_end_submit(&front_end, &call->peer->caller, &call->dispatch, now_ns, &refusal);
@@ -274,7 +273,6 @@ static void handle(struct service_call *call)
         return;
     }
     call->dispatched = false;
-    service->stats.denied += st == STATUS_DENIED ? 1 : 0;
     if (st == STATUS_INCOMPATIBLE && refusal.detail == NULL) {
         answer_too_new(call);
     } else {
@@ -288,11 +286,12 @@ static bool intercept_request(struct dispatch_call *dispatch_call)
 {
     struct service_call *call = dispatch_call->ctx;
     const struct op *op = &call->request.op;
+    call->intercepted = true;
     switch (proto_method_spec(call->request.method)->handler) {
     case PROTO_HANDLER_WRITE:
         if (op->owner.len > 0) {
             shared_owners_see(&call->service->owners, op->ns, op->owner, call->peer->pid,
-                              call->submitted_ns);
+                              dispatch_call->submitted_ns);
         }
         break;
     case PROTO_HANDLER_READ:
@@ -317,6 +316,7 @@ static bool intercept_request(struct dispatch_call *dispatch_call)
         call->request.method = PROTO_METHOD_OWNER;
         break;
     }
+    call->intercepted = false;
     call->dispatched = true;
     return false;
 }
@@ -369,9 +369,6 @@ static enum status complete_request(struct dispatch_call *dispatch_call,
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply)
 {
     struct service_call *call = dispatch_call->ctx;
-    struct service_stats *stats = &call->service->stats;
-    histogram_add(call->request.wait_ms == 0 ? &stats->durations : &stats->waits,
-                  sub_or_zero_u64(loop_now_ns(call->service->config.loop), call->submitted_ns));
     if (call->saves) {
         call->request.method = PROTO_METHOD_SNAPSHOT;
         if (reply->status == STATUS_OK) {

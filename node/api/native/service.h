@@ -35,15 +35,6 @@ void service_set_api(struct service *service, struct api *api);
 void service_destroy(struct service *service);
 
 struct service_stats {
-    uint64_t calls;
-    uint64_t invalid;
-    uint64_t denied;
-
-    /* The latency of the calls that the dispatcher executed, except those that asked to wait for a
-     * held key (wait_ms). */
-    struct histogram durations;
-    struct histogram waits; /* the same for the calls that do ask to wait */
-
     uint64_t in_flight;     /* calls in progress now */
     uint64_t owners_shared; /* owner names now used by several processes; see shared_owners.h */
 

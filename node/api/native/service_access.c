@@ -165,7 +165,8 @@ bool call_answer_namespaces(struct service_call *call, struct proto_reply *reply
 static void on_login(struct login *login)
 {
     struct service_call *call = CONTAINER_OF(login, struct service_call, login);
-    call->service->stats.denied += login->status == STATUS_DENIED ? 1 : 0;
+    call_meter_refused(access_meter(call->service->config.node.access), call->peer->caller.kind,
+                       login->status);
     call_answer_error(call, login->status, login->detail, NULL);
 }
 

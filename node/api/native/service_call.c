@@ -119,8 +119,8 @@ void call_answer_error(struct service_call *call, enum status status, const char
     if (violation != NULL) {
         reply.violation = *violation;
     }
-    if (status_api_error(status) == API_ERROR_INVALID) {
-        call->service->stats.invalid++;
+    if (call->intercepted && status_api_error(status) == API_ERROR_INVALID) {
+        call->dispatch.meter->invalid++;
     }
     call_answer(call, &reply);
 }

@@ -52,7 +52,7 @@ struct service_call {
     struct list free_link;
     struct proto_request request;
     enum call_state state;
-    uint64_t submitted_ns;
+    bool intercepted; /* the service answers it without the dispatcher */
 
     /* True if the client asked for a new snapshot. A read is executed first, to learn the log index
      * that the snapshot must include. */

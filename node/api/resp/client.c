@@ -31,8 +31,6 @@ struct client {
      * script then skips the small one, where it would hold up others or crash the process again. */
     char exhausted_digest[RESP_DIGEST_LEN + 1];
 
-    uint64_t submitted_ns; /* when the current request went to the dispatcher */
-
     /* What the session waits for. While it is RESP_NEXT_ASK, the dispatcher is executing the
      * client's request. */
     enum resp_next next;
@@ -360,7 +358,6 @@ static bool may_read(const struct resp_task *task, struct slice ns)
 
 static enum status submit_request(struct client *client, uint64_t now_ns, const char **out_detail)
 {
-    client->submitted_ns = now_ns;
     client->call = (struct dispatch_call){
         .request = &client->session.task.request,
         .deadline_ns = client->session.deadline_ns,
@@ -369,7 +366,8 @@ static enum status submit_request(struct client *client, uint64_t now_ns, const 
         .role = resp_task_role(&client->session.task),
     };
     const struct front_end front_end = {.dispatch = client->clients->config->dispatch,
-                                        .access = client->clients->config->node.access};
+                                        .access = client->clients->config->node.access,
+                                        .durations = &client->clients->shared->stats.durations};
     struct front_end_refusal refusal = {0};
     enum status st = front_end_submit(&front_end, &client->caller, &client->call, now_ns, &refusal);
     *out_detail = refusal.detail;
@@ -383,7 +381,6 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     struct client *client = call->ctx;
     const struct resp_config *config = client->clients->config;
     uint64_t now_ns = loop_now_ns(config->loop);
-    histogram_add(&client->clients->shared->stats.durations, now_ns - client->submitted_ns);
     resp_session_answer(&client->session, reply);
     dispatch_delivered(config->dispatch, call, true, now_ns);
     advance(client);

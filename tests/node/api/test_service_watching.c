@@ -78,7 +78,7 @@ static bool asked(void *ctx)
     struct asking *asking = ctx;
     size_t done = bed_write(asking->fd, asking->left);
     asking->left = slice_from(asking->left.base + done, asking->left.len - done);
-    return stats_now().calls > asking->calls;
+    return access_meter(control)->calls > asking->calls;
 }
 
 /* A request whose last parameter, which no node knows, makes it so many bytes long. */
@@ -93,8 +93,9 @@ static int ask_with(struct slice head, uint32_t len)
         buf_append_u8(&message, (uint8_t)(rest >> (24 - 8 * i)));
     }
     buf_append_zeros(&message, rest);
-    struct asking asking = {
-        .fd = bed_connect(&bed), .left = buf_slice(&message), .calls = stats_now().calls};
+    struct asking asking = {.fd = bed_connect(&bed),
+                            .left = buf_slice(&message),
+                            .calls = access_meter(control)->calls};
     assert_true(drive(bed.loop, asked, &asking));
     buf_deinit(&message);
     return asking.fd;

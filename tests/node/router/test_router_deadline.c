@@ -17,7 +17,6 @@ UNIT_WITH(test_router__deadline_without_a_leader_is_unavailable, bed_set_up, bed
     assert_int_equal(bed->calls[call].status, STATUS_NO_LEADER);
     assert_int_equal(bed->sending_count, 0);
     assert_int_equal(bed_stats(bed).settles, 0);
-    assert_int_equal(bed_stats(bed).unavailable, 1);
 }
 
 UNIT_WITH(test_router__deadline_after_refusals_only_is_unavailable, bed_set_up, bed_tear_down)

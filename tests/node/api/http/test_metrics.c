@@ -31,14 +31,16 @@ UNIT(test_metrics__the_name_tells_type_and_unit)
     fields_add_u64(&fields, "tenure_lag_ms", 10000);
     fields_add_u64(&fields, "tenure_disk_write_last_us", 1050);
     fields_add_u64(&fields, "tenure_disk_write_max_us", 0);
-    expect_on_page(&fields, (const char *[]){
-                                "# HELP tenure_calls_total Calls of the local API.\n",
-                                "counter\ntenure_calls_total 18446744073709551615\n",
-                                "# TYPE tenure_lag_seconds gauge\ntenure_lag_seconds 10\n",
-                                "\ntenure_disk_write_last_seconds 0.00105\n",
-                                "\ntenure_disk_write_max_seconds 0\n",
-                                NULL,
-                            });
+    expect_on_page(
+        &fields,
+        (const char *[]){
+            "# HELP tenure_calls_total Calls at the socket, the network port and the JSON API.\n",
+            "counter\ntenure_calls_total 18446744073709551615\n",
+            "# TYPE tenure_lag_seconds gauge\ntenure_lag_seconds 10\n",
+            "\ntenure_disk_write_last_seconds 0.00105\n",
+            "\ntenure_disk_write_max_seconds 0\n",
+            NULL,
+        });
 }
 
 UNIT(test_metrics__leases_are_one_family_by_state)
