@@ -27,6 +27,9 @@ struct watch_hub {
     struct watchers *watchers;
     uint64_t watched_ns; /* when a watch was last open or requested */
     uint64_t takeovers_until_ns;
+    /* No entry after this one has changed a lease of the local table; 0 before the first entry. So
+     * a history that begins later can begin here. */
+    uint64_t changed_index;
 };
 
 static bool is_watched(const struct watch_hub *hub);
@@ -122,6 +125,9 @@ bool watch_hub_has_history(const struct watch_hub *hub)
 
 void watch_hub_applied(struct watch_hub *hub, uint64_t index, const struct changes *changes)
 {
+    if (changes == NULL || changes_count(changes) > 0 || hub->changed_index == 0) {
+        hub->changed_index = index;
+    }
     if (hub->watchers == NULL || hub->source->remote) {
         return;
     }
@@ -205,6 +211,9 @@ static void begin_history(struct watch_hub *hub)
     const struct fsm *fsm = replica_fsm(hub->deps.replica);
     if (!source->remote) {
         watchers_begin(hub->watchers, fsm_identity(fsm), fsm_index(fsm));
+        if (hub->changed_index != 0) {
+            watchers_backdate(hub->watchers, hub->changed_index);
+        }
     } else if (source->begun) {
         watchers_begin(hub->watchers, &source->next.cluster, source->done_index);
     }

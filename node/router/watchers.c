@@ -116,6 +116,11 @@ void watchers_begin(struct watchers *watchers, const struct cluster_identity *cl
     forget_all(watchers, index + 1);
 }
 
+void watchers_backdate(struct watchers *watchers, uint64_t index)
+{
+    watchers->since_index = min_u64(watchers->since_index, index + 1);
+}
+
 void watchers_applied(struct watchers *watchers, uint64_t index, const struct changes *changes)
 {
     CHECK(index > watchers->last_index);

@@ -116,6 +116,10 @@ void watchers_destroy(struct watchers *watchers);
 void watchers_begin(struct watchers *watchers, const struct cluster_identity *cluster,
                     uint64_t index);
 
+/* After watchers_begin(), reports that no entry after `index` had changes, so that a watch can
+ * resume from there. */
+void watchers_backdate(struct watchers *watchers, uint64_t index);
+
 /* Adds a copy of the changes of an applied log entry to the history; there may be none. `index`
  * must be larger than in the previous call. */
 void watchers_applied(struct watchers *watchers, uint64_t index, const struct changes *changes);
