@@ -138,6 +138,22 @@ def case_json_example_node():
 
 
 @pytest.mark.time_bound
+def case_json_example_node_blocked():
+    """Work that blocks the event loop beyond the TTL ends before any timer has fired."""
+    needs("node")
+    with Cluster(1, options=HTTP) as cluster:
+        blocker = os.path.join(cluster.folder, "block.cjs")
+        with open(blocker, "w", encoding="ascii") as file:
+            file.write("console.log = (word) => word === 'stopped' && Atomics.wait("
+                       f"new Int32Array(new SharedArrayBuffer(4)), 0, 0, {TTL_S * 1000});")
+        done = subprocess.run(
+            ["node", "--require", blocker, os.path.join(EXAMPLES, "lock.mjs"), "lock", "job", "0"],
+            env={"PATH": os.environ["PATH"], "TENURE_TOKEN_FILE": cluster.token_file(),
+                 "TENURE_HTTP": f"http://127.0.0.1:{port_of(cluster.nodes[0])}"},
+            capture_output=True, text=True, timeout=60, check=False)
+        check((done.returncode, done.stderr) == (1, ""), f"the loss is not reported: {done}")
+
+
 def case_json_example_curl():
     needs("curl", "jq")
     with Cluster(1, options=HTTP) as cluster:

@@ -103,7 +103,7 @@ func hold(ctx context.Context, key, meta string, work func(ctx context.Context, 
 	for {
 		select {
 		case <-done:
-			if !expiry.Stop() {
+			if !expiry.Stop() || !time.Now().Before(deadline) { // a timer may fire late
 				return errLost
 			}
 			return nil
@@ -113,7 +113,8 @@ func hold(ctx context.Context, key, meta string, work func(ctx context.Context, 
 		status, _ := call(context.Background(), ttl/5, "renew",
 			object{"key": key, "owner": owner, "if_token": token, "ttl_ms": ttl.Milliseconds()})
 		if status == 200 && expiry.Stop() {
-			expiry.Reset(time.Until(sent.Add(ttl * 99 / 100)))
+			deadline = sent.Add(ttl * 99 / 100)
+			expiry.Reset(time.Until(deadline))
 		} else if status == 409 { // only this is a "no"; after an error the deadline decides
 			expiry.Stop()
 			stop()

@@ -58,7 +58,8 @@ async function hold(key, meta, signal, work) {
     const { status } = await call("renew", { ...lease, ttl_ms: TTL_MS }, TTL_MS / 5);
     if (status === 200) {
       clearTimeout(expiry);
-      expiry = expireAt(sent + TTL_MS * 0.99).unref();
+      deadline = Math.max(deadline, sent + TTL_MS * 0.99);
+      expiry = expireAt(deadline).unref();
     } else if (status === 409) {
       lost.abort(); // only this is a "no"; after an error the deadline decides
     }
@@ -66,7 +67,8 @@ async function hold(key, meta, signal, work) {
   try {
     if (performance.now() >= deadline) return false;
     await work(AbortSignal.any([signal, lost.signal]), lease.if_token);
-    return !lost.signal.aborted;
+    // Work that blocks the event loop keeps the timer from firing, so the clock decides.
+    return !lost.signal.aborted && performance.now() < deadline;
   } finally {
     clearInterval(renewer);
     clearTimeout(expiry);
