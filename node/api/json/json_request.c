@@ -26,6 +26,7 @@ struct translation {
 static json_t *query_value(const struct json_param *param, struct slice text);
 static enum status pack_request(enum proto_method method, json_t *params, struct buf *out,
                                 struct violation *out_violation);
+static void pack_map(msgpack_packer *packer, json_t *object);
 static bool pack_array(struct translation *translation, const struct json_param *param,
                        const json_t *array);
 static const struct json_param *pack_name(struct translation *translation,
@@ -124,7 +125,7 @@ static enum status pack_request(enum proto_method method, json_t *params, struct
     (void)msgpack_pack_uint64(packer, 0); /* a request */
     (void)msgpack_pack_uint64(packer, 1); /* its id */
     pack_text(packer, slice_text(proto_method_name(method)));
-    (void)msgpack_pack_map(packer, json_object_size(params));
+    pack_map(packer, params);
     for (void *pair = json_object_iter(params); pair != NULL;
          pair = json_object_iter_next(params, pair)) {
         const struct json_param *param = pack_name(&translation, json_params(), pair);
@@ -140,6 +141,20 @@ static enum status pack_request(enum proto_method method, json_t *params, struct
     return STATUS_OK;
 }
 
+/* Writes the head of an object's map. First removes bytes that are null, which is how generated
+ * clients in Go say that there are none. Any other null stays an error: it may be a guard that the
+ * caller has failed to fill in. */
+static void pack_map(msgpack_packer *packer, json_t *object)
+{
+    for (const struct json_param *param = json_params(); param->name != NULL; param++) {
+        if (param->type == JSON_PARAM_TYPE_BASE64 &&
+            json_is_null(json_object_get(object, param->name))) {
+            CHECK(json_object_del(object, param->name) == 0);
+        }
+    }
+    (void)msgpack_pack_map(packer, json_object_size(object));
+}
+
 static bool pack_array(struct translation *translation, const struct json_param *param,
                        const json_t *array)
 {
@@ -151,7 +166,7 @@ static bool pack_array(struct translation *translation, const struct json_param 
             pack_plain(&translation->packer, element);
             continue;
         }
-        (void)msgpack_pack_map(&translation->packer, json_object_size(element));
+        pack_map(&translation->packer, element);
         for (void *pair = json_object_iter(element); pair != NULL;
              pair = json_object_iter_next(element, pair)) {
             const struct json_param *member = pack_name(translation, table, pair);
