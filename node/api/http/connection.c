@@ -4,6 +4,7 @@
  * A full server closes the connection that has been in its current state for longest. A health
  * probe needs a connection for only a millisecond, so slow clients cannot lock it out. */
 #include <errno.h>
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
@@ -20,6 +21,7 @@
 
 static void open_connection(struct http *http, int fd);
 static void on_first_byte(void *ctx);
+static void on_unwanted_input(void *ctx);
 static bool start_tls(struct http_request *request);
 static void hand_over(struct http_request *request);
 
@@ -60,13 +62,25 @@ void connection_on_event(void *ctx, struct MHD_Connection *connection, void **so
     struct http_request *request = *socket_ctx;
     request_end(request);
     close_on_fork_remove(request->socket.fd);
-    bool drains = request->tunnel != NULL && request->state != REQUEST_STATE_DROPPED;
+    bool is_dropped = request->state == REQUEST_STATE_DROPPED;
+    bool lingers = !is_dropped && !request->was_read && request->tunnel == NULL;
     request_enter(request, REQUEST_STATE_REPLYING);
     request->connection = NULL;
-    request->socket.fd = -1;
-    if (!drains) { /* otherwise the tunnel frees it, after the rest of the reply */
-        connection_free(request);
+    request->socket.fd = lingers ? fcntl(request->socket.fd, F_DUPFD_CLOEXEC, 0) : -1;
+    if (request->socket.fd >= 0) {
+        close_on_fork_add(request->socket.fd);
+        request->client_fd = request->socket.fd;
+        connection_linger(request, &request->socket);
+    } else if (is_dropped || request->tunnel == NULL) {
+        connection_free(request); /* otherwise the tunnel does, after the rest of the reply */
     }
+}
+
+void connection_linger(struct http_request *request, struct http_socket *socket)
+{
+    (void)shutdown(socket->fd, SHUT_WR);
+    socket->on_ready = on_unwanted_input;
+    http_poll(request->http, socket, EPOLLIN);
 }
 
 void connection_free(struct http_request *request)
@@ -121,6 +135,16 @@ static void on_first_byte(void *ctx)
         connection_free(request);
     } else {
         hand_over(request);
+    }
+}
+
+static void on_unwanted_input(void *ctx)
+{
+    struct http_request *request = ctx;
+    uint8_t piece[16384];
+    ssize_t len = recv(request->client_fd, piece, sizeof piece, 0);
+    if (len == 0 || (len < 0 && errno != EAGAIN && errno != EINTR)) {
+        request_drop(request);
     }
 }
 

@@ -349,7 +349,8 @@ static void on_poll_closed(uv_handle_t *handle)
     MHD_stop_daemon(http->daemon);
     (void)close(http->epoll_fd);
     CHECK(http->held_count == 0 && http->uploads_len == 0 && http->backlogs_len == 0);
-    CHECK(http->stats.connections == 0 && http->stats.streams == 0 && http->bodies_len == 0);
+    CHECK(http->stats.connections == 0 && http->stats.streams == 0);
+    CHECK(http->bodies_len == 0 && http->held_bodies_len == 0);
     loop_timer_destroy(http->timer);
     void (*cb)(void *ctx) = http->on_closed;
     void *ctx = http->closed_ctx;

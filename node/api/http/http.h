@@ -42,7 +42,7 @@
 #define HTTP_STREAMS_MAX     32u
 #define HTTP_UPLOAD_LEN_MAX  (256u * 1024u)           /* limit on the body of a request */
 #define HTTP_BODY_LEN_MAX    (4u * 1024u * 1024u)     /* limit on the body of a page */
-#define HTTP_BODIES_LEN_MAX  (4u * HTTP_BODY_LEN_MAX) /* limit on all unsent bodies together */
+#define HTTP_BODIES_LEN_MAX  (4u * HTTP_BODY_LEN_MAX) /* limit on all unsent pages together */
 #define HTTP_BACKLOG_LEN_MAX (1024u * 1024u)          /* limit on a stream's queued, unsent bytes */
 
 #define HTTP_TYPE_TEXT "text/plain; charset=utf-8"
@@ -174,6 +174,10 @@ void http_reply(struct http_request *request, const struct http_reply *reply);
 
 /* Adds one header to the request's next reply. Both strings must be static. */
 void http_reply_header(struct http_request *request, const char *name, const char *value);
+
+/* Returns the bytes of the server's unsent replies to held requests. The server never drops those
+ * to make room, so their route must limit them. */
+size_t http_unread_len(const struct http_request *request);
 
 /* Like http_reply(), with one line of plain text as the body. The newline is added. */
 void http_reply_text(struct http_request *request, unsigned code, const char *line);

@@ -73,6 +73,8 @@ struct http_request {
     bool is_suspended;
     bool is_head;
     bool was_served;
+    bool was_read; /* the connection's latest request has arrived completely */
+    bool is_shed;  /* its body was discarded to make room for others */
     bool was_held; /* the connection's latest request was held */
     bool is_api;   /* the path belongs to the API */
     bool is_held;  /* counted in http->held_count */
@@ -93,7 +95,7 @@ struct http_request {
     struct MHD_Response *response; /* owned; the prepared reply, until libmicrohttpd fetches it */
     const char *header[2];         /* the name and value from http_reply_header(), or NULL */
     unsigned code;
-    size_t body_len;    /* size of the reply's body, included in http->bodies_len */
+    size_t body_len;    /* size of the reply's body, included in one of the server's totals */
     struct buf backlog; /* a stream's events that have not been sent yet */
 
     /* True if the event stream has sent bytes since its last keep-alive check. */
@@ -143,9 +145,10 @@ struct http {
     struct list held;
     struct list dropped;
     struct list queue;
-    size_t bodies_len;   /* total bytes in the bodies of replies not yet sent */
-    size_t uploads_len;  /* total bytes in the bodies of requests not yet routed */
-    size_t backlogs_len; /* total bytes in the backlogs of streams */
+    size_t bodies_len; /* total bytes in the bodies of replies not yet sent, but for the next */
+    size_t held_bodies_len; /* the same for the replies to held requests */
+    size_t uploads_len;     /* total bytes in the bodies of requests not yet routed */
+    size_t backlogs_len;    /* total bytes in the backlogs of streams */
 
     /* True if libmicrohttpd must be run (MHD_run()) even though no socket is ready. */
     bool has_work;
@@ -181,6 +184,11 @@ void connection_on_listener(void *ctx);
 /* Called by libmicrohttpd when it has taken a connection over, or closes one. */
 void connection_on_event(void *ctx, struct MHD_Connection *connection, void **socket_ctx,
                          enum MHD_ConnectionNotificationCode code);
+
+/* Ends the sending side of `socket`, which leads to the client, and discards what arrives until the
+ * client closes or the request's time is over. Closing with unread input would send a reset, which
+ * may overtake the reply (RFC 9112, 9.6). */
+void connection_linger(struct http_request *request, struct http_socket *socket);
 
 /* Closes and frees a connection that libmicrohttpd does not have. */
 void connection_free(struct http_request *request);

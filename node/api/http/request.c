@@ -84,14 +84,23 @@ void http_reply(struct http_request *request, const struct http_reply *reply)
     }
     CHECK(request->state == REQUEST_STATE_ROUTED || request->state == REQUEST_STATE_HELD);
     CHECK(reply->body.len <= HTTP_BODIES_LEN_MAX);
-    make_room_for_body(request->http, reply->body.len);
+    if (request->was_held) {
+        request->http->held_bodies_len += reply->body.len;
+    } else {
+        make_room_for_body(request->http, reply->body.len);
+        request->http->bodies_len += reply->body.len;
+    }
     request->body_len = reply->body.len;
-    request->http->bodies_len += reply->body.len;
     request_enter(request, REQUEST_STATE_REPLYING);
     void *body = (void *)(uintptr_t)reply->body.base; /* only read */
     request_respond(request,
                     MHD_create_response_from_buffer(reply->body.len, body, MHD_RESPMEM_MUST_COPY),
                     reply->code, reply->type);
+}
+
+size_t http_unread_len(const struct http_request *request)
+{
+    return request->http->held_bodies_len;
 }
 
 void http_reply_header(struct http_request *request, const char *name, const char *value)
@@ -154,7 +163,7 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
         if (request->state == REQUEST_STATE_IDLE) {
             request_enter(request, REQUEST_STATE_READING);
         }
-        request->was_held = false;
+        request->was_held = request->was_read = request->is_shed = false;
         request->method = method;
         if (!head_check(request, path, version)) {
             return MHD_NO;
@@ -163,6 +172,7 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
         add_upload(request, slice_from(upload, *upload_len));
         *upload_len = 0;
     } else if (request->state == REQUEST_STATE_READING) {
+        request->was_read = true;
         request_enter(request, REQUEST_STATE_QUEUED);
         list_append(&http->queue, &request->queue_link);
         request_suspend(request);
@@ -198,6 +208,9 @@ void request_route(struct http_request *request)
     request_enter(request, REQUEST_STATE_ROUTED);
     if (buf_overflown(&request->upload)) {
         request_refuse_upload(request);
+    } else if (request->is_shed) {
+        request_refuse(request, MHD_HTTP_SERVICE_UNAVAILABLE,
+                       "Too many large bodies are arriving at this node.");
     } else if (route == NULL && !request->is_api) {
         http_reply_text(request, MHD_HTTP_NOT_FOUND,
                         "No such page. There are /, /livez, /readyz and /metrics.");
@@ -356,14 +369,14 @@ static void on_hang_up(void *ctx)
     request_take_back(ctx);
 }
 
-/* Adds a piece to the request's body, after dropping the oldest other requests with a body until it
- * fits below UPLOADS_LEN_MAX. A chunked body that is too long is discarded to its end and refused
- * then, because libmicrohttpd cannot answer in the middle of one. */
+/* Adds a piece to the request's body, and sheds the oldest other bodies until it
+ * fits below UPLOADS_LEN_MAX. Those, and a chunked body that is too long, are discarded to their
+ * end and refused then, because libmicrohttpd cannot answer in the middle of one. */
 static void add_upload(struct http_request *request, struct slice bytes)
 {
     struct http *http = request->http;
     http->uploads_len -= request->upload.len;
-    buf_append(&request->upload, bytes.base, bytes.len);
+    buf_append(&request->upload, bytes.base, request->is_shed ? 0 : bytes.len);
     http->uploads_len += request->upload.len;
     struct list *link;
     struct list *after;
@@ -374,8 +387,8 @@ static void add_upload(struct http_request *request, struct slice bytes)
             return;
         }
         if (other != request && other->upload.len > 0) {
-            http->stats.dropped++;
-            request_drop(other);
+            other->is_shed = true;
+            forget_upload(other);
         }
     }
 }
@@ -388,7 +401,7 @@ static void forget_upload(struct http_request *request)
 }
 
 /* Drops the connections with the oldest unsent replies until a body of `len` bytes fits below
- * HTTP_BODIES_LEN_MAX. */
+ * HTTP_BODIES_LEN_MAX. Replies to held requests stay: their route limits them. */
 static void make_room_for_body(struct http *http, size_t len)
 {
     struct list *link;
@@ -399,7 +412,7 @@ static void make_room_for_body(struct http *http, size_t len)
         if (http->bodies_len + len <= HTTP_BODIES_LEN_MAX) {
             return;
         }
-        if (request->body_len > 0) {
+        if (request->body_len > 0 && !request->was_held) {
             http->stats.dropped++;
             request_drop(request);
         }
@@ -412,9 +425,10 @@ static void forget_reply(struct http_request *request)
         MHD_destroy_response(request->response);
         request->response = NULL;
     }
-    request->http->bodies_len -= request->body_len;
+    struct http *http = request->http;
+    *(request->was_held ? &http->held_bodies_len : &http->bodies_len) -= request->body_len;
     request->body_len = 0;
-    request->http->backlogs_len -= request->backlog.len;
+    http->backlogs_len -= request->backlog.len;
     buf_deinit(&request->backlog);
     buf_init(&request->backlog, HTTP_BACKLOG_LEN_MAX);
 }

@@ -72,7 +72,9 @@ void tunnel_pump(void *ctx)
               (reads_client ? EPOLLIN : 0u) | (goes_on && !has_room ? EPOLLOUT : 0u));
     http_poll(request->http, &server->socket,
               (has_room ? EPOLLIN : 0u) | (goes_on && server->output.len > 0 ? EPOLLOUT : 0u));
-    if (!goes_on) {
+    if (!goes_on && works && !request->was_read && request->state != REQUEST_STATE_DROPPED) {
+        connection_linger(request, &client->socket);
+    } else if (!goes_on) {
         request_drop(request);
     }
 }

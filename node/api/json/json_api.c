@@ -22,6 +22,11 @@
 #define RETAINED_PER_BYTE 32u
 #define SMALL_LEN         4096u
 
+/* The limits on the replies that clients have not read yet. Beyond the first, large calls and reads
+ * with a large reply are refused. Writes that have been done by then may use the rest. */
+#define UNREAD_LEN_MAX        HTTP_BODIES_LEN_MAX
+#define UNREAD_WRITES_LEN_MAX (4 * (size_t)HTTP_BODIES_LEN_MAX)
+
 static void on_request(void *ctx, struct http_request *request);
 static void on_refused(struct http_request *request, unsigned code, const char *why);
 static void send_openapi(struct json_api *api, struct http_request *request);
@@ -87,11 +92,20 @@ void json_call_end(struct json_call *call, const struct proto_reply *reply)
     struct buf json;
     buf_init(&json, HTTP_BODIES_LEN_MAX);
     json_reply_write(&full, &json);
-    if (buf_overflown(&json)) {
+    bool reads = proto_method_reads(full.method);
+    bool too_large = buf_overflown(&json);
+    if (too_large || (json.len > SMALL_LEN && call->http != NULL &&
+                      http_unread_len(call->http) + json.len >
+                          (reads ? UNREAD_LEN_MAX : UNREAD_WRITES_LEN_MAX))) {
         full = (struct proto_reply){
-            .status = proto_method_reads(full.method) ? STATUS_TOO_LARGE : STATUS_UNKNOWN,
-            .detail = slice_text("the reply has more than 16 MiB of JSON; name fewer keys"),
+            .status = !reads      ? STATUS_UNKNOWN
+                      : too_large ? STATUS_TOO_LARGE
+                                  : STATUS_OVERLOADED,
+            .detail =
+                slice_text(too_large ? "the reply has more than 16 MiB of JSON; name fewer keys"
+                                     : "too many large replies are unread at this node"),
         };
+        call_meter_end(access_meter(call->api->config.access), call->caller.kind, full.status);
         buf_clear(&json);
         json_reply_write(&full, &json);
     }
@@ -345,7 +359,8 @@ static void start_call(struct json_call *call)
     call->retained_len = call->message.len > SMALL_LEN ? call->message.len * RETAINED_PER_BYTE : 0;
     api->retained_len += call->retained_len;
     const struct http_callbacks callbacks = {.ctx = call, .on_gone = json_call_free};
-    bool fits = call->retained_len == 0 || api->retained_len <= RETAINED_LEN_MAX;
+    bool fits = call->retained_len == 0 || (api->retained_len <= RETAINED_LEN_MAX &&
+                                            http_unread_len(call->http) <= UNREAD_LEN_MAX);
     if (fits && http_hold(call->http, &callbacks, waits)) {
         json_call_submit(call);
         return;
