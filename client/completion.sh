@@ -21,8 +21,8 @@ _tenure_words()
         'acquire') echo --owner= --ttl= --wait= --permit= --meta= \
             --identity= --namespace= ;;
         'withdraw') echo --owner= --namespace= ;;
-        'renew') echo --owner= --ttl= --reestablish --if-token= --meta= \
-            --identity= --stdin --namespace= ;;
+        'renew') echo --owner= --ttl= --permit= --reestablish --if-token= \
+            --meta= --identity= --stdin --namespace= ;;
         'heartbeat') echo --owner= --ttl= --if-token= --namespace= ;;
         'release') echo --owner= --if-token= --stdin --namespace= ;;
         'hold') echo --owner= --ttl= --wait= --limit= --weight= \

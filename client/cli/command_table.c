@@ -79,11 +79,12 @@ const struct cli_command command_table[] = {
         .name = "renew",
         .arguments = "KEY...",
         .groups = RENEWING | OPTION_GROUP_META | OPTION_GROUP_GUARD | OPTION_GROUP_RENEW |
-                  OPTION_GROUP_KEYS,
+                  OPTION_GROUP_KEYS | OPTION_GROUP_PERMIT,
         .run = command_renew,
         .summary = "Extend an owner's leases",
         .description = "A renewal keeps the fencing token. LAPSED means that nobody holds the key, "
-                       "LOST that another owner does.",
+                       "LOST that another owner does. A lapsed lease has lost its permits: name "
+                       "them again with --reestablish --permit, or it counts towards no limit.",
         .example = "tenure renew box-1 box-2 --owner gateway-a",
         .exit_codes = "0 renewed, 1 refused (such as LAPSED, LOST or STALE)" ERRORS,
     },

@@ -17,6 +17,7 @@ struct ttl_entry {
 struct renewal {
     struct tenure_client *client;
     uint64_t end_ns;
+    struct tenure_permit_call ask; /* for its permits */
     struct ttl_entry *entries;
     size_t entry_count;
     struct tenure_reply **replies; /* every reply received; entries and outcomes point into them */
@@ -39,10 +40,12 @@ static int compare_entries(const void *left, const void *right);
 static void *resize(void *array, size_t count, size_t size);
 
 struct renewal *renew_by_own_ttls(const struct cli *cli, lease_verb verb,
-                                  const struct tenure_call *call,
+                                  const struct tenure_permit_call *ask,
                                   struct tenure_failure *out_failure)
 {
+    const struct tenure_call *call = &ask->call;
     struct renewal *renewal = renewal_create(cli);
+    renewal->ask = *ask;
     size_t answered = read_named_leases(renewal, call, out_failure)
                           ? renew_entries(renewal, verb, *call, out_failure)
                           : 0;
@@ -139,7 +142,12 @@ static const struct tenure_reply *renewal_call(struct renewal *renewal, lease_ve
         return NULL;
     }
     call.deadline_ms = deadline_left_ms(renewal->end_ns);
-    if (verb(renewal->client, &call, &reply, out_failure) != TENURE_ERROR_NONE) {
+    renewal->ask.call = call;
+    enum tenure_error error =
+        verb == tenure_renew
+            ? tenure_renew_permits(renewal->client, &renewal->ask, &reply, out_failure)
+            : verb(renewal->client, &call, &reply, out_failure);
+    if (error != TENURE_ERROR_NONE) {
         return NULL;
     }
     renewal->replies =

@@ -10,11 +10,11 @@
 
 struct renewal;
 
-/* Renews the keys of `call`, each with its own TTL. `verb` is tenure_renew or tenure_heartbeat.
+/* Renews the keys of `ask`, each with its own TTL. `verb` is tenure_renew or tenure_heartbeat.
  * Returns NULL if reading the leases or the first renewal fails. If a later renewal fails, the
  * remaining keys get the outcome UNAVAILABLE or UNKNOWN. */
 struct renewal *renew_by_own_ttls(const struct cli *cli, lease_verb verb,
-                                  const struct tenure_call *call,
+                                  const struct tenure_permit_call *ask,
                                   struct tenure_failure *out_failure);
 
 /* Returns the result of renew_by_own_ttls() as one reply, with one outcome for each key in the

@@ -54,6 +54,23 @@ def leave(held):
     check(held.process.wait(20) == 0, f"exit {held.process.returncode}")
 
 
+def check_reestablish(queues):
+    """A lapsed lease comes back within its limits if the renewal names them."""
+    permit, renew = ("--permit", "user/bob=1"), ("renew", "job-1", "--owner", "job-1")
+    check(queues.cli("acquire", "job-2", "--owner", "job-2", "--ttl", "5m", *permit)[0] == 0, "in")
+    for ttl in (), ("--ttl", "5m"):
+        said = queues.cli(*renew, "--reestablish", *permit, *ttl)
+        check(said[:2] == (1, "job-1 FULL blocked=user/bob used=1 limit=1 waiting=0\n"), said)
+    for wrong in permit, ("job-3", "--reestablish", *permit):
+        said = queues.cli(*renew, *wrong)
+        check(said[0] == 2 and "--reestablish and one key" in said[2], said)
+    queues.cli("release", "job-2", "--owner", "job-2")
+    for word in "REESTABLISHED", "RENEWED":
+        said = queues.cli(*renew, "--reestablish", *permit)
+        check(said[0] == 0 and word in said[1] and queues.describe("user/bob")["used"] == 1, said)
+    queues.cli("release", "job-1", "--owner", "job-1")
+
+
 def check_acquire(queues):
     quota = ("--permit", "user=alice=2", "--permit", "all=2/5", "--ttl", "5m")
     codes = [queues.cli("acquire", f"box-{n}", "--owner", "a", *quota)[0] for n in range(2)]
@@ -209,7 +226,7 @@ def check_outage(queues):
 
 def play_checks(cluster, node):
     for play in (check_acquire, check_refusals, check_limit, check_readers, check_namesakes,
-                 check_election):
+                 check_election, check_reestablish):
         with contextlib.ExitStack() as stack:
             play(Queues(cluster, node, stack))
 

@@ -153,6 +153,10 @@ static enum exit_code run(struct cli *cli, lease_verb verb, bool timed)
     if (options->has_grace && !options->adopt) {
         return usage_error(cli, "--grace needs --adopt", NULL);
     }
+    if (verb == tenure_renew && options->permit_count > 0 &&
+        (!options->reestablish || options->arg_count > 1)) {
+        return usage_error(cli, "--permit needs --reestablish and one key", NULL);
+    }
     struct permit_list list;
     if (!permit_list_parse(cli, &list)) {
         return EXIT_CODE_USAGE;
@@ -182,17 +186,17 @@ static enum exit_code run(struct cli *cli, lease_verb verb, bool timed)
     };
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
+    const struct tenure_permit_call ask = {
+        .call = call, .permits = list.permits, .permit_count = list.count};
     bool renews = verb == tenure_renew || (verb == tenure_heartbeat && call.item_count == 1);
     if (renews && !options->has_ttl) {
-        struct renewal *renewal = renew_by_own_ttls(cli, verb, &call, &failure);
+        struct renewal *renewal = renew_by_own_ttls(cli, verb, &ask, &failure);
         enum exit_code code =
             renewal == NULL ? report_failure(cli, &failure) : show(cli, renewal_reply(renewal));
         renewal_destroy(renewal);
         free(items);
         return code;
     }
-    const struct tenure_permit_call ask = {
-        .call = call, .permits = list.permits, .permit_count = list.count};
     enum tenure_error error = call_until_served(cli, verb, ask, &reply, &failure);
     enum exit_code code = EXIT_CODE_DONE;
     if (error != TENURE_ERROR_NONE) {
@@ -232,7 +236,9 @@ static enum tenure_error call_until_served(const struct cli *cli, lease_verb ver
         enum tenure_error error =
             ask.permit_count == 0 ? verb(cli->client, &ask.call, out_reply, out_failure)
             : verb == tenure_take ? tenure_take_permits(cli->client, &ask, out_reply, out_failure)
-                                  : tenure_claim_permits(cli->client, &ask, out_reply, out_failure);
+            : verb == tenure_renew
+                ? tenure_renew_permits(cli->client, &ask, out_reply, out_failure)
+                : tenure_claim_permits(cli->client, &ask, out_reply, out_failure);
         if (error != TENURE_ERROR_UNAVAILABLE || ms_until(wait_end_ns) < RETRY_MS) {
             return error;
         }
