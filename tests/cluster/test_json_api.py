@@ -134,6 +134,10 @@ def check_bad_input(api):
     check(api.get("take", key="guarded", **LEASE).headers["Allow"] == "POST", "GET cannot write")
     expect(api.get("owner", key="guarded"), 200, "[null]")
     expect(api.ask("POST", "count", "\ufeff{}\r\n".encode()), 200)
+    unset = {"meta_base64": None, "identity_base64": None}  # as ogen's clients send them
+    expect(api.post("claim", key="null", meta="m", **unset, **LEASE), 200)
+    expect(api.post("renew", keys=[{"key": "null", **unset}], **LEASE), 200)
+    expect(api.post("release", key="null", owner="a", **unset), 200)
 
 
 def check_bodies(node, api):
@@ -155,6 +159,33 @@ def check_bodies(node, api):
     expect(api.ask("POST", "count", b"{}".ljust(262144)), 200)
     expect(api.ask("POST", "count", iter([b"{", b"}"])), 200)
     expect(api.ask("POST", "count", iter([b"{}", b" " * 262143])), 413, "256 KiB")
+
+
+def check_early_refusals(node, token_file):
+    """The reply reaches a client that reads only once it has sent more than the sockets hold."""
+    body = b" " * (16 << 20)
+    for tls in True, False:
+        with HttpApi(node, token_file, tls) as api:
+            expect(api.ask("POST", "count", body), 413, "256 KiB")
+            expect(api.ask("POST", "count", body, {"Transfer-Encoding": "gzip"}), 400)
+            api.send("POST", "count", body, {"Cookie": "c" * 20000})
+            check(api.connection.getresponse().status == 431, "the head is too large")
+
+
+def check_metrics(node, api):
+    names = "calls_total", "calls_invalid_total", "request_duration_seconds_count"
+
+    def read():
+        text = get(("127.0.0.1", port_of(node)), "/metrics")[1]
+        return [int(text.split(f"\ntenure_{name} ")[1].split()[0]) for name in names]
+
+    before = read()
+    for _ in range(20):
+        expect(api.get("count"), 200)
+    expect(api.get("owner", key=""), 400)
+    expect(api.get("owner", no="such"), 400)
+    grown = [now - then for now, then in zip(read(), before)]
+    check(grown == [23, 2, 20], f"22 calls, and the status that names the port: {grown}")
 
 
 def check_guards(cluster, api):
@@ -239,6 +270,9 @@ def check_streams(cluster, api):
             lease = observer.event()[2]["leases"][0]
             check(lease and lease["meta"] == owner * 2, f"{owner} leads, not {lease}")
         check(observer.event()[2]["leases"] == [None], "the leader's lease has expired")
+        for address in "old", "new":
+            api.post("acquire", key="leader", ns="jobs", meta=address, **LEASE)
+            check(observer.event()[2]["leases"][0]["meta"] == address, "the leader's address")
         began_s = time.monotonic()
         revoke_tokens(node, "watcher")
         for ended in stream, observer:
@@ -261,6 +295,8 @@ def case_json_api():
             check_verbs(api)
             check_bad_input(api)
             check_bodies(node, api)
+            check_early_refusals(node, token_file)
+            check_metrics(node, api)
             check_guards(cluster, api)
             check_waiting(cluster, api, token_file)
             check_streams(cluster, api)
@@ -364,6 +400,24 @@ def check_slow_reader(node, token_file):
         check(any(keys[-1].encode() in line for line in lines), "a quick reader gets it all")
 
 
+def check_resume_elsewhere(cluster, token_file):
+    """Nodes that have had no watch resume one only if no lease has changed since."""
+    leader, (first, second) = cluster.leader(), cluster.followers()
+    with HttpApi(leader, token_file) as api, HttpApi(leader, token_file) as stream:
+        expect(api.post("take", key="resumed", **LEASE), 200)
+        stream.get("watch")
+        last = {"Last-Event-ID": stream.event()[1]}
+        expect(api.post("renew", key="resumed", **LEASE), 200)
+        with HttpApi(first, token_file, tls=False) as there:
+            wait_until(lambda: there.get("count").status == 200, "it has caught up")
+            expect(there.get("watch", last), 200)
+            expect(api.post("release", key="resumed", owner="a"), 200)
+            check(next_changes(there)[1] == [("released", "resumed")], "it goes on")
+        with HttpApi(second, token_file, tls=False) as there:
+            wait_until(lambda: there.get("count").status == 200, "it has caught up")
+            expect(there.get("watch", last), 410, "list_again")
+
+
 def check_lost_quorum(cluster, token_file):
     leader = cluster.leader()
     with (HttpApi(leader, token_file) as api, HttpApi(leader, token_file) as stream,
@@ -388,9 +442,41 @@ def case_json_api_limits():
             node.prefix = ["prlimit", "--nofile=1024:1024"]
         cluster.start()
         token_file = cluster.token_file()
+        check_resume_elsewhere(cluster, token_file)
         leader = cluster.leader()
         with HttpApi(leader, token_file) as api:
             check_crowd(leader, api, token_file)
         check_slow_reader(cluster.followers()[0], token_file)
         check_first_tls_client(cluster.followers()[1], token_file)
         check_lost_quorum(cluster, token_file)
+
+
+def case_json_api_large():
+    """Replies and bodies beyond the node's room for them get 503, and no connection breaks."""
+    with Cluster(1, options=HTTP) as cluster, contextlib.ExitStack() as stack:
+        node, token_file = cluster.nodes[0], cluster.token_file()
+        with node.api() as api:
+            api.many("claim", [{"key": str(n), "meta": b"m" * 1024} for n in range(1000)], **LEASE)
+        crowd = [stack.enter_context(HttpApi(node, token_file)) for _ in range(80)]
+
+        def statuses(clients):
+            replies = [client.connection.getresponse() for client in clients]
+            return {reply.status for reply in replies if reply.read()}
+
+        with HttpApi(node, token_file) as api:
+            for reader in crowd[:40]:
+                reader.connection.connect()
+                reader.connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
+            node.pause()
+            for reader in crowd[:40]:
+                reader.send("GET", "list")
+            node.resume()
+            expect(api.post("renew", key="0", **LEASE), 200)
+        check(statuses(crowd[:40]) <= {200, 503}, "each reader has its answer")
+        for writer in crowd:
+            writer.send("POST", "count", b"{".ljust(262143), {"Content-Length": "262144"})
+        for writer in crowd:
+            writer.connection.send(b"}")
+        check(statuses(crowd) <= {200, 503}, "each writer has its answer")
+        crowd[0].send("GET", "list")
+        check(statuses(crowd[:1]) == {200}, "the room is free again")

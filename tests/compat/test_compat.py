@@ -10,6 +10,7 @@ import pytest
 
 import release
 import test_access_life
+import test_late_requests
 import test_queues
 import test_sidecars
 import test_upgrade
@@ -239,3 +240,8 @@ def case_queues():
 @pytest.mark.timeout(600)
 def case_sidecars():
     return test_sidecars.upgrade(os.path.join(release.build("84b4712"), "tenured"))
+
+
+@pytest.mark.timeout(600)
+def case_http():
+    return test_late_requests.upgrade(os.path.join(release.build("77aef85"), "tenured"))
