@@ -30,15 +30,17 @@ class Network:
         return await dial.run(TASKS, now_ns() + deadline_ms * 10**6, needs_leader)
 
     def _attempt(self, address):
-        name, end_ms = self._route(address.host.port), self._world.ms + self._login_ms
+        name = self._route(address.host.port)
         self.begun.append(self._world.ms)
         if name == "refusing":
             return UnavailableError("refused", status="NOT_CONNECTED")
         connection = Connection(self.open, name)
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as quiet:
+        ours, theirs = socket.socketpair()
+        if name != "silent":
+            self._world.loop.call_later(self._login_ms / 1000, theirs.close)
+        with ours, theirs:
             try:
-                while name == "silent" or self._world.ms < end_ms:
-                    yield quiet, False
+                yield ours, False
             except GeneratorExit:
                 connection.close()
                 raise
@@ -61,10 +63,16 @@ def least_connected(network, bad, others):
 @pytest.mark.parametrize("bad, round_ms", [("leaderless", 100), ("silent", 500)])
 async def test_a_balancer_is_dialled_until_it_gives_up_its_bad_node(world, bad, round_ms):
     network = Network(world, [1], least_connected(lambda: network, bad, 100))
-    network.nodes.login_ns = 1  # It has been connected.
+    network.nodes.failed_ns = now_ns()
     await network.dial()
-    assert network.open == ["good"] and len(network.begun) == 101
+    assert network.open == ["good"] and len(network.begun) == 1 + 3 + 12 + 48 + 65
     assert 4 * round_ms <= world.ms <= 4 * (round_ms + LOOK_MS)
+
+
+async def test_without_a_failover_a_silent_address_gets_one_more_attempt_in_two_seconds(world):
+    network = Network(world, [1], lambda _: "silent")
+    assert "no answer" in str(await network.dial())
+    assert [ms // 1000 for ms in network.begun] == [0, 2, 4] and network.open == []
 
 
 async def test_a_client_that_is_pinned_to_a_node_without_a_leader_searches_once(world):
@@ -112,5 +120,6 @@ async def test_a_node_that_comes_back_is_found_while_another_is_silent(world):
         return "silent" if port == 2 else "good" if port == 1 and world.ms > 1000 else "refusing"
 
     network = Network(world, [1, 2, 3], route)
+    network.nodes.failed_ns = now_ns()
     await network.dial()
     assert network.open == ["good"] and world.ms <= 1000 + 3 * (500 + LOOK_MS)

@@ -9,18 +9,20 @@ from __future__ import annotations
 
 import itertools
 import socket
+from dataclasses import dataclass
 from typing import Callable, Generator
 
 from tenure._internal.rpc.connection import Connection, connection_count
-from tenure._internal.rpc.nodes import Address, Node, Nodes
+from tenure._internal.rpc.nodes import SILENCE_NS, Address, Node, Nodes
 from tenure._internal.rpc.process import fork_guard, now_ns
-from tenure._internal.rpc.runtime import Runtime
+from tenure._internal.rpc.runtime import Runtime, is_ready
 from tenure._internal.rpc.session import NS_PER_MS, not_submitted, retryable
 from tenure._internal.rpc.slots import open_files_max
 from tenure.errors import ERRORS_BY_CODE, DeniedError, TenureError, UnavailableError
 
-_STAGGER_NS = 500 * NS_PER_MS  # How long an attempt runs alone.
+_STAGGER_NS = 500 * NS_PER_MS  # of silence, before the next attempt begins
 _REDIAL_NS = 100 * NS_PER_MS  # between rounds whose attempts have all ended
+_ALERT_NS = 60_000 * NS_PER_MS  # after a failover: silence is then taken for a dead node
 _POLL_NS_MAX = 20 * NS_PER_MS  # between looks at lookups, and at all attempts but the newest
 SEARCH_NS = 10_000 * NS_PER_MS
 """How long a search lasts at most."""
@@ -38,6 +40,13 @@ class UntrustedError(DeniedError):
     """The client has refused one node's certificate. Another node's may be trusted."""
 
 
+@dataclass
+class _Pending:
+    address: Address
+    begun_ns: int
+    awaited: tuple[socket.socket, bool] | None = None
+
+
 class Dial:
     """``run`` it once. ``begun`` has the address of each attempt that it has made."""
 
@@ -45,11 +54,10 @@ class Dial:
         self.begun: list[Address] = []
         self._nodes = nodes
         self._begin = begin
-        self._begun_ns = 0  # when the latest attempt began
-        self._pending: dict[Attempt, tuple[Address, int]] = {}  # with the time when each began
+        self._moved_ns = 0  # when an attempt last began, advanced or ended
+        self._pending: dict[Attempt, _Pending] = {}
         self._leaderless: dict[Attempt, Login] = {}  # ``leastconn`` counts them while they are open
         self._failures: list[tuple[object, TenureError]] = []
-        self._awaited: tuple[socket.socket, bool]
 
     async def run(
         self, runtime: Runtime, deadline_ns: int, needs_leader: bool
@@ -60,15 +68,17 @@ class Dial:
         end_ns = min(deadline_ns, began_ns + SEARCH_NS)
         try:
             while now_ns() < ((began_ns + end_ns) // 2 if self._leaderless else end_ns):
-                is_looking_up = any([host.refresh() for host in self._nodes.hosts])
-                if not self._dial_more(is_looking_up):
-                    break
                 if (found := self._step(None if needs_leader else self._nodes.chosen)) is not None:
                     return found
+                count = len(self.begun)
+                if not self._dial_more(any([host.refresh() for host in self._nodes.hosts])):
+                    break
+                if len(self.begun) > count:
+                    continue
                 pause_ns = min(NS_PER_MS + (now_ns() - began_ns) // 8, _POLL_NS_MAX)
                 until_ns = min(now_ns() + pause_ns, end_ns)
-                if self._pending:
-                    await runtime.ready(self._awaited[0], until_ns, self._awaited[1])
+                if self._pending and (newest := next(reversed(self._pending.values())).awaited):
+                    await runtime.ready(newest[0], until_ns, newest[1])
                 else:
                     await runtime.sleep_until(until_ns)
             if needs_leader or not self._leaderless:
@@ -84,15 +94,17 @@ class Dial:
 
     def _dial_more(self, is_looking_up: bool) -> bool:
         """Begins the attempts that are due. Returns False if there is nothing left to wait for."""
-        nodes, waited_ns = self._nodes, now_ns() - self._begun_ns
-        is_slow = waited_ns >= max(_STAGGER_NS, 2 * nodes.login_ns)
+        nodes, waited_ns = self._nodes, now_ns() - self._moved_ns
+        # A busy node is silent too, and more attempts would only make it busier.
+        is_alert = bool(self._leaderless) or 0 < nodes.failed_ns > now_ns() - _ALERT_NS
+        is_slow = waited_ns >= max(_STAGGER_NS if is_alert else SILENCE_NS, 2 * nodes.login_ns)
         addresses = [one for host in nodes.hosts for one in host.addresses]
         if untried := [one for one in addresses if one not in self.begun]:
             if waited_ns >= _STAGGER_NS or not self._pending:
                 self._start(untried[0])
             return True
         is_busy = bool(self._pending) or is_looking_up
-        count = self._redial_count(len(addresses))
+        count = self._redial_count(len(addresses), is_alert)
         if count > 0 and (is_busy or self._leaderless):
             if is_slow or (self._leaderless and not self._pending and waited_ns >= _REDIAL_NS):
                 for address in itertools.islice(itertools.cycle(addresses), count):
@@ -100,32 +112,34 @@ class Dial:
             return True
         return is_busy and not (self._leaderless and is_slow)
 
-    def _redial_count(self, address_count: int) -> int:
-        """How many attempts the next round may add. A client that has never connected cannot tell
-        a dead node behind a balancer from a slow or busy one, and adds one at a time."""
+    def _redial_count(self, address_count: int, is_alert: bool) -> int:
+        """How many attempts the next round may add."""
         room = min(
             _REDIALS_MAX - len(self._nodes.redials), open_files_max() // 2 - connection_count()
         )
         if len({node for _, node in self._leaderless.values()}) > 1:
             room = min(room, _ELECTION_ATTEMPTS_MAX - len(self.begun))
-        if address_count <= _BALANCERS_MAX and (self._leaderless or self._nodes.login_ns):
+        if address_count <= _BALANCERS_MAX and is_alert:
             return min(room, 3 * (len(self._pending) + len(self._leaderless)) or 1)
         return 0 if self._leaderless else min(room, 1)
 
     def _start(self, address: Address) -> Attempt:
-        for slow, _ in self._pending.values():
+        for slow in {one.address for one in self._pending.values()}:
             self._nodes.pass_over(slow)
-        attempt, self._begun_ns = self._begin(address), now_ns()
-        self._pending[attempt] = (address, self._begun_ns)
+        attempt = self._begin(address)
+        self._pending[attempt] = _Pending(address, now_ns())
         self.begun.append(address)
         return attempt
 
     def _step(self, chosen: Node | None) -> Login | TenureError | None:
         """Advances each attempt. Returns None unless one of them has decided the search."""
-        for attempt, (address, begun_ns) in list(self._pending.items()):
+        for attempt, pending in list(self._pending.items()):
+            if pending.awaited is not None and not is_ready(*pending.awaited):
+                continue
+            self._moved_ns = now_ns()
             try:
                 with fork_guard():
-                    self._awaited = next(attempt)
+                    pending.awaited = next(attempt)
                 continue
             except StopIteration as end:
                 made: Login | TenureError = end.value
@@ -133,20 +147,20 @@ class Dial:
             if isinstance(made, DeniedError) and not isinstance(made, UntrustedError):
                 return made  # Every other node would deny the token too, and count a wrong secret.
             if isinstance(made, TenureError):
-                self._failures.append((address.host, made))
+                self._failures.append((pending.address.host, made))
             elif made[1].leaderless_ns and made[1] is not chosen:
                 self._leaderless[attempt] = made
             else:
-                self._nodes.login_ns = max(now_ns() - begun_ns, 1)
+                self._nodes.login_ns = now_ns() - pending.begun_ns
                 self._nodes.choose(made[1])
                 return made
-            self._nodes.pass_over(address)
+            self._nodes.pass_over(pending.address)
         return None
 
     def _summary(self) -> TenureError:
         """One error that names each host's. A call retries it if that can help with any host."""
         lost = [(host, host.failure) for host in self._nodes.hosts if not host.addresses]
-        for address, _ in self._pending.values():
+        for address in (one.address for one in self._pending.values()):
             self._nodes.pass_over(address)  # So calls with short deadlines get past a silent node.
             lost.append((address.host, "no answer"))
         for host, why in lost:

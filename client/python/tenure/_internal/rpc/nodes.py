@@ -115,7 +115,9 @@ class Nodes:
         self.hosts = tuple(shuffled)
         self.chosen: Node | None = None
         self.login_ns = 0
-        """How long the last connection that was chosen took to open; 0 before the first."""
+        """How long the last connection that was chosen took to open."""
+        self.failed_ns = 0
+        """When a connection last broke or was given up."""
         self.redials: weakref.WeakSet[object] = weakref.WeakSet()
         """The additional attempts that all searches have open."""
         self._known: weakref.WeakValueDictionary[object, Node] = weakref.WeakValueDictionary()
@@ -147,7 +149,7 @@ class Nodes:
 
     def leave(self, node: Node) -> None:
         """Passes the node over, and has its connections given up."""
-        node.is_left = True
+        node.is_left, self.failed_ns = True, now_ns()
         self.pass_over(node.address)
         if self.chosen is node:
             self.chosen = None

@@ -336,6 +336,7 @@ class RemoteConnection(TokenConnection):
         # The node has ended the connection, or a call has timed out. Trying that address first
         # would cost a round trip or more.
         if self._tls is not None and self.fileno() >= 0 and is_ready(self._socket, to_write=False):
+            self._remote.nodes.failed_ns = now_ns()
             self._remote.nodes.pass_over(self.node.address)
         super().close()
         for number in list(self._unanswered):
