@@ -1,5 +1,6 @@
 """The C client over the network while its process forks or exits, and on a slow or crowded path."""
 import contextlib
+import os
 import socket
 import threading
 import time
@@ -41,7 +42,7 @@ class SlowProxy(Proxy):
 
         near = self.listener.accept()[0]
         far = socket.create_connection(("127.0.0.1", self.target_port))
-        for ends in ((near, far, 0), (far, near, 1.2)):
+        for ends in ((near, far, 0), (far, near, 1.4)):
             threading.Thread(target=relay, args=ends, daemon=True).start()
 
 
@@ -98,9 +99,8 @@ def case_remote_token_after_restart():
                 wait_until(lambda: metric(node, "waiting") == 1, "it waits again")
                 policy = cluster.cli_json(node, "access", "show")[1]["policy"]
                 old = next(row["value"] for row in policy if row["kind"] == "token")
-                text = cluster.cli(node, "access", "token", "rotating")[1]
-                with open(path, "w", encoding="ascii") as file:
-                    file.write(text)
+                cluster.cli(node, "access", "token", "rotating", f"{path}.new")
+                os.replace(f"{path}.new", path)
                 check(cluster.cli(node, "access", "token", "--revoke", old)[0] == 0, "revoke")
             cluster.cli(node, "release", "k", "--owner", "peer")
             answer = client.answer()

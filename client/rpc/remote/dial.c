@@ -165,6 +165,9 @@ void dial_put_back(struct dial *dial, const struct dial_result *result)
 {
     CHECK(dial->settled && dial->best.conn == NULL);
     dial->best = *result;
+    for (unsigned i = 0; i < ATTEMPTS_MAX; i++) {
+        end_attempt(dial, &dial->attempts[i]);
+    }
 }
 
 bool dial_was_wide(const struct dial *dial)

@@ -392,8 +392,7 @@ static void park_dial(struct remote *remote, struct dial **dial)
     }
 }
 
-/* Starts a pause if the search that has ended was wide. adopt_node() ends it if there is a leader.
- */
+/* Starts a pause after a wide search. adopt_node() ends it if that has found a leader. */
 static void pause_wide_searches(struct remote *remote, const struct dial *dial)
 {
     if (dial_was_wide(dial)) {
