@@ -1,5 +1,6 @@
 """The pytest plugin of this tree: labels, counts, seeds, the build, and a process for each case."""
 import contextlib
+import ctypes
 import inspect
 import os
 import pathlib
@@ -18,6 +19,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[1]
 LABELS = ("pure", "real", "engine")
 PASSED, FAILED, SKIPPED = 0, 1, 77
 CLEAN_UP_S = 20
+PR_SET_PDEATHSIG = 1
 
 
 def count_or_name(text):
@@ -136,6 +138,7 @@ def run_case(item, verdict):
     """In the case's own process: writes why it did not pass, and returns the exit code."""
     os.setpgid(0, 0)
     leave_on_sigterm()
+    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)  # if pytest itself is killed
     random.seed(f"{item.config.getoption('seed')} {item.name}")
     names = inspect.signature(item.obj).parameters
     try:
