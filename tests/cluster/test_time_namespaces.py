@@ -1,4 +1,5 @@
 """Callers and nodes whose boot clocks differ, since they are in different time namespaces."""
+import os
 import subprocess
 import sys
 import time
@@ -25,7 +26,7 @@ def shifted(seconds):
 def start_plain_client(prefix, node, key, deadline_ms):
     process = subprocess.Popen(
         [*prefix, sys.executable, "-B", "-c", PLAIN_CLIENT, node.socket_path, key,
-         str(deadline_ms)], stdout=subprocess.PIPE, text=True)
+         str(deadline_ms)], cwd=os.path.dirname(__file__), stdout=subprocess.PIPE, text=True)
     check(process.stdout.readline() == "sent\n", f"{prefix}: the client has sent nothing")
     return process
 

@@ -15,10 +15,8 @@ import virtual_time
 from fake_node import FakeNode
 from harness import Cluster, Node
 from keeper_bed import Gateway
-from nodes import KINDS, Wire, running
+from nodes import KINDS, ROOT, Wire, running
 from tenure import Client
-
-ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
 
 pytest_generate_tests = faces.parametrize
 pytest_collection_modifyitems = faces.drop_repeats

@@ -19,9 +19,9 @@ import pytest
 
 from api import Api
 from client_bed import SLACK_MS, TIME_BOUNDS, Stopwatch
-from conftest import ROOT
 from fake_node import BASE, GRANTED, FakeNode, Peer
 from harness import Node, wait_until
+from nodes import ROOT
 from tenure import (
     Client,
     IncompatibleError,

@@ -11,7 +11,7 @@ import sys
 import msgpack
 import pytest
 
-from conftest import ROOT
+from nodes import ROOT
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import (
     Changes,
