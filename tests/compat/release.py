@@ -4,6 +4,7 @@ import fcntl
 import json
 import os
 import re
+import shutil
 import socket
 import subprocess
 import sys
@@ -14,16 +15,20 @@ from harness import Cluster, Skip, check, wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.join(HERE, "..", "..")
-FORMATS = (2, 3)  # of the next record; format 1 has not changed since the first
+BUILDS = os.path.join(ROOT, "build", "releases")  # shared by all presets
+LIBRARIES = ("tenure-shared", "tenure-node")
+FORMATS = (4,)  # of the next record; the earlier ones have not changed since theirs
 NAMESPACES = ("default", "jobs")
 REDIS_NAMESPACE = "redis:0"
 DAY_MS = 24 * 3600 * 1000
+SHARED_KEYS = ("seats", "gate", "readers", "early-file", "late-file")  # with permits or tickets
 
 
 @contextlib.contextmanager
 def locked(name):
     """Cases that run at the same time share the sources and builds, so one at a time makes them."""
-    with open(os.path.join(os.environ["TENURE_BUILD"], f"releases-{name}.lock"), "wb") as lock:
+    os.makedirs(BUILDS, exist_ok=True)
+    with open(os.path.join(BUILDS, f"{name}.lock"), "wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
@@ -31,7 +36,7 @@ def locked(name):
 @locked("source")
 def unpack(commit):
     """Returns a folder with the commit's source."""
-    source = os.path.join(os.environ["TENURE_BUILD"], "releases", commit, "source")
+    source = os.path.join(BUILDS, commit, "source")
     if not os.path.exists(source):
         archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True,
                                  check=False)
@@ -44,12 +49,14 @@ def unpack(commit):
 
 
 @locked("build")
-def build(commit):
-    """Builds the commit's programs and libraries, once; returns the folder that has them."""
+def build(commit, *targets):
+    """Builds the commit's programs and these targets, once; returns the directory with them."""
     source = unpack(commit)
-    binaries = os.path.join(os.path.dirname(source), "build")
-    for command in (["-G", "Ninja", "-DTENURE_TESTS=OFF", "-S", source, "-B", binaries],
-                    ["--build", binaries]):
+    binaries = os.path.join(source, "build", "dev")
+    commands = [["--build", binaries, "--target", "tenured", "tenure", *targets]]
+    if not os.path.exists(os.path.join(binaries, "build.ninja")):
+        commands.insert(0, ["--preset", "dev", "-DTENURE_TESTS=OFF", "-S", source])
+    for command in commands:
         done = subprocess.run(["cmake", *command], capture_output=True, text=True, check=False)
         check(done.returncode == 0, f"{commit} does not build: {done.stdout[-2000:]}{done.stderr}")
     return binaries
@@ -103,11 +110,29 @@ def state_of(cluster, node):
     for lease in leases:
         del lease["ms_left"]
     status = node.status()
-    return {"leases": leases, "settings": ask("cluster", "settings"),
-            "invites": ask("cluster", "invites")["invites"],
-            "members": sorted([member["id"], member["role"]]
-                              for member in ask("cluster", "members")["members"]),
-            "cluster_id": status["cluster_id"], "format": status["format"]}
+    state = {"leases": leases, "settings": ask("cluster", "settings"),
+             "invites": ask("cluster", "invites")["invites"],
+             "members": sorted([member["id"], member["role"]]
+                               for member in ask("cluster", "members")["members"]),
+             "cluster_id": status["cluster_id"], "format": status["format"]}
+    if status["format"] >= 4:
+        state["policy"] = ask("access", "show")["policy"]
+        state["permits"] = [{**holder, "on": key} for key in SHARED_KEYS
+                            for holder in ask("describe", key)["holders"]]
+        for permit in state["permits"]:
+            del permit["ms_left"]
+    return state
+
+
+def tickets_of(node):
+    """The cluster's clock, and the tickets with the clock at which each expires."""
+    tickets = []
+    with node.api(30.0) as api:
+        for key in SHARED_KEYS:
+            page = api.retry(lambda: api.result("describe", key=key))
+            tickets += [{"on": key, "end_ms": page["clock_ms"] + waiter.pop("ms_left"), **waiter}
+                        for waiter in page["waiters"]]
+    return page["clock_ms"], tickets
 
 
 def inspect(binaries, path):
@@ -131,17 +156,56 @@ def write_leases(api, prefix):
         api.one("release", f"{prefix}-released", owner="gateway-a", namespace=namespace)
 
 
+def ask_redis(node, *words):
+    with socket.socket(socket.AF_UNIX) as port:
+        port.connect(os.path.join(node.folder, "redis.sock"))
+        port.sendall(f"*{len(words)}\r\n".encode() +
+                     "".join(f"${len(word)}\r\n{word}\r\n" for word in words).encode())
+        return port.recv(64)
+
+
 def write_format_3(cluster, node, prefix):
     """A lock of the Redis port and an invitation for ephemeral nodes."""
-    def is_locked():
-        words = ["SET", f"{prefix}-lock", "worker", "NX", "PX", str(DAY_MS)]
-        with socket.socket(socket.AF_UNIX) as port:
-            port.connect(os.path.join(node.folder, "redis.sock"))
-            port.sendall(f"*{len(words)}\r\n".encode() +
-                         "".join(f"${len(word)}\r\n{word}\r\n" for word in words).encode())
-            return port.recv(64) in (b"+OK\r\n", b"$-1\r\n")  # the latter after a lost reply
-    wait_until(is_locked, "a lock of the Redis port")
+    words = ["SET", f"{prefix}-lock", "worker", "NX", "PX", str(DAY_MS)]
+    wait_until(lambda: ask_redis(node, *words) in (b"+OK\r\n", b"$-1\r\n"),  # after a lost reply
+               "a lock of the Redis port")
     check(cluster.cli(node, "cluster", "invite", "--ephemeral")[0] == 0, "an ephemeral invitation")
+
+
+def write_format_4(cluster, node, prefix):
+    """Access rules, permits, tickets, a script's write and a remote client's. Returns the path of
+    a token file."""
+    token_file = cluster.token_file(prefix, "take", "*")
+    number = str(1000 + len(prefix))
+    with node.api(30.0) as api:
+        revoked = api.result("access_token", principal=prefix)["fields"]["token_id"]
+        api.result("access_change", action="revoke_token", value=revoked)
+        api.result("access_change", action="grant", principal=prefix, ns="jobs", value="lock",
+                   owner=f"{prefix}/")
+        api.result("access_change", action="bind_uid", principal=prefix, value=number)
+        api.result("access_change", action="bind_gid", principal=prefix, value=number)
+        api.result("access_change", action="quota", ns=f"{prefix}-quota", value=number)
+        api.result("access_change", action="mode", value="audit")
+
+        def ask(method, key, *permits, **parameters):
+            return api.one(method, f"{prefix}-{key}", owner=prefix, ttl_ms=DAY_MS,
+                           **{"!permits": list(permits)}, **parameters)["outcome"]
+
+        seats = {"key": "seats", "limit": 10}
+        outcomes = [
+            ask("acquire", "seat", {**seats, "weight": 2}, {"key": "readers"}),
+            ask("claim", "stopping", seats),
+            api.claim(f"{prefix}-stopping", owner=prefix, ttl_ms=DAY_MS, destroy=True)["outcome"],
+            ask("acquire", "writer", {"key": f"{prefix}-file", "exclusive": True}),
+            ask("acquire", "waiter", {"key": "gate", "limit": 5}, {"key": f"{prefix}-file"},
+                wait_ms=10, stay=True)]
+        check(outcomes == 4 * ["GRANTED"] + ["FULL"], outcomes)
+    script = "return redis.call('SET', KEYS[1], 'by a script', 'PX', ARGV[1])"
+    said = ask_redis(node, "EVAL", script, "1", f"{prefix}-script", str(DAY_MS))
+    check(said == b"+OK\r\n", said)
+    subprocess.run([cluster.program("tenure"), "take", f"{prefix}-remote", "--ttl", "1d",
+                    "--socket", cluster.url([node], token_file)], check=True, capture_output=True)
+    return token_file
 
 
 def start_with_bootstrap_expect(cluster):
@@ -161,11 +225,13 @@ def start_with_bootstrap_expect(cluster):
 def record_format(folder, version):
     # Invitations and changes of settings are what version 2 added; TLS needs an invitation.
     with Cluster(3, options=["--snapshot-entries", "64"], tls=version > 1,
-                 ready=version < 3) as cluster:
+                 ready=version < 3, with_api=version > 3) as cluster:
         first = cluster.nodes[0]
         if version > 2:
             start_with_bootstrap_expect(cluster)
             write_format_3(cluster, first, "early")
+        if version > 3:
+            write_format_4(cluster, first, "early")
         with first.api() as api:
             write_leases(api, "early")
             if version > 1:
@@ -180,9 +246,13 @@ def record_format(folder, version):
             write_leases(api, "late")
         if version > 2:
             write_format_3(cluster, first, "late")
+        expected = {}
+        if version > 3:
+            shutil.copy(write_format_4(cluster, first, "late"), f"{cluster.folder}/token")
+            expected["tickets"] = tickets_of(first)[1]
         snapshot = os.path.join(cluster.folder, "snapshot")
         check(cluster.cli(first, "snapshot", "save", snapshot)[0] == 0, "snapshot save")
-        expected = {"state": state_of(cluster, first), "snapshot": inspect(cluster.build, snapshot)}
+        expected.update(state=state_of(cluster, first), snapshot=inspect(cluster.build, snapshot))
         check(expected["state"]["format"] == version, f"the format of {expected}")
         time.sleep(1.5)  # for the files that are written lazily
         first.kill()
@@ -190,6 +260,8 @@ def record_format(folder, version):
             node.stop()
         with tarfile.open(os.path.join(folder, f"format-{version}.tar.xz"), "w:xz") as archive:
             archive.add(snapshot, "snapshot")
+            if version > 3:
+                archive.add(f"{cluster.folder}/token", "token")
             for node in cluster.nodes:
                 archive.add(node.data, f"{node.number}/data")
     with open(os.path.join(folder, f"format-{version}.json"), "w", encoding="ascii") as file:
@@ -198,7 +270,8 @@ def record_format(folder, version):
 
 def record(commit):
     """Makes the commit's folder, with the commit's own programs."""
-    binaries, source, folder = build(commit), unpack(commit), os.path.join(HERE, commit)
+    binaries, source = build(commit, *LIBRARIES), unpack(commit)
+    folder = os.path.join(HERE, commit)
     os.mkdir(folder)
     with open(os.path.join(folder, "symbols.txt"), "w", encoding="ascii") as file:
         print(*exported(binaries, source), sep="\n", file=file)

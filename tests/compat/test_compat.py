@@ -1,5 +1,7 @@
 """This commit against each release that has a folder here."""
+import contextlib
 import glob
+import http.client
 import json
 import os
 import re
@@ -15,6 +17,7 @@ import test_queues
 import test_sidecars
 import test_upgrade
 from harness import Cluster, check, wait_until
+from http_api import HTTP, port_of
 from test_failover import Load, check_present
 from test_saved_secrets import expect_mixed_bootstrap
 
@@ -47,6 +50,14 @@ def check_kept(expected, found, what):
             check_kept(value, other, f"{what}[{number}]")
     else:
         check(found == expected, f"{what} is {found!r}, not {expected!r}")
+
+
+def check_tickets(node, expected):
+    """A ticket lives for 10 s at most, so on a slow machine it may have expired."""
+    clock_ms, found = release.tickets_of(node)
+    for ticket in expected:
+        check(ticket in found or ticket["end_ms"] <= clock_ms, f"{ticket} is not in {found}")
+    return len(found)
 
 
 def check_tokens_grow(node, expected):
@@ -110,7 +121,7 @@ def case_programs():
     runtimes = re.findall(r"/\S*lib(?:a|t|ub)san\S*", output_of("ldd", f"{new}/libtenure.so"))
     today = {"LD_LIBRARY_PATH": new, "LD_PRELOAD": " ".join(runtimes), "LD_BIND_NOW": "1"}
     for commit in RELEASES:
-        old, source = release.build(commit), release.unpack(commit)
+        old, source = release.build(commit, *release.LIBRARIES), release.unpack(commit)
         with Cluster(1) as cluster:
             for example, library in (("node/examples/embed", "tenure-node"),
                                      ("client/examples/stop", "tenure")):
@@ -128,20 +139,24 @@ def case_programs():
 
 @pytest.mark.quick
 def case_data():
-    leases = 0
+    leases = tickets = 0
     for archive, expected in records():
         state = expected["state"]
-        with Cluster(3, ready=False, tls=state["format"] > 1) as cluster:
+        with Cluster(3, ready=False, tls=state["format"] > 1,
+                     with_api=state["format"] > 3) as cluster:
             unpack(archive, cluster)
             for node in cluster.nodes:  # at new addresses
                 node.start(join=cluster.nodes[0].address)
             cluster.wait_ready()
+            if state["format"] > 3:
+                tickets += check_tickets(cluster.nodes[0], expected["tickets"])
+                cluster.nodes[0].remote(f"{cluster.folder}/token").close()  # it logs in
             for node in cluster.nodes:
                 check_kept(state, release.state_of(cluster, node), f"{archive}: {node.number}")
             check_tokens_grow(cluster.nodes[0], expected)
             cluster.digests()
         leases += len(state["leases"])
-    return f"{leases} leases as they were stored"
+    return f"{leases} leases and {tickets} tickets as they were stored"
 
 
 @pytest.mark.quick
@@ -158,13 +173,44 @@ def case_snapshots():
             cluster.restart(node)
             # A restore keeps the teardown markers and ends all other leases.
             kept = [lease for lease in expected["state"]["leases"] if lease["state"] == "del"]
-            check_kept(kept, release.state_of(cluster, node)["leases"], archive)
+            found = release.state_of(cluster, node)
+            check_kept(kept, found["leases"], archive)
+            for row in expected["state"].get("policy", []):
+                if row["kind"] != "version":  # a restore drops the access tokens
+                    check((row in found["policy"]) == (row["kind"] != "token"), f"{row}: {found}")
+            for permit in expected["state"].get("permits", []):
+                check((permit in found["permits"]) == (permit["state"] == "del"),
+                      f"{permit}: {found['permits']}")
             check_tokens_grow(node, expected)
             markers += len(kept)
     return f"{markers} markers restored"
 
 
-def check_mixed(cluster, builds):
+def use_format_4(cluster, node, binaries, token_file):
+    """Permits, a ticket and channels, through the network port."""
+    with node.api(30.0) as api:  # FULL, so that it leaves a ticket
+        api.retry(lambda: api.one("acquire", "waiter", owner="a", ttl_ms=60000, wait_ms=10,
+                                  stay=True, **{"!permits": [{"key": "seats", "limit": 1}]}))
+    for words in (["hold", "job", "--fair", "--", "true"], ["take", "remote"],
+                  ["hold", "pair", "--limit", "2", "--permit", "readers=none", "--", "true"]):
+        output_of(f"{binaries}/tenure", *words, TENURE_SOCKET=cluster.url([node], token_file))
+
+
+def use_http(node, token_file):
+    """Calls on one's own lease, which the releases turn into different entries."""
+    with open(token_file, encoding="ascii") as file:
+        headers = {"Authorization": f"Bearer {file.readline().strip()}",
+                   "Content-Type": "application/json"}
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port_of(node))) as port:
+        for method, ttl_ms in (("acquire", 600_000), ("claim", 300_000), ("renew", 100_000)):
+            port.request("POST", f"/v1/{method}",
+                         json.dumps({"key": "web", "owner": "a", "ttl_ms": ttl_ms}), headers)
+            reply = port.getresponse()
+            said = reply.read()
+            check(reply.status == 200, f"{method} on {node.program}: {said}")
+
+
+def check_mixed(cluster, builds, token_file):
     """Each node leads in turn while every release's command line uses every node."""
     for leader in cluster.nodes:
         def leads():
@@ -181,6 +227,10 @@ def check_mixed(cluster, builds):
                         env={**os.environ, "TENURE_SOCKET": node.socket_path},
                         capture_output=True, text=True, timeout=30, check=False)
                     check(done.returncode == 0, f"on {node.program}: {done}")
+                if token_file and os.path.dirname(node.program) != binaries:
+                    use_format_4(cluster, node, binaries, token_file)
+            if token_file:
+                use_http(node, token_file)
     for node in cluster.nodes:
         seen = node.status()["digest_compared_index"]
         wait_until(lambda: node.status()["digest_compared_index"] > seen, "a comparison")
@@ -189,35 +239,41 @@ def check_mixed(cluster, builds):
 
 @pytest.mark.rounds(1, long=5)
 @pytest.mark.timeout(600)
-def case_mixed(rounds):
-    exchanged = 0
-    for commit in RELEASES:
-        old, new = release.build(commit), os.environ["TENURE_BUILD"]
-        # Snapshots come often, so that a node that returns may be sent one by the other release.
-        with Cluster(3, program=os.path.join(old, "tenured"), ready=False,
-                     options=["--snapshot-entries", "500"]) as cluster:
-            if os.path.exists(os.path.join(release.HERE, commit, "format-3.json")):
-                expect_mixed_bootstrap(os.path.join(old, "tenured"))
-                release.start_with_bootstrap_expect(cluster)
-                release.write_format_3(cluster, cluster.nodes[0], "mixed")
-            else:
-                cluster.start()
-            loads = [Load(node, f"load-{node.number}") for node in cluster.nodes]
-            for load in loads:
-                load.start()
-            for binaries in [new, old] * rounds + [new]:
-                for node in cluster.nodes:
-                    check(node.stop() == 0, f"node {node.number} stops gracefully")
-                    node.program = os.path.join(binaries, "tenured")
-                    cluster.restart(node)
-                    if node is not cluster.nodes[-1]:  # with the last one, none is of the other
-                        check_mixed(cluster, (old, new))
-                    exchanged += 1
-            for load in loads:
-                load.end()
-            cluster.digests()
-            for load in loads:
-                check_present(load, rounds)
+@pytest.mark.parametrize("commit", RELEASES)
+def case_mixed(commit, rounds):
+    old, new = release.build(commit), os.environ["TENURE_BUILD"]
+    version = max(int(name[len("format-")])
+                  for name in glob.glob("format-*", root_dir=f"{release.HERE}/{commit}"))
+    exchanged, token_file = 0, None
+    # Snapshots come often, so that a node that returns may be sent one by the other release.
+    options = ["--snapshot-entries", "500", *(HTTP if version > 3 else [])]
+    with Cluster(3, options, program=f"{old}/tenured", ready=False,
+                 with_api=version > 3) as cluster:
+        if version == 3:
+            expect_mixed_bootstrap(os.path.join(old, "tenured"))
+        if version > 2:
+            release.start_with_bootstrap_expect(cluster)
+            release.write_format_3(cluster, cluster.nodes[0], "mixed")
+        else:
+            cluster.start()
+        if version > 3:
+            token_file = release.write_format_4(cluster, cluster.nodes[0], "mixed")
+        loads = [Load(node, f"load-{node.number}") for node in cluster.nodes]
+        for load in loads:
+            load.start()
+        for binaries in [new, old] * rounds + [new]:
+            for node in cluster.nodes:
+                check(node.stop() == 0, f"node {node.number} stops gracefully")
+                node.program = os.path.join(binaries, "tenured")
+                cluster.restart(node)
+                if node is not cluster.nodes[-1]:  # with the last one, none is of the other
+                    check_mixed(cluster, (old, new), token_file)
+                exchanged += 1
+        for load in loads:
+            load.end()
+        cluster.digests()
+        for load in loads:
+            check_present(load, rounds)
     return f"{exchanged} nodes exchanged under load, no grant lost, digests equal"
 
 
