@@ -52,6 +52,7 @@ def case_holders(path_name, fault_name):
         with FAULTS[fault](bed, path, trial.watch):
             trial.outlast()
             trial.await_notices()
+            told = sum(bool(hold.loss) for hold in trial.holds)
             trial.hand_over(trial.promised)
         path.heal()
         bed.cluster.wait_ready(deadline_s=HANG_S)
@@ -60,4 +61,5 @@ def case_holders(path_name, fault_name):
         trial.check_nothing_left()
         trial.conclude()
     return (f"{sum(bool(hold.token) for hold in trial.holds)} of {len(trial.holds)} entered; "
+            f"{told} were told of a loss; "
             f"done {time.monotonic() - trial.fault_s:.1f} s after the fault")

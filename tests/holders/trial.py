@@ -3,18 +3,22 @@
 Safety is judged without a clock, so load cannot fake a finding. A look first reads the cluster's
 leases, and then asks the clients what they believe. A hold that was in before the look, and is
 believed in after the read, was believed in at the instant of the read.
+
+Survival is a race against the TTL, which a starved process must lose. So a cell whose only findings
+are of that kind is skipped, and says why, if the kernel's counters show that it was starved.
 """
 import collections
 import time
 
 from bed import HANG_S
-from clients import KINDS
-from harness import TestFailure, check_time
+from clients import KINDS, Driver
+from harness import Skip, TestFailure, check_time
 
 TTL_S = 10
 PLACES = 2  # of a semaphore
 WAITS_MS = (50_000, 600_000)  # of the first waiter and the second: one request, and many
 LOOK_S = 0.25
+STARVED_S = 3  # of any TTL_S that one process was ready to run and did not get a processor
 
 
 class Hold:
@@ -27,6 +31,9 @@ class Hold:
         self.state = "new"  # then waiting, in, perhaps lost, ending, and done
         self.token = self.ticket = self.started_s = self.failure = self.loss = None
         self.is_confirmed = False  # whether a look has counted it as a holder
+
+    def __repr__(self):
+        return f"{self.id} ({self.state})"
 
     def start(self):
         self.state, self.started_s = "waiting", time.monotonic()
@@ -76,6 +83,25 @@ def queues_of(clients, waits_ms):
             yield Queue(kind, ring[first:] + ring[:first], waits_ms)
 
 
+class Starvation:
+    """The longest that one process of the cell has waited for a processor within one TTL."""
+
+    def __init__(self):
+        self.samples = collections.defaultdict(list)  # of each process: when, and how long so far
+        self.worst_s = 0
+
+    def sample(self, processes):
+        now_s = time.monotonic()
+        for process in processes:
+            with open(f"/proc/{process.pid}/schedstat", encoding="ascii") as counters:
+                waited_s = int(counters.read().split()[1]) / 1e9
+            samples = self.samples[process.pid]
+            samples.append((now_s, waited_s))
+            while samples[2:] and samples[1][0] < now_s - TTL_S:
+                del samples[0]
+            self.worst_s = max(self.worst_s, waited_s - samples[0][1])
+
+
 class Trial:
     """The libraries and the command line share keys. The HTTP examples have their own, because
     they promise less: they have a TTL of 5 s and one URL, and read their token once."""
@@ -87,19 +113,32 @@ class Trial:
         self.promised = self.library_queues if is_promised else []  # keep leases and places
         self.holds = [hold for queue in self.queues for hold in queue.holds]
         self.findings = {}  # the first of each subject
+        self.has_certain_finding = False  # one that no lack of processor time explains
+        self.starvation = Starvation()
         self.fault_s = time.monotonic()
 
-    def find(self, subject, text):
+    def find(self, subject, text, is_race=False):
+        self.has_certain_finding |= not is_race
         self.findings.setdefault(subject, f"{time.monotonic() - self.fault_s:+.1f} s: {text}")
 
-    def conclude(self, *more):
-        if lines := [*(f"{subject} at {text}" for subject, text in self.findings.items()), *more]:
-            raise TestFailure("\n".join([f"{len(lines)} findings", *lines]))
+    def conclude(self):
+        if not self.findings:
+            return
+        report = "\n".join([
+            f"{len(self.findings)} findings; a process waited {self.starvation.worst_s:.1f} s of "
+            f"{TTL_S} for a processor",
+            *(f"{subject} at {text}" for subject, text in self.findings.items())])
+        if self.starvation.worst_s > STARVED_S and not self.has_certain_finding:
+            raise Skip(f"too starved to judge survival: {report}")
+        raise TestFailure(report)
 
     def look(self):
         were_in = [hold for hold in self.holds if hold.state == "in"]
         tokens = {lease["token"] for lease in self.bed.ask("list")["leases"]}
         believed = {hold for client in self.clients for hold in client.believed()}
+        self.starvation.sample([
+            self.bed.network.process, *(node.process for node in self.bed.cluster.up()),
+            *(client.process.popen for client in self.clients if isinstance(client, Driver))])
         holders = collections.defaultdict(list)
         for hold in were_in:
             if hold not in believed:
@@ -119,11 +158,11 @@ class Trial:
 
     def judge(self, hold, is_promised):
         if hold.state == "lost" and is_promised:
-            self.find(f"{hold.id} lost its lease", hold.loss or "")
+            self.find(f"{hold.id} lost its lease", hold.loss or "", is_race=True)
         if hold.state == "lost" and hold.loss:
             hold.end()
         if hold.failure and not hold.client.is_example and not hold.has_waited_enough():
-            self.find(f"{hold.id} gave up", hold.failure)
+            self.find(f"{hold.id} gave up", hold.failure, is_race=True)
 
     def watch_until(self, pending, what):
         """Looks until `pending` returns nothing. It returns the holds that are waited for."""
@@ -133,9 +172,8 @@ class Trial:
             if not (left := pending()):
                 return
             if time.monotonic() > end_s:
-                self.conclude(f"not within {HANG_S} s: {what}: " + ", ".join(
-                    f"{hold.id} ({hold.state})" if isinstance(hold, Hold) else str(hold)
-                    for hold in left))
+                self.find(f"not within {HANG_S} s: {what}", left)
+                self.conclude()
             time.sleep(LOOK_S)
 
     def watch(self, seconds):
@@ -186,7 +224,8 @@ class Trial:
                 if hold.ticket and hold.ticket not in tickets and not hold.has_waited_enough():
                     self.look()
                     if hold.state == "waiting" and not queue.having("lost", "ending", "done"):
-                        self.find(f"{hold.id} lost its place", f"{hold.ticket} not in {tickets}")
+                        self.find(f"{hold.id} lost its place", f"{hold.ticket} not in {tickets}",
+                                  is_race=True)
 
     def await_notices(self):
         """Each holder whose lease has ended is told so while the fault lasts."""
@@ -211,7 +250,7 @@ class Trial:
         for queue in self.promised:
             tokens = [hold.token for hold in queue.waiters if hold.ticket and hold.token]
             if tokens != sorted(tokens):
-                self.find(f"{queue.key} is out of order", [hold.id for hold in queue.waiters])
+                self.find(f"{queue.key} is out of order", queue.waiters, is_race=True)
 
     def check_nothing_left(self):
         """The drivers still run, so a forgotten renewal or wait would go on for ever."""
