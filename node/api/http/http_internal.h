@@ -145,7 +145,7 @@ struct http {
     struct list held;
     struct list dropped;
     struct list queue;
-    size_t bodies_len; /* total bytes in the bodies of replies not yet sent, but for the next */
+    size_t bodies_len;      /* total bytes of unsent replies to requests that were not held */
     size_t held_bodies_len; /* the same for the replies to held requests */
     size_t uploads_len;     /* total bytes in the bodies of requests not yet routed */
     size_t backlogs_len;    /* total bytes in the backlogs of streams */

@@ -369,9 +369,9 @@ static void on_hang_up(void *ctx)
     request_take_back(ctx);
 }
 
-/* Adds a piece to the request's body, and sheds the oldest other bodies until it
- * fits below UPLOADS_LEN_MAX. Those, and a chunked body that is too long, are discarded to their
- * end and refused then, because libmicrohttpd cannot answer in the middle of one. */
+/* Adds a piece to the request's body, and sheds the oldest other bodies until it fits below
+ * UPLOADS_LEN_MAX. Those, and a chunked body that is too long, are discarded to their end and
+ * refused then, because libmicrohttpd cannot answer in the middle of one. */
 static void add_upload(struct http_request *request, struct slice bytes)
 {
     struct http *http = request->http;

@@ -16,6 +16,8 @@ UNIT_WITH(test_dispatch__unknown_is_settled_by_the_next_leader, bed_set_up, bed_
     struct bed_call call = bed_call_of(PROTO_METHOD_TAKE, "k", "me");
     sim_pause(old); /* before it can answer */
     bed_submit(&call, follower, 100);
+    bed_run(sim, 50);
+    assert_false(dispatch_is_undone(&call.dispatch)); /* so it is never DENIED */
     bed_finish(&call);
     assert_int_equal(call.status, STATUS_UNKNOWN);
     assert_int_equal(call.replied_ns, call.dispatch.deadline_ns);
@@ -31,6 +33,24 @@ UNIT_WITH(test_dispatch__unknown_is_settled_by_the_next_leader, bed_set_up, bed_
                      OUTCOME_KIND_GRANTED);
     dispatch_stats(follower->dispatch, &stats);
     assert_int_equal(stats.settling, 0);
+}
+
+/* After a stall the node's access policy may be out of date, so a write waits for the leader's word
+ * on it. Until then access control may still end the call. */
+UNIT_WITH(test_dispatch__after_a_stall_nothing_is_sent_before_the_leader_answers, bed_set_up,
+          bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *follower = bed_follower(sim);
+    struct bed_call warm = bed_ask(follower, PROTO_METHOD_TAKE, "warm", "me");
+    sim_pause(bed_leader(sim));
+    dispatch_stalled(follower->dispatch, 600 * NS_PER_MS, warm.replied_ns);
+    struct bed_call call = bed_call_of(PROTO_METHOD_TAKE, "k", "me");
+    bed_submit(&call, follower, 10000);
+    bed_run(sim, 50);
+    assert_true(dispatch_is_undone(&call.dispatch));
+    bed_finish(&call);
+    assert_int_equal(call.outcome, OUTCOME_KIND_GRANTED);
 }
 
 /* Nothing remembers the key: no command on it was ever carried out. */
