@@ -78,23 +78,22 @@ func (n node) signal(signal syscall.Signal) {
 	}
 }
 
-// commands lets one run at a time, since a node refuses a change of access rules during another.
-var commands sync.Mutex
-
 func (n node) run(t *testing.T, words ...string) []byte {
 	t.Helper()
-	commands.Lock()
-	defer commands.Unlock()
-	out, err := exec.Command("tenure", append(words, "--socket", n.socket())...).Output()
-	must(t, err)
+	out, err := exec.Command("tenure", append(words, "--socket", n.socket())...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %v: %s", words, err, out)
+	}
 	return out
 }
 
-// token makes a token file that has the role take in the default namespace.
+var principals atomic.Int32
+
+// token makes the token file of a new principal, which has the role take in the default namespace.
 func (n node) token(t *testing.T) string {
-	path := t.TempDir() + "/token"
-	n.run(t, "access", "grant", "tests", "take", "default")
-	n.run(t, "access", "token", "tests", path)
+	path, name := t.TempDir()+"/token", "p"+strconv.Itoa(int(principals.Add(1)))
+	n.run(t, "access", "grant", name, "take", "default")
+	n.run(t, "access", "token", name, path)
 	return path
 }
 

@@ -132,7 +132,6 @@ func (c *Client) route(ctx, life context.Context, k *call, left time.Duration) (
 		defer c.mu.Unlock()
 		if k.wait > 0 {
 			c.conns[i].waits.Add(1)
-			c.conns[i].hasWaited.Store(true)
 		}
 		if k.owner != "" && c.isRemote() {
 			if c.channel == nil { // Unlike math/rand, maphash cannot be seeded alike in two programs.
@@ -215,11 +214,4 @@ func (c *Client) settleLocked(settle func()) {
 		settle()
 		<-earlier.Done()
 	})
-}
-
-// settling returns a context that ends when the client is settled, or has stopped.
-func (c *Client) settling() context.Context {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.unsettled
 }

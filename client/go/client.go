@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"log/slog"
-	"net"
 	"os"
 	"slices"
 	"sync"
@@ -81,10 +80,7 @@ func New(config Config) (*Client, error) {
 	}
 	c := &Client{address: address, namespace: config.Namespace, logger: config.Logger}
 	c.ownerPrefix = config.OwnerPrefix + ":" + hex.EncodeToString(random) + "-"
-	c.dialer = &dialer{
-		Client: c, lookupHost: net.DefaultResolver.LookupHost,
-		ips: map[string][]string{}, lookupDue: map[string]time.Time{}, clusterOf: map[string]string{},
-	}
+	c.dialer = &dialer{Client: c, ips: map[string][]string{}, lookupDue: map[string]time.Time{}}
 	c.open, c.shut = context.WithCancelCause(context.Background())
 	c.running, c.stop = context.WithCancel(context.Background())
 	var settle context.CancelFunc

@@ -43,7 +43,6 @@ type conn struct {
 	changed           chan struct{} // tells an observer that watchedKey may have changed
 	waits             atomic.Int32  // attempts that wait for a key, counted from Client.route on
 	isUsed, isHeard   atomic.Bool   // a message went out, or came in, since the last probe
-	hasWaited         atomic.Bool   // waits has been above 0
 
 	mu         sync.Mutex
 	out        *encoder
@@ -143,14 +142,14 @@ func (n *conn) close() { n.fail(errorf(ErrUnknown, "the client has left %s", n.n
 func (n *conn) closeSocket() {
 	<-n.ctx.Done()
 	n.close()
-	socket := n.socket
-	if secure, ok := socket.(*tls.Conn); ok {
-		if n.hasWaited.Load() {
-			sleep(n.client.settling(), waitMax+callTimeout)
-		}
-		socket = secure.NetConn() // The farewell of TLS could block on a frozen node.
+	if secure, ok := n.socket.(*tls.Conn); ok {
+		n.client.mu.Lock()
+		unsettled := n.client.unsettled
+		n.client.mu.Unlock()
+		sleep(unsettled, ticketMax)
+		secure.NetConn().Close() // The farewell of TLS could block on a frozen node.
 	}
-	socket.Close()
+	n.socket.Close()
 }
 
 // hasOldToken reports whether the token file has been replaced since the login.

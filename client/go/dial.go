@@ -31,12 +31,11 @@ type target struct{ address, host string }
 // A dialer remembers the addresses of the client's hosts, and the cluster behind them.
 type dialer struct {
 	*Client
-	lookupHost func(context.Context, string) ([]string, error)
+	clusterOf sync.Map // the first cluster that took each access token
 
 	mu        sync.Mutex
 	ips       map[string][]string  // stay until a lookup finds others, as the name server may fail
 	lookupDue map[string]time.Time // by host, like ips
-	clusterOf map[string]string    // the first cluster that took each access token
 }
 
 // targets returns the addresses that are known, and starts the lookups that are due. A lookup
@@ -62,7 +61,7 @@ func (d *dialer) targets() (targets []target) {
 func (d *dialer) lookUp(host string) {
 	ctx, cancel := context.WithTimeout(d.running, loginMax)
 	defer cancel()
-	ips, err := d.lookupHost(ctx, host)
+	ips, err := net.DefaultResolver.LookupHost(ctx, host)
 	slices.Sort(ips) // A name server that rotates them must not make a search skip one.
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -166,8 +165,10 @@ func (d *dialer) login(ctx context.Context, t target) (*conn, *Error) {
 		failure = failure.notDone()
 	case failure == nil && d.isRemote() && !hello.hasLeader:
 		return n, errorf(ErrUnavailable, "%s has no leader", n.name)
-	case failure == nil && d.isRemote() && !d.isSameCluster(token, hello.clusterID):
-		failure = errorf(ErrUnavailable, "%s belongs to another cluster", n.name)
+	case failure == nil && d.isRemote():
+		if first, _ := d.clusterOf.LoadOrStore(token, hello.clusterID); first != hello.clusterID {
+			failure = errorf(ErrUnavailable, "%s belongs to another cluster", n.name)
+		}
 	}
 	if failure != nil {
 		n.close()
@@ -176,13 +177,4 @@ func (d *dialer) login(ctx context.Context, t target) (*conn, *Error) {
 	n.roundTrip = now() - hello.sent
 	d.clockMs.Store(hello.clockMs)
 	return n, nil
-}
-
-func (d *dialer) isSameCluster(accessToken, clusterID string) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.clusterOf[accessToken] == "" {
-		d.clusterOf[accessToken] = clusterID
-	}
-	return d.clusterOf[accessToken] == clusterID
 }

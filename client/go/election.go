@@ -64,7 +64,7 @@ func (c *Client) watch(ctx context.Context, key string, read func() error) error
 			if err := n.review(stream.err); err != nil {
 				return err
 			}
-			return nil
+			return nil // The node says that changes were missed.
 		case <-ctx.Done():
 			return nil
 		}

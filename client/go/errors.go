@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// The kinds of an [*Error].
+// Errors for [errors.Is]. The first six are the kinds of an [*Error].
 var (
 	ErrInvalid      = errors.New("tenure: invalid")         // a bad argument, address or token file
 	ErrUnavailable  = errors.New("tenure: unavailable")     // certainly not done; may be repeated
@@ -13,13 +13,9 @@ var (
 	ErrDenied       = errors.New("tenure: denied")          // no right, or an untrusted certificate
 	ErrIncompatible = errors.New("tenure: incompatible")    // the cluster is too old for the call
 	ErrInternal     = errors.New("tenure: internal error")  // a node's bug or broken disk; not done
-)
-
-// Other errors, for [errors.Is].
-var (
-	ErrRefused = errors.New("tenure: refused")       // any *Refusal
-	ErrLost    = errors.New("tenure: lease lost")    // no longer certain to be the caller's
-	ErrClosed  = errors.New("tenure: client closed") // Client.Close was called
+	ErrRefused      = errors.New("tenure: refused")         // any *Refusal
+	ErrLost         = errors.New("tenure: lease lost")      // no longer certain to be the caller's
+	ErrClosed       = errors.New("tenure: client closed")   // Client.Close was called
 )
 
 // An Error is a call that the cluster did not decide, or whose decision did not arrive.

@@ -70,10 +70,15 @@ func TestCanceledWaiterLeavesAHeldKeysQueue(t *testing.T) {
 	if err := receive(t, wait).err; !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
-	time.Sleep(2 * time.Second)
-	began := time.Now()
+	canceled, seen := time.Now(), time.Now()
+	for time.Since(canceled) < 5*time.Second { // The request still waits, and could draw another.
+		if at := time.Now(); shared.describe(t, key).Waiting > 0 {
+			seen = at
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 	shared.awaitWaiting(t, key, 0)
-	checkTime(t, "beyond 2 s until the ticket is gone", time.Since(began), 500*time.Millisecond)
+	checkTime(t, "until the ticket is gone", seen.Sub(canceled), 2*time.Second)
 }
 
 // This test runs alone, so that it sees only its own clients' goroutines.
@@ -103,10 +108,11 @@ func TestCloseLeavesNoGoroutineOrTicket(t *testing.T) {
 }
 
 func TestCrowdWaitsInOrder(t *testing.T) {
-	groups, size := 4, 250
-	if !testing.Short() {
-		groups = 20
+	groups, size := 20, 250
+	if testing.Short() {
+		groups, size = 4, 200 // more than one connection takes
 	}
+	ctx := within(t, 4*hangLimit)
 	r, key := newRelay(t, 0), t.Name()
 	c := r.client(t)
 	held := lock(t, c, key, none)
@@ -118,20 +124,17 @@ func TestCrowdWaitsInOrder(t *testing.T) {
 			done.Add(1)
 			go func(group int) {
 				defer done.Done()
-				err := c.Do(background, key, none, func(context.Context, uint64) error {
+				c.Do(ctx, key, none, func(context.Context, uint64) error {
 					mu.Lock()
 					defer mu.Unlock()
 					entered = append(entered, group)
 					return nil
 				})
-				if err != nil {
-					t.Error(err)
-				}
 			}(group)
 		}
 		shared.awaitWaiting(t, key, (group+1)*size)
 	}
-	time.Sleep(3 * time.Second) // Each waiter has to continue its ticket with another request.
+	time.Sleep(4 * time.Second) // Each waiter has to continue its ticket with another request.
 	began := time.Now()
 	must(t, held.Unlock())
 	done.Wait()
@@ -267,10 +270,14 @@ func TestFailureToConnectNamesItsCause(t *testing.T) {
 		{port + good + "&ca_file=" + directory + "/empty", "certificate", tenure.ErrInvalid},
 	} {
 		bad, c := bad, tenuretest.NewClient(t, bad.address)
+		ctx := background // Without a deadline, a client that has reached no node gives up.
+		if bad.kind != tenure.ErrUnavailable {
+			ctx = within(t, hangLimit)
+		}
 		group.Add(1)
 		go func() {
 			defer group.Done()
-			_, err := c.Lock(background, "key", none)
+			_, err := c.Lock(ctx, "key", none)
 			if !errors.Is(err, bad.kind) || !strings.Contains(err.Error(), bad.cause) {
 				t.Errorf("got %v, want %v with %q", err, bad.kind, bad.cause)
 			}

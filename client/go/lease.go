@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// waitMax is how long one request waits at the node. The protocol cannot cancel it, so this bounds
-// how long a canceled wait stays in the queue. The next request continues the same ticket.
-const waitMax = 1250 * time.Millisecond
+// A ticket's TTL is the lease's within these bounds. One request waits for a third of it, and the
+// next continues the ticket. The node never renews it during so short a wait, so withdraw ends it.
+const ticketMin, ticketMax = 2 * time.Second, 10 * time.Second
 
 // A Lease is a key's lease as anyone can read it.
 type Lease struct {
@@ -78,12 +78,11 @@ func (c *Client) obtain(ctx context.Context, k *call) (*Grant, error) {
 	}
 	defer c.calls.Done()
 	g := &Grant{client: c, key: k.key, owner: k.owner, ttl: k.ttl.Truncate(time.Millisecond), isTeardown: k.destroy}
-	var err error
+	ask := (*Grant).ask
 	if k.wait > 0 {
-		err = g.wait(ctx, k)
-	} else {
-		err = g.ask(ctx, k)
+		ask = (*Grant).wait
 	}
+	err := ask(g, ctx, k)
 	if err == nil {
 		return g, nil
 	}
@@ -114,8 +113,9 @@ func (g *Grant) ask(ctx context.Context, k *call) error {
 // wait asks until the lease is granted or ctx ends, also through an outage.
 func (g *Grant) wait(ctx context.Context, k *call) error {
 	for k.limit = callTimeout; ; {
+		k.wait = min(max(g.ttl, ticketMin), ticketMax) / 3
 		if deadline, ok := ctx.Deadline(); ok {
-			k.wait = min(waitMax, max(time.Until(deadline), 0)+retryMin)
+			k.wait = min(k.wait, max(time.Until(deadline), 0)+retryMin)
 		}
 		switch err := g.ask(ctx, k); {
 		case errors.Is(err, ErrRefused):
@@ -142,9 +142,8 @@ func (g *Grant) accept(k *call, outcome string) error {
 }
 
 func (g *Grant) newCall(method string, ttl time.Duration) *call {
-	return &call{request: request{
-		method: method, ns: g.client.namespace, owner: g.owner, key: g.key, ifToken: g.token, ttl: ttl,
-	}}
+	r := request{method: method, ns: g.client.namespace, owner: g.owner, key: g.key, ifToken: g.token, ttl: ttl}
+	return &call{request: r}
 }
 
 // abandon gives up the lease, and the ticket of a wait, in the background. It lets the last attempt
@@ -161,9 +160,13 @@ func (g *Grant) abandon(last *attempt, isWait bool) {
 	c.calls.Add(1)
 	if !c.spawn(func() {
 		defer c.calls.Done()
-		undo("withdraw") // Those behind it move up now, though the wait may draw another ticket.
-		if last != nil {
-			<-last.done
+		for last != nil {
+			undo("withdraw") // again each second, since it may overtake a submission of the wait
+			select {
+			case <-last.done:
+				last = nil
+			case <-time.After(time.Second):
+			}
 		}
 		undo("withdraw")
 		undo("release")

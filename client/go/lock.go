@@ -32,7 +32,7 @@ type Lock struct {
 // restarts, failover and outages. But if ctx has no deadline and the client has never reached a
 // node, Lock returns [ErrUnavailable] after 5 s.
 func (c *Client) Lock(ctx context.Context, key string, o Options) (*Lock, error) {
-	return keep(c.grant(ctx, request{method: "acquire", key: key, wait: waitMax}, &o))
+	return keep(c.grant(ctx, request{method: "acquire", key: key, wait: ticketMin}, &o))
 }
 
 // TryLock is like [Client.Lock], but returns a [*Refusal] if it would have to wait for others.
@@ -42,9 +42,8 @@ func (c *Client) TryLock(ctx context.Context, key string, o Options) (*Lock, err
 
 // Do runs work under the lock, and unlocks when it returns or panics. The context of work ends
 // with ctx, or when the lock is lost. Do returns the errors of Lock, work and Unlock.
-func (c *Client) Do(
-	ctx context.Context, key string, o Options, work func(ctx context.Context, token uint64) error,
-) (err error) {
+func (c *Client) Do(ctx context.Context, key string, o Options,
+	work func(ctx context.Context, token uint64) error) (err error) {
 	l, err := c.Lock(ctx, key, o)
 	if err != nil {
 		return err

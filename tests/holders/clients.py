@@ -9,6 +9,7 @@ import sys
 import warnings
 
 from bed import HANG_S, HTTP_NAME, HTTP_PORT
+from go_toolchain import Unusable, find_go
 from harness import check
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -149,17 +150,21 @@ def libraries(bed, address):
         yield driver(flavour, KINDS, sys.executable, f"{HERE}/driver.py", flavour,
                      PYTHONPATH=f"{bed.source}/client/python", PYTHONDONTWRITEBYTECODE="",
                      PYTHONPYCACHEPREFIX=f"{os.environ['TENURE_BUILD']}/holders/pycache")
+    if os.path.isdir(f"{bed.source}/client/go"):
+        try:  # Its locks are always fair, and it has no keeper.
+            yield driver("go", KINDS[1:5], go_program(f"{HERE}/go_driver", ".", "driver"))
+        except Unusable as reason:
+            warnings.warn(f"the Go client takes no part: {reason}")
 
 
 def go_program(folder, target, name):
     """Builds a Go program into the build directory, unless it is up to date."""
-    search = f"/usr/lib/go/bin:{os.environ['PATH']}:/usr/local/go/bin"
     program = f"{os.environ['TENURE_BUILD']}/holders/{name}{folder.replace('/', '-')}"
     os.makedirs(os.path.dirname(program), exist_ok=True)
     with open(f"{program}.lock", "wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        subprocess.run([shutil.which("go", path=search), "build", "-buildvcs=false", "-o", program,
-                        target], cwd=folder, check=True)
+        subprocess.run([find_go(folder), "build", "-buildvcs=false", "-o", program, target],
+                       cwd=folder, check=True)
     return program
 
 

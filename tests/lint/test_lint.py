@@ -33,6 +33,7 @@ CASES = [
     ("mypy", "client/python/tests/x.py", "def untyped():\n    pass\n", None),
     ("shellcheck", "tests/x/run", "#!/bin/bash\necho $1\n", "SC2086"),
     ("go-vet", "tests/go/x.go", "package x\n\nfunc f(a int) { a = a }\n", "self-assignment"),
+    ("go-vet", "tests/go/x.go", "package x\n\nvar a  = 1\n", "+var a = 1"),
 ]
 
 

@@ -32,10 +32,9 @@ type Lock struct {
 // elector or manager. That context ends with ctx, and as soon as the lease is lost, with a cause
 // that matches [tenure.ErrLost]. Without it a deposed leader runs on for its RenewDeadline.
 func New(ctx context.Context, client *tenure.Client, key, identity string) (*Lock, context.Context) {
-	l := &Lock{client: client, key: key, identity: identity}
 	ctx, cancel := context.WithCancelCause(ctx)
-	var end context.CancelCauseFunc
-	l.term, end = context.WithCancelCause(context.Background()) // A manager renews while it stops.
+	term, end := context.WithCancelCause(context.Background()) // A manager renews while it stops.
+	l := &Lock{client: client, key: key, identity: identity, term: term}
 	l.end = func(cause error) { cancel(cause); end(cause) }
 	return l, ctx
 }

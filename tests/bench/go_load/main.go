@@ -1,0 +1,138 @@
+// Measures 64 goroutines on one client, each with a key of its own:
+//
+//	go_load take|lock tenure|redis|etcd SECONDS ADDRESS
+//
+// A take writes the key whoever has it. A lock is an acquisition and its release. After a warm-up
+// the program prints an empty line, and at the end one line of JSON.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/go-redsync/redsync/v4"
+	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
+	"github.com/redis/go-redis/v9"
+	etcd "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+	"tenure.invalid/tenure"
+)
+
+const (
+	goroutines = 64
+	ttl        = 30 * time.Second
+	warmUp     = 200 * time.Millisecond
+)
+
+var ctx = context.Background()
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
+}
+
+// connect returns the operation of a workload on one system.
+func connect(workload, system, address string) func(key string) error {
+	switch system {
+	case "tenure":
+		client, options := must(tenure.New(tenure.Config{Address: address, Namespace: "bench"})), tenure.Options{TTL: ttl}
+		if workload == "take" {
+			return func(key string) error { _, err := client.Take(ctx, key, options); return err }
+		}
+		return func(key string) error {
+			lock, err := client.Lock(ctx, key, options)
+			if err != nil {
+				return err
+			}
+			return lock.Unlock()
+		}
+	case "redis": // The default pool would have fewer connections than there are goroutines.
+		client := redis.NewClient(&redis.Options{Network: "unix", Addr: address, PoolSize: goroutines})
+		if workload == "take" {
+			return func(key string) error { return client.Set(ctx, key, "owner", ttl).Err() }
+		}
+		locks := redsync.New(goredis.NewPool(client))
+		return func(key string) error {
+			mutex := locks.NewMutex(key, redsync.WithExpiry(ttl))
+			if err := mutex.LockContext(ctx); err != nil {
+				return err
+			}
+			_, err := mutex.UnlockContext(ctx)
+			return err
+		}
+	}
+	// One session serves all locks, so that etcd grants no lease for each.
+	client := must(etcd.New(etcd.Config{Endpoints: []string{address}}))
+	session := must(concurrency.NewSession(client, concurrency.WithTTL(int(ttl.Seconds()))))
+	return func(key string) error {
+		mutex := concurrency.NewMutex(session, key)
+		if err := mutex.Lock(ctx); err != nil {
+			return err
+		}
+		return mutex.Unlock(ctx)
+	}
+}
+
+// play returns the times of the operations that succeeded, and how many failed.
+func play(operation func(key string) error, length time.Duration) (times []time.Duration, errors int) {
+	var mu sync.Mutex
+	var group sync.WaitGroup
+	end := time.Now().Add(length)
+	for number := range goroutines {
+		group.Go(func() {
+			key := fmt.Sprintf("go-%d-%d", os.Getpid(), number)
+			var own []time.Duration
+			failed := 0
+			for began := time.Now(); began.Before(end); {
+				err := operation(key)
+				ended := time.Now()
+				if err == nil {
+					own = append(own, ended.Sub(began))
+				} else {
+					failed++
+				}
+				began = ended
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			times, errors = append(times, own...), errors+failed
+		})
+	}
+	group.Wait()
+	return times, errors
+}
+
+func processorTime() time.Duration {
+	var usage syscall.Rusage
+	syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+func main() {
+	operation := connect(os.Args[1], os.Args[2], os.Args[4])
+	length := time.Duration(must(strconv.ParseFloat(os.Args[3], 64)) * float64(time.Second))
+	play(operation, warmUp)
+	fmt.Println()
+	began, used := time.Now(), processorTime()
+	times, errors := play(operation, length)
+	took, used := time.Since(began), processorTime()-used
+	if len(times) == 0 {
+		log.Fatal("no operation succeeded")
+	}
+	slices.Sort(times)
+	json.NewEncoder(os.Stdout).Encode(map[string]any{
+		"ops": len(times), "per_s": float64(len(times)) / took.Seconds(), "errors": errors, "unexpected": 0,
+		"p50_ms": times[len(times)/2].Seconds() * 1e3, "p99_ms": times[len(times)*99/100].Seconds() * 1e3,
+		"client_us": used.Seconds() * 1e6 / float64(len(times)),
+	})
+}

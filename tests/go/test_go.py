@@ -1,0 +1,205 @@
+"""Runs the tests of the Go client under the race detector, and the programs of docs/go.md."""
+import os
+import pathlib
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+
+import pytest
+
+from go_toolchain import Unusable, find_go
+from harness import Cluster, Skip, check, check_time, wait_until
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+CLIENT = ROOT / "client" / "go"
+HOLDERS = ROOT / "tests" / "holders"
+
+
+def use_go(package):
+    """Puts a toolchain for the package, and the build's programs, first in PATH."""
+    try:
+        go = find_go(package)
+    except Unusable as reason:
+        raise Skip(str(reason)) from None
+    os.environ["PATH"] = f"{os.environ['TENURE_BUILD']}:{os.path.dirname(go)}:{os.environ['PATH']}"
+
+
+def run(directory, *command):
+    done = subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                          text=True, check=False)
+    check(done.returncode == 0, f"`{' '.join(command)}` failed:\n{done.stdout[-8000:]}")
+    return done.stdout
+
+
+def go_test(package, *options):
+    """A test logs `TIME SECONDS BOUND WHAT` for each time that has a bound."""
+    use_go(package)
+    with tempfile.TemporaryDirectory() as os.environ["TMPDIR"]:
+        try:
+            output = run(package, "go", "test", "-race", "-vet=off", "-count=1", "-v",
+                         "-parallel=16", "-timeout=6m", *options, ".")
+        finally:  # The nodes of a test that has crashed or hung still run.
+            for left in pathlib.Path(os.environ["TMPDIR"]).glob("tenure*"):
+                subprocess.run(["tenure", "cluster", "dev", "--stop", "--dir", left], check=False)
+    for took, bound, what in re.findall(r"TIME (\S+) (\S+) (.*)", output):
+        check_time(float(took) <= float(bound), f"{what}: {took} s, above {bound} s")
+    passed = output.count("--- PASS")
+    check(passed > 0, f"no test has run:\n{output}")
+    return "; ".join([f"{passed} passed", *re.findall(r"\d+ holders in .*", output)])
+
+
+@pytest.mark.quick
+@pytest.mark.time_bound
+@pytest.mark.timeout(600)
+def case_go_client():
+    return go_test(CLIENT, "-short")
+
+
+@pytest.mark.timeout(600)
+def case_go_crowd():
+    return go_test(CLIENT, "-run=TestCrowd")
+
+
+@pytest.mark.time_bound
+@pytest.mark.timeout(1500)  # Without a cache, Kubernetes' packages compile for minutes.
+def case_go_kubelock():
+    return go_test(CLIENT / "kubelock")
+
+
+@pytest.mark.timeout(300)
+def case_go_shares_a_semaphore(tmp_path):
+    use_go(HOLDERS / "go_driver")
+    run(HOLDERS / "go_driver", "go", "build", "-buildvcs=false", "-o", str(tmp_path / "go"))
+    os.environ["PYTHONPATH"] = str(ROOT / "client" / "python")
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+
+        def start(*command, order=""):
+            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                       text=True, bufsize=1)
+            process.stdin.write(order)
+            return process
+
+        def await_counts(holding, waiting):
+            def counts():
+                found = cluster.cli_json(node, "describe", "s")[1]
+                return (found["holding"], found["waiting"]) == (holding, waiting)
+            wait_until(counts, f"{holding} hold and {waiting} wait")
+
+        order = "hold a semaphore s 2 60000\n"
+        cli = start(cluster.program("tenure"), "hold", "s", "--limit", "2", "--socket",
+                    node.socket_path, "--", "cat")
+        python = start(sys.executable, HOLDERS / "driver.py", "blocking", node.socket_path,
+                       order=order)
+        await_counts(2, 0)
+        go = start(tmp_path / "go", node.socket_path, order=order)
+        await_counts(2, 1)
+        cli.terminate()
+        check(go.stdout.readline().startswith("in a "), "Go did not get the command line's place")
+        refused = cluster.cli(node, "acquire", "third", "--permit", "s=2")
+        check("FULL" in refused[1], f"a third holder entered: {refused}")
+        python.stdin.write("hold b semaphore s 2 60000\n")
+        await_counts(2, 1)
+        go.stdin.write("end a\n")
+        await_counts(2, 0)
+        for process in (cli, python, go):
+            process.communicate()
+
+
+def blocks(language):
+    page = (ROOT / "docs" / "go.md").read_text("utf-8")
+    found = re.findall(rf"^```{language}\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
+    check(len(found) == {"sh": 2, "go": 3}[language], "docs/go.md has a block that no test runs")
+    return found
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("source", ["directory", "git"])
+def case_go_first_program(source, tmp_path):
+    use_go(CLIENT)
+    by_directory, by_git = blocks("sh")
+    script, checkout = by_directory, ROOT
+    if source == "git":
+        checkout = tmp_path / "checkout"
+        shutil.copytree(CLIENT, checkout / "client" / "go")
+        # A module cache of its own, because the tag means another commit each time.
+        cache, proxy = run(CLIENT, "go", "env", "GOMODCACHE", "GOPROXY").split()
+        os.environ.update(GIT_CONFIG_GLOBAL=str(tmp_path / "gitconfig"), GOSUMDB="off",
+                          GOMODCACHE=str(tmp_path / "modules"), GOFLAGS="-modcacherw",
+                          GOPROXY=f"file://{cache}/cache/download,{proxy}")
+        run(checkout, "sh", "-ec", "git init; git add .; git -c user.name=test -c user.email=test"
+            " commit -m release; git tag client/go/v0.4.0")
+        script = by_directory.replace("go mod tidy", f"{by_git}go mod tidy")
+    module = tmp_path / "module"
+    module.mkdir()
+    (module / "main.go").write_text(blocks("go")[0])
+    with Cluster(1) as cluster:
+        os.environ.update(CHECKOUT=str(checkout), TENURE_SOCKET=cluster.nodes[0].socket_path)
+        output = run(module, "sh", "-ec", script)
+    check(re.search(r"writing with fencing token \d+", output), output)
+    check(("src.git" in (module / "go.mod").read_text()) == (source == "git"), "another source")
+
+
+def build_recipe(directory, name, block, *requirements):
+    """Builds NAME.go.in of this directory, with the page's block in place of its `// BLOCK`."""
+    template = (pathlib.Path(__file__).parent / f"{name}.go.in").read_text("utf-8")
+    (directory / "main.go").write_text(template.replace("// BLOCK\n", block))
+    run(directory, "go", "mod", "init", name)
+    run(directory, "go", "mod", "edit", f"-replace=tenure.invalid/tenure={CLIENT}", *requirements)
+    if subprocess.run(["go", "mod", "tidy"], cwd=directory, check=False).returncode:
+        raise Skip(f"the modules of the recipe for {name} cannot be fetched")
+    run(directory, "go", "build", "-race", "-buildvcs=false")  # -race shares the tests' cache.
+    return directory / name
+
+
+@pytest.mark.timeout(1500)
+def case_go_manager_recipe(tmp_path):
+    use_go(CLIENT / "kubelock")
+    version = re.search(r"sigs.k8s.io/controller-runtime (\S+)",
+                        (CLIENT / "kubelock" / "go.mod").read_text("utf-8"))[1]
+    program = build_recipe(tmp_path, "manager", blocks("go")[1],
+                           f"-replace=tenure.invalid/tenure/kubelock={CLIENT}/kubelock",
+                           f"-require=sigs.k8s.io/controller-runtime@{version}")
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        os.environ["TENURE_SOCKET"] = node.socket_path
+        for ending in ("take", "signal"):
+            manager = subprocess.Popen([program], stdout=subprocess.PIPE, text=True)
+            wait_until(lambda: "meta=pod" in cluster.cli(node, "leader", "my-operator")[1],
+                       "the manager leads", 60)
+            if ending == "take":
+                cluster.cli(node, "take", "my-operator", "--ttl", "2s")
+            else:
+                manager.terminate()
+            said = manager.communicate()[0]
+            check(("lease lost" in said) == (ending == "take"), f"after the {ending}: {said}")
+
+
+@pytest.mark.timeout(600)
+def case_go_gocron_recipe(tmp_path):
+    use_go(CLIENT / "kubelock")  # gocron too needs a recent Go.
+    program = build_recipe(tmp_path, "gocron", blocks("go")[2],
+                           "-require=github.com/go-co-op/gocron/v2@v2.23.2")
+    ticks = tmp_path / "ticks"
+
+    def runners():
+        return [int(line) for line in ticks.read_text().split()]
+
+    with Cluster(1) as cluster, open(ticks, "a", encoding="utf-8") as out:
+        os.environ["TENURE_SOCKET"] = cluster.nodes[0].socket_path
+        hosts = {host.pid: host for host in (subprocess.Popen([program], stdout=out) for _ in "ab")}
+        wait_until(lambda: len(runners()) >= 3, "the job runs", 60)
+        leader = hosts.pop(runners()[0])
+        leader.send_signal(signal.SIGTERM)
+        leader.wait()
+        began_s, before = time.monotonic(), runners()
+        (heir,) = hosts.values()
+        wait_until(lambda: runners().count(heir.pid) >= 2, "the other host runs the job")
+        heir.terminate()
+        heir.wait()
+    check(runners() == sorted(runners(), key=heir.pid.__eq__), f"both hosts ran: {runners()}")
+    return f"{len(before)} runs, then two on the other host in {time.monotonic() - began_s:.1f} s"
