@@ -37,6 +37,7 @@ struct fsm *fsm_create(void)
 {
     struct fsm *fsm = xcalloc(1, sizeof *fsm);
     fsm->format = FORMAT_FIRST;
+    fsm->place = POSITION_PLACE_END;
     fsm->settings = settings_default();
     lease_table_init(&fsm->table);
     owner_index_init(&fsm->owners);
@@ -91,7 +92,7 @@ void fsm_destroy(struct fsm *fsm)
 void fsm_apply(struct fsm *fsm, uint64_t index, const struct entry *entry, fsm_result_cb cb,
                void *ctx)
 {
-    CHECK(index > fsm->index);
+    CHECK(index > fsm->index && fsm->place == POSITION_PLACE_END);
     fsm->index = index;
     fsm->clock_ms = max_u64(fsm->clock_ms, entry->stamp_ms);
     fsm_forget_advance(fsm);

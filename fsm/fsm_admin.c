@@ -96,6 +96,7 @@ void fsm_drop_access_tokens(struct fsm *fsm)
 
 void fsm_apply_invite(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
+    CHECK(op->invite.len == (op->kind == OP_KIND_REVOKE ? INVITE_ID_LEN : INVITE_HASH_LEN));
     invites_forget(&fsm->invites, op->now_s);
     if (op->kind == OP_KIND_INVITE) {
         out_result->status =

@@ -24,6 +24,7 @@ struct tombstone_end fsm_dead_end(const struct lease *lease)
 
 void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason, uint64_t ended_ms)
 {
+    CHECK(ended_ms <= fsm->clock_ms);
     struct tombstone_end end = {
         .owner = owner_name(lease->owner),
         .state = lease->state,
@@ -84,6 +85,7 @@ struct lease *fsm_keep_if_live(struct fsm *fsm, struct lease_namespace *ns, stru
                                struct lease *found)
 {
     if (found != NULL) {
+        CHECK(lease_namespace(found) == ns);
         if (!fsm_lease_dead(found, fsm->clock_ms)) {
             return found;
         }
@@ -135,6 +137,7 @@ struct lease *fsm_lease_begin(struct fsm *fsm, const struct op *op, const struct
 void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op,
                        const struct key_item *item)
 {
+    CHECK(!fsm_lease_dead(lease, fsm->clock_ms));
     bool self = slice_equal(owner_name(lease->owner), op->owner);
     bool destroy = op->destroy;
     bool keep = self && (destroy ? lease->state == LEASE_STATE_DEL

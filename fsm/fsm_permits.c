@@ -38,6 +38,7 @@ bool fsm_room_refuses(struct fsm *fsm, const struct room_request *request,
                       struct outcome *out_outcome)
 {
     const struct op *op = request->op;
+    CHECK(op->key_count == 1 || (op->kind != OP_KIND_ACQUIRE && op->permit_count == 0));
     struct permit whole_key = {.key = op->keys[0].key, .weight = 1, .exclusive = true};
     bool full = op->kind == OP_KIND_ACQUIRE && request->lease == NULL &&
                 permit_blocked(fsm, request, &whole_key, &out_outcome->blocked);
@@ -84,6 +85,7 @@ bool fsm_merge_permits(const struct lease *lease, struct op *op,
 
 void fsm_grant_permits(struct fsm *fsm, struct lease *lease, const struct op *op)
 {
+    CHECK(op->permit_count >= 1 && op->permit_count <= PERMITS_MAX);
     struct permit_grant grants[PERMITS_MAX];
     for (uint32_t i = 0; i < op->permit_count; i++) {
         const struct held_permit *held = permit_set_find(lease_permits(lease), op->permits[i].key);

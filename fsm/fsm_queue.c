@@ -24,6 +24,7 @@ void fsm_apply_acquire(struct fsm *fsm, const struct op *op, struct result *out_
         ticket = NULL;
     }
     fsm_apply_keys(fsm, op, ticket != NULL ? ticket->record.number : UINT64_MAX, out_result);
+    CHECK(out_result->outcome_count == 1);
     struct outcome *outcome = &fsm->outcomes[0];
     if (op->ticket && may_queue(fsm, op, outcome)) {
         write_ticket(fsm, op, ticket, outcome);
@@ -81,6 +82,7 @@ struct wakeup fsm_wakeup(const struct fsm *fsm, uint32_t idx)
 /* Returns the caller's ticket for the key, or NULL. Removes one that has expired. */
 static struct ticket *find_live_ticket(struct fsm *fsm, const struct op *op)
 {
+    CHECK(op->key_count == 1);
     const struct lease_namespace *ns = namespace_find(&fsm->table, op->ns);
     struct ticket *ticket = ns == NULL ? NULL : ticket_table_find(ns, op->keys[0].key, op->owner);
     if (ticket != NULL && ticket->record.expiry_ms < fsm->clock_ms) {

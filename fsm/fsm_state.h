@@ -58,8 +58,7 @@ struct fsm {
     struct changes *changes; /* lease changes caused by the last entry */
     /* The wake-ups of the last entry, stored as changes of which only the names are set. */
     struct changes *wakeups;
-    /* Position of the running command within its entry, or POSITION_PLACE_END after the last
-     * one. */
+    /* Position of the running command within its entry, or POSITION_PLACE_END while none runs. */
     uint32_t place;
     struct buf result;
     /* The keys newly granted by the running command. They are stored with its result, so that they
@@ -167,7 +166,7 @@ static inline bool fsm_lease_traceless(const struct fsm *fsm, const struct lease
 }
 
 /* Returns why and when a lease ended that has expired, or was ended by a release_all or purge, but
- * is still stored. */
+ * is still stored. No CHECK: it has no clock, so its callers check. */
 struct tombstone_end fsm_dead_end(const struct lease *lease);
 
 /* Ends a lease and frees it. Records the end for watchers, for the owner's next renew_all (a

@@ -16,6 +16,7 @@ static struct outcome change(struct fsm *fsm, const struct op *op, struct lease 
 
 void fsm_apply_swap(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
+    CHECK(op->key_count == 1);
     const struct key_item *item = &op->keys[0];
     struct lease *lease = fsm_find_live_lease(fsm, namespace_find(&fsm->table, op->ns), item->key);
     if (lease == NULL && !item->has_if_token) {

@@ -1,6 +1,8 @@
 /* One decoder, strict by the table of well-formed sequences (Unicode 15, table 3-7). */
 #include "fsm/base/utf8.h"
 
+#include "fsm/base/check.h"
+
 #define HIGH_BITS 0x8080808080808080ull
 #define LOW_BITS  0x0101010101010101ull
 
@@ -29,6 +31,7 @@ enum utf8_verdict utf8_check(struct slice text)
 unsigned utf8_decode(struct slice text, size_t at, uint32_t *out_code)
 {
     static const uint32_t code_min[5] = {0, 0, 0x80, 0x800, 0x10000};
+    CHECK(at < text.len);
     uint8_t lead = text.base[at];
     unsigned len = sequence_len(lead);
     if (len == 0 || len > text.len - at) {

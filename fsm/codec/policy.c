@@ -137,6 +137,7 @@ const struct policy_record *policy_find(const struct policy *policy, enum policy
 
 bool policy_rule_covers(const struct policy_record *rule, struct slice ns)
 {
+    CHECK(rule->kind == POLICY_KIND_RULE && rule->subject.len > 0);
     struct slice pattern = rule->subject;
     return pattern.base[pattern.len - 1] == '*'
                ? slice_starts_with(ns, slice_from(pattern.base, pattern.len - 1))

@@ -33,6 +33,7 @@ struct snapshot_writer {
     size_t summed; /* offset in the output up to which the body is checksummed */
     uint32_t crc;
     uint32_t format;
+    bool complete;
     /* Owned iterator over the owners, leases and other records, as they were when the snapshot
      * began. */
     struct snapshot_rows *rows;
@@ -100,6 +101,7 @@ void snapshot_writer_destroy(struct snapshot_writer *writer)
 
 bool snapshot_writer_step(struct snapshot_writer *writer, size_t len)
 {
+    CHECK(!writer->complete);
     struct buf *out = writer->out;
     size_t before_len = out->len;
     size_t skipped_len = 0;
@@ -123,6 +125,7 @@ bool snapshot_writer_step(struct snapshot_writer *writer, size_t len)
     writer->summed = out->len;
     if (!more) {
         write_header(writer);
+        writer->complete = true;
     }
     return !more;
 }

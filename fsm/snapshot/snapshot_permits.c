@@ -73,6 +73,7 @@ bool snapshot_load_permits(struct fsm *fsm, struct lease *lease, struct mp_reade
 
 bool snapshot_load_ticket(struct fsm *fsm, struct lease_namespace *ns, struct mp_reader *reader)
 {
+    CHECK(ns != NULL || reader->failed);
     struct permit permits[PERMITS_MAX];
     struct ticket_record record = {.key = mp_read_bin(reader), .permits = permits};
     record.owner = mp_read_bin(reader);

@@ -102,6 +102,7 @@ static struct slice copy_slice(uint8_t **at, struct slice bytes);
 
 struct snapshot_rows *snapshot_rows_create(const struct fsm *fsm)
 {
+    CHECK(fsm->place == POSITION_PLACE_END);
     struct snapshot_rows *rows = xmalloc(sizeof *rows);
     *rows = (struct snapshot_rows){
         .parts = calloc(fsm->table.namespaces.count + 1, sizeof *rows->parts),

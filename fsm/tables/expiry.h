@@ -49,14 +49,16 @@ static inline bool expiry_contains(const struct expiry_node *node)
 void expiry_insert(struct expiry *expiry, struct expiry_node *node, uint64_t at_ms);
 /* Like expiry_insert, with a rank that breaks ties cheaply: of two elements with the same time, the
  * lower rank comes first. The `before` callback, which has to read the elements, is called only if
- * the ranks are equal. Its order must agree with that of the ranks. */
+ * the ranks are equal. Its order must agree with that of the ranks. No CHECK: that would read the
+ * elements after all. */
 void expiry_insert_ranked(struct expiry *expiry, struct expiry_node *node, uint64_t at_ms,
                           uint64_t rank);
 void expiry_remove(struct expiry *expiry, struct expiry_node *node);
 void expiry_move(struct expiry *expiry, struct expiry_node *node, uint64_t at_ms);
 
 /* To change the times of many elements, call expiry_set for each, then expiry_reorder once, which
- * is O(count). No other function may be called on the queue in between. */
+ * is O(count). No other function may be called on the queue in between. No CHECK: that takes
+ * O(count); see expiry_consistent. */
 void expiry_set(struct expiry *expiry, struct expiry_node *node, uint64_t at_ms);
 void expiry_reorder(struct expiry *expiry);
 

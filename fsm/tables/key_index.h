@@ -50,7 +50,8 @@ static inline uint64_t key_index_hash(const struct key_index *index, struct slic
     return hash64_keyed(&index->hash_key, key.base, key.len);
 }
 
-/* Inserts an element. No element with the same key may be in the index. */
+/* Inserts an element. No element with the same key may be in the index. No CHECK: it would compare
+ * keys along the chain, and lease_add has checked the key in key_order_insert. */
 void key_index_insert(struct key_index *index, struct key_index_node *node);
 /* Removes an element, which must be in the index (CHECK). */
 void key_index_remove(struct key_index *index, struct key_index_node *node);

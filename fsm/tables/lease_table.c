@@ -37,6 +37,7 @@ static void namespace_free(struct lease_table *table, struct lease_namespace *ns
 static void namespace_free_leases(struct lease_table *table, struct lease_namespace *ns);
 static size_t namespace_index_len(const struct lease_namespace *ns);
 static void namespace_due_changed(struct lease_table *table, struct lease_namespace *ns);
+static uint64_t namespace_last_token(const struct lease_namespace *ns);
 static void lease_will_change(struct lease_table *table, const struct lease *lease);
 static void lease_free(struct lease_table *table, struct lease *lease);
 static void write_grant(struct lease_table *table, struct lease *lease,
@@ -193,7 +194,7 @@ void lease_prefetch(const struct lease_namespace *ns, const struct key_item *ite
 struct lease *lease_add(struct lease_table *table, struct lease_namespace *ns, struct slice key,
                         struct owner *owner, const struct lease_grant *grant)
 {
-    CHECK(owner->ns == ns);
+    CHECK(owner->ns == ns && grant->token > namespace_last_token(ns));
     struct lease *lease = lease_add_unindexed(table, key, owner, grant);
     table->index_len -= key_index_memory(&ns->keys);
     key_index_insert(&ns->keys, &lease->key_node);
@@ -242,6 +243,11 @@ void lease_regrant(struct lease_table *table, struct lease *lease, struct owner 
                    const struct lease_grant *grant)
 {
     CHECK(owner->ns == lease_namespace(lease) && grant->token >= lease->token);
+    if (grant->token == lease->token) {
+        CHECK(owner == lease->owner && grant->state == lease->state);
+    } else {
+        CHECK(grant->token > namespace_last_token(owner->ns) && !list_linked(&lease->owner_link));
+    }
     lease_will_change(table, lease);
     count_lease(table, lease, (uint64_t)-1);
     lease->owner = owner;
@@ -554,6 +560,14 @@ static void namespace_due_changed(struct lease_table *table, struct lease_namesp
     } else {
         expiry_insert(&table->due, &ns->due_node, first_ms);
     }
+}
+
+/* Returns the largest token of the namespace's leases, or 0 if it has none. */
+static uint64_t namespace_last_token(const struct lease_namespace *ns)
+{
+    return list_empty(&ns->by_token)
+               ? 0
+               : CONTAINER_OF(ns->by_token.prev, struct lease, token_link)->token;
 }
 
 /* Call before a lease is changed or removed. Notifies the observers, and subtracts the lease's hash

@@ -239,14 +239,16 @@ struct lease *lease_add(struct lease_table *table, struct lease_namespace *ns, s
 struct lease *lease_add_unindexed(struct lease_table *table, struct slice key, struct owner *owner,
                                   const struct lease_grant *grant);
 void namespace_index_leases(struct lease_table *table, struct lease_namespace *ns);
-/* Grants an existing lease again, possibly to another owner. The caller updates the owners' lists
- * (owner_unlink, owner_link). If the token changes, it must be the largest in the namespace. */
+/* Grants an existing lease again. A new token must be the largest in the namespace, and the caller
+ * must call owner_unlink before and owner_link after. Only with a new token may the owner or the
+ * state change. */
 void lease_regrant(struct lease_table *table, struct lease *lease, struct owner *owner,
                    const struct lease_grant *grant);
 void lease_extend(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
                   uint64_t expiry_ms, struct position written);
 /* Like lease_extend, for renewing many leases of one namespace. Leaves the expiry queue unsorted,
- * so the caller must call lease_extend_end before anything queries that queue. */
+ * so the caller must call lease_extend_end before anything queries that queue. No CHECK, as for
+ * expiry_set. */
 void lease_extend_many(struct lease_table *table, struct lease *lease, uint64_t ttl_ms,
                        uint64_t expiry_ms, struct position written);
 void lease_extend_end(struct lease_table *table, struct lease_namespace *ns);

@@ -27,7 +27,9 @@ void marks_deinit(struct marks *marks)
 
 void marks_set(struct marks *marks, const struct mark_scope *scope)
 {
-    CHECK(scope->remaining > 0);
+    CHECK(scope->remaining > 0 && (scope->owner == NULL || scope->owner->ns == scope->ns));
+    CHECK(list_empty(&marks->all) ||
+          CONTAINER_OF(marks->all.prev, struct mark, link)->upto < scope->upto);
     struct mark *mark = xcalloc(1, sizeof *mark);
     mark->ns = scope->ns;
     mark->owner = scope->owner;

@@ -62,6 +62,8 @@ struct origin *origin_open(struct origin_table *table, uint64_t number, uint64_t
 void origin_touch(struct origin_table *table, struct origin *origin, uint64_t now_ms,
                   struct position position, uint64_t confirmed)
 {
+    CHECK(position.index > origin->seen_index ||
+          (position.index == origin->seen_index && position.place >= origin->seen_place));
     if (confirmed > origin->confirmed) {
         while (origin->count > 0 && origin_outcome_at(origin, 0)->sequence <= confirmed) {
             drop_first(table, origin);

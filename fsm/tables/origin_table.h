@@ -71,7 +71,8 @@ void origin_table_deinit(struct origin_table *table);
 
 struct origin *origin_find(const struct origin_table *table, uint64_t number);
 /* Creates an origin (a node's session for exactly-once commands) that was last active at `now_ms`.
- * Its number must never have been used. */
+ * Its number must never have been used. No CHECK for a number whose origin is gone, since the table
+ * forgets it. */
 struct origin *origin_open(struct origin_table *table, uint64_t number, uint64_t now_ms,
                            struct position position);
 /* Records that a command of this origin (a node's session) was applied at `position`, which must

@@ -84,7 +84,11 @@ void owner_link(struct owner_index *index, struct lease *lease)
 {
     struct owner *owner = lease->owner;
     bool own = lease->state == LEASE_STATE_OWN;
-    list_append(own ? &owner->own : &owner->del, &lease->owner_link);
+    struct list *leases = own ? &owner->own : &owner->del;
+    /* The snapshot loader links leases with equal tokens before it refuses them. */
+    CHECK(list_empty(leases) ||
+          CONTAINER_OF(leases->prev, struct lease, owner_link)->token <= lease->token);
+    list_append(leases, &lease->owner_link);
     if (own) {
         owner->own_count++;
     } else {
@@ -118,6 +122,9 @@ void owner_unlink(struct owner_index *index, struct lease *lease, uint64_t now_m
 void owner_depart(struct owner_index *index, struct owner *owner, const struct departing *departing)
 {
     CHECK(departing->version > owner->set_version);
+    CHECK(list_empty(&index->departures) ||
+          CONTAINER_OF(index->departures.prev, struct departed, age_link)->version <
+              departing->version);
     announce_change(owner);
     owner->set_version = departing->version;
     owner_restore_departure(index, owner, departing);

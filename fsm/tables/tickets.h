@@ -70,6 +70,7 @@ uint64_t ticket_digest(const struct ticket *ticket);
  * its permits at the following ones. */
 static inline struct permit ticket_record_need(const struct ticket_record *record, uint32_t idx)
 {
+    CHECK(idx <= record->permit_count);
     return idx > 0 ? record->permits[idx - 1]
                    : (struct permit){.key = record->key, .weight = 1, .exclusive = true};
 }
