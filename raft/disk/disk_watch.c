@@ -82,6 +82,7 @@ static bool is_open_segment_cut(struct disk_watch *watch, const char *name);
 
 struct disk_watch *disk_watch_create(struct disk *disk)
 {
+    CHECK(disk->loop != NULL);
     int raft_fd = openat(disk->dir_fd, "raft", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (raft_fd < 0) {
         return NULL;

@@ -311,6 +311,7 @@ struct guard *guard_create(struct raft_io *backend, const struct guard_options *
 
 void guard_destroy(struct guard *guard)
 {
+    CHECK(guard->closing || guard->tick == NULL);
     CHECK(list_empty(&guard->appends) && list_empty(&guard->puts) && list_empty(&guard->gets));
     log_history_destroy(guard->history);
     free(guard->sends);

@@ -84,6 +84,7 @@ static void on_put(struct raft_io_snapshot_put *put, int code)
 enum status offline_disk_put(struct offline_disk *offline_disk, struct buf *bytes, uint64_t index,
                              uint64_t term)
 {
+    CHECK(offline_disk->io != NULL && offline_disk->snapshot.n_bufs == 0);
     offline_disk->bytes = *bytes;
     *bytes = (struct buf){0};
     offline_disk->buffer =

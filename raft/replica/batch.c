@@ -176,6 +176,7 @@ struct batch_entry *batch_close(struct batch *batch)
 
 void batch_take(struct batch_entry *entry, struct list *out_proposals)
 {
+    CHECK(!list_linked(&entry->link));
     struct list *link;
     while ((link = list_pop(&entry->proposals)) != NULL) {
         proposal_at(link)->entry = NULL;

@@ -215,6 +215,7 @@ static void show_snapshot(struct fsm_adapter *adapter)
 
 static void fail(struct fsm_adapter *adapter, enum status status, const char *format, ...)
 {
+    CHECK(!adapter->failed);
     char detail[DETAIL_LEN];
     va_list args;
     va_start(args, format);

@@ -79,6 +79,7 @@ void log_audit_destroy(struct log_audit *audit)
 void log_audit_start(struct log_audit *audit)
 {
     const struct replica *replica = audit->replica;
+    CHECK(replica->state == REPLICA_STATE_RUNNING);
     const struct replica_backend_files *files = replica->config.backend_files;
     audit->incomplete = replica->disk != NULL ? disk_marked(replica->disk, DISK_MARK_INCOMPLETE)
                                               : files != NULL && files->incomplete;
@@ -164,6 +165,7 @@ void log_audit_on_regression(void *ctx, raft_id peer_id, raft_index had, raft_in
 
 void log_audit_turn(struct log_audit *audit, uint64_t now_ns)
 {
+    CHECK(replica_running(audit->replica));
     if (!audit->incomplete) {
         return;
     }

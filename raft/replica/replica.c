@@ -81,7 +81,7 @@ enum status replica_open(const struct replica_config *config,
                          const struct replica_callbacks *callbacks, char *out_why,
                          struct replica **out_replica)
 {
-    CHECK(config->backend == NULL || config->dir == NULL);
+    CHECK(config->dir == NULL || (config->backend == NULL && config->loop != NULL));
 #ifndef __SANITIZE_ADDRESS__ /* which sees the misuse of an entry only in malloc's heap */
     if (config->owns_process) {
         log_memory_enable();
@@ -706,6 +706,7 @@ static void on_disk_report(void *ctx, const char *line)
  * that were submitted complete inside raft_close(). */
 void replica_close_begin(struct replica *replica)
 {
+    CHECK(replica->closing && !replica->close_begun && replica->depth == 0);
     replica->close_begun = true;
     replica_entries_drop_waiting(replica, STATUS_CLOSING);
     replica_reads_drop_rounds(replica, STATUS_CLOSING);
@@ -759,6 +760,7 @@ static void on_disk_closed(void *ctx)
  * them. */
 void replica_abandon(struct replica *replica)
 {
+    CHECK(replica->state == REPLICA_STATE_FAILED);
     replica_entries_abandon(replica);
     replica_reads_drop_rounds(replica, STATUS_NOT_LEADER);
     replica_reads_drop_waits(replica, STATUS_CLOSING);

@@ -55,6 +55,7 @@ static bool on_begin(void *ctx, uint64_t index);
 static void on_result(void *ctx, uint32_t place, struct slice result);
 static void on_applied(void *ctx, uint64_t index, const struct entry *entry);
 static void on_restored(void *ctx);
+static void notify_applied(struct replica *replica, uint64_t index, const struct changes *changes);
 static void on_fatal(void *ctx, enum status status, const char *detail);
 static void complete_all(struct replica *replica, struct list *proposals, enum status status);
 static struct replica_proposal *proposal_at(struct list *link);
@@ -111,7 +112,9 @@ enum status replica_propose(struct replica *replica, struct slice command,
     }
     list_init(&proposal->link);
     proposal->format = command_format(command);
-    return batch_add(&replica->batch, command, proposal);
+    enum status status = batch_add(&replica->batch, command, proposal);
+    CHECK(status != STATUS_OK || proposal->cb != NULL);
+    return status;
 }
 
 bool replica_proposal_cancel(struct replica *replica, struct replica_proposal *proposal)
@@ -304,6 +307,7 @@ static bool stamp_due(struct replica *replica, uint64_t now_ns)
  * been completed. */
 static enum status append_entry(struct replica *replica, uint64_t now_ns, bool barrier)
 {
+    CHECK(barrier != replica->lead.serving);
     struct replica_flight *flight = flight_take(replica);
     flight->entry = batch_close(&replica->batch);
     flight->term = replica->raft.current_term;
@@ -561,8 +565,7 @@ static void on_applied(void *ctx, uint64_t index, const struct entry *entry)
         }
     }
     if (!replica->opening) {
-        replica->callbacks.on_applied(replica->callbacks.ctx, index,
-                                      fsm_changes(replica->adapter.fsm));
+        notify_applied(replica, index, fsm_changes(replica->adapter.fsm));
     }
 }
 
@@ -571,9 +574,15 @@ static void on_restored(void *ctx)
     struct replica *replica = ctx;
     if (!replica->opening) {
         replica->stats.snapshots_installed++;
-        replica->callbacks.on_applied(replica->callbacks.ctx, fsm_index(replica->adapter.fsm),
-                                      NULL);
+        notify_applied(replica, fsm_index(replica->adapter.fsm), NULL);
     }
+}
+
+static void notify_applied(struct replica *replica, uint64_t index, const struct changes *changes)
+{
+    replica->notifying = true;
+    replica->callbacks.on_applied(replica->callbacks.ctx, index, changes);
+    replica->notifying = false;
 }
 
 static void on_fatal(void *ctx, enum status status, const char *detail)

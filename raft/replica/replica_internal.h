@@ -157,6 +157,8 @@ struct replica {
     /* How many calls of replica_turn() and of completion callbacks are running, one inside the
      * other. A requested close waits until this is 0. */
     unsigned depth;
+    /* True while the owner's on_applied callback runs, which is inside libraft. */
+    bool notifying;
     bool closing;
     bool close_begun; /* True once replica_close_begin() has run. */
     replica_close_cb close_cb;

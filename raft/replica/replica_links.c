@@ -194,6 +194,7 @@ static void peer_drop_transfers(struct replica *replica, struct replica_peer *pe
 
 void replica_receive(struct replica *replica, uint64_t peer_id, struct slice bytes, uint64_t now_ns)
 {
+    CHECK(!replica->notifying);
     if (!replica_running(replica) || replica->closing) {
         return;
     }

@@ -126,6 +126,7 @@ enum status replica_assign(struct replica *replica, uint64_t node_id, enum role 
 enum status replica_transfer(struct replica *replica, uint64_t node_id, replica_change_cb cb,
                              void *ctx)
 {
+    CHECK(!replica->notifying);
     if (replica->closing || replica->state == REPLICA_STATE_CLOSED) {
         return STATUS_CLOSING;
     }
@@ -192,6 +193,7 @@ void replica_members_abandon(struct replica *replica)
 
 static enum status may_change(const struct replica *replica)
 {
+    CHECK(!replica->notifying);
     if (replica->closing || replica->state == REPLICA_STATE_CLOSED) {
         return STATUS_CLOSING;
     }

@@ -35,6 +35,7 @@ enum status replica_read_start_for(struct replica *replica, struct replica_read 
     if (st != STATUS_OK) {
         return st;
     }
+    CHECK(read->cb != NULL);
     list_init(&read->link);
     replica->stats.reads++;
     uint64_t voters[READ_INDEX_VOTERS_MAX];
@@ -64,6 +65,7 @@ enum status replica_read_wait(struct replica *replica, struct replica_read *read
     if (replica->standing != REPLICA_STANDING_CONSISTENT) {
         return STATUS_QUARANTINED;
     }
+    CHECK(read->cb != NULL);
     list_init(&read->link);
     wait_applied(replica, read);
     return STATUS_OK;
@@ -166,6 +168,7 @@ static unsigned other_voters(const struct replica *replica, uint64_t *out_ids)
 
 static struct read_point current_point(struct replica *replica)
 {
+    CHECK(replica_serving(replica));
     return (struct read_point){
         .index = replica->raft.commit_index,
         .clock_ms = cluster_clock_stamp(&replica->lead.clock, replica_now(replica)),
@@ -202,6 +205,7 @@ static void ask(struct replica *replica, uint64_t now_ns)
 
 static void end_round(struct replica *replica)
 {
+    CHECK(read_index_confirmed(&replica->reads));
     struct read_point point = {
         .index = replica->reads.round.index,
         .clock_ms = replica->reads.round.clock_ms,

@@ -118,7 +118,7 @@ struct replica_snapshots *replica_snapshots_create(struct replica *replica)
 
 void replica_snapshots_destroy(struct replica_snapshots *snapshots)
 {
-    CHECK(snapshots->rewrite != REWRITE_STATE_STORING);
+    CHECK(snapshots->replica->guard == NULL && snapshots->rewrite != REWRITE_STATE_STORING);
     free(snapshots);
 }
 

@@ -32,6 +32,7 @@ static void view_turn(struct replica *replica);
 
 void replica_turn(struct replica *replica, uint64_t now_ns)
 {
+    CHECK(!replica->notifying);
     if (replica->closing || replica->depth > 0) {
         return;
     }
@@ -96,6 +97,7 @@ bool replica_serving(const struct replica *replica)
 
 void replica_set_standing(struct replica *replica, enum replica_standing standing)
 {
+    CHECK(replica->depth == 0 && !replica->notifying);
     replica->standing = standing;
     if (replica_running(replica)) {
         guard_set_reluctant(replica->guard, standing == REPLICA_STANDING_WRONG);
