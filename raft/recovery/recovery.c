@@ -189,6 +189,10 @@ static enum status build(const struct raft_log *log, struct recovery_found *foun
         fsm = fsm_create();
         fsm_set_hash_key(fsm, &hash_key);
     }
+    if (status == STATUS_OK && fsm_index(fsm) > found->index) {
+        disk_say(detail, "the snapshot's index is later than its file name says");
+        status = STATUS_CORRUPT;
+    }
     if (status == STATUS_OK) {
         status = replay(log, fsm, found, detail);
     }

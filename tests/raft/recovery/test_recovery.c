@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,10 +28,10 @@ static const struct recovery_options OPTIONS = {.token_floor = 2 * FLOOR,
 
 /* --- a disk that fails ------------------------------------------------------------------------ */
 
-static unsigned steps;   /* calls so far that change what a power cut or a kill leaves */
-static unsigned kill_at; /* the process ends in place of that one; 0: never */
-static bool no_room;     /* for anything but libraft's probes */
-static bool no_names;    /* snapshots can't be given theirs */
+static unsigned steps;     /* calls so far that change what a power cut or a kill leaves */
+static unsigned kill_at;   /* the process ends in place of that one; 0: never */
+static bool no_room;       /* for anything but libraft's probes */
+static bool no_names;      /* snapshots can't be given theirs */
 static int exchange_error; /* of two names; 0: it works */
 
 static void step(void)
@@ -192,8 +193,8 @@ static void expect_lease(const struct fsm *fsm, const char *key, bool there, uin
 
 /* --- recovery --------------------------------------------------------------------------------- */
 
-UNIT_WITH(test_recovery__a_survivor_goes_on_alone_with_its_leases,
-          disk_node_make_dir, disk_node_remove_dir)
+UNIT_WITH(test_recovery__a_survivor_goes_on_alone_with_its_leases, disk_node_make_dir,
+          disk_node_remove_dir)
 {
     const char *dir = *state;
     struct recovery_found found;
@@ -301,8 +302,8 @@ static void expect_recovered(const char *dir)
     disk_node_close(&node);
 }
 
-UNIT_WITH(test_recovery__one_that_was_interrupted_anywhere_is_repeated,
-          disk_node_make_dir, disk_node_remove_dir)
+UNIT_WITH(test_recovery__one_that_was_interrupted_anywhere_is_repeated, disk_node_make_dir,
+          disk_node_remove_dir)
 {
     char source[128];
     char copy[128];
@@ -326,8 +327,8 @@ UNIT_WITH(test_recovery__one_that_was_interrupted_anywhere_is_repeated,
     assert_true(at > 10);
 }
 
-UNIT_WITH(test_recovery__likewise_where_names_can_not_be_exchanged,
-          disk_node_make_dir, disk_node_remove_dir)
+UNIT_WITH(test_recovery__likewise_where_names_can_not_be_exchanged, disk_node_make_dir,
+          disk_node_remove_dir)
 {
     exchange_error = EINVAL;
     test_recovery__one_that_was_interrupted_anywhere_is_repeated(state);
@@ -375,6 +376,33 @@ UNIT_WITH(test_recovery__a_log_with_a_snapshot, disk_node_make_dir, disk_node_re
     expect_recovered(dir);
 }
 
+UNIT_WITH(test_recovery__refuses_a_snapshot_that_is_later_than_its_name, disk_node_make_dir,
+          disk_node_remove_dir)
+{
+    const char *dir = *state;
+    struct recovery_found found;
+    struct disk_detail detail = {""};
+    play(dir, NULL);
+    assert_int_equal(recovery_recover(dir, &OPTIONS, &found, &detail), STATUS_OK);
+    char path[512];
+    glob_t files;
+    (void)snprintf(path, sizeof path, "%s/raft/snapshot-*", dir);
+    assert_int_equal(glob(path, 0, NULL, &files), 0);
+    for (size_t i = 0; i < files.gl_pathc; i++) { /* snapshot-TERM-INDEX-TIME, and its .meta */
+        const char *name = files.gl_pathv[i];
+        const char *index = strchr(strchr(strrchr(name, '/'), '-') + 1, '-') + 1;
+        char *rest = NULL;
+        unsigned long long earlier = strtoull(index, &rest, 10) - 1;
+        (void)snprintf(path, sizeof path, "%.*s%llu%s", (int)(index - name), name, earlier, rest);
+        assert_int_equal(rename(name, path), 0);
+    }
+    globfree(&files);
+    struct recovery_options again = OPTIONS;
+    again.token_floor *= 2;
+    assert_int_equal(recovery_recover(dir, &again, &found, &detail), STATUS_CORRUPT);
+    assert_non_null(strstr(detail.text, "later than its file name"));
+}
+
 static void on_changed(void *ctx, enum status status)
 {
     assert_int_equal(status, STATUS_OK);
@@ -382,8 +410,8 @@ static void on_changed(void *ctx, enum status status)
 }
 
 /* They take an index each, and the table knows nothing of them. */
-UNIT_WITH(test_recovery__a_log_that_ends_with_changes_of_members,
-          disk_node_make_dir, disk_node_remove_dir)
+UNIT_WITH(test_recovery__a_log_that_ends_with_changes_of_members, disk_node_make_dir,
+          disk_node_remove_dir)
 {
     const char *dir = *state;
     struct disk_node node;
@@ -430,8 +458,8 @@ UNIT_WITH(test_recovery__a_removed_node_is_not_recovered, disk_node_make_dir, di
     assert_false(found.member);
 }
 
-UNIT_WITH(test_recovery__a_disk_that_fails_changes_nothing,
-          disk_node_make_dir, disk_node_remove_dir)
+UNIT_WITH(test_recovery__a_disk_that_fails_changes_nothing, disk_node_make_dir,
+          disk_node_remove_dir)
 {
     const char *dir = *state;
     play(dir, NULL);
@@ -453,8 +481,8 @@ UNIT_WITH(test_recovery__a_disk_that_fails_changes_nothing,
     expect_recovered(dir);
 }
 
-UNIT_WITH(test_recovery__refuses_what_would_repeat_a_token,
-          disk_node_make_dir, disk_node_remove_dir)
+UNIT_WITH(test_recovery__refuses_what_would_repeat_a_token, disk_node_make_dir,
+          disk_node_remove_dir)
 {
     const char *dir = *state;
     struct recovery_found found;
@@ -509,8 +537,8 @@ static void expect_restored(const char *dir, struct cluster_identity *out_cluste
     disk_node_close(&node);
 }
 
-UNIT_WITH(test_recovery__a_snapshot_becomes_a_new_cluster_each_time,
-          disk_node_make_dir, disk_node_remove_dir)
+UNIT_WITH(test_recovery__a_snapshot_becomes_a_new_cluster_each_time, disk_node_make_dir,
+          disk_node_remove_dir)
 {
     char source[256];
     char copies[2][256];
@@ -546,8 +574,8 @@ static enum status restore(const char *dir)
     return recovery_restore(dir, buf_slice(&restored), &OPTIONS, &found, &detail);
 }
 
-UNIT_WITH(test_recovery__a_restore_that_was_interrupted_anywhere_is_repeated,
-          disk_node_make_dir, disk_node_remove_dir)
+UNIT_WITH(test_recovery__a_restore_that_was_interrupted_anywhere_is_repeated, disk_node_make_dir,
+          disk_node_remove_dir)
 {
     char source[128];
     char copy[128];
@@ -567,8 +595,8 @@ UNIT_WITH(test_recovery__a_restore_that_was_interrupted_anywhere_is_repeated,
 }
 
 /* Somebody removed the identity: what is there may be the only copy. */
-UNIT_WITH(test_recovery__restore_removes_no_log_that_was_used,
-          disk_node_make_dir, disk_node_remove_dir)
+UNIT_WITH(test_recovery__restore_removes_no_log_that_was_used, disk_node_make_dir,
+          disk_node_remove_dir)
 {
     const char *dir = *state;
     play(dir, &restored);
