@@ -60,6 +60,7 @@ bool fsm_room_refuses(struct fsm *fsm, const struct room_request *request,
 bool fsm_merge_permits(const struct lease *lease, struct op *op,
                        struct permit out_permits[PERMITS_MAX])
 {
+    CHECK(op->permit_count <= PERMITS_MAX && slice_equal(owner_name(lease->owner), op->owner));
     const struct permit_set *set = lease_permits(lease);
     uint32_t count = op->permit_count;
     memcpy(out_permits, op->permits, count * sizeof *out_permits);

@@ -98,7 +98,8 @@ struct lifetime {
 };
 
 /* Returns the lifetime that `op` gives a live lease of its caller. An operation that may be late
- * never shortens it, because the caller may rely on the reply to a later one. */
+ * never shortens it, because the caller may rely on the reply to a later one. No CHECK of the
+ * lease: it would compare the owner's name for each key of a renewal. */
 static inline struct lifetime fsm_own_lifetime(const struct fsm *fsm, const struct lease *lease,
                                                const struct op *op)
 {
