@@ -6,6 +6,7 @@
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -25,7 +26,7 @@ struct client_tls_session {
 /* OpenSSL takes a global lock when a thread first uses it, and when that thread ends. This key
  * marks such threads, so that both happen under FORK_LOCK_OPENSSL. */
 static pthread_key_t thread_key;
-static bool has_thread_key;
+static atomic_bool has_thread_key;
 
 static bool enter_openssl(void);
 static void on_thread_end(void *unused);

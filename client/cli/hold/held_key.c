@@ -527,8 +527,7 @@ static struct answer read_answer(struct held_key *held, const struct tenure_outc
         fputs("tenure: ", stderr);
         print_outcome(stderr, held->cli, &shown, reply);
     }
-    /* A wait or a remote call repeats a request whose reply was lost, and may find its own grant.
-     */
+    /* A wait or a remote call repeats a lost request, and so may find its own grant. */
     bool repeats =
         held->unsettled || held->is_fair || held->queues || is_url(held->cli->options.socket);
     bool may_be_ours = (repeats && held->lock == NULL) || tenure_now_ns() < held->own_until_ns;
