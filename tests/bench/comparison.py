@@ -4,6 +4,9 @@ from figures import spread, table
 from sidecars import START_S
 from trial import REDIS, RELEASE, TENURE
 
+PYTHON = {"8 threads": "threads", "32 threads": "threads/32", "locks": "python/lock",
+          "asyncio": "asyncio"}
+
 
 def quotients(above, below):
     """Round by round; None stands for a round without a figure."""
@@ -35,6 +38,12 @@ def rows(figures, build):
         "Takes, 64 connections, per s": each("take/64", "per_s"),
         "The same, over one Redis": quotients(each("take/64", "per_s"),
                                               each("take/64", "per_s", REDIS)),
+        "The same: the nodes' processor time per take, µs": each("take/64", "cpu_us"),
+        "Python, processor time per blocking take, µs": each("python/take", "client_us"),
+        **{f"Python, {label}, per s": each(row, "per_s") for label, row in PYTHON.items()},
+        **{f"Python, {label}, over redis-py": quotients(each(row, "per_s"),
+                                                        each(row, "per_s", REDIS))
+           for label, row in PYTHON.items()},
         **{f"Failover, {fault}, ms": each(fault, "outage_ms") for fault in FAULTS},
         f"Longest wait over snapshots, {leases:,} leases, ms": each(f"wait/{leases}", "wait_ms"),
         f"Memory at rest, {leases:,} leases, MB": each(f"memory/{leases}", "rss_mb"),

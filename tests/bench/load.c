@@ -1,7 +1,7 @@
 /* A closed-loop load generator: each connection sends its next request when the last one is
  * answered. One thread, one epoll. An empty line when the clock starts, a line of JSON at the end.
  *
- * Usage: bench_load [-p DEPTH] [-w] WORKLOAD CONNECTIONS SECONDS SOCKET[,SOCKET...] [PERIOD_MS]
+ * Usage: bench_load [-p DEPTH] [-w|-a] WORKLOAD CONNECTIONS SECONDS SOCKET[,SOCKET...] [PERIOD_MS]
  *   take      every request takes one of 10,000 keys (W1 with one connection)
  *   mixed     70 % renew own, 20 % take, 5 % claim (half against a peer), 5 % release (W2)
  *   contend   50 % take, 25 % claim, 25 % release of 100 shared keys, by Zipf's law with 0.99 (W3)
@@ -26,7 +26,8 @@
  *
  * With -p a connection pipelines: it sends DEPTH requests in one write, and the next ones when all
  * are answered. That is for take, set and owner, and not for a network port. With -w each write to
- * Redis, or each pipeline of them, has WAIT 1 0 behind it and lasts until that is answered. */
+ * Redis, or each pipeline of them, has WAIT 1 0 behind it and lasts until that is answered. With -a
+ * it is WAITAOF 1 1 0. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -58,6 +59,7 @@
 #define REDIS_SCHEME "redis://"
 #define REDIS_RELEASE "c3f8721cbb97f72bc19e972846bd7aaf91901658"
 #define REDIS_WAIT "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n"
+#define REDIS_WAITAOF "*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n1\r\n$1\r\n0\r\n"
 #define REDIS_VALUE_LEN 32u
 #define REDIS_DIGEST_LEN 40u
 
@@ -118,7 +120,7 @@ struct load {
     unsigned connection_count;
     uint64_t period_ns; /* 0: the next request leaves when the last one is answered */
     unsigned depth; /* requests in one write */
-    bool waits_for_replica;
+    const char *wait_command; /* follows each write to Redis, unless it is NULL */
     struct connection *connections;
     struct key_item *all; /* KEYS_COUNT items, of one owner in renew */
     char (*key_text)[KEY_TEXT_LEN + 1];
@@ -241,11 +243,11 @@ int main(int argc, char **argv)
 static bool options_parse(struct load *load, int argc, char **argv)
 {
     load->depth = 1;
-    for (int option; (option = getopt(argc, argv, "p:w")) != -1;) {
+    for (int option; (option = getopt(argc, argv, "p:wa")) != -1;) {
         if (option == 'p') {
             load->depth = (unsigned)strtoul(optarg, NULL, 10);
-        } else if (option == 'w') {
-            load->waits_for_replica = true;
+        } else if (option == 'w' || option == 'a') {
+            load->wait_command = option == 'w' ? REDIS_WAIT : REDIS_WAITAOF;
         } else {
             return false;
         }
@@ -342,9 +344,9 @@ static void connections_open(struct load *load, char *sockets)
             errno = EINVAL;
             fail("Redis has no renew_all");
         }
-        if (!connection->speaks_redis && load->waits_for_replica) {
+        if (!connection->speaks_redis && load->wait_command != NULL) {
             errno = EINVAL;
-            fail("-w is for Redis");
+            fail("-w and -a are for Redis");
         }
         path += connection->speaks_redis ? strlen(REDIS_SCHEME) : 0;
         bool is_remote = strncmp(path, REMOTE_SCHEME, strlen(REMOTE_SCHEME)) == 0;
@@ -665,11 +667,13 @@ static void put_word(struct load *load, struct slice word)
     buf_append(&load->out, "\r\n", 2);
 }
 
-/* As consume_reply. A reply is one line, or two if it is a string. */
+/* As consume_reply. A reply is one line, two if it is a string, and three from WAITAOF. */
 static size_t consume_redis(struct load *load, struct connection *connection, struct slice bytes)
 {
     const uint8_t *end = memchr(bytes.base, '\n', bytes.len);
-    if (end != NULL && bytes.base[0] == '$' && bytes.base[1] != '-') {
+    bool is_string = end != NULL && bytes.base[0] == '$' && bytes.base[1] != '-';
+    unsigned more = end != NULL && bytes.base[0] == '*' ? 2 : is_string;
+    for (; more > 0 && end != NULL; more--) {
         end = memchr(end + 1, '\n', bytes.len - (size_t)(end + 1 - bytes.base));
     }
     if (end == NULL) {
@@ -680,7 +684,8 @@ static size_t consume_redis(struct load *load, struct connection *connection, st
     if (reply.base[0] == '-') {
         load->errors++;
     } else if (connection->reply_count == connection->sent_count) {
-        load->outcomes_bad += is_zero ? 1 : 0; /* WAIT counts the replicas that have the write */
+        /* Both commands count the copies that have the write. */
+        load->outcomes_bad += memchr(reply.base, '0', reply.len) != NULL ? 1 : 0;
     } else if (!slice_equal(reply, slice_text(connection->expected)) &&
                !(expects_refusals(load) && is_zero)) {
         load->outcomes_bad++;
@@ -726,8 +731,8 @@ static void encode_request(struct load *load, struct connection *connection,
 /* Sends the `count` requests that have been encoded. */
 static void send_requests(struct load *load, struct connection *connection, unsigned count)
 {
-    if (load->waits_for_replica) {
-        buf_append(&load->out, REDIS_WAIT, strlen(REDIS_WAIT));
+    if (load->wait_command != NULL) {
+        buf_append(&load->out, load->wait_command, strlen(load->wait_command));
     }
     connection->sent_count = count;
     connection->reply_count = 0;
@@ -781,7 +786,7 @@ static bool receive_replies(struct load *load, struct connection *connection)
         connection->reply_count++;
     }
     buf_consume(&connection->in, at);
-    if (connection->reply_count < connection->sent_count + (load->waits_for_replica ? 1 : 0)) {
+    if (connection->reply_count < connection->sent_count + (load->wait_command != NULL ? 1 : 0)) {
         return false;
     }
     for (unsigned i = 0; i < connection->sent_count; i++) {

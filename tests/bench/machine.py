@@ -7,6 +7,7 @@ import subprocess
 import time
 
 from bed import ROOT, proc_number
+from peers import peers_root, server
 
 
 def wait_for_quiet():
@@ -33,7 +34,9 @@ def said(pattern, *command):
 
 
 def describe(programs):
-    servers = os.path.join(ROOT, "build", "servers", "usr", "bin")
+    def of_peer(name):
+        return said(version, *server(name), "--version") if peers_root() else "unknown"
+
     version = r"(\d+\.\d+\.\d+)"
     virtual = said(r"Hypervisor vendor: +(.+)", "lscpu")
     return {
@@ -47,8 +50,8 @@ def describe(programs):
         "system": (f"{platform.freedesktop_os_release()['PRETTY_NAME']}, "
                    f"Linux {platform.release().split('-')[0]}"),
         "tenure": said(version, os.path.join(programs, "tenured"), "--version"),
-        "etcd": said(version, os.path.join(servers, "etcd"), "--version"),
-        "redis": said(version, os.path.join(servers, "redis-server"), "--version"),
+        "etcd": of_peer("etcd"),
+        "redis": of_peer("redis-server"),
         "python": platform.python_version(),
         "redis_py": said(version, "dpkg-query", "-W", "python3-redis"),
         "hiredis": said(version, "dpkg-query", "-W", "python3-hiredis"),

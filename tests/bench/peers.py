@@ -1,6 +1,7 @@
-"""etcd and Redis as they are measured: the programs of Debian's packages, from build/servers."""
+"""etcd and Redis as they are measured: the programs of Debian 13, from the root of peers-root."""
 import contextlib
 import functools
+import glob
 import os
 import subprocess
 import tempfile
@@ -9,11 +10,19 @@ from bed import ROOT, load_command, measure
 from harness import Skip, check, free_port, wait_until
 
 
+@functools.cache
+def peers_root():
+    made = subprocess.run([os.path.join(ROOT, "tests", "bench", "peers-root")], check=False,
+                          stdout=subprocess.PIPE, text=True)
+    return made.stdout.strip() if made.returncode == 0 else None
+
+
 def server(name):
-    path = os.path.join(ROOT, "build", "servers", "usr", "bin", name)
-    if not os.path.exists(path):
-        raise Skip(f"{name} is missing: scripts/setup --all")
-    return path
+    """The command that runs the program on this machine, with the libraries of its root."""
+    if (root := peers_root()) is None:
+        raise Skip(f"{name} is missing, since tests/bench/peers-root has failed")
+    loader = glob.glob(f"{root}/usr/lib/*-linux-*/ld-linux*")[0]
+    return [loader, "--library-path", os.path.dirname(loader), f"{root}/usr/bin/{name}"]
 
 
 @functools.cache
@@ -47,7 +56,7 @@ class Etcd:
 
     def start(self, number):
         url, peer = self.urls[number], self.peers[number]
-        command = [*self.on(number), server("etcd"), "--name", f"n{number}",
+        command = [*self.on(number), *server("etcd"), "--name", f"n{number}",
                    "--data-dir", os.path.join(self.folder, str(number)), "--initial-cluster",
                    ",".join(f"n{i}={each}" for i, each in enumerate(self.peers)),
                    "--initial-advertise-peer-urls", peer, "--listen-peer-urls", peer,
@@ -93,14 +102,15 @@ class Redis:
 
     def start(self):
         self.process = subprocess.Popen(
-            [*self.prefix, server("redis-server"), "--unixsocket", self.path, "--dir", self.folder,
+            [*self.prefix, *server("redis-server"), "--unixsocket", self.path, "--dir", self.folder,
              "--appendonly", "yes", "--appendfsync", "always", "--save", "",
+             "--locale-collate", "C",  # The root has no locales.
              "--auto-aof-rewrite-percentage", "0", "--maxclients", "10100", *self.options],
             stdout=subprocess.DEVNULL)
         wait_until(lambda: self.ask("PING") == "PONG", "Redis answers")
 
     def ask(self, *words):
-        return subprocess.run([server("redis-cli"), "-s", self.path, *map(str, words)], text=True,
+        return subprocess.run([*server("redis-cli"), "-s", self.path, *map(str, words)], text=True,
                               capture_output=True, check=False).stdout.strip()
 
     def pids(self):
@@ -145,10 +155,12 @@ class ReplicatedRedis:
     def has_replicas(self):
         return self.primary.ask("INFO", "replication").count("state=online") == 2
 
-    def play(self, workload, connections, seconds, depth=1):
+    def play(self, workload, connections, seconds, depth=1, is_synced=False):
+        """`is_synced`: by WAITAOF, until the replica has synced the write too."""
         self.primary.clean()
         figures = measure(load_command(workload, connections, seconds,
-                                       [f"redis://{self.primary.path}"], f"-p{depth}", "-w"),
+                                       [f"redis://{self.primary.path}"], f"-p{depth}",
+                                       "-a" if is_synced else "-w"),
                           [copy.process.pid for copy in self.copies])
         check(self.has_replicas(), "Redis has lost a replica")
         return figures

@@ -1,6 +1,4 @@
 """The plots of the page: SVG without a background, in colours that read on light and on dark."""
-import statistics
-
 from matplotlib import rcParams
 from matplotlib.figure import Figure
 from matplotlib.ticker import EngFormatter, MaxNLocator
@@ -27,13 +25,14 @@ def save(figure, path):
 
 
 def bars(path, panels, names):
-    """Draws {title: {system: values}}: medians, with a line from the lowest to the highest."""
+    """Draws {title: {system: cell of the page}}: medians, with a line for the spread."""
     figure = Figure(figsize=(9, 1.9), layout="constrained")
     for axes, (title, measured) in zip(figure.subplots(1, len(panels)), panels.items()):
-        measured = {system: values for system, values in measured.items() if values}
-        for place, (system, values) in enumerate(measured.items()):
-            axes.barh(place, statistics.median(values), 0.65, color=COLOURS[system])
-            axes.hlines(place, min(values), max(values), color=INK)
+        for place, (system, cell) in enumerate(measured.items()):
+            figure_text, _, percent = cell.replace(",", "").rstrip("%").partition(" ±")
+            median, half = float(figure_text), float(percent or 0) / 100
+            axes.barh(place, median, 0.65, color=COLOURS[system])
+            axes.hlines(place, median * (1 - half), median * (1 + half), color=INK)
         axes.set(title=title, xlim=(0, None), ylim=(len(names) - 0.5, -0.5))
         axes.set_yticks(range(len(measured)), [names[system] for system in measured])
         axes.tick_params(axis="y", length=0)

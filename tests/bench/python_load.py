@@ -1,22 +1,22 @@
-"""The mixed load from one Python client: `python_load.py SYSTEM WAY SECONDS SOCKET`.
+"""A load from one Python client: `python_load.py SYSTEM SOCKET WAY CALLERS SECONDS`.
 
-SYSTEM is `tenure` or `redis`, WAY is `threads` (8) or `asyncio` (64 tasks). They play 70 %
-renewals, 20 % takes, 5 % claims and 5 % releases, each on keys of its own; Redis gets one call of
-a script for each. The output is that of bench_load.
+SYSTEM is `redis`, or the directory that has the package `tenure`. Each caller has keys of its own.
+Redis gets one call of a script for each verb. The output is that of bench_load, and `client_us`:
+this process's processor time for an operation. WAY is
+
+    mixed     threads play 70 % renewals, 20 % takes, 5 % claims and 5 % releases
+    asyncio   tasks play the same
+    take      threads only take
+    lock      threads enter and leave `with client.lock()`
 """
 import asyncio
 import concurrent.futures
 import json
-import os
 import random
 import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../client/python"))
-
-import tenure.aio  # noqa: E402 the path comes first
-
-THREADS, TASKS, KEYS_EACH = 8, 64, 100
+KEYS_EACH = 100
 WARM_S = 0.2
 TTL_MS = 120_000
 OWNER = "host:0123456789abcdef0123456789abcdef"
@@ -30,26 +30,30 @@ SCRIPTS = {"take": GET + "if held and held:sub(1, 4) == 'del:' then return 0 end
            "release": OWN + "return redis.call('DEL', KEYS[1])"}
 
 
-def connect_tenure(path, is_async):
-    """(what asks, what tells success from its answer)."""
+def connect_tenure(package, path, is_async):
+    """(what asks, what tells success from its answer, what makes a lock)."""
+    sys.path.insert(0, package)
+    import tenure.aio
     client = (tenure.aio if is_async else tenure).Client(path, namespace="bench", owner=OWNER)
-    return (lambda verb, key: client.release(key) if verb == "release" else
-            getattr(client, verb)(key, ttl_ms=TTL_MS)), lambda outcome: outcome.ok
+    return ((lambda verb, key: client.release(key) if verb == "release" else
+             getattr(client, verb)(key, ttl_ms=TTL_MS)), lambda outcome: outcome.ok,
+            lambda key: client.lock(key, ttl_ms=TTL_MS))
 
 
-def connect_redis(path, is_async):
+def connect_redis(_, path, is_async):
     import redis.asyncio  # Tenure's side does without it
     with redis.Redis(unix_socket_path=path) as loader:
         digests = {verb: loader.script_load(text) for verb, text in SCRIPTS.items()}
     client = (redis.asyncio if is_async else redis).Redis(unix_socket_path=path)
-    return (lambda verb, key: client.evalsha(digests[verb], 1, key, OWNER, TTL_MS)), bool
+    return ((lambda verb, key: client.evalsha(digests[verb], 1, key, OWNER, TTL_MS)), bool,
+            lambda key: client.lock(key, timeout=TTL_MS / 1000))
 
 
 class Caller:
     """One thread or task; `samples` has (seconds, whether it succeeded, as all of these must)."""
 
-    def __init__(self, number, ask, is_ok):
-        self.ask, self.is_ok, self.rng = ask, is_ok, random.Random(number)
+    def __init__(self, number, ask, is_ok, lock):
+        self.ask, self.is_ok, self.lock, self.rng = ask, is_ok, lock, random.Random(number)
         self.keys = [f"sbx-{number:04x}{idx:032x}" for idx in range(KEYS_EACH)]
         self.held, self.samples = set(), []
 
@@ -62,7 +66,7 @@ class Caller:
             (self.held.discard if verb == "release" else self.held.add)(key)
             yield verb, key, time.perf_counter()
 
-    def play(self, end_s):
+    def play_mixed(self, end_s):
         for verb, key, began_s in self.calls(end_s):
             is_ok = self.is_ok(self.ask(verb, key))
             self.samples.append((time.perf_counter() - began_s, is_ok))
@@ -72,27 +76,46 @@ class Caller:
             is_ok = self.is_ok(await self.ask(verb, key))
             self.samples.append((time.perf_counter() - began_s, is_ok))
 
+    def play_take(self, end_s):
+        """Times a pass over the keys, since reading the clock would add to the cost of a call."""
+        self.samples, ask = [], self.ask
+        while (began_s := time.monotonic()) < end_s:
+            answers = [ask("take", key) for key in self.keys]
+            took_s = (time.monotonic() - began_s) / len(answers)
+            self.samples += [(took_s, self.is_ok(answer)) for answer in answers]
 
-async def main(system, way, seconds, path):
+    def play_lock(self, end_s):
+        self.samples = []
+        while (began_s := time.monotonic()) < end_s:
+            with self.lock(self.keys[len(self.samples) % KEYS_EACH]):
+                pass
+            self.samples.append((time.monotonic() - began_s, True))
+
+
+async def main(system, path, way, count, seconds):
     is_async = way == "asyncio"
-    ask, is_ok = {"tenure": connect_tenure, "redis": connect_redis}[system](path, is_async)
-    callers = [Caller(number, ask, is_ok) for number in range(TASKS if is_async else THREADS)]
-    with concurrent.futures.ThreadPoolExecutor(THREADS) as pool:
+    client = (connect_redis if system == "redis" else connect_tenure)(system, path, is_async)
+    callers = [Caller(number, *client) for number in range(int(count))]
+    with concurrent.futures.ThreadPoolExecutor(len(callers)) as pool:
         async def play(length_s):
             began_s = time.monotonic()
             if is_async:
                 await asyncio.gather(*(each.play_async(began_s + length_s) for each in callers))
             else:
-                list(pool.map(lambda each: each.play(began_s + length_s), callers))
+                list(pool.map(lambda each: getattr(each, f"play_{way}")(began_s + length_s),
+                              callers))
             return time.monotonic() - began_s
 
         await play(WARM_S)
         print(flush=True)
+        before_s = time.process_time()
         took_s = await play(float(seconds))
+        used_s = time.process_time() - before_s
     samples = sorted(sample for each in callers for sample in each.samples)
     count = len(samples)
     print(json.dumps({"ops": count, "per_s": count / took_s, "p50_ms": samples[count // 2][0] * 1e3,
                       "p99_ms": samples[count * 99 // 100][0] * 1e3, "errors": 0,
+                      "client_us": used_s / count * 1e6,
                       "unexpected": sum(not is_ok for _, is_ok in samples)}), flush=True)
 
 

@@ -5,11 +5,12 @@ import os
 import subprocess
 import sys
 
+import harness
 from api import Api
-from bed import ROOT, Cluster, measure, memory_mb
+from bed import ROOT, Cluster, Nodes, measure, memory_mb
 from harness import check, wait_until
 from peers import Etcd, Redis, ReplicatedRedis
-from trial import ETCD, REDIS, REPLICATED, TENURE
+from trial import ETCD, REDIS, REPLICATED, TENURE, WAITAOF
 
 KEYS = 10000  # of bench_load
 DEPTH = 16  # of a pipeline
@@ -25,22 +26,29 @@ def only(systems, *names):
     return {name: systems[name] for name in names}
 
 
-def case_rates(trial):
-    """Takes and the mixed load, beside etcd, one Redis, and Redis with replicas."""
+def case_takes(trial):
+    """Takes at 64 connections, beside etcd, one Redis, and Redis with WAIT and with WAITAOF."""
     systems = {REDIS: trial.start(Redis), **trial.clusters(),
                REPLICATED: trial.start(ReplicatedRedis), ETCD: trial.start(Etcd)}
     trial.warm(*systems.values())
-    compared = only(systems, REDIS, TENURE, REPLICATED, ETCD)
-    trial.interleave({
-        "take/64": (trial.cells({"Redis SET": systems[REDIS]}, "set", 64) |
-                    trial.cells(systems, "take", 64)),
-        "take/1": trial.cells(compared, "take", 1),
-        "take/pipelined": trial.cells(only(systems, REDIS, TENURE, REPLICATED), "take", 64,
-                                      depth=DEPTH),
-        "mixed/64": trial.cells(compared, "mixed", 64),
-    })
+    trial.interleave({"take/64": (
+        trial.cells({"Redis SET": systems[REDIS]}, "set", 64) | trial.cells(systems, "take", 64) |
+        trial.cells({WAITAOF: systems[REPLICATED]}, "take", 64, is_synced=True))})
     ratio = trial.ratio("take/64", TENURE, REDIS, "per_s")
     trial.bound(ratio >= 1, f"takes at 64 connections reach one Redis ({ratio:.2f} x)")
+
+
+def case_rates(trial):
+    """Serial and pipelined takes and the mixed load, beside etcd and both kinds of Redis."""
+    systems = {REDIS: trial.start(Redis), TENURE: trial.cluster(),
+               REPLICATED: trial.start(ReplicatedRedis), ETCD: trial.start(Etcd)}
+    trial.warm(*systems.values())
+    trial.interleave({
+        "take/1": trial.cells(systems, "take", 1),
+        "take/pipelined": trial.cells(only(systems, REDIS, TENURE, REPLICATED), "take", 64,
+                                      depth=DEPTH),
+        "mixed/64": trial.cells(systems, "mixed", 64),
+    })
     syncs = trial.median("take/1", TENURE, "p50_ms") / trial.median("sync", "disk", "p50_ms")
     trial.bound(syncs <= 2.5, f"a serial take's p50 <= 2.5 x the sync baseline ({syncs:.2f} x)")
     rate = trial.median("mixed/64", TENURE, "per_s")
@@ -142,23 +150,43 @@ def case_watched(trial):
 
 
 def case_python(trial):
-    """The Python client with 8 threads and with 64 asyncio tasks, beside redis-py (W10)."""
-    cluster, redis = trial.cluster(), trial.start(Redis)
-    trial.warm(cluster, redis)
+    """The Python client with threads, asyncio and locks, and its cost, beside redis-py."""
+    # A release runs its own package, whose source lies beside its programs.
+    packages = {name: os.path.join(ROOT if name == TENURE else f"{programs}/../source",
+                                   "client", "python") for name, programs in trial.builds.items()}
+    systems = {REDIS: trial.start(Redis),
+               **{name: trial.start(Cluster, 3, build=name)
+                  for name, package in packages.items() if os.path.isdir(package)}}
+    trial.warm(*systems.values())
 
-    def play(system, kind, path, way):
+    def play(name, way, callers):
+        system = systems[name]
         system.clean()
-        return measure([sys.executable, "-B", os.path.join(ROOT, "tests/bench/python_load.py"),
-                        kind, way, "1", path()], system.pids())
+        end = (("redis", system.path) if name == REDIS else
+               (packages[name], system.leader_socket()))
+        return measure([sys.executable, "-X", f"pycache_prefix={trial.folder}/pycache",
+                        os.path.join(ROOT, "tests/bench/python_load.py"), *end, way, str(callers),
+                        "1"], system.pids())
 
-    ends = {TENURE: (cluster, "tenure", cluster.leader_socket),
-            REDIS: (redis, "redis", lambda: redis.path),
-            "follower": (cluster, "tenure", lambda: cluster.followers()[0])}
-    trial.interleave({way: {name: functools.partial(play, *end, way) for name, end in ends.items()}
-                      for way in ("threads", "asyncio")})
-    for way, least in (("asyncio", 1.2), ("threads", 0.6)):
-        ratio = trial.ratio(way, TENURE, REDIS, "per_s")
-        trial.bound(ratio >= least, f"Python with {way} >= {least} x redis-py ({ratio:.2f} x)")
+    loads = {"python/take": ("take", 1), "threads": ("mixed", 8), "threads/32": ("mixed", 32),
+             "python/lock": ("lock", 8), "asyncio": ("asyncio", 64)}
+    trial.interleave({row: {name: functools.partial(play, name, *load) for name in systems}
+                      for row, load in loads.items()})
+    for row, least in (("threads", 0.6), ("threads/32", 0.9), ("asyncio", 1.2)):
+        ratio = trial.ratio(row, TENURE, REDIS, "per_s")
+        trial.bound(ratio >= least, f"Python's {row} >= {least} x redis-py ({ratio:.2f} x)")
+    cost_us = trial.median("python/take", TENURE, "client_us")
+    trial.bound(cost_us <= 60, f"a blocking take costs Python at most 60 µs ({cost_us:.0f})")
+
+
+def case_embedded(trial):
+    """Takes by 64 threads of C through a follower inside their process."""
+    cluster = trial.enter_context(harness.Cluster(3))
+    trial.warm(Nodes(trial.programs, [node.socket_path for node in cluster.nodes]))
+    node = cluster.followers()[0]
+    node.stop()
+    command = [os.path.join(trial.programs, "bench_embedded"), "64", "1", *node.command(None)[1:]]
+    trial.interleave({"embedded/64": {TENURE: lambda: measure(command, [])}})
 
 
 def case_tls(trial):

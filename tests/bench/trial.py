@@ -6,6 +6,7 @@ import statistics
 import subprocess
 import tempfile
 
+import disturbance
 from api import ApiError
 from bed import Cluster, run_json
 from harness import TestFailure
@@ -14,18 +15,21 @@ from machine import wait_for_quiet
 # What ends one measurement, and need not end the next.
 FAILURES = (SystemExit, TestFailure, ApiError, OSError, subprocess.SubprocessError)
 TENURE, ETCD, REDIS, REPLICATED = "Tenure", "etcd", "Redis", "Redis WAIT"
+WAITAOF = "Redis WAITAOF"
 RELEASE = "release"  # the Tenure that --against names
 
 
 class Trial(contextlib.ExitStack):
     """`figures` is {row: {system: [{name: number} or None, for each round]}}. `builds` has the
-    folder of the programs of TENURE, and of RELEASE if there is one."""
+    folder of the programs of TENURE, and of RELEASE if there is one. Of an interleaved row,
+    `rounds` has (played, disturbed), and `played` also the rounds that were left out."""
 
     def __init__(self, builds, folder, count, is_short):
         super().__init__()
         self.builds, self.programs = builds, builds[TENURE]
         self.folder, self.count, self.is_short = folder, count, is_short
         self.figures, self.failures, self.missed = {}, [], []
+        self.rounds, self.played = {}, {}
 
     def start(self, kind, *options, build=TENURE, **keywords):
         """Starts a system, which runs until the case ends."""
@@ -62,7 +66,7 @@ class Trial(contextlib.ExitStack):
         figures = None
         wait_for_quiet()
         try:
-            figures = play()
+            figures = disturbance.observe(self.folder, play)
             if figures.get("errors") or figures.get("unexpected"):
                 self.failures.append(f"{row}, {system}: {figures['errors']} errors and "
                                      f"{figures.get('unexpected', 0)} unexpected outcomes")
@@ -72,12 +76,15 @@ class Trial(contextlib.ExitStack):
 
     def interleave(self, rows):
         """Plays {row: {system: function}} round after round, every other one backwards."""
+        self.attempt("sync", "disk", self.sync_baseline)
         for number in range(self.count):
-            if number % 2 == 0:
-                self.attempt("sync", "disk", self.sync_baseline)
             for row, systems in rows.items():
                 for system, play in list(systems.items())[::-1 if number % 2 else 1]:
                     self.attempt(row, system, play)
+        for row in rows:
+            self.played[row] = self.figures[row]
+            self.figures[row], disturbed = disturbance.judge(self.played[row])
+            self.rounds[row] = (self.count, disturbed)
 
     def sync_baseline(self):
         return run_json(os.path.join(self.programs, "bench_sync"), self.folder, "3", "1")

@@ -1,0 +1,178 @@
+"""The rows of the page, and published.json, which has each as it was last measured.
+
+An entry has the row's `cells` by system, how many times Tenure `leads` each peer, the `run` that
+measured it, and its `rounds`: [raw row, played, disturbed]. A run replaces only the rows that it
+has measured, and each of them as a whole, so that no row mixes two runs.
+"""
+import collections
+import json
+import math
+import os
+import statistics
+
+from failover import FAULTS
+from figures import Figures, number
+from sidecars import SIDECARS, START_S
+from trial import ETCD, REDIS, REPLICATED, TENURE, WAITAOF
+
+PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "published.json")
+SYSTEMS = (TENURE, ETCD, REPLICATED, REDIS)
+PLAIN_SET = "Redis SET"
+LEASES = 1_000_000
+
+# `row` and `name` find the figures. `group` and `phrase` make a sentence of a loss. `sources` has
+# the system that fills each column.
+Line = collections.namedtuple("Line", "label row name group phrase sources",
+                              defaults=[dict(zip(SYSTEMS, SYSTEMS))])
+# A row of Tenure alone. `text` makes its cell from the figures.
+Single = collections.namedtuple("Single", "label row text")
+
+
+def cell(values):
+    """The median, and half of its 95 % confidence interval as a share of it. The interval lies
+    between two of the values (sign test); with fewer than nine it is their range."""
+    if not values:
+        return ""
+    values, count = sorted(values), len(values)
+    cut = sum(2 * sum(math.comb(count, below) for below in range(outer + 1)) <= 0.05 * 2**count
+              for outer in range(1, count))
+    median = statistics.median(values)
+    half = (values[-1 - cut] - values[cut]) / 2 / median if median else 0
+    return number(median) + f" ±{half:.0%}" * (half >= 0.005)
+
+
+def single(label, row, name, system=TENURE, text=cell):
+    return Single(label, row, lambda figures: text(figures.values(row, system, name)))
+
+
+def percent(label, row, *systems):
+    return Single(label, row, lambda figures: cell(
+        [100 * ratio for ratio in figures.ratios(row, *systems, "per_s")]))
+
+
+def total(values):
+    return f"{sum(values):,}" if values else ""
+
+
+def ready(figures):
+    if sum(figures.values("sidecars", TENURE, "late")):
+        return f"over {START_S} at least once"
+    return cell(figures.values("sidecars", TENURE, "ready_s"))
+
+
+def lost(figures):
+    return total([count for fault in FAULTS for count in figures.values(fault, TENURE, "lost")])
+
+
+TAKES = Line("Takes per s, 64 connections", "take/64", "per_s", "Writes", "at 64 connections")
+SYNCED = Line("The same with `WAITAOF`", "take/64", "per_s", "Writes", "with `WAITAOF`",
+              {TENURE: TENURE, REPLICATED: WAITAOF})
+# It is in no table, only among the losses.
+SET = Line("Plain SET", "take/64", "per_s", "Writes", "with plain `SET`",
+           {TENURE: TENURE, REDIS: PLAIN_SET})
+APART = Line("Takes per s, 64 connections, nodes 1 ms apart", "apart/64", "per_s", "Writes",
+             "with distant nodes")
+MIXED = Line("Mixed load, 64 connections, p99 in ms", "mixed/64", "p99_ms", "Writes",
+             "in the mixed load's p99")
+READS = Line("Reads per s, 64 connections", "owner/64", "per_s", "Reads", "at 64 connections")
+KILLED = Line("Failover, leader killed, ms", "kill -9", "outage_ms", "Failover", "after a kill")
+CUT = Line("Failover, leader cut off, ms", "cut off", "outage_ms", "Failover", "after a cut")
+MAIN = [
+    TAKES, SYNCED,
+    Line("Takes per s, one connection", "take/1", "per_s", "Writes", "at one connection"),
+    Line("Takes per s, pipelined", "take/pipelined", "per_s", "Writes", "with pipelines"),
+    APART,
+    Line("Takes per s, one connection, nodes 1 ms apart", "apart/1", "per_s", "Writes",
+         "at one connection to distant nodes"),
+    MIXED, READS,
+    Line("Reads per s, one connection", "owner/1", "per_s", "Reads", "at one connection"),
+    Line("Reads per s, pipelined", "owner/pipelined", "per_s", "Reads", "with pipelines"),
+    KILLED, CUT,
+    Line(f"Memory of a node with {LEASES:,} leases, MB", f"memory/{LEASES}", "rss_mb",
+         "Large tables", "in memory"),
+]
+FURTHER = [
+    Line("Python, 8 threads, calls per s", "threads", "per_s", "Python", "with 8 threads"),
+    Line("Python, 32 threads, calls per s", "threads/32", "per_s", "Python", "with 32 threads"),
+    Line("Python, 64 asyncio tasks, calls per s", "asyncio", "per_s", "Python", "with asyncio"),
+    Line("Python, 8 threads, locks per s", "python/lock", "per_s", "Python", "in locks"),
+    Line("Python's processor time per blocking take, µs", "python/take", "client_us", "Python",
+         "in processor time"),
+    Line("Go, 64 goroutines, takes per s", "go/take", "per_s", "Go", "in takes"),
+    Line("Go, 64 goroutines, locks per s", "go/lock", "per_s", "Go", "in locks"),
+    Line("Renewing 10,000 keys by name, ms", "renew", "p50_ms", "Renewals", "for named keys"),
+    Line("Renewing all 10,000 keys of an owner, ms", "renew_all", "p50_ms", "Renewals",
+         "for all keys of an owner"),
+    Line("Handovers of one lock among 64 waiters, per s", "handover/64", "per_s", "Queues",
+         "in handovers"),
+    Line("Failover, leader paused, ms", "SIGSTOP", "outage_ms", "Failover", "after a pause"),
+    Line(f"Restart with {LEASES:,} leases, s", f"restart/{LEASES}", "ready_s", "Large tables",
+         "in a restart"),
+    Line("Servers' processor time per take, µs", "take/64", "cpu_us", "Cost", "in processor time"),
+    Line("Bytes written per take", "take/64", "written", "Cost", "in bytes written"),
+]
+WITH_SIDECARS = [
+    single("Cores that all of them use when idle", "sidecars", "cores"),
+    single("Takes at the voters, % of the rate without sidecars", "sidecars", "beside_percent"),
+    single("Takes spread over all members, % of that rate", "sidecars", "spread_percent"),
+    Single("All sidecars start at once: seconds until all are ready", "sidecars", ready),
+    single("Longest time without a grant meanwhile, ms", "sidecars", "gap_ms"),
+    single("Elections meanwhile, in all rounds", "sidecars", "elections", text=total),
+]
+SIDECARS_HEAD = f"{SIDECARS} sidecars and three voters"
+ALONE = [
+    single("Takes per s, 64 C threads on an embedded follower", "embedded/64", "per_s"),
+    percent("Reads at a follower, one connection, % of the leader's rate", "owner/1",
+            f"{TENURE} follower", TENURE),
+    percent("Takes through the network port, % of the socket's rate", "port/64", "port", "socket"),
+    single(f"Longest wait during snapshots of {LEASES:,} leases, ms", f"wait/{LEASES}", "wait_ms"),
+    single("Peak memory of a node with that table, MB", f"memory/{LEASES}", "peak_mb"),
+    single("Memory of an idle voter, MB", "idle", "rss_mb"),
+    Single("Leases lost in all failovers", "kill -9", lost),
+]
+MACHINE = [
+    single("Disk sync of 4 KiB, three at once, ms", "sync", "p50_ms", "disk"),
+    single("Round trip between distant nodes, ms", "round trip", "p50_ms", "network"),
+]
+ALL = [*MAIN, SET, *FURTHER, *WITH_SIDECARS, *ALONE, *MACHINE]
+
+
+def measured(figures, line):
+    """The `cells` and `leads` of a line."""
+    if isinstance(line, Single):
+        return {TENURE: line.text(figures)}, {}
+    cells = {column: cell(figures.values(line.row, system, line.name))
+             for column, system in line.sources.items()}
+    ratios = {column: figures.ratios(line.row, TENURE, system, line.name)
+              for column, system in line.sources.items() if column != TENURE}
+    return ({column: text for column, text in cells.items() if text},
+            {column: round(statistics.median(each), 4) for column, each in ratios.items() if each})
+
+
+def update(results):
+    """The content of published.json, with the rows of those results."""
+    with open(PATH, encoding="utf-8") as file:
+        published = json.load(file)
+    for name, result in results.items():
+        figures = Figures({name: result})
+        run = "{commit} {etcd} {redis}".format(**result["machine"])
+        for line in ALL:
+            cells, leads = measured(figures, line)
+            if cells.get(TENURE):
+                published["runs"][run] = result["machine"]
+                published["rows"][line.label] = {
+                    "cells": cells, "leads": leads, "run": run,
+                    "rounds": [line.row, *result["rounds"].get(line.row, (0, 0))],
+                    **({"failed": name} if result["failures"] else {})}
+    used = {entry["run"] for entry in published["rows"].values()}
+    published["runs"] = {run: machine for run, machine in published["runs"].items() if run in used}
+    return published
+
+
+def save(published):
+    """One line for each run and row, so that a diff shows what was measured again."""
+    parts = (f' "{part}": {{\n' + ",\n".join(
+        f"  {json.dumps({key: value}, ensure_ascii=False)[1:-1]}" for key, value in entries.items())
+        + "\n }" for part, entries in published.items())
+    with open(PATH, "w", encoding="utf-8") as file:
+        file.write("{\n" + ",\n".join(parts) + "\n}\n")
