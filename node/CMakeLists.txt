@@ -14,9 +14,8 @@ tenure_library(node-os SOURCES
     os/nonlocal_bind.c
     os/process.c
     os/resolver.c
-    os/send_ring.c
     os/wall_clock.c
-    LIBS fsm-base PkgConfig::URING PkgConfig::UV
+    LIBS fsm-base PkgConfig::UV
 )
 tenure_library(node-router SOURCES
     router/barriers.c

@@ -56,7 +56,6 @@ struct conn {
     size_t flying_len; /* bytes of the first output block that libuv is writing */
     uint64_t sent;     /* total bytes queued by conn_send */
     uint64_t written;  /* total bytes that the kernel has accepted */
-    uint64_t reported; /* the position that on_written was last given */
     bool reading;      /* true after conn_read, until conn_pause or the end of input */
     /* True if reading is suspended because the pool's budget for buffered input is used up. */
     bool starved;
@@ -78,8 +77,7 @@ static void start_reading(struct conn *conn);
 static void stop_reading(struct conn *conn);
 static void look_for_hangup(struct conn_pool *pool);
 static void end(struct conn *conn, enum status status);
-static bool may_write(const struct conn *conn);
-static void write_output(struct conn *conn);
+static void write_output(struct conn *conn, uint64_t reported);
 static int try_write(struct conn *conn);
 static void consume_output(struct conn *conn, size_t len);
 static struct block *block_take(struct conn_pool *pool);
@@ -233,40 +231,8 @@ bool conn_writing(const struct conn *conn)
 
 void conn_flush(struct conn *conn)
 {
-    if (may_write(conn)) {
-        write_output(conn);
-    }
-}
-
-/* Output of several blocks is left to conn_flush, which needs only one call for all of them. */
-void conn_batch_add(struct conn_batch *batch, struct conn *conn)
-{
-    if (!may_write(conn) || conn->first == NULL || conn->first != conn->last) {
-        return;
-    }
-    batch->conns[batch->count++] = conn;
-    if (batch->count == SEND_RING_COUNT_MAX) {
-        conn_batch_write(batch);
-    }
-}
-
-void conn_batch_write(struct conn_batch *batch)
-{
-    unsigned count = batch->count;
-    batch->count = 0;
-    if (count < 2) {
-        return; /* the ring would save no system call */
-    }
-    struct send_ring_write writes[SEND_RING_COUNT_MAX];
-    for (unsigned i = 0; i < count; i++) {
-        const struct conn *conn = batch->conns[i];
-        const struct block *block = conn->first;
-        CHECK(may_write(conn) && uv_fileno(&conn->uv.handle, &writes[i].fd) == 0);
-        writes[i].bytes = slice_from(block->bytes + block->from, block->len - block->from);
-    }
-    send_ring_send(loop_send_ring(batch->conns[0]->pool->loop), writes, count);
-    for (unsigned i = 0; i < count; i++) {
-        consume_output(batch->conns[i], writes[i].sent_len);
+    if (!conn->writing && !conn->closing && !conn->ended) {
+        write_output(conn, conn->written);
     }
 }
 
@@ -447,18 +413,14 @@ static void on_write(uv_write_t *write, int st)
         end(conn, STATUS_IO);
         return;
     }
+    uint64_t reported = conn->written;
     consume_output(conn, conn->flying_len);
-    write_output(conn);
-}
-
-static bool may_write(const struct conn *conn)
-{
-    return !conn->writing && !conn->closing && !conn->ended;
+    write_output(conn, reported);
 }
 
 /* Writes until the kernel accepts no more, then hands the rest of one block to libuv, which waits
- * for room. Calls on_written if the stream has advanced since its last call. */
-static void write_output(struct conn *conn)
+ * for room. Calls on_written if the stream has advanced beyond position `reported`. */
+static void write_output(struct conn *conn, uint64_t reported)
 {
     int error = 0;
     while (error == 0 && conn->first != NULL) {
@@ -472,8 +434,7 @@ static void write_output(struct conn *conn)
         error = uv_write(&conn->write, &conn->uv.stream, &rest, 1, on_write);
         conn->writing = error == 0;
     }
-    if (conn->written > conn->reported && conn->callbacks.on_written != NULL) {
-        conn->reported = conn->written;
+    if (conn->written > reported && conn->callbacks.on_written != NULL) {
         conn->callbacks.on_written(conn->ctx, conn->written);
     }
     if (error != 0) {

@@ -26,7 +26,6 @@
 #include "fsm/base/slice.h"
 #include "fsm/base/status.h"
 #include "node/os/loop.h"
-#include "node/os/send_ring.h"
 
 #define CONN_READ_LEN  65536u
 #define CONN_SMALL_LEN 4096u
@@ -130,22 +129,6 @@ uint64_t conn_written_position(const struct conn *conn);
 bool conn_writing(const struct conn *conn);
 
 void conn_flush(struct conn *conn);
-
-/* Connections of one loop whose output is written with one system call. Start with a zeroed batch,
- * add each connection at most once, and call conn_batch_write before anything else uses them.
- *
- * A batch only writes ahead of conn_flush, and calls no callback. The owner must still call
- * conn_flush, which writes what is left, calls on_written and finds a broken socket. */
-struct conn_batch {
-    struct conn *conns[SEND_RING_COUNT_MAX];
-    unsigned count;
-};
-
-/* Adds a connection, unless it has nothing that a batch can write. A full batch is written. */
-void conn_batch_add(struct conn_batch *batch, struct conn *conn);
-
-/* Writes what the kernel accepts at once, which may be nothing, and empties the batch. */
-void conn_batch_write(struct conn_batch *batch);
 
 /* Closes the connection and discards unwritten output; on_closed follows later. Repeated calls
  * before that do nothing. */

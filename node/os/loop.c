@@ -24,7 +24,6 @@
 #include "fsm/base/heap.h"
 #include "fsm/base/list.h"
 #include "fsm/base/units.h"
-#include "node/os/send_ring.h"
 
 /* The longest that the event loop sleeps, unless loop_rest(true) allows LOOP_REST_NS. A node of an
  * active cluster is woken more often than this anyway. */
@@ -68,7 +67,6 @@ struct loop {
     bool again;
     bool rests;
     struct loop_clock *clock;
-    struct send_ring *send_ring;
     struct heap timers;
     uint64_t round;    /* number of the current pass over the due timers */
     uint64_t round_ns; /* when the current pass over the due timers began */
@@ -114,7 +112,6 @@ enum status loop_create(struct loop **out_loop)
         return STATUS_IO;
     }
     heap_init(&loop->timers, timer_before);
-    loop->send_ring = send_ring_create();
 
     CHECK(uv_prepare_init(&loop->uv, &loop->prepare) == 0);
     CHECK(uv_check_init(&loop->uv, &loop->check) == 0);
@@ -134,7 +131,6 @@ void loop_destroy(struct loop *loop)
     CHECK(heap_min(&loop->timers) == NULL);
     CHECK(uv_loop_close(&loop->uv) == 0);
     heap_deinit(&loop->timers);
-    send_ring_destroy(loop->send_ring);
     free(loop->clock);
     free(loop);
 }
@@ -142,11 +138,6 @@ void loop_destroy(struct loop *loop)
 struct uv_loop_s *loop_uv(struct loop *loop)
 {
     return &loop->uv;
-}
-
-struct send_ring *loop_send_ring(struct loop *loop)
-{
-    return loop->send_ring;
 }
 
 uint64_t loop_now_ns(const struct loop *loop)

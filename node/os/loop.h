@@ -17,7 +17,6 @@
 struct uv_loop_s;
 struct loop;
 struct loop_timer;
-struct send_ring;
 
 NODISCARD enum status loop_create(struct loop **out_loop);
 
@@ -25,9 +24,6 @@ NODISCARD enum status loop_create(struct loop **out_loop);
 void loop_destroy(struct loop *loop);
 
 struct uv_loop_s *loop_uv(struct loop *loop);
-
-/* Returns the ring (send_ring.h) that all connections of this loop share. The loop owns it. */
-struct send_ring *loop_send_ring(struct loop *loop);
 
 /* Returns the cached time, as read at this wake-up or by the last loop_refresh_ns. The timers and
  * end-of-iteration callbacks of one loop iteration see the same value. */

@@ -543,15 +543,11 @@ TRAP int io_uring_queue_init(unsigned entries, struct io_uring *ring, unsigned f
     return NEXT(io_uring_queue_init)(entries, ring, flags);
 }
 
-/* One write of one vector to the log, or replies to several sockets (send_ring.c). */
+/* One write of one vector. */
 TRAP int io_uring_submit(struct io_uring *ring)
 {
     const struct io_uring_sqe *entry =
         &ring->sq.sqes[(ring->sq.sqe_tail - 1) & *ring->sq.kring_mask];
-    if (entry->opcode == IORING_OP_SEND) {
-        say(entry->fd);
-        return NEXT(io_uring_submit)(ring);
-    }
     const struct iovec *bytes = (const struct iovec *)(uintptr_t)entry->addr;
     int outcome = choose(CALL_LOG);
     if (outcome == OUTCOME_LOSE) {

@@ -37,7 +37,6 @@ _Static_assert(MESSAGE_LEN_MAX < API_RETAINED_LEN_MAX, "every message fits when 
 
 static void on_listening(void *ctx);
 static bool on_open(void *ctx, struct port_client *client);
-static void write_together(struct api *api);
 static void seal_replies(struct api_conn *conn);
 static size_t output_len_of(const struct port *port);
 static struct api_conn *most_unread(struct port *port, struct api_conn *most);
@@ -194,7 +193,6 @@ void api_direct_close(struct api_conn *conn)
 
 void api_flush(struct api *api)
 {
-    write_together(api);
     struct list *link;
     while ((link = list_pop(&api->dirty)) != NULL) {
         struct api_conn *conn = CONTAINER_OF(link, struct api_conn, dirty);
@@ -262,23 +260,6 @@ static bool on_open(void *ctx, struct port_client *client)
     uv_os_fd_t fd;
     return uv_fileno((const uv_handle_t *)conn_stream(client->conn), &fd) == 0 &&
            api_peer_read(fd, api->socket.path, api->overflow_uid, &conn->peer);
-}
-
-/* Writes the replies of this loop turn to all sockets at once, ahead of port_flush(). */
-static void write_together(struct api *api)
-{
-    struct conn_batch batch = {0};
-    struct list *link;
-    struct list *after;
-    LIST_FOR_EACH(link, after, &api->dirty)
-    {
-        struct api_conn *conn = CONTAINER_OF(link, struct api_conn, dirty);
-        if (conn->client.conn != NULL) {
-            seal_replies(conn);
-            conn_batch_add(&batch, conn->client.conn);
-        }
-    }
-    conn_batch_write(&batch);
 }
 
 /* Encrypts the replies of this loop turn together, and notes where they end in the stream. */
@@ -415,8 +396,7 @@ static void give_up_calls(struct api_conn *conn)
     while ((link = list_pop(&conn->replied)) != NULL) {
         struct api_call *call = CONTAINER_OF(link, struct api_call, link);
         forget_call(api, call);
-        bool written = call->end <= conn->client.final_position;
-        api->callbacks.on_written(api->callbacks.ctx, call, written);
+        api->callbacks.on_written(api->callbacks.ctx, call, false);
     }
     while ((link = list_pop(&conn->calls)) != NULL) {
         struct api_call *call = CONTAINER_OF(link, struct api_call, link);

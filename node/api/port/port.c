@@ -254,7 +254,6 @@ void port_client_close(struct port_client *client)
     if (conn_closing(client->conn)) {
         return;
     }
-    client->final_position = conn_written_position(client->conn);
     conn_close(client->conn);
     port->stats.connections--;
     end_login_wait(client);

@@ -45,10 +45,6 @@ struct port_client {
     uint64_t wait_since_ns[PORT_WAIT_NONE];
     uint64_t received_len; /* bytes received so far, counted before decryption */
 
-    /* The position up to which the kernel had accepted the output when the connection began to
-     * close; 0 before. After a conn_batch_write(), on_written may not have reported it yet. */
-    uint64_t final_position;
-
     /* True if further input from the client is discarded. The protocol module may also set this. */
     bool input_ended;
 

@@ -66,7 +66,6 @@ static void on_job_done(struct lua_job *job, const struct lua_message *answer);
 static void on_refusal(struct resp_caller *session_caller);
 static void on_port_closed(void *ctx);
 static void bound_input(struct client *client);
-static void write_together(struct resp_clients *clients);
 static void flush_client(struct client *client);
 static void write_replies(struct client *client);
 static void on_written(struct port_client *base, uint64_t position);
@@ -125,7 +124,6 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
 
 void resp_clients_flush(struct resp_clients *clients)
 {
-    write_together(clients);
     for (struct list *link; (link = list_pop(&clients->dirty)) != NULL;) {
         flush_client(CONTAINER_OF(link, struct client, dirty_link));
     }
@@ -453,29 +451,6 @@ static void bound_input(struct client *client)
     }
 }
 
-/* Writes the short replies of this loop turn to all sockets at once, ahead of flush_client(). A
- * connection's last replies are left to that function, which ends TLS after them. */
-static void write_together(struct resp_clients *clients)
-{
-    struct conn_batch batch = {0};
-    struct list *link;
-    struct list *after;
-    LIST_FOR_EACH(link, after, &clients->dirty)
-    {
-        struct client *client = CONTAINER_OF(link, struct client, dirty_link);
-        struct port_client *base = &client->base;
-        struct slice replies = buf_slice(&client->session.caller.writer.bytes);
-        if (client->next != RESP_NEXT_END && !base->input_ended && !base->broken &&
-            replies.len <= CONN_SMALL_LEN && conn_output_len(base->conn) == 0) {
-            port_queue(base, replies);
-            resp_session_clear_output(&client->session);
-            port_seal(base);
-            conn_batch_add(&batch, base->conn);
-        }
-    }
-    conn_batch_write(&batch);
-}
-
 /* Writes the client's replies, and closes the connection if it has finished. A session that was
  * paused for a full output buffer or for its key's turn resumes here; its next request is
  * dispatched in the next loop turn. */
@@ -484,9 +459,6 @@ static void flush_client(struct client *client)
     struct resp_clients *clients = client->clients;
     if (client->next == RESP_NEXT_READ && client->base.input_ended) {
         client->next = RESP_NEXT_END;
-    }
-    if (conn_output_len(client->base.conn) > 0) {
-        port_flush(&client->base); /* what write_together() has left */
     }
     if (client->base.broken || conn_output_len(client->base.conn) == 0) {
         write_replies(client);

@@ -72,10 +72,6 @@ static void on_written(void *ctx, struct api_call *api_call, bool wholly)
     struct api_bed *bed = ctx;
     bed->written += wholly ? 1 : 0;
     bed->unwritten += wholly ? 0 : 1;
-    if (bed->refuse_on_written != NULL) {
-        api_conn_refuse(bed->refuse_on_written);
-        bed->refuse_on_written = NULL;
-    }
     give_up(bed, CONTAINER_OF(api_call, struct bed_call, api));
 }
 

@@ -24,8 +24,6 @@ struct api_bed {
     bool refuse;      /* end the connection of the next message */
     size_t reply_len; /* answer with so many bytes instead of the message */
     size_t keep_len;  /* say that so many bytes are kept for each call */
-    /* end this connection when the next reply is reported as written */
-    struct api_conn *refuse_on_written;
     struct list held;
     unsigned held_count;
     unsigned messages;
