@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Callable, Collection, Iterable
 from tenure._internal.keeper.full_client import FullClient
 from tenure._internal.keeper.shutdown import Stop
 from tenure._internal.protocol import rules
-from tenure._internal.rpc.blocking import blocking, blocking_iterator
+from tenure._internal.rpc.blocking import blocking, blocking_iterator, blocking_write
 from tenure._internal.rpc.client import SOCKET_DEFAULT, BaseClient, Keys
 from tenure._internal.rpc.lock_owners import LockOwners
 from tenure._internal.rpc.process import GeneratedOwner
@@ -211,12 +211,12 @@ class Client:
 
     leases = blocking_iterator(BaseClient.leases)
     close = blocking(BaseClient.close)
-    take = blocking(BaseClient.take)
-    claim = blocking(BaseClient.claim)
+    take = blocking_write(BaseClient.take)
+    claim = blocking_write(BaseClient.claim)
     acquire = blocking(QueueClient.acquire)
     withdraw = blocking(QueueClient.withdraw)
-    renew = blocking(BaseClient.renew)
-    heartbeat = blocking(BaseClient.heartbeat)
+    renew = blocking_write(BaseClient.renew)
+    heartbeat = blocking_write(BaseClient.heartbeat)
     release = blocking(BaseClient.release)
     claim_many = blocking(BaseClient.claim_many)
     renew_many = blocking(BaseClient.renew_many)
