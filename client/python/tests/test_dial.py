@@ -1,6 +1,7 @@
 """When the search for a node begins which attempt, in virtual time. The attempts are scripted;
 tests/holders has real balancers."""
 
+import contextlib
 import socket
 
 import pytest
@@ -26,8 +27,8 @@ class Network:
         self._world, self._route, self._login_ms = world, route, login_ms
 
     async def dial(self, deadline_ms=5000, needs_leader=False):
-        dial = Dial(self.nodes, self._attempt)
-        return await dial.run(TASKS, now_ns() + deadline_ms * 10**6, needs_leader)
+        with contextlib.closing(Dial(self.nodes, self._attempt)) as dial:
+            return await dial.run(TASKS, now_ns() + deadline_ms * 10**6, needs_leader)
 
     def _attempt(self, address):
         name = self._route(address.host.port)
@@ -95,6 +96,16 @@ async def test_a_call_keeps_half_of_its_time_for_a_node_without_a_leader(world):
     network = Network(world, [1], lambda _: "leaderless")
     await network.dial(deadline_ms=100)
     assert network.open == ["leaderless"] and 50 <= world.ms <= 50 + LOOK_MS
+
+
+async def test_a_client_that_knows_a_good_node_does_not_settle_for_the_bad_one(world):
+    def route(_):
+        return "leaderless" if 0 < len(network.begun) < 10 else "good"
+
+    network = Network(world, [1], route)
+    await network.dial()
+    await network.dial(deadline_ms=300)
+    assert network.open == ["good"] * 2 and 200 <= world.ms <= 200 + 2 * LOOK_MS
 
 
 @pytest.mark.parametrize("login_ms", [2250, 9000])

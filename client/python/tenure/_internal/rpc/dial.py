@@ -48,7 +48,7 @@ class _Pending:
 
 
 class Dial:
-    """``run`` it once. ``begun`` has the address of each attempt that it has made."""
+    """``run`` it once, then ``close`` it. ``begun`` has the address of each attempt that it has made."""
 
     def __init__(self, nodes: Nodes, begin: Callable[[Address], Attempt]) -> None:
         self.begun: list[Address] = []
@@ -63,13 +63,18 @@ class Dial:
         self, runtime: Runtime, deadline_ns: int, needs_leader: bool
     ) -> Login | TenureError:
         """A node that has a leader. Unless the caller ``needs_leader`` the chosen node will do
-        too, and any other once the search has failed or half of the caller's time has passed."""
+        too, and any other once the search has failed. While no node is known to have a leader,
+        the search takes only half of the caller's time."""
         began_ns = now_ns()
         end_ns = min(deadline_ns, began_ns + SEARCH_NS)
         try:
-            while now_ns() < ((began_ns + end_ns) // 2 if self._leaderless else end_ns):
-                if (found := self._step(None if needs_leader else self._nodes.chosen)) is not None:
+            while now_ns() < end_ns:
+                chosen = self._nodes.chosen
+                if (found := self._step(None if needs_leader else chosen)) is not None:
                     return found
+                if self._leaderless and (chosen is None or chosen.leaderless_ns):
+                    if now_ns() >= (began_ns + end_ns) // 2:
+                        break
                 count = len(self.begun)
                 if not self._dial_more(any([host.refresh() for host in self._nodes.hosts])):
                     break
@@ -89,8 +94,11 @@ class Dial:
         finally:
             while self._pending:
                 self._pending.popitem()[0].close()
-            while self._leaderless:
-                self._leaderless.popitem()[1][0].close()
+
+    def close(self) -> None:
+        """Closes the connections to nodes without a leader."""
+        while self._leaderless:
+            self._leaderless.popitem()[1][0].close()
 
     def _dial_more(self, is_looking_up: bool) -> bool:
         """Begins the attempts that are due. Returns False if there is nothing left to wait for."""

@@ -78,7 +78,8 @@ class Remote:
         """Connects to the chosen node, else to the first one with a leader, else to any."""
         if isinstance(dial := self._new_dial(runtime), TenureError):
             return dial
-        made = await dial.run(runtime, deadline_ns, needs_leader=False)
+        with contextlib.closing(dial):
+            made = await dial.run(runtime, deadline_ns, needs_leader=False)
         return made if isinstance(made, TenureError) else made[0]
 
     def search(self, runtime: Runtime, leaderless: Node) -> None:
@@ -86,19 +87,21 @@ class Remote:
         the requests at that node are better off there, and the searches become rarer."""
 
         async def run() -> None:
-            pause_ns = _LOOK_NS
-            try:
-                if isinstance(dial := self._new_dial(runtime), TenureError):
-                    return
+            if isinstance(dial := self._new_dial(runtime), TenureError):
+                return
+            with contextlib.closing(dial):
                 made = await dial.run(runtime, NEVER_NS, needs_leader=True)
                 if isinstance(made, TenureError):
                     pause_ns = min(len(dial.begun) * _PAUSE_NS_PER_ATTEMPT, now_ns() - since_ns)
+                    self._next_search_ns = now_ns() + pause_ns
                     return
                 made[0].close()
+                self._next_search_ns = now_ns() + _LOOK_NS
                 if made[1] is not leaderless:
                     self.nodes.leave(leaderless)
-            finally:
-                self._next_search_ns = now_ns() + max(pause_ns, _LOOK_NS)
+                    # While the search's connections are open, ``leastconn`` sends the calls that
+                    # now reconnect to other nodes.
+                    await runtime.sleep_until(now_ns() + SILENCE_NS)
 
         if now_ns() >= self._next_search_ns:
             self._next_search_ns, since_ns = now_ns() + SEARCH_NS, leaderless.leaderless_ns
