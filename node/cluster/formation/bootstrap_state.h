@@ -9,7 +9,7 @@
  * A bootstrap record names a cluster and its N initial voters by id. A node accepts a record by
  * storing it. That commits the node to nothing: it accepts a new record if one of the N was emptied
  * and so has a new id. A node starts by running Raft with those voters. That is permanent, and a
- * member never accepts a record again. docs/design.md, "Bootstrap", explains why at most one
+ * member never accepts a record again. README.md in this directory explains why at most one
  * cluster ever grants a lease.
  *
  * The caller asks in rounds and acts only between rounds, so every report is newer than the last
