@@ -48,7 +48,7 @@ class _Pending:
 
 
 class Dial:
-    """``run`` it once, then ``close`` it. ``begun`` has the address of each attempt that it has made."""
+    """``run`` it once, then ``close`` it. ``begun`` has the address of each attempt."""
 
     def __init__(self, nodes: Nodes, begin: Callable[[Address], Attempt]) -> None:
         self.begun: list[Address] = []

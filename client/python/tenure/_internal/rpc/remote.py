@@ -101,7 +101,7 @@ class Remote:
                     self.nodes.leave(leaderless)
                     # While the search's connections are open, ``leastconn`` sends the calls that
                     # now reconnect to other nodes.
-                    await runtime.sleep_until(now_ns() + SILENCE_NS)
+                    await runtime.sleep_until(now_ns() + SEARCH_NS)
 
         if now_ns() >= self._next_search_ns:
             self._next_search_ns, since_ns = now_ns() + SEARCH_NS, leaderless.leaderless_ns
