@@ -27,7 +27,8 @@
  * With -p a connection pipelines: it sends DEPTH requests in one write, and the next ones when all
  * are answered. That is for take, set and owner, and not for a network port. With -w each write to
  * Redis, or each pipeline of them, has WAIT 1 0 behind it and lasts until that is answered. With -a
- * it is WAITAOF 1 1 0. */
+ * WAITAOF 1 1 0 follows that WAIT. Alone it would stall for a second: it asks the replicas once,
+ * they answer before they have synced, and they report again only each second. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -120,7 +121,7 @@ struct load {
     unsigned connection_count;
     uint64_t period_ns; /* 0: the next request leaves when the last one is answered */
     unsigned depth; /* requests in one write */
-    const char *wait_command; /* follows each write to Redis, unless it is NULL */
+    unsigned wait_count; /* of the commands behind each write to Redis: WAIT, and then WAITAOF */
     struct connection *connections;
     struct key_item *all; /* KEYS_COUNT items, of one owner in renew */
     char (*key_text)[KEY_TEXT_LEN + 1];
@@ -247,7 +248,7 @@ static bool options_parse(struct load *load, int argc, char **argv)
         if (option == 'p') {
             load->depth = (unsigned)strtoul(optarg, NULL, 10);
         } else if (option == 'w' || option == 'a') {
-            load->wait_command = option == 'w' ? REDIS_WAIT : REDIS_WAITAOF;
+            load->wait_count = option == 'w' ? 1 : 2;
         } else {
             return false;
         }
@@ -344,7 +345,7 @@ static void connections_open(struct load *load, char *sockets)
             errno = EINVAL;
             fail("Redis has no renew_all");
         }
-        if (!connection->speaks_redis && load->wait_command != NULL) {
+        if (!connection->speaks_redis && load->wait_count > 0) {
             errno = EINVAL;
             fail("-w and -a are for Redis");
         }
@@ -683,7 +684,7 @@ static size_t consume_redis(struct load *load, struct connection *connection, st
     bool is_zero = slice_equal(reply, slice_text(":0\r\n"));
     if (reply.base[0] == '-') {
         load->errors++;
-    } else if (connection->reply_count == connection->sent_count) {
+    } else if (connection->reply_count >= connection->sent_count) {
         /* Both commands count the copies that have the write. */
         load->outcomes_bad += memchr(reply.base, '0', reply.len) != NULL ? 1 : 0;
     } else if (!slice_equal(reply, slice_text(connection->expected)) &&
@@ -731,8 +732,9 @@ static void encode_request(struct load *load, struct connection *connection,
 /* Sends the `count` requests that have been encoded. */
 static void send_requests(struct load *load, struct connection *connection, unsigned count)
 {
-    if (load->wait_command != NULL) {
-        buf_append(&load->out, load->wait_command, strlen(load->wait_command));
+    if (load->wait_count > 0) {
+        const char *waits = load->wait_count == 1 ? REDIS_WAIT : REDIS_WAIT REDIS_WAITAOF;
+        buf_append(&load->out, waits, strlen(waits));
     }
     connection->sent_count = count;
     connection->reply_count = 0;
@@ -786,7 +788,7 @@ static bool receive_replies(struct load *load, struct connection *connection)
         connection->reply_count++;
     }
     buf_consume(&connection->in, at);
-    if (connection->reply_count < connection->sent_count + (load->wait_command != NULL ? 1 : 0)) {
+    if (connection->reply_count < connection->sent_count + load->wait_count) {
         return false;
     }
     for (unsigned i = 0; i < connection->sent_count; i++) {
