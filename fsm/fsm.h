@@ -72,7 +72,8 @@ const struct invites *fsm_invites(const struct fsm *fsm);
 /* Returns the access policy (policy.h). Valid until the next fsm_apply. */
 const struct policy *fsm_policy(const struct fsm *fsm);
 
-/* Removes all access tokens. Only for a state that no other replica has, as during a restore. */
+/* Removes all access tokens. Only for a state that no other replica has, as during a restore.
+ * No CHECK: a state machine knows of no other. */
 void fsm_drop_access_tokens(struct fsm *fsm);
 
 /* Returns the oldest format version that can hold this state. A release that does not know that
@@ -94,8 +95,8 @@ uint64_t fsm_next_due_ms(const struct fsm *fsm);
 uint64_t fsm_digest(const struct fsm *fsm);
 
 /* --- Reads. `now_ms` is the cluster time of the read: the leader's clock, which is at least the
- * state machine's. A lease whose expiry is less than `now_ms` counts as absent. The slices in a
- * view are valid until the next fsm_apply. */
+ * state machine's. No CHECK: the time may come from a peer. A lease whose expiry is less than
+ * `now_ms` counts as absent. The slices in a view are valid until the next fsm_apply. */
 
 /* Returns true, and fills in *out_view, if the key has a live lease at `now_ms`. */
 bool fsm_query_owner(const struct fsm *fsm, struct slice ns, struct slice key, uint64_t now_ms,

@@ -4,6 +4,7 @@
 #ifndef FSM_BASE_BYTE_CURSOR_H_
 #define FSM_BASE_BYTE_CURSOR_H_
 
+#include "fsm/base/check.h"
 #include "fsm/base/slice.h"
 
 struct byte_cursor {
@@ -29,6 +30,7 @@ static inline struct slice cursor_bytes(struct byte_cursor *cursor, size_t len)
 /* Returns the next `len` bytes, at most 8, as a little-endian number. */
 static inline uint64_t cursor_number(struct byte_cursor *cursor, size_t len)
 {
+    CHECK(len <= sizeof(uint64_t));
     struct slice bytes = cursor_bytes(cursor, len);
     uint64_t value = 0;
     for (size_t i = 0; i < bytes.len; i++) {

@@ -2,7 +2,12 @@
  *
  * It stays on in release builds: a replica that continues with a broken invariant grants leases
  * that cannot be trusted, while a crash only takes down one node. Never use it on input from a
- * client, a peer or a disk; report bad input with an enum status. */
+ * client, a peer or a disk; report bad input with an enum status.
+ *
+ * In fsm/ and raft/, a precondition that a header states has a CHECK, in the function or in one
+ * that it calls, unless the comment says "No CHECK" and why. Three kinds never have one, because a
+ * callee cannot see them: how long borrowed memory lives and stays unchanged, how much room is
+ * behind a bare pointer, and a call that must follow later. */
 #ifndef FSM_BASE_CHECK_H_
 #define FSM_BASE_CHECK_H_
 

@@ -1,6 +1,6 @@
 /* Intrusive binary min-heap: each element carries its index, so that it can be moved or removed in
  * O(log n) without a search. Ties are broken by the caller's order, which must be total where the
- * result has to be the same on every machine. */
+ * result has to be the same on every machine. No CHECK: that is a property of all pairs. */
 #ifndef FSM_BASE_HEAP_H_
 #define FSM_BASE_HEAP_H_
 

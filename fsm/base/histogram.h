@@ -5,6 +5,8 @@
 
 #include <stdint.h>
 
+#include "fsm/base/check.h"
+
 #define HISTOGRAM_BUCKETS 17u
 
 struct histogram {
@@ -21,6 +23,7 @@ static inline uint64_t histogram_bound_ns(unsigned idx)
         10000000,   25000000,   50000000,   100000000,   250000000,  500000000,
         1000000000, 2500000000, 5000000000, 10000000000, UINT64_MAX,
     };
+    CHECK(idx < HISTOGRAM_BUCKETS);
     return bounds_ns[idx];
 }
 

@@ -38,7 +38,8 @@ struct mp_scanner {
 void mp_scanner_init(struct mp_scanner *scanner, const struct mp_scan_limits *limits);
 
 /* Continues the scan. `bytes` holds all of the object received so far, from its first byte, and
- * must not be shorter than in the last call. After WHOLE or REFUSED, call mp_scanner_init again. */
+ * must not be shorter than in the last call. After WHOLE or REFUSED, call mp_scanner_init again.
+ * No CHECK: the scan never reads beyond `bytes`, whatever its state. */
 enum mp_scan_verdict mp_scanner_look(struct mp_scanner *scanner, struct slice bytes,
                                      size_t *out_len);
 

@@ -25,7 +25,7 @@ void violation_set_u64(struct violation *violation, const char *field, uint64_t 
                        const char *rule);
 
 /* Fills in a violation with a description in place of the value, such as "a float" or "missing".
- * `what` must be printable ASCII. */
+ * `what` is escaped like any value. */
 void violation_set_text(struct violation *violation, const char *field, const char *what,
                         const char *rule);
 

@@ -37,7 +37,8 @@ NODISCARD enum status command_decode(struct command_decoder *decoder, struct sli
 /* Returns the oldest entry format version that can hold this encoded command. */
 uint32_t command_format(struct slice command);
 
-/* The already encoded commands from which entry_encode() builds a log entry. */
+/* The already encoded commands from which entry_encode() builds a log entry. No CHECK that `format`
+ * and `command_count` describe them: that would decode every command. */
 struct entry_body {
     uint32_t format; /* the largest command_format() of its commands; FORMAT_FIRST without any */
     uint32_t command_count;

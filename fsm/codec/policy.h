@@ -89,7 +89,8 @@ void policy_deinit(struct policy *policy);
 NODISCARD enum status policy_load(struct policy *policy, struct slice bytes);
 
 /* Applies a valid change, and stores how many records it changed. The version grows unless that is
- * 0. Returns OK, or LIMIT and changes nothing. */
+ * 0. Returns OK, or LIMIT and changes nothing. No CHECK of the change, since policy_drop_tokens
+ * applies one that no caller may send; the new policy is checked instead. */
 NODISCARD enum status policy_apply(struct policy *policy, const struct policy_change *change,
                                    uint64_t *out_count);
 void policy_drop_tokens(struct policy *policy);

@@ -243,7 +243,8 @@ struct permit {
 };
 
 /* The replicated settings: limits, retention periods and the desired membership. All fields must be
- * uint64_t. They are stored in this order, so add new ones at the end. */
+ * uint64_t. They are stored in this order, so add new ones at the end. No CHECK: C cannot list the
+ * types of fields. */
 struct settings {
     uint64_t leases_max;
     uint64_t leases_per_namespace_max; /* most leases in one namespace; 0: no limit */
