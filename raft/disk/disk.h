@@ -127,7 +127,8 @@ NODISCARD enum status disk_verify(struct disk *disk, const struct fsck_options *
                                   struct disk_state *out_state, struct disk_detail *out_detail);
 
 /* Creates the files that record that this node wrote the log directory raft/, so that a start can
- * refuse another node's log. Call it after disk_verify(), once the node has an identity. May return
+ * refuse another node's log. Call it once the node has an identity, and raft/ is verified or newly
+ * written. No CHECK of the latter: a recovery writes raft/ through another struct disk. May return
  * STATUS_IO. */
 NODISCARD enum status disk_owner_record(struct disk *disk, struct disk_detail *out_detail);
 
@@ -212,7 +213,8 @@ void disk_closing(struct disk *disk);
 /* disk_close() updates the watermark file, unlocks the directory, frees `disk` and then calls `cb`,
  * which may be NULL. `cb` runs on the loop, or at once if the disk was never started. Call it after
  * raft_close() has called back, after raft_init() has failed, or before disk_start(). After a fatal
- * error (guard_fail()) the disk must not be closed; it keeps its lock until the process ends. */
+ * error (guard_fail()) the disk must not be closed; it keeps its lock until the process ends.
+ * No CHECK: the disk sees neither libraft's state nor the guard. */
 typedef void (*disk_close_cb)(void *ctx);
 void disk_close(struct disk *disk, disk_close_cb cb, void *ctx);
 

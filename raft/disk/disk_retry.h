@@ -1,7 +1,8 @@
 /* Work on the data directory that is retried until it succeeds, and why it fails at present.
  *
  * A node survives these failures, so nothing else would tell the operator of them. Each one is
- * logged when it begins or its reason changes, and again when it ends. On the loop thread. */
+ * logged when it begins or its reason changes, and again when it ends. Call it only on the loop
+ * thread. No CHECK: it knows no loop. */
 #ifndef RAFT_DISK_DISK_RETRY_H_
 #define RAFT_DISK_DISK_RETRY_H_
 

@@ -19,7 +19,8 @@
  * Rules for the owner: use one thread. Call libraft and the guard only from outside libraft, never
  * from fsm callbacks, on_send or on_fatal. Pass guard_io() to raft_init(). With a simulated
  * backend, run the callbacks of libraft's completed requests after each event; raft_uv does that
- * itself. Time comes from the backend's raft_io, except in guard_watch(). */
+ * itself. Time comes from the backend's raft_io, except in guard_watch(). No CHECK: the owner and
+ * the backend enter libraft without the guard, so the replica checks its callers. */
 #ifndef RAFT_GUARD_GUARD_H_
 #define RAFT_GUARD_GUARD_H_
 
@@ -233,7 +234,8 @@ void guard_tick(struct guard *guard);
 /* The disk watchdog; call it at every tick. `oldest_write` identifies the oldest unfinished disk
  * write by a number that is never reused, or is 0 if there is none. The guard fails if the same
  * write stays the oldest for disk_stall_ns_max. Only time with regular calls counts, so a paused
- * process is not mistaken for a hung disk. */
+ * process is not mistaken for a hung disk. No CHECK of the numbers: the guard remembers only the
+ * last. */
 void guard_watch(struct guard *guard, uint64_t now_ns, uint64_t oldest_write);
 
 /* Returns how many entries libraft has appended that are not on disk yet. */

@@ -35,12 +35,13 @@ struct cluster_clock {
 };
 
 /* Starts a new leader's cluster clock at `applied_ms`, the time in the last applied entry; `now_ns`
- * is the local clock. Call it only once all entries of earlier terms are applied. */
+ * is the local clock. Call it only once all entries of earlier terms are applied. No CHECK: the
+ * clock does not see the log. */
 void cluster_clock_start(struct cluster_clock *clock, uint64_t applied_ms, uint64_t now_ns);
 
 /* Returns the cluster time, in milliseconds, to write into a log entry that is submitted at the
  * local time `now_ns`. Read `now_ns` after the entry's last command was received, and add no
- * command to the entry afterwards. */
+ * command to the entry afterwards. No CHECK: the clock sees no command. */
 uint64_t cluster_clock_stamp(struct cluster_clock *clock, uint64_t now_ns);
 
 /* Records at local time `now_ns` that an entry which carries the cluster time `stamp_ms` is

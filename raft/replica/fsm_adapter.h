@@ -91,7 +91,7 @@ const char *fsm_adapter_prepare_restore(struct fsm_adapter *adapter,
 void fsm_adapter_cancel_restore(struct fsm_adapter *adapter);
 
 /* Frees the table and all else that the adapter owns. Libraft must be closed, or never have been
- * started. */
+ * started. No CHECK: libraft does not record that. */
 void fsm_adapter_deinit(struct fsm_adapter *adapter);
 
 #endif

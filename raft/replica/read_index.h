@@ -109,7 +109,7 @@ bool read_index_wants_round(const struct read_index *reads);
 
 /* Begins a round in which the voters confirm this node's leadership, for all waiting reads.
  * `voters` lists the configuration's voters except the leader, which counts towards the majority
- * without being asked. */
+ * without being asked. No CHECK: the module does not know the leader's id. */
 void read_index_begin(struct read_index *reads, const struct read_round *round,
                       const uint64_t *voters, unsigned voter_count);
 

@@ -167,13 +167,13 @@ struct replica_callbacks {
 
     /* Called after a command entry was applied, with what it changed. `changes` is NULL after a
      * snapshot was installed, when anything may have changed. The callback may call the replica
-     * only to get views and to read the table. It is not called for entries applied inside
-     * replica_open(). */
+     * only to get views and to read the table. Only the calls that enter libraft CHECK that. It is
+     * not called for entries applied inside replica_open(). */
     void (*on_applied)(void *ctx, uint64_t index, const struct changes *changes);
 
     /* Called once when the node must stop because its disk or its state can no longer be trusted.
      * It may be called from inside libraft, so it may end the process or record the failure, but
-     * must not call the replica. */
+     * must not call the replica. No CHECK: a trap would hide the reason for the failure. */
     void (*on_fatal)(void *ctx, enum status status, const char *detail);
 
     /* Logs one line for the operator. `level` is 0 for an error, 1 for a warning, 2 for information
@@ -195,7 +195,7 @@ struct replica_backend_files {
 struct replica_config {
     /* Where the replica stores its log. Production sets `dir` and `loop`; a simulation sets
      * `backend` (borrowed) instead. With neither, the replica is a spare that stores nothing and
-     * must not be given any message. */
+     * must not be given any message. No CHECK: messages come from peers. */
     const char *dir;
     struct uv_loop_s *loop;
     struct raft_io *backend;
@@ -237,7 +237,7 @@ struct replica_config {
      * 0 for the default, 64 MiB. */
     uint64_t reserve_len;
     /* True if this is the only replica in the process. The log in memory then uses its own
-     * allocator (raft/wrap/log_memory.h). */
+     * allocator (raft/wrap/log_memory.h). No CHECK: a replica knows of no other. */
     bool owns_process;
 };
 
@@ -383,7 +383,7 @@ void replica_turn(struct replica *replica, uint64_t now_ns);
 uint64_t replica_next_timer_ns(const struct replica *replica);
 
 /* Handles one message that the peer's replica passed to its `send` callback. The transport must
- * have authenticated `peer_id`. */
+ * have authenticated `peer_id`. No CHECK: the replica sees no certificate. */
 void replica_receive(struct replica *replica, uint64_t peer_id, struct slice bytes,
                      uint64_t now_ns);
 
@@ -420,9 +420,10 @@ struct replica_proposal {
     uint64_t deadline_ns;
 };
 
-/* Proposes one command, which the caller has validated and encoded with command_encode(). The bytes
- * are copied. The call may refuse, without a completion, with NOT_LEADER, NOT_SERVING, QUARANTINED,
- * OVERLOADED, TOO_LARGE (no entry can hold the command) or CLOSING.
+/* Proposes one command, which the caller has validated and encoded with command_encode(). No CHECK
+ * beyond its kind: that would decode it again. The bytes are copied. The call may refuse, without a
+ * completion, with NOT_LEADER, NOT_SERVING, QUARANTINED, OVERLOADED, TOO_LARGE (no entry can hold
+ * the command) or CLOSING.
  *
  * An accepted proposal completes with OK; with DEADLINE, DISK_FULL, NOT_LEADER, QUARANTINED or
  * CLOSING if it was never submitted; or with LEADERSHIP_LOST if it may have been executed. */
@@ -463,8 +464,8 @@ NODISCARD enum status replica_read_start(struct replica *replica, struct replica
 
 /* As replica_read_start(), for a peer's request. `peer_term` is the peer's replica_current_term()
  * from after the request's reads began, or 0 if the request has none. If the leader and that peer
- * are a majority in this term, the read asks no voter (read_index.h). The transport must have
- * authenticated `peer_id`. */
+ * are a majority in this term, the read asks no voter (read_index.h). `peer_id` is as for
+ * replica_receive(). */
 NODISCARD enum status replica_read_start_for(struct replica *replica, struct replica_read *read,
                                              uint64_t peer_id, uint64_t peer_term);
 

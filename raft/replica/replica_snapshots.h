@@ -34,7 +34,8 @@ struct replica_snapshots *replica_snapshots_create(struct replica *replica);
 void replica_snapshots_destroy(struct replica_snapshots *snapshots);
 
 /* Updates libraft's snapshot thresholds, and replaces a damaged or missing snapshot. Call it at the
- * end of each event loop iteration of a running replica. */
+ * end of each event loop iteration of a running replica. No CHECK: the disk may have failed earlier
+ * in that iteration. */
 void replica_snapshots_turn(struct replica_snapshots *snapshots, uint64_t now_ns);
 
 /* Returns true if this snapshot, just read from the disk, is intact and small enough to send. A

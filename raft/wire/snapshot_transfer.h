@@ -59,7 +59,8 @@ struct snapshot_sender {
 void snapshot_sender_init(struct snapshot_sender *sender);
 
 /* Starts to send this InstallSnapshot. The sender takes ownership of its data, which must be from
- * raft_malloc, and copies the rest. CHECKs that no transfer is active. */
+ * raft_malloc, and copies the rest. CHECKs that no transfer is active. No CHECK of the allocator,
+ * which a pointer does not show. */
 void snapshot_sender_start(struct snapshot_sender *sender, uint64_t transfer,
                            const struct raft_install_snapshot *args, uint64_t now_ns);
 void snapshot_sender_stop(struct snapshot_sender *sender);

@@ -22,7 +22,7 @@
 
 /* Makes libraft allocate its log entries from dedicated chunks of memory, apart from malloc's heap,
  * for the rest of the process. Call it before libraft has started a thread. Further calls do
- * nothing. */
+ * nothing. No CHECK: the module sees neither threads nor replicas. */
 void log_memory_enable(void);
 
 /* Gives the kernel back one chunk of the memory for log entries, if one has been empty for
