@@ -23,10 +23,6 @@ add_executable(remote_client remote_client.c)
 target_link_libraries(remote_client PRIVATE tenure-client)
 set_target_properties(remote_client PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
-add_executable(remote_holder remote_holder.c)
-target_link_libraries(remote_holder PRIVATE tenure-client)
-set_target_properties(remote_holder PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
-
 add_executable(kinds_holder kinds_holder.c)
 target_link_libraries(kinds_holder PRIVATE tenure-client)
 set_target_properties(kinds_holder PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

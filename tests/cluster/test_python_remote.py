@@ -4,7 +4,6 @@ import inspect
 import os
 import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -38,81 +37,51 @@ async def until(condition, what):
     return await asyncio.to_thread(wait_until, condition, what, PATIENCE_S, 0.05)
 
 
-class Gateway:
-    """A client with a lock, a keeper's lease, a watch, a waiting claim and a ticket."""
+async def follow_watch(package, url, victim, observer, inflict):
+    """Returns how many seconds the first call after the fault took."""
+    def next_change():
+        return call(watch.__anext__ if package is tenure.aio else watch.__next__)
 
-    def __init__(self, package, url, port, observer):
-        self.package, self.observer = package, observer
-        self.client = starting_at(port, package.Client(url, namespace=observer.namespace))
-
-    async def begin(self):
-        client, self.events = self.client, []
-        self.lease = await call(client.lock("lock", ttl_ms=TTL_MS).acquire)
-        self.keeper = self.package.Keeper(client, on_event=self.events.append)
-        check(await call(self.keeper.claim, "kept", ttl_ms=TTL_MS), "the keeper has its lease")
-        self.watch = client.watch(prefix="watched")
-        await self.next_change()
-        self.observer.claim_many(["claimed", "acquired"], ttl_ms=LONG_MS)
-        self.waits = [asyncio.ensure_future(call(verb, key, ttl_ms=TTL_MS, wait_ms=50_000))
-                      for verb, key in ((client.claim, "claimed"), (client.acquire, "acquired"))]
-        self.ticket = await until(self.find_ticket, "a ticket")
-        self.change = asyncio.ensure_future(self.next_change())
-
-    def next_change(self):
-        return call(self.watch.__anext__ if self.package is tenure.aio else self.watch.__next__)
-
-    def find_ticket(self):
-        return [waiter.ticket for waiter in self.observer.describe("acquired").waiters]
-
-    def expiries(self):
-        leases = self.observer.owners(["lock", "kept"])
-        check(all(leases), f"a lease was lost: {leases}")
-        return [(lease.token, lease.position.clock_ms + lease.ms_left) for lease in leases]
-
-    async def survive(self):
-        """Returns how many seconds the first call after the fault took."""
-        began_s = time.monotonic()
-        check(await call(self.client.claim, "new", ttl_ms=TTL_MS, deadline_ms=30_000), "a claim")
-        resumed_s = time.monotonic() - began_s
-        before = await call(self.expiries)
-        await until(lambda: all(new[0] == old[0] and new[1] > old[1] + 1000
-                                for new, old in zip(self.expiries(), before)), "renewals")
-        check(self.find_ticket() == self.ticket, "the waiter keeps its place")
-        self.observer.release_many(["claimed", "acquired"])
-        check(all(await asyncio.gather(*self.waits)), "the waiters get their keys")
-        self.observer.claim("watched", ttl_ms=TTL_MS)
-        change = await self.change
-        if isinstance(change, tenure.ListAgain):
-            self.observer.claim("watched", ttl_ms=TTL_MS)
-            change = await self.next_change()
-        check(change.key == "watched", f"the watch goes on: {change}")
-        check(self.lease.holds() and self.keeper.holds("kept"), "the leases are believed in")
-        check(all(event.kind.value != "LOST" for event in self.events), f"{self.events}")
-        await call(self.lease.release)
-        self.watch.close()
-        await call(self.client.shutdown, self.keeper)
-        return resumed_s
+    client = starting_at(victim.api_port, package.Client(url, namespace=observer.namespace))
+    watch = client.watch(prefix="watched")
+    await next_change()
+    pending = asyncio.ensure_future(next_change())
+    await inflict()
+    began_s = time.monotonic()
+    check(await call(client.claim, "new", ttl_ms=TTL_MS, deadline_ms=30_000), "a claim")
+    resumed_s = time.monotonic() - began_s
+    observer.claim("watched", ttl_ms=TTL_MS)
+    change = await pending
+    if isinstance(change, tenure.ListAgain):
+        observer.claim("watched", ttl_ms=TTL_MS)
+        change = await next_change()
+    check(change.key == "watched", f"the watch goes on: {change}")
+    watch.close()
+    await call(client.close)
+    return resumed_s
 
 
 async def play_round(cluster, url, fault, victim, number):
+    async def inflict():
+        if await both_watch.wait() == 0:
+            faults[fault]()
+        await both_watch.wait()
+
+    faults = {"kill": victim.kill, "freeze": victim.pause, "cut": lambda: cut_off(cluster, victim)}
+    both_watch = asyncio.Barrier(2)
     witness = next(node for node in cluster.nodes if node is not victim)
-    gateways = [
-        Gateway(package, url, victim.api_port, tenure.Client(
-            witness.socket_path, namespace=f"{package.__name__}-{number}", deadline_ms=30_000))
+    watches = [follow_watch(package, url, victim, tenure.Client(
+        witness.socket_path, namespace=f"{package.__name__}-{number}", deadline_ms=30_000), inflict)
         for package in (tenure, tenure.aio)]
-    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(16))
-    await asyncio.gather(*(gateway.begin() for gateway in gateways))
-    {"kill": victim.kill, "freeze": victim.pause, "cut": lambda: cut_off(cluster, victim)}[fault]()
-    survivals = asyncio.gather(*(gateway.survive() for gateway in gateways))
-    return max(await asyncio.wait_for(survivals, PATIENCE_S))
+    return max(await asyncio.wait_for(asyncio.gather(*watches), PATIENCE_S))
 
 
 @pytest.mark.time_bound
 @pytest.mark.rounds(3, long=100)
 @pytest.mark.timeout(180)
 def case_python_failover(rounds):
-    """Both clients keep a lock, a keeper's lease, a watch, a wait and a ticket when their node
-    fails. The faults take turns, and so do a follower and the leader."""
+    """Calls and watches of both clients go on when their node fails; tests/holders has their locks.
+    The faults take turns, and so do a follower and the leader."""
     slowest = dict.fromkeys(RESUMES_S, 0)
     with Cluster(with_proxies=True, with_api=True) as cluster:
         url = cluster.url()

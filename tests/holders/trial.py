@@ -211,6 +211,9 @@ class Trial:
         left_s = sorted(lease["ms_left"] / 1000 for lease in self.bed.ask("list")["leases"]
                         if lease["ttl_ms"] == TTL_S * 1000)
         self.watch(left_s[len(left_s) // 4] - TTL_S * 2 / 3 - 2 * LOOK_S)
+        self.conclude()
+        self.starvation = Starvation()  # a slow start excuses nothing from here on
+        self.look()
         self.fault_s = time.monotonic()
 
     def outlast(self):
