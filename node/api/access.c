@@ -447,7 +447,7 @@ static void check_suspects(struct access *access, uint64_t now_ns)
             continue;
         }
         const char *why = check_need(access, call->caller, call->request->method, &need);
-        dispatch_abandon(access->config.dispatch, call, now_ns);
+        dispatch_refuse(access->config.dispatch, call, now_ns);
         fail_call(call, STATUS_DENIED, why);
     }
 }

@@ -156,6 +156,12 @@ void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uin
     }
 }
 
+void dispatch_refuse(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns)
+{
+    view_advance(dispatch->view, now_ns);
+    router_refuse(dispatch->router, take_request(call), view_now_ns(dispatch->view));
+}
+
 bool dispatch_is_undone(const struct dispatch_call *call)
 {
     return call->internal != NULL && router_is_undone(call->internal);

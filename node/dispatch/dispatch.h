@@ -65,6 +65,10 @@ void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, b
  * before. */
 void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns);
 
+/* Cancels a call that dispatch_is_undone(), for a caller that answers it with an error. The ticket
+ * of an acquire with `stay` remains, so that its client can go on with a new access token. */
+void dispatch_refuse(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns);
+
 /* Returns true if the call is unanswered, and abandoning it now leaves nothing done. */
 bool dispatch_is_undone(const struct dispatch_call *call);
 

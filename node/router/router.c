@@ -146,7 +146,9 @@ void router_delivered(struct router *router, struct request *request, bool wholl
     request_put(router, request);
 }
 
-void router_abandon(struct router *router, struct request *request, uint64_t now_ns)
+/* Ends a request without the router's reply. `is_told` says whether its client gets another. */
+static void cancel_request(struct router *router, struct request *request, bool is_told,
+                           uint64_t now_ns)
 {
     if (request->state != REQUEST_STATE_ANSWERED) {
         router_expire(router, request, false);
@@ -154,7 +156,18 @@ void router_abandon(struct router *router, struct request *request, uint64_t now
     CHECK(request->state == REQUEST_STATE_ANSWERED);
     make_holds(request);
     request->state = REQUEST_STATE_DELIVERING;
-    router_delivered(router, request, false, now_ns);
+    router_delivered(router, request, is_told, now_ns);
+}
+
+void router_abandon(struct router *router, struct request *request, uint64_t now_ns)
+{
+    cancel_request(router, request, false, now_ns);
+}
+
+void router_refuse(struct router *router, struct request *request, uint64_t now_ns)
+{
+    CHECK(router_is_undone(request));
+    cancel_request(router, request, true, now_ns);
 }
 
 void router_set_route(struct router *router, const struct route *route, uint64_t now_ns)

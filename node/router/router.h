@@ -145,6 +145,10 @@ void router_delivered(struct router *router, struct request *request, bool wholl
  * the request. */
 void router_abandon(struct router *router, struct request *request, uint64_t now_ns);
 
+/* The same for a request that router_is_undone(), and whose client gets an error from the caller.
+ * As after any error, the ticket of an acquire with `stay` remains. */
+void router_refuse(struct router *router, struct request *request, uint64_t now_ns);
+
 void router_set_route(struct router *router, const struct route *route, uint64_t now_ns);
 
 /* Reports that the local replica accepted a command that the router asked to propose. The router
