@@ -34,8 +34,8 @@ async def wait_for_key(
     end_ns = now_ns() + (request.wait_ms or 0) * NS_PER_MS
     limit_ns = now_ns() + length_ms * NS_PER_MS
     part_ms_max = WAIT_MS_MAX if length_ms > DEADLINE_MS_MAX else length_ms
-    # A node that stops leaves a local caller's ticket only if its call has ``stay``.
-    must_stay = request.method == "acquire" and not request.stay and pool.remote is None
+    # A node that stops, or denies a replaced token, leaves the ticket of a call with ``stay``.
+    must_stay = request.method == "acquire" and not request.stay
     stay_ns = min(end_ns, limit_ns - _LAST_CALL_NS) if must_stay else 0
     unknown: UnknownError | None = None
     misses, wait = 0, pool.waits.of_caller(pool.runtime)
