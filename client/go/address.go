@@ -1,5 +1,3 @@
-// This file parses a client's address, and reads the files that it names (protocol.md, 3.2).
-
 package tenure
 
 import (
@@ -21,7 +19,7 @@ var (
 	tokenPattern = regexp.MustCompile(`tenure_[0-9a-fA-F]{64}`)
 )
 
-// An address has either a socket or hosts. The paths of a URL are made absolute.
+// An address (protocol.md, 3.2) has either a socket or hosts. The paths of a URL are made absolute.
 type address struct {
 	socket, tokenFile, caFile string
 	hosts                     []hostPort

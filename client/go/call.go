@@ -6,16 +6,13 @@ package tenure
 
 import (
 	"context"
-	"hash/maphash"
 	"slices"
 	"time"
 )
 
 const (
-	callTimeout = 5 * time.Second // of a call without a deadline, and the most of one attempt
-	// An attempt gets this long even if its caller leaves sooner, since a write that runs out of
-	// time costs the whole client its channel.
-	attemptMin         = time.Second
+	callTimeout        = 5 * time.Second // of a call without a deadline, and the most of one attempt
+	attemptMin         = time.Second     // even if its caller leaves sooner: a timeout costs all their channel
 	retryMin, retryMax = 5 * time.Millisecond, 200 * time.Millisecond
 	waitsPerConn       = 768 // A node reads 1,024 requests of a connection; renewals need room.
 )
@@ -50,7 +47,7 @@ func (c *Client) do(ctx context.Context, k *call) error {
 func (c *Client) run(ctx context.Context, k *call) error {
 	left, life := k.limit, c.running
 	if deadline, ok := ctx.Deadline(); left == 0 && ok {
-		left = max(time.Until(deadline), 0) + time.Second // The context ends first.
+		left = time.Until(deadline)
 	} else if left == 0 {
 		left = callTimeout
 	}
@@ -93,9 +90,11 @@ func (c *Client) run(ctx context.Context, k *call) error {
 func (n *conn) review(err *Error) *Error {
 	switch {
 	case err == nil:
-	case err.Kind == ErrDenied && n.hasOldToken():
-		n.close()
-		return err.notDone()
+	case err.Kind == ErrDenied: // The token file may have been replaced since the login.
+		if token, _, bad := n.client.address.credentials(""); bad == nil && token != n.accessToken {
+			n.close()
+			return err.notDone()
+		}
 	case n.client.isRemote() && slices.Contains([]string{"CLOSING", "QUARANTINED", "UNINITIALISED"}, err.Status):
 		n.close()
 	}
@@ -104,6 +103,9 @@ func (n *conn) review(err *Error) *Error {
 
 // giveUp returns the error of a call whose time is over, with the best cause that is known.
 func (c *Client) giveUp(ctx context.Context, k *call) error {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
+		<-ctx.Done() // Its timer may be late.
+	}
 	if trouble := c.trouble.Load(); trouble != nil && (k.trouble == nil || k.trouble.Status == "") {
 		k.trouble = trouble
 	}
@@ -113,6 +115,8 @@ func (c *Client) giveUp(ctx context.Context, k *call) error {
 	}
 	if k.trouble != nil {
 		e.Status, e.Message = k.trouble.Status, k.trouble.Message
+	} else if e.Err != nil && !k.isUnknown {
+		return e.Err
 	}
 	if e.Err != nil {
 		e.Message += " (" + e.Err.Error() + ")"
@@ -134,8 +138,8 @@ func (c *Client) route(ctx, life context.Context, k *call, left time.Duration) (
 			c.conns[i].waits.Add(1)
 		}
 		if k.owner != "" && c.isRemote() {
-			if c.channel == nil { // Unlike math/rand, maphash cannot be seeded alike in two programs.
-				c.channel = &channel{maphash.String(maphash.MakeSeed(), k.owner) | 1, c.clockMs.Load()}
+			if c.channel == nil {
+				c.channel = &channel{random() | 1, c.clockMs.Load()}
 			}
 			k.channel = c.channel
 		}
@@ -169,20 +173,22 @@ func (c *Client) dialLocked() *dialing {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			if c.dialing, d.err = nil, err; n != nil {
-				c.conns, c.hasConnected = append(c.conns, n), true
+				c.conns = append(c.conns, n)
 			}
 		})
 	}
 	return c.dialing
 }
 
-// outwaits reports whether a wait goes on after an error. Without a deadline it does so only once
-// the client has reached a node, so that a wrong address is an error and not a hang.
+// outwaits reports whether a wait goes on after an error, and then warns once for all waits. Without
+// a deadline it goes on only if the client has reached a node, so that a wrong address is no hang.
 func (c *Client) outwaits(ctx context.Context, err error) bool {
 	_, hasDeadline := ctx.Deadline()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return ctx.Err() == nil && isTransient(err) && (hasDeadline || c.hasConnected)
+	goesOn := ctx.Err() == nil && isTransient(err) && (hasDeadline || c.hasConnected.Load())
+	if period := int64(now() / callTimeout); goesOn && c.warnedIn.Swap(period) != period {
+		c.logger.Warn("tenure: still waiting", "error", err)
+	}
+	return goesOn
 }
 
 // retireChannel closes a channel in the background, if new writes still use it.

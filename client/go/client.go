@@ -2,8 +2,8 @@ package tenure
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
+	"fmt"
+	"hash/maphash"
 	"log/slog"
 	"os"
 	"slices"
@@ -32,14 +32,16 @@ type Config struct {
 // A Client talks to one cluster. It is safe for concurrent use, and a program needs only one:
 // goroutines share its connections, and still exclude each other.
 type Client struct {
-	address     address
-	namespace   string
-	logger      *slog.Logger
-	dialer      *dialer
-	ownerPrefix string                // ends with random digits of this client
-	owners      atomic.Uint64         // how many it has made
-	clockMs     atomic.Uint64         // the cluster's clock at the last login or close of a channel
-	trouble     atomic.Pointer[Error] // why calls get no answer at present, if that is known
+	address      address
+	namespace    string
+	logger       *slog.Logger
+	dialer       *dialer
+	ownerPrefix  string                // ends with random digits of this client
+	owners       atomic.Uint64         // how many it has made
+	clockMs      atomic.Uint64         // the cluster's clock at the last login or close of a channel
+	trouble      atomic.Pointer[Error] // why calls get no answer at present, if that is known
+	warnedIn     atomic.Int64          // the period of the last warning about waits
+	hasConnected atomic.Bool
 
 	life     sync.Mutex      // orders the end of open and running with additions to their groups
 	open     context.Context // ends when Close begins
@@ -49,12 +51,11 @@ type Client struct {
 	stop     context.CancelFunc
 	routines sync.WaitGroup
 
-	mu           sync.Mutex // is taken after a conn's
-	conns        []*conn
-	dialing      *dialing // or nil
-	hasConnected bool
-	channel      *channel        // of new writes; nil until one needs it, and at a socket
-	unsettled    context.Context // ends once no write can take effect unseen
+	mu        sync.Mutex // is taken after a conn's
+	conns     []*conn
+	dialing   *dialing        // or nil
+	channel   *channel        // of new writes; nil until one needs it, and at a socket
+	unsettled context.Context // ends once no write can take effect unseen
 }
 
 // New returns a client, which connects at its first call. It fails only for a malformed address.
@@ -71,15 +72,11 @@ func New(config Config) (*Client, error) {
 		config.Logger = slog.Default()
 	}
 	address, err := parseAddress(config.Address)
-	random := make([]byte, 12)
-	if err == nil {
-		_, err = rand.Read(random)
-	}
 	if err != nil {
 		return nil, err
 	}
 	c := &Client{address: address, namespace: config.Namespace, logger: config.Logger}
-	c.ownerPrefix = config.OwnerPrefix + ":" + hex.EncodeToString(random) + "-"
+	c.ownerPrefix = fmt.Sprintf("%s:%016x%016x-", config.OwnerPrefix, random(), random())
 	c.dialer = &dialer{Client: c, ips: map[string][]string{}, lookupDue: map[string]time.Time{}}
 	c.open, c.shut = context.WithCancelCause(context.Background())
 	c.running, c.stop = context.WithCancel(context.Background())
@@ -112,6 +109,9 @@ func (c *Client) Close() error {
 	c.routines.Wait()
 	return nil
 }
+
+// random draws from the runtime's generator, which unlike math/rand no program can seed.
+func random() uint64 { return new(maphash.Hash).Sum64() }
 
 func (c *Client) isRemote() bool { return c.address.hosts != nil }
 

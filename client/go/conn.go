@@ -152,12 +152,6 @@ func (n *conn) closeSocket() {
 	n.socket.Close()
 }
 
-// hasOldToken reports whether the token file has been replaced since the login.
-func (n *conn) hasOldToken() bool {
-	token, _, err := n.client.address.credentials("")
-	return err == nil && token != n.accessToken
-}
-
 func (n *conn) write() {
 	for spare := newEncoder(); ; {
 		select {

@@ -8,7 +8,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"math/rand"
 	"net"
 	"slices"
 	"sync"
@@ -20,7 +19,6 @@ const (
 	loginMax     = 10 * time.Second       // a node waits no longer for a login
 	loginStagger = 300 * time.Millisecond // how long a login is left alone before the next begins
 	pauseStep    = 10 * time.Millisecond  // each failed login adds this to the pause before the next
-	pauseMax     = 500 * time.Millisecond
 	lookupPause  = time.Second
 	sparesMax    = 64
 )
@@ -86,7 +84,7 @@ func (d *dialer) search(ctx context.Context) (*conn, *Error) {
 	}
 	results := make(chan result)
 	var denial *Error // an error that dialing the same target again does not cure
-	began, turn, failures, spares, count := time.Now(), rand.Intn(1<<20), 0, 0, 0
+	began, turn, failures, spares, count := time.Now(), int(random()>>44), 0, 0, 0
 	for next := time.After(0); ; {
 		select {
 		case <-ctx.Done():
@@ -127,7 +125,7 @@ func (d *dialer) search(ctx context.Context) (*conn, *Error) {
 			} else if r.conn != nil {
 				r.conn.close()
 			}
-			next = time.After(min(time.Duration(failures)*pauseStep, pauseMax))
+			next = time.After(min(time.Duration(failures)*pauseStep, loginStagger))
 			failures++
 		}
 		// One node that denies the client may belong to another cluster, so the rest get a turn.
@@ -176,5 +174,6 @@ func (d *dialer) login(ctx context.Context, t target) (*conn, *Error) {
 	}
 	n.roundTrip = now() - hello.sent
 	d.clockMs.Store(hello.clockMs)
+	d.hasConnected.Store(true)
 	return n, nil
 }

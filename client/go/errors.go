@@ -55,7 +55,7 @@ type Refusal struct {
 func (r *Refusal) Error() string {
 	text := fmt.Sprintf("%v: %q is %s", ErrRefused, r.Key, r.Outcome)
 	if r.Holder != nil {
-		text += fmt.Sprintf(" (owner %s, token %d)", r.Holder.Owner, r.Holder.Token)
+		text += fmt.Sprintf("; its holder is %s, with token %d", r.Holder.Owner, r.Holder.Token)
 	}
 	return text
 }

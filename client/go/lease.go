@@ -119,12 +119,10 @@ func (g *Grant) wait(ctx context.Context, k *call) error {
 		}
 		switch err := g.ask(ctx, k); {
 		case errors.Is(err, ErrRefused):
-		case err != nil && ctx.Err() != nil && k.trouble == nil && k.last != nil:
+		case err != nil && ctx.Err() != nil && k.trouble == nil:
 			return ctx.Err() // Nothing is wrong with the cluster.
 		case err == nil || !g.client.outwaits(ctx, err):
 			return err
-		default:
-			g.client.logger.Warn("tenure: still waiting", "key", g.key, "error", err)
 		}
 	}
 }

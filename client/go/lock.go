@@ -40,6 +40,16 @@ func (c *Client) TryLock(ctx context.Context, key string, o Options) (*Lock, err
 	return keep(c.grant(ctx, request{method: "acquire", key: key}, &o))
 }
 
+// Campaign waits like [Client.Lock] until the caller leads the election named key. Observers see
+// value, such as the leader's address, as the lease's Meta. Unlock resigns.
+func (c *Client) Campaign(ctx context.Context, key, value string, o Options) (*Lock, error) {
+	if o.Shared || o.Limit != 0 || len(o.Meta) > 0 {
+		return nil, errorf(ErrInvalid, "a campaign takes no Shared, Limit or Meta")
+	}
+	o.Meta = []byte(value)
+	return c.Lock(ctx, key, o)
+}
+
 // Do runs work under the lock, and unlocks when it returns or panics. The context of work ends
 // with ctx, or when the lock is lost. Do returns the errors of Lock, work and Unlock.
 func (c *Client) Do(ctx context.Context, key string, o Options,

@@ -37,6 +37,9 @@ func TestLockOutlastsItsContextAndTTL(t *testing.T) {
 	l, err := c.Lock(ctx, key, tenure.Options{TTL: 3 * time.Second})
 	must(t, err)
 	cancel()
+	if _, err := c.TryLock(ctx, key, none); err != context.Canceled {
+		t.Fatal(err)
+	}
 	if _, err := c.Lock(within(t, 4*time.Second), key, none); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatal(err)
 	}
@@ -243,16 +246,16 @@ func TestBadInputNamesItsCause(t *testing.T) {
 		{"", "key", tenure.Options{Limit: 2}},
 		{strings.Repeat("k", 9<<20), "512", none},
 		{"a\nb", "key", none},
-		{key, "ttl_ms", tenure.Options{TTL: 10}},
-		{key, "ttl_ms", tenure.Options{TTL: -time.Second}},
-		{key, "ttl_ms", tenure.Options{TTL: 25 * time.Hour}},
+		{key, "10ns", tenure.Options{TTL: 10}},
+		{key, "TTL", tenure.Options{TTL: -time.Second}},
+		{key, "TTL", tenure.Options{TTL: 25 * time.Hour}},
 		{key, "Meta", tenure.Options{Meta: make([]byte, 1025)}},
 		{key, "limit", tenure.Options{Limit: -1}},
 		{key, "weight", tenure.Options{Limit: 2, Weight: 3}},
 		{key, "Weight", tenure.Options{Weight: 3}},
 		{key, "Shared", tenure.Options{Limit: 2, Shared: true}},
 		{key, "permits", tenure.Options{Permits: make([]tenure.Permit, 9)}},
-		{key, "adopt", tenure.Options{Grace: time.Second}},
+		{key, "Grace", tenure.Options{Grace: time.Second}},
 	} {
 		_, err := c.Lock(background, bad.key, bad.o)
 		wantError(t, err, tenure.ErrInvalid, bad.cause)

@@ -168,15 +168,17 @@ def case_go_manager_recipe(tmp_path):
         node = cluster.nodes[0]
         os.environ["TENURE_SOCKET"] = node.socket_path
         for ending in ("take", "signal"):
-            manager = subprocess.Popen([program], stdout=subprocess.PIPE, text=True)
+            manager = subprocess.Popen([program], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                       text=True)
             wait_until(lambda: "meta=pod" in cluster.cli(node, "leader", "my-operator")[1],
                        "the manager leads", 60)
             if ending == "take":
-                cluster.cli(node, "take", "my-operator", "--ttl", "2s")
+                cluster.cli(node, "take", "my-operator", "--ttl", "2s", "--meta", "operator")
             else:
                 manager.terminate()
             said = manager.communicate()[0]
-            check(("lease lost" in said) == (ending == "take"), f"after the {ending}: {said}")
+            check(manager.returncode == (ending == "take") == ("lease lost" in said),
+                  f"after the {ending}: {said}")
 
 
 @pytest.mark.timeout(600)

@@ -25,7 +25,7 @@ type Lock struct {
 	term          context.Context // ends when the lease is lost or released
 	end           context.CancelCauseFunc
 	grant         atomic.Pointer[tenure.Grant]
-	renewalErr    error // of the last renewal; only the elector's goroutine uses it
+	failure       error // of the last renewal; only the elector's goroutine uses it
 }
 
 // New returns a lock on key for the candidate named identity, and the context with which to run the
@@ -59,8 +59,9 @@ func (l *Lock) Err() error {
 }
 
 // Get returns the leader's record. For the leader it asks no node, which could delay its stop.
+// Another process with this identity is named by its lease's owner, so that IsLeader is false.
 func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
-	if err := errors.Join(context.Cause(l.term), l.renewalErr); err != nil {
+	if err := context.Cause(l.term); err != nil {
 		return nil, nil, err
 	}
 	holder := l.identity
@@ -71,7 +72,7 @@ func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []b
 		} else if lease == nil {
 			return nil, nil, apierrors.NewNotFound(schema.GroupResource{Resource: "leases"}, l.key)
 		} else if holder = string(lease.Meta); holder == "" || holder == l.identity {
-			holder = lease.Owner // A namesake must not make IsLeader true.
+			holder = lease.Owner
 		}
 	}
 	record := &resourcelock.LeaderElectionRecord{HolderIdentity: holder, LeaseDurationSeconds: math.MaxInt32}
@@ -107,29 +108,36 @@ func (l *Lock) Create(ctx context.Context, record resourcelock.LeaderElectionRec
 	return nil
 }
 
-// Update renews the lease, or releases it if the record has no holder.
+// Update renews the lease, or releases it if the record has no holder. In an outage the release
+// goes on in the background for a minute, and the elector stops meanwhile.
 func (l *Lock) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
-	grant := l.grant.Load()
 	if err := l.Err(); err != nil {
 		return err
 	} else if record.HolderIdentity == "" {
-		l.end(nil)
-		return grant.Release(ctx)
+		l.end(l.failure)
+		ctx, done := context.WithTimeout(context.Background(), time.Minute)
+		go func() { l.grant.Load().Release(ctx); done() }()
+		select {
+		case <-ctx.Done():
+		case <-time.After(500 * time.Millisecond):
+		}
+		return nil
 	}
-	renewing, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithTimeout(ctx, l.grant.Load().Left())
 	defer cancel()
-	defer context.AfterFunc(l.term, cancel)()
-	err := grant.Renew(renewing)
-	if errors.Is(err, tenure.ErrLost) {
-		l.end(err)
-	} else if !errors.Is(err, context.Canceled) { // An elector that is told to stop may still release.
-		l.renewalErr = err
+	err := l.grant.Load().Renew(ctx)
+	if l.failure = nil; l.Err() == nil && err != nil && !errors.Is(err, context.Canceled) {
+		l.failure = fmt.Errorf("%w: %v", tenure.ErrLost, err) // It counts if the elector gives up.
 	}
 	return err
 }
 
-// RecordEvent does nothing.
-func (l *Lock) RecordEvent(string) {}
+// RecordEvent ends the term when the elector says that it has stopped leading.
+func (l *Lock) RecordEvent(event string) {
+	if event == "stopped leading" {
+		l.end(l.failure)
+	}
+}
 
 // Identity returns the candidate's name.
 func (l *Lock) Identity() string { return l.identity }

@@ -241,3 +241,26 @@ func playFault(t *testing.T, socket, elector, fault string) {
 	}
 	old.expect(t, "lost")
 }
+
+// The elector gives up long before the TTL ends. The key must not stay taken until then.
+func TestElectorThatGivesUpReleasesAfterTheOutage(t *testing.T) {
+	t.Parallel()
+	socket, link := tenuretest.Start(t), new(candidate)
+	lock, ctx := kubelock.New(t.Context(), tenuretest.NewClient(t, link.link(t, socket)), "key", "pod")
+	leaderelection.RunOrDie(ctx, leaderelection.LeaderElectionConfig{
+		Lock: lock, ReleaseOnCancel: true,
+		LeaseDuration: time.Hour, RenewDeadline: 2 * time.Second, RetryPeriod: retryPeriod,
+		Callbacks: leaderelection.LeaderCallbacks{
+			OnStartedLeading: func(context.Context) { link.isCut.Store(true) },
+			OnStoppedLeading: func() {},
+		},
+	})
+	if !errors.Is(context.Cause(ctx), tenure.ErrLost) || lock.Err() == nil {
+		t.Errorf("the term goes on: %v, %v", context.Cause(ctx), lock.Err())
+	}
+	link.isCut.Store(false)
+	limited, cancel := context.WithTimeout(t.Context(), hangLimit)
+	defer cancel()
+	_, err := tenuretest.NewClient(t, socket).Lock(limited, "key", tenure.Options{})
+	must(t, err)
+}

@@ -18,10 +18,8 @@ func Start(t testing.TB) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		exec.Command("tenure", "cluster", "dev", "--stop", "--dir", directory).Run()
-		os.RemoveAll(directory)
-	})
+	t.Cleanup(func() { os.RemoveAll(directory) })
+	t.Cleanup(func() { exec.Command("tenure", "cluster", "dev", "--stop", "--dir", directory).Run() })
 	if out, err := exec.Command("tenure", "cluster", "dev", "1", "--dir", directory).CombinedOutput(); err != nil {
 		t.Fatalf("tenuretest: cannot start a node: %v\n%s", err, out)
 	}

@@ -2,27 +2,14 @@ package tenure
 
 import "context"
 
-// Campaign waits like [Client.Lock] until the caller leads the election named key. Observers see
-// value, such as the leader's address, as the lease's Meta. Unlock resigns.
-func (c *Client) Campaign(ctx context.Context, key, value string, o Options) (*Lock, error) {
-	if o.Shared || o.Limit != 0 || len(o.Meta) > 0 {
-		return nil, errorf(ErrInvalid, "a campaign takes no Shared, Limit or Meta")
-	}
-	o.Meta = []byte(value)
-	return c.Lock(ctx, key, o)
-}
-
 // Observe calls report with the lease on key, at first and after each change of its holder, and
-// with nil while there is none. It skips terms that are over when it gets to them.
-//
-// Observe uses a connection of its own, and goes on through outages as [Client.Lock] does. It
-// returns when ctx ends, or with an error that waiting does not cure.
+// with nil while there is none, until ctx ends. It skips terms that are over when it gets to them.
+// Observe uses a connection of its own, and goes on through outages as [Client.Lock] does.
 func (c *Client) Observe(ctx context.Context, key string, report func(leader *Lease)) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	defer context.AfterFunc(c.open, func() { stop(ErrClosed) })()
-	var last *Lease
-	isFirst := true
+	last, isFirst := (*Lease)(nil), true
 	read := func() error {
 		lease, err := c.Holder(ctx, key)
 		if err == nil && (isFirst || (lease == nil) != (last == nil) || lease != nil && lease.Token != last.Token) {
@@ -40,8 +27,6 @@ func (c *Client) Observe(ctx context.Context, key string, report func(leader *Le
 			return context.Cause(ctx)
 		} else if err != nil && !c.outwaits(ctx, err) {
 			return err
-		} else if err != nil {
-			c.logger.Warn("tenure: still observing", "key", key, "error", err)
 		}
 	}
 }
