@@ -164,7 +164,8 @@ bool access_login(struct access *access, struct login *login, struct caller *cal
                       dispatch_policy_status(access->config.dispatch, false) != STATUS_OK);
     login->status = is_unsure ? STATUS_NO_LEADER : STATUS_DENIED;
     login->detail = is_unsure ? DETAIL_UNSURE : AUTHORIZE_DETAIL_TOKEN;
-    return admit_login(access, login, caller, 't');
+    /* A restarted node has no policy yet, and must not delay the clients that come back to it. */
+    return is_unsure || admit_login(access, login, caller, 't');
 }
 
 bool access_login_password(struct access *access, struct login *login, const struct caller *caller,
