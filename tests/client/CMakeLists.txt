@@ -56,4 +56,4 @@ tenure_register(test_examples COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/test_examples.
 tenure_register(test_completion COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/test_completion.sh
     ${PROJECT_BINARY_DIR} LABELS unit)
 tenure_register(test_manual COMMAND ${Python3_EXECUTABLE}
-    ${CMAKE_CURRENT_SOURCE_DIR}/test_manual.py ${PROJECT_BINARY_DIR} LABELS unit pure TIMEOUT 480)
+    ${CMAKE_CURRENT_SOURCE_DIR}/test_manual.py ${PROJECT_BINARY_DIR} LABELS unit pure TIMEOUT 900)

@@ -78,12 +78,12 @@ UNIT(test_api__i9_a_reply_that_nobody_reads_is_ended_by_its_age)
     bed_message(1, 0, &in);
     int slow = bed_connect(&bed);
     int dead = bed_connect(&bed);
+    uint64_t start_ns = loop_clock_ns();
     (void)bed_write(slow, buf_slice(&in));
     (void)bed_write(dead, buf_slice(&in));
     while (bed.messages < 2) {
         (void)uv_run(loop_uv(bed.loop), UV_RUN_ONCE);
     }
-    uint64_t start_ns = loop_clock_ns();
     uint64_t age_ns = ms_to_ns(API_UNREAD_MS_MAX);
     struct api_stats stats = {.connections = 2};
     while (stats.connections == 2 && loop_clock_ns() - start_ns < age_ns + ms_to_ns(DRIVE_MS)) {
