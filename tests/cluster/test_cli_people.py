@@ -37,7 +37,6 @@ def expect(result, code, pattern):
           f"expected exit {code} and {pattern!r}, got {result}"[:2000])
 
 
-@pytest.mark.quick
 def case_cli_terminal():
     """Tables, colour and the question before a purge appear at a terminal, and only there."""
     with Cluster(1) as cluster:
@@ -103,7 +102,6 @@ def case_cli_members():
         expect(cluster.cli(first, "doctor"), 1, "2 of 3 voters .* If one more fails")
 
 
-@pytest.mark.quick
 def case_cli_input():
     """Keys from standard input, durations, typos, and verbs without an owner."""
     with Cluster(1) as cluster:

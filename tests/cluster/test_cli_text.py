@@ -26,7 +26,6 @@ NAMES = {
 }
 
 
-@pytest.mark.quick
 def case_cli_names():
     """No name passes for a field or for another name, in any command."""
     with Cluster(1) as cluster:

@@ -5,8 +5,6 @@ import re
 import select
 import subprocess
 
-import pytest
-
 from harness import READY_DEADLINE_S, Cluster, check
 from test_cli_people import at_terminal, expect
 
@@ -71,7 +69,6 @@ def case_cli_waiting():
                       f"a node to listen on {node.socket_path}")
 
 
-@pytest.mark.quick
 def case_cli_reports():
     """At a terminal a command says what it did, with names and dates. Pipes keep their text."""
     with Cluster(1, options=["--name", "alpha", "--reserve", "1MiB"], ready=False) as cluster:

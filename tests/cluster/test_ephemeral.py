@@ -226,7 +226,6 @@ def check_older_voter():
               f"exit {code}: {out}{err}")
 
 
-@pytest.mark.quick
 def case_ephemeral_usage():
     """What does not fit is refused with a sentence; a plaintext cluster needs no token."""
     with Cluster(1) as cluster:

@@ -6,7 +6,6 @@ from redis_port import is_error
 from test_upgrade import BEFORE, NOW, ask_redis
 
 
-@pytest.mark.quick
 @pytest.mark.timeout(240)
 def case_format_reached():
     """A voter returns on an older release after the first Redis lock. Voters and a spare go on."""

@@ -400,7 +400,6 @@ class Typist:
             self.seen = self.seen.partition(text)[2] if text in self.seen else self.seen
 
 
-@pytest.mark.quick
 def case_hold_terminal():
     """At a terminal the command is in the foreground: it reads, ^C is its, ^Z stops the job."""
     with Cluster(1) as cluster:

@@ -120,7 +120,6 @@ def case_hold_as_init():
                     parent.kill()
 
 
-@pytest.mark.quick
 def case_hold_early():
     """--wait covers a node that has no socket yet, and then one that is in no cluster yet."""
     with Cluster(1, ready=False) as cluster, contextlib.ExitStack() as stack:

@@ -352,7 +352,6 @@ def case_rollback_by_snapshot(rounds):
     return "the committed entries stay"
 
 
-@pytest.mark.quick
 def case_damaged_term(rounds):
     """A high bit of the term flips in either metadata file: the start is refused."""
     for _ in range(rounds):

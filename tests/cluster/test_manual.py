@@ -145,7 +145,6 @@ def case_manual_replacing():
     return f"{count} commands"
 
 
-@pytest.mark.quick
 @pytest.mark.timeout(180)
 def case_manual_backup():
     """A restore ends the leases, a recovery keeps them, and both end with three voters."""

@@ -75,7 +75,6 @@ class Holder:
         return self.process.wait()
 
 
-@pytest.mark.quick
 @pytest.mark.time_bound
 @pytest.mark.rounds(1, long=100)
 def case_paused_holder(rounds):

@@ -40,7 +40,6 @@ def case_quoted_token():
         wait_until(second.is_member, "the token in quotes admits the node")
 
 
-@pytest.mark.quick
 def case_saved_secret():
     """Each voter has the secret in another form. One that has another secret stays out."""
     with Cluster(3, options=OPTIONS, ready=False) as cluster:

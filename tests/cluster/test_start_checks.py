@@ -19,7 +19,6 @@ def path_of_length(folder, length):
     return os.path.join(folder, "e" * (length - len(folder) - 1))
 
 
-@pytest.mark.quick
 def case_impossible_options():
     with Cluster(1, ready=False) as cluster:
         place, port = Place(cluster), free_port()
