@@ -1,7 +1,6 @@
 package tenure
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"net/netip"
@@ -111,7 +110,7 @@ func (a *address) credentials(host string) (token string, _ *tls.Config, _ *Erro
 		if file, err = os.ReadFile(path); err != nil {
 			return "", nil, errorf(ErrInvalid, "cannot read ca_file: %w", err)
 		}
-	} else if bytes.Contains(file, []byte("-----BEGIN")) {
+	} else if strings.Contains(string(file), "-----BEGIN") {
 		path, config.ServerName = a.tokenFile, "api.tenure.invalid"
 	} else {
 		return token, &tls.Config{ServerName: host}, nil

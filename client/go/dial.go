@@ -15,12 +15,11 @@ import (
 )
 
 const (
-	searchMax    = 30 * time.Second       // a caller that still waits then starts another search
-	loginMax     = 10 * time.Second       // a node waits no longer for a login
-	loginStagger = 300 * time.Millisecond // how long a login is left alone before the next begins
-	pauseStep    = 10 * time.Millisecond  // each failed login adds this to the pause before the next
-	lookupPause  = time.Second
-	sparesMax    = 64
+	searchMax              = 30 * time.Second       // a caller that still waits then starts another search
+	loginMax               = 10 * time.Second       // a node waits no longer for a login
+	loginStagger           = 300 * time.Millisecond // how long a login is left alone before the next begins
+	pauseStep              = 10 * time.Millisecond  // each failed login adds this to the pause before the next
+	lookupPause, sparesMax = time.Second, 64
 )
 
 // A target is one address to dial, with the name that its certificate may need.

@@ -131,9 +131,8 @@ func (g *Grant) wait(ctx context.Context, k *call) error {
 // renewals at once either may set it, since each one's deadline is certain.
 func (g *Grant) accept(k *call, outcome string) error {
 	a := k.last
-	if a.outcome != outcome {
-		key := append(a.keys, g.key)[0] // A reply names a key only if that has no room.
-		return &Refusal{Key: key, Outcome: a.outcome, Holder: a.lease, isLoss: k.ifToken != 0}
+	if a.outcome != outcome { // The reply names a key only if that has no room.
+		return &Refusal{Key: append(a.keys, g.key)[0], Outcome: a.outcome, Holder: a.lease, isLoss: k.ifToken != 0}
 	}
 	g.deadline.Store(int64(a.sent + time.Duration(a.waitedMs)*time.Millisecond + g.ttl - g.ttl/100))
 	return nil
