@@ -80,7 +80,7 @@ class Bed(contextlib.ExitStack):
         fields = self.ask("access_token", principal="holders")["fields"]
         with open(f"{self.token_file}.new", "w", encoding="ascii") as file:
             file.write(fields["token_file"])
-        wait_until(lambda: all(node.status().get("access_version", 0) >= fields["version"]
+        wait_until(lambda: all((node.status() or {}).get("access_version", 0) >= fields["version"]
                                for node in self.cluster.up()), "all nodes know the token", HANG_S)
         os.replace(file.name, self.token_file)
         if self.token_id:

@@ -153,7 +153,7 @@ UNIT_WITH(test_service__whoever_waits_says_so_in_4096_bytes, setup, teardown)
 UNIT_WITH(test_service__the_backlog_counts_what_carries_it, setup, teardown)
 {
     int fd = watch_with(100);
-    sim_run(sim, 10); /* the API writes nothing meanwhile */
+    sim_run(sim, 2); /* the API writes nothing meanwhile; one second fills the backlog */
     assert_string_equal(sim->failure, "");
     assert_in_range(stats_now().in_flight, 100, WATCHERS_BACKLOG_LEN_MAX / 2048);
     (void)close(fd);
