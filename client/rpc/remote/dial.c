@@ -318,13 +318,14 @@ static uint64_t redial_due_ns(const struct dial *dial)
            (dial->plan.is_failover ? STAGGER_NS : PATIENCE_NS);
 }
 
-/* Begins two attempts, or in a failover three more for each one that is silent. The search becomes
- * narrow before it takes the application's last descriptors. */
+/* Begins two attempts, and in a failover one more for each that is silent. A busy node is silent
+ * too, so faster growth would keep a restarted one busy. The search becomes narrow before it takes
+ * the application's last descriptors. */
 static void redial(struct dial *dial)
 {
     const struct dial_target target = *redial_target(dial);
     bool grows = dial->plan.is_wide && dial->plan.is_failover && redial_due_ns(dial) != 0;
-    unsigned count = 2 + (grows ? 3 * count_attempts(dial, STAGE_CONNECT, STAGE_LOGIN) : 0);
+    unsigned count = 2 + (grows ? count_attempts(dial, STAGE_CONNECT, STAGE_LOGIN) : 0);
     unsigned end = (unsigned)min_u64(dial->redials + count, REDIALS_MAX);
     struct rlimit files;
     CHECK(getrlimit(RLIMIT_NOFILE, &files) == 0);
