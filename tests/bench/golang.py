@@ -35,7 +35,8 @@ def case_go(trial):
             TENURE: (cluster, "tenure", cluster.leader_socket),
             REDIS: (redis, "redis", lambda: redis.path),
             ETCD: (etcd, "etcd", lambda: etcd.urls[etcd.leader()])}[name]
-        system.clean()
+        if system is not etcd:  # Its mutexes delete their keys.
+            system.clean()
         return measure([load, workload, word, "1", address()], system.pids())
 
     trial.interleave({
