@@ -71,6 +71,11 @@ def pytest_configure(config):
         os.environ.get("TENURE_BUILD") or ROOT / "build" / "dev")
 
 
+def pytest_collectstart():
+    """On the path, tests/ would make its directories importable, tests/deerflow as `deerflow`."""
+    sys.path[:] = [entry for entry in sys.path if entry != str(ROOT / "tests")]
+
+
 def time_limit_of(item):
     marker = item.get_closest_marker("timeout")
     return marker.args[0] if marker else 0
