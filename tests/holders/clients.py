@@ -8,7 +8,7 @@ import subprocess
 import sys
 import warnings
 
-from bed import HANG_S, HTTP_NAME, HTTP_PORT
+from holders_bed import HANG_S, HTTP_NAME, HTTP_PORT
 from go_toolchain import Unusable, find_go
 from harness import check
 

@@ -2,7 +2,7 @@
 watches the holders for so many seconds."""
 import contextlib
 
-from bed import HANG_S
+from holders_bed import HANG_S
 from hosts import CUT
 
 

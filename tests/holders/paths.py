@@ -5,7 +5,7 @@ import socket
 import subprocess
 
 from api import RemoteApi
-from bed import API_PORT, HANG_S, HTTP_NAME, HTTP_PORT, ROOT
+from holders_bed import API_PORT, HANG_S, HTTP_NAME, HTTP_PORT, ROOT
 from harness import Skip, check, wait_until
 from hosts import CUT
 

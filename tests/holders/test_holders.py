@@ -5,10 +5,10 @@ import time
 import pytest
 
 import clients
-from bed import HANG_S, Bed
+from holders_bed import HANG_S, Bed
 from faults import FAULTS, OUTAGES
 from paths import PATHS
-from trial import Trial
+from holders_trial import Trial
 
 EVERY_PATH = ("socket", "list", "moving", "silent", "roundrobin", "leastconn", "source", "manual")
 EVERY_FAULT = ("killed", "restarted", "frozen", "cut", "unreachable", "leader_dies", "rotated")

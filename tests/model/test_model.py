@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from model import DEL, OWN, REDIS, TTL_MAX, Difference
-from queues import LIMITS, QueueModel
+from queue_model import LIMITS, QueueModel
 
 EPISODE_COMMANDS = 5000
 TRACE_ENTRIES = 12

@@ -10,7 +10,7 @@ are of that kind is skipped, and says why, if the kernel's counters show that it
 import collections
 import time
 
-from bed import HANG_S
+from holders_bed import HANG_S
 from clients import KINDS, Driver
 from harness import Skip, TestFailure, check_time
 
