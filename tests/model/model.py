@@ -24,7 +24,7 @@ class Lease:
         self.owner = owner
         self.state = state
         self.meta = self.identity = None
-        self.permits = {}  # by key, in the order of the request; see queues.py
+        self.permits = {}  # by key, in the order of the request; see queue_model.py
         self.traceless = False  # granted through the Redis port: nothing remembers its end
         self.marked = None  # (reason, time) of the mark that ended it
         self.cover = None  # number of the mark that removes it; it may have been due before
