@@ -71,7 +71,7 @@ UNIT(test_replica__a_command_longer_than_an_entry_is_refused)
     world_init(&world, 1, 7);
     world_form(&world, 1);
     struct replica_proposal proposal = {0};
-    static uint8_t bytes[70000] = {0, OP_KIND_CLAIM};
+    static uint8_t bytes[70000] = {0x91, OP_KIND_CLAIM}; /* an array with the kind */
     struct replica *replica = world.nodes[0].replica;
     assert_int_equal(replica_propose(replica, slice_from(bytes, sizeof bytes), &proposal),
                      STATUS_TOO_LARGE);
