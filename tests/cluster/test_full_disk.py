@@ -66,8 +66,8 @@ def expect_service(cluster, node, what):
             wait_until(lambda: (status := cluster.leader().status())["degraded"] and
                        status["redundancy_left"] == 0, "one that can't write is missed")
     began_s = time.monotonic()
-    wait_until(lambda: node.status()["applied_index"] >= serving.status()["commit_index"],
-               f"the {what} has caught up")
+    wait_until(lambda: (own := node.status()) and (other := serving.status()) and
+               own["applied_index"] >= other["commit_index"], f"the {what} has caught up")
     took_s = time.monotonic() - began_s
     check_time(took_s <= BACK_S, f"the {what} was back after {took_s:.1f} s")
     return took_s
