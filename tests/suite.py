@@ -61,7 +61,17 @@ class Progress:
                 print(f"   {self.step}: {self.done} of {self.total}", file=sys.stderr)
 
 
+def restore_signals():
+    """A shell starts a background job with SIGINT and SIGQUIT ignored, and nohup with SIGHUP. The
+    programs under test would inherit that."""
+    for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
+        if signal.getsignal(number) == signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler if number == signal.SIGINT
+                          else signal.SIG_DFL)
+
+
 def pytest_configure(config):
+    restore_signals()
     if (step := config.getoption("progress")) and not hasattr(config, "workerinput"):
         config.pluginmanager.register(Progress(step))
     # As the test preset `asan` has them.
