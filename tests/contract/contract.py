@@ -41,6 +41,7 @@ class Player:
 
     def __init__(self, path):
         self.path = path
+        self.is_http = "http" in path.kinds
         self.checks = self.wrong = 0
         self.cells = set()
         self.run_id = f"{random.getrandbits(40):x}"
@@ -67,6 +68,10 @@ class Player:
             code = EXIT_CODES.get(reply.get("outcome") or reply["error"])
             expect(reply["exit"] == code, f"expected exit code {code}, got {reply}")
         return reply
+
+    def keeps_token(self, op):
+        """Over HTTP, where a request may be late, these keep the token of the caller's lease."""
+        return self.is_http and op in ("claim", "claim-adopt", "claim-grace", "acquire")
 
     # --- cells ----------------------------------------------------------------------------------
 
@@ -105,6 +110,8 @@ class Player:
             parameters["if_token"] = before["token"]
         elif guard == "wrong":
             parameters["if_token"] = 1
+        if state == "own/self" and self.keeps_token(op):
+            expected = expected.replace("/new", "/kept")
         reply = self.ask(op, b"default", SELF, key, **parameters)
         after = self.path.owner(b"default", key)
         self.expect_reply(reply, expected.split("/"), before, held, after)
@@ -299,6 +306,8 @@ class Player:
         names = {name: tokens[value[1:]] if value.startswith("$") else
                  int(value) if value.isdigit() else value.encode()
                  for name, value in names.items()}
+        if (http_ttl_ms := names.pop("http_ttl_ms", None)) and self.is_http:
+            names["ttl_ms"] = http_ttl_ms
         if "permit" in names:
             names["permit"] = (key, names["permit"])
         if "of" in names:
@@ -318,7 +327,9 @@ class Player:
         reply = self.ask(words[1], b"default", SELF if words[0] == "self" else PEER, key,
                          **names)
         expect(reply.get("outcome") == words[at + 1], f"expected {words[at + 1]}, got {reply}")
-        if reply["outcome"] in ("GRANTED", "REESTABLISHED"):
+        if reply["outcome"] == "GRANTED" and reply["held_before"] and self.keeps_token(words[1]):
+            expect(reply["token"] == tokens[""], f"the token of {reply} is not kept")
+        elif reply["outcome"] in ("GRANTED", "REESTABLISHED"):
             kept = words[1] == "claim-destroy" and reply["token"] == tokens.get("")
             expect(kept or reply["token"] > tokens.get("", 0), f"the token of {reply} is not new")
             tokens[""] = reply["token"]

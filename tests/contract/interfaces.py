@@ -247,6 +247,8 @@ class Http(Socket):
     """The JSON API of one node. `api` is an HttpApi, which checks each reply against the OpenAPI
     file; here its JSON becomes what the socket would have said."""
 
+    kinds = (*Socket.kinds, "http")
+
     @staticmethod
     def carries(name, value):
         """JSON has no text that is not UTF-8, no NaN and no integer beyond 2^63, and `if_token`
