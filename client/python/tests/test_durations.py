@@ -6,6 +6,7 @@ import pytest
 
 from keeper_bed import LONG_MS
 from tenure import Client, Keeper, Kind
+from tenure._internal.rpc import waiting_call
 from tenure.duration import to_ms
 from tenure.testing import Limits, ManualClock
 
@@ -58,7 +59,11 @@ def test_the_default_deadline_covers_the_wait(client, verb, wait_ms):
     assert getattr(client, verb)("box", ttl_ms=30_000, wait_ms=wait_ms).kind is Kind.GRANTED
 
 
-def test_a_wait_that_one_call_cannot_hold_takes_several(fake):
+def test_a_wait_that_one_call_cannot_hold_takes_several(fake, monkeypatch):
+    # An early refusal is final, so each call must seem to have waited its 50 s.
+    now_ns = waiting_call.now_ns
+    monkeypatch.setattr(waiting_call, "now_ns", lambda: now_ns() + len(fake.requests) * 50 * 10**9)
+
     def answer(peer, number, *_):
         peer.grant(number, outcome="HELD" if len(fake.requests) < 3 else "GRANTED")
 
