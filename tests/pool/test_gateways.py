@@ -52,7 +52,7 @@ def case_memory(seed, rounds):
 @pytest.mark.timeout(300)
 def case_docker(seed, seconds, pytestconfig):
     """With --without it fails, and ends at the first sandbox that is stopped during a turn."""
-    sabotage = pytestconfig.getoption("without")
+    sabotage = pytestconfig.getoption("without", None)
     return judge(run(DockerEngine(), DOCKER, seed, seconds=seconds, sabotage=sabotage), seed, 1)
 
 

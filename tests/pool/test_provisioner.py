@@ -154,10 +154,10 @@ def specifications(api, make_pool, root):
 
 @pytest.mark.long_only
 def case_provisioner(pytestconfig):
-    checkout = pytestconfig.getoption("deerflow")
+    checkout = pytestconfig.getoption("deerflow", None)
     if not checkout:
         pytest.skip("needs --deerflow CHECKOUT")
-    source = source_of(os.path.abspath(checkout), pytestconfig.getoption("ref"))
+    source = source_of(os.path.abspath(checkout), pytestconfig.getoption("ref", None))
     with contextlib.ExitStack() as stack:
         folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
         api, cluster = stack.enter_context(KubernetesApi()), stack.enter_context(Cluster(1))
