@@ -32,6 +32,37 @@ static void break_files_below(const char *path)
     (void)close(broken);
 }
 
+/* In a child that starts its first node itself, as a host does. */
+static void fail_at_the_end_and_exit(const char *folder)
+{
+    char segment[128];
+    (void)alarm(HOST_WAIT_MS / 1000);
+    struct host_node *host = host_start(folder, "a", NULL);
+    host_found(host);
+    (void)snprintf(segment, sizeof segment, "%s/raft/open-1", host->data);
+    bool broken = unlink(segment) == 0; /* closing it fails, and holds a thread of libuv's pool */
+    bool stopped = tenure_node_stop(host->node);
+    exit(broken && !stopped && !host->ended ? 7 : 1);
+}
+
+/* This test comes first: ThreadSanitizer refuses new threads after a fork with threads, and the
+ * failed nodes of the others leave theirs behind. */
+UNIT(test_tenure_node__its_host_can_exit_with_a_thread_held_in_the_pool)
+{
+    char folder[64];
+    host_open(folder);
+    (void)fflush(NULL);
+    pid_t child = fork();
+    if (child == 0) {
+        fail_at_the_end_and_exit(folder);
+    }
+    int status = -1;
+    assert_int_equal(waitpid(child, &status, 0), child);
+    assert_true(WIFEXITED(status));
+    assert_int_equal(WEXITSTATUS(status), 7);
+    host_close(folder);
+}
+
 UNIT(test_tenure_node__k12_a_failed_disk_ends_the_node_and_not_the_process)
 {
     char folder[64];
@@ -106,34 +137,5 @@ UNIT(test_tenure_node__clients_of_a_failed_node_do_not_wait_for_it)
     assert_int_equal(tenure_client_shutdown(&host->client, &keeper, &how), 1);
     assert_true(tenure_now_ns() - began_ns < HOST_WAIT_MS / 2 * 1000000ull);
     host_stop(host);
-    host_close(folder);
-}
-
-/* In a child that starts its first node itself, as a host does. */
-static void fail_at_the_end_and_exit(const char *folder)
-{
-    char segment[128];
-    (void)alarm(HOST_WAIT_MS / 1000);
-    struct host_node *host = host_start(folder, "a", NULL);
-    host_found(host);
-    (void)snprintf(segment, sizeof segment, "%s/raft/open-1", host->data);
-    bool broken = unlink(segment) == 0; /* closing it fails, and holds a thread of libuv's pool */
-    bool stopped = tenure_node_stop(host->node);
-    exit(broken && !stopped && !host->ended ? 7 : 1);
-}
-
-UNIT(test_tenure_node__its_host_can_exit_with_a_thread_held_in_the_pool)
-{
-    char folder[64];
-    host_open(folder);
-    (void)fflush(NULL);
-    pid_t child = fork();
-    if (child == 0) {
-        fail_at_the_end_and_exit(folder);
-    }
-    int status = -1;
-    assert_int_equal(waitpid(child, &status, 0), child);
-    assert_true(WIFEXITED(status));
-    assert_int_equal(WEXITSTATUS(status), 7);
     host_close(folder);
 }
