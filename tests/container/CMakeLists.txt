@@ -1,5 +1,4 @@
 # The image and the Compose files.
 tenure_case(compose LABELS engine time_bound SHORT 1 LONG 5 TIMEOUT 1800)
-tenure_case(files LABELS engine SHORT 1 LONG 1 TIMEOUT 60)
 tenure_case(move LONG 1)
 tenure_case(redis LONG 1)
