@@ -37,7 +37,12 @@ struct port {
     union server *server; /* the listening handle; freed by its close callback */
     struct list clients;
     struct list waits[PORT_WAIT_NONE];
-    struct list handshakes; /* clients whose TLS handshake is deferred, oldest first */
+
+    /* Clients whose TLS handshake is deferred. Those that have had an answer come first, then the
+     * others by age. A client that waits too long dials again, so a port that began every handshake
+     * before it finished one would never catch up with a crowd. */
+    struct list handshakes;
+
     struct loop_timer *timer;
     uint64_t timer_ns; /* the time for which the port's timer is set */
 
@@ -301,6 +306,10 @@ static void on_connection(uv_stream_t *server, int st)
     if (oldest != NULL && (port->stats.connections >= port->config.connections_max ||
                            port->unauthenticated_count >= port->config.unauthenticated_max)) {
         uint64_t due_ns = oldest->wait_since_ns[PORT_WAIT_LOGIN] + port->config.login_grace_ns;
+        if (!list_empty(&port->handshakes)) {
+            port->accept_waits = true; /* they wait for the port, whose next turn tries again */
+            return;
+        }
         if (loop_now_ns(port->config.loop) < due_ns) {
             port->accept_waits = true; /* port_turn() tries again */
             wake_at(port, due_ns);
@@ -450,7 +459,11 @@ static void on_ciphertext(void *ctx, struct slice bytes)
     if (!server_tls_ready(client->tls) && port->handshakes_ns >= HANDSHAKES_NS) {
         conn_pause(client->conn);
         buf_append(&client->deferred, bytes.base, bytes.len);
-        list_append(&port->handshakes, &client->handshake_link);
+        if (client->is_answered) {
+            list_prepend(&port->handshakes, &client->handshake_link);
+        } else {
+            list_append(&port->handshakes, &client->handshake_link);
+        }
         return;
     }
     decrypt_input(client, bytes);
@@ -473,6 +486,7 @@ static void decrypt_input(struct port_client *client, struct slice bytes)
     bool goes_on =
         server_tls_receive(client->tls, bytes, &port->plaintext, &port->ciphertext, &why);
     port->handshakes_ns += shakes_hands ? loop_clock_ns() - began_ns : 0;
+    client->is_answered |= port->ciphertext.len > 0;
     write_raw(client, buf_slice(&port->ciphertext));
     if (why != NULL) {
         port_client_drop(client, why);

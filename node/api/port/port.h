@@ -48,7 +48,8 @@ struct port_client {
     /* True if further input from the client is discarded. The protocol module may also set this. */
     bool input_ended;
 
-    bool broken; /* the connection has failed, so nothing more can be written */
+    bool broken;      /* the connection has failed, so nothing more can be written */
+    bool is_answered; /* the port has sent a part of the TLS handshake */
 };
 
 struct port_callbacks {
