@@ -85,6 +85,25 @@ def case_remote_leastconn(kind):
                 wait_until(lambda: len(balancer.pairs) <= 2, "the other connections close")
 
 
+def case_remote_calm_restart():
+    """A balancer ends the client's connection, and holds new ones as it does during a restart."""
+    with Cluster(1, with_api=True) as cluster, \
+            contextlib.closing(Proxy(cluster.nodes[0].api_port, lambda _: "client")) as balancer, \
+            Client(cluster, f"tenure://127.0.0.1:{balancer.port}"
+                   f"?token_file={cluster.token_file()}") as client:
+        client.expect("GRANTED", "take", "k", 600_000, PATIENT_MS)
+        began_s = time.monotonic()
+        balancer.cut_from(["client"])
+        balancer.drop()
+        client.send("renew", "k", 600_000, PATIENT_MS)
+        wait_until(lambda: len(balancer.pairs) > 1, "it dials again", 30)
+        waited_s = time.monotonic() - began_s
+        check(waited_s >= 2.5, f"it dialled again after {waited_s:.1f} s")
+        balancer.heal()
+        answer = client.answer()
+        check(answer.startswith("RENEWED"), answer)
+
+
 def case_remote_token_after_restart():
     """A waiting call reads the token file again each time, also after its node has restarted."""
     with Cluster(1, with_api=True) as cluster:

@@ -70,6 +70,21 @@ async def test_a_balancer_is_dialled_until_it_gives_up_its_bad_node(world, bad, 
     assert 4 * round_ms <= world.ms <= 4 * (round_ms + LOOK_MS)
 
 
+async def test_a_node_that_may_be_restarting_gets_time_before_the_redials(world):
+    network = Network(world, [1], lambda _: "silent")
+    network.nodes.failed_ns = now_ns()
+    network.nodes.expect_restart(Node(network.nodes.hosts[0].addresses[0]))
+    await network.dial(deadline_ms=2900)
+    assert [ms // 100 for ms in network.begun] == [0, 25, 25, 25]
+
+
+async def test_a_restarted_node_will_do_before_it_has_a_leader(world):
+    network = Network(world, [1], lambda _: "leaderless")
+    network.nodes.expect_restart(Node(network.nodes.hosts[0].addresses[0]))
+    await network.dial()
+    assert network.open == ["leaderless"] and len(network.begun) == 1
+
+
 async def test_without_a_failover_a_silent_address_gets_one_more_attempt_in_two_seconds(world):
     network = Network(world, [1], lambda _: "silent")
     assert "no answer" in str(await network.dial())

@@ -87,6 +87,7 @@ static void begin_unix(struct dial *dial, struct attempt *attempt);
 static bool has_more(const struct dial *dial);
 static unsigned count_attempts(const struct dial *dial, enum stage first, enum stage last);
 static const struct dial_target *redial_target(const struct dial *dial);
+static bool lacks_redials(const struct dial *dial);
 static uint64_t redial_due_ns(const struct dial *dial);
 static void redial(struct dial *dial);
 static uint64_t next_step_ns(const struct dial *dial);
@@ -301,6 +302,14 @@ static const struct dial_target *redial_target(const struct dial *dial)
                                               : NULL;
 }
 
+/* Returns true if the answers without a leader call for more redials, and there is room. */
+static bool lacks_redials(const struct dial *dial)
+{
+    unsigned answers = count_attempts(dial, STAGE_HELD, STAGE_HELD) + (dial->best.conn != NULL);
+    return dial->redials < 3 * answers &&
+           count_attempts(dial, STAGE_CONNECT, STAGE_LOGIN) < RUNNING_MAX;
+}
+
 /* Returns when to dial again: at once after an answer without a leader, else after some silence. */
 static uint64_t redial_due_ns(const struct dial *dial)
 {
@@ -309,13 +318,11 @@ static uint64_t redial_due_ns(const struct dial *dial)
         dial->redials >= (dial->plan.is_wide ? most : REDIALS_NARROW)) {
         return UINT64_MAX;
     }
-    unsigned answers = count_attempts(dial, STAGE_HELD, STAGE_HELD) + (dial->best.conn != NULL);
-    bool has_room = count_attempts(dial, STAGE_CONNECT, STAGE_LOGIN) < RUNNING_MAX;
-    if (has_room && dial->redials < 3 * answers) {
-        return 0;
+    if (lacks_redials(dial)) {
+        return dial->plan.calm_ns;
     }
-    return max_u64(dial->progress_ns, dial->redialled_ns) +
-           (dial->plan.is_failover ? STAGGER_NS : PATIENCE_NS);
+    uint64_t silence_ns = dial->plan.is_failover ? STAGGER_NS : PATIENCE_NS;
+    return max_u64(max_u64(dial->progress_ns, dial->redialled_ns) + silence_ns, dial->plan.calm_ns);
 }
 
 /* Begins two attempts, and in a failover one more for each that is silent. A busy node is silent
@@ -324,7 +331,7 @@ static uint64_t redial_due_ns(const struct dial *dial)
 static void redial(struct dial *dial)
 {
     const struct dial_target target = *redial_target(dial);
-    bool grows = dial->plan.is_wide && dial->plan.is_failover && redial_due_ns(dial) != 0;
+    bool grows = dial->plan.is_wide && dial->plan.is_failover && !lacks_redials(dial);
     unsigned count = 2 + (grows ? count_attempts(dial, STAGE_CONNECT, STAGE_LOGIN) : 0);
     unsigned end = (unsigned)min_u64(dial->redials + count, REDIALS_MAX);
     struct rlimit files;

@@ -37,6 +37,10 @@ struct dial_plan {
     bool is_wide;     /* it may dial an address again many times, and not just a few */
     bool is_failover; /* a node has failed lately, so a silent address is not just busy */
 
+    /* Before this time it dials no address twice. A node that restarts is silent at first, then has
+     * no leader, and then has a handshake to make with each of its clients. */
+    uint64_t calm_ns;
+
     bool needs_leader;                       /* a node without a leader will not do */
     char cluster_id[REMOTE_CONN_ID_LEN + 1]; /* the cluster to expect; empty: any */
 };

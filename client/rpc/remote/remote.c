@@ -32,6 +32,9 @@
 /* How long a balancer is assumed to go on using a node that has failed. */
 #define FAILOVER_NS (60 * NS_PER_S)
 
+/* How long a node may take to restart and to let its clients in again. */
+#define RESTART_NS (2500 * NS_PER_MS)
+
 #define WHY_NO_OPENSSL "the process is exiting, and OpenSSL has ended before this call"
 #define RULE_DIRECTORY "must have absolute paths, since the working directory cannot be named"
 
@@ -164,7 +167,7 @@ bool remote_note_answer(struct remote *remote, int conn, enum status status)
     }
     if (status == STATUS_CLOSING || status == STATUS_QUARANTINED ||
         status == STATUS_UNINITIALISED) {
-        remote_move_on(remote, link->epoch);
+        remote_move_on(remote, link->epoch, status == STATUS_CLOSING);
         return true;
     }
     if (status == STATUS_NO_LEADER || status == STATUS_NO_QUORUM ||
@@ -214,17 +217,18 @@ void remote_link_close(struct remote *remote, int conn)
     remote_unlock();
     if (link->conn->why_broken != NULL) {
         remote_set_why(remote, link->conn->why_broken);
-        remote_move_on(remote, link->epoch);
+        remote_move_on(remote, link->epoch, !link->conn->is_given_up);
     }
     remote_conn_destroy(link->conn);
     free(link);
 }
 
-void remote_move_on(struct remote *remote, uint64_t epoch)
+void remote_move_on(struct remote *remote, uint64_t epoch, bool may_restart)
 {
     remote_lock(remote);
     remote->moved_ns = io_system()->now(NULL);
     if (epoch == remote->epoch) {
+        remote->calm_ns = may_restart ? remote->moved_ns + RESTART_NS : 0;
         remote->target_failed = true;
         remote->epoch++;
     }
@@ -348,6 +352,7 @@ static struct dial *create_dial(struct remote *remote, bool needs_leader)
         .avoids_last = remote->target_failed || needs_leader,
         .is_wide = now_ns >= remote->wide_ns,
         .is_failover = remote->moved_ns != 0 && now_ns < remote->moved_ns + FAILOVER_NS,
+        .calm_ns = remote->calm_ns,
         .needs_leader = needs_leader,
     };
     memcpy(plan.cluster_id, remote->cluster_id, sizeof plan.cluster_id);

@@ -119,7 +119,7 @@ enum retry_action remote_call_step(struct remote *remote, struct remote_call *ca
         spoil_channel(remote, call);
         call->lost = call->channel_id != 0;
         if (now_ns >= retry->deadline_ns && is_network(remote)) {
-            remote_move_on(remote, call->epoch); /* a working node answers by the deadline */
+            remote_move_on(remote, call->epoch, false); /* a working node answers in time */
         }
     } else if (step->event == RETRY_EVENT_ANSWERED) {
         status = review_answer(remote, call, step);

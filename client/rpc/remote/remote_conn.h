@@ -33,6 +33,7 @@ struct remote_conn {
     /* Why the connection has ended, a static string; NULL while it works. */
     const char *why_broken;
 
+    bool is_given_up;  /* the client has ended it, since the node was silent or had no leader */
     bool untrusted;    /* it has ended because the node's certificate was refused */
     uint64_t heard_ns; /* when bytes last arrived */
 

@@ -37,6 +37,7 @@ struct remote {
     bool has_searched;
     uint64_t epoch;
     uint64_t moved_ns; /* when the client last gave up a node; 0 if it never has */
+    uint64_t calm_ns;  /* see dial_plan.calm_ns */
 
     uint64_t leaderless_ns; /* since when the client's node has had no leader; 0 if it has one */
     uint64_t search_ns;     /* when to look for a node that has one */
@@ -64,8 +65,9 @@ void remote_set_why(struct remote *remote, const char *why);
 struct remote_link *remote_link_of(struct remote *remote, int conn);
 void remote_link_close(struct remote *remote, int conn);
 
-/* Gives up the client's node, unless the client has moved on since `epoch`. */
-void remote_move_on(struct remote *remote, uint64_t epoch);
+/* Gives up the client's node, unless the client has moved on since `epoch`. `may_restart` is true
+ * if the node has ended the connection or is closing. */
+void remote_move_on(struct remote *remote, uint64_t epoch, bool may_restart);
 
 /* Records whether the link's node has a leader. */
 void remote_note_leader(struct remote *remote, struct remote_link *link, bool has_leader);

@@ -145,9 +145,11 @@ static void probe_node(struct remote *remote, struct remote_link *link, uint64_t
                       io_system()->now(NULL) - link->leaderless_ns >= REMOTE_LEADERLESS_NS;
     if (conn->hello.sent_ns != 0) {
         conn->why_broken = "it does not answer";
+        conn->is_given_up = true;
     } else if (leaderless && remote_find_leader(remote, link, until_ns, cancel_fd)) {
         (void)read_link(remote, link); /* a reply that has come meanwhile still counts */
         conn->why_broken = "it has no leader";
+        conn->is_given_up = true;
     } else {
         remote_conn_send_hello(conn, (struct slice){0});
     }

@@ -112,6 +112,8 @@ class Dial:
                 self._start(untried[0])
             return True
         is_busy = bool(self._pending) or is_looking_up
+        if now_ns() < nodes.calm_ns:
+            return is_busy
         count = self._redial_count(len(addresses), is_alert)
         if count > 0 and (is_busy or self._leaderless):
             if is_slow or (self._leaderless and not self._pending and waited_ns >= _REDIAL_NS):

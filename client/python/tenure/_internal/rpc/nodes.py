@@ -20,6 +20,7 @@ from tenure._internal.rpc.session import NS_PER_MS
 SILENCE_NS = 2000 * NS_PER_MS
 """How long a node may take to answer ``hello``, beyond the round trip."""
 
+_RESTART_NS = 2500 * NS_PER_MS  # for a node to restart and to let its clients in again
 _LOOKUP_PAUSE_NS = 500 * NS_PER_MS  # between the starts of two lookups of one name
 
 
@@ -45,6 +46,8 @@ class Node:
         """Since when it has said that it has no leader."""
         self.is_left = False
         """The client has failed over, and gives up the requests that this node has."""
+        self.has_closed = False
+        """It has ended a connection since the last login."""
         self._last_asked_ns = 0
 
     def ask(self) -> None:
@@ -118,6 +121,9 @@ class Nodes:
         """How long the last connection that was chosen took to open."""
         self.failed_ns = 0
         """When a connection last broke or was given up."""
+        self.calm_ns = 0
+        """Before this no search dials an address twice. A node that restarts is silent at first,
+        then has no leader, and then has a handshake to make with each of its clients."""
         self.redials: weakref.WeakSet[object] = weakref.WeakSet()
         """The additional attempts that all searches have open."""
         self._known: weakref.WeakValueDictionary[object, Node] = weakref.WeakValueDictionary()
@@ -127,7 +133,7 @@ class Nodes:
         node = self._known.get((new.address, node_id))
         if node is None or node.is_left:
             node = self._known[new.address, node_id] = new
-        node.checked_ns, node.asked_ns = new.checked_ns, 0
+        node.checked_ns, node.asked_ns, node.has_closed = new.checked_ns, 0, False
         node.leaderless_ns = new.leaderless_ns and (node.leaderless_ns or new.leaderless_ns)
         return node
 
@@ -146,6 +152,11 @@ class Nodes:
         self.hosts = tuple(sorted(self.hosts, key=lambda one: one is host))
         for one in self.hosts:
             one.is_stale = True
+
+    def expect_restart(self, node: Node) -> None:
+        """The node has ended a connection, or is closing. Only its first connection counts."""
+        if not (node.has_closed or node.is_left):
+            node.has_closed, self.calm_ns = True, now_ns() + _RESTART_NS
 
     def leave(self, node: Node) -> None:
         """Passes the node over, and has its connections given up."""

@@ -288,6 +288,8 @@ class RemoteConnection(TokenConnection):
         elif error.status == "NO_LEADER":
             self._note_leader(False)
         elif error.status in _LEAVING and self._tls is not None:
+            if error.status == "CLOSING":
+                self._remote.nodes.expect_restart(self.node)
             self._remote.nodes.leave(self.node)
             host = self.node.address.host
             reply.error = UnavailableError(f"{host}: {error}", status="NOT_CONNECTED")
@@ -340,6 +342,7 @@ class RemoteConnection(TokenConnection):
         # would cost a round trip or more.
         if self._tls is not None and self.fileno() >= 0 and is_ready(self._socket, to_write=False):
             self._remote.nodes.failed_ns = now_ns()
+            self._remote.nodes.expect_restart(self.node)
             self._remote.nodes.pass_over(self.node.address)
         super().close()
         for number in list(self._unanswered):
