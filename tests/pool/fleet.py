@@ -69,7 +69,7 @@ class Gateway:
         self.connected = asyncio.Event()
         self.connected.set()
         self.process = self.reader = None
-        self.is_ready = False
+        self.is_ready = self.has_reserved = False
         self.version = 1
         self.numbers = itertools.count()
         self.pending = {}  # number: future
@@ -135,6 +135,8 @@ class Gateway:
             check(kind != "crashed", f"a turn raised {values}")
             if kind == "ready":
                 self.is_ready = True
+            elif kind == "reserved":
+                self.has_reserved = True
             elif kind == "call":
                 self.fleet.spawn(self.answer(process, number, values))
             elif kind == "began":
@@ -211,6 +213,7 @@ class Fleet:
     async def play(self, turns, seconds):
         """Until there were so many turns and every fault once, or for so many seconds."""
         await asyncio.gather(*(gateway.start() for gateway in self.gateways))
+        await self.come_back()
         await self.lose_state()
         watch = self.client.watch()
         await anext(watch)  # ListAgain: it has begun
@@ -260,6 +263,15 @@ class Fleet:
             is_new = random.random() < self.load.new_thread
             thread = f"once-{random.getrandbits(64)}" if is_new else random.choice(threads)
             await gateway.play(thread, length_s)
+
+    async def come_back(self):
+        """A thread returns to its gateway after that has found the sandbox idle, and before it has
+        the teardown marker."""
+        first = self.gateways[0]
+        first.send("linger", 1)
+        await first.play("come-back", 0)
+        check(await until(lambda: first.has_reserved, HANG_S), "an idle sandbox is not stopped")
+        await first.play("come-back", 2)
 
     async def lose_state(self):
         """The cluster forgets the leases of a gateway that is paused in a turn, for less than a

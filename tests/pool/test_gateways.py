@@ -9,14 +9,13 @@ import pytest
 
 from engines import DockerEngine, MemoryEngine
 from fleet import Fleet, Load
-from harness import Cluster, TestFailure, check, check_time
+from harness import Cluster, check, check_time
 
 MEMORY = Load(ttl_ms=700, grace_ms=1000, idle_ms=60, workers=64, threads=96, turn_s=(0, 0.05),
               new_thread=0.005, long_turn=0.03, long_turn_s=0.4)
 DOCKER = Load(ttl_ms=3000, grace_ms=3000, idle_ms=2000, workers=4, threads=5, turn_s=(0.2, 2),
               new_thread=0.1, long_turn=0.15, long_turn_s=10)
 SAFEGUARDS = ("turn_lease", "marker", "grace", "reservation")
-SABOTAGE_ATTEMPTS = 3
 
 
 def run(engine, load, seed, turns=0, seconds=0, sabotage=None):
@@ -60,10 +59,8 @@ def case_docker(seed, seconds, pytestconfig):
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("safeguard", SAFEGUARDS)
 def case_without(safeguard, seed, rounds):
-    """The harm needs a race, which an overloaded machine may not produce at the first attempt."""
-    for attempt in range(SABOTAGE_ATTEMPTS):
-        history = run(MemoryEngine(), MEMORY, seed + attempt, turns=rounds, sabotage=safeguard)
-        if harmed := history.stopped_in_turn():
-            return (f"without the {safeguard} the test fails: {len(harmed)} stopped during a turn "
-                    f"within {history.finished} turns")
-    raise TestFailure(f"the test passes without the {safeguard}; seed {seed}")
+    history = run(MemoryEngine(), MEMORY, seed, turns=rounds, sabotage=safeguard)
+    harmed = history.stopped_in_turn()
+    check(harmed, f"the test passes without the {safeguard}; seed {seed}")
+    return (f"without the {safeguard} the test fails: {len(harmed)} stopped during a turn "
+            f"within {history.finished} turns")

@@ -18,6 +18,7 @@ from tenure.sandbox import AsyncPool, Config, DockerBackend, Instance
 
 SETTINGS = json.loads(sys.argv[1])
 SABOTAGE = SETTINGS["sabotage"]
+TURN_BEGAN = asyncio.Event()
 
 
 def send(*message):
@@ -43,6 +44,8 @@ class SlowClient(aio.Client):
 
 
 class SlowKeeper(aio.Keeper):
+    linger_s = 0  # after its next reservation, unless a turn begins
+
     def __init__(self, client):
         super().__init__(client)
         self.test_client = client
@@ -56,6 +59,12 @@ class SlowKeeper(aio.Keeper):
             reservation = NoReservation(self.test_client, key) if is_idle() else None
         else:
             reservation = await super().reserve(key, is_idle)
+        if reservation is not None and (linger_s := SlowKeeper.linger_s):
+            SlowKeeper.linger_s = 0
+            send("reserved", 0)
+            TURN_BEGAN.clear()
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(TURN_BEGAN.wait(), linger_s)
         await stall()
         if SABOTAGE == "marker" and reservation is not None:
             return NoMarker(self, reservation)
@@ -124,6 +133,7 @@ async def play_turn(pool, number, thread, length_s):
         async with pool.turn("user", thread) as sandbox:
             began = held_until = time.time()
             send("began", number, sandbox.instance.incarnation, began, granted_until)
+            TURN_BEGAN.set()
             is_held = True
             while (left_s := began + length_s - time.time()) > 0:
                 await asyncio.sleep(min(left_s, 0.05))
@@ -151,6 +161,9 @@ async def main():
         kind, *arguments = json.loads(line)
         if kind == "reply":
             backend.on_reply(*arguments)
+            continue
+        if kind == "linger":
+            SlowKeeper.linger_s, = arguments
             continue
         work = play_turn(pool, *arguments) if kind == "turn" else pool.reconcile()
         tasks.add(task := asyncio.create_task(work))
