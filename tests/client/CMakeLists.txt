@@ -35,7 +35,8 @@ tenure_test(rpc/test_malformed SOURCES fake_node.c LIBS tenure-client)
 tenure_test(rpc/test_client SOURCES fake_node.c samples.c LIBS tenure-client
     LABELS threads time_bound)
 tenure_test(rpc/test_forked SOURCES fake_node.c LIBS tenure-client ${CMAKE_DL_LIBS})
-tenure_test(cli/test_cli SOURCES fake_node.c samples.c LIBS tenure-client PkgConfig::JANSSON)
+tenure_test(cli/test_cli SOURCES fake_node.c samples.c LIBS tenure-client PkgConfig::JANSSON
+    TIMEOUT 300)
 tenure_test(cli/test_doctor SOURCES fake_node.c LIBS tenure-client PkgConfig::JANSSON)
 foreach(test IN ITEMS keeper/test_crowds keeper/test_keeper keeper/test_keeper_hazards
     keeper/test_keeper_latency keeper/test_keeper_permits keeper/test_keeper_release

@@ -16,6 +16,8 @@ from test_riding import Keeper
 
 REPLACE_AFTER = "1s"
 
+TTL_MS = 10_000  # outlasts a stall of a busy machine; RENEWAL_S_MAX is what shows an outage
+
 # An election by time-out is over within a second, and who asked meanwhile asks again 0.4 s later.
 RENEWAL_S_MAX = 1.5
 
@@ -61,7 +63,7 @@ def wait_shape(cluster, voter_count, standby_count, what):
 
 def hold(cluster, nodes):
     """A third of the leases at each of these nodes, renewed from now on."""
-    keepers = [Keeper(cluster, node) for node in nodes]
+    keepers = [Keeper(cluster, node, TTL_MS) for node in nodes]
     for keeper in keepers:
         keeper.claim()
         keeper.start()

@@ -14,7 +14,7 @@ from hosts import CUT, Network
 LEASES = 1000
 TTL_MS = 2000
 RENEW_S = 0.5
-ATTEMPT_MS = 400  # then another node is asked
+ATTEMPT_MS = 400  # then another node is asked; it grows after each three attempts
 # A holder gives its lease up 1 % early, and asks again up to RENEW_S after it was heard.
 RENEWAL_S_MAX = 0.99 * TTL_MS / 1000 - RENEW_S
 
@@ -22,8 +22,9 @@ RENEWAL_S_MAX = 0.99 * TTL_MS / 1000 - RENEW_S
 class Keeper(threading.Thread):
     """A gateway: renews what it holds by the product's client, at its own node if that answers."""
 
-    def __init__(self, cluster, node):
+    def __init__(self, cluster, node, ttl_ms=TTL_MS):
         super().__init__(daemon=True)
+        self.ttl_ms = ttl_ms
         others = [other for other in cluster.nodes if other is not node]
         self.clients = [Client(one.socket_path, owner=f"gateway-{node.number}")
                         for one in [node, *others]]
@@ -34,7 +35,7 @@ class Keeper(threading.Thread):
         self.should_stop = False
 
     def claim(self):
-        outcomes = self.clients[0].claim_many(self.keys, ttl_ms=TTL_MS)
+        outcomes = self.clients[0].claim_many(self.keys, ttl_ms=self.ttl_ms)
         check(all(outcome.kind.name == "GRANTED" for outcome in outcomes), "the claim of all")
 
     def run(self):
@@ -52,7 +53,8 @@ class Keeper(threading.Thread):
         while True:
             client = self.clients[number % len(self.clients)]
             try:
-                outcomes = client.renew_many(self.keys, ttl_ms=TTL_MS, deadline_ms=ATTEMPT_MS)
+                outcomes = client.renew_many(self.keys, ttl_ms=self.ttl_ms,
+                                             deadline_ms=ATTEMPT_MS * (1 + number // 3))
             except TenureError:
                 outcomes = []
             words = [outcome.kind.name for outcome in outcomes]
