@@ -85,6 +85,13 @@ async def test_a_restarted_node_will_do_before_it_has_a_leader(world):
     assert network.open == ["leaderless"] and len(network.begun) == 1
 
 
+async def test_an_election_after_a_crash_is_not_prolonged_by_the_silent_node(world):
+    network = Network(world, [1, 2, 3], lambda port: "silent" if port == 1 else f"node-{port}")
+    network.nodes.expect_restart(Node(network.nodes.hosts[0].addresses[0]))
+    await network.dial()
+    assert network.open == ["node-2"] and world.ms <= 3 * (500 + LOOK_MS)
+
+
 async def test_without_a_failover_a_silent_address_gets_one_more_attempt_in_two_seconds(world):
     network = Network(world, [1], lambda _: "silent")
     assert "no answer" in str(await network.dial())

@@ -112,9 +112,7 @@ class Dial:
                 self._start(untried[0])
             return True
         is_busy = bool(self._pending) or is_looking_up
-        if now_ns() < nodes.calm_ns:
-            return is_busy
-        count = self._redial_count(len(addresses), is_alert)
+        count = self._redial_count(len(addresses), is_alert) if now_ns() >= nodes.calm_ns else 0
         if count > 0 and (is_busy or self._leaderless):
             if is_slow or (self._leaderless and not self._pending and waited_ns >= _REDIAL_NS):
                 for address in itertools.islice(itertools.cycle(addresses), count):
