@@ -1,10 +1,11 @@
 """Waiters of the command line when they are killed, or their node or cluster is down."""
 import contextlib
 import signal
+import time
 
 import pytest
 
-from harness import Cluster, check, wait_until
+from harness import Cluster, check, check_time, wait_until
 from test_hold import run
 from test_queue_commands import WAITS, Queues, leave
 from test_remote_client import metric
@@ -32,15 +33,20 @@ def case_hold_backlog():
             check(ended[0] == 0, f"{spell('bob')}: {ended}")
 
 
+@pytest.mark.time_bound
 def case_hold_killed_waiter():
     """A killed fair waiter does not keep its owner name out for the TTL of its lease."""
     with one_node() as queues:
         same = ("--fair", "--owner", "host2", "--ttl", "10m")
         first = queues.enter("k", "--fair")
         queues.queue("k", *same).process.kill()
+        killed_s = time.monotonic()
         leave(first)
         ended = run(queues.cluster, queues.node, "k", *same, "--wait", "25s", "--", "true")
         check(ended[0] == 0, ended)
+        took_s = time.monotonic() - killed_s
+        check_time(took_s < 5.5, f"its name was kept out for {took_s:.1f} s")
+    return f"in again after {took_s:.1f} s"
 
 
 def case_hold_lost_turn():
