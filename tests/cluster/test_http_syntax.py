@@ -2,6 +2,7 @@
 import contextlib
 import re
 import socket
+import subprocess
 
 import pytest
 
@@ -20,7 +21,6 @@ REQUESTS = [
     (f"\r\nGET / HTTP/1.1\r\n{HOST}", 200),
     ("GET / HTTP/1.1\r\nhost:\tlocalhost \t\r\n", 200),
     ("GET / HTTP/1.1\r\n", 400),
-    ("GET /livez HTTP/1.1\r\n", 200),  # as health checks of load balancers send it
     ("GET /livez HTTP/1.0\r\n", 200),
     (f"GET /livez HTTP/1.1\r\n{HOST}{HOST}", 400),
     ("GET /livez HTTP/1.1\r\nHost: a b\r\n", 400),
@@ -62,6 +62,10 @@ def case_http_syntax():
         address = address_of(cluster.nodes[0])
         wrong = [(head, codes) for head, code in REQUESTS
                  if (codes := codes_of(address, f"{head}\r\n")) != [code]]
+        # Some health checks send no Host. libmicrohttpd 1.0 refuses that itself, as RFC 9112 asks.
+        version = subprocess.check_output(["pkgconf", "--modversion", "libmicrohttpd"], text=True)
+        codes = codes_of(address, "GET /livez HTTP/1.1\r\n\r\n")
+        check(codes == [200 if version.startswith("0.") else 400], f"without Host: {codes}")
         for header in ("Cookie", "Other"):
             for length in (8200, HEAD_LEN_MAX, HEAD_LEN_MAX + 1, *range(16000, 32000, 53)):
                 codes = codes_of(address, padded(header, length))

@@ -12,13 +12,14 @@ import time
 import pytest
 
 import jsonschema
+import yaml
 
 from harness import Cluster, check, check_time, wait_until
 from http_api import HTTP, OPENAPI_PATH, HttpApi, check_schema, openapi, port_of
 from test_http import get
 from test_redis_guards import make_certificate
 
-OPENAPI_SCHEMA = "/usr/share/openapi-specification/schemas/v3.0/schema.json"
+OPENAPI_SCHEMA = "/usr/share/openapi-specification/schemas/v3.0/schema.yaml"
 LEASE = {"owner": "a", "ttl_ms": 600000}
 TAKE = json.dumps({"key": "guarded", **LEASE})
 NO_KEY = '"field":"key","value":"absent","rule":"is required"'
@@ -49,7 +50,7 @@ def check_openapi(node):
         check(status == 200 and served == file.read(),
               "docs/openapi.json is out of date: run this case with TENURE_GOLDEN_WRITE=1")
     with open(OPENAPI_SCHEMA, encoding="utf-8") as file:
-        jsonschema.validate(json.loads(served), json.load(file))
+        jsonschema.validate(json.loads(served), yaml.safe_load(file))
     names = {part.split('"')[0] for part in served.split('"#/components/schemas/')[1:]}
     check(names <= set(openapi()["components"]["schemas"]), f"a $ref leads nowhere: {names}")
 
