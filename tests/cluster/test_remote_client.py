@@ -274,8 +274,11 @@ def check_errors(cluster, token_file, foreign_file):
     refused(cluster, f"tenure://127.0.0.1:{free_port()}?token_file={token_file}",
             codes["unavailable"], "Connection refused")
     refused(cluster, node.api_address, codes["unavailable"], "tenure://HOST:PORT")
-    refused(cluster, f"tenure://{node.address}?token_file={token_file}", codes["unavailable"],
-            "run with --api")
+    # The port for peers. On Debian 13 the handshake gets as far as that port's certificate.
+    got, out = tenure(cluster, f"tenure://{node.address}?token_file={token_file}", "owner", "k",
+                      "--deadline", "1s")
+    texts = {codes["unavailable"]: "run with --api", denied: "certificate is not trusted"}
+    check(got in texts and texts[got] in out, f"the port for peers: exit {got}: {out}")
 
 
 def check_saved_files(cluster, token_file):
