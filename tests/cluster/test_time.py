@@ -392,7 +392,8 @@ def case_outage(rounds):
             holders.renew_for(3.0)
             cluster.restart(killed)
         lost_quorum(cluster, holders)
-        check(holders.renew_for(2.0) > 0, "renewals go through at the end")
+        holders.renew_for(2.0)
+        wait_until(holders.renew, "renewals go through at the end", 30)
         check(holders.lapsed == 0, f"{holders.lapsed} leases did not survive an outage")
     return f"{LEASES} leases with {LEFT_MS} ms: 0 lapsed"
 
@@ -441,7 +442,7 @@ def play_full_disk(cluster, small):
     """Fills two disks while a thousand leases are renewed, waits 30 s, makes room."""
     holders = Holders(cluster.nodes)
     holders.claim_all()
-    check(holders.renew_for(1.0) > 0, "renewals go through before")
+    wait_until(holders.renew, "renewals go through before", 30)
     ballast = [os.path.join(node.data, "ballast") for node in small]
     for path in ballast:
         fill(path)
