@@ -250,7 +250,7 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
         reconfig_receive_reply(dispatch->reconfig, payload);
         return;
     case FRAME_TYPE_ROLE:
-        if (role_notice_receive(dispatch->notice, payload)) {
+        if (role_notice_receive(dispatch->notice, peer_id, payload)) {
             reconfig_on_removed(dispatch->reconfig);
         }
         return;

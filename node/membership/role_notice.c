@@ -119,8 +119,12 @@ void role_notice_send_removed(struct role_notice *notice, uint64_t peer_id)
 /* Handles a leader's notice that this node is a spare or not a member. Ignores it if this node
  * knows of a leader with a later term. Right after a start no leader has announced itself, but the
  * last entry of its log shows that its term had a leader. The node's own term counts only while it
- * has a leader, since failed elections raise the term too. */
-bool role_notice_receive(struct role_notice *notice, struct slice payload)
+ * has a leader, since failed elections raise the term too.
+ *
+ * A voter also ignores the notice while it has another leader. The sender may have been rolled back
+ * to when it was the only voter, and is then its own quorum. A voter that was really removed soon
+ * has no leader, and the notice is repeated. */
+bool role_notice_receive(struct role_notice *notice, uint64_t peer_id, struct slice payload)
 {
     struct frame_role_notice frame;
     struct replica_view view;
@@ -128,6 +132,9 @@ bool role_notice_receive(struct role_notice *notice, struct slice payload)
     if (frame_role_decode(payload, &frame) != STATUS_OK ||
         frame.term < view_leadership(notice->view)->received_term || frame.term < view.last_term ||
         (view.leader_id != 0 && view.term > frame.term)) {
+        return false;
+    }
+    if (view.role == ROLE_VOTER && view.leader_id != 0 && view.leader_id != peer_id) {
         return false;
     }
     if (frame.member) {

@@ -35,7 +35,7 @@ void role_notice_send_removed(struct role_notice *notice, uint64_t peer_id);
 
 /* Handles a ROLE frame, in which the leader says that this node is a spare or not a member. Returns
  * true if this node was removed. */
-bool role_notice_receive(struct role_notice *notice, struct slice payload);
+bool role_notice_receive(struct role_notice *notice, uint64_t peer_id, struct slice payload);
 
 /* Records that a leader has added this node, so that a later "not a member" notice means that it
  * was removed. */

@@ -243,10 +243,11 @@ def case_rollback_of_one(rounds):
 
 
 @pytest.mark.rounds(1, long=5)
-def case_rollback_of_founder(rounds):
+@pytest.mark.parametrize("is_cut_off", [False, True])
+def case_rollback_of_founder(rounds, is_cut_off):
     """A copy from when the founder was alone elects itself. It stops, and claims no good copy."""
     for _ in range(rounds):
-        with Cluster(3, ready=False) as cluster:
+        with Cluster(3, ready=False, with_proxies=True) as cluster:
             founder, *others = cluster.nodes
             cluster.found()
             entrance = cluster.entrance(founder, uses=2)
@@ -258,13 +259,29 @@ def case_rollback_of_founder(rounds):
             founder.kill()
             cluster.leader()
             put_back(founder, copy)
-            founder.start()
-            wait_until(lambda: founder.process.poll() is not None, "the older copy stops", 8.0)
+            if is_cut_off:
+                start_cut_off(founder, others)
+            else:
+                founder.start()
+            wait_until(lambda: founder.process.poll() is not None, "the older copy stops", 30)
             code, founder.process = founder.process.returncode, None
             check(code == 3 and "only good copy" not in said(founder),
                   f"exit {code}: {founder.tail(3)}")
+            cluster.wait_ready(others)
             expect_all(cluster.leader(), tokens)
+            check(all(node.process.poll() is None for node in others), "a good node has stopped")
     return "the others go on"
+
+
+def start_cut_off(founder, others):
+    """Starts the founder, which serves before the others hear of it."""
+    founder.proxy.cut_from([node.number for node in others])
+    for node in others:
+        node.proxy.cut_from([founder.number])
+    founder.start()
+    wait_until(founder.is_ready, "it serves alone", 30)
+    for node in (founder, *others):
+        node.proxy.heal()
 
 
 def log_files(node):

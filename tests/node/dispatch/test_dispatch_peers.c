@@ -404,6 +404,24 @@ static bool takes_itself_for_a_spare(struct sim_node *node, uint64_t term)
     return view.spare;
 }
 
+/* A founder that was rolled back to when it was alone leads a cluster of one, in any term. */
+UNIT_WITH(test_dispatch__a_voter_with_a_leader_is_not_removed_by_another, bed_set_up, bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *voters[] = {bed_leader(sim), bed_follower(sim)};
+    for (unsigned i = 0; i < 4; i++) {
+        struct sim_node *voter = voters[i % 2];
+        struct buf payload = {.len_max = 64};
+        frame_role_encode(&(struct frame_role_notice){.term = voter->view.term + i / 2}, &payload);
+        dispatch_receive(voter->dispatch, sim->nodes[BED_SPARE].node_id, FRAME_TYPE_ROLE,
+                         buf_slice(&payload), sim->clock.now_ns);
+        buf_deinit(&payload);
+        struct dispatch_view view;
+        dispatch_view(voter->dispatch, &view);
+        assert_false(view.removed);
+    }
+}
+
 /* It has just been started, and the first to speak with it was replaced before it got a role. */
 UNIT_WITH(test_dispatch__a_leader_that_was_replaced_makes_nobody_a_spare, bed_set_up, bed_tear_down)
 {
