@@ -6,7 +6,6 @@ import pytest
 
 from keeper_bed import LONG_MS
 from tenure import Client, Keeper, Kind
-from tenure._internal.rpc import waiting_call
 from tenure.duration import to_ms
 from tenure.testing import Limits, ManualClock
 
@@ -57,17 +56,3 @@ def test_an_invitation_takes_a_timedelta(fake):
 def test_the_default_deadline_covers_the_wait(client, verb, wait_ms):
     client.claim("box", ttl_ms=50, owner="you", destroy=True)
     assert getattr(client, verb)("box", ttl_ms=30_000, wait_ms=wait_ms).kind is Kind.GRANTED
-
-
-def test_a_wait_that_one_call_cannot_hold_takes_several(fake, monkeypatch):
-    # An early refusal is final, so each call must seem to have waited its 50 s.
-    now_ns = waiting_call.now_ns
-    monkeypatch.setattr(waiting_call, "now_ns", lambda: now_ns() + len(fake.requests) * 50 * 10**9)
-
-    def answer(peer, number, *_):
-        peer.grant(number, outcome="HELD" if len(fake.requests) < 3 else "GRANTED")
-
-    fake.on_request = answer
-    with Client(fake.path) as client:
-        assert client.claim("box", ttl_ms=LONG_MS, wait_ms=3_600_000)
-    assert [names["wait_ms"] for _, _, names in fake.requests] == [50_000] * 3

@@ -105,6 +105,13 @@ async def test_a_node_that_stays_away_is_reported(world, ending, error, wait_ms,
     assert end_ms - (1100 if wait_ms > 60_000 else 5) <= world.ms <= end_ms
 
 
+async def test_a_wait_that_one_call_cannot_hold_takes_several(world):
+    await world.client("you").claim("box", ttl_ms=120_000)
+    assert await world.client().claim("box", ttl_ms=TTL_MS, wait_ms=3_600_000)
+    assert world.node.times("claim") == [0, 0, 50_000, 100_000]
+    assert world.ms == 120_010
+
+
 async def test_a_take_whose_answer_is_lost_is_not_repeated(world):
     world.node.fail_next("take", Fault.DROP_REPLY)
     with pytest.raises(UnknownError):
