@@ -61,7 +61,11 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit)
         .leader_silent = replica.leader_silent,
         .append_refused = replica.append_refused,
     };
-    leadership_set_progress(view_leadership(monitor->view), &progress, view_now_ns(monitor->view));
+    if (leadership_set_progress(view_leadership(monitor->view), &progress,
+                                view_now_ns(monitor->view))) {
+        view_invalidate(monitor->view);
+        view_sync(monitor->view);
+    }
     if (replica.state != REPLICA_STATE_RUNNING ||
         !health_tick(monitor->health, view_now_ns(monitor->view))) {
         return false;

@@ -130,7 +130,7 @@ bool role_notice_receive(struct role_notice *notice, uint64_t peer_id, struct sl
     struct replica_view view;
     replica_view(notice->replica, &view);
     if (frame_role_decode(payload, &frame) != STATUS_OK ||
-        frame.term < view_leadership(notice->view)->received_term || frame.term < view.last_term ||
+        frame.term < view_leadership(notice->view)->highest_term || frame.term < view.last_term ||
         (view.leader_id != 0 && view.term > frame.term)) {
         return false;
     }

@@ -11,6 +11,8 @@ struct belief {
 };
 
 static struct belief believe(const struct leadership *leadership);
+static bool frame_is_old(const struct leadership *leadership, uint64_t now_ns);
+static void forget_frame(struct leadership *leadership);
 
 void leadership_init(struct leadership *leadership)
 {
@@ -28,11 +30,19 @@ void leadership_set_replica(struct leadership *leadership, const struct leadersh
     leadership->replica = *replica;
 }
 
-void leadership_set_progress(struct leadership *leadership,
+bool leadership_set_progress(struct leadership *leadership,
                              const struct leadership_progress *progress, uint64_t now_ns)
 {
     leadership->progress = *progress;
     lag_update(&leadership->lag, progress->target_index, progress->index, now_ns);
+    const struct leadership_replica *replica = &leadership->replica;
+    bool has_leader = replica->leader || (replica->leader_id != 0 && !progress->leader_silent);
+    if (!replica->has_table || !has_leader || leadership->received_term <= replica->term ||
+        !frame_is_old(leadership, now_ns)) {
+        return false;
+    }
+    forget_frame(leadership);
+    return true;
 }
 
 void leadership_paused(struct leadership *leadership, uint64_t pause_ns)
@@ -47,12 +57,17 @@ void leadership_receive(struct leadership *leadership, const struct leadership_n
                         uint64_t now_ns)
 {
     bool of_itself = news->leader_id == news->peer_id;
+    if (of_itself && news->term < leadership->received_term && frame_is_old(leadership, now_ns)) {
+        forget_frame(leadership);
+    }
     if (news->leader_id == 0 || news->term < leadership->received_term) {
         return;
     }
     if (!of_itself && news->term == leadership->received_term && leadership->received_id != 0) {
         return;
     }
+    leadership->highest_term = max_u64(leadership->highest_term, news->term);
+    leadership->accepted_ns = now_ns;
     leadership->received_term = news->term;
     leadership->received_id = news->leader_id;
     leadership->received_serving = news->serving;
@@ -189,4 +204,17 @@ static struct belief believe(const struct leadership *leadership)
         .serving = leadership->received_serving && leadership->received_term == replica->term &&
                    leadership->received_id == replica->leader_id,
     };
+}
+
+static bool frame_is_old(const struct leadership *leadership, uint64_t now_ns)
+{
+    return now_ns - leadership->accepted_ns > LEADERSHIP_RECEIVED_NS;
+}
+
+static void forget_frame(struct leadership *leadership)
+{
+    leadership->received_term = 0;
+    leadership->received_id = 0;
+    leadership->received_serving = false;
+    leadership->reached_term = 0;
 }

@@ -5,6 +5,10 @@
  * leader, so the sources cannot contradict each other. The result is only a hint: a node refuses a
  * request that was meant for another leader or term.
  *
+ * A frame that is older than LEADERSHIP_RECEIVED_NS gives way to a live leader of a lower term. Its
+ * sender may have been rolled back to when it was the only voter. Such a node elects itself in any
+ * term, and the cluster may never reach that term.
+ *
  * Ready means caught up now. A follower with a log is ready if it has reached a read point of the
  * current leader since it last lost that leader, still receives its heartbeats, and does not lag
  * (lag.h) behind their commit index. A leader is ready if it commits what it appends. A node
@@ -72,7 +76,9 @@ struct leadership_news {
 
 struct leadership {
     struct leadership_replica replica;
-    uint64_t received_term; /* the term of the last LEADER frame that was accepted */
+    uint64_t highest_term;  /* of all LEADER frames that were accepted */
+    uint64_t accepted_ns;   /* when the last LEADER frame was accepted */
+    uint64_t received_term; /* the term of that frame; 0: none, or it has given way */
     /* The leader named in the last accepted LEADER frame; 0: none, or its link broke. */
     uint64_t received_id;
     bool received_serving;
@@ -91,7 +97,8 @@ void leadership_init(struct leadership *leadership);
 void leadership_set_replica(struct leadership *leadership,
                             const struct leadership_replica *replica);
 
-void leadership_set_progress(struct leadership *leadership,
+/* Returns true if a LEADER frame has given way to the replica's leader, which changes the route. */
+bool leadership_set_progress(struct leadership *leadership,
                              const struct leadership_progress *progress, uint64_t now_ns);
 
 /* Reports that the process did not run for `pause_ns`. After a pause of LAG_BEHIND_NS or more its

@@ -243,9 +243,10 @@ def case_rollback_of_one(rounds):
 
 
 @pytest.mark.rounds(1, long=5)
-@pytest.mark.parametrize("is_cut_off", [False, True])
-def case_rollback_of_founder(rounds, is_cut_off):
-    """A copy from when the founder was alone elects itself. It stops, and claims no good copy."""
+@pytest.mark.parametrize("starts_alone", [0, 1, 5])
+def case_rollback_of_founder(rounds, starts_alone):
+    """A copy from when the founder was alone elects itself. It stops, and claims no good copy.
+    Each start alone raises its term, so after five it is ahead of the cluster's."""
     for _ in range(rounds):
         with Cluster(3, ready=False, with_proxies=True) as cluster:
             founder, *others = cluster.nodes
@@ -259,8 +260,8 @@ def case_rollback_of_founder(rounds, is_cut_off):
             founder.kill()
             cluster.leader()
             put_back(founder, copy)
-            if is_cut_off:
-                start_cut_off(founder, others)
+            if starts_alone:
+                start_cut_off(founder, others, starts_alone)
             else:
                 founder.start()
             wait_until(lambda: founder.process.poll() is not None, "the older copy stops", 30)
@@ -273,13 +274,16 @@ def case_rollback_of_founder(rounds, is_cut_off):
     return "the others go on"
 
 
-def start_cut_off(founder, others):
+def start_cut_off(founder, others, starts):
     """Starts the founder, which serves before the others hear of it."""
     founder.proxy.cut_from([node.number for node in others])
     for node in others:
         node.proxy.cut_from([founder.number])
-    founder.start()
-    wait_until(founder.is_ready, "it serves alone", 30)
+    for start in range(starts):
+        if start > 0:
+            founder.kill()
+        founder.start()
+        wait_until(founder.is_ready, "it serves alone", 30)
     for node in (founder, *others):
         node.proxy.heal()
 

@@ -67,6 +67,54 @@ UNIT(test_leadership__the_higher_term_counts)
     assert_int_equal(leadership_route(&leadership).peer_id, 3);
 }
 
+UNIT(test_leadership__an_old_frame_gives_way_to_the_replicas_live_leader)
+{
+    for (uint64_t leader_id = SELF; leader_id <= 2; leader_id++) {
+        struct leadership leadership;
+        leadership_init(&leadership);
+        struct leadership_replica replica = member(3, leader_id);
+        struct leadership_progress progress = {0};
+        leadership_set_replica(&leadership, &replica);
+        hear(&leadership, 3, 9, 3, S);
+        leadership_reached(&leadership, 9, S);
+        assert_false(leadership_set_progress(&leadership, &progress, 2 * S));
+        assert_int_equal(leadership_route(&leadership).term, 9);
+        assert_true(leadership_set_progress(&leadership, &progress, 2 * S + 1));
+        assert_int_equal(leadership_route(&leadership).term, 3);
+        leadership_reached(&leadership, 3, 3 * S);
+        uint64_t checked_ns = 0;
+        assert_true(leadership_ready(&leadership, 3 * S, &checked_ns));
+    }
+}
+
+UNIT(test_leadership__an_old_frame_outlasts_a_silent_leader)
+{
+    struct leadership leadership;
+    leadership_init(&leadership);
+    struct leadership_replica replica = member(3, 2);
+    struct leadership_progress progress = {.leader_silent = true};
+    leadership_set_replica(&leadership, &replica);
+    hear(&leadership, 3, 4, 3, S);
+    assert_false(leadership_set_progress(&leadership, &progress, 9 * S));
+    assert_int_equal(leadership_route(&leadership).peer_id, 3);
+}
+
+UNIT(test_leadership__on_a_spare_an_old_frame_gives_way_to_a_leaders_own)
+{
+    struct leadership leadership;
+    leadership_init(&leadership);
+    struct leadership_replica spare = {.node_id = SELF, .running = true};
+    leadership_set_replica(&leadership, &spare);
+    hear(&leadership, 3, 9, 3, S);
+    hear(&leadership, 2, 5, 2, 2 * S);
+    assert_int_equal(leadership_route(&leadership).peer_id, 3);
+    hear(&leadership, 4, 5, 2, 3 * S); /* hearsay */
+    assert_int_equal(leadership_route(&leadership).peer_id, 3);
+    hear(&leadership, 2, 5, 2, 3 * S);
+    assert_int_equal(leadership_route(&leadership).peer_id, 2);
+    assert_int_equal(leadership.highest_term, 9);
+}
+
 UNIT(test_leadership__a_member_that_lost_its_leader_knows_none)
 {
     struct leadership leadership;
