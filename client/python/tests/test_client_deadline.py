@@ -94,17 +94,24 @@ def test_a_full_backlog_is_unavailable_by_the_deadline(tmp_path: os.PathLike[str
 def test_a_long_wait_is_made_of_short_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     """A suspend is not counted by a wait of the kernel, but by the deadline."""
     asked: list[float] = []
-
-    def is_ready(connected: socket.socket, to_write: bool, within_s: float) -> bool:
-        asked.append(within_s)
-        return runtime.is_ready(connected, to_write, within_s)
-
-    monkeypatch.setattr(threads, "SLICE_S", 0.01)
-    monkeypatch.setattr(threads, "is_ready", is_ready)
+    thread, read = threading.get_ident(), time.clock_gettime_ns
     ours, theirs = socket.socketpair()
     ours.setblocking(False)
+
+    # Time passes only in the waits. Threads that other tests have left keep the real calls.
+    def clock(which: int) -> int:
+        return round(sum(asked) * 1e9) if threading.get_ident() == thread else read(which)
+
+    def is_ready(connected: socket.socket, to_write: bool, within_s: float) -> bool:
+        if connected is not ours:
+            return runtime.is_ready(connected, to_write, within_s)
+        asked.append(within_s)
+        return False
+
     with contextlib.closing(connection.Connection(ours, THREADS)) as receiving, theirs:
-        until_ns = now_ns() + 100 * NS_PER_MS
-        assert not run(receiving.listen(until_ns))
-        assert now_ns() >= until_ns
-    assert max(asked) <= 0.01 and len(asked) >= 5
+        with monkeypatch.context() as patch:
+            patch.setattr(time, "clock_gettime_ns", clock)
+            patch.setattr(threads, "SLICE_S", 0.01)
+            patch.setattr(threads, "is_ready", is_ready)
+            assert not run(receiving.listen(35 * NS_PER_MS))
+    assert asked == [0.01, 0.01, 0.01, 0.005]

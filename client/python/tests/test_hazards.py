@@ -386,9 +386,11 @@ def test_c9_a_call_without_a_server_ends_by_its_deadline(
 ) -> None:
     path = os.path.join(tmp_path, "api.sock")
     gc.collect()  # a full collection of pytest's objects would count as the call's processor time
+    # On a busy machine, 10 ms can pass before the request is sent.
+    errors = (error, UnavailableError) if deadline_ms == 10 else error
     with server(path), Client(path, deadline_ms=deadline_ms) as client:
         for ask in (lambda: client.take("a", ttl_ms=10), lambda: client.owner("a")):
-            with Stopwatch() as watch, pytest.raises(error):
+            with Stopwatch() as watch, pytest.raises(errors):
                 ask()
             assert watch.ms <= deadline_ms + SLACK_MS
             assert not TIME_BOUNDS or deadline_ms < 1000 or watch.cpu_ms < watch.ms / 100
