@@ -2,7 +2,7 @@
 tenure_test(protocol/test_protocol_golden PURE SOURCES protocol/protocol_bed.c samples.c
     LIBS tenure-protocol fsm golden)
 tenure_test(protocol/test_protocol_message PURE SOURCES protocol/protocol_bed.c samples.c
-    LIBS tenure-protocol fsm)
+    LIBS tenure-protocol fsm LABELS slow)
 tenure_test(protocol/test_protocol_values PURE SOURCES protocol/protocol_bed.c
     LIBS tenure-protocol fsm)
 tenure_test(protocol/test_protocol_parameters PURE SOURCES protocol/protocol_bed.c
@@ -57,4 +57,5 @@ tenure_register(test_examples COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/test_examples.
 tenure_register(test_completion COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/test_completion.sh
     ${PROJECT_BINARY_DIR} LABELS unit)
 tenure_register(test_manual COMMAND ${Python3_EXECUTABLE}
-    ${CMAKE_CURRENT_SOURCE_DIR}/test_manual.py ${PROJECT_BINARY_DIR} LABELS unit pure TIMEOUT 900)
+    ${CMAKE_CURRENT_SOURCE_DIR}/test_manual.py ${PROJECT_BINARY_DIR}
+    LABELS unit pure slow TIMEOUT 900)

@@ -4,7 +4,7 @@ tenure_register(rules COMMAND ${here}/tidy.py LABELS pure)
 tenure_register(sources COMMAND ${here}/test_sources.sh LABELS pure)
 tenure_register(methods COMMAND ${here}/methods.py LABELS pure)
 tenure_register(sample_config COMMAND ${here}/sample_config.py $<TARGET_FILE:tenured> LABELS pure)
-tenure_register(headers LABELS pure
+tenure_register(headers LABELS pure slow
     COMMAND ${here}/headers.py ${CMAKE_C_COMPILER} -D_GNU_SOURCE -Wall -Wextra ${LUA_CFLAGS})
 
 # Planted bugs are found by the code around them, which goes on changing.
