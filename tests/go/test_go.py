@@ -40,7 +40,7 @@ def go_test(package, *options):
     use_go(package)
     with tempfile.TemporaryDirectory() as os.environ["TMPDIR"]:
         try:
-            output = run(package, "go", "test", "-race", "-vet=off", "-count=1", "-v",
+            output = run(package, "go", "test", "-vet=off", "-count=1", "-v",
                          "-parallel=16", "-timeout=6m", *options, ".")
         finally:  # The nodes of a test that has crashed or hung still run.
             for left in pathlib.Path(os.environ["TMPDIR"]).glob("tenure*"):
@@ -52,22 +52,38 @@ def go_test(package, *options):
     return "; ".join([f"{passed} passed", *re.findall(r"\d+ holders in .*", output)])
 
 
+@pytest.fixture
+def race(pytestconfig):
+    """A quick run has no race detector, for which Go compiles its standard library once more."""
+    return "-race=false" if pytestconfig.getoption("rounds") == "quick" else "-race"
+
+
+@pytest.mark.pure
+@pytest.mark.timeout(1500)  # Without a cache, Kubernetes' packages compile for minutes.
+@pytest.mark.parametrize("package", [pytest.param(CLIENT, marks=pytest.mark.quick, id="client"),
+                                     pytest.param(CLIENT / "kubelock", id="kubelock")])
+def case_go_compiles(package, race):
+    """Also fills Go's cache, so that the compiler has little to do beside the real tests."""
+    use_go(package)
+    run(package, "go", "test", race, "-vet=off", "-c", "-o", os.devnull, ".")
+
+
 @pytest.mark.quick
 @pytest.mark.time_bound
 @pytest.mark.timeout(600)
-def case_go_client():
-    return go_test(CLIENT, "-short")
+def case_go_client(race):
+    return go_test(CLIENT, race, "-short")
 
 
 @pytest.mark.timeout(600)
-def case_go_crowd():
-    return go_test(CLIENT, "-run=TestCrowd")
+def case_go_crowd(race):
+    return go_test(CLIENT, race, "-run=TestCrowd")
 
 
 @pytest.mark.time_bound
 @pytest.mark.timeout(1500)  # Without a cache, Kubernetes' packages compile for minutes.
-def case_go_kubelock():
-    return go_test(CLIENT / "kubelock")
+def case_go_kubelock(race):
+    return go_test(CLIENT / "kubelock", race)
 
 
 @pytest.mark.timeout(300)

@@ -7,7 +7,7 @@ import tempfile
 
 import pytest
 
-pytestmark = [pytest.mark.pure, pytest.mark.quick]
+pytestmark = pytest.mark.pure
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SKIPPED = 77
