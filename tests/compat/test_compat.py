@@ -159,7 +159,6 @@ def case_data():
     return f"{leases} leases and {tickets} tickets as they were stored"
 
 
-@pytest.mark.quick
 def case_snapshots():
     markers = 0
     for archive, expected in records():

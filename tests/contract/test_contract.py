@@ -44,13 +44,11 @@ def play(path):
 @pytest.mark.pure
 @pytest.mark.quick
 @pytest.mark.usefixtures("build")
-@pytest.mark.quick
 def case_state_machine():
     play(interfaces.StateMachine(interfaces.driver_path()))
 
 
-@pytest.mark.parametrize("kind", [pytest.param("api", marks=pytest.mark.quick),
-                                  "port", "http", "cli"])
+@pytest.mark.parametrize("kind", ["api", "port", "http", "cli"])
 def case_contract(kind):
     # Three voters, two standbys and a spare.
     with Cluster(6, options=["--http", "127.0.0.1:0"], with_api=True) as cluster:
