@@ -282,17 +282,22 @@ async def fill(world, pool, count):
     return ids
 
 
-@pytest.mark.parametrize("limit, gateways", [(limit, 1) for limit in LIMITS] + [(LIMITS[1], 2)])
+@pytest.mark.parametrize("limit, intervals_ms, stopped", [
+    *((limit, [RECONCILE_MS], [0, 1, 2, 3]) for limit in LIMITS),
+    # Of two gateways, the one that reconciles adopts it. A gateway tries its own sandboxes first.
+    ("fleet_capacity", [RECONCILE_MS, 60_000], [0, 1, 2, 3]),
+    ("fleet_capacity", [60_000, RECONCILE_MS], [0, 1, 2, 0, 3]),
+])
 async def test_a_sandbox_that_cannot_be_stopped_keeps_its_place_and_the_next_is_evicted(
-        world, fleet, limit, gateways):
-    pools = [await fleet.pool(**{limit: 4}) for _ in range(gateways)]
+        world, fleet, limit, intervals_ms, stopped):
+    pools = [await fleet.pool(reconcile_interval_ms=ms, **{limit: 4}) for ms in intervals_ms]
     ids = await fill(world, pools[0], 4)
     fleet.stuck.add(ids[0])
     for number, ms in enumerate((100, 200, 2 * GRACE_MS)):  # it has been adopted before the last
         await world.at(ms)
         await pools[-1].acquire("alice", f"new-{number}")
         assert len(fleet.backend.instances) == 4
-    assert [key for _, key in fleet.stops] == ids
+    assert [ids.index(key) for _, key in fleet.stops] == stopped
 
 
 @pytest.mark.parametrize("limit", LIMITS)
