@@ -67,13 +67,15 @@ LINK_UNIT_ALSO_TLS(test_link__a_small_frame_overtakes_bulk)
     assert_true(b->query_at < 200);
 }
 
-/* It speaks, or it would be taken for dead where 64 MiB take long to copy. */
+/* It speaks, and takes an eighth of what is sent. Where 64 MiB take long to copy, the link would
+ * otherwise be closed for its silence, or by the kernel for its closed window. */
 UNIT_WITH(test_link__the_queue_of_a_peer_that_does_not_read_is_bounded, bed_set_up, bed_tear_down)
 {
     struct link_bed *bed = *state;
     struct bed_node *a = bed_start(bed, 0, 1, &bed_identity);
     int fd = bed_greet(a);
     static const uint8_t ping[8] = {0, 0, 0, 0, FRAME_TYPE_PING};
+    static uint8_t taken[128 * 1024];
     struct bed_node deaf = {.id = BED_STRANGER};
     struct transport transport = links_transport(a->links);
     unsigned sent = 0;
@@ -82,6 +84,7 @@ UNIT_WITH(test_link__the_queue_of_a_peer_that_does_not_read_is_bounded, bed_set_
     while (bed_send(a, &deaf, sent % 2 == 0, sent, 1024 * 1024)) {
         sent++;
         assert_int_equal(send(fd, ping, sizeof ping, MSG_NOSIGNAL), sizeof ping);
+        (void)recv(fd, taken, sizeof taken, 0);
         (void)uv_run(loop_uv(bed->loop), UV_RUN_NOWAIT);
         assert_true(sent < 200);
     }
