@@ -246,7 +246,9 @@ def check_frozen_backend(cluster, token_file):
 
 
 def refused(cluster, url, code, text, *arguments):
-    got, out = tenure(cluster, url, *(arguments or ("owner", "k")), "--deadline", "1s")
+    # UNAVAILABLE comes at the deadline. Any other refusal needs an answer, which may be slow.
+    deadline = "1s" if code == 3 else "10s"
+    got, out = tenure(cluster, url, *(arguments or ("owner", "k")), "--deadline", deadline)
     check(got == code and text in out and "tenure_" not in out, f"{url}: exit {got}: {out}")
 
 
