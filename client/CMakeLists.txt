@@ -11,6 +11,7 @@ tenure_library(tenure-protocol SOURCES
     protocol/reply_encode.c
     protocol/request.c
     protocol/request_encode.c
+    protocol/why_row.c
     LIBS fsm-base Tenure::msgpack
 )
 tenure_library(tenure-lease SOURCES

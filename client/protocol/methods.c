@@ -7,7 +7,8 @@
 
 #define PARAM(name) PROTO_PARAM_BIT(PROTO_PARAM_##name)
 #define DEADLINE    (PARAM(DEADLINE_NS) | PARAM(HOST_DEADLINE_NS) | PARAM(TIMEOUT_MS))
-#define ALWAYS      (DEADLINE | PARAM(VERSION))
+#define PROCESS     (PARAM(CLIENT_HOST) | PARAM(CLIENT_PID) | PARAM(CLIENT_PROGRAM))
+#define ALWAYS      (DEADLINE | PARAM(VERSION) | PROCESS)
 #define CHANNEL     (PARAM(CHANNEL) | PARAM(CHANNEL_MS))
 #define FILTER      (ALWAYS | PARAM(NS) | PARAM(OWNER) | PARAM(PREFIX))
 
@@ -74,7 +75,8 @@ const struct proto_method_spec proto_method_specs[PROTO_METHOD_LAST + 1] = {
                                KIND(LAPSED) | KIND(TEARDOWN),
                            ACCESS_ROLE_LOCK},
     [PROTO_METHOD_OWNER] = {"owner", PROTO_HANDLER_READ, 0, READERS | CALLER_REDIS,
-                            ALWAYS | PARAM(NS) | PARAM(KEY) | PARAM(KEYS) | PARAM(STALE),
+                            ALWAYS | PARAM(NS) | PARAM(KEY) | PARAM(KEYS) | PARAM(STALE) |
+                                PARAM(WAITER),
                             PROTO_SHAPE_OWNERS, 0, ACCESS_ROLE_READ},
     [PROTO_METHOD_LIST] = {"list", PROTO_HANDLER_READ, 0, READERS | CALLER_REDIS,
                            FILTER | PARAM(STATE) | PARAM(STALE) | PARAM(AFTER) | PARAM(LIMIT),
@@ -84,11 +86,11 @@ const struct proto_method_spec proto_method_specs[PROTO_METHOD_LAST + 1] = {
                             ACCESS_ROLE_READ},
     [PROTO_METHOD_DESCRIBE] = {"describe", PROTO_HANDLER_READ, 0, READERS,
                                ALWAYS | PARAM(NS) | PARAM(KEY) | PARAM(STALE) | PARAM(FROM) |
-                                   PARAM(LIMIT),
+                                   PARAM(LIMIT) | PARAM(WHY) | PARAM(WHY_TOKEN),
                                PROTO_SHAPE_DESCRIPTION, 0, ACCESS_ROLE_READ},
     [PROTO_METHOD_QUEUES] = {"queues", PROTO_HANDLER_READ, 0, READERS,
                              ALWAYS | PARAM(NS) | PARAM(PREFIX) | PARAM(STALE) | PARAM(AFTER) |
-                                 PARAM(LIMIT),
+                                 PARAM(LIMIT) | PARAM(WHY),
                              PROTO_SHAPE_QUEUES, 0, ACCESS_ROLE_READ},
     [PROTO_METHOD_NAMESPACES] = {"namespaces", PROTO_HANDLER_READ, 0, READERS,
                                  ALWAYS | PARAM(STALE) | PARAM(AFTER), PROTO_SHAPE_NAMESPACES, 0,

@@ -128,6 +128,12 @@ enum proto_param {
     PROTO_PARAM_PRINCIPAL,
     PROTO_PARAM_VALUE,
     PROTO_PARAM_VERSION,
+    PROTO_PARAM_CLIENT_HOST,
+    PROTO_PARAM_CLIENT_PID,
+    PROTO_PARAM_CLIENT_PROGRAM,
+    PROTO_PARAM_WAITER,
+    PROTO_PARAM_WHY,
+    PROTO_PARAM_WHY_TOKEN,
     /* This parameter and those after it describe one key. A request has them at its top level for a
      * single key, or in each element of its array `keys`. */
     PROTO_PARAM_KEY,

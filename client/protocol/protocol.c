@@ -100,6 +100,7 @@ void proto_decoder_destroy(struct proto_decoder *decoder)
     free(decoder->fields);
     free(decoder->changes);
     free(decoder->shares);
+    free(decoder->why);
     free(decoder);
 }
 

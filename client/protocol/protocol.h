@@ -15,6 +15,7 @@
 #define CLIENT_PROTOCOL_PROTOCOL_H_
 
 #include "client/protocol/methods.h"
+#include "client/protocol/why_row.h"
 #include "fsm/base/buf.h"
 #include "fsm/base/mp_scan.h"
 #include "fsm/base/violation.h"
@@ -90,6 +91,13 @@ struct proto_request {
     struct slice principal;
     struct slice value;
     uint32_t client_version; /* the client's protocol version; 0 if it sent none */
+    /* What the client says about its process. The node keeps it for the connection. */
+    uint32_t client_pid;
+    struct slice client_host, client_program;
+    struct slice
+        waiter;         /* owner: the name under which the caller waits for the key that it polls */
+    bool why;           /* describe, queues: ask all members who holds, waits and held before */
+    uint64_t why_token; /* describe: only say how the lease with this token ended */
 };
 
 /* The type of a named value (struct proto_field) in a reply such as status, members or metrics. */
@@ -171,6 +179,8 @@ struct proto_reply {
     uint32_t lease_count;
     bool more; /* list, describe, queues: there may be more after this page */
     struct proto_description description;
+    const struct why_row *why; /* the answer to `why` or `why_token`; NULL from an older node */
+    uint32_t why_count;
 
     /* snapshot: the requested chunk of the snapshot file. */
     struct slice data;

@@ -42,6 +42,7 @@ struct proto_decoder {
     struct proto_field *fields;
     struct change *changes;
     struct share_view *shares;
+    struct why_row *why;
     struct permit permits[PERMITS_MAX];
     uint32_t item_cap;
     uint32_t outcome_cap;
@@ -50,6 +51,7 @@ struct proto_decoder {
     uint32_t field_cap;
     uint32_t change_cap;
     uint32_t share_cap;
+    uint32_t why_cap;
     char field[PROTO_FIELD_LEN_MAX + 1];
     char rule[PROTO_RULE_LEN_MAX + 1];
 };
@@ -144,6 +146,7 @@ enum reply_slot {
     REPLY_SLOT_POLICY,
     REPLY_SLOT_QUEUES,
     REPLY_SLOT_DATA,
+    REPLY_SLOT_NOTES,
     REPLY_SLOT_NAMES,
 };
 
@@ -161,5 +164,10 @@ void proto_map_permits(struct proto_map *map, const char *name, const struct per
 void proto_map_description(struct proto_map *map, const struct proto_reply *reply);
 bool proto_description_read(struct proto_decoder *decoder, const struct msgpack_object *object,
                             struct proto_reply *reply);
+
+/* --- why_row.c: likewise for the arrays of reply->why. */
+void proto_map_why(struct proto_map *map, const struct proto_reply *reply);
+bool proto_why_read(struct proto_decoder *decoder, const struct msgpack_object *object,
+                    struct proto_reply *reply);
 
 #endif

@@ -11,7 +11,7 @@
 static const char *const reply_names[REPLY_SLOT_NAMES] = {
     "index",       "place",      "clock_ms",   "stale",  "waited_ms", "outcomes", "count",
     "set_version", "list_again", "departures", "leases", "more",      "fields",   "members",
-    "invites",     "namespaces", "policy",     "queues", "data",
+    "invites",     "namespaces", "policy",     "queues", "data",      "notes",
 };
 
 enum outcome_slot {
@@ -312,6 +312,7 @@ static bool result_read(struct proto_decoder *decoder, const msgpack_object *obj
            (departures == NULL || departures_read(decoder, departures, reply)) &&
            (leases == NULL || leases_read(decoder, leases, reply)) &&
            (rows == NULL || rows_read(decoder, rows, reply)) &&
+           (slots.values[REPLY_SLOT_NOTES] == NULL || proto_why_read(decoder, object, reply)) &&
            (shape != PROTO_SHAPE_DESCRIPTION || proto_description_read(decoder, object, reply));
 }
 

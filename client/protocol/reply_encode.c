@@ -64,7 +64,8 @@ size_t proto_reply_len_max(const struct proto_request *request)
 {
     /* Upper bounds in bytes for one map of each kind, with its names, headers and numbers. An error
      * with its value is smaller than `base`. */
-    const size_t base = 512;
+    const size_t why_rows = request->why ? WHY_ROWS_MAX : request->why_token != 0 ? 8 : 0;
+    const size_t base = 512 + why_rows * WHY_ROW_LEN_MAX;
     const size_t outcome = 256 + OWNER_LEN_MAX;
     const size_t departure = 64 + KEY_LEN_MAX;
     const size_t lease = 192 + NAMESPACE_LEN_MAX + OWNER_LEN_MAX + META_LEN_MAX + IDENTITY_LEN_MAX;
@@ -205,6 +206,9 @@ static void pack_result(struct proto_map *map, const struct proto_reply *reply)
     if (proto_reply_requires(reply->method, REPLY_SLOT_DATA)) {
         proto_map_name(map, "data");
         proto_pack_bytes(packer, reply->data);
+    }
+    if (reply->why != NULL) {
+        proto_map_why(map, reply);
     }
 }
 

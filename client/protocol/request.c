@@ -20,7 +20,7 @@
 #define RULE_PREFIX         "must be 0..512 bytes"
 #define RULE_DEADLINE       "must be an instant of CLOCK_BOOTTIME in ns, at most 60000 ms ahead"
 #define RULE_TIMEOUT_MS     "must be a whole number of milliseconds in 1..60000"
-#define RULE_VERSION        "must be a whole number in 0..4294967295"
+#define RULE_U32            "must be a whole number in 0..4294967295"
 #define RULE_ONCE           "must be named once"
 #define RULE_UNKNOWN        "is required by the caller and unknown to protocol version 1"
 #define RULE_METHOD_UNKNOWN "is no method of protocol version 1"
@@ -147,8 +147,19 @@ static const struct param params[PROTO_PARAM_COUNT] = {
                                AT(principal), NO_FLAG, 0},
     [PROTO_PARAM_VALUE] = {NAME("value"), "value", RULE_TEXT, PARAM_KIND_SLICE, AT(value), NO_FLAG,
                            0},
-    [PROTO_PARAM_VERSION] = {NAME("version"), "version", RULE_VERSION, PARAM_KIND_U32,
+    [PROTO_PARAM_VERSION] = {NAME("version"), "version", RULE_U32, PARAM_KIND_U32,
                              AT(client_version), NO_FLAG, UINT32_MAX},
+    [PROTO_PARAM_CLIENT_HOST] = {NAME("client_host"), "client_host", RULE_TEXT, PARAM_KIND_SLICE,
+                                 AT(client_host), NO_FLAG, 0},
+    [PROTO_PARAM_CLIENT_PID] = {NAME("client_pid"), "client_pid", RULE_U32, PARAM_KIND_U32,
+                                AT(client_pid), NO_FLAG, UINT32_MAX},
+    [PROTO_PARAM_CLIENT_PROGRAM] = {NAME("client_program"), "client_program", RULE_TEXT,
+                                    PARAM_KIND_SLICE, AT(client_program), NO_FLAG, 0},
+    [PROTO_PARAM_WAITER] = {NAME("waiter"), "waiter", RULE_OWNER, PARAM_KIND_SLICE, AT(waiter),
+                            NO_FLAG, 0},
+    [PROTO_PARAM_WHY] = {NAME("why"), "why", RULE_BOOL, PARAM_KIND_BOOL, AT(why), NO_FLAG, 0},
+    [PROTO_PARAM_WHY_TOKEN] = {NAME("why_token"), "why_token", RULE_U64, PARAM_KIND_U64,
+                               AT(why_token), NO_FLAG, 0},
     [PROTO_PARAM_KEY] = {NAME("key"), "key", RULE_KEY, PARAM_KIND_SLICE, ITEM_AT(key), NO_FLAG, 0},
     [PROTO_PARAM_IF_TOKEN] = {NAME("if_token"), "if_token", RULE_U64, PARAM_KIND_U64,
                               ITEM_AT(if_token), ITEM_AT(has_if_token), 0},

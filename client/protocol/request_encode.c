@@ -6,6 +6,7 @@
 
 #include "client/protocol/protocol_internal.h"
 
+static void pack_flag(struct proto_map *map, const char *name, bool is_set);
 static void pack_op(struct proto_map *map, const struct proto_request *request);
 static void pack_settings(struct proto_map *map, const struct op *op);
 static void pack_keys(struct proto_map *map, const struct op *op);
@@ -21,24 +22,15 @@ void proto_encode_request(const struct proto_request *request, struct buf *out)
     proto_pack_text(&packer, slice_text(proto_method_name(request->method)));
     struct proto_map map = proto_map_begin(out, &packer);
     pack_op(&map, request);
-    if (request->stale) {
-        proto_map_bool(&map, "stale", true);
-    }
-    if (request->op.ephemeral) {
-        proto_map_bool(&map, "ephemeral", true);
-    }
-    if (request->stay) {
-        proto_map_bool(&map, "stay", true);
-    }
+    pack_flag(&map, "stale", request->stale);
+    pack_flag(&map, "ephemeral", request->op.ephemeral);
+    pack_flag(&map, "stay", request->stay);
     if (request->has_index) {
         proto_map_u64(&map, "index", request->index);
     }
-    if (request->force) {
-        proto_map_bool(&map, "force", true);
-    }
-    if (request->dry_run) {
-        proto_map_bool(&map, "dry_run", true);
-    }
+    pack_flag(&map, "force", request->force);
+    pack_flag(&map, "dry_run", request->dry_run);
+    pack_flag(&map, "why", request->why);
     proto_map_optional_text(&map, "prefix", request->prefix);
     proto_map_optional_text(&map, "after", request->after);
     proto_map_optional_bytes(&map, "from", request->from);
@@ -48,6 +40,9 @@ void proto_encode_request(const struct proto_request *request, struct buf *out)
     proto_map_optional_text(&map, "action", request->action);
     proto_map_optional_text(&map, "principal", request->principal);
     proto_map_optional_text(&map, "value", request->value);
+    proto_map_optional_text(&map, "waiter", request->waiter);
+    proto_map_optional_text(&map, "client_host", request->client_host);
+    proto_map_optional_text(&map, "client_program", request->client_program);
     if (request->state != (enum lease_state)0) {
         proto_map_text(&map, "state", slice_text(lease_state_name(request->state)));
     }
@@ -67,6 +62,8 @@ void proto_encode_request(const struct proto_request *request, struct buf *out)
         {"snapshot", request->snapshot, request->snapshot != 0},
         {"offset", request->offset, request->offset != 0},
         {"version", request->client_version, request->client_version != 0},
+        {"client_pid", request->client_pid, request->client_pid != 0},
+        {"why_token", request->why_token, request->why_token != 0},
         {"deadline_ns", request->deadline_ns, request->deadline_ns != 0},
         {"timeout_ms", request->timeout_ms, request->timeout_ms != 0},
         {"host_deadline_ns", request->host_deadline_ns, request->host_deadline_ns != 0},
@@ -77,6 +74,13 @@ void proto_encode_request(const struct proto_request *request, struct buf *out)
         }
     }
     proto_map_end(&map);
+}
+
+static void pack_flag(struct proto_map *map, const char *name, bool is_set)
+{
+    if (is_set) {
+        proto_map_bool(map, name, true);
+    }
 }
 
 static void pack_op(struct proto_map *map, const struct proto_request *request)
@@ -100,18 +104,12 @@ static void pack_op(struct proto_map *map, const struct proto_request *request)
         proto_map_u64(map, "!channel", op->channel.id);
         proto_map_u64(map, "channel_ms", op->channel.opened_ms);
     }
-    if (op->destroy) {
-        proto_map_bool(map, "destroy", true);
-    }
-    if (op->adopt) {
-        proto_map_bool(map, "adopt", true);
-    }
+    pack_flag(map, "destroy", op->destroy);
+    pack_flag(map, "adopt", op->adopt);
     if (op->adopt || op->grace_ms != 0) {
         proto_map_u64(map, "grace_ms", op->grace_ms);
     }
-    if (op->reestablish) {
-        proto_map_bool(map, "reestablish", true);
-    }
+    pack_flag(map, "reestablish", op->reestablish);
     if (op->has_set_version) {
         proto_map_u64(map, "set_version", op->set_version);
     }
