@@ -4,7 +4,7 @@
 Usage: test_manual.py BUILD_DIRECTORY [--update]
 
 It walks the commands that `tenure --help` and the help of each group list. --update first rewrites
-the parts of tenure.1 and completion.sh that are generated from the command table.
+the parts of tenure.1, completion.sh and docs/commands.md that are generated from the command table.
 """
 import functools
 import os
@@ -12,6 +12,8 @@ import re
 import shutil
 import subprocess
 import sys
+
+from commands_page import commands_page
 
 CLIENT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "client")
 OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
@@ -56,13 +58,15 @@ def check_help(tenure, known):
             output(tenure, "--help", *example.split()[1:])
 
 
-def check_generated(tenure, update):
+def check_generated(tenure, known, update):
     """Yields the files whose generated part is not what the command table gives."""
-    for name, option in (("man/tenure.1", "--man"), ("completion.sh", "--completion")):
+    helps = {words: output(tenure, "help", *words.split()) for words in known}
+    for name, wanted in (("man/tenure.1", output(tenure, "help", "--man")),
+                         ("completion.sh", output(tenure, "help", "--completion")),
+                         ("../docs/commands.md", commands_page(helps))):
         with open(os.path.join(CLIENT, name), encoding="utf-8") as file:
             parts = re.fullmatch(r"(.*BEGIN generated[^\n]*\n)(.*?)([^\n]*END generated.*)",
                                  file.read(), re.DOTALL)
-        wanted = output(tenure, "help", option)
         if update:
             with open(os.path.join(CLIENT, name), "w", encoding="utf-8") as file:
                 file.write(parts[1] + wanted + parts[3])
@@ -177,7 +181,7 @@ def main():
     tenure = f"{sys.argv[1]}/tenure"
     known = commands(tenure)
     shared = set().union(*known.values())
-    errors = [*check_generated(tenure, "--update" in sys.argv), *check_help(tenure, known),
+    errors = [*check_generated(tenure, known, "--update" in sys.argv), *check_help(tenure, known),
               *check_zsh(known),
               *check_completion(tenure, known), *check_pages(sys.argv[1], known, shared),
               *check_functions("libtenure.3", ["tenure.h", "tenure_admin.h"]),
