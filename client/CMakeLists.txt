@@ -85,6 +85,7 @@ tenure_program(tenure SOURCES
     cli/socket_url.c
     cli/terminal.c
     cli/wait_notice.c
+    cli/why.c
     cli/commands/access.c
     cli/commands/bulk.c
     cli/commands/cluster.c

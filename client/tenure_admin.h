@@ -1,6 +1,7 @@
 /* The administrative calls of libtenure, which act on the cluster or on whole namespaces. Only root
  * and the node's own user may make them. Other users get DENIED, except from tenure_members(),
- * tenure_cluster_settings() and tenure_whoami(), and from tenure_purge() if a rule allows it. */
+ * tenure_cluster_settings() and tenure_whoami(), and from tenure_purge() and tenure_why() if a rule
+ * allows it. */
 #ifndef CLIENT_TENURE_ADMIN_H_
 #define CLIENT_TENURE_ADMIN_H_
 
@@ -195,6 +196,12 @@ TENURE_API enum tenure_error tenure_whoami(struct tenure_client *client,
 
 /* Lists the cluster's members, as one row of `row_len` fields each. */
 TENURE_CALL(members);
+
+/* Reads the processes that hold and wait for one key, and how its last leases ended; without a key,
+ * the waiters under `prefix` that have no ticket. The role `read` is enough. Each row has `row_len`
+ * fields: `list`, which is "callers", "contenders", "ended" or "notes", and the members that
+ * docs/protocol.md gives for `why`, 0 or "" if unknown. A node before 0.5.0 returns no rows. */
+TENURE_CALL(why);
 
 /* Ends every lease in a namespace, including teardown markers. */
 TENURE_CALL(purge);

@@ -94,6 +94,7 @@ struct options {
     bool adopt;
     bool reestablish;
     bool stale;
+    bool why;
     bool json;
     bool ready;
     bool voter;
@@ -182,6 +183,7 @@ typedef enum tenure_error (*lease_verb)(struct tenure_client *client,
 #define OPTION_GROUP_QUEUE   (1ull << 30)
 #define OPTION_GROUP_FOLLOW  (1ull << 31)
 #define OPTION_GROUP_PREFIX  (1ull << 32)
+#define OPTION_GROUP_WHY     (1ull << 33)
 #define OPTION_GROUP_GRANT   (1ull << 40)
 #define OPTION_GROUP_BIND    (1ull << 41)
 #define OPTION_GROUP_TOKEN   (1ull << 42)

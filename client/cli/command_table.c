@@ -186,11 +186,11 @@ const struct cli_command command_table[] = {
     {
         .name = "describe",
         .arguments = "[KEY]",
-        .groups = READING | OPTION_GROUP_PREFIX,
+        .groups = READING | OPTION_GROUP_PREFIX | OPTION_GROUP_WHY,
         .run = command_describe,
-        .summary = "Show who holds a key or permits on it, and who waits",
-        .description = "Holders and waiters are shown oldest first. Without KEY it lists the keys "
-                       "that have permits or waiters.",
+        .summary = "Show who holds a key, who waits, and why it was lost",
+        .description = "A terminal shows the process of each holder and waiter, and how the last "
+                       "leases ended. Without KEY it lists the keys that have permits or waiters.",
         .example = "tenure describe sandboxes\ntenure describe --prefix user/",
     },
     {

@@ -8,6 +8,7 @@
 
 #include "client/rpc/base/reply.h"
 #include "client/rpc/client.h"
+#include "client/tenure_admin.h"
 
 #define WAIT_MS_MAX 50000u /* of one request, which leaves its node time to answer */
 #define LAST_MS     100u   /* the wait of the last request */
@@ -161,6 +162,19 @@ enum tenure_error tenure_describe(struct tenure_client *client, const struct ten
     return error;
 }
 
+enum tenure_error tenure_why(struct tenure_client *client, const struct tenure_call *call,
+                             struct tenure_reply **out_reply, struct tenure_failure *out_failure)
+{
+    struct single_request single;
+    enum tenure_error error =
+        build_request(client, call->item_count > 0 ? PROTO_METHOD_DESCRIBE : PROTO_METHOD_QUEUES,
+                      &(struct tenure_permit_call){.call = *call}, &single, out_failure);
+    single.request.why = true;
+    return error == TENURE_ERROR_NONE
+               ? client_call(client, &single.request, call, out_reply, out_failure)
+               : error;
+}
+
 void client_add_permits(struct proto_request *request, const struct tenure_permit *permits,
                         size_t count, struct permit *room)
 {
@@ -194,7 +208,7 @@ static enum tenure_error build_request(struct tenure_client *client, enum proto_
                                        struct tenure_failure *out_failure)
 {
     struct violation violation;
-    if (ask->call.item_count != 1) {
+    if (ask->call.item_count != 1 && method != PROTO_METHOD_QUEUES) {
         violation_set_u64(&violation, "keys", ask->call.item_count, RULE_ONE_KEY);
     } else if (ask->permit_count > PERMITS_MAX) {
         violation_set_u64(&violation, "permits", ask->permit_count, RULE_PERMITS);

@@ -6,18 +6,20 @@
 
 #include "client/cli/permit_options.h"
 #include "client/cli/screen.h"
+#include "client/cli/why.h"
 
 #define KEY_LEN_MAX 512u
 #define PAGE_MAX    1000u /* the holders in a page */
 
 /* Where the rows of one description go: into a table, into JSON arrays, or else out as lines. */
 struct listing {
-    const char *key; /* the described key */
+    const char *key;   /* the described key */
+    const json_t *why; /* from why_fetch(), or NULL */
     struct table *table;
     json_t *object;
 };
 
-static enum exit_code describe_key(const struct cli *cli);
+static enum exit_code describe_key(const struct cli *cli, json_t *why);
 static void show_head(const struct cli *cli, const struct tenure_description *page,
                       struct listing *listing);
 static json_t *json_of_head(const struct tenure_lease *lease,
@@ -28,8 +30,10 @@ static void show_share(const struct listing *listing, const struct tenure_share 
                        uint64_t clock_ms);
 static json_t *json_of_share(const struct tenure_share *share, bool waits);
 static void json_set_weight(json_t *object, uint64_t weight);
-static enum exit_code list_queues(const struct cli *cli);
-static void show_queue(const struct tenure_reply *row, struct table *table, json_t *array);
+static enum exit_code list_queues(const struct cli *cli, json_t *why);
+static json_t *count_contenders(const json_t *why);
+static void show_queue(const struct tenure_reply *row, uint64_t waiting, struct table *table,
+                       json_t *array);
 
 enum exit_code command_describe(struct cli *cli)
 {
@@ -37,7 +41,19 @@ enum exit_code command_describe(struct cli *cli)
     if (options->arg_count > (options->prefix == NULL ? 1 : 0)) {
         return usage_error(cli, "expected one key, or --prefix, or neither", NULL);
     }
-    return options->arg_count == 1 ? describe_key(cli) : list_queues(cli);
+    struct tenure_failure failure;
+    json_t *why = NULL;
+    if ((options->why || screen_is_used(cli)) && (why = why_fetch(cli, &failure)) == NULL) {
+        return report_failure(cli, &failure);
+    }
+    const char *key = options->arg_count == 1 ? options->args[0] : NULL;
+    enum exit_code code = key != NULL ? describe_key(cli, why) : list_queues(cli, why);
+    if (code == EXIT_CODE_DONE && why != NULL && !options->json) {
+        fputs(key != NULL ? "\n" : "", stdout);
+        why_print(why, key);
+    }
+    json_decref(why);
+    return code;
 }
 
 enum exit_code command_withdraw(struct cli *cli)
@@ -59,11 +75,11 @@ enum exit_code command_withdraw(struct cli *cli)
 
 /* --- one key ---------------------------------------------------------------------------------- */
 
-static enum exit_code describe_key(const struct cli *cli)
+static enum exit_code describe_key(const struct cli *cli, json_t *why)
 {
     const struct tenure_item item = {.key = cli->options.args[0]};
     struct tenure_call call = {.stale = cli->options.stale, .items = &item, .item_count = 1};
-    struct listing listing = {.key = item.key};
+    struct listing listing = {.key = item.key, .why = why};
     struct tenure_description *page = NULL;
     struct tenure_failure failure;
     enum tenure_error error = TENURE_ERROR_NONE;
@@ -89,6 +105,7 @@ static enum exit_code describe_key(const struct cli *cli)
     } while (call.after != NULL && !ferror(stdout));
     table_destroy(listing.table);
     if (error == TENURE_ERROR_NONE && listing.object != NULL) {
+        (void)json_object_update(listing.object, why);
         json_set_position(listing.object, &page->reply);
         json_print(json_incref(listing.object));
     }
@@ -110,7 +127,7 @@ static void show_head(const struct cli *cli, const struct tenure_description *pa
         listing->object = json_of_head(&lease, page);
         return;
     }
-    bool for_person = screen_is_used(cli);
+    bool for_person = listing->why != NULL;
     if (for_person) {
         print_key(stdout, lease.key);
         if (page->holding > 0) {
@@ -119,7 +136,9 @@ static void show_head(const struct cli *cli, const struct tenure_description *pa
         } else {
             fputs(lease.owner != NULL ? ": held" : ": free", stdout);
         }
-        printf(", %" PRIu64 " waiting\n", page->waiting);
+        size_t contenders = json_array_size(json_object_get(listing->why, "contenders"));
+        printf(", %" PRIu64 " %s\n", max_u64(page->waiting, contenders),
+               why_is_partial(listing->why) ? "known to wait, maybe more" : "waiting");
     } else {
         print_lease(&lease);
         if (lease.owner != NULL) {
@@ -266,35 +285,48 @@ static void json_set_weight(json_t *object, uint64_t weight)
 
 /* --- all keys --------------------------------------------------------------------------------- */
 
-static enum exit_code list_queues(const struct cli *cli)
+static enum exit_code list_queues(const struct cli *cli, json_t *why)
 {
-    static const char *const headings[] = {"KEY", "USED", "LIMIT", "HOLDERS", "WAITING", NULL};
-    struct table *table = screen_is_used(cli) ? table_create_fitted(headings) : NULL;
+    static const char *const headings[] = {"KEY", "WAITING", "USED", "LIMIT", "HOLDERS", NULL};
+    struct table *table = why != NULL && !cli->options.json ? table_create_fitted(headings) : NULL;
+    json_t *unlisted = count_contenders(table != NULL ? why : NULL);
     json_t *array = cli->options.json ? json_array() : NULL;
     struct tenure_call call = {.stale = cli->options.stale, .prefix = cli->options.prefix};
     char after[KEY_LEN_MAX + 1];
-    bool is_empty = true;
+    bool is_empty = json_object_size(unlisted) == 0 && !why_is_partial(why);
     for (bool more = true; more;) {
         struct tenure_reply *page = NULL;
         struct tenure_failure failure;
         if (tenure_queues(cli->client, &call, &page, &failure) != TENURE_ERROR_NONE) {
             table_destroy(table);
             json_decref(array);
+            json_decref(unlisted);
             return report_failure(cli, &failure);
         }
         for (size_t i = 0; i < reply_row_count(page); i++) {
             struct tenure_reply row = reply_row(page, i);
+            const char *key = reply_text(&row, "key");
+            uint64_t waiting = reply_number(&row, "waiting") +
+                               (uint64_t)json_integer_value(json_object_get(unlisted, key));
+            json_object_del(unlisted, key);
             /* Each waiter of a semaphore also has a ticket for a key of its own. */
-            if (reply_number(&row, "used") > 0 || reply_number(&row, "waiting") > 1) {
-                show_queue(&row, table, array);
+            if (reply_number(&row, "used") > 0 || waiting > 1) {
+                show_queue(&row, waiting, table, array);
                 is_empty = false;
             }
-            (void)snprintf(after, sizeof after, "%s", reply_text(&row, "key"));
+            (void)snprintf(after, sizeof after, "%s", key);
             call.after = after;
         }
         more = page->more && reply_row_count(page) > 0 && !ferror(stdout);
         tenure_reply_free(page);
     }
+    for (void *at = json_object_iter(unlisted); at != NULL;
+         at = json_object_iter_next(unlisted, at)) {
+        table_add(table, COLOUR_NONE, json_object_iter_key(at));
+        table_add_number(table, (uint64_t)json_integer_value(json_object_iter_value(at)));
+        table_end_row(table);
+    }
+    json_decref(unlisted);
     if (table != NULL && is_empty) {
         complain("no matching key has permits or waiters in the namespace",
                  cli->options.ns != NULL ? cli->options.ns : TENURE_NAMESPACE_DEFAULT);
@@ -303,22 +335,37 @@ static enum exit_code list_queues(const struct cli *cli)
     if (array != NULL) {
         json_t *object = json_object();
         json_set(object, "queues", array);
+        (void)json_object_update(object, why);
         json_print(object);
     }
     return EXIT_CODE_DONE;
 }
 
+/* Returns a new object with the number of waiters without a ticket, by the key that blocks them. */
+static json_t *count_contenders(const json_t *why)
+{
+    const json_t *rows = json_object_get(why, "contenders");
+    json_t *counts = json_object();
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        const char *key = "";
+        (void)json_unpack(json_array_get(rows, i), "{s?s s?s}", "key", &key, "blocked_key", &key);
+        json_set(counts, key, json_integer(json_integer_value(json_object_get(counts, key)) + 1));
+    }
+    return counts;
+}
+
 /* Adds one key to `table` or `array` if either is given, and otherwise prints it as a line. */
-static void show_queue(const struct tenure_reply *row, struct table *table, json_t *array)
+static void show_queue(const struct tenure_reply *row, uint64_t waiting, struct table *table,
+                       json_t *array)
 {
     struct amount_text used = amount_text(reply_number(row, "used"), "all");
     struct amount_text limit = amount_text(reply_number(row, "limit"), "none");
     if (table != NULL) {
         table_add(table, COLOUR_NONE, reply_text(row, "key"));
+        table_add_number(table, waiting);
         table_add_words(table, used.text);
         table_add_words(table, limit.text);
         table_add_number(table, reply_number(row, "holders"));
-        table_add_number(table, reply_number(row, "waiting"));
     } else if (array != NULL) {
         json_t *object = json_object();
         for (size_t i = 0; i < row->field_count; i++) {
@@ -328,6 +375,6 @@ static void show_queue(const struct tenure_reply *row, struct table *table, json
     } else {
         print_key(stdout, reply_text(row, "key"));
         printf(" used=%s limit=%s holders=%" PRIu64 " waiting=%" PRIu64 "\n", used.text, limit.text,
-               reply_number(row, "holders"), reply_number(row, "waiting"));
+               reply_number(row, "holders"), waiting);
     }
 }

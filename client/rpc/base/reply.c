@@ -41,8 +41,9 @@ static void fill_outcome(struct arena *arena, const struct reply_source *source,
                          struct tenure_outcome *to);
 static void fill_lease(struct arena *arena, const struct lease_view *from, uint64_t clock_ms,
                        struct tenure_lease *to);
-static void fill_field(struct arena *arena, const struct proto_field *from,
-                       struct tenure_field *to);
+static void fill_fields(struct arena *arena, const struct proto_reply *from,
+                        struct tenure_field *to);
+static void fill_why(struct arena *arena, const struct proto_reply *from, struct tenure_field *to);
 static void fill_blocked(struct arena *arena, const struct blocked *from, struct tenure_field *to);
 static size_t description_len(const struct proto_description *from);
 static void fill_description(struct arena *arena, const struct proto_reply *from,
@@ -87,7 +88,9 @@ struct tenure_reply *reply_create(const struct reply_source *source)
     const struct proto_reply *from = source->reply;
     bool describes = source->request->method == PROTO_METHOD_DESCRIBE;
     bool is_full = from->outcome_count == 1 && from->outcomes[0].outcome.kind == OUTCOME_KIND_FULL;
-    size_t field_count = is_full ? REPLY_BLOCKED_FIELDS : from->field_count;
+    bool is_why = !is_full && (source->request->why || from->why_count > 0);
+    size_t table_len = is_why ? from->why_count * WHY_ROW_FIELDS : from->field_count;
+    size_t field_count = is_full ? REPLY_BLOCKED_FIELDS : table_len;
     size_t arrays_len = from->outcome_count * sizeof(struct tenure_outcome) +
                         from->departure_count * sizeof(struct tenure_departure) +
                         from->lease_count * sizeof(struct tenure_lease) +
@@ -116,11 +119,10 @@ struct tenure_reply *reply_create(const struct reply_source *source)
     for (uint32_t i = 0; i < from->lease_count; i++) {
         fill_lease(&arena, &from->leases[i], from->clock_ms, &leases[i]);
     }
-    for (uint32_t i = 0; i < field_count && !is_full; i++) {
-        fill_field(&arena, &from->fields[i], &fields[i]);
-    }
     if (is_full) {
         fill_blocked(&arena, &from->outcomes[0].outcome.blocked, fields);
+    } else {
+        (is_why ? fill_why : fill_fields)(&arena, from, fields);
     }
     if (describes) {
         fill_description(&arena, from, reply_description(reply));
@@ -144,7 +146,7 @@ struct tenure_reply *reply_create(const struct reply_source *source)
         .more = from->more,
         .fields = fields,
         .field_count = field_count,
-        .row_len = from->row_len,
+        .row_len = is_why ? WHY_ROW_FIELDS : from->row_len,
         .data = data,
         .data_len = data_len,
     };
@@ -278,12 +280,34 @@ static void fill_lease(struct arena *arena, const struct lease_view *from, uint6
     to->identity = copy_bytes(arena, from->identity, &to->identity_len);
 }
 
-static void fill_field(struct arena *arena, const struct proto_field *from, struct tenure_field *to)
+static void fill_fields(struct arena *arena, const struct proto_reply *from,
+                        struct tenure_field *to)
 {
-    to->name = copy_text(arena, from->name);
-    to->is_flag = from->kind == PROTO_VALUE_KIND_BOOL;
-    to->number = from->number;
-    to->text = from->kind == PROTO_VALUE_KIND_TEXT ? copy_text(arena, from->text) : NULL;
+    for (uint32_t i = 0; i < from->field_count; i++) {
+        const struct proto_field *field = &from->fields[i];
+        to[i].name = copy_text(arena, field->name);
+        to[i].is_flag = field->kind == PROTO_VALUE_KIND_BOOL;
+        to[i].number = field->number;
+        to[i].text = field->kind == PROTO_VALUE_KIND_TEXT ? copy_text(arena, field->text) : NULL;
+    }
+}
+
+/* The arena has room only for strings of the message. The names, the value of `list` and empty
+ * values are string literals, and are not copied. */
+static void fill_why(struct arena *arena, const struct proto_reply *from, struct tenure_field *to)
+{
+    for (uint32_t i = 0; i < from->why_count; i++) {
+        struct proto_field row[WHY_ROW_FIELDS];
+        why_row_fields(&from->why[i], row);
+        for (size_t j = 0; j < WHY_ROW_FIELDS; j++, to++) {
+            struct slice text = row[j].text;
+            to->name = (const char *)row[j].name.base;
+            to->number = row[j].number;
+            if (row[j].kind == PROTO_VALUE_KIND_TEXT) {
+                to->text = j > 0 && text.len > 0 ? copy_text(arena, text) : (const char *)text.base;
+            }
+        }
+    }
 }
 
 static void fill_blocked(struct arena *arena, const struct blocked *from, struct tenure_field *to)

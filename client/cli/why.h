@@ -1,0 +1,18 @@
+/* What `tenure describe` adds at a terminal or with --why: the processes that hold and wait, the
+ * leases that have ended, and notes on what the cluster does not know. */
+#ifndef CLIENT_CLI_WHY_H_
+#define CLIENT_CLI_WHY_H_
+
+#include "client/cli/cli.h"
+
+/* Asks about the command's key, or else its prefix. Returns a new object with the arrays `callers`,
+ * `contenders`, `ended` and `notes`, or NULL with *out_failure. */
+json_t *why_fetch(const struct cli *cli, struct tenure_failure *out_failure);
+
+/* Returns true if a note says that waiters may be missing. */
+bool why_is_partial(const json_t *why);
+
+/* Prints each row about `key` as a sentence. With NULL, prints only why waiters may be missing. */
+void why_print(const json_t *why, const char *key);
+
+#endif
