@@ -60,11 +60,13 @@ from tenure.results import (
     PermitHolder,
     Position,
     QueueCount,
+    QueueCounts,
     Reason,
     RenewAll,
     State,
     Value,
     Waiter,
+    Why,
 )
 from tenure.teardown import Teardown
 from tenure.watch import Watch
@@ -115,6 +117,7 @@ __all__ = [
     "PermitHolder",
     "Position",
     "QueueCount",
+    "QueueCounts",
     "Reason",
     "RenewAll",
     "Reservation",
@@ -128,6 +131,7 @@ __all__ = [
     "WHOLE_KEY",
     "Waiter",
     "Watch",
+    "Why",
     "WrongTypeError",
     "__version__",
     "derive_id",

@@ -279,6 +279,17 @@ class Waiter:
 
 
 @dataclass(frozen=True)
+class Why:
+    """What ``why=True`` adds: who holds, who waits, the last holders, and what is not known. It is
+    advisory. docs/protocol.md names the members of the rows; an unknown one is absent."""
+
+    callers: tuple[dict[str, Value], ...]
+    contenders: tuple[dict[str, Value], ...]
+    ended: tuple[dict[str, Value], ...]
+    notes: tuple[dict[str, Value], ...]
+
+
+@dataclass(frozen=True)
 class Description:
     """Answer to ``describe``.
 
@@ -288,6 +299,7 @@ class Description:
         used: the sum of the weights of the permits on the key; may be ``WHOLE_KEY``.
         waiting: the number of tickets in its queue.
         holders, waiters: those permits and tickets, oldest first.
+        why: None without ``why=True``, or from a node before 0.5.0.
     """
 
     lease: Lease | None
@@ -298,6 +310,7 @@ class Description:
     waiters: tuple[Waiter, ...]
     stale: bool
     position: Position
+    why: Why | None = None
 
 
 @dataclass(frozen=True)
@@ -311,6 +324,12 @@ class QueueCount:
     waiting: int
     limit: int
     since_ms: int
+
+
+class QueueCounts(list[QueueCount]):
+    """Answer to ``queues``. ``why`` is as in ``Description``, with the waiters without a ticket."""
+
+    why: Why | None = None
 
 
 class ChangeKind(str, enum.Enum):

@@ -164,6 +164,8 @@ def _read(table: LeaseTable, request: Request) -> dict[str, Any]:
         ]
     if request.method == "describe":
         body.update(describing.description(table, request))
+    if request.why:
+        body.update(describing.why(body))
     return body
 
 

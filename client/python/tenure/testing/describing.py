@@ -49,6 +49,19 @@ def queue_page(table: LeaseTable, request: Request) -> Map:
     return {"queues": rows, **({"more": True} if len(keys) > len(rows) else {})}
 
 
+def why(body: Map) -> Map:
+    """What ``why`` adds to a reply. This node knows holders and tickets, and remembers no ends."""
+
+    def rows(*lists: str) -> list[Map]:
+        names = ("key", "owner", "token", "blocked_key")
+        found = [row for name in lists for row in body.get(name, ()) if row]
+        return [{name: row[name] for name in names if name in row} for row in found]
+
+    notes = [{"cause": "losses_known"}, {"cause": "releases_known"}]
+    callers = rows("leases", "holders")
+    return {"callers": callers, "contenders": rows("waiters"), "ended": [], "notes": notes}
+
+
 def _totals(table: LeaseTable, namespace: bytes, key: bytes, shares: dict[int, Map]) -> Map:
     has_lease = table.owner(namespace, key) is not None
     return {

@@ -114,6 +114,7 @@ class Request:
     reestablish: bool = False
     set_version: int | None = None
     stale: bool = False
+    why: bool = False
     prefix: bytes = b""
     after: bytes | None = None
     resume: bytes | None = None  # the parameter `from`
@@ -201,6 +202,7 @@ _REQUEST_PARAMETERS: dict[bytes, _Parameter] = {
     b"reestablish": _Parameter(_FLAG, _WRITES, "reestablish"),
     b"set_version": _Parameter(_U64, _WRITES, "set_version"),
     b"stale": _Parameter(_FLAG, _READS | _NAMESPACES, "stale"),
+    b"why": _Parameter(_FLAG, frozenset(("describe", "queues")), "why"),
     b"prefix": _Parameter(_SHORT, _LISTS | _WATCH | {"queues"}, "prefix"),
     b"from": _Parameter(_Kind(rules.RULE_FROM, _read_bytes), _WATCH | {"describe"}, "from"),
     b"after": _Parameter(_SHORT, _NAMESPACES | {"list", "queues"}, "after"),

@@ -48,6 +48,7 @@ from tenure.results import (
     State,
     Value,
     Waiter,
+    Why,
 )
 
 PROTOCOL_VERSION = 1
@@ -98,6 +99,7 @@ class QueuePage:
 
     rows: tuple[QueueCount, ...]
     more: bool
+    why: Why | None = None
 
 
 Result = Union[
@@ -194,6 +196,7 @@ class Request:
     reestablish: bool = False
     set_version: int | None = None
     stale: bool = False
+    why: bool = False
     prefix: str | None = None
     after: str | None = None
     state: State | None = None
@@ -254,6 +257,8 @@ class Request:
             rules.check_flag("reestablish", self.reestablish)
         if self.stale is not False:
             rules.check_flag("stale", self.stale)
+        if self.why is not False:
+            rules.check_flag("why", self.why)
         self._check_numbers()
         if self.method in _BY_KEY:
             self._check_items()
@@ -453,6 +458,8 @@ def _names_of(request: Request) -> dict[str, object]:
         names["set_version"] = request.set_version
     if request.stale:
         names["stale"] = True
+    if request.why:
+        names["why"] = True
     if request.stay:
         names["stay"] = True
     if request.wait_ms is not None:
@@ -801,8 +808,16 @@ def _description_page(names: Wire, position: Position) -> DescriptionPage:
         waiters=tuple(_waiter(_wire_map(row)) for row in _array(names, b"waiters")),
         stale=_flag(names, b"stale"),
         position=position,
+        why=_why(names),
     )
     return DescriptionPage(description, _bytes(names, b"resume") if _flag(names, b"more") else None)
+
+
+def _why(names: Wire) -> Why | None:
+    if b"notes" not in names:
+        return None
+    lists = (b"callers", b"contenders", b"ended", b"notes")
+    return Why(*(tuple(map(_values, _array(names, name))) for name in lists))
 
 
 def _permit(names: Wire) -> Permit:
@@ -848,7 +863,7 @@ def _queue_page(names: Wire) -> QueuePage:
         QueueCount(_text(row, b"key"), *(_number(row, name) for name in counts))
         for row in map(_wire_map, _array(names, b"queues"))
     )
-    return QueuePage(rows, _flag(names, b"more"))
+    return QueuePage(rows, _flag(names, b"more"), _why(names))
 
 
 def _snapshot_part(names: Wire) -> SnapshotPart:

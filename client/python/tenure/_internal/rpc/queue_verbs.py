@@ -15,7 +15,7 @@ from tenure._internal.rpc.session import NS_PER_MS
 from tenure._internal.rpc.waits import is_shutdown
 from tenure.duration import Duration
 from tenure.errors import DeniedError, IncompatibleError, InvalidError, TenureError
-from tenure.results import Count, Description, Item, Outcome, Permit, QueueCount
+from tenure.results import Count, Description, Item, Outcome, Permit, QueueCounts
 
 _WITHDRAW_MS_MAX = 1000  # An interrupted caller waits no longer for the end of its ticket.
 
@@ -102,20 +102,22 @@ class QueueClient(BaseClient):
         key: str,
         *,
         stale: bool = False,
+        why: bool = False,
         namespace: str | None = None,
         deadline_ms: Duration | None = None,
     ) -> Description:
         """Who holds the key or a permit on it, and who waits for it.
 
         The node answers in pages of 1,000, which share the deadline. Each page is true of its own
-        moment; the lease and the totals are those of the first.
+        moment; the lease and the totals are those of the first, as is what ``why`` adds: the
+        processes, the waiters without a ticket, and how the last leases ended.
         """
-        began_ns = now_ns()
-        request = Request("describe", self._space(namespace), None, (Item(key),), stale=stale)
+        began_ns, space = now_ns(), self._space(namespace)
+        request = Request("describe", space, None, (Item(key),), stale=stale, why=why)
         page = await self._run(request, deadline_ms, answers.description_page, began_ns)
         whole = page.description
         while page.resume is not None:
-            request = replace(request, resume=page.resume)
+            request = replace(request, resume=page.resume, why=False)
             page = await self._run(request, deadline_ms, answers.description_page, began_ns)
             more = page.description
             whole = replace(
@@ -128,16 +130,18 @@ class QueueClient(BaseClient):
         *,
         prefix: str | None = None,
         stale: bool = False,
+        why: bool = False,
         namespace: str | None = None,
         deadline_ms: Duration | None = None,
-    ) -> list[QueueCount]:
+    ) -> QueueCounts:
         """Every key that has permits or tickets, in byte order. The pages share the deadline."""
         began_ns, space = now_ns(), self._space(namespace)
-        rows: list[QueueCount] = []
+        rows = QueueCounts()
         while True:
             after = rows[-1].key if rows else None
-            request = Request("queues", space, stale=stale, prefix=prefix, after=after)
+            request = Request("queues", space, stale=stale, prefix=prefix, after=after, why=why)
             page = await self._run(request, deadline_ms, answers.queue_page, began_ns)
             rows += page.rows
+            rows.why, why = rows.why or page.why, False
             if not page.more or not page.rows:
                 return rows
