@@ -14,6 +14,7 @@
 static json_t *name_lease(struct slice ns, struct slice key, enum lease_state state,
                           uint64_t token);
 static json_t *json_of_share(const struct share_view *share, uint64_t clock_ms);
+static json_t *json_of_why(struct slice ns, struct why_row row);
 static void set_amount(json_t *object, const char *name, uint64_t amount);
 static void set_hex(json_t *object, const char *name, struct slice bytes);
 static int on_dump(const char *bytes, size_t len, void *ctx);
@@ -134,6 +135,11 @@ json_t *dashboard_json_description(struct slice ns, const struct proto_reply *re
     dashboard_json_set(object, "holding", dashboard_json_u64(description->holding));
     dashboard_json_set(object, "waiting", dashboard_json_u64(description->waiting));
     dashboard_json_set(object, "shares", shares);
+    json_t *why = json_array();
+    for (uint32_t i = 0; i < reply->why_count; i++) {
+        dashboard_json_append(why, json_of_why(ns, reply->why[i]));
+    }
+    dashboard_json_set(object, "why", why);
     return object;
 }
 
@@ -192,6 +198,22 @@ static json_t *json_of_share(const struct share_view *share, uint64_t clock_ms)
     set_amount(object, "limit", share->limit);
     dashboard_json_set(object, "for_ms",
                        dashboard_json_u64(sub_or_zero_u64(clock_ms, share->since_ms)));
+    return object;
+}
+
+static json_t *json_of_why(struct slice ns, struct why_row row)
+{
+    if (dashboard_hides_holders(ns)) {
+        row.owner = row.taker = (struct slice){0};
+    }
+    struct proto_field fields[WHY_ROW_FIELDS];
+    why_row_fields(&row, fields);
+    json_t *object = json_object();
+    for (const struct proto_field *field = fields; field < fields + WHY_ROW_FIELDS; field++) {
+        if (field->number != 0 || field->text.len > 0) {
+            dashboard_json_set(object, (const char *)field->name.base, dashboard_json_field(field));
+        }
+    }
     return object;
 }
 

@@ -41,8 +41,8 @@ struct listed_queue {
 /* Returns the row as a JSON object, without `used` or `limit` where it stands for the whole key. */
 json_t *dashboard_json_queue(struct slice ns, const struct listed_queue *queue);
 
-/* Returns a `describe` reply as {"lease", "used", "holding", "waiting", "shares"}. The lease is
- * null if the key has none. A weight or limit is left out where it stands for the whole key. */
+/* Returns a `describe` reply as {"lease", "used", "holding", "waiting", "shares", "why"}. The lease
+ * is null if the key has none. A weight or limit is left out where it stands for the whole key. */
 json_t *dashboard_json_description(struct slice ns, const struct proto_reply *reply);
 
 /* Sets the member `name` of `object` to `value`. Like the three functions below, it takes over the

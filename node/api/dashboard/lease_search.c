@@ -66,6 +66,7 @@ struct search {
     bool names_have_more;
 
     struct key_item described; /* in a search for shares, the key; its bytes are in `after` */
+    bool asks_why;
 
     struct proto_request asked;
     struct dispatch_call call;
@@ -191,6 +192,7 @@ static const char *read_cursor(struct search *search, const struct http_request 
         }
         memcpy(search->after, value.base, value.len);
         search->described.key = slice_from(search->after, value.len);
+        search->asks_why = http_query(request, "why", &value);
     } else if (http_query(request, "after", &value) && value.len > 0) {
         if (search->ns.len == 0) {
             return "after goes with ns only";
@@ -247,6 +249,7 @@ static void on_step(void *ctx, uint64_t now_ns)
         search->asked.method = PROTO_METHOD_DESCRIBE;
         search->asked.op.keys = &search->described;
         search->asked.op.key_count = 1;
+        search->asked.why = search->asks_why;
         search->asked.limit = STEP_LEASES;
     }
     search->call = (struct dispatch_call){

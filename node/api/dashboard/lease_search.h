@@ -16,7 +16,8 @@
  *
  * A search for queues walks the keys that have permits or tickets in the same way, and answers with
  * "queues". A search for the shares of one key takes `ns` and `key`, and answers with that
- * key's 500 oldest holders and waiters (dashboard_json_description()).
+ * key's 500 oldest holders and waiters (dashboard_json_description()); with `why`, also with the
+ * rows of that flag.
  *
  * A search for owners walks the leases too, and answers with "counts": {owner: leases}, for the
  * part that it has walked; the page adds the parts up. It skips namespaces with hidden owners. A

@@ -7,6 +7,7 @@
 #define POSITION "index:digits place:integer clock_ms:integer "
 #define READ     POSITION "stale?boolean "
 #define SHARE    "weight?integer exclusive?boolean limit?integer "
+#define WHY      " callers?[]Why contenders?[]Why ended?[]Why notes?[]Why"
 
 /* Each schema is a list of members. NAME:TYPE is always there, and NAME?TYPE may be absent. */
 static const struct {
@@ -41,7 +42,7 @@ static const struct {
     {"Description", PROTO_SHAPE_DESCRIPTION,
      "A key's lease with its permits, and those who hold or wait for the key, oldest first.",
      READ "leases:[]Lease permits:[]HeldPermit used:integer holding:integer waiting:integer "
-          "holders:[]PermitHolder waiters:[]Waiter more?boolean resume?string"},
+          "holders:[]PermitHolder waiters:[]Waiter more?boolean resume?string" WHY},
     {"HeldPermit", 0, "A permit that a lease carries.", "key:string " SHARE},
     {"PermitHolder", 0, "A lease with a permit on the key.",
      "key:string owner:string state:string token:digits " SHARE "since_ms:integer ms_left:integer"},
@@ -49,9 +50,13 @@ static const struct {
      "key:string owner:string ticket:digits blocked_key:string " SHARE
      "since_ms:integer ms_left:integer"},
     {"Queues", PROTO_SHAPE_QUEUES, "With `more`, pass the last key as `after`.",
-     READ "queues:[]Queue more?boolean"},
+     READ "queues:[]Queue more?boolean" WHY},
     {"Queue", 0, "A key that has permits or tickets.",
      "key:string used:integer holders:integer waiting:integer limit:integer since_ms:integer"},
+    {"Why", 0, "With `why`: a holder, a waiter, a lease that has ended, or a note. It is advisory.",
+     "key?string owner?string token?digits blocked_key?string cause?string taker?string "
+     "for_ms?integer ago_ms?integer node?string port?string host?string pid?integer "
+     "program?string address?string principal?string idle_ms?integer"},
     {"Changes", 0, "To continue after these changes, pass `resume` as `from` or Last-Event-ID.",
      "resume:string changes:[]Change"},
     {"Change", 0, "A change of a lease.",

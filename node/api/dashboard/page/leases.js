@@ -5,6 +5,7 @@ import { $, ask, duration, exact, html, name, plural, route, setChildren, setPre
   visible } from "./common.js";
 import { permitKeyOf } from "./queues.js";
 import { onView, setView, view } from "./view.js";
+import { showWhy } from "./why.js";
 
 const PAGE = 25;
 const SORTED_MAX = 1000;
@@ -198,6 +199,7 @@ function showDetails(lease) {
   setChildren($("lease-facts"), ...Object.entries(facts).filter(([, value]) => value)
     .flatMap(([label, value]) => [html("dt", {}, label), html("dd", {}, value)]));
   $("lease").showModal();
+  showWhy(lease);
 }
 
 setText($("sort-warning"), `Only the first ${exact(SORTED_MAX)} matches, by namespace and key, ` +

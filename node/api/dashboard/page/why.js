@@ -1,0 +1,51 @@
+// The second half of a lease's view: the holder's process, who waits, and the last holders.
+import { $, ask, duration, html, route, setChildren, visible } from "./common.js";
+
+// As in `tenure describe`, a phrase between bars is left out if the row lacks its {member}.
+const PROCESS = "{program}, |pid {pid} |on {host} |({address}) |as {principal} |via {port} |" +
+  "at {node}";
+const LISTS = [
+  ["callers", "Holder", "{owner} |for {for_ms}|, last renewed {idle_ms} ago"],
+  ["contenders", "Waiting",
+    "{owner} |for {for_ms}|, blocked at {blocked_key}|, last tried {idle_ms} ago"],
+  ["ended", "Before", "{owner}: |{cause}| by {taker}| {ago_ms} ago|, held for {for_ms}"],
+  ["notes", "Notes", "{cause}| at {node}| for {for_ms}| {ago_ms} ago"],
+];
+const NOTES = new Map(Object.entries({
+  silent: "{node} did not answer: its clients are missing here",
+  older: "{node} is older than 0.5.0: its clients are missing here",
+  too_many: "Some waiters| at {node}| are left out: too many",
+  losses_known: "Lost leases are remembered for the last {ago_ms}",
+  releases_known: "Releases are remembered for the last {ago_ms}",
+  paused: "{node} itself was paused| for {for_ms}|, {ago_ms} ago",
+  restored: "The cluster was restored or recovered| at least {ago_ms} ago",
+  purged: "The namespace was purged| {ago_ms} ago",
+  released: "Another process released it| for {owner}| {ago_ms} ago",
+}));
+
+let run = 0; // an answer is dropped when another lease has been opened
+
+const sentence = (pattern, row) => pattern.split("|").flatMap((phrase) => {
+  const [head, member, tail] = phrase.split(/[{}]/);
+  const word = member?.endsWith("_ms") ? duration : visible;
+  return member ? row[member] && [head, html("bdi", {}, word(row[member])), tail] : head;
+});
+
+function facts(rows, [list, label, pattern]) {
+  const lines = rows.filter((row) => row.list === list).map((row) => html("p", {},
+    ...sentence((list === "notes" && NOTES.get(row.cause)) || pattern, row),
+    row.port ? html("small", {}, ...sentence(PROCESS, row))
+      : list === "callers" && html("small", {}, "No node that answered knows its process")));
+  return lines.length > 0 ? [html("dt", {}, label), html("dd", {}, ...lines)] : [];
+}
+
+export async function showWhy({ ns, key }) {
+  const own = ++run;
+  setChildren($("lease-why"));
+  const { why = [], message = "the node that answered is older than 0.5.0" } =
+    await ask(route("api/shares", { ns, key, why: 1 })).catch((error) => error);
+  const rows = why.length > 0 ? why : [{ list: "notes", cause: `Waiters are unknown: ${message}` }];
+  if (own === run) {
+    setChildren($("lease-why"), ...LISTS.flatMap((list) => facts(rows, list)));
+  }
+}
