@@ -35,7 +35,7 @@ _tenure_words()
         'release-all') echo --owner= --namespace= ;;
         'purge') echo --dry-run --yes --namespace= ;;
         'owner') echo --stdin --stale --namespace= ;;
-        'describe') echo --prefix= --stale --namespace= ;;
+        'describe') echo --prefix= --why --stale --namespace= ;;
         'leader') echo --follow --namespace= ;;
         'list') echo --owner= --prefix= --state=own,del --after= --limit= \
             --stale --namespace= --all-namespaces ;;
