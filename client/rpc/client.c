@@ -60,6 +60,9 @@ struct exchange {
     /* True if the call was cut short during a pause or a send, so the last attempt had no
      * effect. */
     bool cancelled;
+    /* The connection of a lost `acquire`, or NULL. It stays open until its channel is closed or the
+     * call ends, since its node would otherwise withdraw the ticket. */
+    struct remote_conn *left;
 };
 
 static enum tenure_error lease_call(struct tenure_client *client, enum proto_method method,
@@ -504,6 +507,7 @@ static enum tenure_error run(struct tenure_client *client, struct proto_request 
         remote_call_begin(client->remote, &exchange.remote, request, &exchange.retry);
     }
     run_steps(&exchange, action);
+    remote_conn_destroy(exchange.left);
     enum status_class class = status_class(exchange.retry.status);
     if (exchange.lost && is_waiting_claim(request) && class != STATUS_CLASS_DONE &&
         class != STATUS_CLASS_MAYBE) {
@@ -654,6 +658,10 @@ static enum retry_event perform_connect(struct exchange *exchange, enum status *
         pooled_conn_connect(exchange->client, exchange->pooled, &use, out_status);
     exchange->unconnected = event == RETRY_EVENT_CONNECT_FAILED;
     exchange->replied = exchange->replied && !exchange->unconnected;
+    if (!exchange->unconnected) {
+        remote_conn_destroy(exchange->left);
+        exchange->left = NULL;
+    }
     return event;
 }
 
@@ -713,6 +721,11 @@ static enum retry_event perform_receive(struct exchange *exchange, enum status *
         enum status st = STATUS_NOT_CONNECTED;
         if (verdict == PROTO_VERDICT_MORE) {
             st = receive_more(exchange);
+        }
+        if (st == STATUS_NOT_CONNECTED && exchange->remote.channel_id != 0 &&
+            exchange->request->method == PROTO_METHOD_ACQUIRE) {
+            exchange->left = remote_detach(exchange->client->remote, pooled->conn);
+            pooled->conn = -1;
         }
         if (st != STATUS_OK) {
             pooled_conn_disconnect(exchange->client->io, pooled);

@@ -50,9 +50,9 @@ class Proxy:
             self.cut |= set(sources)
         self._wake()
 
-    def heal(self):
+    def heal(self, but=()):
         with self.lock:
-            self.cut.clear()
+            self.cut &= set(but)
         self._wake()
 
     def drop(self):

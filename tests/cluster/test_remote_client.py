@@ -4,6 +4,7 @@ import json
 import os
 import select
 import shutil
+import socket
 import subprocess
 import sys
 import time
@@ -204,14 +205,15 @@ def case_remote_late_take(rounds):
     return f"{rounds} late takes changed nothing"
 
 
+def tickets(node):
+    with node.api() as api:
+        waiters = api.result("describe", key="k", deadline_ms=PATIENT_MS)["waiters"]
+    return [waiter["ticket"] for waiter in waiters]
+
+
 @pytest.mark.timeout(180)
 def case_remote_queue():
     """A waiter keeps its ticket whatever happens to its node, and leaves none when cancelled."""
-    def tickets(node):
-        with node.api() as api:
-            waiters = api.result("describe", key="k", deadline_ms=PATIENT_MS)["waiters"]
-        return [waiter["ticket"] for waiter in waiters]
-
     with Cluster(3, with_api=True, with_proxies=True) as cluster, \
             Client(cluster, cluster.url()) as client:
         with cluster.leader().api() as api:
@@ -229,6 +231,64 @@ def case_remote_queue():
                 check(not tickets(others[0]), f"{kind}: the cancelled call has left its ticket")
             node = client.node()
     return "the same ticket after each fault, and none after a cancellation"
+
+
+PYTHON_WAITER = """
+import asyncio, sys, tenure.aio
+kind, url = sys.argv[1:]
+client = (tenure.aio if kind == "asyncio" else tenure).Client(url)
+outcome = client.acquire("k", ttl_ms=60_000, wait_ms=50_000)
+if kind == "asyncio":
+    asyncio.run(outcome)
+"""
+
+
+@pytest.mark.parametrize("kind", ["c", "python", "asyncio"])
+def case_remote_left_node(kind):
+    """A waiter keeps its ticket if the node that it has left recovers before it reaches another."""
+    def connections(age):
+        return [pair for pair in list(relay.pairs) if pair.source == age]
+
+    with Cluster(1, with_api=True) as cluster, contextlib.ExitStack() as stack:
+        node, age = cluster.nodes[0], "old"
+        with node.api() as api:
+            api.result("take", key="k", owner="peer", ttl_ms=600_000)
+        relay = stack.enter_context(contextlib.closing(Proxy(node.api_port, lambda _: age)))
+        url = f"tenure://127.0.0.1:{relay.port}?token_file={cluster.token_file()}"
+        if kind == "c":
+            stack.enter_context(background(cluster, url, "acquire", "k", "--ttl", "60s",
+                                           "--wait", "50s"))
+        else:
+            stack.callback(stack.enter_context(subprocess.Popen(
+                [sys.executable, "-c", PYTHON_WAITER, kind, url],
+                cwd=os.path.join(os.path.dirname(__file__), "../../client/python"))).kill)
+        before = wait_until(lambda: tickets(node), "the waiter has a ticket")
+        age = "new"
+        relay.cut_from(["old", "new"])
+        wait_until(lambda: connections("new"), "the waiter leaves its silent node")
+        relay.heal(but=["new"])
+        time.sleep(0.3)  # for the node to see the end of the old connection, if that has ended
+        relay.heal()
+        wait_until(lambda: not connections("old"), "the waiter closes its old connection")
+        wait_until(lambda: metric(node, "waiting") and tickets(node), "it waits again")
+        check(tickets(node) == before, "the waiter has lost its place")
+
+
+def case_remote_dead_backend():
+    """A client that has seen no node fail dials more often once a balancer has given up on one.
+    Like `leastconn`, this balancer prefers the dead node until that has enough connections."""
+    def choose(_port):
+        return "dead" if len(balancer.pairs) < 16 else "live"
+
+    with Cluster(1, with_api=True) as cluster, \
+            contextlib.closing(Proxy(cluster.nodes[0].api_port, choose)) as balancer:
+        balancer.cut_from(["dead"])
+        url = f"tenure://127.0.0.1:{balancer.port}?token_file={cluster.token_file()}"
+        with Client(cluster, url) as client:
+            client.send("take", "k", TTL_MS, 15_000)
+            wait_until(lambda: len(balancer.pairs) > 1, "the client dials again")
+            balancer.pairs[0].near.shutdown(socket.SHUT_RDWR)
+            check((answer := client.answer()).startswith("GRANTED"), answer)
 
 
 def check_frozen_backend(cluster, token_file):

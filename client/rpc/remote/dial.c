@@ -72,6 +72,7 @@ struct dial {
     uint64_t progress_ns;    /* the same, or when an attempt last advanced */
     uint64_t redialled_ns;   /* when the latest redial began */
     uint64_t fallback_ns;    /* when the redials end, and a node without a leader will do */
+    uint64_t dead_node_ns;   /* see dial_dead_node_ns() */
     bool several_leaderless; /* true if different nodes have answered that they have no leader */
     bool may_begin;          /* true if the next attempt need not wait for its turn */
     struct dial_result best; /* the winner, or else the first node that answered */
@@ -174,6 +175,11 @@ void dial_put_back(struct dial *dial, const struct dial_result *result)
 bool dial_was_wide(const struct dial *dial)
 {
     return dial->redials > REDIALS_NARROW;
+}
+
+uint64_t dial_dead_node_ns(const struct dial *dial)
+{
+    return dial->dead_node_ns;
 }
 
 void dial_explain(const struct dial *dial, char out_why[DIAL_WHY_LEN])
@@ -484,6 +490,11 @@ static void advance_login(struct dial *dial, struct attempt *attempt)
     if (conn->hello.answered) {
         judge_node(dial, attempt);
     } else if (conn->why_broken != NULL) {
+        uint64_t now_ns = io_system()->now(NULL);
+        if (conn->heard_ns == 0 && now_ns >= dial->begun_ns + PATIENCE_NS) {
+            dial->dead_node_ns = now_ns;
+            dial->plan.is_failover = true;
+        }
         fail_attempt(dial, attempt, conn->untrusted ? STATUS_DENIED : STATUS_NOT_CONNECTED,
                      conn->why_broken);
     }

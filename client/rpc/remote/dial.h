@@ -70,6 +70,10 @@ void dial_put_back(struct dial *dial, const struct dial_result *result);
 /* Returns true if the search has dialled an address again more often than a narrow one may. */
 bool dial_was_wide(const struct dial *dial);
 
+/* Returns when a connection of the search last ended after a long silence, or 0. A balancer ends
+ * one so when it gives up on a dead node, and the search then goes on as a failover. */
+uint64_t dial_dead_node_ns(const struct dial *dial);
+
 /* Says what became of each node so far, such as "a:7422: Connection refused; b:7422: ...". */
 void dial_explain(const struct dial *dial, char out_why[DIAL_WHY_LEN]);
 

@@ -80,7 +80,7 @@ void remote_destroy(struct remote *remote)
     if (remote_must_close(remote) && remote_connect(remote, deadline_ns, 0, &conn) == STATUS_OK) {
         enum status st = remote_close_channel(remote, conn, deadline_ns, 0);
         (void)st; /* nobody is left to tell */
-        remote_link_close(remote, conn);
+        remote_conn_destroy(remote_detach(remote, conn));
     }
     dial_destroy(remote->parked);
     client_login_drop(remote->login);
@@ -114,6 +114,7 @@ enum status remote_connect(struct remote *remote, uint64_t deadline_ns, int canc
         st = STATUS_NOT_CONNECTED; /* the search may have begun with the old token */
     }
     remote_lock(remote);
+    remote->moved_ns = max_u64(remote->moved_ns, dial_dead_node_ns(dial));
     if (st != STATUS_DEADLINE) {
         pause_wide_searches(remote, dial);
     }
@@ -177,6 +178,21 @@ bool remote_note_answer(struct remote *remote, int conn, enum status status)
     return false;
 }
 
+struct remote_conn *remote_detach(struct remote *remote, int conn)
+{
+    remote_lock(remote);
+    struct remote_link *link = remote->links[conn];
+    remote->links[conn] = NULL;
+    remote_unlock();
+    if (link->conn->why_broken != NULL) {
+        remote_set_why(remote, link->conn->why_broken);
+        remote_move_on(remote, link->epoch, !link->conn->is_given_up);
+    }
+    struct remote_conn *detached = link->conn;
+    free(link);
+    return detached;
+}
+
 void remote_lock(struct remote *remote)
 {
     uint64_t process = process_stamp();
@@ -207,20 +223,6 @@ struct remote_link *remote_link_of(struct remote *remote, int conn)
     struct remote_link *link = remote->links[conn];
     fork_lock_release(FORK_LOCK_REMOTE);
     return link;
-}
-
-void remote_link_close(struct remote *remote, int conn)
-{
-    remote_lock(remote);
-    struct remote_link *link = remote->links[conn];
-    remote->links[conn] = NULL;
-    remote_unlock();
-    if (link->conn->why_broken != NULL) {
-        remote_set_why(remote, link->conn->why_broken);
-        remote_move_on(remote, link->epoch, !link->conn->is_given_up);
-    }
-    remote_conn_destroy(link->conn);
-    free(link);
 }
 
 void remote_move_on(struct remote *remote, uint64_t epoch, bool may_restart)

@@ -20,6 +20,7 @@
 #define REMOTE_FAREWELL_NS NS_PER_S
 
 struct remote;
+struct remote_conn;
 
 /* Reads no file and opens no connection. Returns NULL, with the broken rule in *out_rule, if `url`
  * is invalid. */
@@ -46,6 +47,9 @@ bool remote_is_current(struct remote *remote, int conn);
 /* Tells the client that a request on `conn` was answered with `status`. Returns true if that made
  * it move on, to another node or a new token, with which the request may succeed. */
 bool remote_note_answer(struct remote *remote, int conn, enum status status);
+
+/* Like io.close(), but leaves the socket open. The caller takes over the connection. */
+struct remote_conn *remote_detach(struct remote *remote, int conn);
 
 /* The state of one call across its attempts. */
 struct remote_call {

@@ -36,7 +36,7 @@ struct remote {
     bool target_failed;
     bool has_searched;
     uint64_t epoch;
-    uint64_t moved_ns; /* when the client last gave up a node; 0 if it never has */
+    uint64_t moved_ns; /* when the client or its balancer last gave up a node, or 0 */
     uint64_t calm_ns;  /* see dial_plan.calm_ns */
 
     uint64_t leaderless_ns; /* since when the client's node has had no leader; 0 if it has one */
@@ -63,7 +63,6 @@ void remote_unlock(void);
 void remote_set_why(struct remote *remote, const char *why);
 
 struct remote_link *remote_link_of(struct remote *remote, int conn);
-void remote_link_close(struct remote *remote, int conn);
 
 /* Gives up the client's node, unless the client has moved on since `epoch`. `may_restart` is true
  * if the node has ended the connection or is closing. */

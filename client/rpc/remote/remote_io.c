@@ -92,7 +92,7 @@ static enum status link_receive(void *ctx, int conn, struct buf *in, uint64_t de
 static void link_close(void *ctx, int conn, bool ours)
 {
     (void)ours; /* the connection knows its process */
-    remote_link_close(ctx, conn);
+    remote_conn_destroy(remote_detach(ctx, conn));
 }
 
 static enum io_event link_await(void *ctx, int conn, int cancel_fd, uint64_t until_ns)

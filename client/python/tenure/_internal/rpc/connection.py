@@ -136,6 +136,10 @@ class Connection:
         """True if no more requests may be sent on it."""
         return False
 
+    def guards_ticket(self) -> bool:
+        """True if the client has left the node, which would withdraw a ticket if it saw that."""
+        return False
+
     def encode(self, request: Request, number: int, deadline_ns: int) -> bytes:
         """The message for a request that is about to be sent."""
         return encode_request(request, number, deadline_ns)

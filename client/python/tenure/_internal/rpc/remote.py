@@ -235,6 +235,10 @@ class RemoteConnection(TokenConnection):
     def is_outdated(self) -> bool:
         return self._tls is not None and (self.node.is_left or super().is_outdated())
 
+    def guards_ticket(self) -> bool:
+        writes = (write for _, write in self._unanswered.values())
+        return self.node.is_left and any(one.method == "acquire" and one.wait_ms for one in writes)
+
     def begin(self) -> None:
         super().begin()
         self._heard_ns = now_ns()
@@ -315,7 +319,8 @@ class RemoteConnection(TokenConnection):
             self._remote.nodes.leave(node)
             with ignoring_kernel_errors():
                 if self.is_ours:
-                    self._socket.shutdown(socket.SHUT_RDWR)
+                    sides = socket.SHUT_RD if self.guards_ticket() else socket.SHUT_RDWR
+                    self._socket.shutdown(sides)
         elif not self._asked_ns:
             # One answer serves all connections, of which a crowd of waiters has hundreds.
             due_ns = min(node.checked_ns + pause_ns, self._heard_ns + _CONNECTION_QUIET_NS)

@@ -35,10 +35,18 @@ def new_call(
 class RemoteCall(Call[_Answer]):
     """Its connection encodes the request for each attempt, with the time left and the channel."""
 
+    _left: Connection | None = None  # It guards a ticket until its channel is closed.
+
     def _prepare(self, request: Request) -> None:
         self._attempt, self._message = request, b""
 
     async def _perform(self) -> TenureError | None:
+        try:
+            return await self._repeat()
+        finally:
+            self._close_left()
+
+    async def _repeat(self) -> TenureError | None:
         request, remote, runtime = self._request, self._pool.remote, self._pool.runtime
         if remote is None:
             raise AssertionError("a remote call has a cluster")
@@ -54,6 +62,7 @@ class RemoteCall(Call[_Answer]):
                         continue
                     return unknown or error
             if unknown is not None:
+                self._close_left()
                 if not is_repeatable(request) or now_ns() + PAUSE_NS_MIN >= self._deadline_ns:
                     return unknown
                 await runtime.sleep_until(now_ns() + PAUSE_NS_MIN)
@@ -65,6 +74,18 @@ class RemoteCall(Call[_Answer]):
             if not isinstance(error, UnknownError):
                 return unknown or error  # The earlier attempt may have been done.
             unknown = error
+
+    def _disconnect(self) -> None:
+        connection = self._connection
+        if connection and self._is_asked and self._is_sent and connection.guards_ticket():
+            self._left, self._connection = connection, None
+            connection.give_up(self._number)
+        super()._disconnect()
+
+    def _close_left(self) -> None:
+        connection, self._left = self._left, None
+        if connection is not None:
+            connection.close()
 
     async def _abandon(self) -> None:
         connection = self._connection
