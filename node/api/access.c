@@ -10,19 +10,14 @@
 #include <sys/socket.h>
 
 #include "fsm/base/alloc.h"
-#include "fsm/codec/command.h"
 #include "node/api/authorize.h"
 #include "node/dispatch/policy_sync.h"
 #include "node/net/tls/digest.h"
 
-#define HELD_MAX   16384u /* calls that wait for the policy; as many as may wait for a leader */
-#define DETAIL_LEN 512u
-#define VERIFY_NS  NS_PER_S /* how long a refusal waits for the leader's word on the policy */
+#define HELD_MAX  16384u   /* calls that wait for the policy; as many as may wait for a leader */
+#define VERIFY_NS NS_PER_S /* how long a refusal waits for the leader's word on the policy */
 
-#define DETAIL_NO_TOKEN "this port needs a token: send it with hello"
-#define DETAIL_UNSURE   "this node does not know the token, but may have missed it"
-
-#define TEXT_OF(slice) (int)(slice).len, (const char *)(slice).base
+#define DETAIL_UNSURE "this node does not know the token, but may have missed it"
 
 _Static_assert(CALLER_HASH_LEN == POLICY_HASH_LEN && POLICY_HASH_LEN == DIGEST_SHA256_LEN,
                "a token is known by its SHA-256");
@@ -47,7 +42,7 @@ struct access {
     uint64_t denied;
     uint64_t audited;
     uint64_t logins_failed;
-    char detail[DETAIL_LEN];
+    char detail[AUTHORIZE_DETAIL_LEN];
 };
 
 static bool judge_unknown_token(struct access *access, struct login *login, bool is_verified);
@@ -56,11 +51,9 @@ static bool admit_login(struct access *access, struct login *login, const struct
                         char secret_kind);
 static void count_login(const struct login *login);
 static void on_login_turn(struct throttle_wait *wait);
-static const char *check_need(struct access *access, const struct caller *caller,
-                              enum proto_method method, const struct need *need);
-static const char *explain(struct access *access, const struct caller *caller,
-                           const struct need *need, const struct ruling *ruling);
-static struct need need_of(const struct proto_request *request, enum access_role role);
+static struct ruling ruling_of(const struct access *access, const struct dispatch_call *call);
+static const char *record_ruling(struct access *access, const struct caller *caller,
+                                 enum proto_method method, const struct ruling *ruling);
 static enum status submit_checked(struct access *access, struct dispatch_call *call,
                                   uint64_t now_ns);
 static void release_held(struct access *access, uint64_t now_ns);
@@ -206,15 +199,13 @@ void access_login_cancel(struct login *login)
 const char *access_check(struct access *access, const struct caller *caller,
                          const struct proto_request *request, enum access_role role)
 {
-    const char *why = authorize(caller->kind, request);
-    struct need need = need_of(request, role);
     if (caller->has_token) {
         policy_sync_note_use(access->sync, caller->token_hash);
     }
-    if (why == NULL && need.role == ACCESS_ROLE_MANAGE && access->config.ephemeral) {
-        why = authorize(CALLER_EPHEMERAL_ADMIN, request);
-    }
-    return why != NULL ? why : check_need(access, caller, request->method, &need);
+    const struct ruling ruling =
+        authorize_request(access->policy, caller, request, role, access->config.ephemeral);
+    return ruling.barred != NULL ? ruling.barred
+                                 : record_ruling(access, caller, request->method, &ruling);
 }
 
 const char *access_check_watch(struct access *access, const struct caller *caller, struct slice ns)
@@ -257,10 +248,8 @@ enum status access_call_status(struct access *access, const struct dispatch_call
         now_ns >= call->submitted_ns + VERIFY_NS) {
         return st;
     }
-    struct need need = need_of(request, call->role);
-    bool is_sure =
-        authorize_rules(access->policy, call->caller, &need).kind != RULING_KIND_LACKS_ROLE ||
-        policy_sync_verify(access->sync, call->submitted_ns);
+    bool is_sure = ruling_of(access, call).kind != RULING_KIND_LACKS_ROLE ||
+                   policy_sync_verify(access->sync, call->submitted_ns);
     return is_sure ? STATUS_OK : STATUS_NO_LEADER;
 }
 
@@ -383,31 +372,34 @@ static void on_login_turn(struct throttle_wait *wait)
     login->on_done(login);
 }
 
-/* Applies the rules. Returns NULL if the request is to be served, and otherwise the reason. */
-static const char *check_need(struct access *access, const struct caller *caller,
-                              enum proto_method method, const struct need *need)
+static struct ruling ruling_of(const struct access *access, const struct dispatch_call *call)
 {
-    struct ruling ruling = authorize_rules(access->policy, caller, need);
+    return authorize_request(access->policy, call->caller, call->request, call->role,
+                             access->config.ephemeral);
+}
+
+/* Counts and logs a ruling. Returns NULL if the request is to be served, and else the reason. */
+static const char *record_ruling(struct access *access, const struct caller *caller,
+                                 enum proto_method method, const struct ruling *ruling)
+{
     bool is_noted = method == PROTO_METHOD_PURGE ||
-                    (method == PROTO_METHOD_TAKE && ruling.principal.base != NULL);
-    if (ruling.kind == RULING_KIND_ALLOWED && !is_noted) {
+                    (method == PROTO_METHOD_TAKE && ruling->principal.base != NULL);
+    if (ruling->kind == RULING_KIND_ALLOWED && !is_noted) {
         return NULL;
     }
-    const char *why =
-        ruling.kind == RULING_KIND_ALLOWED ? "" : explain(access, caller, need, &ruling);
-    bool is_denied = ruling.kind > RULING_KIND_UNRULED;
+    const char *why = ruling->kind == RULING_KIND_ALLOWED
+                          ? ""
+                          : authorize_explain(access->policy, caller, ruling, access->detail);
+    bool is_denied = ruling->kind > RULING_KIND_UNRULED;
     access->denied += is_denied ? 1 : 0;
-    access->audited += ruling.kind == RULING_KIND_UNRULED ? 1 : 0;
+    access->audited += ruling->kind == RULING_KIND_UNRULED ? 1 : 0;
     const struct log_field fields[] = {
-        log_text("method", proto_method_name(method)),
-        log_bytes("principal", ruling.principal),
-        log_text("address", caller->address),
-        log_bytes("namespace", need->ns),
-        log_bytes("owner", need->owner),
-        log_text("why", why),
+        log_text("method", proto_method_name(method)), log_bytes("principal", ruling->principal),
+        log_text("address", caller->address),          log_bytes("namespace", ruling->need.ns),
+        log_bytes("owner", ruling->need.owner),        log_text("why", why),
     };
     unsigned count = sizeof fields / sizeof fields[0];
-    if (ruling.kind != RULING_KIND_ALLOWED) {
+    if (ruling->kind != RULING_KIND_ALLOWED) {
         log_write(access->config.log, LOG_LEVEL_WARN, is_denied ? "access_denied" : "access_audit",
                   fields, count);
     } else if (method == PROTO_METHOD_PURGE) {
@@ -416,47 +408,6 @@ static const char *check_need(struct access *access, const struct caller *caller
         log_write(access->config.log, LOG_LEVEL_DEBUG, "access_take", fields, count - 1);
     }
     return is_denied ? why : NULL;
-}
-
-/* Says in words why no rule allows a request. The text is valid until the next call. */
-static const char *explain(struct access *access, const struct caller *caller,
-                           const struct need *need, const struct ruling *ruling)
-{
-    if (ruling->kind == RULING_KIND_BAD_TOKEN) {
-        return caller->has_token ? AUTHORIZE_DETAIL_TOKEN : DETAIL_NO_TOKEN;
-    }
-    if (access->policy->version == 0) {
-        return "only for root and the node's own user"; /* a purge in a cluster without rules */
-    }
-    char who[96];
-    if (ruling->principal.base != NULL) {
-        (void)snprintf(who, sizeof who, "principal %.*s", TEXT_OF(ruling->principal));
-    } else {
-        (void)snprintf(who, sizeof who, "%s", caller->address);
-    }
-    /* The request has not been validated yet. */
-    struct violation violation;
-    struct slice ns = need->ns;
-    if (namespace_validate(ns, &violation) != STATUS_OK) {
-        (void)snprintf(access->detail, sizeof access->detail,
-                       "%s has no role in that namespace, whose name %s", who, violation.rule);
-    } else if (ruling->owner_prefix.base != NULL) {
-        (void)snprintf(access->detail, sizeof access->detail,
-                       "%s may write in namespace %.*s only as an owner that begins with \"%.*s\"",
-                       who, TEXT_OF(ns), TEXT_OF(ruling->owner_prefix));
-    } else {
-        (void)snprintf(access->detail, sizeof access->detail,
-                       "%s lacks the role %s in namespace %.*s", who, policy_role_name(need->role),
-                       TEXT_OF(ns));
-    }
-    return access->detail;
-}
-
-static struct need need_of(const struct proto_request *request, enum access_role role)
-{
-    struct need need = authorize_need(request);
-    need.role = role > need.role ? role : need.role;
-    return need;
 }
 
 static enum status submit_checked(struct access *access, struct dispatch_call *call,
@@ -513,12 +464,12 @@ static void check_suspects(struct access *access, uint64_t now_ns)
             list_append(&access->suspects, link);
             continue;
         }
-        struct need need = need_of(call->request, call->role);
-        if (authorize_rules(access->policy, call->caller, &need).kind <= RULING_KIND_UNRULED) {
+        const struct ruling ruling = ruling_of(access, call);
+        if (ruling.kind <= RULING_KIND_UNRULED) {
             list_append(&access->allowed, link);
             continue;
         }
-        const char *why = check_need(access, call->caller, call->request->method, &need);
+        const char *why = record_ruling(access, call->caller, call->request->method, &ruling);
         dispatch_refuse(access->config.dispatch, call, now_ns);
         fail_call(call, STATUS_DENIED, why);
     }

@@ -1,6 +1,6 @@
-/* Access control for all front ends of a node. It turns tokens into callers, holds requests to the
- * replicated policy (fsm/codec/policy.h), counts and logs what it denies, and slows down wrong
- * secrets.
+/* Enforces access control for all front ends of a node; authorize.h decides what is allowed. It
+ * turns tokens into callers, holds requests back until the replicated policy (fsm/codec/policy.h)
+ * is known, counts and logs denials, and slows down wrong secrets.
  *
  * A front end makes a caller with access_caller_init(), passes a token to access_login(), and gives
  * the caller to front_end_submit() with each request. That also ends a waiting request whose right

@@ -3,17 +3,23 @@
  * table, so the state machine enforces it. */
 #include "node/api/authorize.h"
 
+#include <stdio.h>
+
 #include "fsm/codec/command.h"
 
 #define SOCKET_CALLERS (CALLER_ADMIN | CALLER_EPHEMERAL_ADMIN | CALLER_LOCAL)
 
+#define DETAIL_NO_TOKEN "this port needs a token: send it with hello"
+
+#define TEXT_OF(slice) (int)(slice).len, (const char *)(slice).base
+
 /* The state of a search through the rules of a caller's principals. */
 struct rule_search {
     const struct policy *policy;
-    const struct need *need;
     struct ruling ruling;
 };
 
+static struct need need_of(const struct proto_request *request);
 static bool is_lock_request(const struct proto_request *request);
 static bool has_rule(void *ctx, struct slice principal);
 static bool visit_bindings(const struct policy *policy, const struct policy_record *probe,
@@ -38,26 +44,24 @@ const char *authorize(enum caller_kind caller, const struct proto_request *reque
                                   : "the HTTP port changes nothing";
 }
 
-struct need authorize_need(const struct proto_request *request)
+struct ruling authorize_request(const struct policy *policy, const struct caller *caller,
+                                const struct proto_request *request, enum access_role role,
+                                bool is_ephemeral)
 {
-    const struct op *op = &request->op;
-    struct need need = {.role = proto_method_spec(request->method)->role, .ns = op->ns};
-    if (op->destroy && need.role == ACCESS_ROLE_LOCK) {
-        need.role = ACCESS_ROLE_TAKE;
+    struct need need = need_of(request);
+    need.role = role > need.role ? role : need.role;
+    struct ruling ruling = authorize_rules(policy, caller, &need);
+    ruling.barred = authorize(caller->kind, request);
+    if (ruling.barred == NULL && need.role == ACCESS_ROLE_MANAGE && is_ephemeral) {
+        ruling.barred = authorize(CALLER_EPHEMERAL_ADMIN, request);
     }
-    if (request->method == PROTO_METHOD_WATCH && op->ns.base == NULL) {
-        need.role = ACCESS_ROLE_ANYONE; /* its changes are filtered */
-    }
-    if (op->kind != 0 && !op->redis) {
-        need.owner = op->owner; /* the Redis port's owners are the values of locks */
-    }
-    return need;
+    return ruling;
 }
 
 struct ruling authorize_rules(const struct policy *policy, const struct caller *caller,
                               const struct need *need)
 {
-    struct rule_search search = {.policy = policy, .need = need};
+    struct rule_search search = {.policy = policy, .ruling = {.need = *need}};
     bool needs_token = (caller->kind & (CALLER_NETWORK | CALLER_HTTP_TOKEN)) != 0;
     /* Without rules a purge is the administrator's alone, so it needs one in every mode. */
     bool is_held = caller->has_token || needs_token || policy->mode == POLICY_MODE_ENFORCE ||
@@ -74,6 +78,38 @@ struct ruling authorize_rules(const struct policy *policy, const struct caller *
         search.ruling.kind = is_held ? RULING_KIND_LACKS_ROLE : RULING_KIND_UNRULED;
     }
     return search.ruling;
+}
+
+const char *authorize_explain(const struct policy *policy, const struct caller *caller,
+                              const struct ruling *ruling, char room[AUTHORIZE_DETAIL_LEN])
+{
+    if (ruling->kind == RULING_KIND_BAD_TOKEN) {
+        return caller->has_token ? AUTHORIZE_DETAIL_TOKEN : DETAIL_NO_TOKEN;
+    }
+    if (policy->version == 0) {
+        return "only for root and the node's own user"; /* a purge in a cluster without rules */
+    }
+    char who[96];
+    if (ruling->principal.base != NULL) {
+        (void)snprintf(who, sizeof who, "principal %.*s", TEXT_OF(ruling->principal));
+    } else {
+        (void)snprintf(who, sizeof who, "%s", caller->address);
+    }
+    /* The request has not been validated yet. */
+    struct violation violation;
+    struct slice ns = ruling->need.ns;
+    if (namespace_validate(ns, &violation) != STATUS_OK) {
+        (void)snprintf(room, AUTHORIZE_DETAIL_LEN,
+                       "%s has no role in that namespace, whose name %s", who, violation.rule);
+    } else if (ruling->owner_prefix.base != NULL) {
+        (void)snprintf(room, AUTHORIZE_DETAIL_LEN,
+                       "%s may write in namespace %.*s only as an owner that begins with \"%.*s\"",
+                       who, TEXT_OF(ns), TEXT_OF(ruling->owner_prefix));
+    } else {
+        (void)snprintf(room, AUTHORIZE_DETAIL_LEN, "%s lacks the role %s in namespace %.*s", who,
+                       policy_role_name(ruling->need.role), TEXT_OF(ns));
+    }
+    return room;
 }
 
 bool authorize_principals(const struct policy *policy, const struct caller *caller,
@@ -94,6 +130,22 @@ bool authorize_principals(const struct policy *policy, const struct caller *call
            (visit_bindings(policy, &uid, cb, ctx) || visit_bindings(policy, &gid, cb, ctx));
 }
 
+static struct need need_of(const struct proto_request *request)
+{
+    const struct op *op = &request->op;
+    struct need need = {.role = proto_method_spec(request->method)->role, .ns = op->ns};
+    if (op->destroy && need.role == ACCESS_ROLE_LOCK) {
+        need.role = ACCESS_ROLE_TAKE;
+    }
+    if (request->method == PROTO_METHOD_WATCH && op->ns.base == NULL) {
+        need.role = ACCESS_ROLE_ANYONE; /* its changes are filtered */
+    }
+    if (op->kind != 0 && !op->redis) {
+        need.owner = op->owner; /* the Redis port's owners are the values of locks */
+    }
+    return need;
+}
+
 static bool is_lock_request(const struct proto_request *request)
 {
     return request->op.redis && redis_namespace(request->op.ns) &&
@@ -104,7 +156,7 @@ static bool is_lock_request(const struct proto_request *request)
 static bool has_rule(void *ctx, struct slice principal)
 {
     struct rule_search *search = ctx;
-    const struct need *need = search->need;
+    const struct need *need = &search->ruling.need;
     if (search->ruling.principal.base == NULL) {
         search->ruling.principal = principal;
     }

@@ -1,5 +1,5 @@
 /* Decides whether a caller may make a request: first by the caller's kind, and then by the rules of
- * the access policy. Authenticating the caller is the front end's job. Pure. */
+ * the access policy. It also words the reason for a denial. Pure; access.h acts on the decision. */
 #ifndef NODE_API_AUTHORIZE_H_
 #define NODE_API_AUTHORIZE_H_
 
@@ -7,6 +7,7 @@
 #include "fsm/codec/policy.h"
 #include "node/api/caller.h"
 
+#define AUTHORIZE_DETAIL_LEN   512u
 #define AUTHORIZE_DETAIL_TOKEN "the token is wrong or was revoked"
 
 /* Returns NULL if this kind of caller may make the request at all, and otherwise a static string
@@ -20,8 +21,6 @@ struct need {
     struct slice owner; /* the owner of a write, to which a rule's prefix applies; or absent */
 };
 
-struct need authorize_need(const struct proto_request *request);
-
 enum ruling_kind {
     RULING_KIND_ALLOWED,
     RULING_KIND_UNRULED, /* no rule allows it, but the mode is not `enforce` */
@@ -30,15 +29,27 @@ enum ruling_kind {
 };
 
 struct ruling {
-    enum ruling_kind kind;
+    const char *barred; /* why the request is denied whatever the rules say, or NULL */
+    struct need need;
+    enum ruling_kind kind;  /* what the rules say */
     struct slice principal; /* the caller's principal, or one of them; absent if it has none */
     /* The prefix of a rule that would allow the request for another owner, or absent. */
     struct slice owner_prefix;
 };
 
-/* Applies the policy. The result points into it. */
+/* Decides about a request that needs at least `role` (or 0) beside the role of its method.
+ * `is_ephemeral` describes this node. The result points into the policy and the request. */
+struct ruling authorize_request(const struct policy *policy, const struct caller *caller,
+                                const struct proto_request *request, enum access_role role,
+                                bool is_ephemeral);
+
+/* Like authorize_request(), but applies only the rules. */
 struct ruling authorize_rules(const struct policy *policy, const struct caller *caller,
                               const struct need *need);
+
+/* Says why the rules do not allow a request. Returns a static string, or `room`. */
+const char *authorize_explain(const struct policy *policy, const struct caller *caller,
+                              const struct ruling *ruling, char room[AUTHORIZE_DETAIL_LEN]);
 
 /* Calls `cb` with the name of each of the caller's principals, until it returns true. Returns true
  * if it did. A name may come twice. */
