@@ -34,15 +34,15 @@ static bool set_has(const struct hold_set *set, uint64_t hash);
 static void set_grow(struct hold_set *set);
 static struct hold_slot *slot_of(const struct hold_set *set, uint64_t hash);
 
-void barriers_init(struct barriers *holds)
+void barriers_init(struct barriers *barriers)
 {
-    *holds = (struct barriers){0};
+    *barriers = (struct barriers){0};
 }
 
-void barriers_deinit(struct barriers *holds)
+void barriers_deinit(struct barriers *barriers)
 {
-    free(holds->set.slots);
-    *holds = (struct barriers){0};
+    free(barriers->set.slots);
+    *barriers = (struct barriers){0};
 }
 
 void hold_make(struct hold *hold, const struct op *op)
@@ -71,43 +71,43 @@ void hold_clear(struct hold *hold)
     *hold = (struct hold){0};
 }
 
-void barriers_add(struct barriers *holds, const struct hold *hold)
+void barriers_add(struct barriers *barriers, const struct hold *hold)
 {
     CHECK(hold->made);
-    each_name(&holds->set, hold, set_add);
-    holds->active++;
+    each_name(&barriers->set, hold, set_add);
+    barriers->active++;
 }
 
-void barriers_remove(struct barriers *holds, const struct hold *hold)
+void barriers_remove(struct barriers *barriers, const struct hold *hold)
 {
-    CHECK(hold->made && holds->active > 0);
-    each_name(&holds->set, hold, set_remove);
-    holds->active--;
-    if (holds->active == 0) {
-        barriers_deinit(holds);
+    CHECK(hold->made && barriers->active > 0);
+    each_name(&barriers->set, hold, set_remove);
+    barriers->active--;
+    if (barriers->active == 0) {
+        barriers_deinit(barriers);
     }
 }
 
-bool barriers_block_owner(const struct barriers *holds, struct slice ns, struct slice owner)
+bool barriers_block_owner(const struct barriers *barriers, struct slice ns, struct slice owner)
 {
-    return holds->active > 0 && set_has(&holds->set, name_hash(NAME_KIND_OWNER, ns, owner));
+    return barriers->active > 0 && set_has(&barriers->set, name_hash(NAME_KIND_OWNER, ns, owner));
 }
 
-bool barriers_block_read(const struct barriers *holds, struct slice ns, const struct key_item *keys,
-                         uint32_t key_count)
+bool barriers_block_read(const struct barriers *barriers, struct slice ns,
+                         const struct key_item *keys, uint32_t key_count)
 {
     static const struct slice none = {0};
-    if (holds->active == 0) {
+    if (barriers->active == 0) {
         return false;
     }
     if (key_count == 0) {
-        return set_has(&holds->set, name_hash(NAME_KIND_NS, ns, none));
+        return set_has(&barriers->set, name_hash(NAME_KIND_NS, ns, none));
     }
-    if (set_has(&holds->set, name_hash(NAME_KIND_NS_WHOLE, ns, none))) {
+    if (set_has(&barriers->set, name_hash(NAME_KIND_NS_WHOLE, ns, none))) {
         return true;
     }
     for (uint32_t i = 0; i < key_count; i++) {
-        if (set_has(&holds->set, name_hash(NAME_KIND_KEY, ns, keys[i].key))) {
+        if (set_has(&barriers->set, name_hash(NAME_KIND_KEY, ns, keys[i].key))) {
             return true;
         }
     }

@@ -43,8 +43,8 @@ struct hold {
     bool made;
 };
 
-void barriers_init(struct barriers *holds);
-void barriers_deinit(struct barriers *holds);
+void barriers_init(struct barriers *barriers);
+void barriers_deinit(struct barriers *barriers);
 
 /* Fills `hold` with the hashes of the operation's owner, namespace and keys. Nothing is held back
  * until barriers_add(). */
@@ -56,17 +56,17 @@ void hold_clear(struct hold *hold);
 
 /* Makes requests wait that use the owner, namespace or keys hashed in `hold`, until
  * barriers_remove(). */
-void barriers_add(struct barriers *holds, const struct hold *hold);
-void barriers_remove(struct barriers *holds, const struct hold *hold);
+void barriers_add(struct barriers *barriers, const struct hold *hold);
+void barriers_remove(struct barriers *barriers, const struct hold *hold);
 
 /* Returns true if a write by this owner in this namespace has to wait, because an earlier command
  * of that owner is still being settled (voided or taken back). */
-bool barriers_block_owner(const struct barriers *holds, struct slice ns, struct slice owner);
+bool barriers_block_owner(const struct barriers *barriers, struct slice ns, struct slice owner);
 
 /* Returns true if a read of these keys has to wait, because a command that affects them is still
  * being settled (voided or taken back). A `key_count` of 0 stands for a list or count of the
  * namespace. */
-bool barriers_block_read(const struct barriers *holds, struct slice ns, const struct key_item *keys,
-                         uint32_t key_count);
+bool barriers_block_read(const struct barriers *barriers, struct slice ns,
+                         const struct key_item *keys, uint32_t key_count);
 
 #endif

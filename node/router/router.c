@@ -50,7 +50,7 @@ struct router *router_create(uint64_t seed, router_withdraw_cb withdraw, void *c
     rng_init(&router->rng, seed);
     read_queue_init(&router->reads, rng_next(&router->rng));
     router->waiters = waiters_create();
-    barriers_init(&router->holds);
+    barriers_init(&router->settling);
     list_init(&router->withdrawals);
     list_init(&router->withdrawals_unsure);
     barriers_init(&router->withdrawing);
@@ -82,7 +82,7 @@ void router_destroy(struct router *router)
     }
     waiters_destroy(router->waiters);
     heap_deinit(&router->deadlines);
-    barriers_deinit(&router->holds);
+    barriers_deinit(&router->settling);
     barriers_deinit(&router->withdrawing);
     result_decoder_destroy(router->decoder);
     free(router);
@@ -415,12 +415,12 @@ static bool is_held(const struct router *router, const struct request *request)
         return true;
     }
     if (!request->read) {
-        return barriers_block_owner(&router->holds, op->ns, op->owner);
+        return barriers_block_owner(&router->settling, op->ns, op->owner);
     }
     /* A lease on any key of the namespace may have a permit on the key that is described. */
     uint32_t key_count = proto_method_reads_queues(request->asked->method) ? 0 : op->key_count;
     return !request->asked->stale &&
-           barriers_block_read(&router->holds, op->ns, op->keys, key_count);
+           barriers_block_read(&router->settling, op->ns, op->keys, key_count);
 }
 
 /* Resumes the requests that waited for an earlier command to be settled (voided or taken back) and

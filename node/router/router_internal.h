@@ -137,7 +137,7 @@ struct router {
     uint64_t origin;
     struct job *opening;
     struct window window;
-    struct barriers holds;
+    struct barriers settling;
     struct list withdrawals;        /* the unanswered withdrawals of tickets, oldest first */
     struct barriers withdrawing;    /* their owners */
     struct list withdrawals_unsure; /* the ordered ones whose acquire has an unanswered attempt */

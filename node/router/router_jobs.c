@@ -438,7 +438,7 @@ static void job_settle(struct router *router, struct job *job)
     forget_sendings(job);
     job_renew_id(router, job);
     job_move(router, job, JOB_STATE_READY);
-    barriers_add(&router->holds, &job->hold);
+    barriers_add(&router->settling, &job->hold);
     router->stats.settles++;
     router->stats.settling++;
 }
@@ -446,7 +446,7 @@ static void job_settle(struct router *router, struct job *job)
 static void settle_done(struct router *router, struct job *job)
 {
     CHECK(job->kind == JOB_KIND_SETTLE);
-    barriers_remove(&router->holds, &job->hold);
+    barriers_remove(&router->settling, &job->hold);
     router->holds_shrunk = true;
     router->stats.settling--;
     job_confirm(router, job);
