@@ -1,4 +1,4 @@
-/* See the header. */
+/* Answers the JOIN and ADMIT requests of nodes that want to become members. */
 #include "node/cluster/admission.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* See the header. */
+/* Carries out `cluster init` on this node. */
 #include "node/cluster/bootstrap.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* See the header. */
+/* Wires the cluster's modules to each other and to the node's events. */
 #include "node/cluster/cluster.h"
 
 #include <stdlib.h>

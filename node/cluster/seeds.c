@@ -1,4 +1,4 @@
-/* See the header. */
+/* Keeps the addresses and the token with which this node joins, and issues join tokens. */
 #include "node/cluster/seeds.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* See the header. */
+/* Gives simulated machines wrong dates. */
 #include "tests/sim/sim_dates.h"
 
 #include <string.h>

@@ -1,5 +1,5 @@
-/* See the header. The script runs outside of events, and lets time pass by pass(). Sets of machines
- * have a bit for each. */
+/* The script runs outside of events, and lets time pass by pass(). Sets of machines have a bit for
+ * each. */
 #include "tests/sim/sim_formation.h"
 
 #include <string.h>

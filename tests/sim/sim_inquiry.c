@@ -1,4 +1,4 @@
-/* See the header. An inquiry lives until the run ends, since its events may outlive both ends. */
+/* An inquiry lives until the run ends, since its events may outlive both ends. */
 #include "tests/sim/sim_inquiry.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* See the header. */
+/* Checks that two simulated clusters grant together only when the manual says they may. */
 #include "tests/sim/sim_split_check.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* See the header. */
+/* Keeps the addresses of this node's peers, and saves them in the file `peers`. */
 #include "node/cluster/base/address_book.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* See the header. */
+/* The operations on the state that all modules of a node share. */
 #include "node/cluster/base/context.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* See the header. */
+/* The MessagePack codec of the bootstrap messages and the bootstrap record. */
 #include "node/cluster/formation/bootstrap_record.h"
 
 #include "fsm/base/bytes.h"

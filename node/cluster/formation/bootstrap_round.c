@@ -1,4 +1,4 @@
-/* See the header. */
+/* Asks each address of --join one question, and collects the answers. */
 #include "node/cluster/formation/bootstrap_round.h"
 
 #include <stdlib.h>

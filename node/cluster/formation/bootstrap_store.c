@@ -1,4 +1,4 @@
-/* See the header. */
+/* Writes each step of a bootstrap to the data directory. */
 #include "node/cluster/formation/bootstrap_store.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* See the header. */
+/* Drives --bootstrap-expect on this node, and answers the questions of other nodes. */
 #include "node/cluster/formation/formation.h"
 
 #include <errno.h>

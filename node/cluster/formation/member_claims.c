@@ -1,4 +1,4 @@
-/* See the header. */
+/* Handles the claims by which an emptied node learns that it still counts as a member. */
 #include "node/cluster/formation/member_claims.h"
 
 #include <stdio.h>

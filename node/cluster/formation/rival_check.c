@@ -1,4 +1,4 @@
-/* See the header. */
+/* Looks for another cluster with the same bootstrap secret at the addresses of --join. */
 #include "node/cluster/formation/rival_check.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* See the header. */
+/* Has the leader remove the member that this node was before it was emptied. */
 #include "node/cluster/formation/succession.h"
 
 #include <stdlib.h>
