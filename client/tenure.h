@@ -156,6 +156,10 @@ TENURE_API void tenure_client_destroy(struct tenure_client *client);
  * until the client is destroyed. */
 TENURE_API const char *tenure_client_owner(struct tenure_client *client);
 
+/* Makes new connections of this process report the base name of `path` as their program, in place
+ * of the executable's. `tenure describe` shows it. The string must never be freed. */
+TENURE_API void tenure_set_program(const char *path);
+
 /* Returns CLOCK_BOOTTIME in nanoseconds. Every `deadline_ns` in this header is on that clock. */
 TENURE_API uint64_t tenure_now_ns(void);
 

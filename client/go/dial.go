@@ -161,7 +161,7 @@ func (d *dialer) login(ctx context.Context, t target) (*conn, *Error) {
 	}
 	n := newConn(d.Client, socket, t.address, token)
 	defer context.AfterFunc(ctx, n.close)()
-	hello := n.send(request{method: "hello", accessToken: token, timeout: loginMax})
+	hello := n.send(request{method: "hello", accessToken: token, timeout: loginMax, isLogin: true})
 	<-hello.done
 	if hello.err == nil || hello.err.Kind == ErrUnavailable && hello.err.Status != "" {
 		d.hasConnected.Store(true) // The address is right, even if the node cannot serve yet.

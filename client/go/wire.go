@@ -9,6 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/vmihailenco/msgpack/v5"
@@ -30,6 +32,7 @@ type request struct {
 	timeout  time.Duration // counted by the node from receipt
 	deadline time.Duration // on the clock of now; replaces timeout
 	destroy  bool
+	isLogin  bool // names this process
 	meta     []byte
 	permits  []Permit
 	channel  *channel
@@ -112,6 +115,14 @@ func (e *encoder) request(id uint32, r *request) {
 	put(e, "deadline_ns", uint64(r.deadline))
 	if r.deadline != 0 && clockOffset() != 0 {
 		put(e, "host_deadline_ns", uint64(r.deadline-clockOffset()))
+	}
+	if r.isLogin {
+		host, _ := os.Hostname()
+		path, _ := os.Executable()
+		_, program := filepath.Split(path)
+		put(e, "client_host", host)
+		put(e, "client_pid", os.Getpid())
+		put(e, "client_program", program)
 	}
 	if len(r.meta) > 0 {
 		e.name("meta").EncodeBytes(r.meta)

@@ -442,7 +442,8 @@ static struct proto_request request_of(struct tenure_client *client, enum proto_
     if (proto_method_has_namespace(method)) {
         request.op.ns = slice_text(call->ns != NULL ? call->ns : client->ns);
     }
-    request.op.owner = optional_text(call->owner);
+    struct slice *name = method == PROTO_METHOD_OWNER ? &request.waiter : &request.op.owner;
+    *name = optional_text(call->owner);
     if (owned && call->owner == NULL) {
         request.op.owner = slice_text(tenure_client_owner(client));
     }
@@ -680,7 +681,7 @@ static enum retry_event perform_send(struct exchange *exchange, enum status *out
         buf_clear(&pooled->out);
         remote_call_encode(exchange->client->remote, &exchange->remote, pooled->conn, request,
                            &pooled->out);
-    } else if (has_waited) {
+    } else if (has_waited || pooled->is_new) {
         buf_clear(&pooled->out);
         pooled_conn_encode(pooled, request);
     }

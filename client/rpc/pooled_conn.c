@@ -59,6 +59,7 @@ static enum retry_event pooled_conn_open(struct tenure_client *client, struct po
         return RETRY_EVENT_CONNECT_FAILED;
     }
     pooled->process = process_stamp();
+    pooled->is_new = client->remote == NULL;
     return RETRY_EVENT_CONNECTED;
 }
 
@@ -73,7 +74,13 @@ void pooled_conn_date(const struct pooled_conn *pooled, struct proto_request *re
 void pooled_conn_encode(struct pooled_conn *pooled, struct proto_request *request)
 {
     pooled_conn_date(pooled, request);
-    proto_encode_request(request, &pooled->out);
+    struct proto_request sent = *request;
+    char host[HOST_NAME_MAX + 1];
+    if (pooled->is_new && request->op.key_count < POOLED_CONN_BULK_KEYS_MIN) { /* it has room */
+        process_introduce(&sent, host);
+        pooled->is_new = false;
+    }
+    proto_encode_request(&sent, &pooled->out);
 }
 
 void pooled_conn_disconnect(const struct io *io, struct pooled_conn *pooled)

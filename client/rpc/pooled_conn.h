@@ -32,6 +32,7 @@ struct pooled_conn {
     /* True if the call that took this connection has many keys: POOLED_CONN_BULK_KEYS_MIN or
      * more. */
     bool bulk;
+    bool is_new; /* true from a connect until a request has named this process to the node */
     /* How far this process's clock is ahead of the host's, if it runs in a Linux time namespace
      * (time_namespace.h). Read again for each new connection. */
     int64_t clock_offset_ns;

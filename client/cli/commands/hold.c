@@ -54,6 +54,7 @@ static enum exit_code run(struct cli *cli, enum held_key_kind kind)
     if (code != EXIT_CODE_DONE) {
         return code;
     }
+    tenure_set_program(cli->options.behind[0]);
     struct term term = {.nested = getenv("TENURE_TOKEN") != NULL,
                         .repeats = kind == HELD_KEY_LEADERSHIP};
     sigset_t while_waiting;

@@ -3,6 +3,8 @@
  * user sees who is in the way, or that there is no node. */
 #include "client/cli/hold/held_key.h"
 
+#include <poll.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -10,6 +12,7 @@
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "client/cli/hold/acquire_lock.h"
 #include "client/cli/hold/run_child.h"
@@ -28,6 +31,7 @@
 #define WAIT_MS_MAX 55000u
 #define UNSEEN_MS   1000u /* the timeout of release_unseen_grant() */
 #define END_MS_MIN  100u
+#define ANNOUNCE_MS 1000 /* a node forgets a waiter that has not polled for 5 s */
 /* A fair wait reports its errors at most once in this time. */
 #define WARNING_NS_MIN (30u * NS_PER_S)
 
@@ -63,6 +67,7 @@ struct held_key {
     int news_fd;
     /* A signalfd that is readable while a signal that ends the wait for the key is pending. */
     int signal_fd;
+    int turn_fd; /* an eventfd that ends announce_wait() */
     struct tenure_keeper *keeper;
     /* The teardown marker that `tenure teardown` holds; NULL until it is granted. */
     struct tenure_teardown *teardown;
@@ -100,6 +105,7 @@ static struct answer read_answer(struct held_key *held, const struct tenure_outc
                                  const struct tenure_reply *reply);
 static struct answer give_back(struct held_key *held);
 static struct answer ask_in_turn(struct held_key *held, uint64_t end_ns, uint64_t deadline_ms);
+static void *announce_wait(void *ctx);
 static void release_grant(struct held_key *held, bool by_token);
 static void release_unseen_grant(struct held_key *held);
 static bool let_go(struct held_key *held);
@@ -399,8 +405,15 @@ static struct answer ask_in_turn(struct held_key *held, uint64_t end_ns, uint64_
                                          .wait_ms = end_ns == 0 ? 0 : ms_until(end_ns) + 1,
                                          .deadline_ms = deadline_ms};
         struct tenure_failure failure;
+        pthread_t thread;
+        held->turn_fd = eventfd(0, EFD_CLOEXEC);
+        bool runs = held->turn_fd >= 0 && pthread_create(&thread, NULL, announce_wait, held) == 0;
         bool has_lock =
             acquire_lock_keep(held->lock, tenure_client_owner(held->cli->client), &call, &failure);
+        if (runs && eventfd_write(held->turn_fd, 1) == 0) {
+            (void)pthread_join(thread, NULL);
+        }
+        (void)close(held->turn_fd);
         if (failure.error != TENURE_ERROR_NONE) {
             return read_failure(held, &failure);
         }
@@ -418,6 +431,22 @@ static struct answer ask_in_turn(struct held_key *held, uint64_t end_ns, uint64_
         }
     }
     return claim(held, end_ns == 0 ? 0 : ms_until(end_ns) + 1, deadline_ms);
+}
+
+/* A thread that polls the key, so that `describe` shows a process that waits for the lock of its
+ * owner name. To interrupt that wait instead would cost the process its place in the queue. */
+static void *announce_wait(void *ctx)
+{
+    const struct held_key *held = ctx;
+    const struct tenure_item item = {.key = held->item.key};
+    struct tenure_call call = {.cancel_fd = held->turn_fd, .items = &item, .item_count = 1};
+    call.owner = tenure_client_owner(held->cli->client);
+    while (poll(&(struct pollfd){.fd = held->turn_fd, .events = POLLIN}, 1, ANNOUNCE_MS) <= 0) {
+        struct tenure_reply *reply = NULL;
+        (void)tenure_owner(held->cli->client, &call, &reply, NULL);
+        tenure_reply_free(reply);
+    }
+    return NULL;
 }
 
 /* Reads the key and claims it if it is free, both under a short lock (acquire_lock.h), so that no
@@ -451,8 +480,9 @@ static struct answer claim_under_lock(struct held_key *held, uint64_t deadline_m
 static struct answer look_up_holder(struct held_key *held, uint64_t deadline_ms, bool only_namesake)
 {
     const struct tenure_item item = {.key = held->item.key}; /* a read takes no metadata */
-    const struct tenure_call call = {
+    struct tenure_call call = {
         .deadline_ms = deadline_ms, .cancel_fd = held->signal_fd, .items = &item, .item_count = 1};
+    call.owner = held->reported ? tenure_client_owner(held->cli->client) : NULL; /* as a waiter */
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (tenure_owner(held->cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {

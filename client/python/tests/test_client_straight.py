@@ -44,6 +44,7 @@ def test_it_sends_and_returns_what_a_first_call_does(fake):
         assert first == second
         first, second = ((peer, method, {**names, "deadline_ns": 0})
                          for peer, method, names in fake.requests[-2:])
+        assert all(first[2].pop(name) for name in ("client_host", "client_pid", "client_program"))
         assert first == second
 
 

@@ -6,11 +6,14 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <sys/auxv.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "client/tenure.h"
 #include "fsm/base/check.h"
 
+static _Atomic(const char *) program_path;
 static _Atomic uint32_t last_generation;
 /* Points to a number that tells this process from those that it was forked from. A fork resets the
  * number to 0, and process_stamp() then assigns a new one. */
@@ -43,4 +46,20 @@ uint64_t process_stamp(void)
         }
     }
     return (uint64_t)seen << 32 | (uint32_t)getpid();
+}
+
+void tenure_set_program(const char *path)
+{
+    atomic_store(&program_path, path);
+}
+
+/* The name does not come from argv[0], which a program may overwrite with a title. */
+void process_introduce(struct proto_request *request, char host[HOST_NAME_MAX + 1])
+{
+    const char *path = atomic_load(&program_path);
+    path = path != NULL ? path : (const char *)getauxval(AT_EXECFN);
+    const char *name = path != NULL ? basename(path) : "";
+    request->client_program = slice_from(name, strnlen(name, NAME_MAX));
+    request->client_host = slice_text(gethostname(host, HOST_NAME_MAX + 1) == 0 ? host : "");
+    request->client_pid = (uint32_t)getpid();
 }

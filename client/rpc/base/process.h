@@ -3,10 +3,15 @@
 #ifndef CLIENT_RPC_BASE_PROCESS_H_
 #define CLIENT_RPC_BASE_PROCESS_H_
 
-#include <stdint.h>
+#include <limits.h>
+
+#include "client/protocol/protocol.h"
 
 /* Returns a number that identifies the calling process: it is the same in all its threads, and
  * differs in every forked descendant. It is never 0. Takes no lock after the first call. */
 uint64_t process_stamp(void);
+
+/* Names this process's host, pid and program in the request, which then borrows `host`. */
+void process_introduce(struct proto_request *request, char host[HOST_NAME_MAX + 1]);
 
 #endif

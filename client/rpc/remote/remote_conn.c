@@ -90,10 +90,13 @@ void remote_conn_send_hello(struct remote_conn *conn, struct slice token)
 {
     struct buf out;
     buf_init(&out, RECORD_LEN);
-    CHECK(buf_reserve(&out, 256) != NULL); /* one copy of the token, to be wiped */
-    proto_encode_request(
-        &(struct proto_request){.id = HELLO_ID, .method = PROTO_METHOD_HELLO, .token = token},
-        &out);
+    CHECK(buf_reserve(&out, 1024) != NULL); /* one copy of the token, to be wiped */
+    struct proto_request hello = {.id = HELLO_ID, .method = PROTO_METHOD_HELLO, .token = token};
+    char host[HOST_NAME_MAX + 1];
+    if (token.len > 0) {
+        process_introduce(&hello, host);
+    }
+    proto_encode_request(&hello, &out);
     conn->hello.sent_ns = io_system()->now(NULL);
     send_own(conn, buf_slice(&out), false);
     explicit_bzero(out.base, out.len);

@@ -112,7 +112,7 @@ class Call(Generic[_Answer]):
         self._message = encode_request(request, self._number, self._deadline_ns)
 
     def _encode(self, connection: Connection) -> bytes:
-        if self._message and not self._attempt.wait_ms:
+        if self._message and not self._attempt.wait_ms and not connection.is_new:
             return self._message
         return connection.encode(self._shorten(self._attempt), self._number, self._deadline_ns)
 

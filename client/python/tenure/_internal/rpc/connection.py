@@ -22,7 +22,7 @@ from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.protocol.protocol import Reply, Request, encode_request, parse_reply
 from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, Reader
 from tenure._internal.protocol.rules import U32_MAX
-from tenure._internal.rpc.process import NEVER_NS, after_fork, now_ns, process_stamp
+from tenure._internal.rpc.process import NEVER_NS, after_fork, introduction, now_ns, process_stamp
 from tenure._internal.rpc.runtime import SLICE_S, Runtime, read_poller
 from tenure._internal.rpc.session import not_connected, not_submitted
 from tenure.errors import DeniedError, IncompatibleError, TenureError, UnavailableError
@@ -103,6 +103,7 @@ class Connection:
         self._stream: Stream = connected
         _sockets.add(weakref.ref(connected, _sockets.discard))
         self.stamp = process_stamp()
+        self.is_new = True  # No request has named this process to the node yet.
         self._is_spent = False
         self._is_readable = read_poller(connected)
 
@@ -142,7 +143,10 @@ class Connection:
 
     def encode(self, request: Request, number: int, deadline_ns: int) -> bytes:
         """The message for a request that is about to be sent."""
-        return encode_request(request, number, deadline_ns)
+        names = None
+        if self.is_new and len(request.items) < 1024:  # A larger request may have no room left.
+            self.is_new, names = False, introduction()
+        return encode_request(request, number, deadline_ns, names)
 
     def note(self, reply: Reply) -> None:
         """Sees each reply before its caller does, and may replace its error."""

@@ -26,6 +26,7 @@ from tenure._internal.rpc.connection import (
     open_socket,
     raise_if_foreign,
 )
+from tenure._internal.rpc.process import introduction
 from tenure._internal.rpc.runtime import Runtime
 from tenure._internal.rpc.session import not_connected
 from tenure._internal.rpc.url import TOKEN
@@ -104,7 +105,10 @@ class TokenConnection(Connection):
 
     def login_message(self) -> bytes:
         """The ``hello`` that has the token."""
-        return _Secret(encode_request(_HELLO, PROBE_NUMBER, None, {"!token": self._used.token}))
+        self.is_new, names = False, introduction()
+        return _Secret(
+            encode_request(_HELLO, PROBE_NUMBER, None, {"!token": self._used.token, **names})
+        )
 
     def login_result(self) -> Fields | TenureError | None:
         """The answer to it, once it has been read. After an error the connection is of no use."""

@@ -80,6 +80,16 @@ def now_ns() -> int:
     return time.monotonic_ns() if _CLOCK is None else time.clock_gettime_ns(_CLOCK)
 
 
+def introduction() -> dict[str, object]:
+    """The parameters that name this process to a node. The program is the main module or script,
+    and does not come from ``sys.argv``, where a program may shift an argument to the front."""
+    main = sys.modules.get("__main__")
+    module = getattr(getattr(main, "__spec__", None), "name", "").removesuffix(".__main__")
+    program = module or os.path.basename(getattr(main, "__file__", None) or sys.executable or "")
+    host, name = (text.encode(errors="replace")[:255] for text in (socket.gethostname(), program))
+    return {"client_host": host, "client_pid": os.getpid(), "client_program": name}
+
+
 class GeneratedOwner:
     """The owner of a client that was given none: one per process, generated at first use. A deep
     copy keeps it. A forked child generates its own, and a pickle does not contain it."""

@@ -216,7 +216,8 @@ class SharedConnection:
             if at_ns >= one.deadline_ns:
                 sent.pop(number).end(Event.SEND_FAILED, not_submitted())
                 continue
-            output += one.message or connection.encode(one.request, number, one.deadline_ns)
+            message = b"" if connection.is_new else one.message
+            output += message or connection.encode(one.request, number, one.deadline_ns)
             one.sent_ns, one.end_offset = at_ns, self._written + len(output)
         if output:
             if (length := connection.write(output)) is None:
