@@ -1,5 +1,5 @@
 /* The table of commands. After a change, `tests/client/test_manual.py BUILD --update` rewrites the
- * generated parts of the manual page and the completion. */
+ * generated parts of the manual page, the completion and docs/commands.md. */
 #include "client/cli/command_table.h"
 
 #include <string.h>

@@ -19,6 +19,7 @@ PRIVATE = ("/etc", "/var/lib", "/var/log", "/run")
 # A block of code in Markdown: between fences, or indented after an empty line.
 BLOCK = re.compile(r"^ *(?P<fence>```|~~~)(?P<language>[^\n]*)\n(?P<body>.*?)^ *(?P=fence)"
                    r"|(?<=\n\n) {4}[^\n]*", re.MULTILINE | re.DOTALL)
+MODULE = re.compile(r"(?:uvicorn|celery -A) (\w+)")
 
 
 def temporary_folder():
@@ -53,16 +54,18 @@ def follow_tour(page, cluster_folder):
 def blocks_not_run(text, fresh):
     """The first lines of the blocks that no test runs.
 
-    A Reader runs `console` blocks, and the saved files that their commands name. `fresh` maps a
-    heading to the number of commands that tests/fresh/run or package/release_first_lock takes from
-    its first `sh` block.
+    A Reader runs `console` blocks, and the saved files that their commands name, also as a module.
+    `fresh` maps a heading to the number of commands that tests/fresh/run or
+    package/release_first_lock takes from its first `sh` block. cluster/recipes_cron runs the
+    `crontab` blocks.
     """
-    commands = " ".join(step.command for step in steps_of(text.splitlines())).split()
+    commands = " ".join(step.command for step in steps_of(text.splitlines()))
+    named = commands.split() + [f"{module}.py" for module in MODULE.findall(commands)]
     missed, fresh = [], dict(fresh)
     for block in BLOCK.finditer(text):
         heading = ["", *re.findall(r"^###? (.*)", text[:block.start()], re.MULTILINE)][-1]
         saved = SAVED_FILE.match(block[0])
-        if block["language"] == "console" or (saved and saved[2] in commands):
+        if block["language"] in ("console", "crontab") or (saved and saved[2] in named):
             continue
         if block["language"] != "sh" or fresh.pop(heading, None) != block["body"].count("\n"):
             missed.append(block[0].strip().splitlines()[:2])
@@ -78,6 +81,34 @@ def case_readme():
         missed = blocks_not_run(pathlib.Path(ROOT, page).read_text("utf-8"), fresh)
         check(not missed, f"no test runs these blocks of {page}: {missed}")
     return f"{follow_tour('README.md', 'build/tour')} commands"
+
+
+def case_manual_concepts():
+    return f"{follow_tour('docs/concepts.md', 'build/concepts')} commands"
+
+
+def case_manual_hold():
+    return f"{follow_tour('docs/hold.md', 'build/hold')} commands"
+
+
+def anchors_of(page):
+    headings = re.findall(r"^#+ (.*)", BLOCK.sub("", page.read_text("utf-8")), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def case_manual_links():
+    """The index has every page, and each link leads to a file and a heading that exist."""
+    root = pathlib.Path(ROOT).resolve()
+    index = root / "docs/README.md"
+    faults = [f"the index lacks {page.name}" for page in root.glob("docs/*.md")
+              if page != index and f"({page.name})" not in index.read_text("utf-8")]
+    for page in (*root.glob("*.md"), *root.glob("docs/*.md")):
+        prose = BLOCK.sub("", page.read_text("utf-8"))
+        for path, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", prose):
+            target = page.parent / path if path else page
+            if not target.exists() or (anchor and anchor not in anchors_of(target)):
+                faults.append(f"{page.relative_to(root)} links to {path}#{anchor}")
+    check(not faults, "\n".join(faults))
 
 
 def install_package(etc):

@@ -1,21 +1,28 @@
 """docs/recipes.md works as written. A recipe that needs more than a shell has its own case."""
 import contextlib
 import glob
+import importlib.util
 import json
 import os
+import pathlib
+import re
 import shutil
 import subprocess
 
 import pytest
 
 from console import ROOT, Reader
-from harness import Skip, check, wait_until
+from harness import Cluster, Skip, check, wait_until
 from hosts import Network
+from redis_port import redis_server
 from test_manual import checkout, temporary_folder
 
 PAGE = "docs/recipes.md"
 ELECTION = "An election from another host"
 FENCING = "Fence writes to a database"
+FASTAPI = "A FastAPI handler with a limit for each user"
+CELERY = "A Celery task that runs once"
+OWN_CASES = (ELECTION, FENCING, FASTAPI, CELERY)
 SERVERS = f"{ROOT}/build/servers"
 
 
@@ -23,7 +30,82 @@ SERVERS = f"{ROOT}/build/servers"
 def case_recipes():
     """Every section that has no case of its own."""
     with checkout("build/recipes") as shell:
-        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at not in (ELECTION, FENCING))
+        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at not in OWN_CASES)
+    return f"{count} commands"
+
+
+def start_as_cron(command, node, home):
+    """Starts a command with the shell, the directory and the few variables that cron gives it."""
+    environment = {"PATH": f"{os.environ['TENURE_BUILD']}:{os.defpath}",
+                   "TENURE_SOCKET": node.socket_path}
+    return subprocess.Popen(["/bin/sh", "-c", command], cwd=home, env=environment, text=True,
+                            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                            stderr=subprocess.STDOUT)
+
+
+def mail_of(*jobs):
+    return "".join(job.communicate(timeout=60)[0] for job in jobs)
+
+
+def case_recipes_cron():
+    """Of three hosts one runs each job, runs do not overlap, and only an outage causes mail."""
+    text = pathlib.Path(ROOT, PAGE).read_text("utf-8")
+    crontab = "".join(re.findall(r"```crontab\n(.*?)```", text, re.DOTALL))
+    check("%" not in crontab, "cron turns % into a new line")
+    backup, sync = re.findall(r"^(?:[\d*/]+ ){5}(.*)", crontab, re.MULTILINE)
+    with Cluster(3) as cluster, temporary_folder() as home:
+        runs = pathlib.Path(home, "runs")
+        runs.touch()
+        for name, rest in (("backup", ""), ("sync", "while [ -e runs ]; do sleep 0.05; done")):
+            script = pathlib.Path(home, f"{name}.sh")
+            script.write_text(f"#!/bin/sh\necho {name} >>runs\n{rest}\n")
+            script.chmod(0o755)
+
+        def fire(command):
+            return [start_as_cron(command, node, home) for node in cluster.nodes]
+
+        mail = mail_of(*fire(backup)) + mail_of(*fire(backup))
+        first = fire(sync)
+        wait_until(lambda: "sync" in runs.read_text() and
+                   sum(job.poll() is None for job in first) == 1, "only one host still syncs")
+        with cluster.leader().api() as api:  # The next run is due, and the first still lasts.
+            api.result("take", key="sync/turn", owner="test", ttl_ms=60_000)
+            api.result("release", key="sync/turn", owner="test")
+        mail += mail_of(*fire(sync))
+        check("sync HELD" in pathlib.Path(home, "sync.log").read_text(), "no run was skipped")
+        check(runs.read_text() == "backup\nsync\n", f"these jobs ran: {runs.read_text()}")
+        runs.unlink()
+        mail += mail_of(*first)
+        check(not mail, f"cron would mail: {mail}")
+
+        for node in cluster.nodes[1:]:
+            node.kill()
+        for job in fire(backup):
+            check(re.search("UNAVAILABLE|UNKNOWN", mail_of(job)), "an outage causes no mail")
+        check(not runs.exists(), "a job ran without a quorum")
+
+
+def require_modules(*names):
+    for name in names:
+        if not importlib.util.find_spec(name):
+            raise Skip(f"no python3-{name}; `scripts/setup --all` installs it")
+
+
+@pytest.mark.timeout(180)
+def case_recipes_fastapi():
+    """The server has a network of its own, since the page uses a fixed port."""
+    require_modules("fastapi", "uvicorn", "httpx")
+    with Network(2) as network, checkout("build/recipes", network.on(0)) as shell:
+        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", FASTAPI))
+    return f"{count} commands"
+
+
+@pytest.mark.timeout(180)
+def case_recipes_celery():
+    require_modules("celery", "redis")
+    with redis_server() as port, checkout("build/recipes") as shell:
+        shell.run(f"export REDIS_URL=redis://127.0.0.1:{port}")
+        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", CELERY))
     return f"{count} commands"
 
 
