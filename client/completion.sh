@@ -43,7 +43,7 @@ _tenure_words()
             --all-namespaces ;;
         'namespaces') echo --stale ;;
         'watch') echo --owner= --prefix= --from= --namespace= --all-namespaces ;;
-        'status') echo --all --ready --voter ;;
+        'status') echo --all --ready --voter --redundant --wait= ;;
         'doctor') echo ;;
         'members') echo ;;
         'metrics') echo ;;

@@ -98,6 +98,7 @@ struct options {
     bool json;
     bool ready;
     bool voter;
+    bool redundant;
     bool no_tls;
     bool redis;
     bool api;

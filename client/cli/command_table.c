@@ -245,7 +245,8 @@ const struct cli_command command_table[] = {
         .run = command_status,
         .summary = "Show the state of this node and its cluster",
         .description = "A summary at a terminal; every field in a pipe, with --all or with --json.",
-        .example = "tenure status\ntenure status --ready > /dev/null && echo ready",
+        .example = "tenure status\ntenure status --ready > /dev/null && echo ready\n"
+                   "tenure status --ready --redundant --wait 10m && systemctl restart tenured",
         .exit_codes = "0 done, 1 not ready (with --ready)" ERRORS,
     },
     {

@@ -2,15 +2,20 @@
 #include "client/cli/cli.h"
 
 #include <string.h>
+#include <unistd.h>
 
 #include "client/cli/commands/status_summary.h"
 #include "client/cli/screen.h"
 
+/* The pause between two calls of `status --wait`. */
+#define POLL_INTERVAL_US 100000u
+
+static enum tenure_error await_status(const struct cli *cli, struct tenure_reply **out_reply,
+                                      struct tenure_failure *out_failure);
 static bool is_ready_as_required(const struct cli *cli, const struct tenure_reply *reply);
 
 enum exit_code command_status(struct cli *cli)
 {
-    struct tenure_call call = {0};
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (!no_args(cli)) {
@@ -19,7 +24,13 @@ enum exit_code command_status(struct cli *cli)
     if (cli->options.voter && !cli->options.ready) {
         return usage_error(cli, "--voter needs --ready", NULL);
     }
-    if (tenure_status(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+    if (cli->options.redundant && !cli->options.ready) {
+        return usage_error(cli, "--redundant needs --ready", NULL);
+    }
+    if (cli->options.has_wait && !cli->options.ready) {
+        return usage_error(cli, "--wait needs --ready", NULL);
+    }
+    if (await_status(cli, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     if (screen_is_used(cli) && !cli->options.all) {
@@ -48,8 +59,29 @@ enum exit_code command_metrics(struct cli *cli)
     return EXIT_CODE_DONE;
 }
 
-/* Returns true if the status `reply` shows that the node is ready and, with --voter, also a
- * voter. */
+/* Asks for the status until the node is ready as required or --wait has passed, and returns the
+ * result of the last call. A node that does not answer may be starting, so it is asked again. */
+static enum tenure_error await_status(const struct cli *cli, struct tenure_reply **out_reply,
+                                      struct tenure_failure *out_failure)
+{
+    uint64_t start_ns = tenure_now_ns();
+    for (;;) {
+        struct tenure_call call = {0};
+        struct tenure_reply *reply = NULL;
+        enum tenure_error error = tenure_status(cli->client, &call, &reply, out_failure);
+        bool is_final = error == TENURE_ERROR_NONE ? is_ready_as_required(cli, reply)
+                                                   : error != TENURE_ERROR_UNAVAILABLE;
+        if (is_final || (tenure_now_ns() - start_ns) / NS_PER_MS >= cli->options.wait_ms) {
+            *out_reply = reply;
+            return error;
+        }
+        tenure_reply_free(reply);
+        (void)usleep(POLL_INTERVAL_US);
+    }
+}
+
+/* Returns true if the status `reply` shows that the node is ready, and also meets --voter and
+ * --redundant if they were given. */
 static bool is_ready_as_required(const struct cli *cli, const struct tenure_reply *reply)
 {
     const struct tenure_field *ready = reply_field(reply, "ready");
@@ -58,5 +90,7 @@ static bool is_ready_as_required(const struct cli *cli, const struct tenure_repl
     bool is_voter = role != NULL && role->text != NULL && strcmp(role->text, "voter") == 0;
     const struct tenure_field *settled = reply_field(reply, "ready_voter"); /* since 0.3.0 */
     is_voter = is_voter && (settled == NULL || settled->number != 0);
-    return is_ready && (!cli->options.voter || is_voter);
+    bool is_redundant = reply_number(reply, "redundancy_left") > 0;
+    return is_ready && (!cli->options.voter || is_voter) &&
+           (!cli->options.redundant || is_redundant);
 }
