@@ -1,6 +1,6 @@
 # Three voters that form a cluster by themselves, in any namespace. They need the Secret
-# tenure-bootstrap, and the image from Dockerfile under a name that your nodes can pull: see
-# docs/kubernetes.md.
+# tenure-bootstrap, and the image under a name that your nodes can pull: see docs/kubernetes.md.
+# These are the objects that the chart in deploy/helm renders; tests/kubernetes compares the two.
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,6 +16,17 @@ spec:
     - {name: http, port: 7421, targetPort: http}
     - {name: api, port: 7422, targetPort: api}
 ---
+# The address for clients. It stays the same, while caches give the pods' old addresses for a while.
+apiVersion: v1
+kind: Service
+metadata:
+  name: tenure-api
+  labels: {app.kubernetes.io/name: tenure}
+spec:
+  selector: {app.kubernetes.io/name: tenure}
+  ports:
+    - {name: api, port: 7422, targetPort: api}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -25,9 +36,10 @@ spec:
   serviceName: tenure
   replicas: 3 # as many as --bootstrap-expect and --join say
   podManagementPolicy: Parallel # the first cannot become ready alone
-  # A rolling update would stop a voter while another one is down: it ignores the disruption
-  # budget. Run deploy/kubernetes/restart after a change. The null removes an earlier default.
-  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  # A rolling update deletes a pod even while another one is down, so the preStop hook guards the
+  # quorum. Without the partition, a pod that is deleted for repair could return unchanged.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
+  minReadySeconds: 30 # DNS caches learn one new address before the next one goes
   selector:
     matchLabels: {app.kubernetes.io/name: tenure}
   template:
@@ -37,7 +49,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 15
+      terminationGracePeriodSeconds: 3600 # the longest wait of the preStop hook
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -62,7 +74,7 @@ spec:
           image: tenure:0.5.0
           command: [tenure, cluster, secret, /var/lib/tenure/dashboard-password]
           resources:
-            requests: {cpu: 10m, memory: 16Mi}
+            requests: {cpu: 100m, memory: 128Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -100,14 +112,54 @@ spec:
             httpGet: {path: /livez, port: http}
             periodSeconds: 2
             failureThreshold: 150
+            terminationGracePeriodSeconds: 30
           livenessProbe: # passes without a quorum, which a restart would not bring back
             httpGet: {path: /livez, port: http}
             periodSeconds: 10
             timeoutSeconds: 5
+            terminationGracePeriodSeconds: 30
           readinessProbe: # a restart or a drain goes on only when this pod votes again
             httpGet: {path: "/readyz?voter", port: http}
             periodSeconds: 2
             timeoutSeconds: 2
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - bash
+                  - -c
+                  - |
+                    #!/bin/bash
+                    # Kubernetes stops the voter when this ends, so it runs for as long as the quorum needs the voter.
+                    export TENURE_NAMESPACE=tenure.stop TENURE_OWNER=$POD_NAME
+                    exec >/dev/null
+
+                    # Two waiting voters may see the same redundancy, so only the holder of a lease may use it. The
+                    # lease lasts until the others have noticed the stop.
+                    has_turn() {
+                        tenure status --ready --redundant && tenure claim turn --ttl 20s &&
+                            tenure status --ready --redundant
+                    }
+
+                    # True if all running voters wait, and this one has the lowest number and has only just begun to.
+                    # Neither a rolling update nor a drain deletes a pod while one with a higher number is waiting.
+                    is_shutdown() {
+                        running=$(tenure cluster members | awk '/ voter / && !/ down / {print $2}' | sort)
+                        [[ $SECONDS -lt 60 && ${running%%$'\n'*} == "$POD_NAME" ]] || return
+                        for pod in $running; do
+                            tenure owner "waiting/$pod" | grep "owner=$pod" || return
+                        done
+                    }
+
+                    # A node that is no ready voter for much longer than an election is not part of a working quorum.
+                    while tenure status --ready --voter --wait 15s; do
+                        if has_turn || is_shutdown; then
+                            tenure release "waiting/$POD_NAME" --deadline 1s
+                            break
+                        fi
+                        tenure claim "waiting/$POD_NAME" --ttl 10s
+                        sleep 1
+                    done
           resources: # no CPU limit: a throttled leader misses its heartbeats
             requests: {cpu: 100m, memory: 128Mi}
           securityContext:
@@ -137,6 +189,6 @@ metadata:
   name: tenure
   labels: {app.kubernetes.io/name: tenure}
 spec:
-  maxUnavailable: 1
+  minAvailable: 2 # maxUnavailable would count further pods, which do not vote, as down
   selector:
     matchLabels: {app.kubernetes.io/name: tenure}

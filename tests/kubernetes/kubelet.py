@@ -182,6 +182,10 @@ class Pod:
         """The command line, in the container of the node, which is the first."""
         return docker("exec", self.running[0], "tenure", *arguments)
 
+    def run_stop_hook(self):
+        docker("exec", self.running[0],
+               *self.spec["containers"][0]["lifecycle"]["preStop"]["exec"]["command"])
+
     def stop(self):
         """Ends the containers, the last first, and returns their exit codes in that order."""
         codes = []

@@ -6,7 +6,6 @@ kind: StatefulSet
 metadata:
   name: tenure
 spec:
-  updateStrategy: {type: OnDelete, rollingUpdate: null} # as voters.yaml has it since 0.3.0
   template:
     spec:
       containers:

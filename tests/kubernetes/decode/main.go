@@ -1,6 +1,8 @@
 // Command decode reads Kubernetes manifests strictly, with Kubernetes' own API types, and prints
 // their objects as one JSON array. A field that is unknown, repeated, in the wrong case or of the
 // wrong type is an error, as it is for "kubectl apply --validate=strict".
+//
+// With --chart it renders a Helm chart instead. Helm 3.13 is used because Debian 12's Go builds it.
 package main
 
 import (
@@ -11,17 +13,24 @@ import (
 	"io"
 	"os"
 
+	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	apps "k8s.io/api/apps/v1"
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
+	networking "k8s.io/api/networking/v1"
 	policy "k8s.io/api/policy/v1"
+	rbac "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	serializer "k8s.io/apimachinery/pkg/runtime/serializer/json"
 	"k8s.io/apimachinery/pkg/util/yaml"
 )
 
+const usage = "usage: decode MANIFEST... | decode --chart CHART RELEASE [API_URL] <VALUES"
+
 func strictDecoder() (runtime.Decoder, error) {
 	scheme := runtime.NewScheme()
-	groups := runtime.NewSchemeBuilder(apps.AddToScheme, core.AddToScheme, policy.AddToScheme)
+	groups := runtime.NewSchemeBuilder(apps.AddToScheme, batch.AddToScheme, core.AddToScheme,
+		monitoring.AddToScheme, networking.AddToScheme, policy.AddToScheme, rbac.AddToScheme)
 	if err := groups.AddToScheme(scheme); err != nil {
 		return nil, err
 	}
@@ -56,7 +65,10 @@ func decodeFile(decoder runtime.Decoder, path string) ([]runtime.Object, error) 
 
 func run(paths []string) error {
 	if len(paths) == 0 {
-		return errors.New("usage: decode MANIFEST [MANIFEST ...]")
+		return errors.New(usage)
+	}
+	if paths[0] == "--chart" {
+		return render(paths[1:])
 	}
 	decoder, err := strictDecoder()
 	if err != nil {
