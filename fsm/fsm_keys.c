@@ -387,8 +387,7 @@ static void carry_out(struct attempt *attempt, enum action action)
     case ACTION_BEGIN:
         lease = fsm_lease_begin(fsm, op, attempt->item,
                                 op->destroy ? LEASE_STATE_DEL : LEASE_STATE_OWN);
-        fsm_record_change(fsm, op->destroy ? CHANGE_KIND_TEARDOWN : CHANGE_KIND_GRANTED, lease,
-                          slice_from(NULL, 0));
+        fsm_record_change(fsm, op->destroy ? CHANGE_KIND_TEARDOWN : CHANGE_KIND_GRANTED, lease);
         answer_granted(attempt, lease, false);
         break;
     case ACTION_REGRANT:
@@ -400,7 +399,7 @@ static void carry_out(struct attempt *attempt, enum action action)
         break;
     case ACTION_REESTABLISH:
         lease = fsm_lease_begin(fsm, op, attempt->item, LEASE_STATE_OWN);
-        fsm_record_change(fsm, CHANGE_KIND_REESTABLISHED, lease, slice_from(NULL, 0));
+        fsm_record_change(fsm, CHANGE_KIND_REESTABLISHED, lease);
         outcome->kind = OUTCOME_KIND_REESTABLISHED;
         break;
     case ACTION_EXTEND:

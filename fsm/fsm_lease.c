@@ -2,6 +2,10 @@
  * and the changes for watchers are always updated together. */
 #include "fsm/fsm_state.h"
 
+static struct ended_lease ended_of(const struct lease *lease, enum end_reason reason,
+                                   uint64_t ended_ms);
+static void record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
+                          struct slice previous_owner, struct ended_lease ended);
 static void depart(struct fsm *fsm, const struct lease *lease, enum end_reason reason);
 static enum change_kind change_of(enum end_reason reason);
 
@@ -32,7 +36,8 @@ void fsm_lease_end(struct fsm *fsm, struct lease *lease, enum end_reason reason,
         .reason = reason,
         .ended_ms = ended_ms,
     };
-    fsm_record_change(fsm, change_of(reason), lease, slice_from(NULL, 0));
+    record_change(fsm, change_of(reason), lease, slice_from(NULL, 0),
+                  ended_of(lease, reason, ended_ms));
     if (lease->state == LEASE_STATE_OWN) {
         depart(fsm, lease, reason);
     }
@@ -160,28 +165,46 @@ void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op
     if (keep) {
         lease_regrant(&fsm->table, lease, lease->owner, &grant);
         if (!destroy) { /* its metadata may be new */
-            fsm_record_change(fsm, CHANGE_KIND_REGRANTED, lease, slice_from(NULL, 0));
+            fsm_record_change(fsm, CHANGE_KIND_REGRANTED, lease);
         }
         return;
     }
     CHECK(lease->state == LEASE_STATE_OWN || (self && destroy));
     struct owner *owner = owner_get(&fsm->owners, lease_namespace(lease), op->owner, fsm->clock_ms);
     struct slice previous = self ? slice_from(NULL, 0) : owner_name(lease->owner);
+    struct ended_lease ended = ended_of(lease, self ? 0 : END_REASON_TAKEN, fsm->clock_ms);
     if (lease->state == LEASE_STATE_OWN && (!self || destroy)) {
         depart(fsm, lease, self ? END_REASON_TEARDOWN : END_REASON_TAKEN);
     }
     owner_unlink(&fsm->owners, lease, fsm->clock_ms);
     lease_regrant(&fsm->table, lease, owner, &grant);
     owner_link(&fsm->owners, lease);
-    fsm_record_change(fsm,
-                      destroy ? CHANGE_KIND_TEARDOWN
-                      : self  ? CHANGE_KIND_REGRANTED
-                              : CHANGE_KIND_TRANSFERRED,
-                      lease, previous);
+    record_change(fsm,
+                  destroy ? CHANGE_KIND_TEARDOWN
+                  : self  ? CHANGE_KIND_REGRANTED
+                          : CHANGE_KIND_TRANSFERRED,
+                  lease, previous, ended);
 }
 
-void fsm_record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
-                       struct slice previous_owner)
+void fsm_record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease)
+{
+    record_change(fsm, kind, lease, slice_from(NULL, 0), (struct ended_lease){0});
+}
+
+static struct ended_lease ended_of(const struct lease *lease, enum end_reason reason,
+                                   uint64_t ended_ms)
+{
+    struct ended_lease ended = {
+        reason, lease->token, sub_or_zero_u64(ended_ms, lease->since_ms), {0}};
+    const struct permit_set *set = lease_permits(lease);
+    for (uint32_t i = 0; set != NULL && i < set->count; i++) {
+        ended.permit_tags[i] = permit_tag(semaphore_key(set->permits[i].semaphore));
+    }
+    return ended;
+}
+
+static void record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
+                          struct slice previous_owner, struct ended_lease ended)
 {
     struct change change = {
         .kind = kind,
@@ -192,6 +215,7 @@ void fsm_record_change(struct fsm *fsm, enum change_kind kind, const struct leas
         .previous_owner = previous_owner,
         .state = lease->state,
         .token = lease->token,
+        .ended = ended,
     };
     changes_add(fsm->changes, &change);
 }

@@ -200,8 +200,7 @@ struct lease *fsm_lease_begin(struct fsm *fsm, const struct op *op, const struct
 void fsm_lease_regrant(struct fsm *fsm, struct lease *lease, const struct op *op,
                        const struct key_item *item);
 
-void fsm_record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease,
-                       struct slice previous_owner);
+void fsm_record_change(struct fsm *fsm, enum change_kind kind, const struct lease *lease);
 
 /* --- fsm_keys.c, fsm_sets.c, fsm_admin.c: each executes one operation and fills in its result. */
 

@@ -100,19 +100,27 @@ tenure_library(node-membership SOURCES
     membership/view.c
     LIBS node-router node-net node-gossip raft-side
 )
+tenure_library(node-why SOURCES
+    why/answer.c
+    why/callers.c
+    why/ends.c
+    why/lease_log.c
+    LIBS node-os node-net
+)
 tenure_library(node-dispatch SOURCES
     dispatch/change_feed.c
     dispatch/consistency.c
     dispatch/digest_vote.c
     dispatch/dispatch.c
     dispatch/forward_gate.c
+    dispatch/inquiries.c
     dispatch/policy_sync.c
     dispatch/proposer.c
     dispatch/queue_reply.c
     dispatch/read_reply.c
     dispatch/reader.c
     dispatch/watch_hub.c
-    LIBS node-membership
+    LIBS node-membership node-why
 )
 tenure_library(node-cluster-base SOURCES
     cluster/base/address_book.c
@@ -158,6 +166,7 @@ tenure_library(node-cluster SOURCES
 tenure_library(node-api SOURCES
     api/access.c
     api/authorize.c
+    api/caller.c
     api/fields.c
     api/front_end.c
     api/throttle.c

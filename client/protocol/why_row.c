@@ -11,6 +11,8 @@ static const char *const list_names[WHY_LIST_COUNT] = {"callers", "contenders", 
 static const char *const names[COLUMNS] = {
     "key",     "owner",   "blocked_key", "cause", "taker", "node",   "port",   "host",
     "program", "address", "principal",   "pid",   "token", "for_ms", "ago_ms", "idle_ms"};
+static const uint16_t lens_max[TEXT_COLUMNS] = {
+    KEY_LEN_MAX, OWNER_LEN_MAX, KEY_LEN_MAX, 32, OWNER_LEN_MAX, 128, 32, 64, 64, 64, 64};
 static const size_t offsets[COLUMNS] = {AT(key),
                                         AT(owner),
                                         AT(blocked_key),
@@ -87,6 +89,7 @@ static bool row_read(const msgpack_object *object, struct why_row *row)
             *(uint64_t *)member = slot_u64_or(&slots, i, 0);
         } else {
             *(struct slice *)member = slot_slice(&slots, i);
+            slots.failed = slots.failed || ((struct slice *)member)->len > lens_max[i];
         }
     }
     return !slots.failed;

@@ -8,7 +8,7 @@
 
 #define WHY_ROW_FIELDS  17u
 #define WHY_ROWS_MAX    2600u /* in a reply: a page of holders, one of waiters, ends and notes */
-#define WHY_ROW_LEN_MAX 2048u /* bytes of an encoded row */
+#define WHY_ROW_LEN_MAX 2304u /* bytes of an encoded row */
 
 struct proto_field;
 

@@ -556,6 +556,15 @@ enum change_kind {
     CHANGE_KIND_RESTORED = 10,
 };
 
+/* The lease that a change has ended or taken from its owner. Only the node that applies the entry
+ * has this: watchers are not sent it. */
+struct ended_lease {
+    enum end_reason reason; /* 0 if the change has ended none */
+    uint64_t token;
+    uint64_t held_ms;
+    uint32_t permit_tags[PERMITS_MAX]; /* the permit_tag() of each of its permits, then zeros */
+};
+
 struct change {
     enum change_kind kind;
     struct position position;
@@ -565,6 +574,7 @@ struct change {
     struct slice previous_owner; /* the former owner for a transfer; otherwise absent */
     enum lease_state state;
     uint64_t token;
+    struct ended_lease ended;
 };
 
 /* Access the settings by index, 0..SETTINGS_COUNT - 1: a pointer to the field, its name (such as

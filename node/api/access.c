@@ -117,32 +117,6 @@ void access_turn(struct access *access, uint64_t now_ns)
     }
 }
 
-void access_caller_init(struct caller *caller, enum caller_kind kind, int fd)
-{
-    *caller = (struct caller){.kind = kind, .uid = UINT32_MAX, .gid = UINT32_MAX};
-    union {
-        struct sockaddr any;
-        struct sockaddr_in v4;
-        struct sockaddr_in6 v6;
-    } peer = {.v6 = {0}};
-    socklen_t len = sizeof peer;
-    struct ucred cred;
-    socklen_t cred_len = sizeof cred;
-    if (getpeername(fd, &peer.any, &len) != 0) {
-        return;
-    }
-    if (peer.any.sa_family == AF_INET) {
-        (void)inet_ntop(AF_INET, &peer.v4.sin_addr, caller->address, sizeof caller->address);
-    } else if (peer.any.sa_family == AF_INET6 && IN6_IS_ADDR_V4MAPPED(&peer.v6.sin6_addr)) {
-        (void)inet_ntop(AF_INET, &peer.v6.sin6_addr.s6_addr[12], caller->address,
-                        sizeof caller->address);
-    } else if (peer.any.sa_family == AF_INET6) {
-        (void)inet_ntop(AF_INET6, &peer.v6.sin6_addr, caller->address, sizeof caller->address);
-    } else if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &cred, &cred_len) == 0) {
-        (void)snprintf(caller->address, sizeof caller->address, "uid %u", (unsigned)cred.uid);
-    }
-}
-
 bool access_login(struct access *access, struct login *login, struct caller *caller,
                   struct slice name, struct slice token)
 {
@@ -156,6 +130,8 @@ bool access_login(struct access *access, struct login *login, struct caller *cal
             caller->kind = CALLER_LOCAL;
         }
         caller->has_token = true;
+        (void)snprintf(caller->process.principal, sizeof caller->process.principal, "%.*s",
+                       (int)found->principal.len, (const char *)found->principal.base);
         memcpy(caller->token_hash, hash, sizeof hash);
         policy_sync_note_use(access->sync, hash);
         login->status = STATUS_OK;

@@ -2,7 +2,7 @@
  * turns tokens into callers, holds requests back until the replicated policy (fsm/codec/policy.h)
  * is known, counts and logs denials, and slows down wrong secrets.
  *
- * A front end makes a caller with access_caller_init(), passes a token to access_login(), and gives
+ * A front end makes a caller with caller_init(), passes a token to access_login(), and gives
  * the caller to front_end_submit() with each request. That also ends a waiting request whose right
  * is revoked. Only for a stream of changes must the front end listen for changes of the policy
  * itself, and leave out the namespaces that access_may_read() refuses. */
@@ -42,9 +42,6 @@ void access_destroy(struct access *access);
 
 /* Acts on a change of the policy. Call it in every turn of the loop, before dispatch_turn(). */
 void access_turn(struct access *access, uint64_t now_ns);
-
-/* Initializes a caller without a token, and takes its address from the connected socket `fd`. */
-void access_caller_init(struct caller *caller, enum caller_kind kind, int fd);
 
 /* One attempt to log in, embedded in the front end's struct for a connection or request. */
 struct login {

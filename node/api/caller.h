@@ -4,6 +4,7 @@
 #define NODE_API_CALLER_H_
 
 #include "client/protocol/methods.h"
+#include "node/why/caller_process.h"
 
 #define CALLER_HASH_LEN    32u
 #define CALLER_ADDRESS_LEN 48u
@@ -21,6 +22,18 @@ struct caller {
     /* The client's IP address without a port, or "uid N" on a unix socket. It is logged, and wrong
      * secrets are counted by it. */
     char address[CALLER_ADDRESS_LEN];
+
+    struct caller_process process;
 };
+
+/* Initializes a caller without credentials, for the client on the socket `fd`. */
+void caller_init(struct caller *caller, enum caller_kind kind, int fd);
+
+/* Sets the address and the process of a client of a unix socket. */
+void caller_set_local(struct caller *caller, uint32_t uid, int32_t pid);
+
+/* Stores what a client says about its process. A pid that is known already stays, with its host. */
+void caller_set_process(struct caller *caller, struct slice host, uint32_t pid,
+                        struct slice program);
 
 #endif

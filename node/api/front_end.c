@@ -15,6 +15,7 @@ enum status front_end_submit(const struct front_end *front_end, const struct cal
     struct call_meter *meter = access_meter(front_end->access);
     call_meter_begin(meter, caller->kind);
     call->caller = caller;
+    call->process = &caller->process;
     call->meter = meter;
     call->durations = front_end->durations != NULL ? front_end->durations
                       : call->request->wait_ms > 0 ? &meter->waits

@@ -104,6 +104,11 @@ static enum status validate_read(const struct proto_request *request,
     if (st == STATUS_OK && request->op.owner.base != NULL) {
         st = owner_validate(request->op.owner, out_violation);
     }
+    if (st == STATUS_OK && request->waiter.base != NULL &&
+        owner_validate(request->waiter, out_violation) != STATUS_OK) {
+        out_violation->field = "waiter";
+        st = STATUS_INVALID;
+    }
     if (request->method == PROTO_METHOD_OWNER && st == STATUS_OK &&
         (request->op.key_count < 1 || request->op.key_count > KEYS_MAX)) {
         violation_set_u64(out_violation, "keys", request->op.key_count, "must be 1..10000 keys");

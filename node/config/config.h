@@ -94,6 +94,7 @@ struct config {
     bool insecure_network;
     uint32_t log_level;  /* the least severe enum log_level that is logged */
     uint32_t log_format; /* the format of log lines, an enum log_format */
+    uint32_t log_leases; /* an enum lease_log_mode */
     uint64_t tick_ms;
     uint64_t election_ms;
     uint64_t snapshot_entries;

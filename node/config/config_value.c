@@ -25,6 +25,7 @@ struct unit {
 
 static const char *const level_words[] = {"error", "warn", "info", "debug", NULL};
 static const char *const format_words[] = {"text", "json", NULL};
+static const char *const lease_words[] = {"notable", "off", "all", NULL};
 
 /* The units of durations and of sizes, smallest first. Printing uses the largest unit that divides
  * the value. */
@@ -163,7 +164,9 @@ void config_append(struct buf *out, const char *text)
 
 static const char *const *words_of(const struct spec *spec)
 {
-    return spec->offset == offsetof(struct config, log_format) ? format_words : level_words;
+    return spec->offset == offsetof(struct config, log_format)   ? format_words
+           : spec->offset == offsetof(struct config, log_leases) ? lease_words
+                                                                 : level_words;
 }
 
 static bool set_text(void *field, const struct spec *spec, struct slice text)

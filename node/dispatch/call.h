@@ -10,6 +10,7 @@
 
 struct call_meter;
 struct caller;
+struct caller_process;
 struct histogram;
 
 /* One request of a client, as submitted to the dispatcher. Embedded in the caller's own struct,
@@ -37,6 +38,8 @@ struct dispatch_call {
     const struct caller *caller;
     enum access_role role;
     struct list access_link;
+
+    const struct caller_process *process; /* for `describe` and the log; may be NULL */
 
     /* Private to front_end_submit(), which puts itself in front of `on_done`. */
     struct call_meter *meter;

@@ -44,6 +44,7 @@ struct dispatch {
     struct proposer *proposer;
     struct watch_hub *hub;
     struct change_feed *feed;
+    struct inquiries *inquiries;
     struct reader *reader;
 
     /* A log entry was applied, and the pending reads have not been told yet
@@ -96,7 +97,9 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
     dispatch->proposer = proposer_create(&deps, rng_next(&rng) / 2);
     dispatch->hub = watch_hub_create(&deps, dispatch->consistency);
     dispatch->feed = change_feed_create(&deps, dispatch->hub, rng_next(&rng) / 2);
-    dispatch->reader = reader_create(&deps, dispatch->consistency, dispatch->feed);
+    dispatch->inquiries = inquiries_create(&deps, config->log, config->log_leases, rng_next(&rng));
+    dispatch->reader =
+        reader_create(&deps, dispatch->consistency, dispatch->feed, dispatch->inquiries);
     dispatch->drain_deadline_ns = UINT64_MAX;
     return dispatch;
 }
@@ -139,6 +142,7 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
             router_await(dispatch->router, request, view_now_ns(dispatch->view));
         }
         call->internal = request;
+        inquiries_call_began(dispatch->inquiries, call);
     }
     return st;
 }
@@ -157,7 +161,10 @@ void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uin
 {
     view_advance(dispatch->view, now_ns);
     struct request *request = take_request(call);
-    if (request != NULL) {
+    if (inquiries_cancel(dispatch->inquiries, request)) {
+        router_delivered(dispatch->router, request, false, view_now_ns(dispatch->view));
+    } else if (request != NULL) {
+        inquiries_call_ended(dispatch->inquiries, call, NULL);
         router_abandon(dispatch->router, request, view_now_ns(dispatch->view));
     }
 }
@@ -165,6 +172,7 @@ void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uin
 void dispatch_refuse(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns)
 {
     view_advance(dispatch->view, now_ns);
+    inquiries_call_ended(dispatch->inquiries, call, NULL);
     router_refuse(dispatch->router, take_request(call), view_now_ns(dispatch->view));
 }
 
@@ -245,7 +253,7 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
         return;
     case FRAME_TYPE_QUERY_REPLY:
         if (!policy_sync_receive(dispatch->policy, payload)) {
-            reader_receive_query_reply(dispatch->reader, payload);
+            reader_receive_query_reply(dispatch->reader, peer_id, payload);
         }
         return;
     case FRAME_TYPE_LEADER:
@@ -384,6 +392,7 @@ void dispatch_on_applied(struct dispatch *dispatch, uint64_t index, const struct
         pass_on_wakeups(dispatch, index);
     }
     watch_hub_applied(dispatch->hub, index, changes);
+    inquiries_on_applied(dispatch->inquiries, changes);
     dispatch->applied = true;
 }
 
@@ -404,6 +413,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
         probe(dispatch);
         autopilot_turn(dispatch->autopilot);
         reconfig_turn(dispatch->reconfig);
+        inquiries_turn(dispatch->inquiries, dispatch->closing);
         bool worked = carry_out(dispatch);
         if (pass > 0 && !worked) {
             dispatch->unfinished = false;
@@ -441,6 +451,7 @@ uint64_t dispatch_next_timer_ns(const struct dispatch *dispatch)
     next_ns = min_u64(next_ns, leadership_ready_until_ns(view_leadership(dispatch->view),
                                                          view_now_ns(dispatch->view)));
     next_ns = min_u64(next_ns, watch_hub_next_timer_ns(dispatch->hub));
+    next_ns = min_u64(next_ns, inquiries_next_timer_ns(dispatch->inquiries));
     if (dispatch->unfinished) {
         next_ns = min_u64(next_ns, view_now_ns(dispatch->view));
     }
@@ -454,6 +465,7 @@ void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t now
 {
     view_advance(dispatch->view, now_ns);
     forward_gate_stalled(dispatch->gate, stall_ns, view_now_ns(dispatch->view));
+    inquiries_stalled(dispatch->inquiries, stall_ns);
     leadership_paused(view_leadership(dispatch->view), stall_ns);
     if (stall_ns > FORWARD_GATE_STALL_NS) {
         policy_sync_suspect(dispatch->policy);
@@ -541,6 +553,7 @@ void dispatch_destroy(struct dispatch *dispatch)
     }
     /* The replica was closed first: it has completed all that it was given. */
     reader_destroy(dispatch->reader);
+    inquiries_destroy(dispatch->inquiries);
     change_feed_destroy(dispatch->feed);
     watch_hub_destroy(dispatch->hub);
     proposer_destroy(dispatch->proposer);

@@ -18,6 +18,7 @@
 #include "node/membership/health_monitor.h"
 #include "node/membership/reconfig.h"
 #include "node/net/transport.h"
+#include "node/why/lease_log.h"
 
 struct digest_vote;
 struct dispatch;
@@ -34,6 +35,8 @@ struct dispatch_config {
     /* Reads the monotonic clock. Used to measure how long work takes within one loop turn. */
     uint64_t (*clock_ns)(void *ctx);
     void *clock_ctx;
+    struct log *log; /* for the events about leases; may be NULL */
+    enum lease_log_mode log_leases;
 };
 
 struct dispatch *dispatch_create(const struct dispatch_config *config);

@@ -58,6 +58,7 @@ struct reader {
     struct dispatch_deps deps;
     const struct consistency *consistency;
     struct change_feed *feed;
+    struct inquiries *inquiries;
     /* Time spent reading the lease table in this turn of the event loop. */
     uint64_t reading_ns;
     struct read_reply answer;
@@ -87,12 +88,14 @@ static void send_query_reply(struct reader *reader, uint64_t peer_id,
                              const struct frame_query_reply *frame);
 
 struct reader *reader_create(const struct dispatch_deps *deps,
-                             const struct consistency *consistency, struct change_feed *feed)
+                             const struct consistency *consistency, struct change_feed *feed,
+                             struct inquiries *inquiries)
 {
     struct reader *reader = xcalloc(1, sizeof *reader);
     reader->deps = *deps;
     reader->consistency = consistency;
     reader->feed = feed;
+    reader->inquiries = inquiries;
     read_reply_init(&reader->answer);
     list_init(&reader->free_points);
     list_init(&reader->points);
@@ -165,12 +168,23 @@ void reader_run_effect(struct reader *reader, const struct read_effect *effect)
     }
 }
 
+static void on_inquired(void *ctx, struct request *request, const struct proto_reply *content)
+{
+    reader_reply(ctx, request, content);
+}
+
 /* Passes the reply to the request's on_done callback. If the request is a peer's query, also tells
  * the router that the reply was delivered; for a client's call, the front end does that. */
 void reader_reply(struct reader *reader, struct request *request, const struct proto_reply *content)
 {
+    if ((request->asked->why || request->asked->why_token != 0) && content->status == STATUS_OK &&
+        content->why == NULL) {
+        inquiries_begin(reader->inquiries, request, content, on_inquired, reader);
+        return;
+    }
     struct dispatch_call *call = request->owner;
     bool of_peer = request->no_hop;
+    inquiries_call_ended(reader->inquiries, call, content);
     call->on_done(call, content);
     if (of_peer) {
         router_delivered(reader->deps.router, request, true, view_now_ns(reader->deps.view));
@@ -234,6 +248,14 @@ void reader_receive_query(struct reader *reader, uint64_t peer_id, struct slice 
     if (frame_query_decode(payload, &frame) != STATUS_OK) {
         return;
     }
+    if (frame.ticket == FRAME_NOTICE_TICKET_WHY) {
+        inquiries_receive_query(reader->inquiries, peer_id, frame.request);
+        return;
+    }
+    if (frame.ticket == FRAME_NOTICE_TICKET_WHY_ANSWER) {
+        inquiries_receive_answer(reader->inquiries, peer_id, frame.request);
+        return;
+    }
     enum status st = query_start(reader, peer_id, &frame);
     if (st != STATUS_OK) {
         struct frame_query_reply refused = {.ticket = frame.ticket, .status = st};
@@ -241,10 +263,14 @@ void reader_receive_query(struct reader *reader, uint64_t peer_id, struct slice 
     }
 }
 
-void reader_receive_query_reply(struct reader *reader, struct slice payload)
+void reader_receive_query_reply(struct reader *reader, uint64_t peer_id, struct slice payload)
 {
     struct frame_query_reply frame;
     if (frame_query_reply_decode(payload, &frame) != STATUS_OK) {
+        return;
+    }
+    if (frame.ticket == FRAME_NOTICE_TICKET_WHY) {
+        inquiries_receive_answer(reader->inquiries, peer_id, slice_text(""));
         return;
     }
     if (change_feed_expects(reader->feed, &frame)) {

@@ -7,13 +7,15 @@
 #define NODE_DISPATCH_READER_H_
 
 #include "node/dispatch/change_feed.h"
+#include "node/dispatch/inquiries.h"
 
 struct reader;
 
 /* Creates the module that answers reads; it borrows its arguments. Watch requests from peers, and
  * the leader's replies to this node's own, are passed on to `feed`. */
 struct reader *reader_create(const struct dispatch_deps *deps,
-                             const struct consistency *consistency, struct change_feed *feed);
+                             const struct consistency *consistency, struct change_feed *feed,
+                             struct inquiries *inquiries);
 
 /* Frees the reader. Close the replica first, so that no request for a read index is pending.
  * Pending reads from peers get no reply. */
@@ -37,6 +39,6 @@ void reader_reply(struct reader *reader, struct request *request,
 void reader_receive_point(struct reader *reader, uint64_t peer_id, struct slice payload);
 void reader_receive_point_reply(struct reader *reader, struct slice payload);
 void reader_receive_query(struct reader *reader, uint64_t peer_id, struct slice payload);
-void reader_receive_query_reply(struct reader *reader, struct slice payload);
+void reader_receive_query_reply(struct reader *reader, uint64_t peer_id, struct slice payload);
 
 #endif

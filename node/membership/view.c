@@ -150,6 +150,14 @@ uint32_t view_peer_format(const struct view *view, uint64_t peer_id)
     return peer != NULL ? peer->about.format_max : 0;
 }
 
+struct slice view_name_of(const struct view *view, uint64_t id)
+{
+    const struct swim_member *it = view->swim != NULL ? swim_find(view->swim, id) : NULL;
+    return slice_text(it == NULL               ? ""
+                      : it->about.name[0] != 0 ? it->about.name
+                                               : it->about.address);
+}
+
 void view_name_older_members(const struct view *view, uint32_t format, struct buf *out)
 {
     const char *separator = "";

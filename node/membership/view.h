@@ -79,6 +79,9 @@ uint32_t view_command_format(const struct view *view);
  * Without gossip, all peers count as running this release. */
 uint32_t view_peer_format(const struct view *view, uint64_t peer_id);
 
+/* Returns a node's name as gossip has it, or else its address. Empty if it is unknown. */
+struct slice view_name_of(const struct view *view, uint64_t id);
+
 /* Appends the names of the live nodes that have reported an older format than `format`, separated
  * by commas. */
 void view_name_older_members(const struct view *view, uint32_t format, struct buf *out);

@@ -92,6 +92,9 @@ enum frame_notice_ticket {
     FRAME_NOTICE_TICKET_POLICY_VERSION = 2, /* the policy's version; also of the QUERY for it */
     FRAME_NOTICE_TICKET_FORMAT = 3,         /* the format of the leader's state */
     FRAME_NOTICE_TICKET_TOKEN_USE = 4,      /* a token's id; to the leader as a QUERY */
+    FRAME_NOTICE_TICKET_WHY = 5, /* a QUERY of node/dispatch/inquiries.h, or its refusal */
+    /* The answer to that. It is a QUERY too, since an ephemeral node may send no QUERY_REPLY. */
+    FRAME_NOTICE_TICKET_WHY_ANSWER = 6,
 };
 
 struct frame_query_reply {

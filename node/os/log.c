@@ -160,6 +160,14 @@ void log_write(struct log *log, enum log_level level, const char *event,
     }
 }
 
+void log_write_unlimited(struct log *log, const char *event, const struct log_field *fields,
+                         unsigned count)
+{
+    if (LOG_LEVEL_INFO <= log->config.level) {
+        emit(log, &(struct log_line){.level = LOG_LEVEL_INFO, event, fields, count});
+    }
+}
+
 void log_stats(const struct log *log, struct log_stats *out_stats)
 {
     *out_stats = log->stats;

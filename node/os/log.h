@@ -121,6 +121,10 @@ void log_flush(struct log *log);
 void log_write(struct log *log, enum log_level level, const char *event,
                const struct log_field *fields, unsigned count);
 
+/* Logs at the level `info`, for a caller that limits its own rate. */
+void log_write_unlimited(struct log *log, const char *event, const struct log_field *fields,
+                         unsigned count);
+
 /* Logs an event with one or more fields; use log_event if there are none. For example:
  * LOG_EVENT(log, LOG_LEVEL_WARN, "link_down", log_u64("peer", id), log_text("why", why)); */
 #define LOG_EVENT(log, level, event, ...)                                                          \

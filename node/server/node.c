@@ -258,6 +258,8 @@ static enum node_exit open_all(struct node *node)
         .seed = node->context.start_ns,
         .clock_ns = on_now,
         .clock_ctx = node,
+        .log = node->context.log,
+        .log_leases = (enum lease_log_mode)node->context.config.log_leases,
     });
     node->access = access_create(&(struct access_config){
         .loop = node->context.loop,

@@ -12,6 +12,7 @@ import release
 import test_access_life
 import test_late_requests
 import test_ordered_writes
+import test_why
 import test_queues
 import test_sidecars
 import test_upgrade
@@ -304,3 +305,8 @@ def case_http():
 @pytest.mark.timeout(600)
 def case_format_max():
     return test_ordered_writes.upgrade(os.path.join(release.build("81c30afd"), "tenured"))
+
+
+@pytest.mark.timeout(600)
+def case_why():
+    return test_why.beside_older_nodes(os.path.join(release.build("81c30afd"), "tenured"))

@@ -46,7 +46,8 @@ BELOW = {
     "node/net/link": ["node/net", "node/net/tls"],
     "node/config": ["node/net/tls"],
     "node/membership": ["node/router", "node/net", "node/net/gossip", "raft/replica"],
-    "node/dispatch": ["node/membership"],
+    "node/why": ["node/os", "client/protocol"],
+    "node/dispatch": ["node/membership", "node/why"],
     "node/cluster/base": ["node/dispatch", "node/net/link", "node/config"],
     "node/cluster/trust": ["node/cluster/base"],
     "node/cluster/formation": ["node/cluster/trust"],
@@ -100,7 +101,8 @@ LIBRARIES = [
 PURE = (r"(node/router/\w+|node/config/config\w*|node/os/(address|endpoint)"
         r"|node/net/(transport|peer_frame)|node/net/link/(link_frame|targets|twin)"
         r"|node/net/gossip/(swim\w*|packet|seal)|node/api/(validate|native/shared_owners)"
-        r"|node/api/(authorize|caller|resp/core/wire|resp/scan)"
+        r"|node/api/(authorize|caller(?=\.h)|resp/core/wire|resp/scan)"
+        r"|node/why/(answer|caller_process)"
         r"|node/cluster/formation/(muster|charter)"
         r"|node/membership/(roles|members|health|reconfig_plan)"
         r"|node/dispatch/(digest_vote|forward_gate|queue_reply|read_reply)"

@@ -24,7 +24,7 @@ bool page_login_passes(struct http_request *request, struct slice host, struct s
         refuse_page(request, verdict);
         return false;
     }
-    access_caller_init(&request->caller, CALLER_HTTP, request->client_fd);
+    caller_init(&request->caller, CALLER_HTTP, request->client_fd);
     bool matches = verdict == GUARD_VERDICT_ALLOWED;
     bool has_password = http->guard.password.len > 0;
     request->login =

@@ -164,7 +164,7 @@ static void on_request(void *ctx, struct http_request *request)
     call->http = request;
     call->login.on_done = on_login;
     buf_init(&call->message, MESSAGE_LEN_MAX);
-    access_caller_init(&call->caller, CALLER_HTTP_TOKEN, http_client_fd(request));
+    caller_init(&call->caller, CALLER_HTTP_TOKEN, http_client_fd(request));
     if (!access_login(api->config.access, &call->login, &call->caller, (struct slice){0}, token)) {
         http_defer(request, &(struct http_callbacks){.ctx = call, .on_gone = json_call_free});
     } else if (call->login.status != STATUS_OK) {

@@ -36,6 +36,8 @@ static const struct json_param params[] = {
     {SAME("from", HEX, FROM), 0, "Continue at the `resume` of an earlier reply or event."},
     {SAME("limit", NUMBER, LIMIT), 0, "The size of a page: 1..1000."},
     {SAME("stale", FLAG, STALE), 0, "Answer from this node's table, without a quorum."},
+    {SAME("why", FLAG, WHY), 0, "Also ask all members who holds, who waits and who held before."},
+    {SAME("why_token", DIGITS, WHY_TOKEN), 0, "Also say how the lease with this token ended."},
     {SAME("timeout_ms", NUMBER, TIMEOUT_MS), 0,
      "The deadline, counted from receipt: 1..60000. Default: 5000 more than any wait."},
     {SAME("key", TEXT, KEY), OP_FIELD_KEY | MANY_KEYS, "1..512 bytes without control characters."},

@@ -194,8 +194,9 @@ static bool needs_base64(struct slice name, struct slice bytes)
 /* True for the durations, counts and weights, which stay far below 2^53. */
 static bool is_small_number(struct slice name)
 {
-    static const char *const names[] = {"ms_left", "place",  "count",   "grace_ms_left", "used",
-                                        "limit",   "weight", "waiting", "holders",       "holding"};
+    static const char *const names[] = {"ms_left", "place",   "count",  "grace_ms_left",
+                                        "used",    "limit",   "weight", "waiting",
+                                        "holders", "holding", "pid"};
     if (name.len > 3 && memcmp(name.base + name.len - 3, "_ms", 3) == 0) {
         return true;
     }

@@ -104,7 +104,7 @@ static bool on_network_open(void *ctx, struct port_client *client)
     conn->login_stage = LOGIN_STAGE_NEW;
     uv_os_fd_t fd = -1;
     (void)uv_fileno((const uv_handle_t *)conn_stream(client->conn), &fd);
-    access_caller_init(&conn->peer.caller, CALLER_NETWORK, fd);
+    caller_init(&conn->peer.caller, CALLER_NETWORK, fd);
     return true;
 }
 

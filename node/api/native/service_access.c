@@ -35,7 +35,8 @@ void call_identify(struct service_call *call, struct api_peer *peer)
     enum caller_kind admin_kind = config->ephemeral ? CALLER_EPHEMERAL_ADMIN : CALLER_ADMIN;
     peer->caller = (struct caller){
         .kind = admin ? admin_kind : CALLER_LOCAL, .uid = peer->uid, .gid = peer->gid};
-    (void)snprintf(peer->caller.address, sizeof peer->caller.address, "uid %u", peer->uid);
+    peer->caller.process.port = "socket";
+    caller_set_local(&peer->caller, peer->uid, peer->pid);
 }
 
 bool call_log_in(struct service_call *call)

@@ -185,7 +185,7 @@ static bool on_open(void *ctx, struct port_client *base)
     resp_turn_init(&client->turn);
     uv_os_fd_t fd = -1;
     (void)uv_fileno((const uv_handle_t *)conn_stream(base->conn), &fd);
-    access_caller_init(&client->caller, CALLER_REDIS, fd);
+    caller_init(&client->caller, CALLER_REDIS, fd);
     client->login.on_done = on_login;
     resp_session_init(&client->session, clients->shared, port_stats(clients->port)->accepted + 1);
     return true;

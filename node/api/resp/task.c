@@ -104,7 +104,9 @@ bool resp_task_begin(struct resp_task *task, struct resp_table *table,
     task->identity = rng_next(&table->rng);
     ask_write(task);
     if (is_acquiring(action->verb) && seems_held(task, table)) {
+        struct slice waiter = task->request.op.owner;
         resp_task_ask(task, PROTO_METHOD_OWNER);
+        task->request.waiter = waiter;
     }
     task->refused_hash = 0;
     task->released_hash = 0;

@@ -1,0 +1,398 @@
+/* A question is the client's request, followed by a reply with the rows that are known so far. Its
+ * frame has the term 0, so an older node refuses it at once, and is known as older by that. */
+#include "node/dispatch/inquiries.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/alloc.h"
+#include "fsm/fsm.h"
+#include "node/net/peer_frame.h"
+#include "node/why/ends.h"
+
+#define INQUIRIES_MAX 32u
+#define WAIT_NS       (500 * NS_PER_MS)
+#define PAUSE_NS      (2 * NS_PER_S)    /* from this length on, a stall of the loop is a pause */
+#define NOTED_MS      (3600 * MS_PER_S) /* how long answers mention a pause or a restore */
+#define REJOIN_MS     (60 * MS_PER_S)   /* how long nodes may take to join a restored cluster */
+#define BOOTSTRAP_MS  500u              /* the cluster clock is no later at the first entry */
+#define ROWS_ONLY     ((enum proto_method)0) /* the method of a reply that has only rows */
+
+struct inquiry {
+    struct list link;
+    struct request *request;
+    inquiry_cb cb;
+    void *ctx;
+    uint32_t id;
+    uint64_t until_ns;
+    struct buf replies; /* the encoded reply of the read, and then those of the members */
+    uint32_t awaited;
+    uint32_t peer_count;
+    struct asked_peer {
+        uint64_t id;
+        bool is_awaited;
+        const char *note; /* why its rows are missing, or NULL */
+    } peers[2 * REPLICA_MEMBERS_MAX];
+};
+
+struct inquiries {
+    struct dispatch_deps deps;
+    struct lease_log log;
+    struct callers *callers;
+    struct ends *ends; /* NULL until the node has caught up: a replayed entry has no true time */
+    struct list pending;
+    uint32_t pending_count;
+    uint32_t last_id;
+    uint64_t restored_token; /* the token counter when `ends` began, if just after a restore */
+    uint64_t pause_ns, pause_end_ns;
+    struct answer *answer; /* scratch, allocated at the first use */
+};
+
+struct inquiries *inquiries_create(const struct dispatch_deps *deps, struct log *log,
+                                   enum lease_log_mode mode, uint64_t seed)
+{
+    struct inquiries *inquiries = xmalloc(sizeof *inquiries);
+    *inquiries = (struct inquiries){.deps = *deps, .log = {.log = log, .mode = mode}};
+    inquiries->callers = callers_create(&inquiries->log, seed);
+    list_init(&inquiries->pending);
+    return inquiries;
+}
+
+static void inquiry_free(struct inquiries *inquiries, struct inquiry *inquiry)
+{
+    inquiries->pending_count--;
+    list_remove(&inquiry->link);
+    buf_deinit(&inquiry->replies);
+    free(inquiry);
+}
+
+void inquiries_destroy(struct inquiries *inquiries)
+{
+    for (struct list *link; (link = list_pop(&inquiries->pending)) != NULL;) {
+        inquiry_free(inquiries, CONTAINER_OF(link, struct inquiry, link));
+    }
+    lease_log_turn(&inquiries->log, inquiries->log.period_end_ns);
+    callers_destroy(inquiries->callers);
+    ends_destroy(inquiries->ends);
+    free(inquiries->answer);
+    free(inquiries);
+}
+
+void inquiries_call_began(struct inquiries *inquiries, const struct dispatch_call *call)
+{
+    const struct seen_call seen = {call->process, call->request, view_now_ns(inquiries->deps.view)};
+    callers_begin(inquiries->callers, &seen);
+}
+
+void inquiries_call_ended(struct inquiries *inquiries, const struct dispatch_call *call,
+                          const struct proto_reply *reply)
+{
+    const struct seen_call seen = {call->process, call->request, view_now_ns(inquiries->deps.view)};
+    callers_end(inquiries->callers, &seen, reply);
+}
+
+/* --- what this node knows */
+
+static struct answer *begin_answer(struct inquiries *inquiries, const struct proto_request *asked)
+{
+    const struct view *view = inquiries->deps.view;
+    struct answer *answer = inquiries->answer != NULL ? inquiries->answer : xmalloc(sizeof *answer);
+    inquiries->answer = answer;
+    answer_init(answer, asked, view_name_of(view, view_replica(view)->node_id), view_now_ns(view));
+    if (asked->op.key_count == 1 && inquiries->ends != NULL && view_route(view)->has_table) {
+        ends_report(inquiries->ends, answer);
+    }
+    answer_note(answer, "losses_known", (struct why_row){0});
+    uint64_t ago_ms = ns_to_ms_floor(answer->now_ns - inquiries->pause_end_ns);
+    if (inquiries->pause_ns > 0 && ago_ms < NOTED_MS) {
+        answer_note(answer, "paused",
+                    (struct why_row){.for_ms = ns_to_ms_floor(inquiries->pause_ns),
+                                     .ago_ms = ago_ms,
+                                     .process.node = answer->node});
+    }
+    return answer;
+}
+
+/* Adds the holders and tickets in the reply to a `describe`. */
+static void add_described(struct answer *answer, const struct proto_reply *reply)
+{
+    const struct lease_view *lease = reply->leases;
+    if (reply->lease_count == 1 && lease->key.base != NULL) {
+        answer_add(answer, &(struct why_row){
+                               WHY_LIST_CALLERS, lease->key, lease->owner, .token = lease->token,
+                               .for_ms = sub_or_zero_u64(reply->clock_ms, lease->since_ms)});
+    }
+    for (uint32_t i = 0; i < reply->description.share_count; i++) {
+        const struct share_view *it = &reply->description.shares[i];
+        answer_add(answer,
+                   &(struct why_row){it->waiting ? WHY_LIST_CONTENDERS : WHY_LIST_CALLERS, it->key,
+                                     it->owner, it->blocked_key, .token = it->token,
+                                     .for_ms = sub_or_zero_u64(reply->clock_ms, it->since_ms)});
+    }
+}
+
+/* Returns the cluster time since the last restore or recovery, or UINT64_MAX if there was none. */
+static uint64_t restored_ago_ms(const struct fsm *fsm)
+{
+    return fsm_lost_ms(fsm) > BOOTSTRAP_MS ? fsm_clock_ms(fsm) - fsm_lost_ms(fsm) : UINT64_MAX;
+}
+
+/* Adds what the table itself remembers, which outlasts a restart. The tombstone of a release says
+ * nothing, since the grant of a permit writes one too. */
+static void add_replicated(struct answer *answer, const struct fsm *fsm, uint64_t restored_token)
+{
+    const struct proto_request *asked = answer->asked;
+    struct slice key = asked->op.keys[0].key;
+    struct tombstone_view end;
+    if (fsm_query_tombstone(fsm, asked->op.ns, key, &end) && end.reason != END_REASON_RELEASED &&
+        (asked->why_token == 0 || asked->why_token == end.token)) {
+        answer_add(answer, &(struct why_row){WHY_LIST_ENDED, key, end.owner,
+                                             .cause = slice_text(end_reason_name(end.reason)),
+                                             .token = end.token,
+                                             .ago_ms = fsm_clock_ms(fsm) - end.ended_ms});
+    }
+    uint64_t ago_ms = restored_ago_ms(fsm);
+    if (ago_ms < NOTED_MS) {
+        answer_note(answer, "restored", (struct why_row){.ago_ms = ago_ms});
+    }
+    /* A lease that was granted after the backup has left no trace but its low token. */
+    struct lease_view lease;
+    bool is_traced = fsm_query_owner(fsm, asked->op.ns, key, fsm_clock_ms(fsm), &lease) &&
+                     lease.token == asked->why_token;
+    for (uint32_t i = 0; i < answer->count; i++) {
+        is_traced = is_traced || answer->rows[i].list == WHY_LIST_ENDED;
+    }
+    if (!is_traced && ago_ms < NOTED_MS && asked->why_token != 0 &&
+        asked->why_token <= restored_token) {
+        answer_add(answer, &(struct why_row){WHY_LIST_ENDED, key, .cause = slice_text("restored"),
+                                             .token = asked->why_token, .ago_ms = ago_ms});
+    }
+}
+
+static void encode_rows(const struct answer *answer, uint32_t id, struct buf *out)
+{
+    proto_encode_reply(
+        &(struct proto_reply){.id = id, .why = answer->rows, .why_count = answer->count}, out);
+}
+
+/* Adds the rows of a series of encoded replies. */
+static void add_encoded(struct answer *answer, struct proto_decoder *decoder, struct slice bytes)
+{
+    struct proto_reply reply;
+    size_t len = 0;
+    for (; proto_scan(bytes, &len) == PROTO_VERDICT_WHOLE &&
+           proto_decode_reply(decoder, slice_from(bytes.base, len), ROWS_ONLY, &reply) == STATUS_OK;
+         bytes = slice_from(bytes.base + len, bytes.len - len)) {
+        for (uint32_t i = 0; i < reply.why_count; i++) {
+            answer_add(answer, &reply.why[i]);
+        }
+    }
+}
+
+void inquiries_receive_query(struct inquiries *inquiries, uint64_t peer_id, struct slice message)
+{
+    const struct dispatch_deps *deps = &inquiries->deps;
+    struct proto_request asked;
+    struct violation violation;
+    size_t len = 0;
+    if (proto_scan(message, &len) != PROTO_VERDICT_WHOLE ||
+        proto_decode_request(deps->decoder, slice_from(message.base, len), 0, &asked, &violation) !=
+            STATUS_OK ||
+        !asked.why) {
+        return;
+    }
+    struct answer *answer = begin_answer(inquiries, &asked);
+    add_encoded(answer, deps->decoder, slice_from(message.base + len, message.len - len));
+    callers_report(inquiries->callers, answer);
+    answer_finish(answer, true);
+    struct buf *rows = outbox_message(deps->outbox);
+    encode_rows(answer, asked.id, rows);
+    frame_query_encode(
+        &(struct frame_query){FRAME_NOTICE_TICKET_WHY_ANSWER, .request = buf_slice(rows)},
+        outbox_frame(deps->outbox));
+    (void)outbox_send(deps->outbox, peer_id, FRAME_TYPE_QUERY, true);
+}
+
+/* --- asking the members */
+
+static void ask_members(struct inquiries *inquiries, struct inquiry *inquiry,
+                        const struct answer *answer)
+{
+    struct outbox *outbox = inquiries->deps.outbox;
+    const struct proto_request *asked = answer->asked;
+    struct buf *message = outbox_message(outbox);
+    proto_encode_request(&(struct proto_request){inquiry->id, asked->method, .op = asked->op,
+                                                 .prefix = asked->prefix, .why = true},
+                         message);
+    encode_rows(answer, inquiry->id, message);
+    frame_query_encode(
+        &(struct frame_query){FRAME_NOTICE_TICKET_WHY, .request = buf_slice(message)},
+        outbox_frame(outbox));
+    for (uint32_t i = 0; i < min_u64(outbox_peer_count(outbox), REPLICA_MEMBERS_MAX); i++) {
+        uint64_t id = outbox_peer(outbox, i);
+        bool is_sent = outbox_send(outbox, id, FRAME_TYPE_QUERY, false);
+        inquiry->peers[inquiry->peer_count++] = (struct asked_peer){id, is_sent, "silent"};
+        inquiry->awaited += is_sent ? 1 : 0;
+    }
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    for (unsigned i = replica_members(inquiries->deps.replica, members); i-- > 0;) {
+        uint64_t id = members[i].id;
+        if (id != view_replica(inquiries->deps.view)->node_id && !outbox_is_linked(outbox, id)) {
+            inquiry->peers[inquiry->peer_count++] = (struct asked_peer){id, false, "silent"};
+        }
+    }
+}
+
+void inquiries_begin(struct inquiries *inquiries, struct request *request,
+                     const struct proto_reply *reply, inquiry_cb cb, void *ctx)
+{
+    const struct proto_request *asked = request->asked;
+    struct proto_reply full = *reply;
+    if (asked->why_token == 0 && inquiries->pending_count == INQUIRIES_MAX) {
+        request_error_reply(request, STATUS_OVERLOADED, &full);
+        cb(ctx, request, &full);
+        return;
+    }
+    struct answer *answer = begin_answer(inquiries, asked);
+    const struct fsm *fsm = replica_fsm(inquiries->deps.replica);
+    if (asked->op.key_count == 1 && fsm != NULL && view_route(inquiries->deps.view)->has_table) {
+        add_replicated(answer, fsm, inquiries->restored_token);
+    }
+    full.why = answer->rows;
+    full.why_count = answer->count;
+    if (asked->why_token != 0) {
+        cb(ctx, request, &full);
+        return;
+    }
+    struct inquiry *inquiry = xmalloc(sizeof *inquiry);
+    uint64_t wait_ns = min_u64(WAIT_NS, sub_or_zero_u64(request->deadline_ns, answer->now_ns) / 2);
+    inquiries->last_id = inquiries->last_id % UINT32_MAX + 1;
+    *inquiry =
+        (struct inquiry){.request = request, cb, ctx, inquiries->last_id, answer->now_ns + wait_ns};
+    list_init(&inquiry->link);
+    list_append(&inquiries->pending, &inquiry->link);
+    inquiries->pending_count++;
+    add_described(answer, reply);
+    ask_members(inquiries, inquiry, answer);
+    full.why_count = answer->count;
+    buf_init(&inquiry->replies, 2 * MESSAGE_LEN_MAX);
+    proto_encode_reply(&full, &inquiry->replies);
+}
+
+bool inquiries_cancel(struct inquiries *inquiries, const struct request *request)
+{
+    for (struct list *it = inquiries->pending.next; it != &inquiries->pending; it = it->next) {
+        if (CONTAINER_OF(it, struct inquiry, link)->request == request) {
+            inquiry_free(inquiries, CONTAINER_OF(it, struct inquiry, link));
+            return true;
+        }
+    }
+    return false;
+}
+
+void inquiries_receive_answer(struct inquiries *inquiries, uint64_t peer_id, struct slice message)
+{
+    uint32_t id = 0;
+    bool is_older = message.len == 0;
+    size_t len = 0;
+    if (!is_older && (proto_scan(message, &len) != PROTO_VERDICT_WHOLE ||
+                      proto_reply_id(message, &id) != STATUS_OK)) {
+        return;
+    }
+    for (struct list *it = inquiries->pending.next; it != &inquiries->pending; it = it->next) {
+        struct inquiry *inquiry = CONTAINER_OF(it, struct inquiry, link);
+        for (uint32_t i = 0; i < inquiry->peer_count && (is_older || id == inquiry->id); i++) {
+            struct asked_peer *peer = &inquiry->peers[i];
+            if (peer->id == peer_id && peer->is_awaited) {
+                buf_append(&inquiry->replies, message.base, len);
+                peer->note = is_older                           ? "older"
+                             : buf_overflown(&inquiry->replies) ? "too_many"
+                                                                : NULL;
+                peer->is_awaited = false;
+                inquiry->awaited--;
+            }
+        }
+    }
+}
+
+static void finish_inquiry(struct inquiries *inquiries, struct inquiry *inquiry)
+{
+    const struct dispatch_deps *deps = &inquiries->deps;
+    const struct proto_request *asked = inquiry->request->asked;
+    struct slice bytes = buf_slice(&inquiry->replies);
+    struct answer *answer = inquiries->answer;
+    answer_init(answer, asked, view_name_of(deps->view, view_replica(deps->view)->node_id),
+                view_now_ns(deps->view));
+    add_encoded(answer, deps->decoder, bytes);
+    callers_report(inquiries->callers, answer);
+    for (const struct asked_peer *it = inquiry->peers; it < inquiry->peers + inquiry->peer_count;
+         it++) {
+        if (it->note != NULL) {
+            answer_note(answer, it->note,
+                        (struct why_row){.process.node = view_name_of(deps->view, it->id)});
+        }
+    }
+    answer_finish(answer, false);
+    struct proto_reply reply;
+    if (proto_scan(bytes, &bytes.len) != PROTO_VERDICT_WHOLE ||
+        proto_decode_reply(deps->decoder, bytes, asked->method, &reply) != STATUS_OK) {
+        request_error_reply(inquiry->request, STATUS_INTERNAL, &reply);
+    }
+    reply.why = answer->rows;
+    reply.why_count = answer->count;
+    list_remove(&inquiry->link);
+    inquiry->cb(inquiry->ctx, inquiry->request, &reply);
+    inquiry_free(inquiries, inquiry);
+}
+
+/* --- the dispatcher's events */
+
+void inquiries_on_applied(struct inquiries *inquiries, const struct changes *changes)
+{
+    const struct view *view = inquiries->deps.view;
+    if (inquiries->ends != NULL) {
+        ends_add(inquiries->ends, changes, view_replica(view)->leader ? &inquiries->log : NULL,
+                 view_now_ns(view));
+    }
+}
+
+void inquiries_stalled(struct inquiries *inquiries, uint64_t stall_ns)
+{
+    if (stall_ns >= PAUSE_NS && inquiries->log.log != NULL) {
+        inquiries->pause_ns = stall_ns;
+        inquiries->pause_end_ns = view_now_ns(inquiries->deps.view);
+        LOG_EVENT(inquiries->log.log, LOG_LEVEL_WARN, "node_paused",
+                  log_u64("for_ms", ns_to_ms_floor(stall_ns)));
+    }
+}
+
+void inquiries_turn(struct inquiries *inquiries, bool is_closing)
+{
+    struct view *view = inquiries->deps.view;
+    uint64_t now_ns = view_now_ns(view);
+    if (inquiries->ends == NULL &&
+        (view_replica(view)->serving ||
+         leadership_ready(view_leadership(view), now_ns, &(uint64_t){0}))) {
+        inquiries->ends = ends_create(now_ns);
+        const struct fsm *fsm = replica_fsm(inquiries->deps.replica);
+        inquiries->restored_token =
+            fsm != NULL && restored_ago_ms(fsm) < REJOIN_MS ? fsm_token(fsm) : 0;
+    }
+    lease_log_turn(&inquiries->log, now_ns);
+    callers_turn(inquiries->callers, now_ns);
+    for (struct list *it = inquiries->pending.next; it != &inquiries->pending; it = it->next) {
+        struct inquiry *inquiry = CONTAINER_OF(it, struct inquiry, link);
+        if (is_closing || inquiry->awaited == 0 || now_ns >= inquiry->until_ns) {
+            finish_inquiry(inquiries, inquiry);
+            it = &inquiries->pending; /* the callback may have cancelled any other */
+        }
+    }
+}
+
+uint64_t inquiries_next_timer_ns(const struct inquiries *inquiries)
+{
+    uint64_t next_ns = UINT64_MAX;
+    for (struct list *it = inquiries->pending.next; it != &inquiries->pending; it = it->next) {
+        next_ns = min_u64(next_ns, CONTAINER_OF(it, struct inquiry, link)->until_ns);
+    }
+    return next_ns;
+}

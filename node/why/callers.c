@@ -1,0 +1,399 @@
+/* One hash table has all records. A record is identified by a keyed hash of 64 bits alone: a
+ * collision could only misname a process. */
+#include "node/why/callers.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/alloc.h"
+#include "fsm/base/list.h"
+#include "fsm/codec/changes.h"
+
+#define BUCKETS     16384u
+#define POLL_GAP_NS (5 * NS_PER_S) /* a waiter that makes no call for so long has given up */
+
+/* Each kind has its own share of the memory, so that brief locks displace no holder or waiter. An
+ * action is a purge, or a release by a process that is not known as the holder. */
+enum kind { KIND_WAIT, KIND_HOLDER, KIND_RELEASED, KIND_ACTION, KIND_COUNT };
+static const size_t shares[KIND_COUNT] = {3584 * KIB, 3 * MIB, MIB, 256 * KIB};
+
+struct record {
+    struct record *next; /* in its bucket */
+    struct list link;    /* in the list of its kind, by the time of the last call */
+    uint64_t hash;
+    size_t len;
+    enum kind kind;
+    bool is_logged;
+    bool is_hidden;  /* a wait for which another record stands */
+    bool has_ticket; /* a wait that the lease table lists */
+    uint32_t count;  /* a holder's leases, or a waiter's calls under way */
+    uint64_t since_ns, last_ns;
+    uint64_t until_ns; /* when a holder's last lease runs out */
+    uint64_t token_min, token_max;
+    uint32_t permit_tags[PERMITS_MAX];
+    struct slice ns, owner, key, blocked_key; /* in `names`; a holder of several keys has no key */
+    struct caller_process process;
+    uint8_t names[];
+};
+
+struct callers {
+    struct lease_log *log;
+    uint64_t seed;
+    uint64_t sweep_ns;
+    uint64_t crowded_until_ns; /* until then a wait that was forgotten may still go on */
+    struct list lists[KIND_COUNT];
+    size_t lens[KIND_COUNT];
+    struct record *buckets[BUCKETS];
+};
+
+/* --- the table */
+
+static uint64_t hash_of(const struct callers *callers, uint64_t hash, struct slice name)
+{
+    return hash64_keyed(&(struct hash_key){{callers->seed, hash}}, name.base, name.len);
+}
+
+/* Returns the place of the pointer to the record with this hash, which is NULL if there is none. */
+static struct record **find_record(struct callers *callers, uint64_t hash)
+{
+    struct record **place = &callers->buckets[hash % BUCKETS];
+    while (*place != NULL && (*place)->hash != hash) {
+        place = &(*place)->next;
+    }
+    return place;
+}
+
+static void drop_record(struct callers *callers, struct record *record)
+{
+    if (record != NULL) {
+        *find_record(callers, record->hash) = record->next;
+        list_remove(&record->link);
+        callers->lens[record->kind] -= record->len;
+        free(record);
+    }
+}
+
+/* Makes the record the newest of `kind`, and forgets the oldest ones that no longer fit. */
+static void touch_record(struct callers *callers, struct record *record, enum kind kind,
+                         const struct seen_call *call)
+{
+    list_remove(&record->link);
+    callers->lens[record->kind] -= record->len;
+    while (callers->lens[kind] + record->len > shares[kind]) {
+        drop_record(callers, CONTAINER_OF(list_pop(&callers->lists[kind]), struct record, link));
+        if (kind == KIND_WAIT) {
+            callers->crowded_until_ns = call->now_ns + ms_to_ns(DEADLINE_MS_MAX);
+        }
+    }
+    list_append(&callers->lists[kind], &record->link);
+    callers->lens[kind] += record->len;
+    record->kind = kind;
+    record->last_ns = call->now_ns;
+    record->process = *call->process;
+}
+
+/* Creates the record with this hash, or gives it the names of this call and keeps its numbers. */
+static struct record *put_record(struct callers *callers, uint64_t hash, enum kind kind,
+                                 const struct seen_call *call, struct slice blocked_key)
+{
+    const struct op *op = &call->request->op;
+    const struct slice names[] = {op->ns, op->kind != 0 ? op->owner : call->request->waiter,
+                                  op->key_count == 1 ? op->keys[0].key : slice_text(""),
+                                  blocked_key};
+    size_t len = sizeof(struct record) + names[0].len + names[1].len + names[2].len + names[3].len;
+    struct record *record = xmalloc(len);
+    struct record *old = *find_record(callers, hash);
+    *record =
+        old != NULL
+            ? *old
+            : (struct record){.hash = hash, .since_ns = call->now_ns, .token_min = UINT64_MAX};
+    drop_record(callers, old);
+    struct slice *copies[] = {&record->ns, &record->owner, &record->key, &record->blocked_key};
+    for (size_t i = 0, at = 0; i < 4; at += names[i++].len) {
+        *copies[i] = slice_from(record->names + at, names[i].len);
+        if (names[i].len > 0) {
+            memcpy(record->names + at, names[i].base, names[i].len);
+        }
+    }
+    record->len = len;
+    record->next = NULL;
+    *find_record(callers, hash) = record;
+    list_init(&record->link);
+    callers->lens[record->kind] += len;
+    touch_record(callers, record, kind, call);
+    return record;
+}
+
+struct callers *callers_create(struct lease_log *log, uint64_t seed)
+{
+    struct callers *callers = xcalloc(1, sizeof *callers);
+    callers->log = log;
+    callers->seed = seed;
+    for (unsigned kind = 0; kind < KIND_COUNT; kind++) {
+        list_init(&callers->lists[kind]);
+    }
+    return callers;
+}
+
+void callers_destroy(struct callers *callers)
+{
+    for (unsigned kind = 0; kind < KIND_COUNT; kind++) {
+        for (struct list *link; (link = list_pop(&callers->lists[kind])) != NULL;) {
+            free(CONTAINER_OF(link, struct record, link));
+        }
+    }
+    free(callers);
+}
+
+static struct why_row row_of(const struct record *record, struct slice node, uint64_t now_ns)
+{
+    const struct caller_process *it = &record->process;
+    bool is_calling = record->kind == KIND_WAIT && record->count > 0;
+    uint64_t idle_ms = is_calling ? 0 : max_u64(ns_to_ms_floor(now_ns - record->last_ns), 1);
+    return (struct why_row){
+        WHY_LIST_CONTENDERS,
+        record->key,
+        record->owner,
+        record->blocked_key,
+        .for_ms = record->kind == KIND_ACTION ? 0 : ns_to_ms_floor(now_ns - record->since_ns),
+        .process = {node, slice_text(it->port), slice_text(it->host), slice_text(it->program),
+                    slice_text(it->address), slice_text(it->principal), it->pid, idle_ms}};
+}
+
+static void log_record(struct callers *callers, struct record *record, enum lease_log_cause cause,
+                       uint64_t now_ns)
+{
+    record->is_logged = true;
+    if (lease_log_admit(callers->log, cause)) {
+        lease_log_write(callers->log, cause, record->ns, row_of(record, slice_text(""), now_ns));
+    }
+}
+
+/* --- waiters */
+
+static uint64_t hash_of_wait(const struct callers *callers, struct slice ns, struct slice key,
+                             struct slice owner)
+{
+    return hash_of(callers, hash_of(callers, hash_of(callers, KIND_WAIT, ns), key), owner);
+}
+
+static struct record *put_wait(struct callers *callers, uint64_t hash, const struct seen_call *call,
+                               struct slice blocked_key)
+{
+    const struct op *op = &call->request->op;
+    struct record *wait = put_record(callers, hash, KIND_WAIT, call, blocked_key);
+    wait->has_ticket =
+        op->kind == OP_KIND_ACQUIRE && (call->request->wait_ms > 0 || call->request->stay);
+    for (uint32_t i = 0; i < PERMITS_MAX; i++) {
+        wait->permit_tags[i] = i < op->permit_count ? permit_tag(op->permits[i].key) : 0;
+    }
+    return wait;
+}
+
+void callers_begin(struct callers *callers, const struct seen_call *call)
+{
+    const struct op *op = &call->request->op;
+    if (call->process != NULL && call->request->wait_ms > 0) {
+        uint64_t hash = hash_of_wait(callers, op->ns, op->keys[0].key, op->owner);
+        put_wait(callers, hash, call, slice_text(""))->count++;
+    }
+}
+
+/* Records the end of an attempt to get one key. A wait is known by its owner. Redis clients and
+ * those that poll by reads may share that name, so their process counts too. */
+static void end_attempt(struct callers *callers, const struct seen_call *call,
+                        const struct proto_reply *reply)
+{
+    const struct op *op = &call->request->op;
+    const struct outcome *outcome = reply != NULL && reply->outcome_count == 1
+                                        ? &reply->outcomes[0].outcome
+                                        : &(struct outcome){0};
+    bool is_over = reply == NULL || outcome->token != 0 || op->kind == OP_KIND_WITHDRAW;
+    if (is_over ? callers->lens[KIND_WAIT] == 0
+                : reply->status != STATUS_OK && call->request->wait_ms == 0) {
+        return;
+    }
+    struct slice key = op->keys[0].key;
+    uint64_t by_owner =
+        hash_of_wait(callers, op->ns, key, op->kind != 0 ? op->owner : call->request->waiter);
+    uint64_t by_process = by_owner ^ call->process->id;
+    uint64_t hash = op->redis || op->kind == 0 ? by_process : by_owner;
+    struct record *wait = *find_record(callers, hash);
+    if (wait != NULL && wait->count > 0 && call->request->wait_ms > 0) {
+        wait->count--;
+    }
+    /* Some Redis clients draw a new value for each attempt. So until a value comes again, the
+     * connection stands for the waiter. */
+    bool is_new_value = op->redis && wait == NULL && !is_over;
+    if (!is_over) {
+        put_wait(callers, hash, call, outcome->blocked.key)->is_hidden = is_new_value;
+    } else if (wait == NULL || wait->count == 0) {
+        drop_record(callers, wait);
+    }
+    if (hash == by_owner) { /* the caller no longer polls by reads */
+        drop_record(callers, *find_record(callers, by_process));
+    }
+    if (op->redis) {
+        hash = hash_of_wait(callers, op->ns, key, slice_text(call->process->address));
+        if (is_new_value) {
+            (void)put_wait(callers, hash, call, slice_text(""));
+        } else {
+            drop_record(callers, *find_record(callers, hash));
+        }
+    }
+}
+
+/* --- holders */
+
+static void end_write(struct callers *callers, const struct seen_call *call,
+                      const struct proto_reply *reply)
+{
+    const struct op *op = &call->request->op;
+    bool is_all = reply->count > 0;
+    uint32_t granted = 0;
+    uint32_t released = is_all && op->kind == OP_KIND_RELEASE_ALL ? UINT32_MAX : 0;
+    uint64_t token_min = is_all && op->kind == OP_KIND_RENEW_ALL ? 0 : UINT64_MAX;
+    uint64_t token_max = UINT64_MAX - token_min;
+    uint64_t left_ms = op->ttl_ms;
+    for (uint32_t i = 0; i < reply->outcome_count; i++) {
+        const struct outcome *outcome = &reply->outcomes[i].outcome;
+        released += outcome->kind == OUTCOME_KIND_RELEASED ? 1 : 0;
+        if (outcome->token != 0) {
+            granted += outcome->kind == OUTCOME_KIND_GRANTED && !outcome->held_before ? 1 : 0;
+            token_min = min_u64(token_min, outcome->token);
+            token_max = max_u64(token_max, outcome->token);
+            left_ms = sub_or_zero_u64(outcome->expiry_ms, reply->clock_ms);
+        }
+    }
+    uint64_t hash = hash_of(callers, hash_of(callers, call->process->id, op->ns), op->owner);
+    struct record *record = *find_record(callers, hash);
+    if (token_max != 0) {
+        if (record == NULL || record->count == 0) {
+            record = put_record(callers, hash, KIND_HOLDER, call, slice_text(""));
+            record->since_ns = record->until_ns = call->now_ns;
+            record->is_logged = false;
+        } else if (op->key_count != 1 || !slice_equal(record->key, op->keys[0].key)) {
+            record->key.len = 0;
+        }
+        record->count = record->key.len > 0 ? 1 : (uint32_t)max_u64(record->count + granted, 1);
+        record->token_min = min_u64(record->token_min, token_min);
+        record->token_max = max_u64(record->token_max, token_max);
+        record->until_ns = max_u64(record->key.len > 0 ? 0 : record->until_ns,
+                                   call->now_ns + ms_to_ns(min_u64(left_ms, TTL_MS_MAX)));
+        touch_record(callers, record, KIND_HOLDER, call);
+    } else if (released > 0 && record != NULL) {
+        record->count = (uint32_t)sub_or_zero_u64(record->count, released);
+        touch_record(callers, record, record->count > 0 ? KIND_HOLDER : KIND_RELEASED, call);
+    } else if (released > 0 || (is_all && op->kind == OP_KIND_PURGE)) {
+        record = put_record(callers, ~hash, KIND_ACTION, call, slice_text(""));
+        if (released > 0) {
+            log_record(callers, record, LEASE_LOG_CAUSE_RELEASED, call->now_ns);
+        }
+    }
+}
+
+void callers_end(struct callers *callers, const struct seen_call *call,
+                 const struct proto_reply *reply)
+{
+    if (call->process == NULL) {
+        return;
+    }
+    const struct op *op = &call->request->op;
+    if (op->key_count == 1 && (proto_method_takes(call->request->method, PROTO_PARAM_WAIT_MS) ||
+                               op->kind == OP_KIND_WITHDRAW || call->request->waiter.len > 0 ||
+                               (op->redis && op->reestablish))) {
+        end_attempt(callers, call, reply);
+    }
+    if (op->kind != 0 && op->ns.len > 0 && reply != NULL && reply->status == STATUS_OK) {
+        end_write(callers, call, reply);
+    }
+}
+
+/* --- the log and the answer */
+
+void callers_turn(struct callers *callers, uint64_t now_ns)
+{
+    if (now_ns < callers->sweep_ns) {
+        return;
+    }
+    callers->sweep_ns = now_ns + NS_PER_S;
+    for (enum kind kind = KIND_WAIT; kind <= KIND_HOLDER; kind++) {
+        struct list *link;
+        struct list *after;
+        LIST_FOR_EACH(link, after, &callers->lists[kind])
+        {
+            struct record *record = CONTAINER_OF(link, struct record, link);
+            uint64_t for_ns = (record->count > 0 ? now_ns : record->last_ns) - record->since_ns;
+            if (kind == KIND_WAIT && record->count == 0 && now_ns > record->last_ns + POLL_GAP_NS) {
+                drop_record(callers, record);
+            } else if (kind == KIND_HOLDER && record->count > 0 && now_ns > record->until_ns) {
+                record->count = 0;
+                log_record(callers, record, LEASE_LOG_CAUSE_SILENT, now_ns);
+            } else if (!record->is_logged && for_ns >= ms_to_ns(LEASE_LOG_LONG_MS)) {
+                log_record(callers, record,
+                           kind == KIND_WAIT ? LEASE_LOG_CAUSE_WAITS : LEASE_LOG_CAUSE_HOLDS,
+                           now_ns);
+            }
+        }
+    }
+}
+
+static void report_wait(const struct record *wait, struct answer *answer)
+{
+    const struct proto_request *asked = answer->asked;
+    bool is_asked =
+        asked->op.key_count == 0
+            ? slice_starts_with(wait->blocked_key.len > 0 ? wait->blocked_key : wait->key,
+                                asked->prefix)
+            : slice_equal(wait->key, asked->op.keys[0].key) ||
+                  permit_tags_have(wait->permit_tags, permit_tag(asked->op.keys[0].key));
+    if (is_asked && !wait->is_hidden && !wait->has_ticket &&
+        answer->contender_count <= LIST_PAGE_MAX) {
+        const struct why_row row = row_of(wait, answer->node, answer->now_ns);
+        answer_add(answer, &row);
+    }
+}
+
+/* Says what the record knows about the leases among the answer's first `count` rows. */
+static void report_holder(const struct record *record, struct answer *answer, uint32_t count)
+{
+    const char *action = record->owner.len > 0 ? "released" : "purged";
+    for (struct why_row *row = answer->rows; row < answer->rows + count; row++) {
+        if (row->token >= max_u64(record->token_min, 1) && row->token <= record->token_max &&
+            slice_equal(row->owner, record->owner)) {
+            answer_name(row, row_of(record, answer->node, answer->now_ns).process);
+        } else if (record->kind == KIND_ACTION && row->list == WHY_LIST_ENDED &&
+                   slice_equal(row->cause, slice_text(action)) &&
+                   (record->owner.len == 0 || slice_equal(row->owner, record->owner)) &&
+                   (record->key.len == 0 || slice_equal(row->key, record->key))) {
+            struct why_row note = row_of(record, answer->node, answer->now_ns);
+            note.ago_ms = note.process.idle_ms;
+            answer_note(answer, action, note);
+        }
+    }
+}
+
+void callers_report(struct callers *callers, struct answer *answer)
+{
+    struct slice ns = answer->asked->op.ns;
+    uint32_t count = answer->count;
+    for (struct why_row *row = answer->rows; row < answer->rows + count; row++) {
+        const struct record *wait =
+            *find_record(callers, hash_of_wait(callers, ns, row->key, row->owner));
+        if (row->list == WHY_LIST_CONTENDERS && wait != NULL && wait->has_ticket) {
+            answer_name(row, row_of(wait, answer->node, answer->now_ns).process);
+        }
+    }
+    for (struct list *list = callers->lists; list < callers->lists + KIND_COUNT; list++) {
+        for (const struct list *link = list->next; link != list; link = link->next) {
+            const struct record *record = CONTAINER_OF_CONST(link, struct record, link);
+            if (slice_equal(record->ns, ns) && record->kind == KIND_WAIT) {
+                report_wait(record, answer);
+            } else if (slice_equal(record->ns, ns)) {
+                report_holder(record, answer, count);
+            }
+        }
+    }
+    if (answer->now_ns < callers->crowded_until_ns) {
+        answer_note(answer, "too_many", (struct why_row){.process.node = answer->node});
+    }
+}

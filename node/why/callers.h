@@ -1,0 +1,36 @@
+/* Remembers which processes hold leases through this node and which wait, on all ports. It takes at
+ * most 8 MiB, and then forgets those that called longest ago; their next call brings them back.
+ *
+ * A holder's record is of one owner in one process, with the range of its fencing tokens. So a call
+ * of many keys costs one lookup, and a name that is used again is not taken for its last user. */
+#ifndef NODE_WHY_CALLERS_H_
+#define NODE_WHY_CALLERS_H_
+
+#include "node/why/answer.h"
+#include "node/why/caller_process.h"
+#include "node/why/lease_log.h"
+
+struct callers;
+
+/* A client's call, at the moment at which it begins or ends. */
+struct seen_call {
+    const struct caller_process *process; /* NULL for a call of the node itself or of a peer */
+    const struct proto_request *request;
+    uint64_t now_ns;
+};
+
+struct callers *callers_create(struct lease_log *log, uint64_t seed);
+void callers_destroy(struct callers *callers);
+
+/* Report each call once to both. `reply` is NULL if the call was cancelled. */
+void callers_begin(struct callers *callers, const struct seen_call *call);
+void callers_end(struct callers *callers, const struct seen_call *call,
+                 const struct proto_reply *reply);
+
+/* Once a second, logs who has held or waited for long or has fallen silent. */
+void callers_turn(struct callers *callers, uint64_t now_ns);
+
+/* Names the processes of the answer's leases and tickets, and adds the waiters without a ticket. */
+void callers_report(struct callers *callers, struct answer *answer);
+
+#endif

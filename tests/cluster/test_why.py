@@ -1,0 +1,195 @@
+"""What `describe` with `why` gathers from the members, and what the log keeps of it."""
+import contextlib
+import os
+import socket
+import subprocess
+import time
+
+import pytest
+
+from harness import Cluster, Node, check, check_time, wait_until
+from http_api import HttpApi
+from redis_port import Wire, await_port, redis_cluster
+
+LONG = {"ttl_ms": 600_000}
+WAIT = {"wait_ms": 50_000, "deadline_ms": 55_000, **LONG}
+
+
+def ask(node, method, **parameters):
+    with node.api() as api:
+        return api.retry(lambda: api.result(method, **parameters))
+
+
+def why(node, key, **parameters):
+    """An answer to which every member has contributed, which a busy machine may need to repeat."""
+    def whole():
+        answer = ask(node, "describe", key=key, why=True, **parameters)
+        return not noted(answer, "silent") and answer
+    return wait_until(whole, "all members answer")
+
+
+def noted(answer, cause):
+    return [note for note in answer["notes"] if note["cause"] == cause]
+
+
+def columns(rows, *names):
+    return [tuple(row.get(name) for name in names) for row in rows]
+
+
+def logged(nodes, *words):
+    lines = []
+    for node in nodes:
+        with open(node.log_path, encoding="ascii") as log:
+            lines += [line for line in log if all(word in line for word in words)]
+    return lines
+
+
+def with_names(cluster):
+    for node in cluster.nodes:
+        node.options += ["--name", f"n{node.number}"]
+    return cluster
+
+
+def add_sidecar(cluster):
+    token = ask(cluster.leader(), "cluster_invite", ephemeral=True)["fields"]["join_token"]
+    node = Node(cluster, len(cluster.nodes) + 1)
+    node.options = ["--ephemeral", "--name", f"n{node.number}"]
+    node.api_port = None
+    cluster.nodes.append(node)
+    node.start(join=token)
+    cluster.wait_ready([node])
+    return node
+
+
+def case_why_names_everybody_at_any_node():
+    cluster = with_names(Cluster(3, ["--http", "127.0.0.1:0"], with_api=True))
+    with cluster, contextlib.ExitStack() as stack:
+        sidecar, other_sidecar = add_sidecar(cluster), add_sidecar(cluster)
+        token, nodes = cluster.token_file(), cluster.nodes
+        ask(sidecar, "claim", key="k", owner="holder", **LONG)
+        plain = stack.enter_context(other_sidecar.api())
+        plain.send("claim", key="k", owner="plain", **WAIT)
+        fair = stack.enter_context(nodes[1].remote(token))
+        fair.result("hello", client_host="web\x1b[2J", client_pid=7, client_program="é" * 99)
+        fair.send("acquire", key="k", owner="fair", **WAIT)
+        web = stack.enter_context(HttpApi(nodes[2], token, tls=False))
+        web.send_post("claim", key="k", owner="web", wait_ms=50_000, **LONG)
+        wait_until(lambda: len(why(nodes[0], "k")["contenders"]) == 3, "three wait")
+        me = (socket.gethostname(), os.getpid())
+        for node in nodes:
+            answer = why(node, "k")
+            check(columns(answer["callers"], "owner", "node", "host", "pid") ==
+                  [("holder", "n4", *me)] and answer["waiting"] == 1, answer)
+            waiters = columns(answer["contenders"], "owner", "node", "port", "host", "pid",
+                              "principal")
+            check(sorted(waiters) == [("fair", "n2", "network", "web", 7, "tests"),
+                                      ("plain", "n5", "socket", *me, None),
+                                      ("web", "n3", "http", None, None, "tests")], waiters)
+            check(("é" * 16,) in columns(answer["contenders"], "program"), answer)
+        wait_until(lambda: sorted(columns(ask(sidecar, "queues", why=True)["contenders"], "owner"))
+                   == [("plain",), ("web",)], "the waiters without a ticket are listed")
+        check(not why(sidecar, "k", ns="other")["contenders"], "another namespace shows them")
+        check("notes" not in ask(sidecar, "describe", key="k"), "rows that nobody asked for")
+        with nodes[0].remote(cluster.token_file("guest", "read", "other")) as guest:
+            check(guest.call("describe", key="k", why=True).error.code == "DENIED", "a guest reads")
+        stack.close()
+        wait_until(lambda: not why(sidecar, "k")["contenders"], "those who hung up wait no more")
+
+
+def case_why_outlasts_the_leader():
+    with with_names(Cluster(3)) as cluster:
+        leader, (first, second) = cluster.leader(), cluster.followers()
+        with subprocess.Popen([cluster.program("tenure"), "claim", "k", "--owner", "a", "--ttl",
+                               "1s", "--socket", first.socket_path]) as gone:
+            check(gone.wait() == 0, "the claim")
+        ask(second, "claim", key="k", owner="b", **WAIT)
+        ask(second, "take", key="k", owner="c", **LONG, **{"!permits": [{"key": "pool"}]})
+        check(not why(first, "pool")["ended"], "a live permit counts as ended")
+        ask(first, "purge")
+        ask(second, "claim", key="k", owner="d", **LONG)
+        check(cluster.cli(first, "release", "k", "--owner", "d")[0] == 0, "the release")
+        wait_until(lambda: logged([first], "lease_caller cause=silent", f"pid={gone.pid}"), "a log")
+        for words in (("cause=expired", "owner=a"), ("cause=taken", "taker=c"), ("cause=purged",)):
+            wait_until(lambda: logged(cluster.nodes, "lease_ended", "key=k", *words), str(words))
+        check(not logged(cluster.nodes, "lease_ended cause=released"), "a brief lease is logged")
+        leader.kill()
+        answer = ask(first, "describe", key="k", why=True)
+        check((f"n{leader.number}",) in columns(noted(answer, "silent"), "node"), answer)
+        cluster.restart(leader)
+        for node in cluster.nodes:
+            answer, pid = why(node, "k"), os.getpid()
+            check(columns(answer["ended"], "owner", "cause", "taker", "pid") == [
+                ("d", "released", None, pid), ("c", "purged", None, pid), ("b", "taken", "c", pid),
+                ("a", "expired", None, gone.pid)] and answer["ended"][3]["for_ms"] == 1000, answer)
+            check(columns(noted(answer, "released"), "program") == [("tenure",)] and
+                  columns(noted(answer, "purged"), "pid") == [(pid,)], answer)
+        pool = why(first, "pool")
+        check(columns(pool["ended"], "owner") == [("c",)], pool)
+        one = ask(first, "describe", key="k", why_token=answer["ended"][2]["token"])
+        check(columns(one["ended"], "cause", "taker") == [("taken", "c")], one)
+
+
+def case_why_of_redis_locks():
+    with redis_cluster(1) as cluster:
+        node = cluster.nodes[0]
+        await_port(node.redis_port)
+        with Wire(node.redis_port) as holder, Wire(node.redis_port) as steady, \
+                Wire(node.redis_port) as changing:
+            check(holder.ask("SET", "k", "first-secret-value", "NX", "PX", 50) == "OK", "a lock")
+            wait_until(lambda: holder.ask("SET", "k", "second", "NX", "PX", 60_000), "it runs out")
+            for number in range(5):
+                check(steady.ask("SET", "k", "same", "NX", "PX", 1000) is None and
+                      changing.ask("SET", "k", number, "NX", "PX", 1000) is None, "two holders")
+            answer = why(node, "k", ns="redis:0")
+            check(sorted(columns(answer["contenders"], "owner", "address")) == [
+                (value, "%s:%d" % wire.socket.getsockname())
+                for value, wire in (("4", changing), ("same", steady))], answer)
+        check(columns(answer["ended"], "cause", "port") == [("expired", "redis")], answer)
+        wait_until(lambda: logged([node], "lease_ended", "owner=first-se "), "the log has it")
+        check(not logged([node], "secret-value"), "the log has a lock's value")
+
+
+@pytest.mark.time_bound
+def case_why_beside_a_paused_node():
+    with with_names(Cluster(3)) as cluster:
+        leader, paused = cluster.leader(), cluster.followers()[0]
+        why(leader, "k")
+        paused.pause()
+        with leader.api() as impatient:
+            for _ in range(40):
+                impatient.send("describe", key="k", why=True)
+            time.sleep(0.1)
+        began = time.monotonic()
+        answer = ask(leader, "describe", key="k", why=True)
+        check_time(time.monotonic() - began < 1, "the answer took over a second")
+        check((f"n{paused.number}",) in columns(noted(answer, "silent"), "node"), answer)
+        time.sleep(3)
+        paused.resume()
+        check((f"n{paused.number}",) in columns(noted(why(leader, "k"), "paused"), "node"), "note")
+        wait_until(lambda: logged([paused], "event=node_paused"), "its log says so")
+        paused.pause()
+        with leader.api() as api:
+            api.send("describe", key="k", why=True)
+            time.sleep(0.1)
+            check(leader.stop() == 0, "a node that waits for a member does not stop cleanly")
+
+
+def beside_older_nodes(old_program):
+    cluster = with_names(Cluster(3))
+    old, new, _ = cluster.nodes
+    old.program = cluster.nodes[2].program = old_program
+    with cluster:
+        sidecar, longest_s = add_sidecar(cluster), 0
+        ask(sidecar, "claim", key="k", owner="a", **LONG)
+        for leader in (old, new):
+            wait_until(lambda: cluster.cli(old, "cluster", "transfer", f"n{leader.number}") and
+                       cluster.leader() is leader, "the transfer")
+            for node in (new, sidecar):
+                began = time.monotonic()
+                answer = why(node, "k")
+                longest_s = max(longest_s, time.monotonic() - began)
+                check(sorted(columns(noted(answer, "older"), "node")) == [("n1",), ("n3",)] and
+                      columns(answer["callers"], "node") == [("n4",)], answer)
+        check("notes" not in ask(old, "describe", key="k", why=True), "an older node has rows")
+        check_time(longest_s < 1, f"an answer took {longest_s} s")
+        return f"the slowest answer took {longest_s * 1000:.0f} ms"

@@ -1,0 +1,208 @@
+/* What a node remembers of callers and of ended leases, and what it logs, in virtual time. */
+#include "node/why/callers.h"
+#include "node/why/ends.h"
+#include "tests/unit.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+struct bed {
+    struct lease_log log;
+    struct callers *callers;
+    struct ends *ends;
+    uint64_t now_ns;
+    unsigned line_count;
+    char line[LOG_LINE_LEN_MAX + 1];
+    struct key_item item;
+    struct proto_request asked;
+    struct answer answer;
+};
+
+static void on_line(void *ctx, enum log_level level, struct slice line)
+{
+    struct bed *bed = ctx;
+    assert_int_equal(level, LOG_LEVEL_INFO);
+    bed->line_count++;
+    (void)snprintf(bed->line, sizeof bed->line, "%.*s", (int)line.len, (const char *)line.base);
+}
+
+static int set_up(void **state)
+{
+    static struct bed bed;
+    memset(&bed, 0, sizeof bed);
+    bed.log.log = log_create(&(struct log_config){LOG_LEVEL_INFO, .sink = on_line, .ctx = &bed});
+    bed.callers = callers_create(&bed.log, 1);
+    bed.ends = ends_create(0);
+    bed.item.key = slice_text("k");
+    bed.asked.op = (struct op){.ns = slice_text("ns"), .keys = &bed.item, .key_count = 1};
+    lease_log_turn(&bed.log, 0);
+    *state = &bed;
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    struct bed *bed = *state;
+    callers_destroy(bed->callers);
+    ends_destroy(bed->ends);
+    log_destroy(bed->log.log);
+    return 0;
+}
+
+static void pass(struct bed *bed, unsigned seconds)
+{
+    for (unsigned i = 0; i < seconds; i++) {
+        bed->now_ns += NS_PER_S;
+        lease_log_turn(&bed->log, bed->now_ns);
+        callers_turn(bed->callers, bed->now_ns);
+    }
+}
+
+/* A call on the key "k" with this outcome. A lease lasts 20 s. */
+static void call(struct bed *bed, const char *owner, uint32_t pid, enum outcome_kind kind,
+                 uint64_t token)
+{
+    struct proto_request request = bed->asked;
+    request.method = kind == OUTCOME_KIND_RELEASED ? PROTO_METHOD_RELEASE : PROTO_METHOD_CLAIM;
+    request.op.kind = proto_method_op(request.method);
+    request.op.owner = slice_text(owner);
+    const struct caller_process process = {.id = pid, .port = "socket", .pid = pid};
+    const struct keyed_outcome outcome = {.outcome = {kind, token, .expiry_ms = 20000}};
+    const struct seen_call seen = {&process, &request, bed->now_ns};
+    callers_begin(bed->callers, &seen);
+    callers_end(bed->callers, &seen,
+                &(struct proto_reply){.outcomes = &outcome, .outcome_count = 1});
+}
+
+static void end(struct bed *bed, const char *key, enum end_reason reason, uint64_t token,
+                uint64_t held_ms)
+{
+    struct changes *changes = changes_create();
+    changes_add(changes, &(struct change){.ns = slice_text("ns"),
+                                          .key = slice_text(key),
+                                          .owner = slice_text("a"),
+                                          .previous_owner = slice_text("b"),
+                                          .ended = {reason, token, held_ms, {0}}});
+    ends_add(bed->ends, changes, &bed->log, bed->now_ns);
+    changes_destroy(changes);
+}
+
+/* Returns the sorted rows about "k". The last two say how far back the node knows. */
+static const struct why_row *describe(struct bed *bed, uint32_t count)
+{
+    answer_init(&bed->answer, &bed->asked, slice_text("n1"), bed->now_ns);
+    ends_report(bed->ends, &bed->answer);
+    callers_report(bed->callers, &bed->answer);
+    answer_finish(&bed->answer, false);
+    assert_int_equal(bed->answer.count, count + 2);
+    return bed->answer.rows;
+}
+
+static void expect_log(const struct bed *bed, unsigned line_count, const char *part)
+{
+    assert_int_equal(bed->line_count, line_count);
+    assert_non_null(strstr(bed->line, part));
+}
+
+UNIT_WITH(test_why__polling_is_one_wait_until_five_idle_seconds, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    for (uint32_t pid = 1; pid <= 4; pid++) {
+        call(bed, "w", pid, OUTCOME_KIND_HELD, 0);
+        pass(bed, 5);
+    }
+    assert_int_equal(describe(bed, 1)->for_ms, 20000);
+    expect_log(bed, 1, "lease_caller cause=waits namespace=ns key=k owner=w port=socket pid=3");
+    pass(bed, 1);
+    describe(bed, 0);
+}
+
+UNIT_WITH(test_why__a_holder_is_logged_once_and_again_when_silent, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    call(bed, "brief", 1, OUTCOME_KIND_GRANTED, 1);
+    call(bed, "brief", 1, OUTCOME_KIND_RELEASED, 0);
+    call(bed, "a", 2, OUTCOME_KIND_HELD, 0);
+    call(bed, "a", 2, OUTCOME_KIND_GRANTED, 2);
+    describe(bed, 0);
+    pass(bed, 9);
+    expect_log(bed, 0, "");
+    pass(bed, 11);
+    expect_log(bed, 1, "cause=holds namespace=ns key=k owner=a port=socket pid=2 for_ms=10000");
+    pass(bed, 60);
+    expect_log(bed, 2, "cause=silent");
+}
+
+UNIT_WITH(test_why__a_name_that_is_used_again_keeps_each_process, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    for (uint32_t run = 1; run <= 2; run++) {
+        call(bed, "a", 100 + run, OUTCOME_KIND_GRANTED, run);
+        end(bed, "k", END_REASON_EXPIRED, run, 1);
+    }
+    const struct why_row *rows = describe(bed, 2);
+    assert_int_equal(rows[0].process.pid, 102);
+    assert_int_equal(rows[1].process.pid, 101);
+}
+
+UNIT_WITH(test_why__brief_locks_displace_no_loss_and_no_waiter, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    end(bed, "k", END_REASON_RELEASED, 1, 1);
+    call(bed, "a", 1, OUTCOME_KIND_GRANTED, 2);
+    end(bed, "k", END_REASON_EXPIRED, 2, 1);
+    call(bed, "w", 2, OUTCOME_KIND_HELD, 0);
+    pass(bed, 1);
+    for (uint32_t i = 3; i < 40000; i++) {
+        call(bed, "brief", i, OUTCOME_KIND_GRANTED, i);
+        call(bed, "brief", i, OUTCOME_KIND_RELEASED, 0);
+        end(bed, "other", END_REASON_RELEASED, i, 1);
+    }
+    pass(bed, 1);
+    const struct why_row *rows = describe(bed, 2);
+    assert_int_equal(rows[0].process.pid, 2);
+    assert_int_equal(rows[1].process.pid, 1);
+    assert_int_equal(rows[2].ago_ms, 2000); /* losses_known */
+    assert_int_equal(rows[3].ago_ms, 1000); /* releases_known */
+    ends_add(bed->ends, NULL, NULL, bed->now_ns);
+    assert_int_equal(describe(bed, 2)[2].ago_ms, 0);
+}
+
+UNIT_WITH(test_why__too_many_waiters_are_noted, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    for (uint32_t i = 1; i < 20000; i++) {
+        char owner[16];
+        (void)snprintf(owner, sizeof owner, "%u", i);
+        call(bed, owner, i, OUTCOME_KIND_HELD, 0);
+    }
+    const struct why_row *rows = describe(bed, LIST_PAGE_MAX + 1);
+    assert_true(rows[0].process.pid > 10000); /* the older ones were forgotten */
+    assert_true(slice_equal(rows[LIST_PAGE_MAX + 2].cause, slice_text("too_many")));
+}
+
+UNIT_WITH(test_why__a_flood_of_one_cause_is_counted_and_hides_no_other, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    for (uint64_t token = 1; token <= 1000; token++) {
+        end(bed, "k", END_REASON_TAKEN, token, 1);
+    }
+    expect_log(bed, 100, "lease_ended cause=taken namespace=ns key=k owner=b taker=a token=100");
+    end(bed, "k", END_REASON_EXPIRED, 1001, 1);
+    expect_log(bed, 101, "cause=expired");
+    pass(bed, 10);
+    expect_log(bed, 102, "lease_ended cause=taken suppressed=900");
+}
+
+UNIT_WITH(test_why__the_mode_decides_which_ends_are_logged, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    end(bed, "k", END_REASON_RELEASED, 1, 9999);
+    end(bed, "k", END_REASON_RELEASED, 2, 10000);
+    expect_log(bed, 1, "token=2");
+    bed->log.mode = LEASE_LOG_MODE_ALL;
+    end(bed, "k", END_REASON_RELEASED, 3, 1);
+    bed->log.mode = LEASE_LOG_MODE_OFF;
+    end(bed, "k", END_REASON_EXPIRED, 4, 1);
+    expect_log(bed, 2, "token=3");
+}
