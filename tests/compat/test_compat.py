@@ -10,6 +10,7 @@ import pytest
 
 import release
 import test_access_life
+import test_describe
 import test_late_requests
 import test_ordered_writes
 import test_why
@@ -280,6 +281,11 @@ def case_mixed(commit, rounds):
 def case_redis():
     return test_upgrade.case_upgrade_redis(
         os.path.join(release.build("15b29ce"), "tenured"), before_format=2)
+
+
+@pytest.mark.timeout(600)
+def case_describe():
+    test_describe.ask_older_node(os.path.join(release.build("81c30afd"), "tenured"))
 
 
 @pytest.mark.timeout(600)

@@ -44,6 +44,18 @@ def test_a_marker_draws_a_token_only_for_a_new_or_larger_permit(client):
     assert client.heartbeat("box", ttl_ms=LONG_MS, if_token=tokens[0]).kind is Kind.STALE
 
 
+def test_why_names_the_holder_and_the_waiter(client):
+    token = client.claim("box", ttl_ms=LONG_MS, owner="you").token
+    client.acquire("box", ttl_ms=LONG_MS, wait_ms=10, stay=True)
+    why = client.describe("box", why=True).why
+    assert [(row["owner"], row["token"]) for row in why.callers] == [("you", token)]
+    assert [row["owner"] for row in why.contenders] == ["me"] and why.notes
+    assert client.queues(why=True).why.contenders == ()
+    assert client.describe("box").why is None
+    with pytest.raises(InvalidError, match="why"):
+        client.describe("box", why="yes")
+
+
 def test_a_ticket_stays_only_if_asked_to(client):
     client.claim("box", ttl_ms=LONG_MS, owner="you")
     assert client.acquire("box", ttl_ms=LONG_MS, wait_ms=10).kind is Kind.HELD
