@@ -20,7 +20,8 @@ static const struct wording {
 } wordings[] = {
     {"callers", NULL, "holds", " {owner}| for {for_ms}|, last renewed {idle_ms} ago", false},
     {"contenders", NULL, "waits",
-     " {owner}| for {for_ms}|, blocked because {blocked_key} is full|, last tried {idle_ms} ago",
+     " {owner}| for {for_ms}|, blocked because the key {blocked_key} is full|, last tried "
+     "{idle_ms} ago",
      false},
     {"ended", "taken", "before", " {owner}:| taken over| by {taker}" HELD, false},
     {"ended", "restored", "before", " {owner}:| ended by a restore" HELD, false},
