@@ -413,7 +413,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
         probe(dispatch);
         autopilot_turn(dispatch->autopilot);
         reconfig_turn(dispatch->reconfig);
-        inquiries_turn(dispatch->inquiries, dispatch->closing);
+        inquiries_turn(dispatch->inquiries);
         bool worked = carry_out(dispatch);
         if (pass > 0 && !worked) {
             dispatch->unfinished = false;

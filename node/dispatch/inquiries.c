@@ -121,6 +121,9 @@ static void add_described(struct answer *answer, const struct proto_reply *reply
                                WHY_LIST_CALLERS, lease->key, lease->owner, .token = lease->token,
                                .for_ms = sub_or_zero_u64(reply->clock_ms, lease->since_ms)});
     }
+    if (reply->description.resume.len > 0) {
+        answer_note(answer, "too_many", (struct why_row){.process.node = answer->node});
+    }
     for (uint32_t i = 0; i < reply->description.share_count; i++) {
         const struct share_view *it = &reply->description.shares[i];
         answer_add(answer,
@@ -357,7 +360,7 @@ void inquiries_on_applied(struct inquiries *inquiries, const struct changes *cha
 
 void inquiries_stalled(struct inquiries *inquiries, uint64_t stall_ns)
 {
-    if (stall_ns >= PAUSE_NS && inquiries->log.log != NULL) {
+    if (stall_ns >= PAUSE_NS && inquiries->ends != NULL && inquiries->log.log != NULL) {
         inquiries->pause_ns = stall_ns;
         inquiries->pause_end_ns = view_now_ns(inquiries->deps.view);
         LOG_EVENT(inquiries->log.log, LOG_LEVEL_WARN, "node_paused",
@@ -365,7 +368,7 @@ void inquiries_stalled(struct inquiries *inquiries, uint64_t stall_ns)
     }
 }
 
-void inquiries_turn(struct inquiries *inquiries, bool is_closing)
+void inquiries_turn(struct inquiries *inquiries)
 {
     struct view *view = inquiries->deps.view;
     uint64_t now_ns = view_now_ns(view);
@@ -378,12 +381,12 @@ void inquiries_turn(struct inquiries *inquiries, bool is_closing)
             fsm != NULL && restored_ago_ms(fsm) < REJOIN_MS ? fsm_token(fsm) : 0;
     }
     lease_log_turn(&inquiries->log, now_ns);
-    callers_turn(inquiries->callers, now_ns);
+    callers_turn(inquiries->callers, inquiries->ends, now_ns);
     for (struct list *it = inquiries->pending.next; it != &inquiries->pending; it = it->next) {
         struct inquiry *inquiry = CONTAINER_OF(it, struct inquiry, link);
-        if (is_closing || inquiry->awaited == 0 || now_ns >= inquiry->until_ns) {
+        if (inquiry->awaited == 0 || now_ns >= inquiry->until_ns) {
             finish_inquiry(inquiries, inquiry);
-            it = &inquiries->pending; /* the callback may have cancelled any other */
+            return; /* one at a time, so that the loop stays prompt */
         }
     }
 }
@@ -392,7 +395,9 @@ uint64_t inquiries_next_timer_ns(const struct inquiries *inquiries)
 {
     uint64_t next_ns = UINT64_MAX;
     for (struct list *it = inquiries->pending.next; it != &inquiries->pending; it = it->next) {
-        next_ns = min_u64(next_ns, CONTAINER_OF(it, struct inquiry, link)->until_ns);
+        const struct inquiry *inquiry = CONTAINER_OF(it, struct inquiry, link);
+        next_ns = min_u64(next_ns, inquiry->awaited > 0 ? inquiry->until_ns
+                                                        : view_now_ns(inquiries->deps.view));
     }
     return next_ns;
 }

@@ -32,10 +32,10 @@ bool inquiries_cancel(struct inquiries *inquiries, const struct request *request
 void inquiries_receive_query(struct inquiries *inquiries, uint64_t peer_id, struct slice message);
 void inquiries_receive_answer(struct inquiries *inquiries, uint64_t peer_id, struct slice message);
 
-/* Call from the dispatcher's functions of the same names. A closing node waits for no member. */
+/* Call from the dispatcher's functions of the same names. */
 void inquiries_on_applied(struct inquiries *inquiries, const struct changes *changes);
 void inquiries_stalled(struct inquiries *inquiries, uint64_t stall_ns);
-void inquiries_turn(struct inquiries *inquiries, bool is_closing);
+void inquiries_turn(struct inquiries *inquiries);
 uint64_t inquiries_next_timer_ns(const struct inquiries *inquiries);
 
 #endif

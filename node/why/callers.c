@@ -8,13 +8,14 @@
 #include "fsm/base/list.h"
 #include "fsm/codec/changes.h"
 
-#define BUCKETS     16384u
-#define POLL_GAP_NS (5 * NS_PER_S) /* a waiter that makes no call for so long has given up */
+#define BUCKETS       16384u
+#define ACTION_LAG_MS 2000u /* how far apart nodes may date a release or purge and its effect */
+#define POLL_GAP_NS   (5 * NS_PER_S) /* a waiter that makes no call for so long has given up */
 
 /* Each kind has its own share of the memory, so that brief locks displace no holder or waiter. An
  * action is a purge, or a release by a process that is not known as the holder. */
-enum kind { KIND_WAIT, KIND_HOLDER, KIND_RELEASED, KIND_ACTION, KIND_COUNT };
-static const size_t shares[KIND_COUNT] = {3584 * KIB, 3 * MIB, MIB, 256 * KIB};
+enum kind { KIND_WAIT, KIND_HOLDER, KIND_RELEASED, KIND_SILENT, KIND_ACTION, KIND_COUNT };
+static const size_t shares[KIND_COUNT] = {3 * MIB, 3 * MIB, 768 * KIB, MIB, 256 * KIB};
 
 struct record {
     struct record *next; /* in its bucket */
@@ -23,6 +24,7 @@ struct record {
     size_t len;
     enum kind kind;
     bool is_logged;
+    bool renews_all; /* a holder whose tokens this node may not have seen */
     bool is_hidden;  /* a wait for which another record stands */
     bool has_ticket; /* a wait that the lease table lists */
     uint32_t count;  /* a holder's leases, or a waiter's calls under way */
@@ -49,7 +51,8 @@ struct callers {
 
 static uint64_t hash_of(const struct callers *callers, uint64_t hash, struct slice name)
 {
-    return hash64_keyed(&(struct hash_key){{callers->seed, hash}}, name.base, name.len);
+    return hash64_keyed(&(struct hash_key){{callers->seed, hash}},
+                        name.len > 0 ? name.base : (const void *)"", name.len);
 }
 
 /* Returns the place of the pointer to the record with this hash, which is NULL if there is none. */
@@ -73,22 +76,20 @@ static void drop_record(struct callers *callers, struct record *record)
 }
 
 /* Makes the record the newest of `kind`, and forgets the oldest ones that no longer fit. */
-static void touch_record(struct callers *callers, struct record *record, enum kind kind,
-                         const struct seen_call *call)
+static void file_record(struct callers *callers, struct record *record, enum kind kind,
+                        uint64_t now_ns)
 {
     list_remove(&record->link);
     callers->lens[record->kind] -= record->len;
     while (callers->lens[kind] + record->len > shares[kind]) {
         drop_record(callers, CONTAINER_OF(list_pop(&callers->lists[kind]), struct record, link));
         if (kind == KIND_WAIT) {
-            callers->crowded_until_ns = call->now_ns + ms_to_ns(DEADLINE_MS_MAX);
+            callers->crowded_until_ns = now_ns + ms_to_ns(DEADLINE_MS_MAX);
         }
     }
     list_append(&callers->lists[kind], &record->link);
     callers->lens[kind] += record->len;
     record->kind = kind;
-    record->last_ns = call->now_ns;
-    record->process = *call->process;
 }
 
 /* Creates the record with this hash, or gives it the names of this call and keeps its numbers. */
@@ -119,7 +120,9 @@ static struct record *put_record(struct callers *callers, uint64_t hash, enum ki
     *find_record(callers, hash) = record;
     list_init(&record->link);
     callers->lens[record->kind] += len;
-    touch_record(callers, record, kind, call);
+    record->last_ns = call->now_ns;
+    record->process = *call->process;
+    file_record(callers, record, kind, call->now_ns);
     return record;
 }
 
@@ -244,15 +247,25 @@ static void end_attempt(struct callers *callers, const struct seen_call *call,
 
 /* --- holders */
 
+/* Logs a holder once, when a call proves that it has held for long. */
+static void see_holder(struct callers *callers, struct record *record, uint64_t now_ns)
+{
+    record->last_ns = now_ns;
+    if (!record->is_logged && now_ns - record->since_ns >= ms_to_ns(LEASE_LOG_LONG_MS)) {
+        log_record(callers, record, LEASE_LOG_CAUSE_HOLDS, now_ns);
+    }
+    file_record(callers, record, record->count > 0 ? KIND_HOLDER : KIND_RELEASED, now_ns);
+}
+
 static void end_write(struct callers *callers, const struct seen_call *call,
                       const struct proto_reply *reply)
 {
     const struct op *op = &call->request->op;
-    bool is_all = reply->count > 0;
+    enum op_kind bulk_kind = reply->count > 0 ? op->kind : 0;
     uint32_t granted = 0;
-    uint32_t released = is_all && op->kind == OP_KIND_RELEASE_ALL ? UINT32_MAX : 0;
-    uint64_t token_min = is_all && op->kind == OP_KIND_RENEW_ALL ? 0 : UINT64_MAX;
-    uint64_t token_max = UINT64_MAX - token_min;
+    uint32_t released = bulk_kind == OP_KIND_RELEASE_ALL ? UINT32_MAX : 0;
+    uint64_t token_min = UINT64_MAX;
+    uint64_t token_max = 0;
     uint64_t left_ms = op->ttl_ms;
     for (uint32_t i = 0; i < reply->outcome_count; i++) {
         const struct outcome *outcome = &reply->outcomes[i].outcome;
@@ -261,30 +274,40 @@ static void end_write(struct callers *callers, const struct seen_call *call,
             granted += outcome->kind == OUTCOME_KIND_GRANTED && !outcome->held_before ? 1 : 0;
             token_min = min_u64(token_min, outcome->token);
             token_max = max_u64(token_max, outcome->token);
-            left_ms = sub_or_zero_u64(outcome->expiry_ms, reply->clock_ms);
+            left_ms = min_u64(sub_or_zero_u64(outcome->expiry_ms, reply->clock_ms), TTL_MS_MAX);
         }
     }
+    struct slice key = op->key_count == 1 ? op->keys[0].key : slice_text("");
     uint64_t hash = hash_of(callers, hash_of(callers, call->process->id, op->ns), op->owner);
+    hash = op->redis ? hash_of(callers, hash, key) : hash; /* many locks have the value "1" */
     struct record *record = *find_record(callers, hash);
-    if (token_max != 0) {
-        if (record == NULL || record->count == 0) {
+    if (token_max != 0 || bulk_kind == OP_KIND_RENEW_ALL) {
+        if (record == NULL || record->count == 0 || (op->redis && granted > 0)) {
             record = put_record(callers, hash, KIND_HOLDER, call, slice_text(""));
             record->since_ns = record->until_ns = call->now_ns;
+            record->token_min = op->redis ? token_min : record->token_min;
             record->is_logged = false;
-        } else if (op->key_count != 1 || !slice_equal(record->key, op->keys[0].key)) {
+        } else if (!slice_equal(record->key, key)) {
             record->key.len = 0;
         }
         record->count = record->key.len > 0 ? 1 : (uint32_t)max_u64(record->count + granted, 1);
+        record->renews_all = record->renews_all || bulk_kind == OP_KIND_RENEW_ALL;
         record->token_min = min_u64(record->token_min, token_min);
         record->token_max = max_u64(record->token_max, token_max);
-        record->until_ns = max_u64(record->key.len > 0 ? 0 : record->until_ns,
-                                   call->now_ns + ms_to_ns(min_u64(left_ms, TTL_MS_MAX)));
-        touch_record(callers, record, KIND_HOLDER, call);
-    } else if (released > 0 && record != NULL) {
+        record->until_ns =
+            max_u64(record->key.len > 0 ? 0 : record->until_ns, call->now_ns + ms_to_ns(left_ms));
+        see_holder(callers, record, call->now_ns);
+        return;
+    }
+    /* Redis's DEL needs no value, so only the connection tells the holder from an operator. */
+    bool is_del = op->redis && op->kind == OP_KIND_RELEASE && op->keys[0].has_if_token;
+    if (released > 0 && record != NULL &&
+        (!is_del || strcmp(record->process.address, call->process->address) == 0)) {
         record->count = (uint32_t)sub_or_zero_u64(record->count, released);
-        touch_record(callers, record, record->count > 0 ? KIND_HOLDER : KIND_RELEASED, call);
-    } else if (released > 0 || (is_all && op->kind == OP_KIND_PURGE)) {
-        record = put_record(callers, ~hash, KIND_ACTION, call, slice_text(""));
+        see_holder(callers, record, call->now_ns);
+    } else if (released > 0 || bulk_kind == OP_KIND_PURGE) {
+        record =
+            put_record(callers, hash_of(callers, ~hash, key), KIND_ACTION, call, slice_text(""));
         if (released > 0) {
             log_record(callers, record, LEASE_LOG_CAUSE_RELEASED, call->now_ns);
         }
@@ -310,29 +333,35 @@ void callers_end(struct callers *callers, const struct seen_call *call,
 
 /* --- the log and the answer */
 
-void callers_turn(struct callers *callers, uint64_t now_ns)
+void callers_turn(struct callers *callers, const struct ends *ends, uint64_t now_ns)
 {
     if (now_ns < callers->sweep_ns) {
         return;
     }
     callers->sweep_ns = now_ns + NS_PER_S;
-    for (enum kind kind = KIND_WAIT; kind <= KIND_HOLDER; kind++) {
-        struct list *link;
-        struct list *after;
-        LIST_FOR_EACH(link, after, &callers->lists[kind])
-        {
-            struct record *record = CONTAINER_OF(link, struct record, link);
-            uint64_t for_ns = (record->count > 0 ? now_ns : record->last_ns) - record->since_ns;
-            if (kind == KIND_WAIT && record->count == 0 && now_ns > record->last_ns + POLL_GAP_NS) {
-                drop_record(callers, record);
-            } else if (kind == KIND_HOLDER && record->count > 0 && now_ns > record->until_ns) {
-                record->count = 0;
-                log_record(callers, record, LEASE_LOG_CAUSE_SILENT, now_ns);
-            } else if (!record->is_logged && for_ns >= ms_to_ns(LEASE_LOG_LONG_MS)) {
-                log_record(callers, record,
-                           kind == KIND_WAIT ? LEASE_LOG_CAUSE_WAITS : LEASE_LOG_CAUSE_HOLDS,
-                           now_ns);
-            }
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &callers->lists[KIND_WAIT])
+    {
+        struct record *wait = CONTAINER_OF(link, struct record, link);
+        uint64_t last_ns = wait->count > 0 ? now_ns : wait->last_ns;
+        if (now_ns > last_ns + POLL_GAP_NS) {
+            drop_record(callers, wait);
+        } else if (!wait->is_logged && last_ns - wait->since_ns >= ms_to_ns(LEASE_LOG_LONG_MS)) {
+            log_record(callers, wait, LEASE_LOG_CAUSE_WAITS, now_ns);
+        }
+    }
+    LIST_FOR_EACH(link, after, &callers->lists[KIND_HOLDER])
+    {
+        struct record *holder = CONTAINER_OF(link, struct record, link);
+        /* The release may have come from another process, or through another node. */
+        bool is_released = holder->key.len > 0 && ends_saw_release(ends, holder->token_max);
+        if (is_released || now_ns > holder->until_ns) {
+            holder->count = 0;
+            file_record(callers, holder, is_released ? KIND_RELEASED : KIND_SILENT, now_ns);
+        }
+        if (holder->kind == KIND_SILENT) {
+            log_record(callers, holder, LEASE_LOG_CAUSE_SILENT, now_ns);
         }
     }
 }
@@ -357,17 +386,21 @@ static void report_wait(const struct record *wait, struct answer *answer)
 static void report_holder(const struct record *record, struct answer *answer, uint32_t count)
 {
     const char *action = record->owner.len > 0 ? "released" : "purged";
+    struct why_row own = row_of(record, answer->node, answer->now_ns);
+    own.ago_ms = own.process.idle_ms;
     for (struct why_row *row = answer->rows; row < answer->rows + count; row++) {
-        if (row->token >= max_u64(record->token_min, 1) && row->token <= record->token_max &&
-            slice_equal(row->owner, record->owner)) {
-            answer_name(row, row_of(record, answer->node, answer->now_ns).process);
-        } else if (record->kind == KIND_ACTION && row->list == WHY_LIST_ENDED &&
-                   slice_equal(row->cause, slice_text(action)) &&
-                   (record->owner.len == 0 || slice_equal(row->owner, record->owner)) &&
-                   (record->key.len == 0 || slice_equal(row->key, record->key))) {
-            struct why_row note = row_of(record, answer->node, answer->now_ns);
-            note.ago_ms = note.process.idle_ms;
-            answer_note(answer, action, note);
+        if (row->token == 0 || (record->owner.len > 0 && !slice_equal(row->owner, record->owner))) {
+            continue;
+        }
+        if ((row->token >= record->token_min && row->token <= record->token_max) ||
+            (record->renews_all && row->ago_ms <= own.for_ms &&
+             own.ago_ms <= row->ago_ms + row->for_ms)) {
+            answer_name(row, own.process);
+        } else if (record->kind == KIND_ACTION && slice_equal(row->cause, slice_text(action)) &&
+                   (record->key.len == 0 || slice_equal(row->key, record->key)) &&
+                   max_u64(row->ago_ms, own.ago_ms) - min_u64(row->ago_ms, own.ago_ms) <
+                       ACTION_LAG_MS) {
+            answer_note(answer, action, own);
         }
     }
 }
@@ -376,9 +409,11 @@ void callers_report(struct callers *callers, struct answer *answer)
 {
     struct slice ns = answer->asked->op.ns;
     uint32_t count = answer->count;
+    bool has_owner[BUCKETS] = {false}; /* by hash; spares most records the search of the rows */
     for (struct why_row *row = answer->rows; row < answer->rows + count; row++) {
         const struct record *wait =
             *find_record(callers, hash_of_wait(callers, ns, row->key, row->owner));
+        has_owner[hash_of(callers, 0, row->owner) % BUCKETS] = true;
         if (row->list == WHY_LIST_CONTENDERS && wait != NULL && wait->has_ticket) {
             answer_name(row, row_of(wait, answer->node, answer->now_ns).process);
         }
@@ -388,7 +423,9 @@ void callers_report(struct callers *callers, struct answer *answer)
             const struct record *record = CONTAINER_OF_CONST(link, struct record, link);
             if (slice_equal(record->ns, ns) && record->kind == KIND_WAIT) {
                 report_wait(record, answer);
-            } else if (slice_equal(record->ns, ns)) {
+            } else if (slice_equal(record->ns, ns) &&
+                       (record->owner.len == 0 ||
+                        has_owner[hash_of(callers, 0, record->owner) % BUCKETS])) {
                 report_holder(record, answer, count);
             }
         }

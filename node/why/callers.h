@@ -6,9 +6,8 @@
 #ifndef NODE_WHY_CALLERS_H_
 #define NODE_WHY_CALLERS_H_
 
-#include "node/why/answer.h"
 #include "node/why/caller_process.h"
-#include "node/why/lease_log.h"
+#include "node/why/ends.h"
 
 struct callers;
 
@@ -27,8 +26,8 @@ void callers_begin(struct callers *callers, const struct seen_call *call);
 void callers_end(struct callers *callers, const struct seen_call *call,
                  const struct proto_reply *reply);
 
-/* Once a second, logs who has held or waited for long or has fallen silent. */
-void callers_turn(struct callers *callers, uint64_t now_ns);
+/* Once a second, logs who has waited for long or has fallen silent. `ends` may be NULL. */
+void callers_turn(struct callers *callers, const struct ends *ends, uint64_t now_ns);
 
 /* Names the processes of the answer's leases and tickets, and adds the waiters without a ticket. */
 void callers_report(struct callers *callers, struct answer *answer);

@@ -6,7 +6,8 @@
 
 #include "fsm/base/alloc.h"
 
-#define SHOWN_MAX 5u /* ends of one key from each ring */
+#define RELEASED_SLOTS 16384u
+#define SHOWN_MAX      5u /* ends of one key from each ring */
 
 enum name { NAME_NS, NAME_KEY, NAME_OWNER, NAME_TAKER, NAME_COUNT };
 
@@ -23,6 +24,7 @@ struct ends {
         uint64_t turned_ns;   /* when the newer half was begun */
         uint64_t known_ns;    /* no end since this time is missing */
     } losses, releases;
+    uint64_t released_tokens[RELEASED_SLOTS]; /* the last one with each remainder */
 };
 
 struct ends *ends_create(uint64_t now_ns)
@@ -92,6 +94,9 @@ void ends_add(struct ends *ends, const struct changes *changes, struct lease_log
                                                 is_taken ? change.previous_owner : change.owner,
                                                 is_taken ? change.owner : slice_text("")};
         struct record record = {.lease = change.ended, .at_ns = now_ns};
+        if (!is_loss) {
+            ends->released_tokens[change.ended.token % RELEASED_SLOTS] = change.ended.token;
+        }
         ring_add(is_loss ? &ends->losses : &ends->releases, &record, names);
         if (log != NULL &&
             (is_loss || change.ended.held_ms >= LEASE_LOG_LONG_MS ||
@@ -100,6 +105,11 @@ void ends_add(struct ends *ends, const struct changes *changes, struct lease_log
             lease_log_write(log, reason, change.ns, row_of(&record, names, now_ns));
         }
     }
+}
+
+bool ends_saw_release(const struct ends *ends, uint64_t token)
+{
+    return ends != NULL && ends->released_tokens[token % RELEASED_SLOTS] == token;
 }
 
 static void ring_report(const struct ring *ring, const char *note, struct answer *answer)

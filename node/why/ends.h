@@ -18,6 +18,9 @@ void ends_destroy(struct ends *ends);
 void ends_add(struct ends *ends, const struct changes *changes, struct lease_log *log,
               uint64_t now_ns);
 
+/* Returns true if the lease with this token was released a moment ago. False if `ends` is NULL. */
+bool ends_saw_release(const struct ends *ends, uint64_t token);
+
 /* Adds the last ends of the asked key and of permits on it, and how far back this node knows. */
 void ends_report(const struct ends *ends, struct answer *answer);
 

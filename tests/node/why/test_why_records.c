@@ -54,7 +54,7 @@ static void pass(struct bed *bed, unsigned seconds)
     for (unsigned i = 0; i < seconds; i++) {
         bed->now_ns += NS_PER_S;
         lease_log_turn(&bed->log, bed->now_ns);
-        callers_turn(bed->callers, bed->now_ns);
+        callers_turn(bed->callers, bed->ends, bed->now_ns);
     }
 }
 
@@ -126,11 +126,43 @@ UNIT_WITH(test_why__a_holder_is_logged_once_and_again_when_silent, set_up, tear_
     call(bed, "a", 2, OUTCOME_KIND_GRANTED, 2);
     describe(bed, 0);
     pass(bed, 9);
+    call(bed, "a", 2, OUTCOME_KIND_RENEWED, 2);
+    pass(bed, 1);
     expect_log(bed, 0, "");
-    pass(bed, 11);
+    call(bed, "a", 2, OUTCOME_KIND_RENEWED, 2);
+    pass(bed, 20);
     expect_log(bed, 1, "cause=holds namespace=ns key=k owner=a port=socket pid=2 for_ms=10000");
     pass(bed, 60);
     expect_log(bed, 2, "cause=silent");
+}
+
+UNIT_WITH(test_why__a_holder_that_released_elsewhere_is_not_silent, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    call(bed, "a", 1, OUTCOME_KIND_GRANTED, 1);
+    end(bed, "k", END_REASON_RELEASED, 1, 1);
+    pass(bed, 60);
+    expect_log(bed, 0, "");
+    call(bed, "a", 2, OUTCOME_KIND_RELEASED, 0); /* of a later lease, so no note is about it */
+    describe(bed, 1);
+}
+
+UNIT_WITH(test_why__renew_all_answers_only_for_leases_of_its_time, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    end(bed, "k", END_REASON_EXPIRED, 1, 5000);
+    pass(bed, 1);
+    const struct proto_request request = {
+        .method = PROTO_METHOD_RENEW_ALL,
+        .op = {.kind = OP_KIND_RENEW_ALL, .ns = slice_text("ns"), .owner = slice_text("a")}};
+    const struct caller_process process = {.port = "socket", .pid = 7};
+    callers_end(bed->callers, &(struct seen_call){&process, &request, bed->now_ns},
+                &(struct proto_reply){.count = 1});
+    pass(bed, 1);
+    end(bed, "k", END_REASON_EXPIRED, 2, 1500);
+    const struct why_row *rows = describe(bed, 2);
+    assert_int_equal(rows[0].process.pid, 7);
+    assert_int_equal(rows[1].process.pid, 0);
 }
 
 UNIT_WITH(test_why__a_name_that_is_used_again_keeps_each_process, set_up, tear_down)
