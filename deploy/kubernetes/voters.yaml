@@ -34,7 +34,7 @@ metadata:
   labels: {app.kubernetes.io/name: tenure}
 spec:
   serviceName: tenure
-  replicas: 3 # as many as --bootstrap-expect and --join say
+  replicas: 3 # as many as --bootstrap-expect and --join say, and one more than minAvailable
   podManagementPolicy: Parallel # the first cannot become ready alone
   # A rolling update deletes a pod even while another one is down, so the preStop hook guards the
   # quorum. Without the partition, a pod that is deleted for repair could return unchanged.
@@ -145,7 +145,7 @@ spec:
                     # Neither a rolling update nor a drain deletes a pod while one with a higher number is waiting.
                     is_shutdown() {
                         running=$(tenure cluster members | awk '/ voter / && !/ down / {print $2}' | sort)
-                        [[ $SECONDS -lt 60 && ${running%%$'\n'*} == "$POD_NAME" ]] || return
+                        [[ $SECONDS -lt 60 && $(head -n 1 <<<"$running") == "$POD_NAME" ]] || return
                         for pod in $running; do
                             tenure owner "waiting/$pod" | grep "owner=$pod" || return
                         done

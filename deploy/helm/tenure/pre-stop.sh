@@ -14,7 +14,7 @@ has_turn() {
 # Neither a rolling update nor a drain deletes a pod while one with a higher number is waiting.
 is_shutdown() {
     running=$(tenure cluster members | awk '/ voter / && !/ down / {print $2}' | sort)
-    [[ $SECONDS -lt 60 && ${running%%$'\n'*} == "$POD_NAME" ]] || return
+    [[ $SECONDS -lt 60 && $(head -n 1 <<<"$running") == "$POD_NAME" ]] || return
     for pod in $running; do
         tenure owner "waiting/$pod" | grep "owner=$pod" || return
     done

@@ -39,7 +39,7 @@ metadata:
   labels: {app.kubernetes.io/name: {{ $name }}}
 spec:
   serviceName: {{ $name }}
-  replicas: {{ $voters }} # as many as --bootstrap-expect and --join say
+  replicas: {{ $voters }}
   podManagementPolicy: Parallel # the first cannot become ready alone
   # A rolling update deletes a pod even while another one is down, so the preStop hook guards the
   # quorum. Without the partition, a pod that is deleted for repair could return unchanged.
