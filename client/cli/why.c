@@ -18,7 +18,7 @@ static const struct wording {
     const char *list, *cause, *label, *pattern;
     bool is_gap; /* the row says that waiters may be missing */
 } wordings[] = {
-    {"callers", NULL, "holds", " {owner}| for {for_ms}|, last renewed {idle_ms} ago", false},
+    {"callers", NULL, "holds", " {owner}| for {for_ms}|, last active {idle_ms} ago", false},
     {"contenders", NULL, "waits",
      " {owner}| for {for_ms}|, blocked because the key {blocked_key} is full|, last tried "
      "{idle_ms} ago",
@@ -41,7 +41,7 @@ static const struct wording {
      "without a trace",
      false},
     {"notes", "purged", "note", " the namespace was purged| {ago_ms} ago", false},
-    {"notes", "released", "note", " another process released it| for {owner}| {ago_ms} ago", false},
+    {"notes", "released", "note", " released| in the name of {owner}| {ago_ms} ago", false},
     {"notes", NULL, "note", " {cause}| {owner}| at {node}| for {for_ms}| {ago_ms} ago", false},
 };
 

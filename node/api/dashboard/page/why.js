@@ -5,7 +5,7 @@ import { $, ask, duration, html, route, setChildren, visible } from "./common.js
 const PROCESS = "{program}, |pid {pid} |on {host} |({address}) |as {principal} |via {port} |" +
   "at {node}";
 const LISTS = [
-  ["callers", "Holder", "{owner} |for {for_ms}|, last renewed {idle_ms} ago"],
+  ["callers", "Holder", "{owner} |for {for_ms}|, last active {idle_ms} ago"],
   ["contenders", "Waiting",
     "{owner} |for {for_ms}|, blocked at {blocked_key}|, last tried {idle_ms} ago"],
   ["ended", "Before", "{owner}: |{cause}| by {taker}| {ago_ms} ago|, held for {for_ms}"],
@@ -20,7 +20,7 @@ const NOTES = new Map(Object.entries({
   paused: "{node} itself was paused| for {for_ms}|, {ago_ms} ago",
   restored: "The cluster was restored or recovered| at least {ago_ms} ago",
   purged: "The namespace was purged| {ago_ms} ago",
-  released: "Another process released it| for {owner}| {ago_ms} ago",
+  released: "Released| in the name of {owner}| {ago_ms} ago",
 }));
 
 let run = 0; // an answer is dropped when another lease has been opened
