@@ -348,7 +348,7 @@ TENURE_CALL(heartbeat);   /* extends the caller's teardown marker */
 TENURE_CALL(release);     /* ends the caller's leases or teardown markers */
 TENURE_CALL(renew_all);   /* extends all of an owner's leases, but not its teardown markers */
 TENURE_CALL(release_all); /* ends all of an owner's leases, but not its teardown markers */
-TENURE_CALL(owner);       /* reads the lease of each key */
+TENURE_CALL(owner);       /* reads the lease of each key; `owner` names a waiter that polls one */
 TENURE_CALL(list);        /* reads one page of leases, in byte order of their keys */
 TENURE_CALL(count);       /* counts the leases that match the filters */
 TENURE_CALL(status);      /* reads the node's status as named fields */
@@ -638,6 +638,11 @@ struct tenure_event {
      * the cluster has reported for the key, or 0 if none. It may belong to another owner, or to
      * another process that uses the same owner name. */
     uint64_t present_token;
+    /* Since 0.5.0. Why the lease is LOST, as a static string, or NULL if the keeper does not know:
+     * "taken", "expired", "purged", "released", "settled" or "restored"; "unreachable" if no node
+     * renewed it in time; "paused" if this process did not run. */
+    const char *cause;
+    const char *taker; /* after "taken", by which owner; valid during the callback, or NULL */
 };
 
 /* Options for tenure_keeper_create(). One of the keeper's threads calls `on_event` for one event at

@@ -200,7 +200,8 @@ TENURE_CALL(members);
 /* Reads the processes that hold and wait for one key, and how its last leases ended; without a key,
  * the waiters under `prefix` that have no ticket. The role `read` is enough. Each row has `row_len`
  * fields: `list`, which is "callers", "contenders", "ended" or "notes", and the members that
- * docs/protocol.md gives for `why`, 0 or "" if unknown. A node before 0.5.0 returns no rows. */
+ * docs/protocol.md gives for `why`, 0 or "" if unknown. A node before 0.5.0 returns no rows.
+ * With the key's `if_token`, it asks one node only how the lease with that token ended. */
 TENURE_CALL(why);
 
 /* Ends every lease in a namespace, including teardown markers. */

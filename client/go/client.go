@@ -42,6 +42,7 @@ type Client struct {
 	trouble      atomic.Pointer[Error] // why calls get no answer at present, if that is known
 	warnedIn     atomic.Int64          // the period of the last warning about waits
 	hasConnected atomic.Bool
+	causeCalls   atomic.Int32 // how often Grant.Cause has asked in the last second
 
 	life     sync.Mutex      // orders the end of open and running with additions to their groups
 	open     context.Context // ends when Close begins

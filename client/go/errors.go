@@ -75,6 +75,8 @@ type Refusal struct {
 	Outcome string // such as OutcomeHeld
 	Holder  *Lease // the lease that is in the way, without Meta; or nil
 	isLoss  bool
+	cause   string // from Grant.Cause
+	origin  error  // the Refusal of which this is a copy with the cause, or nil
 }
 
 func (r *Refusal) Error() string {
@@ -82,7 +84,12 @@ func (r *Refusal) Error() string {
 	if r.Holder != nil {
 		text += fmt.Sprintf("; its holder is %s, with token %d", r.Holder.Owner, r.Holder.Token)
 	}
+	if r.cause != "" {
+		text += " (cause: " + r.cause + ")"
+	}
 	return text
 }
+
+func (r *Refusal) Unwrap() error { return r.origin }
 
 func (r *Refusal) Is(target error) bool { return target == ErrRefused || r.isLoss && target == ErrLost }

@@ -14,6 +14,8 @@ import (
 // next continues the ticket. The node never renews it during so short a wait, so withdraw ends it.
 const ticketMin, ticketMax = 2 * time.Second, 10 * time.Second
 
+const causeTimeout, causeCallsMax = 500 * time.Millisecond, 20
+
 // A Lease is a key's lease as anyone can read it.
 type Lease struct {
 	Owner    string
@@ -224,6 +226,23 @@ func (g *Grant) Left() time.Duration {
 		return 0
 	}
 	return max(time.Duration(g.deadline.Load())-now(), 0)
+}
+
+// Cause asks a node how the lease has ended: "taken by OWNER", "expired", "purged", "released",
+// "settled" or "restored". It returns "" if it cannot tell within 500 ms, or if the client has asked
+// 20 times in the last second, as after the loss of many leases. Stop the work before calling it.
+func (g *Grant) Cause(ctx context.Context) string {
+	c := g.client
+	time.AfterFunc(time.Second, func() { c.causeCalls.Add(-1) })
+	ctx, cancel := context.WithTimeout(ctx, causeTimeout)
+	defer cancel()
+	k := call{request: request{method: "describe", ns: c.namespace, key: g.key, whyToken: g.token}}
+	if c.causeCalls.Add(1) > causeCallsMax || c.do(ctx, &k) != nil {
+		return ""
+	} else if k.last.taker != "" {
+		return k.last.cause + " by " + k.last.taker
+	}
+	return k.last.cause
 }
 
 // Renew starts the TTL again. If the lease has ended or was taken, the error matches [ErrLost].

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,6 +19,7 @@ type Lock struct {
 	cancel    context.CancelCauseFunc
 	unlock    sync.Once
 	unlockErr error
+	tickDue   atomic.Int64 // on the clock of now; tick is much later only after a pause
 
 	mu         sync.Mutex
 	timer      *time.Timer // calls tick, which no request can block
@@ -84,6 +86,7 @@ func (g *Grant) Keep() *Lock {
 	g.mu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.tickDue.Store(int64(now() + g.ttl/3))
 	l.timer = time.AfterFunc(min(g.Left()-g.ttl*2/3, clockCheckMax), l.tick)
 	return l
 }
@@ -108,6 +111,7 @@ func (l *Lock) tick() {
 	} else if !l.isRenewing {
 		l.isRenewing = l.grant.client.spawn(l.renew)
 	}
+	l.tickDue.Store(int64(now() + next))
 	l.timer.Reset(min(next, clockCheckMax))
 }
 
@@ -134,9 +138,11 @@ func (l *Lock) Context() context.Context { return heldContext{l.ctx, l.cancel, l
 // [ErrClosed], or [context.Canceled] after Unlock. It reads the clock and asks no node.
 func (l *Lock) Err() error {
 	if g := l.grant; l.ctx.Err() == nil && g.Left() == 0 {
-		cause := "no renewal has succeeded"
-		if trouble := g.client.trouble.Load(); trouble != nil {
-			cause = trouble.Message
+		cause := "no renewal has succeeded: no node was reached that could renew it"
+		if now()-time.Duration(l.tickDue.Load()) > g.ttl/4 {
+			cause = "this process was paused for too long"
+		} else if trouble := g.client.trouble.Load(); trouble != nil {
+			cause += ": " + trouble.Message
 		}
 		l.cancel(g.lost("is no longer held: " + cause))
 	}
@@ -158,6 +164,9 @@ func (l *Lock) Unlock() error {
 			l.unlockErr = g.Release(context.Background())
 		} else if g.end(l.unlockErr) { // A renewal may have come through unseen.
 			g.releaseLater()
+		}
+		if r, ok := l.unlockErr.(*Refusal); ok { // Others may be reading r.
+			l.unlockErr = &Refusal{r.Key, r.Outcome, r.Holder, r.isLoss, g.Cause(context.Background()), r}
 		}
 		if e, ok := l.unlockErr.(*Error); ok && (e.Kind == ErrUnavailable || e.Kind == ErrInternal) {
 			l.unlockErr = &Error{ErrUnknown, e.Status, e.Message, e.Err} // "Not done" could be taken to mean the work.

@@ -26,6 +26,7 @@ type request struct {
 	method, ns, owner, key, prefix, accessToken string
 
 	ifToken  uint64
+	whyToken uint64
 	ttl      time.Duration
 	wait     time.Duration // implies stay
 	grace    time.Duration // implies adopt
@@ -42,6 +43,7 @@ type request struct {
 type reply struct {
 	outcome, clusterID       string
 	clockMs, waitedMs, token uint64
+	cause, taker             string // of a lease that has ended
 	hasLeader                bool
 	keys                     []string // those that have changed, or the one without room
 	lease                    *Lease   // the one that was read, or the holder in an outcome
@@ -105,6 +107,7 @@ func (e *encoder) request(id uint32, r *request) {
 	put(e, "prefix", r.prefix)
 	put(e, "!token", r.accessToken)
 	put(e, "if_token", r.ifToken)
+	put(e, "why_token", r.whyToken)
 	put(e, "ttl_ms", r.ttl)
 	put(e, "wait_ms", r.wait)
 	put(e, "stay", r.wait != 0)
@@ -259,6 +262,10 @@ func (d *decoder) fields(r *reply) {
 			r.outcome = d.text()
 		case "key":
 			r.keys = append(r.keys, d.text())
+		case "cause":
+			r.cause = d.text()
+		case "taker":
+			r.taker = d.text()
 		case "has_leader":
 			r.hasLeader = decode(d, d.unpack.DecodeBool)
 		case "cluster_id":
@@ -269,7 +276,7 @@ func (d *decoder) fields(r *reply) {
 			d.fields(r)
 		case "leases":
 			d.each(d.unpack.DecodeArrayLen, func() { r.lease = d.lease() })
-		case "outcomes", "changes":
+		case "outcomes", "changes", "ended":
 			d.each(d.unpack.DecodeArrayLen, func() { d.fields(r) })
 		default:
 			d.skip()

@@ -45,6 +45,10 @@ static void notify(struct tenure_keeper *keeper, const struct lease_set_event *n
     struct buf id; /* a copy, since the entry may be freed during the callback */
     buf_init(&id, news->entry->id.len);
     buf_append(&id, news->entry->id.base, news->entry->id.len);
+    const struct lease_set_entry *entry = news->entry;
+    bool has_ended = news->state == HELD_LEASE_STATE_LOST && entry->deadline_cause == NULL &&
+                     entry->ended_token == news->token;
+    char *taker = has_ended && entry->taker != NULL ? strdup(entry->taker) : NULL;
     const struct tenure_event event = {
         .kind = news->state == HELD_LEASE_STATE_SAFE       ? TENURE_EVENT_SAFE
                 : news->state == HELD_LEASE_STATE_JEOPARDY ? TENURE_EVENT_JEOPARDY
@@ -55,9 +59,12 @@ static void notify(struct tenure_keeper *keeper, const struct lease_set_event *n
                     .token = news->token,
                     .epoch = news->epoch},
         .present_token = news->present_token,
+        .cause = has_ended ? entry->end_cause : entry->deadline_cause,
+        .taker = taker,
     };
     keeper_unlock(keeper);
     keeper->options.on_event(keeper->options.ctx, &event);
+    free(taker);
     buf_deinit(&id);
     keeper_lock_first(keeper);
 }

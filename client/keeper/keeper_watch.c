@@ -6,6 +6,7 @@
  * the lease is still ours, as when another process acquires it under our owner name, the lease is
  * renewed at once and that reply decides. So a node that serves no watch only delays the
  * detection. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "client/keeper/keeper.h"
@@ -35,6 +36,27 @@ static bool is_loss(const struct tenure_change *change, const char *owner)
     return true;
 }
 
+/* Records the first change that ends a held lease. A later grant to this process's own acquire is
+ * no takeover, and neither is a grant of a key that had become free. */
+static void note_cause(struct lease_set *lease_set, const struct tenure_change *change)
+{
+    struct lease_set_entry *entry =
+        lease_set_find(lease_set, slice_text(change->ns), slice_text(change->key));
+    if (entry == NULL || entry->ended_token == entry->token || entry->lease.is_final) {
+        return;
+    }
+    bool is_namesake =
+        change->kind == TENURE_CHANGE_REGRANTED && entry->acquires == 0 && entry->unsettled == 0;
+    bool is_taken = (change->kind == TENURE_CHANGE_TRANSFERRED || is_namesake) &&
+                    change->token > entry->token && entry->deadline_cause == NULL;
+    if (is_taken || (change->kind >= TENURE_CHANGE_RELEASED && change->token == entry->token)) {
+        entry->ended_token = entry->token;
+        entry->end_cause = is_taken ? "taken" : tenure_change_name(change->kind);
+        free(entry->taker);
+        entry->taker = is_taken ? strdup(change->owner) : NULL;
+    }
+}
+
 /* Applies one change to the lease set, and wakes the threads that must react. The caller holds the
  * lock. */
 static void take_change(struct tenure_keeper *keeper, const struct tenure_change *change)
@@ -42,6 +64,9 @@ static void take_change(struct tenure_keeper *keeper, const struct tenure_change
     const struct position position = {.index = change->index, .place = change->place};
     const char *owner = tenure_client_owner(keeper->client);
     uint64_t now_ns = tenure_now_ns();
+    if (change->kind != TENURE_CHANGE_LIST_AGAIN) {
+        note_cause(&keeper->lease_set, change);
+    }
     if (change->kind == TENURE_CHANGE_LIST_AGAIN) {
         lease_set_suspect_all(&keeper->lease_set, now_ns);
     } else if (change->kind == TENURE_CHANGE_TRANSFERRED && is_loss(change, owner)) {

@@ -46,6 +46,7 @@ static void forget(struct lease_set *lease_set, struct lease_set_entry *entry)
     buf_deinit(&entry->meta);
     buf_deinit(&entry->identity);
     buf_deinit(&entry->permits);
+    free(entry->taker);
     free(entry);
 }
 
@@ -138,6 +139,7 @@ static void settle(struct lease_set *lease_set, struct lease_set_entry *entry)
         forget(lease_set, entry);
         return;
     }
+    entry->deadline_cause = is_held(entry) ? NULL : entry->deadline_cause;
     /* A closed entry has no deadline and no events: the application is giving it up. */
     uint64_t until_ns = entry->closed ? 0 : held_lease_until_ns(&entry->lease);
     entry->end_ns = until_ns != 0 ? until_ns : UINT64_MAX;
@@ -161,6 +163,10 @@ static void expire(struct lease_set *lease_set, uint64_t now_ns)
     while ((next = heap_min(&lease_set->ends)) != NULL &&
            CONTAINER_OF(next, struct lease_set_entry, end)->end_ns <= now_ns) {
         struct lease_set_entry *entry = CONTAINER_OF(next, struct lease_set_entry, end);
+        /* A process that runs sends a renewal at least every third of the TTL. */
+        bool is_paused = now_ns > lease_set->active_ns + ms_to_ns(entry->lease.ttl_ms) / 2;
+        bool has_failed = entry->lease.state == HELD_LEASE_STATE_JEOPARDY;
+        entry->deadline_cause = is_paused ? "paused" : has_failed ? "unreachable" : NULL;
         held_lease_expire(&entry->lease, now_ns);
         entry->lapsed = false;
         settle(lease_set, entry);
@@ -363,6 +369,7 @@ void lease_set_acquired(struct lease_set *lease_set, struct lease_set_entry *ent
         return;
     }
     expire(lease_set, now_ns);
+    lease_set->active_ns = max_u64(lease_set->active_ns, now_ns);
     note_absent(entry, answer);
     meet(entry, answer);
     if (outcome->kind == OUTCOME_KIND_GRACE && is_held(entry) && !entry->never_reestablish) {
@@ -492,6 +499,8 @@ static void begin_renewal(struct lease_set *lease_set, struct lease_set_entry *e
                           uint64_t now_ns)
 {
     entry->slot_ns = max_u64(entry->due_ns, now_ns);
+    uint64_t call_ms = min_u64(entry->group->ttl_ms / 3, DEADLINE_MS_DEFAULT);
+    lease_set->active_ns = max_u64(lease_set->active_ns, now_ns + ms_to_ns(call_ms));
     entry->restoring = entry->lapsed;
     entry->lapsed = false;
     entry->retry_ns = 0;
@@ -545,6 +554,7 @@ void lease_set_renewed(struct lease_set *lease_set, struct lease_set_entry *entr
         return;
     }
     expire(lease_set, now_ns);
+    lease_set->active_ns = now_ns;
     note_absent(entry, answer);
     bool ours = is_ours_regranted(entry, outcome);
     if (ours && entry->acquires > 0 && (!is_held(entry) || entry->unsettled == 0)) {

@@ -140,6 +140,11 @@ struct lease_set_entry {
      * renewed. */
     bool closed;
     enum entry_mark mark;
+    const char *deadline_cause; /* why the local deadline has passed, or NULL */
+    /* How a watch saw the lease with `ended_token` end. The entry owns `taker`. */
+    uint64_t ended_token;
+    const char *end_cause;
+    char *taker;
 };
 
 struct lease_set {
@@ -156,6 +161,7 @@ struct lease_set {
     /* The last epoch given to an entry. An entry gets a new epoch (a serial number) whenever an
      * acquire of its key begins or ends, which makes earlier reports of a loss obsolete. */
     uint64_t epoch;
+    uint64_t active_ns; /* the last answer, or when the renewals sent since then time out */
 };
 
 void lease_set_init(struct lease_set *lease_set);

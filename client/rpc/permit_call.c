@@ -169,7 +169,9 @@ enum tenure_error tenure_why(struct tenure_client *client, const struct tenure_c
     enum tenure_error error =
         build_request(client, call->item_count > 0 ? PROTO_METHOD_DESCRIBE : PROTO_METHOD_QUEUES,
                       &(struct tenure_permit_call){.call = *call}, &single, out_failure);
-    single.request.why = true;
+    single.request.why = call->item_count == 0 || !call->items[0].has_if_token;
+    single.request.why_token = single.request.why ? 0 : call->items[0].if_token;
+    single.key.has_if_token = false;
     return error == TENURE_ERROR_NONE
                ? client_call(client, &single.request, call, out_reply, out_failure)
                : error;

@@ -23,6 +23,10 @@ add_executable(lease_holder lease_holder.c)
 target_link_libraries(lease_holder PRIVATE tenure-client)
 set_target_properties(lease_holder PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
+add_executable(cause_holder cause_holder.c)
+target_link_libraries(cause_holder PRIVATE tenure-client)
+set_target_properties(cause_holder PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+
 add_executable(remote_client remote_client.c)
 target_link_libraries(remote_client PRIVATE tenure-client)
 set_target_properties(remote_client PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

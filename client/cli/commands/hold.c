@@ -122,6 +122,7 @@ static enum exit_code run_under(struct cli *cli, struct held_key *held, struct t
     enum exit_code code = run_child(&plan, &cli->own_code);
     if (code == EXIT_CODE_LOST) {
         complain("LOST: the lease ended, so the command was stopped", cli->options.args[0]);
+        held_key_explain_loss(held);
     }
     return code;
 }

@@ -31,6 +31,7 @@
 #define WAIT_MS_MAX 55000u
 #define UNSEEN_MS   1000u /* the timeout of release_unseen_grant() */
 #define END_MS_MIN  100u
+#define CAUSE_MS    500u /* the timeout of held_key_explain_loss() */
 #define ANNOUNCE_MS 1000 /* a node forgets a waiter that has not polled for 5 s */
 /* A fair wait reports its errors at most once in this time. */
 #define WARNING_NS_MIN (30u * NS_PER_S)
@@ -47,6 +48,8 @@ struct held_key {
      * 0 if there is none. Until `own_until_ns` a renewal proves that the key still has it. */
     uint64_t old_token;
     uint64_t own_until_ns;
+    _Atomic(const char *) cause; /* of a loss, according to the keeper's latest event */
+    _Atomic bool is_in_jeopardy; /* the command is then stopped before the keeper reports LOST */
     bool destroys;
     bool is_fair; /* true if the process waits in the cluster's queue, and not at its node */
     struct permit_list permits;
@@ -177,6 +180,43 @@ uint64_t held_key_until_ns(void *ctx)
                           : tenure_keeper_until_ns(held->keeper, NULL, held->item.key);
 }
 
+void held_key_explain_loss(struct held_key *held)
+{
+    struct tenure_item item = {.key = held->item.key, .has_if_token = true};
+    item.if_token = max_u64(held->token, atomic_load(&held->kept_token));
+    const struct tenure_call call = {.deadline_ms = CAUSE_MS, .items = &item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    (void)tenure_why(held->cli->client, &call, &reply, NULL);
+    bool is_cut_off = reply == NULL && atomic_load(&held->is_in_jeopardy);
+    const char *cause = is_cut_off ? "unreachable" : atomic_load(&held->cause);
+    const char *taker = "";
+    bool has_ended =
+        reply != NULL && reply->field_count > 0 && strcmp(reply->fields[0].text, "ended") == 0;
+    for (size_t i = 0; has_ended && i < reply->row_len; i++) {
+        const struct tenure_field *field = &reply->fields[i];
+        taker = strcmp(field->name, "taker") == 0 ? field->text : taker;
+        if (strcmp(field->name, "cause") == 0 &&
+            (cause == NULL || strcmp(field->text, "expired") != 0)) {
+            cause = field->text; /* The keeper knows better why a lease has expired. */
+        }
+    }
+    if (cause == NULL && reply != NULL && reply->lease_count > 0 &&
+        reply->leases[0].token == item.if_token) {
+        cause = "a renewal came too late, and the lease was about to expire";
+    }
+    if (cause != NULL) {
+        fputs("tenure: cause: ", stderr);
+        print_text(stderr, strcmp(cause, "paused") == 0 ? "this process was paused for too long"
+                           : strcmp(cause, "unreachable") == 0
+                               ? "no node was reached that could renew it"
+                               : cause);
+        fputs(taker[0] != '\0' ? " by " : "", stderr);
+        print_text(stderr, taker);
+        fputc('\n', stderr);
+    }
+    tenure_reply_free(reply);
+}
+
 void held_key_start_over(struct held_key *held, uint64_t again_ns)
 {
     release_grant(held, false);
@@ -239,6 +279,8 @@ static void on_event(void *ctx, const struct tenure_event *event)
 {
     struct held_key *held = ctx;
     atomic_store(&held->kept_token, event->verdict.token);
+    atomic_store(&held->cause, event->cause);
+    atomic_store(&held->is_in_jeopardy, event->kind == TENURE_EVENT_JEOPARDY);
     if (event->kind == TENURE_EVENT_LOST) {
         (void)eventfd_write(held->news_fd, 1);
     }

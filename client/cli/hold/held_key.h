@@ -40,6 +40,9 @@ bool held_key_obtain(struct held_key *held, struct held_key_grant *out_grant,
  * notice once if it has been re-established under a new token. */
 uint64_t held_key_until_ns(void *ctx);
 
+/* Prints why the lease was lost, if that is known. It asks the node: stop the command first. */
+void held_key_explain_loss(struct held_key *held);
+
 /* Releases what is left of a lost lease, and prepares the next held_key_obtain(), which asks no
  * earlier than `again_ns` and does not give up on a node that is down. */
 void held_key_start_over(struct held_key *held, uint64_t again_ns);

@@ -52,6 +52,14 @@ func (l *Lock) Token() uint64 {
 	return 0
 }
 
+// Cause asks a node how the term's lease has ended, as [tenure.Grant.Cause] does.
+func (l *Lock) Cause(ctx context.Context) string {
+	if grant := l.grant.Load(); grant != nil {
+		return grant.Cause(ctx)
+	}
+	return ""
+}
+
 // Err returns nil during the term. It reads the clock, so it is right also just after a pause of
 // the process, before the context has ended.
 func (l *Lock) Err() error {

@@ -94,9 +94,16 @@ class LockTimeoutError(TenureError, TimeoutError):
 
 
 class LockLostError(TenureError):
-    """A lock's lease ended before its block did: another holder may have run meanwhile."""
+    """A lock's lease ended before its block did: another holder may have run meanwhile.
+
+    ``cause`` is "taken" (by the owner ``taker``), "expired", "purged", "released", "settled" or
+    "restored"; "unreachable" if no node renewed it in time; "paused" if this process or its event
+    loop did not run; None if it is not known.
+    """
 
     code = "LOCK_LOST"
+    cause: str | None = None
+    taker: str | None = None
 
 
 class LockNotHeldError(InvalidError, RuntimeError):

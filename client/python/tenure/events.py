@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 class EventKind(str, enum.Enum):
@@ -35,9 +35,11 @@ class Verdict:
 class Event:
     """``is_final``: LOST, and it will not be SAFE again. ``present_token`` is then the later token
     that the cluster has named for the key, such as a peer's or that of another process under our
-    name; 0: none."""
+    name; 0: none. ``cause`` and ``taker`` of a loss are as in ``LockLostError``."""
 
     kind: EventKind
     is_final: bool
     verdict: Verdict
     present_token: int = 0
+    cause: str | None = field(default=None, compare=False)
+    taker: str | None = field(default=None, compare=False)

@@ -263,4 +263,10 @@ func TestElectorThatGivesUpReleasesAfterTheOutage(t *testing.T) {
 	defer cancel()
 	_, err := tenuretest.NewClient(t, socket).Lock(limited, "key", tenure.Options{})
 	must(t, err)
+	end := time.Now().Add(hangLimit)
+	for lock.Cause(t.Context()) != "released" {
+		if time.Sleep(100 * time.Millisecond); time.Now().After(end) {
+			t.Fatal("the lock does not learn how its lease has ended")
+		}
+	}
 }

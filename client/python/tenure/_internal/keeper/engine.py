@@ -141,7 +141,10 @@ class Engine:
             verdict = Verdict(kept.namespace, kept.key, news.token, news.epoch)
             self._is_telling = True
             kind = _KINDS[news.standing]
-            self._events.put(Event(kind, news.is_final, verdict, news.present_token))
+            token, cause, taker = kept.ended
+            if kind is not EventKind.LOST or token != news.token or kept.deadline_cause:
+                cause, taker = kept.deadline_cause, None
+            self._events.put(Event(kind, news.is_final, verdict, news.present_token, cause, taker))
         elif news.is_final and kept.acquires == 0:
             # Nobody will ever drop it.
             dropped = self.keeping.drop(kept.namespace, kept.key, news.epoch)
@@ -153,6 +156,7 @@ class Engine:
         if isinstance(told, ListAgain):
             self.keeping.doubt_all(at_ns)
             return
+        self.keeping.note_cause(told)
         position = Position(told.index, told.place, 0)
         if told.kind is ChangeKind.TRANSFERRED:
             self.keeping.taken(told, at_ns)

@@ -65,6 +65,8 @@ class Held:
         self._ttl_ms = ttl_ms
         self._holding = Holding()
         self._until_ns = 0
+        self._active_ns = 0  # The last answer, or when the refresh sent since then times out.
+        self._deadline_cause: str | None = None
         self._orders: Mailbox[int] = self._runtime.mailbox()  # by when to release it
         self._turn = threading.Lock()  # taken once, never waited for: by the worker or `abandon`
         self._ended = self._runtime.latch()
@@ -139,8 +141,9 @@ class Held:
         was_reported, self._is_loss_reported = self._is_loss_reported, True
         if not was_reported:
             logger.warning(
-                "lost the %s on %r in namespace %s (token %s): another holder may run",
+                "lost the %s on %r in namespace %s (token %s): another holder may run%s",
                 self._noun, self._key, self._namespace, self.outcome.token,
+                f" (cause: {self._deadline_cause})" if self._deadline_cause else "",
             )
         return not was_reported
 
@@ -190,6 +193,7 @@ class Held:
     async def _hold(self) -> None:
         at_ns = self._holding.renewal_ns(now_ns())
         while (end_ns := await self._orders.get(min(at_ns, self._loss_ns()))) is None:
+            self._note_deadline()
             if now_ns() >= self._loss_ns() and self._log_loss():
                 self._on_loss()
             if now_ns() < at_ns:
@@ -203,11 +207,18 @@ class Held:
                 at_ns = min(at_ns, now_ns() + min(pause_ns, _RETRY_NS_MAX))
         await self._release(self._renewer, end_ns, self.outcome.token)
 
+    def _note_deadline(self) -> None:
+        if 0 < self._until_ns <= now_ns() and self._deadline_cause is None:
+            self._deadline_cause = self._holding.deadline_cause(now_ns() - self._active_ns)
+
     def _loss_ns(self) -> int:
         """When the loss must be reported unless a refresh succeeds first."""
         return NEVER_NS if self._is_loss_reported else self._until_ns
 
     def _note(self, number: int, called_ns: int, outcome: Outcome) -> None:
+        self._note_deadline()
+        if outcome.ok and now_ns() < (outcome.deadline_ns or 0):
+            self._active_ns, self._deadline_cause = now_ns(), None
         sent_ns = sent_ns_of(outcome, self._ttl_ms, called_ns)
         self._holding.answered(Answer(number, sent_ns, self._ttl_ms, self._owner, outcome))
         self._until_ns = self._holding.until_ns
@@ -216,6 +227,7 @@ class Held:
         """False: it was not answered."""
         called_ns = now_ns()
         length_ms = min(self._ttl_ms // 3, REFRESH_MS_MAX, left_ms(self._loss_ns()))
+        self._active_ns = called_ns + length_ms * NS_PER_MS
         self._holding.news(called_ns)  # its deadline may have passed
         number = self._holding.ask(called_ns, self._ttl_ms)
         self._until_ns = self._holding.until_ns

@@ -6,10 +6,12 @@ excludes threads and tasks of one client as it excludes other processes, and all
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
 import math
 import threading
+from collections import deque
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
@@ -17,10 +19,11 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Callable, Coroutine, Literal, ParamSpec, TypeVar, overload
 
 from tenure._internal.keeper.callers import Stack, caller_stack, find_caller
-from tenure._internal.keeper.held import PAUSE_NS, Held, left_ms
+from tenure._internal.keeper.held import PAUSE_NS, Held, left_ms, logger
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.protocol.rules import WAIT_MS_MAX
+from tenure._internal.rpc import answers
 from tenure._internal.rpc.process import NEVER_NS, now_ns
 from tenure._internal.rpc.runtime import try_spawn
 from tenure._internal.rpc.session import NS_PER_MS, retryable
@@ -46,6 +49,12 @@ _RULE_TIMEOUT = "must be seconds or a timedelta, 0 or more, and goes with blocki
 _JOIN_S = 1.0  # for a worker that has nothing left to do
 _LEADERLESS = ("NO_LEADER", "NO_QUORUM")  # statuses of a node that is there
 _RELEASE_PAUSE_NS = 1000 * NS_PER_MS
+_CAUSE_MS = 500  # the deadline for asking why a lock was lost
+_CAUSES = {
+    "paused": "this process was paused, or its event loop blocked",
+    "unreachable": "no node was reached that could renew it",
+}
+_asked_ns = deque([-NEVER_NS] * 20, 20)  # A process asks for at most so many causes in a second.
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -78,6 +87,7 @@ class LockLease(Held):
         if self._is_ending or not self._ended.is_ours:
             return
         was_held, until_ns = self.holds(), self._until_ns
+        self._note_deadline()
         on_lost = self._bind_on_lost()
         await self._end(None)
         # uWSGI may fork next, and its child hangs if a thread is still waiting for the GIL.
@@ -96,11 +106,30 @@ class LockLease(Held):
                     self._runtime.report(error)
             holder = None if answer is None else answer.holder
             why = "it expired or was removed" if holder is None else f"{holder.owner} has it now"
-            raise LockLostError(
+            raise await self._explain_loss(
                 f"the lock on {self._key!r} (token {self.token}) was lost before its release: "
                 f"{'it was not renewed within its TTL' if answer is None else why}; "
                 "another holder may have run at the same time"
             )
+
+    async def _explain_loss(self, message: str) -> LockLostError:
+        """Adds the cause. The node is asked only if it has just answered the release."""
+        cause, taker = self._deadline_cause, None
+        if self._release_outcome is not None and now_ns() - _asked_ns[0] > 1000 * NS_PER_MS:
+            _asked_ns.append(now_ns())
+            items = (Item(self._lease_key),)
+            request = Request("describe", self._namespace, None, items, why_token=self.token)
+            with contextlib.suppress(TenureError):
+                page = await self._client._run(request, _CAUSE_MS, answers.description_page)
+                for row in page.description.why.ended if page.description.why else ():
+                    # A repeated release may have ended the lease itself.
+                    if cause is None or row.get("cause") not in ("expired", "released"):
+                        cause, taker = (str(row.get(n, "")) or None for n in ("cause", "taker"))
+        if cause is not None:
+            message += f" (cause: {_CAUSES.get(cause, cause)}{f' by {taker}' if taker else ''})"
+        error = LockLostError(message)
+        error.cause, error.taker = cause, taker
+        return error
 
     async def begin(self, wait_ms: int | None, meta: bytes | None) -> None:
         """For the library. The caller does the waiting, so that it can be interrupted."""
@@ -439,9 +468,10 @@ class Lock:
         try:
             self._entered.pop(block, None)
             await block.lease.release()
-        except LockLostError:
+        except LockLostError as lost:
             if error is None:  # the block's own exception, a cancellation among them, goes first
                 raise
+            logger.warning("%s", lost)
         except BaseException:
             await block.lease.abandon()
             raise

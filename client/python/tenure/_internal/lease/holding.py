@@ -188,6 +188,13 @@ class Holding:
         if self.is_held and now_ns >= self.until_ns:
             self._lose()
 
+    def deadline_cause(self, idle_ns: int) -> str | None:
+        """Why the deadline has passed, if no renewal has been under way for ``idle_ns``. A process
+        that runs sends one at least every third of the TTL."""
+        if idle_ns > self._ttl_ms * NS_PER_MS // 2:
+            return "paused"
+        return "unreachable" if self.standing is Standing.JEOPARDY else None
+
     def renewal_ns(self, after_ns: int) -> int:
         """When the next renewal is due, later than that: each third of the TTL, on a schedule that
         does not drift with the answers."""

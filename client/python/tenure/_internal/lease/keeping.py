@@ -35,7 +35,7 @@ from tenure._internal.protocol.rules import KEYS_MAX
 from tenure._internal.rpc.process import NEVER_NS
 from tenure._internal.rpc.schedule import Schedule
 from tenure._internal.rpc.session import NS_PER_MS
-from tenure.results import Change, Holder, Item, Kind, Outcome, Position, State
+from tenure.results import Change, ChangeKind, Holder, Item, Kind, Outcome, Position, State
 
 ANYWHERE = Position(2**64, 0, 0)
 """Behind every answer."""
@@ -46,6 +46,7 @@ BATCH_LEN_MAX = 4 << 20
 _EARLY_PARTS = 12  # due within this part of the TTL: taken along
 _RETRY_PARTS = 20  # of the TTL
 _RETRY_NS_MAX = 1000 * NS_PER_MS
+_CALL_MS_MAX = 5000  # the longest timeout of a renewal
 _AT_ONCE_NS = 1  # has always passed
 _UNDECIDED = frozenset((Kind.UNKNOWN, Kind.UNAVAILABLE))
 
@@ -99,6 +100,8 @@ class Kept:
     acquires: int = 0  # under way
     is_closed: bool = False  # while it is released or dropped: nobody may acquire or renew it
     mark: Mark = Mark.NONE
+    deadline_cause: str | None = None  # why the local deadline has passed
+    ended: tuple[int, str | None, str | None] = (0, None, None)  # token, cause, taker, by the watch
     shown: tuple[int, Mark] = (0, Mark.NONE)
     """Until when it may be believed to be ours, 0: it is not; and its mark. Both at once, for
     whoever reads them on another thread."""
@@ -153,6 +156,7 @@ class Keeping:
         self._due: dict[tuple[str, int], Schedule[Kept]] = {}  # by namespace and TTL
         self._groups: Schedule[tuple[str, int]] = Schedule()  # when their first lease is due
         self._epoch = 0
+        self._active_ns = 0  # the last answer, or when the renewals sent since then time out
 
     # --- acquiring: each begin has one end, of either kind ---
 
@@ -193,6 +197,7 @@ class Keeping:
             self.not_acquired(kept, answer.number, outcome.kind is Kind.UNKNOWN, now_ns)
             return
         self._expire(now_ns)
+        self._active_ns = max(self._active_ns, now_ns)
         _note_absent(kept, outcome)
         _meet(kept, outcome)
         if outcome.kind is Kind.GRANTED:
@@ -353,6 +358,7 @@ class Keeping:
             self.not_renewed(kept, outcome.kind is Kind.UNKNOWN, now_ns)
             return
         self._expire(now_ns)
+        self._active_ns = now_ns
         _note_absent(kept, outcome)
         holding = kept.holding
         is_ours = _is_ours_anew(kept, outcome)
@@ -428,6 +434,17 @@ class Keeping:
         kept.has_lapsed = False
         kept.retry_ns = 0
         self._settle(kept)
+
+    def note_cause(self, change: Change) -> None:
+        """Records the first change that ends a lease. A grant of a free key is no takeover."""
+        kept = self.all.get((change.namespace, change.key))
+        if kept is None or kept.ended[0] == kept.token:
+            return
+        is_grant = change.kind in (ChangeKind.TRANSFERRED, ChangeKind.REGRANTED)
+        if is_grant and change.token > kept.token and not _is_drawing(kept):
+            kept.ended = (kept.token, "taken", change.owner)
+        elif change.is_end and change.token == kept.token:
+            kept.ended = (kept.token, change.kind.value, None)
 
     def doubt_all(self, now_ns: int) -> None:
         """Likewise, where any may have been lost unseen."""
@@ -523,6 +540,7 @@ class Keeping:
         listener may take longer than a lease lasts, and a process may be stopped for as long."""
         while (first := self._ends.first()) is not None and first[0] <= now_ns:
             kept = first[1]
+            kept.deadline_cause = kept.holding.deadline_cause(now_ns - self._active_ns)
             kept.holding.expire(now_ns)
             kept.has_lapsed = False
             self._settle(kept)
@@ -550,6 +568,7 @@ class Keeping:
             return
         if until_ns:
             self._ends.move(kept, until_ns)
+            kept.deadline_cause = None
         else:
             self._ends.remove(kept)
         if holding.has_news and not kept.is_closed:  # else its owner lets it go by itself
@@ -619,6 +638,8 @@ class Keeping:
 
     def _begin_renewal(self, kept: Kept, due_ns: int, now_ns: int) -> None:
         kept.slot_ns = max(due_ns, now_ns)
+        call_ns = min(kept.ttl_ms // 3, _CALL_MS_MAX) * NS_PER_MS
+        self._active_ns = max(self._active_ns, now_ns + call_ns)
         kept.is_restoring = kept.has_lapsed
         kept.has_lapsed = False
         kept.retry_ns = 0

@@ -197,6 +197,7 @@ class Request:
     set_version: int | None = None
     stale: bool = False
     why: bool = False
+    why_token: int = 0
     prefix: str | None = None
     after: str | None = None
     state: State | None = None
@@ -474,6 +475,8 @@ def _names_of(request: Request) -> dict[str, object]:
 def _names_of_keyless(request: Request) -> dict[str, object]:
     """Of selections and of administration."""
     names: dict[str, object] = dict(request.access or {})
+    if request.why_token:
+        names["why_token"] = request.why_token
     if request.force:
         names["force"] = True
     if request.dry_run:
