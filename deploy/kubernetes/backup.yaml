@@ -66,14 +66,14 @@ spec:
                 - -c
                 - |
                   for pod in tenure-0 tenure-1 tenure-2; do
-                      kubectl exec $pod -- tenure snapshot save - --deadline 30s >/work/new && exit
+                      kubectl exec $pod -- tenure snapshot save - --deadline 30s >/tmp/new && exit
                   done
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true
                 capabilities: {drop: [ALL]}
               volumeMounts:
-                - {name: work, mountPath: /work}
+                - {name: tmp, mountPath: /tmp}
           containers:
             - name: keep # only a snapshot with the right checksum displaces an older one
               image: tenure:0.5.0
@@ -82,8 +82,8 @@ spec:
                 - -ec
                 - |
                   cd /backup
-                  tenure snapshot inspect /work/new
-                  cp /work/new partial
+                  tenure snapshot inspect /tmp/new
+                  cp /tmp/new partial
                   sync partial
                   mv partial "$(date -u +%Y%m%d-%H%M%S).snap"
                   ls -r *.snap | tail -n +49 | xargs rm -f
@@ -93,10 +93,10 @@ spec:
                 readOnlyRootFilesystem: true
                 capabilities: {drop: [ALL]}
               volumeMounts:
-                - {name: work, mountPath: /work}
+                - {name: tmp, mountPath: /tmp}
                 - {name: backup, mountPath: /backup}
           volumes:
-            - name: work
+            - name: tmp
               emptyDir: {}
             - name: backup
               persistentVolumeClaim: {claimName: tenure-backup}

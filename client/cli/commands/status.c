@@ -1,14 +1,14 @@
 /* status, metrics: print the named values that a node reports about itself. */
 #include "client/cli/cli.h"
 
+#include <poll.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "client/cli/commands/status_summary.h"
 #include "client/cli/screen.h"
 
 /* The pause between two calls of `status --wait`. */
-#define POLL_INTERVAL_US 100000u
+#define POLL_INTERVAL_MS 100
 
 static enum tenure_error await_status(const struct cli *cli, struct tenure_reply **out_reply,
                                       struct tenure_failure *out_failure);
@@ -76,7 +76,7 @@ static enum tenure_error await_status(const struct cli *cli, struct tenure_reply
             return error;
         }
         tenure_reply_free(reply);
-        (void)usleep(POLL_INTERVAL_US);
+        (void)poll(NULL, 0, POLL_INTERVAL_MS);
     }
 }
 
