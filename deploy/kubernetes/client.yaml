@@ -21,12 +21,10 @@ spec:
       containers:
         - name: application
           image: tenure:0.5.0
-          command: [tenure, hold, report, --owner=$(POD_NAME), --ttl=10s, --, sleep, infinity]
+          command: [tenure, hold, report, --ttl=10s, --, sleep, infinity]
           env:
             - name: TENURE_SOCKET
               value: tenure://tenure-api?token_file=/run/tenure-access/token
-            - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
