@@ -18,7 +18,7 @@ def rows(figures, build):
     def each(row, name, system=build):
         return [one and one[name] for one in figures.rounds(row, system)]
 
-    leases = figures.largest("wait")
+    leases, port = figures.largest("wait"), f"{build} port"
     return {
         "Idle sidecars and three voters, cores": each("sidecars", "cores"),
         "Takes at the voters beside them, % of the rate without": each("sidecars",
@@ -39,6 +39,11 @@ def rows(figures, build):
         "The same, over one Redis": quotients(each("take/64", "per_s"),
                                               each("take/64", "per_s", REDIS)),
         "The same: the nodes' processor time per take, µs": each("take/64", "cpu_us"),
+        "Takes through the network port, per s": each("port/64", "per_s", port),
+        "Takes at the socket in the same rounds, per s": each("port/64", "per_s"),
+        "The port over the socket": quotients(each("port/64", "per_s", port),
+                                              each("port/64", "per_s")),
+        "The nodes' processor time per take at the port, µs": each("port/64", "cpu_us", port),
         "Python, processor time per blocking take, µs": each("python/take", "client_us"),
         **{f"Python, {label}, per s": each(row, "per_s") for label, row in PYTHON.items()},
         **{f"Python, {label}, over redis-py": quotients(each(row, "per_s"),

@@ -50,6 +50,7 @@ def describe(programs):
         "system": (f"{platform.freedesktop_os_release()['PRETTY_NAME']}, "
                    f"Linux {platform.release().split('-')[0]}"),
         "tenure": said(version, os.path.join(programs, "tenured"), "--version"),
+        "checksum": said(r"(\w{16})", "sha256sum", os.path.join(programs, "tenured")),
         "etcd": of_peer("etcd"),
         "redis": of_peer("redis-server"),
         "python": platform.python_version(),

@@ -26,7 +26,6 @@ CAUSES = {
     "Failover": "",
     "Queues": "",
 }
-SUPERSCRIPTS = str.maketrans("0123456789", "⁰¹²³⁴⁵⁶⁷⁸⁹")
 
 
 def factor(value):
@@ -42,44 +41,41 @@ def wrapped(text, indent=""):
 
 
 class Page:
-    """The run of the headline has no mark. Each other run has one, which follows its rows."""
+    """The parts of the page that have figures."""
 
     def __init__(self, published):
-        self.rows, self.runs = published["rows"], published["runs"]
-        self.main_run = self.rows[rows.TAKES.label]["run"]
-        others = [run for run in self.runs if run != self.main_run]
-        self.marks = {self.main_run: "", **{run: str(number).translate(SUPERSCRIPTS)
-                                            for number, run in enumerate(others, 1)}}
+        self.rows, self.facts = published["rows"], published["machine"]
 
     def entries(self, lines):
-        """(line, entry, mark) of those that were ever measured."""
-        return [(line, entry, self.marks[entry["run"]])
-                for line in lines if (entry := self.rows.get(line.label))]
+        """(line, entry) of those that were measured."""
+        return [(line, entry) for line in lines if (entry := self.rows.get(line.label))]
 
     def cells(self, lines, columns=(TENURE,)):
-        return [[line.label + mark, *(entry["cells"].get(column, "") for column in columns)]
-                for line, entry, mark in self.entries(lines)]
+        return [[line.label, *(entry["cells"].get(column, "") for column in columns)]
+                for line, entry in self.entries(lines)]
 
     def compared(self, lines):
         return table(["", *NAMES.values()], self.cells(lines, NAMES))
 
     def headline(self):
-        leads = self.rows[rows.TAKES.label]["leads"]
-        if ETCD not in leads or REPLICATED not in leads:
+        port, socket = (self.rows.get(line.label) for line in (rows.REMOTE, rows.SYNCED))
+        if not (port and socket and port["leads"] and socket["leads"]):
             return "Takes at 64 connections have not been measured on all systems."
-        synced = self.rows.get(rows.SYNCED.label, {}).get("leads", {}).get(REPLICATED)
-        return wrapped(f"On {self.runs[self.main_run]['cores']} cores and with 64 connections, "
-                       f"three Tenure nodes commit {factor(leads[ETCD])} times as many takes as "
-                       f"three etcd members, and {factor(synced or leads[REPLICATED])} times as "
-                       f"many as Redis with two replicas and `{'WAITAOF' if synced else 'WAIT'}`.")
+        at_port, at_socket = (entry["cells"][TENURE].split()[0] for entry in (port, socket))
+        return wrapped(f"On {self.facts['cores']} cores and with 64 connections, three Tenure "
+                       f"nodes commit {at_port} takes a second through their network ports, with "
+                       f"TLS. That is {factor(port['leads'][ETCD])} times as many as three etcd "
+                       f"members without TLS. At their Unix sockets they commit {at_socket}, which "
+                       f"is {factor(socket['leads'][REPLICATED])} times as many as Redis with two "
+                       "replicas and `WAITAOF`.")
 
     def losses(self):
         """A paragraph for each group in which a peer is ahead, with every such row."""
         behind = collections.defaultdict(list)
-        for line, entry, mark in self.entries([*rows.MAIN, rows.SET, *rows.FURTHER]):
+        for line, entry in self.entries([*rows.MAIN, rows.SET, *rows.FURTHER]):
             for peer, ratio in entry["leads"].items():
                 if ratio < 0.995:
-                    behind[line.group, peer].append(f"{factor(1 / ratio)} {line.phrase}{mark}")
+                    behind[line.group, peer].append(f"{factor(1 / ratio)} {line.phrase}")
         paragraphs = []
         for group, cause in CAUSES.items():
             parts = [f"{NAMES[peer]}: {listed(behind[group, peer])}."
@@ -88,38 +84,34 @@ class Page:
                 paragraphs.append(wrapped(" ".join([f"- **{group}.**", *parts, cause]), "  "))
         return "\n".join(paragraphs)
 
-    def describe(self, run):
-        machine = self.runs[run]
-        entries = [entry for entry in self.rows.values() if entry["run"] == run]
-        text = "Tenure {tenure} ({commit}), etcd {etcd}, Redis {redis}; {date}; ".format(**machine)
-        # Several lines may show one raw row. A disturbance of `None` was not looked for.
+    def rounds(self):
+        entries = self.rows.values()
+        # Several lines may show one raw row.
         rounds = {row: rest for row, *rest in (entry["rounds"] for entry in entries) if rest[0]}
         played = sorted({count for count, _ in rounds.values()}) or [1]
-        text += f"{'–'.join(map(str, dict.fromkeys([played[0], played[-1]])))} rounds a row, "
-        disturbed = [count for _, count in rounds.values()]
-        text += ("none left out" if None in disturbed else
-                 f"{sum(disturbed)} of {sum(count for count, _ in rounds.values())} disturbed")
+        text = (f"{'–'.join(map(str, dict.fromkeys([played[0], played[-1]])))} a row, "
+                f"{sum(count for _, count in rounds.values())} of "
+                f"{sum(count for count, _ in rounds.values())} disturbed")
         failed = sorted({f"`{entry['failed']}`" for entry in entries if "failed" in entry})
         return text + (f"; failures in {listed(failed)}" if failed else "")
 
     def machine(self):
-        def each(text):
-            return "; ".join(dict.fromkeys(text.format(**one) for one in self.runs.values()))
+        def filled(text):
+            return text.format(**self.facts)
 
         return table(["", ""], [
-            ["Machine", each("{cores} cores of {processor}, {memory_gb} GB, {file_system}, "
-                             "{system}")],
+            ["Measured", filled("Tenure {tenure} ({commit}), etcd {etcd}, Redis {redis}; {date}")],
+            ["Machine", filled("{cores} cores of {processor}, {memory_gb} GB, {file_system}, "
+                               "{system}")],
             *self.cells(rows.MACHINE),
-            ["Python", each("{python}, redis-py {redis_py} with hiredis {hiredis}").replace(
+            ["Python", filled("{python}, redis-py {redis_py} with hiredis {hiredis}").replace(
                 "with hiredis unknown", "without hiredis")],
-            *([f"Marked {mark}" if mark else "Unmarked", self.describe(run)]
-              for run, mark in self.marks.items()),
+            ["Rounds", self.rounds()],
         ]).replace("---:", "---")
 
     def plot(self, path, panels):
-        plots.bars(path, {panels[line.label] + mark: entry["cells"] for line, entry, mark
-                          in self.entries([line for line in rows.MAIN if line.label in panels])},
-                   NAMES)
+        plots.bars(path, {title: self.rows.get(label, {}).get("cells", {})
+                          for label, title in panels.items()}, NAMES)
 
 
 def write(published, folder):
@@ -127,7 +119,7 @@ def write(published, folder):
     page = Page(published)
     os.makedirs(os.path.join(folder, "benchmarks"), exist_ok=True)
     page.plot(os.path.join(folder, "benchmarks", "rates.svg"), {
-        rows.TAKES.label: "Takes per s", rows.APART.label: "Takes per s, 1 ms apart",
+        rows.REMOTE.label: "Takes per s, TCP", rows.TAKES.label: "Takes per s, socket",
         rows.READS.label: "Reads per s"})
     page.plot(os.path.join(folder, "benchmarks", "times.svg"), {
         rows.MIXED.label: "Mixed load, p99 in ms", rows.KILLED.label: "Leader killed, ms",

@@ -10,7 +10,8 @@ from api import Api
 from bed import ROOT, Cluster, Nodes, measure, memory_mb
 from harness import check, wait_until
 from peers import Etcd, Redis, ReplicatedRedis
-from trial import ETCD, REDIS, REPLICATED, TENURE, WAITAOF
+from remote import Ports
+from trial import ETCD, PORT, REDIS, REPLICATED, TENURE, WAITAOF
 
 KEYS = 10000  # of bench_load
 DEPTH = 16  # of a pipeline
@@ -27,10 +28,12 @@ def only(systems, *names):
 
 
 def case_takes(trial):
-    """Takes at 64 connections, beside etcd, one Redis, and Redis with WAIT and with WAITAOF."""
-    systems = {REDIS: trial.start(Redis), **trial.clusters(),
-               REPLICATED: trial.start(ReplicatedRedis), ETCD: trial.start(Etcd)}
-    trial.warm(*systems.values())
+    """Takes at 64 connections by socket and network port, beside etcd and each kind of Redis."""
+    clusters = {name: trial.start(Cluster, 3, *(["--api"] if name == TENURE else []), build=name)
+                for name in trial.builds}
+    systems = {REDIS: trial.start(Redis), **clusters, PORT: Ports(clusters[TENURE]),
+               ETCD: trial.start(Etcd), REPLICATED: trial.start(ReplicatedRedis)}
+    trial.warm(*(system for name, system in systems.items() if name != PORT))
     trial.interleave({"take/64": (
         trial.cells({"Redis SET": systems[REDIS]}, "set", 64) | trial.cells(systems, "take", 64) |
         trial.cells({WAITAOF: systems[REPLICATED]}, "take", 64, is_synced=True))})

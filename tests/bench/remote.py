@@ -1,32 +1,45 @@
 """Cases for the network port."""
-import functools
 import json
 import os
 import subprocess
 import time
+import types
 
 import harness
-from bed import Nodes, memory_mb
+from api import Api
+from bed import Cluster, memory_mb
 from harness import check
-from trial import TENURE
+from trial import PORT, TENURE
 
 
-def start(trial):
-    cluster = trial.enter_context(harness.Cluster(3, with_api=True))
-    return cluster, cluster.token_file()
+class Ports:
+    """The network ports of a cluster that was started with --api, as a system to measure."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        leader = types.SimpleNamespace(api=lambda: Api(cluster.leader_socket()))
+        self.token_file = harness.write_token(leader, cluster.folder)
+        self.urls = [f"tenure://{cluster.status(path)['api_address']}"
+                     for path in cluster.sockets()]
+
+    def play(self, workload: str, connections: int, seconds: int) -> dict[str, float]:
+        os.environ["TENURE_TOKEN_FILE"] = self.token_file
+        try:
+            return self.cluster.play(workload, connections, seconds, self.urls)
+        finally:
+            del os.environ["TENURE_TOKEN_FILE"]
 
 
 def case_port_rate(trial):
     """Takes through the network port, beside the socket."""
-    cluster, token_file = start(trial)
-    os.environ["TENURE_TOKEN_FILE"] = token_file
-    nodes = Nodes(trial.programs, [node.socket_path for node in cluster.nodes])
-    ports = [f"tenure://{node.api_address}" for node in cluster.nodes]
-    trial.warm(nodes)
-    play = functools.partial(nodes.play, "take", 64, trial.seconds(2))
-    trial.interleave({"port/64": {"socket": play, "port": lambda: play(ports)}})
-    ratio = trial.ratio("port/64", "port", "socket", "per_s")
-    trial.bound(ratio >= 0.7, f"the port reaches 0.7 of the socket's rate ({ratio:.2f})",
+    systems = {}
+    for name in trial.builds:
+        cluster = trial.start(Cluster, 3, "--api", build=name)
+        systems |= {name: cluster, f"{name} port": Ports(cluster)}
+        trial.warm(cluster)
+    trial.interleave({"port/64": trial.cells(systems, "take", 64, 2)})
+    ratio = trial.ratio("port/64", PORT, TENURE, "per_s")
+    trial.bound(ratio >= 0.75, f"the port reaches 0.75 of the socket's rate ({ratio:.2f})",
                 judged_from=3)
 
 
@@ -38,7 +51,8 @@ def connections(node):
 def case_port_clients(trial):
     """COUNT remote clients with 10 leases of 30 s each, through the death of the leader."""
     count, seconds = (50, 3) if trial.is_short else (trial.count, 40)
-    cluster, token_file = start(trial)
+    cluster = trial.enter_context(harness.Cluster(3, with_api=True))
+    token_file = cluster.token_file()
     idle_mb = {node: memory_mb(node.process.pid) for node in cluster.nodes}
 
     def kb_per_client():

@@ -1,8 +1,7 @@
-"""The rows of the page, and published.json, which has each as it was last measured.
+"""The rows of the page, and published.json, which has them and the machine that measured them.
 
-An entry has the row's `cells` by system, how many times Tenure `leads` each peer, the `run` that
-measured it, and its `rounds`: [raw row, played, disturbed]. A run replaces only the rows that it
-has measured, and each of them as a whole, so that no row mixes two runs.
+An entry has the row's `cells` by system, how many times Tenure `leads` each peer, and its `rounds`:
+[raw row, played, disturbed]. All rows come from the same programs.
 """
 import collections
 import json
@@ -12,8 +11,9 @@ import statistics
 
 from failover import FAULTS
 from figures import Figures, number
+from paused_disk import PAUSE_S
 from sidecars import SIDECARS, START_S
-from trial import ETCD, REDIS, REPLICATED, TENURE, WAITAOF
+from trial import ETCD, PORT, REDIS, REPLICATED, TENURE, WAITAOF
 
 PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "published.json")
 SYSTEMS = (TENURE, ETCD, REPLICATED, REDIS)
@@ -64,7 +64,10 @@ def lost(figures):
     return total([count for fault in FAULTS for count in figures.values(fault, TENURE, "lost")])
 
 
-TAKES = Line("Takes per s, 64 connections", "take/64", "per_s", "Writes", "at 64 connections")
+REMOTE = Line("Takes per s, 64 connections, network port with TLS", "take/64", "per_s", "Writes",
+              "through the network port", {TENURE: PORT, ETCD: ETCD})
+TAKES = Line("Takes per s, 64 connections, Unix socket", "take/64", "per_s", "Writes",
+             "at 64 connections", {system: system for system in (TENURE, REPLICATED, REDIS)})
 SYNCED = Line("The same with `WAITAOF`", "take/64", "per_s", "Writes", "with `WAITAOF`",
               {TENURE: TENURE, REPLICATED: WAITAOF})
 # It is in no table, only among the losses.
@@ -78,7 +81,7 @@ READS = Line("Reads per s, 64 connections", "owner/64", "per_s", "Reads", "at 64
 KILLED = Line("Failover, leader killed, ms", "kill -9", "outage_ms", "Failover", "after a kill")
 CUT = Line("Failover, leader cut off, ms", "cut off", "outage_ms", "Failover", "after a cut")
 MAIN = [
-    TAKES, SYNCED,
+    REMOTE, TAKES, SYNCED,
     Line("Takes per s, one connection", "take/1", "per_s", "Writes", "at one connection"),
     Line("Takes per s, pipelined", "take/pipelined", "per_s", "Writes", "with pipelines"),
     APART,
@@ -88,6 +91,8 @@ MAIN = [
     Line("Reads per s, one connection", "owner/1", "per_s", "Reads", "at one connection"),
     Line("Reads per s, pipelined", "owner/pipelined", "per_s", "Reads", "with pipelines"),
     KILLED, CUT,
+    Line(f"Longest time without a grant, leader's disk paused for {PAUSE_S} s, ms", "paused disk",
+         "gap_ms", "Failover", "with a paused disk"),
     Line(f"Memory of a node with {LEASES:,} leases, MB", f"memory/{LEASES}", "rss_mb",
          "Large tables", "in memory"),
 ]
@@ -124,7 +129,7 @@ ALONE = [
     single("Takes per s, 64 C threads on an embedded follower", "embedded/64", "per_s"),
     percent("Reads at a follower, one connection, % of the leader's rate", "owner/1",
             f"{TENURE} follower", TENURE),
-    percent("Takes through the network port, % of the socket's rate", "port/64", "port", "socket"),
+    percent("Takes through the network port, % of the socket's rate", "take/64", PORT, TENURE),
     single(f"Longest wait during snapshots of {LEASES:,} leases, ms", f"wait/{LEASES}", "wait_ms"),
     single("Peak memory of a node with that table, MB", f"memory/{LEASES}", "peak_mb"),
     single("Memory of an idle voter, MB", "idle", "rss_mb"),
@@ -143,34 +148,36 @@ def measured(figures, line):
         return {TENURE: line.text(figures)}, {}
     cells = {column: cell(figures.values(line.row, system, line.name))
              for column, system in line.sources.items()}
-    ratios = {column: figures.ratios(line.row, TENURE, system, line.name)
+    ratios = {column: figures.ratios(line.row, line.sources[TENURE], system, line.name)
               for column, system in line.sources.items() if column != TENURE}
     return ({column: text for column, text in cells.items() if text},
             {column: round(statistics.median(each), 4) for column, each in ratios.items() if each})
 
 
-def update(results):
-    """The content of published.json, with the rows of those results."""
-    with open(PATH, encoding="utf-8") as file:
-        published = json.load(file)
+def collect(results):
+    """The content of published.json for those results. Refuses results of different programs."""
+    cases = collections.defaultdict(list)
+    for name, result in results.items():
+        cases["tenured {checksum}, etcd {etcd}, Redis {redis}".format(
+            **result["machine"])].append(name)
+    if len(cases) > 1:
+        raise SystemExit("bench: the page needs figures of the same programs, but has " + "; ".join(
+            f"{' '.join(names)} of {programs}" for programs, names in cases.items()))
+    entries = {}
     for name, result in results.items():
         figures = Figures({name: result})
-        run = "{commit} {etcd} {redis}".format(**result["machine"])
         for line in ALL:
             cells, leads = measured(figures, line)
             if cells.get(TENURE):
-                published["runs"][run] = result["machine"]
-                published["rows"][line.label] = {
-                    "cells": cells, "leads": leads, "run": run,
+                entries[line.label] = {
+                    "cells": cells, "leads": leads,
                     "rounds": [line.row, *result["rounds"].get(line.row, (0, 0))],
                     **({"failed": name} if result["failures"] else {})}
-    used = {entry["run"] for entry in published["rows"].values()}
-    published["runs"] = {run: machine for run, machine in published["runs"].items() if run in used}
-    return published
+    return {"machine": next(iter(results.values()))["machine"], "rows": entries}
 
 
 def save(published):
-    """One line for each run and row, so that a diff shows what was measured again."""
+    """One line for each row, so that a diff shows what has changed."""
     parts = (f' "{part}": {{\n' + ",\n".join(
         f"  {json.dumps({key: value}, ensure_ascii=False)[1:-1]}" for key, value in entries.items())
         + "\n }" for part, entries in published.items())

@@ -1,6 +1,4 @@
 """The rules that turn rounds into the figures of docs/benchmarks.md."""
-import json
-
 import pytest
 
 import disturbance
@@ -34,17 +32,20 @@ def test_the_spread_is_the_range_until_the_rounds_give_a_confidence_interval(cou
     assert rows.cell([50, 150, 90, 110] + [100] * (count - 4)) == text
 
 
-def test_a_run_replaces_whole_rows_and_leaves_the_others_their_versions():
-    with open(rows.PATH, encoding="utf-8") as file:
-        before = json.load(file)
-    machine = {"commit": "new", "etcd": "9", "redis": "9"}
-    figures = {"owner/64": {"Tenure": [{"per_s": 10}], "Redis": [{"per_s": 20}]}}
-    after = rows.update({"reads": {"figures": figures, "machine": machine, "failures": [],
-                                   "rounds": {"owner/64": (1, 0)}}})
-    reads = after["rows"].pop(rows.READS.label)
-    assert (reads["cells"], reads["leads"]) == ({"Tenure": "10", "Redis": "20"}, {"Redis": 0.5})
-    assert after["runs"][reads["run"]] == machine
-    del before["rows"][rows.READS.label]
-    assert after["rows"] == before["rows"]
-    assert all(after["runs"][row["run"]] == before["runs"][row["run"]]
-               for row in after["rows"].values())
+def takes(checksum):
+    rates = {"Tenure": 40, "Tenure port": 30, "etcd": 10, "Redis": 80}
+    return {"figures": {"take/64": {name: [{"per_s": rate}] for name, rate in rates.items()}},
+            "machine": {"checksum": checksum, "etcd": "9", "redis": "9"}, "failures": [],
+            "rounds": {}}
+
+
+def test_etcd_is_compared_with_the_port_and_no_older_row_remains():
+    published = rows.collect({"takes": takes("a")})["rows"]
+    assert published[rows.REMOTE.label]["leads"] == {"etcd": 3}
+    assert published[rows.TAKES.label]["leads"] == {"Redis": 0.5}
+    assert rows.READS.label not in published
+
+
+def test_figures_of_two_builds_make_no_page():
+    with pytest.raises(SystemExit, match="takes of tenured a.*reads of tenured b"):
+        rows.collect({"takes": takes("a"), "reads": takes("b")})

@@ -10,13 +10,11 @@ FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
 BYTES_PER_NODE = 400 << 20  # sparse
 
 
-class Volume:
-    """A loop-mounted ext4 with the data directories and the logs of these nodes, which have not
-    started yet. Leaving the `with` block ends them."""
+class LoopDisk:
+    """An ext4 that is loop-mounted at a new directory during the `with` block."""
 
-    def __init__(self, *nodes):
-        self.nodes = nodes
-        self.path = os.path.join(nodes[0].folder, "volume")
+    def __init__(self, path, size=BYTES_PER_NODE):
+        self.path, self.size = path, size
         self.descriptor = None
         self.is_paused = False
 
@@ -26,25 +24,17 @@ class Volume:
         image = f"{self.path}.image"
         os.mkdir(self.path)
         with open(image, "wb") as file:
-            file.truncate(BYTES_PER_NODE * len(self.nodes))
+            file.truncate(self.size)
         for command in (["mkfs.ext4", "-q", image], ["mount", "-o", "loop", image, self.path]):
             if subprocess.run(command, check=False).returncode != 0:
                 raise Skip("no volume can be made and mounted here")
         check(os.path.ismount(self.path), "a pause would freeze the machine's own file system")
         self.descriptor = os.open(self.path, os.O_RDONLY)
-        for node in self.nodes:
-            node.data = os.path.join(self.path, str(node.number))
-            node.log_path = f"{node.data}.log"
         return self
 
     def __exit__(self, *_):
         self.resume()
         os.close(self.descriptor)
-        for node in self.nodes:
-            node.end()
-            with open(os.path.join(node.folder, "log"), "w", encoding="utf-8") as kept:
-                kept.write(node.tail(1000))
-            node.log_path = kept.name
         subprocess.run(["umount", "--lazy", self.path], check=True)
 
     def pause(self):
@@ -55,6 +45,31 @@ class Volume:
         if self.is_paused:
             fcntl.ioctl(self.descriptor, FITHAW, 0)
         self.is_paused = False
+
+
+class Volume(LoopDisk):
+    """A disk with the data directories and the logs of these nodes, which have not started yet.
+    Leaving the `with` block ends them."""
+
+    def __init__(self, *nodes):
+        super().__init__(os.path.join(nodes[0].folder, "volume"), BYTES_PER_NODE * len(nodes))
+        self.nodes = nodes
+
+    def __enter__(self):
+        super().__enter__()
+        for node in self.nodes:
+            node.data = os.path.join(self.path, str(node.number))
+            node.log_path = f"{node.data}.log"
+        return self
+
+    def __exit__(self, *_):
+        self.resume()
+        for node in self.nodes:
+            node.end()
+            with open(os.path.join(node.folder, "log"), "w", encoding="utf-8") as kept:
+                kept.write(node.tail(1000))
+            node.log_path = kept.name
+        super().__exit__()
 
 
 @contextlib.contextmanager

@@ -3,6 +3,7 @@
 //
 //	holders tenure SOCKET,SOCKET,SOCKET
 //	holders etcd URL,URL,URL
+//	holders tenure|etcd NODE,... grants     the longest time without a grant: see grants.go
 //	holders etcd-leader URL,URL,URL     prints the number of the node that leads, from 0
 //	holders WORKLOAD CONNECTIONS SECONDS URL,...     bench_load for etcd: see load.go
 //	holders mutex WAITERS SECONDS URL,...            bench_queue for etcd: see mutex.go
@@ -231,8 +232,9 @@ func main() {
 		playLoad(os.Args[1], os.Args[2], os.Args[3], strings.Split(os.Args[4], ","))
 		return
 	}
-	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: holders tenure|etcd|etcd-leader NODE,NODE,...")
+	wantsGrants := len(os.Args) == 4 && os.Args[3] == "grants"
+	if len(os.Args) != 3 && !wantsGrants {
+		fmt.Fprintln(os.Stderr, "usage: holders tenure|etcd|etcd-leader NODE,NODE,... [grants]")
 		os.Exit(2)
 	}
 	nodes := strings.Split(os.Args[2], ",")
@@ -242,6 +244,10 @@ func main() {
 		dial = func(number int) (node, error) { return dialEtcd(nodes[number]) }
 	case "etcd-leader":
 		fmt.Println(etcdLeader(nodes))
+		return
+	}
+	if wantsGrants {
+		playGrants(len(nodes), dial)
 		return
 	}
 	var holders []*holder

@@ -142,10 +142,12 @@ type tenureLease struct{ owner, key string }
 func (n *tenureNode) grant(ctx context.Context, count int) ([]any, error) {
 	var keys []string
 	var leases []any
+	n.mutex.Lock()
 	for ; len(keys) < count; n.granted++ {
 		keys = append(keys, fmt.Sprintf("%s-%d", n.owner, n.granted))
 		leases = append(leases, tenureLease{n.owner, keys[len(keys)-1]})
 	}
+	n.mutex.Unlock()
 	words, err := n.call(ctx, "claim", map[string]any{"owner": n.owner, "keys": keys})
 	for _, word := range words {
 		if word != "GRANTED" {
