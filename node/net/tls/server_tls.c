@@ -344,6 +344,10 @@ static int read_plain(SSL *ssl, struct buf *out_plain)
             return SSL_get_error(ssl, len);
         }
         buf_commit(out_plain, (size_t)len);
+        /* Without input, a further read would allocate a record buffer only to free it again. */
+        if (SSL_has_pending(ssl) == 0 && BIO_ctrl_pending(SSL_get_rbio(ssl)) == 0) {
+            return SSL_ERROR_WANT_READ;
+        }
     }
 }
 
