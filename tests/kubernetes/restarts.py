@@ -1,7 +1,7 @@
 """No documented step stops a voter while another one is down.
 
 The manifests and the manual are checked as text. deploy/kubernetes/restart runs against this file
-in the role of `kubectl`, which models three voters and their disruption budget.
+in the role of `kubectl`, which models three voters on four hosts, and their disruption budget.
 tests/cluster/test_safe_stop.py runs the preStop hook.
 """
 import json
@@ -64,6 +64,7 @@ def check_script(folder):
     assert restart(folder, down=PODS[:1], arguments=["-n", "team", PODS[1]]) == (1, [])
     assert restart(folder, down=PODS) == (0, PODS)
     assert restart(folder, further=["tenure-3"]) == (0, ["tenure-3", *PODS])
+    assert restart(folder, further=["tenure-3", "tenure-4"]) == (1, [])
     assert restart(folder, arguments=["tenure-7"]) == (1, [])
     code, evicted = restart(folder, broken=PODS)
     assert code != 0 and evicted == PODS[:1], (code, evicted)
@@ -97,7 +98,7 @@ def kubectl(path, line):
         print(*pods)
     elif line.startswith("-n team get pod "):
         fields = {"uid": state["stopped"].count(pod), "status": pod in ready,
-                  "deletionTimestamp": ""}
+                  "deletionTimestamp": "", "nodeName": "host" if pod in pods[:4] else ""}
         if pod:
             print(*(fields[name] for name in re.findall(r"(\w+)}", line)), sep="/")
     else:
