@@ -87,13 +87,16 @@ class Pod:
             self.volumes[claim["metadata"]["name"]] = self._claim(claim["metadata"]["name"])
 
     def _names(self):
-        """The names that the pod has before it is ready."""
+        """The names that the pod has before it is ready, and those of Services with a cluster IP,
+        which Docker lacks."""
         for service in self.cluster.services:
             name, spec = service["metadata"]["name"], service["spec"]
             if (name == self.workload.get("serviceName") and spec.get("clusterIP") == "None"
                     and spec.get("publishNotReadyAddresses")
                     and selects(spec["selector"], self.workload["template"])):
                 yield f"{self.name}.{name}.{NAMESPACE}.svc"
+            elif "clusterIP" not in spec and selects(spec["selector"], self.workload["template"]):
+                yield name
 
     def _claim(self, name):
         """A fresh ext4, or what the last pod of this name left."""
@@ -131,7 +134,8 @@ class Pod:
     def _run(self, container, mode):
         fields = {"metadata.name": self.name, "metadata.namespace": NAMESPACE,
                   "status.podIP": self.address}
-        variables = {entry["name"]: fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
+        variables = {entry["name"]: entry.get("value")
+                     or fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
                      for entry in container.get("env", [])}
         command = [expanded(word, variables)
                    for word in container["command"] + container.get("args", [])]
