@@ -50,11 +50,12 @@ static const char *text_of(const json_t *row, const char *name);
 static void print_sentence(const char *label, const char *pattern, const json_t *row);
 static char *fill_phrase(const char *phrase, const json_t *row);
 
-json_t *why_fetch(const struct cli *cli, struct tenure_failure *out_failure)
+json_t *why_fetch(const struct cli *cli, const char *ns, struct tenure_failure *out_failure)
 {
     const struct options *options = &cli->options;
     const struct tenure_item item = {.key = options->arg_count > 0 ? options->args[0] : NULL};
-    const struct tenure_call call = {.stale = options->stale,
+    const struct tenure_call call = {.ns = ns,
+                                     .stale = options->stale,
                                      .prefix = options->prefix,
                                      .items = &item,
                                      .item_count = options->arg_count};
@@ -110,6 +111,26 @@ void why_print(const json_t *why, const char *key)
             json_decref(row);
         }
     }
+}
+
+static bool has_trace(const json_t *why)
+{
+    return json_array_size(json_object_get(why, "callers")) > 0 ||
+           json_array_size(json_object_get(why, "contenders")) > 0 ||
+           json_array_size(json_object_get(why, "ended")) > 0;
+}
+
+void why_print_redis(const struct cli *cli, const json_t *why, const char *key)
+{
+    json_t *other = key == NULL || cli->options.ns != NULL || has_trace(why)
+                        ? NULL
+                        : why_fetch(cli, "redis:0", NULL);
+    if (has_trace(other)) {
+        puts("\nA Redis lock has that name (--namespace redis:0):");
+        json_object_del(other, "notes");
+        why_print(other, key);
+    }
+    json_decref(other);
 }
 
 static const struct wording *wording_of(const char *list, const json_t *row)

@@ -317,6 +317,28 @@ void inquiries_receive_answer(struct inquiries *inquiries, uint64_t peer_id, str
     }
 }
 
+static bool on_own_ticket(void *ctx, const struct share_view *share)
+{
+    struct why_row *row = ctx;
+    if (share->waiting && slice_equal(share->owner, row->owner)) {
+        row->blocked_key = share->blocked_key;
+    }
+    return row->blocked_key.len == 0;
+}
+
+/* Says what blocks the waiters whose tickets have not reached the asked key's queue yet. */
+static void add_blocked_keys(struct answer *answer, const struct fsm *fsm)
+{
+    const struct op *op = &answer->asked->op;
+    for (struct why_row *row = answer->rows; row < answer->rows + answer->count; row++) {
+        if (row->list == WHY_LIST_CONTENDERS && row->blocked_key.len == 0 && fsm != NULL &&
+            op->key_count == 1 && !slice_equal(row->key, op->keys[0].key)) {
+            fsm_query_shares(fsm, &(struct share_filter){op->ns, row->key, 0}, fsm_clock_ms(fsm),
+                             on_own_ticket, row);
+        }
+    }
+}
+
 static void finish_inquiry(struct inquiries *inquiries, struct inquiry *inquiry)
 {
     const struct dispatch_deps *deps = &inquiries->deps;
@@ -334,6 +356,7 @@ static void finish_inquiry(struct inquiries *inquiries, struct inquiry *inquiry)
                         (struct why_row){.process.node = view_name_of(deps->view, it->id)});
         }
     }
+    add_blocked_keys(answer, replica_fsm(deps->replica));
     answer_finish(answer, false);
     struct proto_reply reply;
     if (proto_scan(bytes, &bytes.len) != PROTO_VERDICT_WHOLE ||
@@ -377,8 +400,10 @@ void inquiries_turn(struct inquiries *inquiries)
          leadership_ready(view_leadership(view), now_ns, &(uint64_t){0}))) {
         inquiries->ends = ends_create(now_ns);
         const struct fsm *fsm = replica_fsm(inquiries->deps.replica);
-        inquiries->restored_token =
-            fsm != NULL && restored_ago_ms(fsm) < REJOIN_MS ? fsm_token(fsm) : 0;
+        if (fsm != NULL && restored_ago_ms(fsm) < REJOIN_MS && inquiries->log.log != NULL) {
+            inquiries->restored_token = fsm_token(fsm);
+            log_event(inquiries->log.log, LOG_LEVEL_INFO, "leases_restored");
+        }
     }
     lease_log_turn(&inquiries->log, now_ns);
     callers_turn(inquiries->callers, inquiries->ends, now_ns);

@@ -33,6 +33,7 @@ struct record {
     uint64_t token_min, token_max;
     uint32_t permit_tags[PERMITS_MAX];
     struct slice ns, owner, key, blocked_key; /* in `names`; a holder of several keys has no key */
+    struct slice permits;                     /* their keys, each after a comma, for the log */
     struct caller_process process;
     uint8_t names[];
 };
@@ -101,6 +102,9 @@ static struct record *put_record(struct callers *callers, uint64_t hash, enum ki
                                   op->key_count == 1 ? op->keys[0].key : slice_text(""),
                                   blocked_key};
     size_t len = sizeof(struct record) + names[0].len + names[1].len + names[2].len + names[3].len;
+    for (uint32_t i = 0; i < op->permit_count; i++) {
+        len += 1 + op->permits[i].key.len;
+    }
     struct record *record = xmalloc(len);
     struct record *old = *find_record(callers, hash);
     *record =
@@ -109,11 +113,19 @@ static struct record *put_record(struct callers *callers, uint64_t hash, enum ki
             : (struct record){.hash = hash, .since_ns = call->now_ns, .token_min = UINT64_MAX};
     drop_record(callers, old);
     struct slice *copies[] = {&record->ns, &record->owner, &record->key, &record->blocked_key};
-    for (size_t i = 0, at = 0; i < 4; at += names[i++].len) {
+    size_t at = 0;
+    for (size_t i = 0; i < 4; at += names[i++].len) {
         *copies[i] = slice_from(record->names + at, names[i].len);
         if (names[i].len > 0) {
             memcpy(record->names + at, names[i].base, names[i].len);
         }
+    }
+    record->permits = slice_from(record->names + at, len - sizeof *record - at);
+    memset(record->permit_tags, 0, sizeof record->permit_tags);
+    for (uint32_t i = 0; i < op->permit_count; at += op->permits[i++].key.len) {
+        record->permit_tags[i] = permit_tag(op->permits[i].key);
+        record->names[at++] = ',';
+        memcpy(record->names + at, op->permits[i].key.base, op->permits[i].key.len);
     }
     record->len = len;
     record->next = NULL;
@@ -167,7 +179,9 @@ static void log_record(struct callers *callers, struct record *record, enum leas
 {
     record->is_logged = true;
     if (lease_log_admit(callers->log, cause)) {
-        lease_log_write(callers->log, cause, record->ns, row_of(record, slice_text(""), now_ns));
+        lease_log_write(callers->log, cause, record->ns,
+                        record->key.len > 0 ? record->permits : record->key,
+                        row_of(record, slice_text(""), now_ns));
     }
 }
 
@@ -179,6 +193,17 @@ static uint64_t hash_of_wait(const struct callers *callers, struct slice ns, str
     return hash_of(callers, hash_of(callers, hash_of(callers, KIND_WAIT, ns), key), owner);
 }
 
+/* Identifies a client that polls a key: a process, or a connection of the Redis port, or the runs
+ * of the command line on one host. */
+static uint64_t hash_of_poller(const struct callers *callers, const struct seen_call *call)
+{
+    const struct op *op = &call->request->op;
+    const struct caller_process *it = call->process;
+    uint64_t hash = hash_of_wait(callers, op->ns, op->keys[0].key,
+                                 slice_text(op->redis ? it->address : it->host));
+    return ~hash ^ (strcmp(it->program, "tenure") == 0 ? 0 : it->id);
+}
+
 static struct record *put_wait(struct callers *callers, uint64_t hash, const struct seen_call *call,
                                struct slice blocked_key)
 {
@@ -186,9 +211,6 @@ static struct record *put_wait(struct callers *callers, uint64_t hash, const str
     struct record *wait = put_record(callers, hash, KIND_WAIT, call, blocked_key);
     wait->has_ticket =
         op->kind == OP_KIND_ACQUIRE && (call->request->wait_ms > 0 || call->request->stay);
-    for (uint32_t i = 0; i < PERMITS_MAX; i++) {
-        wait->permit_tags[i] = i < op->permit_count ? permit_tag(op->permits[i].key) : 0;
-    }
     return wait;
 }
 
@@ -224,20 +246,22 @@ static void end_attempt(struct callers *callers, const struct seen_call *call,
     if (wait != NULL && wait->count > 0 && call->request->wait_ms > 0) {
         wait->count--;
     }
-    /* Some Redis clients draw a new value for each attempt. So until a value comes again, the
-     * connection stands for the waiter. */
-    bool is_new_value = op->redis && wait == NULL && !is_over;
+    /* Some clients draw a new owner for each attempt. So until an owner comes again, one record
+     * stands for all attempts of the client. */
+    bool polls =
+        op->redis || (op->kind != 0 && call->request->wait_ms == 0 && !call->request->stay);
+    bool is_new_owner = polls && wait == NULL && !is_over;
     if (!is_over) {
-        put_wait(callers, hash, call, outcome->blocked.key)->is_hidden = is_new_value;
+        put_wait(callers, hash, call, outcome->blocked.key)->is_hidden = is_new_owner;
     } else if (wait == NULL || wait->count == 0) {
         drop_record(callers, wait);
     }
     if (hash == by_owner) { /* the caller no longer polls by reads */
         drop_record(callers, *find_record(callers, by_process));
     }
-    if (op->redis) {
-        hash = hash_of_wait(callers, op->ns, key, slice_text(call->process->address));
-        if (is_new_value) {
+    if (polls) {
+        hash = hash_of_poller(callers, call);
+        if (is_new_owner) {
             (void)put_wait(callers, hash, call, slice_text(""));
         } else {
             drop_record(callers, *find_record(callers, hash));
@@ -375,8 +399,9 @@ static void report_wait(const struct record *wait, struct answer *answer)
                                 asked->prefix)
             : slice_equal(wait->key, asked->op.keys[0].key) ||
                   permit_tags_have(wait->permit_tags, permit_tag(asked->op.keys[0].key));
-    if (is_asked && !wait->is_hidden && !wait->has_ticket &&
-        answer->contender_count <= LIST_PAGE_MAX) {
+    /* A ticket stands only in the queues up to the key that refuses it, but waits for all. */
+    bool is_listed = !wait->has_ticket || (asked->op.key_count == 1 && wait->count > 0);
+    if (is_asked && is_listed && !wait->is_hidden && answer->contender_count <= LIST_PAGE_MAX) {
         const struct why_row row = row_of(wait, answer->node, answer->now_ns);
         answer_add(answer, &row);
     }
@@ -414,7 +439,8 @@ void callers_report(struct callers *callers, struct answer *answer)
         const struct record *wait =
             *find_record(callers, hash_of_wait(callers, ns, row->key, row->owner));
         has_owner[hash_of(callers, 0, row->owner) % BUCKETS] = true;
-        if (row->list == WHY_LIST_CONTENDERS && wait != NULL && wait->has_ticket) {
+        if (row->list == WHY_LIST_CONTENDERS && wait != NULL && wait->has_ticket &&
+            wait->count == 0) {
             answer_name(row, row_of(wait, answer->node, answer->now_ns).process);
         }
     }

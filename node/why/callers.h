@@ -29,7 +29,7 @@ void callers_end(struct callers *callers, const struct seen_call *call,
 /* Once a second, logs who has waited for long or has fallen silent. `ends` may be NULL. */
 void callers_turn(struct callers *callers, const struct ends *ends, uint64_t now_ns);
 
-/* Names the processes of the answer's leases and tickets, and adds the waiters without a ticket. */
+/* Names the processes of the answer's leases and tickets, and adds the other waiters. */
 void callers_report(struct callers *callers, struct answer *answer);
 
 #endif

@@ -102,7 +102,7 @@ void ends_add(struct ends *ends, const struct changes *changes, struct lease_log
             (is_loss || change.ended.held_ms >= LEASE_LOG_LONG_MS ||
              log->mode == LEASE_LOG_MODE_ALL) &&
             lease_log_admit(log, reason)) {
-            lease_log_write(log, reason, change.ns, row_of(&record, names, now_ns));
+            lease_log_write(log, reason, change.ns, slice_text(""), row_of(&record, names, now_ns));
         }
     }
 }

@@ -20,7 +20,8 @@ bool lease_log_admit(struct lease_log *log, unsigned cause)
     return log->log != NULL && log->mode != LEASE_LOG_MODE_OFF && ++log->counts[cause] <= LINES_MAX;
 }
 
-void lease_log_write(struct lease_log *log, unsigned cause, struct slice ns, struct why_row row)
+void lease_log_write(struct lease_log *log, unsigned cause, struct slice ns, struct slice permits,
+                     struct why_row row)
 {
     if (redis_namespace(ns)) { /* the owner is the lock's value, with which anyone can release it */
         row.owner.len = min_u64((row.owner.len + 1) / 2, 8);
@@ -29,8 +30,11 @@ void lease_log_write(struct lease_log *log, unsigned cause, struct slice ns, str
     row.cause.len = 0;
     struct proto_field members[WHY_ROW_FIELDS];
     why_row_fields(&row, members);
-    struct log_field fields[WHY_ROW_FIELDS + 1] = {[1] = log_bytes("namespace", ns)};
+    struct log_field fields[WHY_ROW_FIELDS + 2] = {[1] = log_bytes("namespace", ns)};
     unsigned count = 2;
+    if (permits.len > 0) {
+        fields[count++] = log_bytes("permits", slice_from(permits.base + 1, permits.len - 1));
+    }
     for (const struct proto_field *it = members + 1; it < members + WHY_ROW_FIELDS; it++) {
         const char *name = (const char *)it->name.base;
         if (it->number != 0 || it->text.len > 0) {

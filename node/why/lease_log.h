@@ -28,7 +28,10 @@ struct lease_log {
 
 /* Counts an event, and returns true if the caller is to write it. */
 bool lease_log_admit(struct lease_log *log, unsigned cause);
-void lease_log_write(struct lease_log *log, unsigned cause, struct slice ns, struct why_row row);
+
+/* `permits` has the keys of the lease's permits, each after a comma. */
+void lease_log_write(struct lease_log *log, unsigned cause, struct slice ns, struct slice permits,
+                     struct why_row row);
 
 /* At the end of a period, logs how many events were left out. */
 void lease_log_turn(struct lease_log *log, uint64_t now_ns);

@@ -129,6 +129,21 @@ def case_why_outlasts_the_leader():
         check(columns(one["ended"], "cause", "taker") == [("taken", "c")], one)
 
 
+def case_why_of_an_outer_limit_and_of_new_owners():
+    with Cluster(1) as cluster, cluster.nodes[0].api() as api:
+        node, outer = cluster.nodes[0], {"key": "outer", "limit": 1}
+        ask(node, "claim", key="brief", owner="b", ttl_ms=10, **{"!permits": [outer]})
+        ask(node, "acquire", key="k", owner="a", **WAIT, **{"!permits": [outer]})
+        api.send("acquire", key="w", owner="w", **WAIT, **{"!permits": [outer, {"key": "inner"}]})
+        for key in ("outer", "inner"):
+            wait_until(lambda: columns(why(node, key)["contenders"], "blocked_key", "pid") ==
+                       [("outer", os.getpid())], f"{key} shows the waiter")
+        for _ in range(3):
+            check(cluster.cli(node, "claim", "k")[0] == 1, "a second holder")
+        check(len(why(node, "k")["contenders"]) == 1, "a loop in a shell is not one waiter")
+        wait_until(lambda: logged([node], "permits=outer key=brief"), "the log names the limit")
+
+
 def case_why_of_redis_locks():
     with redis_cluster(1) as cluster:
         node = cluster.nodes[0]
@@ -150,6 +165,7 @@ def case_why_of_redis_locks():
                   [("%s:%d" % wire.socket.getsockname(),) for wire in (holder, steady)], deleted)
         check(columns(answer["ended"], "cause", "port") == [("expired", "redis")], answer)
         wait_until(lambda: logged([node], "lease_ended", "owner=first-se "), "the log has it")
+        check(": expired" in cluster.cli(node, "describe", "k", "--why")[1], "needs a namespace")
         check(not logged([node], "secret-value"), "the log has a lock's value")
 
 

@@ -43,7 +43,7 @@ enum exit_code command_describe(struct cli *cli)
     }
     struct tenure_failure failure;
     json_t *why = NULL;
-    if ((options->why || screen_is_used(cli)) && (why = why_fetch(cli, &failure)) == NULL) {
+    if ((options->why || screen_is_used(cli)) && (why = why_fetch(cli, NULL, &failure)) == NULL) {
         return report_failure(cli, &failure);
     }
     const char *key = options->arg_count == 1 ? options->args[0] : NULL;
@@ -51,6 +51,7 @@ enum exit_code command_describe(struct cli *cli)
     if (code == EXIT_CODE_DONE && why != NULL && !options->json) {
         fputs(key != NULL ? "\n" : "", stdout);
         why_print(why, key);
+        why_print_redis(cli, why, key);
     }
     json_decref(why);
     return code;
