@@ -213,7 +213,10 @@ const work = ({ token, signal }) => new Promise((end) => {
   console.log("started", token);
   signal.onabort = end;
 });
-await assert.rejects(tenure.hold("lost", work), LeaseLost);
+await assert.rejects(tenure.hold("lost", work),
+                     { constructor: LeaseLost, cause: "taken", taker: "other" });
+const block = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10000);
+await assert.rejects(tenure.hold("blocked", block), { cause: "paused" });
 """
 
 

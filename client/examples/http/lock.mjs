@@ -58,6 +58,9 @@ export class Tenure {
       }
       session.names.if_token = reply.outcomes[0].token;
       return await this.#run(session, reply.sent + (reply.waited_ms ?? 0), work, signal);
+    } catch (error) {
+      if (error instanceof LeaseLost) await this.#explain(session, error);
+      throw error;
     } finally {
       await this.#leave(session);
     }
@@ -90,10 +93,13 @@ export class Tenure {
   // Runs the work while it renews the lease, which counts from `sent`.
   async #run(session, sent, work, signal) {
     const ended = new AbortController();
-    const lose = () => ended.abort(new LeaseLost(`the lease on ${session.names.key} was lost`));
-    let deadline, expiry;
+    let deadline, expiry, renewingSince;
+    // If no renewal began in time, this process is at fault, and not the network.
+    const lose = (cause = renewingSince < deadline - this.#ttlMs / 4 ? "unreachable" : "paused") =>
+      ended.abort(new LeaseLost(`the lease on ${session.names.key} was lost`, { cause }));
     const extend = (from) => {
       clearTimeout(expiry);
+      renewingSince = Infinity;
       deadline = from + this.#ttlMs * 0.99;
       expiry = setTimeout(lose, deadline - performance.now());
     };
@@ -104,10 +110,11 @@ export class Tenure {
     };
     const renew = async () => {
       while (await sleep(this.#ttlMs / 4, true, { signal: ended.signal }).catch(() => false)) {
+        renewingSince = Math.min(renewingSince, performance.now());
         const reply = await this.#call(session, "renew", { ttl_ms: this.#ttlMs }, ended.signal)
           .catch((error) => void (ended.signal.aborted || this.#onError(error)));
         if (reply?.status === 200 && isHeld()) extend(reply.sent);
-        if (reply?.status === 409) lose(); // only this is a "no"; otherwise the deadline decides
+        if (reply?.status === 409) lose("ended"); // only this is a "no"; else the deadline decides
       }
     };
     extend(sent);
@@ -124,6 +131,16 @@ export class Tenure {
       ended.abort();
       clearTimeout(expiry);
     }
+  }
+
+  // Asks the node that refused a renewal how the lease ended. The work has stopped by now.
+  async #explain({ names, connection, connections }, error) {
+    if (error.cause !== "ended" || !connection) return;
+    const asked = { names: { key: names.key, why_token: names.if_token }, connections };
+    const limit = setTimeout(connection.close, 1000);
+    const [end] = (await this.#post(asked, connection, "describe", this.#secret())).ended ?? [];
+    clearTimeout(limit);
+    if (end) Object.assign(error, { cause: end.cause, taker: end.taker });
   }
 
   // Gives up the lease, or else the ticket and a grant that may be under way. If no node answers,
@@ -194,7 +211,7 @@ export class Tenure {
   }
 
   // The status is 0 if no answer came: the request may then have been done.
-  async #post(session, connection, verb, secret, params) {
+  async #post(session, connection, verb, secret, params = {}) {
     const body = JSON.stringify({ ...session.names, index: session.index, ...params });
     const sent = performance.now(); // a lease counts from before its request
     const limit = setTimeout(connection.close, 15000);
