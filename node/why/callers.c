@@ -219,7 +219,12 @@ void callers_begin(struct callers *callers, const struct seen_call *call)
     const struct op *op = &call->request->op;
     if (call->process != NULL && call->request->wait_ms > 0) {
         uint64_t hash = hash_of_wait(callers, op->ns, op->keys[0].key, op->owner);
-        put_wait(callers, hash, call, slice_text(""))->count++;
+        struct record *wait = put_wait(callers, hash, call, slice_text(""));
+        wait->count++;
+        if (wait->is_hidden) {
+            wait->is_hidden = false;
+            drop_record(callers, *find_record(callers, hash_of_poller(callers, call)));
+        }
     }
 }
 
@@ -259,7 +264,7 @@ static void end_attempt(struct callers *callers, const struct seen_call *call,
     if (hash == by_owner) { /* the caller no longer polls by reads */
         drop_record(callers, *find_record(callers, by_process));
     }
-    if (polls) {
+    if (polls || is_over) {
         hash = hash_of_poller(callers, call);
         if (is_new_owner) {
             (void)put_wait(callers, hash, call, slice_text(""));

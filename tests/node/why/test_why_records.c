@@ -117,6 +117,24 @@ UNIT_WITH(test_why__polling_is_one_wait_until_five_idle_seconds, set_up, tear_do
     describe(bed, 0);
 }
 
+UNIT_WITH(test_why__an_attempt_and_the_wait_after_it_are_one_waiter, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    call(bed, "w", 1, OUTCOME_KIND_HELD, 0);
+    struct proto_request request = {
+        .method = PROTO_METHOD_CLAIM, .op = bed->asked.op, .wait_ms = 60000};
+    request.op.kind = OP_KIND_CLAIM;
+    request.op.owner = slice_text("w");
+    const struct seen_call seen = {&(struct caller_process){.id = 1, .port = "socket"}, &request,
+                                   0};
+    callers_begin(bed->callers, &seen);
+    describe(bed, 1);
+    pass(bed, 30);
+    assert_int_equal(describe(bed, 1)->for_ms, 30000);
+    callers_end(bed->callers, &seen, NULL);
+    describe(bed, 0);
+}
+
 UNIT_WITH(test_why__a_holder_is_logged_once_and_again_when_silent, set_up, tear_down)
 {
     struct bed *bed = *state;
