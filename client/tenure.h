@@ -638,12 +638,13 @@ struct tenure_event {
      * the cluster has reported for the key, or 0 if none. It may belong to another owner, or to
      * another process that uses the same owner name. */
     uint64_t present_token;
-    /* Since 0.5.0. Why the lease is LOST, as a static string, or NULL if the keeper does not know:
-     * "taken", "expired", "purged", "released", "settled" or "restored"; "unreachable" if no node
-     * renewed it in time; "paused" if this process did not run. */
-    const char *cause;
-    const char *taker; /* after "taken", by which owner; valid during the callback, or NULL */
 };
+
+/* Returns why the lease is LOST, as a static string, or NULL if the keeper does not know: "taken",
+ * "expired", "purged", "released", "settled" or "restored"; "unreachable" if no node renewed it in
+ * time; "paused" if this process did not run. Sets *out_taker to the owner that took it, or NULL.
+ * `event` must be the callback's own argument, not a copy, and *out_taker lasts as long. */
+TENURE_API const char *tenure_event_cause(const struct tenure_event *event, const char **out_taker);
 
 /* Options for tenure_keeper_create(). One of the keeper's threads calls `on_event` for one event at
  * a time. The callback may call any function of the library; if it destroys or shuts down the

@@ -38,6 +38,22 @@ void keeper_wake(struct tenure_keeper *keeper)
     sleeper_wake(&keeper->notifier_sleeper);
 }
 
+/* Released programs rely on the size of struct tenure_event, so the cause stands behind it. */
+struct explained_event {
+    struct tenure_event event;
+    const char *cause;
+    const char *taker;
+};
+
+const char *tenure_event_cause(const struct tenure_event *event, const char **out_taker)
+{
+    const struct explained_event *explained = (const struct explained_event *)event;
+    if (out_taker != NULL) {
+        *out_taker = explained->taker;
+    }
+    return explained->cause;
+}
+
 /* Delivers an event to the application. The caller holds the lock, which is released during the
  * callback. */
 static void notify(struct tenure_keeper *keeper, const struct lease_set_event *news)
@@ -59,11 +75,11 @@ static void notify(struct tenure_keeper *keeper, const struct lease_set_event *n
                     .token = news->token,
                     .epoch = news->epoch},
         .present_token = news->present_token,
-        .cause = has_ended ? entry->end_cause : entry->deadline_cause,
-        .taker = taker,
     };
+    const struct explained_event explained = {
+        event, has_ended ? entry->end_cause : entry->deadline_cause, taker};
     keeper_unlock(keeper);
-    keeper->options.on_event(keeper->options.ctx, &event);
+    keeper->options.on_event(keeper->options.ctx, &explained.event);
     free(taker);
     buf_deinit(&id);
     keeper_lock_first(keeper);

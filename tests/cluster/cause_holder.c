@@ -10,8 +10,10 @@ static void on_event(void *ctx, const struct tenure_event *event)
 {
     (void)ctx;
     if (event->kind == TENURE_EVENT_LOST) {
-        (void)printf("cause: %s by %s\n", event->cause != NULL ? event->cause : "None",
-                     event->taker != NULL ? event->taker : "None");
+        const char *taker = NULL;
+        const char *cause = tenure_event_cause(event, &taker);
+        (void)printf("cause: %s by %s\n", cause != NULL ? cause : "None",
+                     taker != NULL ? taker : "None");
     }
 }
 

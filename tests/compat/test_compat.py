@@ -13,10 +13,10 @@ import test_access_life
 import test_describe
 import test_late_requests
 import test_ordered_writes
-import test_why
 import test_queues
 import test_sidecars
 import test_upgrade
+import test_why
 from harness import Cluster, check, wait_until
 from http_api import HTTP
 from test_failover import Load, check_present

@@ -279,7 +279,7 @@ static void on_event(void *ctx, const struct tenure_event *event)
 {
     struct held_key *held = ctx;
     atomic_store(&held->kept_token, event->verdict.token);
-    atomic_store(&held->cause, event->cause);
+    atomic_store(&held->cause, tenure_event_cause(event, NULL));
     atomic_store(&held->is_in_jeopardy, event->kind == TENURE_EVENT_JEOPARDY);
     if (event->kind == TENURE_EVENT_LOST) {
         (void)eventfd_write(held->news_fd, 1);
