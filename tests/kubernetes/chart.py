@@ -37,6 +37,7 @@ BAD_VALUES = [
     ("resources.limits.memory", "1GB"), ("placement.nodeSelector.disk", 1),
     ("redis.enabled", "false"), ("terminationGracePeriodSeconds", 15), ("extraArgs", ["tick"]),
     ("networkPolicy.clients", [{}]), ("monitoring.podMonitor", {"enabled": True}),
+    ("resources.requests.cpu", "1.2.3"), ("storage.size", "1M"),
 ]
 
 
@@ -158,7 +159,7 @@ def check_bad_values(decoder):
             value = {key: value}
         complaint = refusal(decoder, value)
         assert all(key in complaint for key in name.split(".")), (name, complaint)
-    for release in "1st", "a.b", "a" * 46:
+    for release in "1st", "a.b", "a" * 46, "tenure-api":
         assert "release name" in refusal(decoder, {}, release=release)
 
 

@@ -8,6 +8,9 @@ release would keep the plain manifests from being applied over earlier ones.
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" $name) -}}
 {{- fail (printf "release name: %s must start with a letter, and have no dot and at most 52 characters" $name) -}}
 {{- end -}}
+{{- if regexMatch "-(api|redis)$" $name -}}
+{{- fail (printf "release name: %s must not end in -api or -redis, like the Services of another release" $name) -}}
+{{- end -}}
 {{- $name -}}
 {{- end -}}
 
