@@ -10,10 +10,10 @@ add_executable(bench_queue queue.c)
 target_link_libraries(bench_queue PRIVATE tenure-client)
 add_executable(bench_clients clients.c)
 target_link_libraries(bench_clients PRIVATE tenure-client)
-add_executable(bench_embedded embedded.c)
-target_link_libraries(bench_embedded PRIVATE node-embedded)
+add_executable(bench_threads threads.c)
+target_link_libraries(bench_threads PRIVATE node-embedded)
 set_target_properties(bench_load bench_sync bench_fsm bench_keeper bench_queue bench_clients
-    bench_embedded PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+    bench_threads PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
 tenure_case(batches LONG 5)
 tenure_case(tls LONG 7)

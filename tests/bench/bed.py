@@ -2,6 +2,7 @@
 import json
 import os
 import subprocess
+import sys
 import threading
 import time
 
@@ -14,7 +15,7 @@ LOAD_DEADLINE_S = 60.0
 RETENTION_MS = 600_000  # of tombstones, by default
 # All that is measured or measures; linking every test as well would take minutes.
 PROGRAMS = ("tenured", "tenure", "bench_load", "bench_keeper", "bench_queue", "bench_sync",
-            "virtual_hosts", "disk_trap", "bench_clients", "bench_embedded")
+            "virtual_hosts", "disk_trap", "bench_clients", "bench_threads")
 
 
 def build(targets=PROGRAMS, setup=()):
@@ -49,6 +50,13 @@ def load_command(workload, connections, seconds, addresses, *options):
     """The generator is always that of this tree, whichever release it calls."""
     return [os.path.join(os.environ["TENURE_BUILD"], "bench_load"), *options, workload,
             str(connections), str(seconds), ",".join(addresses)]
+
+
+def python_command(folder, system, address, way, callers):
+    """One second of python_load.py, which keeps its byte code in that folder."""
+    return [sys.executable, "-X", f"pycache_prefix={folder}/pycache",
+            os.path.join(ROOT, "tests/bench/python_load.py"), system, address, way, str(callers),
+            "1"]
 
 
 def run_json(*command):

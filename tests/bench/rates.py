@@ -3,11 +3,10 @@ import contextlib
 import functools
 import os
 import subprocess
-import sys
 
 import harness
 from api import Api
-from bed import ROOT, Cluster, Nodes, measure, memory_mb
+from bed import ROOT, Cluster, Nodes, measure, memory_mb, python_command
 from harness import check, wait_until
 from peers import Etcd, Redis, ReplicatedRedis
 from remote import Ports
@@ -167,9 +166,7 @@ def case_python(trial):
         system.clean()
         end = (("redis", system.path) if name == REDIS else
                (packages[name], system.leader_socket()))
-        return measure([sys.executable, "-X", f"pycache_prefix={trial.folder}/pycache",
-                        os.path.join(ROOT, "tests/bench/python_load.py"), *end, way, str(callers),
-                        "1"], system.pids())
+        return measure(python_command(trial.folder, *end, way, callers), system.pids())
 
     loads = {"python/take": ("take", 1), "threads": ("mixed", 8), "threads/32": ("mixed", 32),
              "python/lock": ("lock", 8), "asyncio": ("asyncio", 64)}
@@ -188,7 +185,7 @@ def case_embedded(trial):
     trial.warm(Nodes(trial.programs, [node.socket_path for node in cluster.nodes]))
     node = cluster.followers()[0]
     node.stop()
-    command = [os.path.join(trial.programs, "bench_embedded"), "64", "1", *node.command(None)[1:]]
+    command = [os.path.join(trial.programs, "bench_threads"), "64", "1", *node.command(None)[1:]]
     trial.interleave({"embedded/64": {TENURE: lambda: measure(command, [])}})
 
 

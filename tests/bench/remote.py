@@ -1,15 +1,17 @@
 """Cases for the network port."""
+import functools
 import json
 import os
 import subprocess
 import time
 import types
 
+import golang
 import harness
 from api import Api
-from bed import Cluster, memory_mb
+from bed import ROOT, Cluster, measure, memory_mb, python_command
 from harness import check
-from trial import PORT, TENURE
+from trial import PORT, TENURE, Trial
 
 
 class Ports:
@@ -21,6 +23,10 @@ class Ports:
         self.token_file = harness.write_token(leader, cluster.folder)
         self.urls = [f"tenure://{cluster.status(path)['api_address']}"
                      for path in cluster.sockets()]
+
+    def leader_url(self) -> str:
+        url = self.urls[self.cluster.sockets().index(self.cluster.leader_socket())]
+        return f"{url}?token_file={self.token_file}"
 
     def play(self, workload: str, connections: int, seconds: int) -> dict[str, float]:
         os.environ["TENURE_TOKEN_FILE"] = self.token_file
@@ -41,6 +47,28 @@ def case_port_rate(trial):
     ratio = trial.ratio("port/64", PORT, TENURE, "per_s")
     trial.bound(ratio >= 0.75, f"the port reaches 0.75 of the socket's rate ({ratio:.2f})",
                 judged_from=3)
+
+
+def case_libraries(trial: Trial) -> None:
+    """Each client library through the leader's network port, beside its socket."""
+    cluster, go_load = trial.cluster("--api"), golang.program(trial.programs)
+    addresses = {TENURE: cluster.leader_socket, PORT: Ports(cluster).leader_url}
+    python = functools.partial(python_command, trial.folder, os.path.join(ROOT, "client", "python"))
+    commands = {
+        "port/c": lambda at: [os.path.join(trial.programs, "bench_threads"), "64", "1", at],
+        "port/go": lambda at: [go_load, "take", "tenure", "1", at],
+        "port/threads": lambda at: python(at, "mixed", 8),
+        "port/asyncio": lambda at: python(at, "asyncio", 64),
+        "port/lock": lambda at: python(at, "lock", 8),
+    }
+
+    def play(row: str, system: str) -> dict[str, float]:
+        cluster.clean()
+        return measure(commands[row](addresses[system]()), cluster.pids())
+
+    trial.warm(cluster)
+    trial.interleave({row: {system: functools.partial(play, row, system) for system in addresses}
+                      for row in commands})
 
 
 def connections(node):

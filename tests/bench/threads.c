@@ -1,9 +1,11 @@
-/* Threads that take keys through a node inside their own process.
+/* Threads that take keys through one client of the C library.
  *
- *     bench_embedded THREADS SECONDS ARGUMENT...
+ *     bench_threads THREADS SECONDS ADDRESS
+ *     bench_threads THREADS SECONDS OPTION...
  *
- * The arguments are those of tenured, for a node that has a cluster. Each thread has its own keys
- * and takes all of them once before the clock starts. The output is that of bench_load. */
+ * ADDRESS is a socket or a URL. The options are those of tenured, for a node that has a cluster and
+ * runs inside this process. Each thread has its own keys and takes all of them once before the
+ * clock starts. The output is that of bench_load. */
 #include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -98,27 +100,38 @@ static void measure(struct load *load, unsigned count, int seconds)
     free(callers);
 }
 
+/* Returns a node that is ready. */
+static struct tenure_node *start_node(char **arguments)
+{
+    const struct tenure_node_options options = {.arguments = (const char *const *)arguments};
+    struct tenure_failure failure;
+    struct tenure_node *node = tenure_node_start(&options, &failure);
+    if (node == NULL) {
+        (void)fprintf(stderr, "bench_threads: %s\n", failure.message);
+    }
+    CHECK(node != NULL && tenure_node_ready(node, READY_MS));
+    return node;
+}
+
 int main(int argc, char **argv)
 {
     unsigned long count = argc > 3 ? strtoul(argv[1], NULL, 10) : 0;
     if (count < 1 || count > THREADS_MAX) {
-        (void)fputs("usage: bench_embedded THREADS SECONDS ARGUMENT...\n", stderr);
+        (void)fputs("usage: bench_threads THREADS SECONDS ADDRESS|OPTION...\n", stderr);
         return 2;
     }
-    const struct tenure_node_options options = {.arguments = (const char *const *)&argv[3]};
-    struct tenure_failure failure;
-    struct tenure_node *node = tenure_node_start(&options, &failure);
-    if (node == NULL) {
-        (void)fprintf(stderr, "bench_embedded: %s\n", failure.message);
-        return 1;
+    struct load load = {.keys_each = KEYS_COUNT / (unsigned)count};
+    struct tenure_options options = {.ns = "bench"};
+    struct tenure_node *node = NULL;
+    if (argv[3][0] == '-') {
+        node = start_node(&argv[3]);
+        load.client = tenure_node_client(node, &options, NULL);
+    } else {
+        options.socket = argv[3];
+        CHECK(tenure_client_create(&options, &load.client, NULL) == TENURE_ERROR_NONE);
     }
-    CHECK(tenure_node_ready(node, READY_MS));
-    struct load load = {
-        .client = tenure_node_client(node, &(struct tenure_options){.ns = "bench"}, NULL),
-        .keys_each = KEYS_COUNT / (unsigned)count,
-    };
     CHECK(load.client != NULL);
     measure(&load, (unsigned)count, (int)strtol(argv[2], NULL, 10));
     tenure_client_destroy(load.client);
-    return tenure_node_stop(node) ? 0 : 1;
+    return node == NULL || tenure_node_stop(node) ? 0 : 1;
 }
