@@ -1,7 +1,7 @@
-/* The stamp is the pid and a fork generation. The generation lies in a page that the kernel clears
- * in every child, however that was made (MADV_WIPEONFORK, Linux 4.14); without that, a fork handler
- * clears it. A process that finds it cleared draws the next number from a counter that it has
- * inherited. */
+/* The stamp has a fork generation, which lies in a page that the kernel clears in every child,
+ * however that was made (MADV_WIPEONFORK, Linux 4.14). A process that finds it cleared draws the
+ * next number from a counter that it has inherited. Where the kernel cannot do that, a fork handler
+ * clears it, and the stamp also has the pid, for a child that was made without the handlers. */
 #include "client/rpc/base/process.h"
 
 #include <pthread.h>
@@ -18,6 +18,7 @@ static _Atomic uint32_t last_generation;
 /* Points to a number that tells this process from those that it was forked from. A fork resets the
  * number to 0, and process_stamp() then assigns a new one. */
 static _Atomic uint32_t *generation;
+static bool kernel_clears_generation;
 
 static void clear_generation(void)
 {
@@ -29,7 +30,9 @@ static void map_generation(void)
     void *page =
         mmap(NULL, sizeof *generation, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     CHECK(page != MAP_FAILED);
-    (void)madvise(page, sizeof *generation, MADV_WIPEONFORK);
+    /* An emulator such as QEMU may accept any advice, even an invalid one, and follow none. */
+    kernel_clears_generation = madvise(page, sizeof *generation, MADV_WIPEONFORK) == 0 &&
+                               madvise(page, sizeof *generation, -1) != 0;
     generation = page;
     CHECK(pthread_atfork(NULL, NULL, clear_generation) == 0);
 }
@@ -45,7 +48,8 @@ uint64_t process_stamp(void)
             seen = drawn;
         }
     }
-    return (uint64_t)seen << 32 | (uint32_t)getpid();
+    /* A remote call takes the stamp six times, and getpid() is a system call. */
+    return (uint64_t)seen << 32 | (kernel_clears_generation ? 0 : (uint32_t)getpid());
 }
 
 void tenure_set_program(const char *path)

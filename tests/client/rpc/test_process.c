@@ -2,14 +2,27 @@
 #include <sched.h>
 #include <signal.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "client/rpc/base/process.h"
 #include "client/tenure.h"
 #include "tests/unit.h"
 
 enum verdict { VERDICT_OWN_OWNER, VERDICT_SAME_OWNER, VERDICT_NO_NAMESPACE, VERDICT_BROKEN };
+
+/* What madvise() does: ask the kernel, or stand for an old kernel or for an emulator. */
+static enum advice_fate { ADVICE_FOLLOWED, ADVICE_REFUSED, ADVICE_IGNORED } advice_fate;
+
+int madvise(void *addr, size_t len, int advice)
+{
+    if (advice_fate == ADVICE_FOLLOWED) {
+        return (int)syscall(SYS_madvise, addr, len, advice);
+    }
+    return advice_fate == ADVICE_REFUSED ? -1 : 0;
+}
 
 /* No fork handler runs. */
 static pid_t fork_by_system_call(void)
@@ -71,4 +84,26 @@ UNIT(test_process__a_forked_child_with_the_same_pid_has_its_own_owner)
 UNIT(test_process__a_cloned_child_with_the_same_pid_has_its_own_owner)
 {
     expect_own_owner(fork_by_system_call);
+}
+
+/* The library gives its advice at the first stamp, so a new process takes that. */
+static void expect_own_stamp(enum advice_fate fate)
+{
+    pid_t parent = fork();
+    if (parent == 0) {
+        advice_fate = fate;
+        uint64_t stamp = process_stamp();
+        pid_t child = fork_by_system_call();
+        if (child == 0) {
+            _exit(process_stamp() == stamp ? VERDICT_SAME_OWNER : VERDICT_OWN_OWNER);
+        }
+        _exit(wait_for(child));
+    }
+    assert_int_equal(wait_for(parent), VERDICT_OWN_OWNER);
+}
+
+UNIT(test_process__a_cloned_child_has_its_own_stamp_where_the_kernel_clears_no_page)
+{
+    expect_own_stamp(ADVICE_REFUSED);
+    expect_own_stamp(ADVICE_IGNORED);
 }
