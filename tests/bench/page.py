@@ -18,7 +18,7 @@ NAMES = {TENURE: "Tenure", ETCD: "etcd", REPLICATED: "Replicated Redis", REDIS: 
 CAUSES = {
     "Reads": "A majority must confirm a linearizable read.",
     "Writes": "Three nodes check, encrypt and sync each write, on shared cores.",
-    "Python": "Few threads make small batches.",
+    "Python": "Few threads make small batches, and each lock starts a thread to renew it.",
     "Go": "",
     "Renewals": "Tenure syncs every renewal on a majority.",
     "Large tables": "A lease also has a fencing token and two indexes.",
@@ -127,6 +127,7 @@ def write(published, folder):
     with open(os.path.join(HERE, "page.txt"), encoding="utf-8") as file:
         text = string.Template(file.read()).substitute(
             headline=page.headline(), results=page.compared(rows.MAIN), losses=page.losses(),
+            port=table([rows.PORT_HEAD, ""], page.cells(rows.AT_PORT)),
             sidecars=table([rows.SIDECARS_HEAD, ""], page.cells(rows.WITH_SIDECARS)),
             further=page.compared(rows.FURTHER),
             alone=table(["Tenure alone", ""], page.cells(rows.ALONE)), machine=page.machine(),

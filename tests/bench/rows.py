@@ -125,11 +125,18 @@ WITH_SIDECARS = [
     single("Elections meanwhile, in all rounds", "sidecars", "elections", text=total),
 ]
 SIDECARS_HEAD = f"{SIDECARS} sidecars and three voters"
+PORT_HEAD = "Rate through the network port, % of the socket's"
+AT_PORT = [percent(label, row, PORT, TENURE) for label, row in (
+    ("The load generator, 64 connections, takes", "take/64"),
+    ("C, 64 threads, takes", "port/c"),
+    ("Go, 64 goroutines, takes", "port/go"),
+    ("Python, 64 asyncio tasks, calls", "port/asyncio"),
+    ("Python, 8 threads, calls", "port/threads"),
+    ("Python, 8 threads, locks", "port/lock"))]
 ALONE = [
     single("Takes per s, 64 C threads on an embedded follower", "embedded/64", "per_s"),
     percent("Reads at a follower, one connection, % of the leader's rate", "owner/1",
             f"{TENURE} follower", TENURE),
-    percent("Takes through the network port, % of the socket's rate", "take/64", PORT, TENURE),
     single(f"Longest wait during snapshots of {LEASES:,} leases, ms", f"wait/{LEASES}", "wait_ms"),
     single("Peak memory of a node with that table, MB", f"memory/{LEASES}", "peak_mb"),
     single("Memory of an idle voter, MB", "idle", "rss_mb"),
@@ -139,7 +146,7 @@ MACHINE = [
     single("Disk sync of 4 KiB, three at once, ms", "sync", "p50_ms", "disk"),
     single("Round trip between distant nodes, ms", "round trip", "p50_ms", "network"),
 ]
-ALL = [*MAIN, SET, *FURTHER, *WITH_SIDECARS, *ALONE, *MACHINE]
+ALL = [*MAIN, SET, *FURTHER, *AT_PORT, *WITH_SIDECARS, *ALONE, *MACHINE]
 
 
 def measured(figures, line):
