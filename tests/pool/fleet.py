@@ -26,6 +26,9 @@ NAMESPACE = "sandboxes"
 FAULTS = ("kill_gateway", "pause_gateway", "cut_gateway", "kill_node", "pause_node", "cut_node")
 WORKER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "worker.py")
 HANG_S = 60
+# Only a loss of state needs the grace. A gateway without one does harm only if it stops the sandbox
+# before the turn ends, and its random stalls can outlast that turn.
+STATE_LOSSES = 5
 
 
 @dataclasses.dataclass
@@ -214,7 +217,8 @@ class Fleet:
         """Until there were so many turns and every fault once, or for so many seconds."""
         await asyncio.gather(*(gateway.start() for gateway in self.gateways))
         await self.come_back()
-        await self.lose_state()
+        for _ in range(STATE_LOSSES):
+            await self.lose_state()
         watch = self.client.watch()
         await anext(watch)  # ListAgain: it has begun
         self.spawn(self.watch(watch))
