@@ -75,7 +75,7 @@ def blocks_not_run(text, fresh):
 @pytest.mark.quick
 def case_readme():
     """The README works, and neither it nor the recipes have a block that no test runs."""
-    readme = {"From the tar file": 3, "With pip": 3, "With Docker": 3, "Build from source": 2,
+    readme = {"From the tar file": 4, "With pip": 4, "With Docker": 3, "Build from source": 2,
               "Install": 2}
     for page, fresh in (("README.md", readme), ("docs/recipes.md", {})):
         missed = blocks_not_run(pathlib.Path(ROOT, page).read_text("utf-8"), fresh)

@@ -237,7 +237,7 @@ def case_release_first_lock(native: Release, tmp_path: pathlib.Path) -> None:
                  "    with c.lock('report', ttl_ms=10_000): print('RealNode serves')")
     for script, expected in (
             (code_block("From the tar file"), [LOCKED]),
-            (f"{environment}{code_block('With pip')}tenure cluster dev --stop; deactivate\n"
+            (f"{environment}{code_block('With pip')}deactivate\n"
              f"venv/bin/python -c {shlex.quote(real_node)}", [LOCKED, "RealNode serves"])):
         said = run("docker", "run", "--rm", "--init", "--network", "none", "-u", "4321:4321",
                    "-e", "HOME=/tmp", "-v", f"{tmp_path}/downloads:/mnt:ro", image.split()[-1],
