@@ -1,5 +1,5 @@
 /* The oracle of runs with --bootstrap-expect: two clusters never both grant, outside the windows
- * that docs/troubleshooting.md states under "Two clusters".
+ * that node/cluster/formation/README.md states.
  *
  * A client on each machine keeps taking fresh keys. The oracle judges each grant and each bootstrap
  * by what it sees of machines and network, never by what the nodes have concluded:

@@ -2,7 +2,25 @@
 
 That provisioner stores nothing of ours and knows a sandbox only by its name. So the name carries
 all that must be checked: the pool's name, and an id that covers user, thread, versions and
-specification. It has no incarnations; docs/sandbox-pool.md says what that leaves open.
+specification. It cannot tell incarnations apart, which leaves these limits:
+
+- A deletion that outlasts its teardown marker removes the next sandbox of that name, even during a
+  turn. So does ``destroy`` with an old ``Instance``.
+- A turn does not notice that its sandbox was replaced, and ``locate`` always answers ``UNKNOWN``.
+- A changed specification makes a second sandbox. The first stays until it is idle.
+- A create right after a stop waits up to 35 s for the old Pod to terminate. A Pod that someone else
+  deleted is replaced only after ``ready_timeout_ms``.
+- A Pod whose Service is gone is never stopped.
+
+The provisioner chooses the image and the limits, and sets no environment. It mounts its own
+directory at ``/mnt/user-data``. To make that the layout's, which the pool cannot verify:
+
+1. Run the provisioner with ``USERDATA_PVC_NAME``. Without ``SKILLS_PVC_NAME``, its Pods also need
+   the ``skills_view`` directories that DeerFlow's gateway makes.
+2. Make the volume's directory ``deer-flow`` the layout's root, and set ``DEER_FLOW_HOST_BASE_DIR``
+   to it.
+3. Pass ``mounts=True``, and use ``Layout(root, shared=[])``. The provisioner accepts few other
+   mounts, such as ``/mnt/acp-workspace``.
 """
 
 from __future__ import annotations
@@ -37,6 +55,7 @@ _DELETE_ATTEMPTS = 3
 class DeerFlowBackend:
     """``Spec.options`` may have ``user_id`` and ``thread_id``, which default to the layout's names,
     ``include_legacy_skills``, ``provision_lark_cli_runtime`` and ``provision_lark_cli_broker``.
+    Never give two users one ``thread_id``: without a volume claim, it alone selects the workspace.
 
     Args:
         url: of the provisioner, such as ``http://provisioner:8002``.
