@@ -67,8 +67,9 @@ def case_libraries(trial: Trial) -> None:
         return measure(commands[row](addresses[system]()), cluster.pids())
 
     trial.warm(cluster)
-    trial.interleave({row: {system: functools.partial(play, row, system) for system in addresses}
-                      for row in commands})
+    for row in commands:
+        play(row, TENURE)  # The first turn after another library's load is slower.
+        trial.interleave({row: {name: functools.partial(play, row, name) for name in addresses}})
 
 
 def connections(node):

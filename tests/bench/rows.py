@@ -10,7 +10,7 @@ import os
 import statistics
 
 from failover import FAULTS
-from figures import Figures, number
+from figures import Figures, number, spread
 from paused_disk import PAUSE_S
 from sidecars import SIDECARS, START_S
 from trial import ETCD, PORT, REDIS, REPLICATED, TENURE, WAITAOF
@@ -114,6 +114,8 @@ FURTHER = [
     Line(f"Restart with {LEASES:,} leases, s", f"restart/{LEASES}", "ready_s", "Large tables",
          "in a restart"),
     Line("Servers' processor time per take, µs", "take/64", "cpu_us", "Cost", "in processor time"),
+    Line("The same through the network port", "take/64", "cpu_us", "Cost",
+         "in processor time at the network port", REMOTE.sources),
     Line("Bytes written per take", "take/64", "written", "Cost", "in bytes written"),
 ]
 WITH_SIDECARS = [
@@ -142,8 +144,9 @@ ALONE = [
     single("Memory of an idle voter, MB", "idle", "rss_mb"),
     Single("Leases lost in all failovers", "kill -9", lost),
 ]
+SYNC = single("Disk sync of 4 KiB, three at once, ms", "sync", "p50_ms", "disk", text=spread)
 MACHINE = [
-    single("Disk sync of 4 KiB, three at once, ms", "sync", "p50_ms", "disk"),
+    SYNC,
     single("Round trip between distant nodes, ms", "round trip", "p50_ms", "network"),
 ]
 ALL = [*MAIN, SET, *FURTHER, *AT_PORT, *WITH_SIDECARS, *ALONE, *MACHINE]
@@ -174,7 +177,7 @@ def collect(results):
     for name, result in results.items():
         figures = Figures({name: result})
         for line in ALL:
-            cells, leads = measured(figures, line)
+            cells, leads = measured(Figures(results) if line is SYNC else figures, line)
             if cells.get(TENURE):
                 entries[line.label] = {
                     "cells": cells, "leads": leads,
