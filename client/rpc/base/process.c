@@ -1,5 +1,5 @@
-/* The stamp has a fork generation, which lies in a page that the kernel clears in every child,
- * however that was made (MADV_WIPEONFORK, Linux 4.14). A process that finds it cleared draws the
+/* The stamp has a fork generation, which lies in a page that the kernel clears in every child that
+ * has memory of its own (MADV_WIPEONFORK, Linux 4.14). A process that finds it cleared draws the
  * next number from a counter that it has inherited. Where the kernel cannot do that, a fork handler
  * clears it, and the stamp also has the pid, for a child that was made without the handlers. */
 #include "client/rpc/base/process.h"

@@ -7,8 +7,8 @@
 
 #include "client/protocol/protocol.h"
 
-/* Returns a number that identifies the calling process: it is the same in all its threads, and
- * differs in every forked descendant. It is never 0. Takes no lock after the first call. */
+/* Returns a number that is the same in all threads of this process, and differs in every forked
+ * descendant. Siblings may share it. It is never 0. Takes no lock after the first call. */
 uint64_t process_stamp(void);
 
 /* Names this process's host, pid and program in the request, which then borrows `host`. */
