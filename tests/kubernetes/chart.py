@@ -12,7 +12,7 @@ from kubelet import NAMESPACE, patched, selects
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CHART = ROOT / "deploy/helm/tenure"
-RELEASE_SCRIPT = runpy.run_path(str(ROOT / "scripts/release"))
+RELEASE_SCRIPT = runpy.run_path(str(ROOT / "scripts/release.py"))
 VERSION = RELEASE_SCRIPT["VERSION"]
 
 EVERYTHING = {
