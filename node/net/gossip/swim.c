@@ -612,6 +612,9 @@ static void exchange(struct swim *swim, uint64_t now_ns)
     bool early = swim->exchanges++ < EXCHANGES_EARLY;
     uint64_t pause_ns = early ? EXCHANGE_EARLY_NS : EXCHANGE_NS;
     swim->exchange_ns = now_ns + pause_ns / 2 + rng_below(&swim->rng, pause_ns);
+    if (now_ns < swim->recheck_ns) {
+        swim->exchange_ns = min_u64(swim->exchange_ns, swim->recheck_ns);
+    }
 }
 
 static bool next_packet(struct swim *swim, uint64_t now_ns, struct swim_effect *out_effect)

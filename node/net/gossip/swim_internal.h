@@ -93,6 +93,7 @@ struct swim {
     unsigned health;
     uint64_t exchange_id; /* the member to exchange tables with now; 0: none */
     unsigned exchanges;   /* periodic table exchanges since this node started */
+    uint64_t recheck_ns;  /* an exchange is due then, even after an earlier one */
     uint64_t tick_ns;     /* when swim_tick() last ran */
     /* When the next periodic probe is due. */
     uint64_t period_ns;

@@ -15,6 +15,10 @@
 #define RECENT_CONTACT_NS (500 * NS_PER_MS)
 #define SWIM_LEARN_S_MAX  (SWIM_FORGET_S - 3600u)
 
+/* How long a restarted member may need to link to the voters. Its gossip can arrive earlier, and
+ * until then their tables show its old name. */
+#define RELINK_NS (5 * NS_PER_S)
+
 /* The highest incarnation number accepted in a rumour that a member is suspect or dead. No member
  * gets this far by restarts and refutations. A rumour with a higher one is ignored, so that a
  * larger number is always left to refute a rumour with. */
@@ -414,6 +418,7 @@ static void live(struct swim *swim, struct swim_entry *entry, const struct rumou
     entry->knows_us = entry->knows_us && !another_boot;
     if (another_boot && member->link == SWIM_LINK_INDIRECT) {
         swim_exchange_soon(swim); /* it may have another name now */
+        swim->recheck_ns = swim->tick_ns + RELINK_NS;
     }
     member->incarnation = rumour->incarnation;
     entry->accused = false;

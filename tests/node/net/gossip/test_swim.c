@@ -342,6 +342,35 @@ UNIT(test_swim__a_table_corrects_a_sidecar_unless_its_sender_is_ephemeral)
     swim_destroy(swim);
 }
 
+/* Runs the timers between these two seconds, and counts how often it asks for a table. */
+static unsigned count_exchanges(struct swim *swim, uint64_t from_s, uint64_t to_s)
+{
+    unsigned count = 0;
+    for (uint64_t now_ns = from_s * SECOND; now_ns < to_s * SECOND; now_ns += SWIM_DIRECT_NS) {
+        swim_tick(swim, now_ns);
+        for (struct swim_effect effect; swim_next_effect(swim, now_ns, &effect);) {
+            count += effect.kind == SWIM_EFFECT_KIND_EXCHANGE ? 1 : 0;
+        }
+    }
+    return count;
+}
+
+UNIT(test_swim__a_sidecar_asks_again_for_the_name_of_a_restarted_member)
+{
+    struct swim *swim = start_alone(SWIM_LINK_INDIRECT);
+    const struct member_about voter = {.address = "10.0.0.3:7420"};
+    swim_know(swim, world_id(2), &voter, 0, 10 * SECOND);
+    swim_link(swim, world_id(2), SWIM_LINK_UP);
+    show_in_table(swim, world_id(2), "one", 10 * SECOND);
+    assert_true(count_exchanges(swim, 10, 20) > 1); /* the frequent ones after its own start */
+    assert_int_equal(told(swim, MEMBER_STATE_ALIVE, SWIM_INCARNATIONS, world_id(1)),
+                     MEMBER_STATE_ALIVE);
+    assert_int_equal(count_exchanges(swim, 20, 22), 1);
+    assert_int_equal(count_exchanges(swim, 22, 26), 1);
+    assert_int_equal(count_exchanges(swim, 26, 35), 0);
+    swim_destroy(swim);
+}
+
 UNIT(test_swim__who_has_a_link_is_there)
 {
     struct swim *swim = start_alone(SWIM_LINK_UP);
