@@ -11,6 +11,7 @@ from tenure._internal.keeper.shutdown import Stop
 from tenure._internal.protocol import rules
 from tenure._internal.rpc.blocking import blocking, blocking_iterator, blocking_write
 from tenure._internal.rpc.client import SOCKET_DEFAULT, BaseClient, Keys
+from tenure._internal.rpc.default_namespace import NOT_GIVEN
 from tenure._internal.rpc.lock_owners import LockOwners
 from tenure._internal.rpc.process import GeneratedOwner
 from tenure._internal.rpc.queue_verbs import QueueClient
@@ -58,7 +59,7 @@ class Client:
         self,
         socket_path: str | os.PathLike[str] | None = None,
         *,
-        namespace: str = rules.NAMESPACE_DEFAULT,
+        namespace: str = NOT_GIVEN,
         owner: str | None = None,
         deadline_ms: Duration = 5000,
         connections_idle_max: int = 32,

@@ -14,5 +14,5 @@ def purge_namespace(socket_path: str, namespace: str) -> None:
     Raises DeniedError for everybody but root and the node's own user, and like any call of
     ``tenure.Client`` where the node does not answer.
     """
-    with Client(socket_path) as client:
+    with Client(socket_path, namespace="default") as client:
         client.purge(namespace=namespace)

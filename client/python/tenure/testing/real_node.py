@@ -93,7 +93,7 @@ class RealNode:
                 stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True,
             )
         end_s = time.monotonic() + _START_S
-        with Client(self.socket_path) as client:
+        with Client(self.socket_path, namespace="default") as client:
             while not self._is_ready(client):
                 if process.poll() is not None:
                     raise self._failure(f"exited with code {process.returncode}")

@@ -22,6 +22,7 @@ from tenure._internal.protocol.permits import permits_of
 from tenure._internal.protocol.protocol import PROTOCOL_VERSION, ItemFields, Request, Result
 from tenure._internal.rpc import answers
 from tenure._internal.rpc.answers import Leases, Members
+from tenure._internal.rpc.default_namespace import NOT_GIVEN, or_default
 from tenure._internal.rpc.lock_owners import LockOwners
 from tenure._internal.rpc.pipeline import Job
 from tenure._internal.rpc.pipelined_calls import OnEnded, run_jobs
@@ -70,7 +71,7 @@ class BaseClient:
         self,
         socket_path: str | os.PathLike[str] | None = None,
         *,
-        namespace: str = rules.NAMESPACE_DEFAULT,
+        namespace: str = NOT_GIVEN,
         owner: str | None = None,
         deadline_ms: Duration = 5000,
         connections_idle_max: int = 32,
@@ -78,7 +79,7 @@ class BaseClient:
         if socket_path is None:
             socket_path = os.environ.get("TENURE_SOCKET") or SOCKET_DEFAULT
         path = _checked_path(socket_path)
-        self._namespace = rules.check_namespace(namespace)
+        self._namespace = rules.check_namespace(or_default(namespace))
         self._owner = owner
         if owner is not None:
             self._owner = rules.check_text("owner", owner, rules.OWNER_LEN_MAX, rules.RULE_OWNER)
