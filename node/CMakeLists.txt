@@ -236,6 +236,7 @@ tenure_library(node-server SOURCES
     server/port_probe.c
     server/preflight.c
     server/redis_port.c
+    server/secret_files.c
     server/status.c
     server/status_members.c
     server/status_sample.c

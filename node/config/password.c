@@ -13,21 +13,19 @@
 #include "fsm/base/utf8.h"
 #include "node/config/config_text.h"
 
-#define FILE_LEN_MAX 4096u /* room for the longest password in UTF-16, plus white space */
 #define TOO_LONG     "the password is longer than 512 bytes"
 
-static const char *read_password_file(const char *path, uint8_t out_bytes[FILE_LEN_MAX],
+static const char *read_password_file(const char *path, uint8_t out_bytes[PASSWORD_FILE_LEN_MAX],
                                       size_t *out_len);
-static const char *parse_password(struct slice file, struct password *out_password);
 
 enum status password_read(const char *path, struct password *out_password,
                           char out_why[PASSWORD_WHY_LEN])
 {
-    uint8_t bytes[FILE_LEN_MAX];
+    uint8_t bytes[PASSWORD_FILE_LEN_MAX];
     size_t len = 0;
     const char *why = read_password_file(path, bytes, &len);
     if (why == NULL) {
-        why = parse_password(slice_from(bytes, len), out_password);
+        why = password_parse(slice_from(bytes, len), out_password);
     }
     explicit_bzero(bytes, sizeof bytes);
     if (why != NULL) {
@@ -37,43 +35,7 @@ enum status password_read(const char *path, struct password *out_password,
     return STATUS_OK;
 }
 
-bool password_matches(const struct password *password, struct slice given)
-{
-    if (given.len == 0 || given.len > PASSWORD_LEN_MAX) {
-        return false;
-    }
-    uint8_t padded[PASSWORD_LEN_MAX] = {0};
-    memcpy(padded, given.base, given.len);
-    bool is_plain = sodium_memcmp(padded, password->bytes, sizeof padded) == 0;
-    bool is_quoted = sodium_memcmp(padded, password->quoted, sizeof padded) == 0;
-    explicit_bzero(padded, sizeof padded);
-    bool matches = (is_plain && given.len == password->len) ||
-                   (is_quoted && given.len == password->quoted_len);
-    return matches;
-}
-
-/* Reads the password file into `out_bytes`. Returns NULL, or an error message. O_NONBLOCK keeps a
- * pipe without a writer from hanging the node's start. */
-static const char *read_password_file(const char *path, uint8_t out_bytes[FILE_LEN_MAX],
-                                      size_t *out_len)
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
-    if (fd < 0) {
-        return strerror(errno);
-    }
-    struct stat about;
-    const char *why = "not a regular file";
-    if (fstat(fd, &about) == 0 && S_ISREG(about.st_mode)) {
-        ssize_t len = read(fd, out_bytes, FILE_LEN_MAX);
-        why = len < 0 ? strerror(errno) : len == FILE_LEN_MAX ? TOO_LONG : NULL;
-        *out_len = len < 0 ? 0 : (size_t)len;
-    }
-    (void)close(fd);
-    return why;
-}
-
-/* Extracts the password from the file's contents. Returns NULL, or an error message. */
-static const char *parse_password(struct slice file, struct password *out_password)
+const char *password_parse(struct slice file, struct password *out_password)
 {
     struct config_secret secret;
     config_secret_init(&secret, file);
@@ -93,5 +55,40 @@ static const char *parse_password(struct slice file, struct password *out_passwo
         memcpy(out_password->quoted, line.base, line.len);
     }
     config_secret_deinit(&secret);
+    return why;
+}
+
+bool password_matches(const struct password *password, struct slice given)
+{
+    if (given.len == 0 || given.len > PASSWORD_LEN_MAX) {
+        return false;
+    }
+    uint8_t padded[PASSWORD_LEN_MAX] = {0};
+    memcpy(padded, given.base, given.len);
+    bool is_plain = sodium_memcmp(padded, password->bytes, sizeof padded) == 0;
+    bool is_quoted = sodium_memcmp(padded, password->quoted, sizeof padded) == 0;
+    explicit_bzero(padded, sizeof padded);
+    bool matches = (is_plain && given.len == password->len) ||
+                   (is_quoted && given.len == password->quoted_len);
+    return matches;
+}
+
+/* Reads the password file into `out_bytes`. Returns NULL, or an error message. O_NONBLOCK keeps a
+ * pipe without a writer from hanging the node's start. */
+static const char *read_password_file(const char *path, uint8_t out_bytes[PASSWORD_FILE_LEN_MAX],
+                                      size_t *out_len)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
+    if (fd < 0) {
+        return strerror(errno);
+    }
+    struct stat about;
+    const char *why = "not a regular file";
+    if (fstat(fd, &about) == 0 && S_ISREG(about.st_mode)) {
+        ssize_t len = read(fd, out_bytes, PASSWORD_FILE_LEN_MAX);
+        why = len < 0 ? strerror(errno) : len == PASSWORD_FILE_LEN_MAX ? TOO_LONG : NULL;
+        *out_len = len < 0 ? 0 : (size_t)len;
+    }
+    (void)close(fd);
     return why;
 }

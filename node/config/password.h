@@ -8,6 +8,8 @@
 
 #define PASSWORD_LEN_MAX 512u
 #define PASSWORD_WHY_LEN 512u
+/* Room for the longest password in UTF-16, plus white space. */
+#define PASSWORD_FILE_LEN_MAX 4096u
 
 /* A port's password. A zeroed struct means that none is set, and matches no input. */
 struct password {
@@ -24,6 +26,10 @@ struct password {
  * the file but reveals nothing of its contents. */
 NODISCARD enum status password_read(const char *path, struct password *out_password,
                                     char out_why[PASSWORD_WHY_LEN]);
+
+/* Extracts the password from a file's contents. Returns NULL, or an error message and leaves
+ * `out_password` unchanged. */
+const char *password_parse(struct slice file, struct password *out_password);
 
 /* Returns true if `given` is the password. Quotes around it in the file may or may not be meant as
  * part of it, so both forms match. The running time reveals nothing about the password, not even

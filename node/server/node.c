@@ -28,6 +28,7 @@
 #include "node/server/backup.h"
 #include "node/server/preflight.h"
 #include "node/server/redis_port.h"
+#include "node/server/secret_files.h"
 #include "node/server/status.h"
 #include "node/server/web.h"
 
@@ -57,6 +58,7 @@ struct node {
     struct service *service;
     struct web *web;   /* NULL: there is no HTTP port */
     struct resp *resp; /* NULL: there is no Redis port */
+    struct secret_files *secret_files;
     /* Wakes the loop for the dispatcher's or the replica's next deadline. */
     struct loop_timer *timer;
     /* True if this ephemeral node, on shutdown, is asking the leader to remove it before it
@@ -282,6 +284,7 @@ static enum node_exit open_all(struct node *node)
     if (node->callbacks.owns_process) {
         loop_catch_signals(node->context.loop, on_signal, node);
     }
+    node->secret_files = secret_files_open(node->cluster, node->web, node->resp);
     cluster_start(node->cluster);
     return NODE_EXIT_STOPPED;
 }
@@ -745,6 +748,10 @@ static void close_all(struct node *node)
     cluster_abort(node->cluster);
     if (node->context.dispatch != NULL) {
         dispatch_end_reconfigs(node->context.dispatch);
+    }
+    if (node->secret_files != NULL) {
+        node->parts_open++;
+        secret_files_close(node->secret_files, on_part_closed, node);
     }
     if (node->resp != NULL) {
         node->parts_open++;

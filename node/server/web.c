@@ -81,6 +81,11 @@ enum status web_open(struct cluster *cluster, const struct web_sources *sources,
     return STATUS_OK;
 }
 
+const char *web_set_password(struct web *web, struct slice file)
+{
+    return http_set_password(web->http, file);
+}
+
 void web_close(struct web *web, void (*cb)(void *ctx), void *ctx)
 {
     web->on_closed = cb;

@@ -25,6 +25,9 @@ NODISCARD enum status web_open(struct cluster *cluster, const struct web_sources
                                uint32_t descriptors_max, char out_why[HTTP_WHY_LEN],
                                struct web **out_web);
 
+/* Replaces the password with the one in a file's contents. Returns NULL, or why that is invalid. */
+const char *web_set_password(struct web *web, struct slice file);
+
 /* Closes the HTTP port. After this call no route uses the node or its dispatcher. Calls `cb` later,
  * once `web` has been freed. */
 void web_close(struct web *web, void (*cb)(void *ctx), void *ctx);

@@ -106,6 +106,11 @@ enum status http_check(const struct http_config *config, char out_why[HTTP_WHY_L
     return st;
 }
 
+const char *http_set_password(struct http *http, struct slice file)
+{
+    return password_parse(file, &http->guard.password);
+}
+
 void http_close(struct http *http, void (*cb)(void *ctx), void *ctx)
 {
     CHECK(!http->is_closing);

@@ -120,6 +120,9 @@ NODISCARD enum status http_open(struct loop *loop, const struct http_config *con
 /* Reports the errors that http_open() would report, but leaves nothing open. */
 NODISCARD enum status http_check(const struct http_config *config, char out_why[HTTP_WHY_LEN]);
 
+/* Replaces the password with the one in a file's contents. Returns NULL, or why that is invalid. */
+const char *http_set_password(struct http *http, struct slice file);
+
 /* Closes the server. Before it returns, it calls on_gone for every request that a route still
  * holds; after that no route is called. Calls `cb` later, when the server has been freed. Must not
  * be called from a route's callback. */

@@ -160,6 +160,11 @@ struct server_tls *resp_tls(const struct resp *resp)
     return resp != NULL ? resp->tls : NULL;
 }
 
+const char *resp_set_password(struct resp *resp, struct slice file)
+{
+    return password_parse(file, &resp->password);
+}
+
 void resp_close(struct resp *resp, void (*cb)(void *ctx), void *ctx)
 {
     resp->on_closed = cb;

@@ -83,6 +83,9 @@ const struct resp_stats *resp_stats(const struct resp *resp);
 const struct port_stats *resp_port_stats(const struct resp *resp);
 struct server_tls *resp_tls(const struct resp *resp); /* NULL without TLS, or if `resp` is */
 
+/* Replaces the password with the one in a file's contents. Returns NULL, or why that is invalid. */
+const char *resp_set_password(struct resp *resp, struct slice file);
+
 /* Closes the port: writes the replies that are ready and abandons pending commands. The dispatcher
  * is not used after this call. Calls `cb` later, when the port has been freed. */
 void resp_close(struct resp *resp, void (*cb)(void *ctx), void *ctx);

@@ -32,7 +32,7 @@ struct listed_node {
 
 struct bootstrap_round {
     struct context *context;
-    struct tls_secret secret;
+    const struct tls_secret *secret;
     void (*on_done)(void *ctx);
     void *ctx;
     /* Fires once to send the questions to the nodes of --join, and again to end the wait for their
@@ -60,7 +60,7 @@ struct bootstrap_round *bootstrap_round_create(struct context *context,
     struct bootstrap_round *round = xmalloc(sizeof *round);
     CHECK(context->config.join_count <= BOOTSTRAP_MEMBERS_MAX);
     *round = (struct bootstrap_round){.context = context,
-                                      .secret = *secret,
+                                      .secret = secret,
                                       .on_done = on_done,
                                       .ctx = ctx,
                                       .count = context->config.join_count};
@@ -128,7 +128,6 @@ void bootstrap_round_close(struct bootstrap_round *round)
         }
     }
     buf_deinit(&round->question);
-    explicit_bzero(&round->secret, sizeof round->secret);
     free(round);
 }
 
@@ -172,7 +171,7 @@ static void ask(struct bootstrap_round *round, unsigned idx)
     entry->address = choose_address(entry, answered);
     struct inquiry_options options = {
         .address = entry->address,
-        .secret = &round->secret,
+        .secret = round->secret,
         .question = buf_slice(&round->question),
         .on_reply = on_reply,
         .ctx = entry,

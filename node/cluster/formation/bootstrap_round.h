@@ -11,7 +11,7 @@
 struct bootstrap_round;
 
 /* Creates the object that runs bootstrap rounds: in a round, this node sends one question to each
- * address of --join and collects the answers. Copies `secret`, which authenticates the nodes.
+ * address of --join and collects the answers. Borrows `secret`, which authenticates the nodes.
  * `on_done` is called from a timer at the end of each round. */
 struct bootstrap_round *bootstrap_round_create(struct context *context,
                                                const struct tls_secret *secret,

@@ -30,6 +30,7 @@
 #define REPEAT_NS (60 * NS_PER_S)
 #define WHY_LEN   480u
 
+#define WHY_TOO_LONG "is too long for a secret (1024 bytes)"
 #define WHY_LISTENING "listening for a cluster that has this node as a member"
 
 struct formation {
@@ -61,6 +62,7 @@ struct round {
     struct bootstrap_record_report reports[BOOTSTRAP_MEMBERS_MAX];
 };
 
+static const char *derive_secret(struct slice file, struct tls_secret *out_secret);
 static void describe_self(const struct formation *formation, uint64_t node_id,
                           struct bootstrap_member *out_member);
 static void report_as_member(struct formation *formation, struct slice request, uint64_t asker_id,
@@ -119,23 +121,9 @@ enum status formation_check(struct formation *formation, char *out_why, size_t w
     CHECK(buf_reserve(&file, SECRET_LEN_MAX) != NULL); /* one copy, to be wiped */
     bool absent = false;
     enum status st = atomic_file_read(path, &file, &absent);
-    const char *why = st == STATUS_OK ? NULL : strerror(errno);
-    struct slice secret = config_text_trim(buf_slice(&file));
-    if (buf_overflown(&file)) {
-        why = "is too long for a secret (1024 bytes)";
-    } else if (why == NULL && secret.len < SECRET_LEN_MIN) {
-        why = "the secret must have at least 32 characters";
-    }
-    if (why == NULL) {
-        struct config_secret decoded;
-        config_secret_init(&decoded, buf_slice(&file));
-        /* Random bytes may lose their strength when they are decoded as text. */
-        bool is_text = decoded.value.len >= SECRET_LEN_MIN &&
-                       memchr(decoded.value.base, '\0', decoded.value.len) == NULL;
-        tls_secret_derive(secret, &formation->secret);
-        tls_secret_derive_decoded(is_text ? decoded.value : secret, &formation->secret);
-        config_secret_deinit(&decoded);
-    } else {
+    const char *why = buf_overflown(&file) ? WHY_TOO_LONG
+                      : st != STATUS_OK ? strerror(errno) : derive_secret(buf_slice(&file), &formation->secret);
+    if (why != NULL) {
         (void)snprintf(out_why, why_len,
                        "%.200s: %s; `tenure cluster secret FILE` makes one, for all the nodes",
                        path, why);
@@ -172,6 +160,15 @@ enum status formation_open(struct formation *formation, char *out_why, size_t wh
     return STATUS_OK;
 }
 
+const char *formation_set_secret(struct formation *formation, struct slice file)
+{
+    const char *why = derive_secret(file, &formation->secret);
+    if (why == NULL) {
+        links_set_secret(formation->context->links, &formation->secret);
+    }
+    return why;
+}
+
 const char *formation_why_waiting(const struct formation *formation)
 {
     return formation != NULL && formation->round != NULL ? formation->why : NULL;
@@ -183,6 +180,27 @@ void formation_abort(struct formation *formation)
         bootstrap_round_close(formation->round);
         formation->round = NULL;
     }
+}
+
+/* Derives the keys from the contents of the secret's file. Returns NULL, or an error message. */
+static const char *derive_secret(struct slice file, struct tls_secret *out_secret)
+{
+    struct slice secret = config_text_trim(file);
+    if (file.len > SECRET_LEN_MAX) {
+        return WHY_TOO_LONG;
+    }
+    if (secret.len < SECRET_LEN_MIN) {
+        return "the secret must have at least 32 characters";
+    }
+    struct config_secret decoded;
+    config_secret_init(&decoded, file);
+    /* Random bytes may lose their strength when they are decoded as text. */
+    bool is_text = decoded.value.len >= SECRET_LEN_MIN &&
+                   memchr(decoded.value.base, '\0', decoded.value.len) == NULL;
+    tls_secret_derive(secret, out_secret);
+    tls_secret_derive_decoded(is_text ? decoded.value : secret, out_secret);
+    config_secret_deinit(&decoded);
+    return NULL;
 }
 
 /* --- answering */

@@ -34,6 +34,10 @@ NODISCARD enum status formation_check(struct formation *formation, char *out_why
  * the reason to `out_why`. */
 NODISCARD enum status formation_open(struct formation *formation, char *out_why, size_t why_len);
 
+/* Replaces the bootstrap secret with the one in a file's contents. Returns NULL, or why that is
+ * invalid. Call it after formation_open(). */
+const char *formation_set_secret(struct formation *formation, struct slice file);
+
 /* Answers a peer that asks for this node's bootstrap state. The peer has no certificate, but knows
  * the shared bootstrap secret. `joiner` identifies its connection, as in on_join of struct
  * link_callbacks. */

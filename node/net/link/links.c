@@ -135,7 +135,7 @@ void links_set_tls(struct links *links, struct tls *tls)
 
 void links_set_secret(struct links *links, const struct tls_secret *secret)
 {
-    CHECK(links->uses_tls && !links->has_secret);
+    CHECK(links->uses_tls);
     links->has_secret = true;
     links->secret = *secret;
 }

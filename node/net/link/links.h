@@ -152,8 +152,8 @@ void links_set_self(struct links *links, const struct link_self *self);
 void links_set_tls(struct links *links, struct tls *tls);
 
 /* Also accepts TLS connections that authenticate with this shared secret instead of a certificate
- * (inquiry.h), even before links_set_tls(). Their requests go to on_join. Copies the secret; call
- * it at most once. */
+ * (inquiry.h), even before links_set_tls(). Their requests go to on_join. Copies the secret,
+ * which replaces an earlier one for new connections. */
 void links_set_secret(struct links *links, const struct tls_secret *secret);
 
 /* Returns true if the connection `joiner`, as passed to on_join, has proved that it knows the
