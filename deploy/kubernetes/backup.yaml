@@ -1,6 +1,6 @@
-# Saves a snapshot every hour to the volume tenure-backup, and keeps the last 48. Only a voter's
-# socket gives snapshots, so the job uses `kubectl exec`. Put an image that has kubectl and sh in
-# the place of KUBECTL_IMAGE.
+# Saves a snapshot every hour to the volume tenure-backup, and keeps the last 48 of each cluster:
+# voters that have lost all volumes form a new, empty one. Only a voter's socket gives snapshots, so
+# the job uses `kubectl exec`. Put an image that has kubectl and sh in the place of KUBECTL_IMAGE.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -52,6 +52,10 @@ spec:
         spec:
           serviceAccountName: tenure-backup
           restartPolicy: Never
+          # Give these three, and the ids below, the values that your voters have.
+          imagePullSecrets: []
+          nodeSelector: {}
+          tolerations: []
           securityContext:
             runAsNonRoot: true
             runAsUser: 1000
@@ -82,11 +86,13 @@ spec:
                 - -ec
                 - |
                   cd /backup
-                  tenure snapshot inspect /tmp/new
+                  tenure snapshot inspect /tmp/new >/tmp/facts
+                  cat /tmp/facts
+                  cluster=$(sed -n 's/^cluster_id: //p' /tmp/facts)
                   cp /tmp/new partial
                   sync partial
-                  mv partial "$(date -u +%Y%m%d-%H%M%S).snap"
-                  ls -r *.snap | tail -n +49 | xargs rm -f
+                  mv partial "$(date -u +%Y%m%d-%H%M%S)-$cluster.snap"
+                  ls -r *-"$cluster".snap | tail -n +49 | xargs rm -f
                   ls *.snap
               securityContext:
                 allowPrivilegeEscalation: false

@@ -1,5 +1,5 @@
 # Makes the first voter's volume from a snapshot of backup.yaml. The voters must be stopped and
-# their volumes deleted: see docs/kubernetes.md.
+# their claims deleted: see docs/kubernetes.md. If a volume has survived, use recover.yaml instead.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -20,6 +20,10 @@ spec:
     spec:
       automountServiceAccountToken: false
       restartPolicy: Never
+      # Give these three, and the ids below, the values that your voters have.
+      imagePullSecrets: []
+      nodeSelector: {}
+      tolerations: []
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -35,6 +39,12 @@ spec:
             - -ec
             - |
               cd /backup
+              clusters() { for file in *.snap; do tenure snapshot inspect "$file" || :; done | grep ^cluster_id; }
+              if [ -z "$SNAPSHOT" ] && [ "$(clusters | sort -u | wc -l)" -gt 1 ]; then
+                  echo "These snapshots are of several clusters, and the newest may be empty. Set SNAPSHOT."
+                  ls -l *.snap
+                  exit 1
+              fi
               mkdir -p -m 700 /var/lib/tenure/node
               tenure snapshot restore "${SNAPSHOT:-$(ls *.snap | tail -n 1)}" --data /var/lib/tenure/node
           env:

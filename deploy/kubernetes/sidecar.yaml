@@ -75,6 +75,6 @@ spec:
             - {name: tenure-socket, mountPath: /run/tenure, readOnly: true}
       volumes:
         - name: tenure-socket
-          emptyDir: {}
+          emptyDir: {medium: Memory} # one on disk keeps the cluster autoscaler from moving the pod
         - name: tenure-token
           secret: {secretName: tenure-sidecar, defaultMode: 0440}

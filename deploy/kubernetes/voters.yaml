@@ -26,6 +26,7 @@ spec:
   selector: {app.kubernetes.io/name: tenure}
   ports:
     - {name: api, port: 7422, targetPort: api}
+    - {name: https, port: 7421, targetPort: http}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -36,8 +37,7 @@ spec:
   serviceName: tenure
   replicas: 3 # as many as --bootstrap-expect and --join say, and one more than minAvailable
   podManagementPolicy: Parallel # the first cannot become ready alone
-  # A rolling update deletes a pod even while another one is down, so the preStop hook guards the
-  # quorum. Without the partition, a pod that is deleted for repair could return unchanged.
+  # Without the partition, a pod that is deleted for repair could return unchanged.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   minReadySeconds: 30 # DNS caches learn one new address before the next one goes
   selector:
@@ -49,7 +49,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 3600 # the longest wait of the preStop hook
+      terminationGracePeriodSeconds: 120 # the longest wait of the preStop hook
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -74,7 +74,7 @@ spec:
           image: tenure:0.5.0
           command: [tenure, cluster, secret, /var/lib/tenure/dashboard-password]
           resources:
-            requests: {cpu: 100m, memory: 128Mi}
+            requests: {cpu: 100m, memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -96,6 +96,7 @@ spec:
             - --http=0.0.0.0:7421 # the probes come to the pod's address, a port-forward to loopback
             - --http-password-file=/var/lib/tenure/dashboard-password
             - --api=0.0.0.0:7422 # lets nobody in until there is a token
+            - --api-names=tenure-api,tenure-api.$(POD_NAMESPACE),tenure-api.$(POD_NAMESPACE).svc,tenure-api.$(POD_NAMESPACE).svc.cluster.local
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -134,34 +135,27 @@ spec:
                     export TENURE_NAMESPACE=tenure.stop TENURE_OWNER=$POD_NAME
                     exec >/dev/null
 
-                    # Two waiting voters may see the same redundancy, so only the holder of a lease may use it. The
-                    # lease lasts until the others have noticed the stop.
-                    has_turn() {
-                        tenure status --ready --redundant && tenure claim turn --ttl 20s &&
-                            tenure status --ready --redundant
+                    # A slow voter does not count as redundancy, but may stop itself if the others are well.
+                    is_dispensable() {
+                        tenure status --ready --redundant && return
+                        facts=$(tenure status --all | grep -E '^(voters:|names_)' | grep -v _others_down | sort | xargs)
+                        [[ $facts =~ ^names_(disk_slow|behind):\ $POD_NAME\ voters:\ [35]$ ]]
                     }
 
-                    # True if all running voters wait, and this one has the lowest number and has only just begun to.
-                    # Neither a rolling update nor a drain deletes a pod while one with a higher number is waiting.
-                    is_shutdown() {
-                        running=$(tenure cluster members | awk '/ voter / && !/ down / {print $2}' | sort)
-                        [[ $SECONDS -lt 60 && $(head -n 1 <<<"$running") == "$POD_NAME" ]] || return
-                        for pod in $running; do
-                            tenure owner "waiting/$pod" | grep "owner=$pod" || return
-                        done
+                    # Two waiting voters may see the same redundancy, so only the holder of a lease may use it. The
+                    # lease lasts until the others have noticed the stop. If the cluster cannot grant it, as with a
+                    # full table, the voters go in the order of their numbers.
+                    has_turn() {
+                        tenure claim turn --ttl 20s || { [ $? != 1 ] && sleep $((${POD_NAME: -1} * 5)); }
                     }
 
                     # A node that is no ready voter for much longer than an election is not part of a working quorum.
                     while tenure status --ready --voter --wait 15s; do
-                        if has_turn || is_shutdown; then
-                            tenure release "waiting/$POD_NAME" --deadline 1s
-                            break
-                        fi
-                        tenure claim "waiting/$POD_NAME" --ttl 10s
+                        is_dispensable && has_turn && is_dispensable && break
                         sleep 1
                     done
-          resources: # no CPU limit: a throttled leader misses its heartbeats
-            requests: {cpu: 100m, memory: 128Mi}
+          resources: # the memory is for a full table at the default leases_max and tombstones_max
+            requests: {cpu: 100m, memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -172,7 +166,7 @@ spec:
             - {name: bootstrap, mountPath: /run/tenure-join, readOnly: true}
       volumes:
         - name: socket
-          emptyDir: {}
+          emptyDir: {medium: Memory} # one on disk keeps the cluster autoscaler from moving the pod
         - name: bootstrap
           secret: {secretName: tenure-bootstrap, defaultMode: 0440}
   volumeClaimTemplates:

@@ -13,7 +13,7 @@
 #include "fsm/base/utf8.h"
 #include "node/config/config_text.h"
 
-#define TOO_LONG     "the password is longer than 512 bytes"
+#define TOO_LONG "the password is longer than 512 bytes"
 
 static const char *read_password_file(const char *path, uint8_t out_bytes[PASSWORD_FILE_LEN_MAX],
                                       size_t *out_len);

@@ -40,12 +40,15 @@ def beside(node, *command):
                 os.killpg(process.pid, signal.SIGKILL)
 
 
-def await_waiting(node):
-    """Returns when the node's hook has decided twice more to go on waiting."""
+def hook_of(node):
+    """The node's preStop hook, which traces its commands to standard output."""
+    return beside(node, "bash", "-c", 'exec bash -x "$0" 2>&1', HOOK)
+
+
+def await_waiting(hook):
+    """Returns when the hook has decided twice more to go on waiting."""
     for _ in range(2):
-        wait_until(lambda: "RELEASED" in node.cluster.cli(
-            node, "release", f"waiting/n{node.number}", "--owner", f"n{node.number}",
-            "--namespace", "tenure.stop")[1], f"the hook of node {node.number} waits", 30)
+        check(any(line == "+ sleep 1\n" for line in hook.stdout), "the hook has ended")
 
 
 def case_wait_for_redundancy():
@@ -76,28 +79,24 @@ def case_hooks_take_turns():
     """A hook waits for the missing voter. Of two hooks that see redundancy, only one ends."""
     with without_third_voter() as cluster:
         first, second, third = cluster.nodes
-        with beside(second, "bash", HOOK) as earlier:
-            await_waiting(second)
+        with hook_of(second) as earlier:
+            await_waiting(earlier)
             third.start()
             earlier.wait(60)
         code, _, err = cluster.cli(first, "renew", "turn", "--owner=n2", "--ttl=1h",
                                    "--namespace=tenure.stop")
         check(code == 0, f"the hook has left no lease: {err}")
-        with beside(first, "bash", HOOK) as later:
-            await_waiting(first)
+        with hook_of(first) as later:
+            await_waiting(later)
             cluster.cli(first, "release", "turn", "--owner=n2", "--namespace=tenure.stop")
             later.wait(60)
 
 
-@pytest.mark.timeout(240)
-def case_hooks_allow_shutdown():
-    """The last two voters can be removed while an upgrade waits for the third."""
+def case_hook_ends_without_quorum():
+    """A voter does not wait for a quorum that is lost already."""
     with without_third_voter() as cluster:
         first, second, _ = cluster.nodes
-        with beside(second, "bash", HOOK) as upgrade:
-            await_waiting(second)
-            with beside(first, "bash", HOOK) as removal:
-                removal.wait(60)
-            check(upgrade.poll() is None, "both have ended while there was a quorum")
+        with hook_of(second) as hook:
+            await_waiting(hook)
             first.kill()
-            upgrade.wait(90)
+            hook.wait(90)

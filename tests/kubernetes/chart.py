@@ -5,6 +5,7 @@ import http.server
 import json
 import pathlib
 import runpy
+import shutil
 import subprocess
 import threading
 
@@ -31,7 +32,28 @@ EVERYTHING = {
     "monitoring": {"podMonitor": True, "alerts": True, "labels": {"release": "prometheus"}},
     "networkPolicy": {"enabled": True, "clients": [{"namespaceSelector": {}}]},
 }
+USUAL = {
+    "podLabels": {"team": "core"},
+    "podAnnotations": {"example.org/scrape": "true"},
+    "nodeSelector": {"pool": "stable"},
+    "tolerations": [{"operator": "Exists"}],
+    "priorityClassName": "high",
+    "imagePullSecrets": [{"name": "registry"}],
+    "affinity": {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [
+        {"weight": 1, "preference": {}}]}},
+    "topologySpreadConstraints": [
+        {"maxSkew": 1, "topologyKey": "rack", "whenUnsatisfiable": "DoNotSchedule"}],
+    "podSecurityContext": {"runAsUser": 7, "runAsGroup": 0},
+    "securityContext": {"readOnlyRootFilesystem": False},
+    "volumes": [{"name": "tls", "secret": {"secretName": "ours"}}],
+    "volumeMounts": [{"name": "tls", "mountPath": "/tls"}],
+    "env": {"TZ": "UTC", "ZONE": {"valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}},
+    "updateStrategy": {"type": "OnDelete"},
+}
 BAD_VALUES = [
+    ("podLabels.team", 1), ("podLabels", {"app.kubernetes.io/name": "x"}), ("env.POD_IP", "x"),
+    ("env.TZ", {}), ("fullnameOverride", "a.b"), ("affinity.node", {}), ("upgradeCheck", "no"),
+    ("updateStrategy.type", "Recreate"),
     ("image", ""), ("image", {"tag": "1"}), ("voters", 4), ("voters", "3"), ("voters", None),
     ("replicas", 3), ("storage.size", "4"), ("storage.class", "fast"), ("existingSecret", "A b"),
     ("resources.limits.memory", "1GB"), ("placement.nodeSelector.disk", 1),
@@ -59,7 +81,10 @@ def render(decoder, values, release="tenure", chart=CHART, server=None):
         raise Refused(done.stderr)
     path = decoder.with_name("rendered.yaml")
     path.write_text(done.stdout)
-    return decode(decoder, path)
+    objects = decode(decoder, path)
+    for name, item in objects.items():
+        assert item["metadata"].pop("namespace", None) == NAMESPACE, f"{name} has no namespace"
+    return objects
 
 
 def refusal(decoder, values, **keywords):
@@ -80,7 +105,7 @@ def check_restricted(pod):
     """The rules of the `restricted` Pod Security Standard, and no security field besides."""
     ids = {"runAsUser", "runAsGroup", "fsGroup", "fsGroupChangePolicy"}
     assert not {"hostNetwork", "hostPID", "hostIPC"} & set(pod)
-    for volume in pod["volumes"]:
+    for volume in pod.get("volumes", []):
         assert set(volume) <= {"name", "emptyDir", "secret", "persistentVolumeClaim"}, volume
     for container in pod.get("initContainers", []) + pod["containers"]:
         security = {**pod["securityContext"], **container["securityContext"]}
@@ -95,7 +120,7 @@ def check_restricted(pod):
 def check_plain_manifests(decoder, redis_patch):
     """They equal the chart, with and without the Redis port."""
     manifests = ROOT / "deploy/kubernetes"
-    values = {"existingSecret": "tenure-bootstrap"}
+    values = {"existingSecret": "tenure-bootstrap", "upgradeCheck": False}
     plain = decode(decoder, manifests / "voters.yaml")
     assert render(decoder, values) == plain, "voters.yaml differs from the chart"
     values["redis"] = {"enabled": True, "existingSecret": "tenure-redis"}
@@ -110,13 +135,17 @@ def check_values(decoder):
     pod = voters["template"]["spec"]
     [node] = pod["containers"]
     check_restricted(pod)
+    job = objects["Job/jobs-tenure-check"]
+    check_restricted(job["spec"]["template"]["spec"])
+    assert job["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade"
+    assert pod["volumes"][0] == {"name": "socket", "emptyDir": {"medium": "Memory"}}
     assert voters["replicas"] == 5
     assert objects["PodDisruptionBudget/jobs-tenure"]["spec"]["minAvailable"] == 4
     join = ",".join(f"jobs-tenure-{n}.jobs-tenure.$(POD_NAMESPACE).svc:7420" for n in range(5))
     assert {"--bootstrap-expect=5", f"--join={join}", "--format-max=5"} <= set(node["command"])
     for container in node, *pod["initContainers"]:
         assert container["image"] == EVERYTHING["image"]
-        assert container["resources"] == {"requests": {"cpu": "1", "memory": "128Mi"},
+        assert container["resources"] == {"requests": {"cpu": "1", "memory": "1Gi"},
                                           "limits": {"memory": "1Gi"}}
     for key in ("imagePullSecrets", "terminationGracePeriodSeconds", "nodeSelector", "tolerations",
                 "priorityClassName"):
@@ -132,24 +161,77 @@ def check_values(decoder):
         assert objects[f"{kind}/jobs-tenure"]["metadata"]["labels"]["release"] == "prometheus"
 
 
+def node_of(objects):
+    return objects["StatefulSet/tenure"]["spec"]["template"]["spec"]["containers"][0]
+
+
+def check_usual_values(decoder):
+    objects = render(decoder, USUAL)
+    voters, job = objects["StatefulSet/tenure"]["spec"], objects["Job/tenure-check"]["spec"]
+    for template in job["template"], voters["template"]:
+        pod = template["spec"]
+        assert selects(USUAL["podLabels"], template)
+        assert USUAL["podAnnotations"].items() <= template["metadata"]["annotations"].items()
+        for key in "nodeSelector", "tolerations", "priorityClassName", "imagePullSecrets":
+            assert pod[key] == USUAL[key], key
+        assert pod["affinity"]["nodeAffinity"] == USUAL["affinity"]["nodeAffinity"]
+        assert pod["securityContext"].items() > USUAL["podSecurityContext"].items()
+        for container in pod["containers"] + pod.get("initContainers", []):
+            assert container["securityContext"].items() > USUAL["securityContext"].items()
+    pod, node = voters["template"]["spec"], node_of(objects)
+    assert "podAntiAffinity" in pod["affinity"]
+    assert pod["topologySpreadConstraints"] == [
+        {**USUAL["topologySpreadConstraints"][0], "labelSelector": voters["selector"]}]
+    assert pod["volumes"][-1:] == USUAL["volumes"]
+    assert node["volumeMounts"][-1:] == USUAL["volumeMounts"]
+    assert node["env"][-2:] == [{"name": "TZ", "value": "UTC"},
+                                {"name": "ZONE", **USUAL["env"]["ZONE"]}]
+    assert voters["updateStrategy"] == USUAL["updateStrategy"]
+    assert job["template"]["spec"]["containers"][0]["args"][0] == "OnDelete"
+    for key, name in ("nameOverride", "jobs-locks"), ("fullnameOverride", "locks"):
+        renamed = render(decoder, {**EVERYTHING, key: "locks"}, "jobs")
+        assert all(item["metadata"]["name"].startswith(name) for item in renamed.values())
+        assert "jobs-tenure" not in json.dumps(renamed)
+    assert "set only one" in refusal(decoder, {**EVERYTHING, **USUAL})
+
+
+def check_older_values(decoder):
+    """Values for the chart of 0.5.0 still give pods that Kubernetes and tenured accept."""
+    for limit, request in ("512Mi", "512Mi"), ("1G", "1G"), (2e8, "200M"), ("1.5Gi", "1Gi"):
+        node = node_of(render(decoder, {"resources": {"limits": {"memory": limit}}}))
+        assert node["resources"]["requests"]["memory"] == request, node["resources"]
+    assert node_of(render(decoder, {"resources": None}))["resources"] == {}
+    node = node_of(render(decoder, {"extraArgs": ["--api-names=a.example"]}))
+    [names] = [word for word in node["command"] if word.startswith("--api-names=")]
+    assert "=tenure-api," in names and names.endswith(",a.example")
+    # --reuse-values takes the older chart's defaults too, so all newer values are missing.
+    missing = dict.fromkeys([*USUAL, "upgradeCheck", "ipv6", "nameOverride", "fullnameOverride"])
+    values = {"existingSecret": "ours"}
+    assert render(decoder, values | missing) == render(decoder, values)
+
+
 def check_network_policy(decoder):
     """Kubernetes lets everybody through a rule with an empty `from`, so there must be none."""
-    for peers, ports in (({}, [{7420}, {7420, 7422, 6379}, {7421}]),
-                         ({"clients": [], "monitors": []}, [{7420}])):
+    for peers, ports in (({}, [{7420}, {7421}, {7420, 7421, 7422, 6379}, {7421}]),
+                         ({"clients": [], "monitors": []}, [{7420}, {7421}])):
         values = {"redis": {"enabled": True}, "networkPolicy": {"enabled": True, **peers}}
-        rules = render(decoder, values)["NetworkPolicy/tenure"]["spec"]["ingress"]
+        objects = render(decoder, values)
+        rules = objects["NetworkPolicy/tenure"]["spec"]["ingress"]
         assert [{port["port"] for port in rule["ports"]} for rule in rules] == ports
         assert all(rule["from"] for rule in rules)
+        assert selects(rules[1]["from"][0]["podSelector"]["matchLabels"],
+                       objects["Job/tenure-check"]["spec"]["template"])
 
 
 def check_two_releases(decoder):
     ours, theirs = (render(decoder, EVERYTHING, name) for name in ("jobs", "tenure"))
     assert not set(ours) & set(theirs)
     for name, item in ours.items():
-        if item["kind"] not in ("Secret", "PrometheusRule"):
+        if item["kind"] not in ("Secret", "PrometheusRule", "Job"):
             selector = item["spec"].get("selector") or item["spec"]["podSelector"]
             labels = selector.get("matchLabels", selector)
             assert selects(labels, ours["StatefulSet/jobs-tenure"]["spec"]["template"]), name
+            assert not selects(labels, ours["Job/jobs-tenure-check"]["spec"]["template"]), name
             assert not selects(labels, theirs["StatefulSet/tenure"]["spec"]["template"]), name
 
 
@@ -194,17 +276,21 @@ def check_upgrade(decoder):
     values = {"redis": {"enabled": True}}
     installed = render(decoder, values)
     assert secrets_of(render(decoder, values)) != secrets_of(installed)
+    assert "immutable" not in installed["Secret/tenure-bootstrap"]
+    installed["Secret/tenure-bootstrap"]["immutable"] = True  # as 0.5.0 made it
     with api_server(installed) as url:
         assert render(decoder, values, server=url) == installed
         assert "voters: tenure was not" in refusal(decoder, {"voters": 5}, server=url)
 
 
 def check_package(decoder, alerts):
-    """The release's archive renders, and has the alerts, which are a link in the checkout."""
+    """The release's archive and a copy of the directory render, and have the current alerts."""
     assert f"\nversion: {VERSION}\nappVersion: {VERSION}\n" in (CHART / "Chart.yaml").read_text()
     archive = decoder.with_name("tenure.tgz")
     archive.write_bytes(RELEASE_SCRIPT["make_chart"]())
     values = {**EVERYTHING, "existingSecret": "ours", "redis": {}}
     objects = render(decoder, values, chart=archive)
-    assert objects == render(decoder, values)
-    assert objects["PrometheusRule/tenure"]["spec"] == alerts
+    copy = shutil.copytree(CHART, decoder.with_name("copy"), symlinks=True)
+    assert objects == render(decoder, values, chart=copy)
+    assert objects["PrometheusRule/tenure"]["spec"] == alerts, \
+        "run: cp deploy/prometheus/alerts.yml deploy/helm/tenure"

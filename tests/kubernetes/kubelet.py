@@ -20,7 +20,8 @@ def docker(*arguments):
 
 
 def selects(selector, template):
-    return bool(selector) and selector.items() <= template["metadata"]["labels"].items()
+    labels = template.get("metadata", {}).get("labels", {})
+    return bool(selector) and selector.items() <= labels.items()
 
 
 def patched(base, patch):
@@ -51,6 +52,7 @@ class Cluster:
         self.image, self.folder, self.services = image, folder, services
         self.name = f"tenure-pods-{os.getpid()}"
         self.secrets = {}
+        self.ipv6 = False
         self.pods_made = 0
         docker("network", "create", "--internal", self.name)
 
@@ -62,12 +64,9 @@ class Cluster:
             docker("rm", "-fv", *containers)
         docker("network", "rm", self.name)
 
-    def claim(self, volume, pod_name):
-        return self.folder / f"{volume}-{pod_name}"
-
 
 class Pod:
-    """A pod of a StatefulSet or Deployment. It has its address and volumes, and waits for start."""
+    """A pod of a workload or Job. It has its address and volumes, and waits for start."""
 
     def __init__(self, cluster, workload, name):
         cluster.pods_made += 1
@@ -82,9 +81,24 @@ class Pod:
                "--entrypoint=sleep", cluster.image, "infinity")
         self.address = docker("inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}"
                               "{{end}}", self.sandbox)
-        self.volumes = {volume["name"]: self._volume(volume) for volume in self.spec["volumes"]}
+        self.pod_ip = self._add_ipv6() if cluster.ipv6 else self.address
+        self.volumes = {volume["name"]: self._volume(volume)
+                        for volume in self.spec.get("volumes", [])}
         for claim in self.workload.get("volumeClaimTemplates", []):
-            self.volumes[claim["metadata"]["name"]] = self._claim(claim["metadata"]["name"])
+            volume = claim["metadata"]["name"]
+            self.volumes[volume] = self._claim(f"{volume}-{name}")
+
+    def _add_ipv6(self):
+        """Gives the pod an IPv6 address, and leads its names there in all pods. Docker's own IPv6
+        would change settings of the host."""
+        address = f"fd74:20::{self.cluster.pods_made}"
+        pid = docker("inspect", "-f", "{{.State.Pid}}", self.sandbox)
+        subprocess.run(["nsenter", "-n", "-t", pid, "sh", "-ec",
+                        "echo 0 >/proc/sys/net/ipv6/conf/all/disable_ipv6;"
+                        f"ip address add {address}/64 dev eth0 nodad"], check=True)
+        with open(self.cluster.folder / "hosts", "a") as hosts:
+            hosts.writelines(f"{address} {name}\n" for name in self._names())
+        return address
 
     def _names(self):
         """The names that the pod has before it is ready, and those of Services with a cluster IP,
@@ -99,8 +113,8 @@ class Pod:
                 yield name
 
     def _claim(self, name):
-        """A fresh ext4, or what the last pod of this name left."""
-        path = self.cluster.claim(name, self.name)
+        """A fresh ext4, or what the last pod with this claim left."""
+        path = self.cluster.folder / name
         if not path.exists():
             make_folder(path, self.group, 0o755)
             make_folder(path / "lost+found", self.group, 0o700)
@@ -109,20 +123,39 @@ class Pod:
         return path
 
     def _volume(self, volume):
+        if "persistentVolumeClaim" in volume:
+            return self._claim(volume["persistentVolumeClaim"]["claimName"])
         path = self.cluster.folder / self.sandbox / volume["name"]
         if "emptyDir" in volume:
-            make_folder(path, self.group, 0o777)
+            make_folder(path, self.group, 0o1777 if volume["emptyDir"] else 0o777)
             return path
         make_folder(path, self.group, 0o1777)
-        make_folder(path / "..version", self.group, 0o755)
-        (path / "..data").symlink_to("..version")
-        for key, text in self.cluster.secrets[volume["secret"]["secretName"]].items():
-            file = path / "..version" / key
+        self._write_secret(path, volume["secret"])
+        for file in (path / "..data").iterdir():
+            (path / file.name).symlink_to(f"..data/{file.name}")
+        return path
+
+    def _write_secret(self, path, source):
+        version = path / f"..{len(os.listdir(path))}"
+        make_folder(version, self.group, 0o755)
+        for key, text in self.cluster.secrets[source["secretName"]].items():
+            file = version / key
             file.write_text(text)
             os.chown(file, 0, self.group or 0)
-            file.chmod(volume["secret"].get("defaultMode", 0o644))
-            (path / key).symlink_to(f"..data/{key}")
-        return path
+            file.chmod(source.get("defaultMode", 0o644))
+        (path / "..next").symlink_to(version.name)
+        (path / "..next").rename(path / "..data")
+
+    def update_secrets(self):
+        for volume in self.spec["volumes"]:
+            if "secret" in volume:
+                self._write_secret(self.volumes[volume["name"]], volume["secret"])
+
+    def complete(self):
+        """Runs a Job's main container to its end, and returns its exit code and its log."""
+        name = self._run(self.spec["containers"][0], "-d")
+        return int(docker("wait", name)), subprocess.check_output(
+            ["docker", "logs", name], stderr=subprocess.STDOUT, text=True)
 
     def start(self, container):
         """Before the pod's first container, runs those init containers that end."""
@@ -133,9 +166,9 @@ class Pod:
 
     def _run(self, container, mode):
         fields = {"metadata.name": self.name, "metadata.namespace": NAMESPACE,
-                  "status.podIP": self.address}
-        variables = {entry["name"]: entry.get("value")
-                     or fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
+                  "status.podIP": self.pod_ip}
+        variables = {entry["name"]: entry["value"] if "value" in entry
+                     else fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
                      for entry in container.get("env", [])}
         command = [expanded(word, variables)
                    for word in container["command"] + container.get("args", [])]
@@ -148,7 +181,8 @@ class Pod:
         options += [f"--env={name}={value}" for name, value in variables.items()]
         options += [f"--volume={self.volumes[mount['name']]}:{mount['mountPath']}:"
                     + ("ro" if mount.get("readOnly") else "rw")
-                    for mount in container["volumeMounts"]]
+                    for mount in container.get("volumeMounts", [])]
+        options += [f"--volume={self.cluster.folder}/hosts:/etc/hosts:ro"] * self.cluster.ipv6
         name = f"{self.sandbox}-{container['name']}"
         docker("run", mode, f"--name={name}", f"--label={self.cluster.name}", "--no-healthcheck",
                f"--network=container:{self.sandbox}", *options, f"--entrypoint={command[0]}",

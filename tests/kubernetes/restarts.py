@@ -2,7 +2,7 @@
 
 The manifests and the manual are checked as text. deploy/kubernetes/restart runs against this file
 in the role of `kubectl`, which models three voters on four hosts, and their disruption budget.
-tests/cluster/test_safe_stop.py runs the preStop hook.
+test_hooks.py runs the preStop hook and the upgrade check.
 """
 import json
 import os
@@ -25,6 +25,7 @@ def check_manifests(headless, for_clients, stateful_set, budget):
     [node] = voters["template"]["spec"]["containers"]
     assert node["readinessProbe"]["httpGet"]["path"] == "/readyz?voter"
     assert "--redundant" in node["lifecycle"]["preStop"]["exec"]["command"][-1]
+    assert voters["template"]["spec"]["terminationGracePeriodSeconds"] == 120
     assert "clusterIP" not in for_clients["spec"]
 
     # Kubernetes refuses to change these, so they must stay as every release has had them.
@@ -66,6 +67,8 @@ def check_script(folder):
     assert restart(folder, further=["tenure-3"]) == (0, ["tenure-3", *PODS])
     assert restart(folder, further=["tenure-3", "tenure-4"]) == (1, [])
     assert restart(folder, arguments=["tenure-7"]) == (1, [])
+    assert restart(folder, arguments=["-s", "tenure", "-n", "team", PODS[1]]) == (0, [PODS[1]])
+    assert restart(folder, arguments=["-s", "absent"]) == (1, [])
     code, evicted = restart(folder, broken=PODS)
     assert code != 0 and evicted == PODS[:1], (code, evicted)
 

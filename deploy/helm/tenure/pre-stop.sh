@@ -3,29 +3,22 @@
 export TENURE_NAMESPACE=tenure.stop TENURE_OWNER=$POD_NAME
 exec >/dev/null
 
-# Two waiting voters may see the same redundancy, so only the holder of a lease may use it. The
-# lease lasts until the others have noticed the stop.
-has_turn() {
-    tenure status --ready --redundant && tenure claim turn --ttl 20s &&
-        tenure status --ready --redundant
+# A slow voter does not count as redundancy, but may stop itself if the others are well.
+is_dispensable() {
+    tenure status --ready --redundant && return
+    facts=$(tenure status --all | grep -E '^(voters:|names_)' | grep -v _others_down | sort | xargs)
+    [[ $facts =~ ^names_(disk_slow|behind):\ $POD_NAME\ voters:\ [35]$ ]]
 }
 
-# True if all running voters wait, and this one has the lowest number and has only just begun to.
-# Neither a rolling update nor a drain deletes a pod while one with a higher number is waiting.
-is_shutdown() {
-    running=$(tenure cluster members | awk '/ voter / && !/ down / {print $2}' | sort)
-    [[ $SECONDS -lt 60 && $(head -n 1 <<<"$running") == "$POD_NAME" ]] || return
-    for pod in $running; do
-        tenure owner "waiting/$pod" | grep "owner=$pod" || return
-    done
+# Two waiting voters may see the same redundancy, so only the holder of a lease may use it. The
+# lease lasts until the others have noticed the stop. If the cluster cannot grant it, as with a
+# full table, the voters go in the order of their numbers.
+has_turn() {
+    tenure claim turn --ttl 20s || { [ $? != 1 ] && sleep $((${POD_NAME: -1} * 5)); }
 }
 
 # A node that is no ready voter for much longer than an election is not part of a working quorum.
 while tenure status --ready --voter --wait 15s; do
-    if has_turn || is_shutdown; then
-        tenure release "waiting/$POD_NAME" --deadline 1s
-        break
-    fi
-    tenure claim "waiting/$POD_NAME" --ttl 10s
+    is_dispensable && has_turn && is_dispensable && break
     sleep 1
 done

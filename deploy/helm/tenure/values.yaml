@@ -2,8 +2,10 @@
 image: ""
 imagePullSecrets: [] # such as [{name: my-registry}]
 
-# 3 or 5. Neither this nor `storage` can change after the installation.
-voters: 3
+# These four cannot change after the installation. Another name would make a new, empty cluster.
+nameOverride: "" # replaces `tenure` in RELEASE-tenure, with which all names begin
+fullnameOverride: "" # replaces all of RELEASE-tenure
+voters: 3 # or 5
 storage:
   size: 4Gi
   className: "" # empty for the default class
@@ -12,23 +14,43 @@ storage:
 # Set it for `helm template` and Argo CD, which would generate another each time.
 existingSecret: ""
 
-# Set no CPU limit: a throttled leader misses its heartbeats.
+ipv6: false # true if a pod's first address is IPv6
+
+# The memory is for a full table at the default leases_max and tombstones_max; lower them with it.
+# A lower memory limit also lowers the request. A CPU limit slows every call and each failover.
 resources:
-  requests: {cpu: 100m, memory: 128Mi}
+  requests: {cpu: 100m, memory: 1Gi}
+
+podLabels: {}
+podAnnotations: {}
 
 placement:
   separateHosts: true # false lets voters share a host, for a test cluster
-  nodeSelector: {}
-  tolerations: []
-  priorityClassName: ""
+# These three may also stand under `placement`.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+affinity: {} # a podAntiAffinity replaces the chart's, which separates hosts and zones
+topologySpreadConstraints: [] # one without a labelSelector selects the voters
 
-# True leaves the user and group ids to the platform, as OpenShift requires.
-assignedUser: false
+# Each field replaces that of the chart, whose own meet the `restricted` Pod Security Standard.
+podSecurityContext: {}
+securityContext: {}
+assignedUser: false # true leaves the user and group ids to the platform, as OpenShift requires
 
-# The longest time for which a voter puts off its stop because the quorum needs it.
-terminationGracePeriodSeconds: 3600
+# Before an upgrade, a Job checks that the cluster can lose a voter, and has as many as `voters`.
+upgradeCheck: true
+updateStrategy:
+  type: RollingUpdate # with OnDelete, no change stops a voter until you delete or evict its pod
+
+# The longest time for which a voter puts off its stop because the quorum needs it. Karpenter
+# passes the disruption budget at once if this is longer than its own limit for a drain.
+terminationGracePeriodSeconds: 120
 
 extraArgs: [] # further options of tenured, such as [--format-max=5]
+env: {} # such as {TZ: UTC, ZONE: {valueFrom: ...}}; extraArgs can refer to $(ZONE)
+volumes: [] # such as a Secret with your own certificate
+volumeMounts: []
 
 redis:
   enabled: false # the Redis port, without TLS
@@ -43,5 +65,5 @@ monitoring:
 # Who may connect to the voters, as in the `from` of a NetworkPolicy. An empty list admits nobody.
 networkPolicy:
   enabled: false
-  clients: [{podSelector: {}}] # sidecars, remote clients and Redis clients
-  monitors: [{podSelector: {}}] # the metrics and the dashboard
+  clients: [{podSelector: {}}] # all ports: sidecars, and remote, HTTP and Redis clients
+  monitors: [{podSelector: {}}] # only the HTTP port, for the metrics and the dashboard

@@ -30,7 +30,7 @@
 #define REPEAT_NS (60 * NS_PER_S)
 #define WHY_LEN   480u
 
-#define WHY_TOO_LONG "is too long for a secret (1024 bytes)"
+#define WHY_TOO_LONG  "is too long for a secret (1024 bytes)"
 #define WHY_LISTENING "listening for a cluster that has this node as a member"
 
 struct formation {
@@ -122,7 +122,8 @@ enum status formation_check(struct formation *formation, char *out_why, size_t w
     bool absent = false;
     enum status st = atomic_file_read(path, &file, &absent);
     const char *why = buf_overflown(&file) ? WHY_TOO_LONG
-                      : st != STATUS_OK ? strerror(errno) : derive_secret(buf_slice(&file), &formation->secret);
+                      : st != STATUS_OK    ? strerror(errno)
+                                           : derive_secret(buf_slice(&file), &formation->secret);
     if (why != NULL) {
         (void)snprintf(out_why, why_len,
                        "%.200s: %s; `tenure cluster secret FILE` makes one, for all the nodes",

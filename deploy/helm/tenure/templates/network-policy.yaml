@@ -4,6 +4,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {app.kubernetes.io/name: {{ $name }}}
 spec:
   podSelector:
@@ -16,11 +17,17 @@ spec:
       ports:
         - {port: 7420}
         - {port: 7420, protocol: UDP}
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: {{ $name }}.check}
+      ports:
+        - {port: 7421}
     {{- with .Values.networkPolicy.clients }}
     - from: {{ toJson . }}
       ports:
         - {port: 7420}
         - {port: 7420, protocol: UDP}
+        - {port: 7421}
         - {port: 7422}
         {{- if $.Values.redis.enabled }}
         - {port: 6379}

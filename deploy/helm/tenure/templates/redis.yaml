@@ -4,6 +4,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-redis
+  namespace: {{ quote .Release.Namespace }}
   labels: {app.kubernetes.io/name: {{ $name }}}
 spec:
   selector: {app.kubernetes.io/name: {{ $name }}}

@@ -4,5 +4,5 @@
 {{- end }}
 {{- if and .Values.redis.enabled (not .Values.redis.existingSecret) }}
 ---
-{{ include "tenure.secret" (dict "root" . "suffix" "redis" "key" "password") }}
+{{ include "tenure.secret" (dict "root" . "suffix" "redis" "key" "password" "immutable" true) }}
 {{- end }}

@@ -1,6 +1,12 @@
 {{- $name := include "tenure.name" . -}}
 {{- $image := required "image: none is published, so name yours with --set image=NAME:TAG" .Values.image -}}
 {{- $voters := int .Values.voters -}}
+{{- $selector := dict "app.kubernetes.io/name" $name -}}
+{{- if hasKey (.Values.podLabels | default dict) "app.kubernetes.io/name" -}}
+{{- fail "podLabels: app.kubernetes.io/name selects the voters; fullnameOverride sets it" -}}
+{{- end -}}
+{{- $podIP := "$(POD_IP)" }}{{ $anyIP := "0.0.0.0" -}}
+{{- if .Values.ipv6 }}{{ $podIP = "[$(POD_IP)]" }}{{ $anyIP = "[::]" }}{{ end -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- if not (contains (print "--bootstrap-expect=" $voters) (toJson .spec.template)) -}}
 {{- fail (printf "voters: %s was not installed with %d, and the number cannot change" $name $voters) -}}
@@ -10,6 +16,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {app.kubernetes.io/name: {{ $name }}}
 spec:
   clusterIP: None
@@ -26,79 +33,53 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-api
+  namespace: {{ quote .Release.Namespace }}
   labels: {app.kubernetes.io/name: {{ $name }}}
 spec:
   selector: {app.kubernetes.io/name: {{ $name }}}
   ports:
     - {name: api, port: 7422, targetPort: api}
+    - {name: https, port: 7421, targetPort: http}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {app.kubernetes.io/name: {{ $name }}}
 spec:
   serviceName: {{ $name }}
   replicas: {{ $voters }}
   podManagementPolicy: Parallel # the first cannot become ready alone
-  # A rolling update deletes a pod even while another one is down, so the preStop hook guards the
-  # quorum. Without the partition, a pod that is deleted for repair could return unchanged.
+  {{- if eq (toString (.Values.updateStrategy).type) "OnDelete" }}
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  {{- else }}
+  # Without the partition, a pod that is deleted for repair could return unchanged.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
+  {{- end }}
   minReadySeconds: 30 # DNS caches learn one new address before the next one goes
   selector:
     matchLabels: {app.kubernetes.io/name: {{ $name }}}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: {{ $name }}}
-      annotations: {kubectl.kubernetes.io/default-container: tenure}
+      labels: {{ include "tenure.overlay" (list .Values.podLabels $selector) }}
+      annotations: {{ include "tenure.overlay" (list (dict "kubectl.kubernetes.io/default-container" "tenure") .Values.podAnnotations) }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
+      {{- include "tenure.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }} # the longest wait of the preStop hook
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{ toJson . }}
-      {{- end }}
-      {{- with .Values.placement.nodeSelector }}
-      nodeSelector: {{ toJson . }}
-      {{- end }}
-      {{- with .Values.placement.tolerations }}
-      tolerations: {{ toJson . }}
-      {{- end }}
-      {{- with .Values.placement.priorityClassName }}
-      priorityClassName: {{ toJson . }}
-      {{- end }}
-      affinity:
-        podAntiAffinity:
-          {{- if .Values.placement.separateHosts }}
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {app.kubernetes.io/name: {{ $name }}}
-          {{- end }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: topology.kubernetes.io/zone
-                labelSelector:
-                  matchLabels: {app.kubernetes.io/name: {{ $name }}}
-      securityContext:
-        runAsNonRoot: true
-        {{- if not .Values.assignedUser }}
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
+      affinity: {{ include "tenure.overlay" (list (include "tenure.affinityDefaults" . | fromYaml) .Values.affinity) }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- range . }}
+        - {{ include "tenure.overlay" (list (dict "labelSelector" (dict "matchLabels" $selector)) .) }}
         {{- end }}
-        fsGroupChangePolicy: OnRootMismatch # else each start opens the node's keys to the group
-        seccompProfile: {type: RuntimeDefault}
+      {{- end }}
       initContainers:
         - name: password # makes this pod's dashboard password unless there is one, and ends
           image: {{ quote $image }}
           command: [tenure, cluster, secret, /var/lib/tenure/dashboard-password]
-          resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          resources: {{ include "tenure.resources" . }}
+          securityContext: {{ include "tenure.securityContext" . }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/tenure}
       containers:
@@ -108,20 +89,23 @@ spec:
           command:
             - tenured
             - --name=$(POD_NAME)
-            - --advertise=$(POD_IP):7420 # not the name: caches give its last address for a while
+            - --advertise={{ $podIP }}:7420 # not the name: caches give its last address for a while
             - --bootstrap-expect={{ $voters }}
             - --join={{ include "tenure.join" . }}
             - --bootstrap-secret-file=/run/tenure-join/secret
             - --data=/var/lib/tenure/node # the volume's root is root's, and may hold lost+found
-            - --http=0.0.0.0:7421 # the probes come to the pod's address, a port-forward to loopback
+            - --http={{ $anyIP }}:7421 # the probes come to the pod's address, a port-forward to loopback
             - --http-password-file=/var/lib/tenure/dashboard-password
-            - --api=0.0.0.0:7422 # lets nobody in until there is a token
+            - --api={{ $anyIP }}:7422 # lets nobody in until there is a token
+            - --api-names={{ include "tenure.apiNames" . }}
             {{- range .Values.extraArgs }}
+            {{- if not (hasPrefix "--api-names=" .) }}
             - {{ quote . }}
+            {{- end }}
             {{- end }}
           {{- if .Values.redis.enabled }}
           args:
-            - --redis=0.0.0.0:6379
+            - --redis={{ $anyIP }}:6379
             - --redis-password-file=/run/tenure-redis/password
             - --redis-plaintext
           {{- end }}
@@ -132,6 +116,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            {{- range $key, $value := .Values.env }}
+            - {{ include "tenure.overlay" (list (ternary $value (dict "value" $value) (kindIs "map" $value)) (dict "name" $key)) }}
+            {{- end }}
           ports:
             - {name: peer, containerPort: 7420}
             - {name: gossip, containerPort: 7420, protocol: UDP}
@@ -162,11 +149,8 @@ spec:
                   - -c
                   - |
                     {{- .Files.Get "pre-stop.sh" | trim | nindent 20 }}
-          resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          resources: {{ include "tenure.resources" . }}
+          securityContext: {{ include "tenure.securityContext" . }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/tenure}
             - {name: socket, mountPath: /run/tenure}
@@ -174,9 +158,12 @@ spec:
             {{- if .Values.redis.enabled }}
             - {name: redis, mountPath: /run/tenure-redis, readOnly: true}
             {{- end }}
+            {{- range .Values.volumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: socket
-          emptyDir: {}
+          emptyDir: {medium: Memory} # one on disk keeps the cluster autoscaler from moving the pod
         - name: bootstrap
           secret:
             secretName: {{ .Values.existingSecret | default (print $name "-bootstrap") | quote }}
@@ -186,6 +173,9 @@ spec:
           secret:
             secretName: {{ .Values.redis.existingSecret | default (print $name "-redis") | quote }}
             defaultMode: 0440
+        {{- end }}
+        {{- range .Values.volumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
@@ -202,6 +192,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {app.kubernetes.io/name: {{ $name }}}
 spec:
   minAvailable: {{ sub $voters 1 }} # maxUnavailable would count further pods, which do not vote, as down
