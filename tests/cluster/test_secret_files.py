@@ -33,7 +33,8 @@ def case_bootstrap_secret_changes():
 def ports_that_accept(node, password):
     status = node.status()
     login = base64.b64encode(f"me:{password}".encode()).decode()
-    with contextlib.closing(http.client.HTTPConnection(status["http_address"], timeout=30)) as web, \
+    web = http.client.HTTPConnection(status["http_address"], timeout=30)
+    with contextlib.closing(web), \
             socket.create_connection(status["redis_address"].split(":"), 30) as redis:
         web.request("GET", "/", headers={"Authorization": f"Basic {login}"})
         redis.sendall(f"*2\r\n$4\r\nAUTH\r\n${len(password)}\r\n{password}\r\n".encode())

@@ -1,4 +1,4 @@
-"""The chart's two scripts beside real nodes. tests/cluster/test_safe_stop.py has the hook's wait."""
+"""The chart's two scripts beside real nodes. tests/cluster/test_safe_stop.py tests the wait."""
 import contextlib
 import pathlib
 import signal
