@@ -89,6 +89,9 @@ struct job {
     uint32_t part;
     /* The job was released for sending, so it counts among its request's commands in flight. */
     bool fed;
+    /* The state machine had no room for this settle, so the job sends filler_of() first. */
+    bool needs_room;
+    struct key_item filler_key;
     struct hold hold;
 };
 

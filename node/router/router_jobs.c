@@ -38,7 +38,8 @@ static bool sent_elsewhere(const struct router *router, const struct job *job);
 static struct job *next_sending(struct router *router, uint64_t now_ns);
 static void job_send(struct router *router, struct job *job, uint64_t now_ns,
                      struct router_effect *out_effect);
-static struct command command_of(const struct router *router, const struct job *job);
+static struct command command_of(const struct router *router, struct job *job);
+static struct command filler_of(const struct router *router, struct job *job);
 static bool may_be_done(const struct job *job);
 static void sending_begins(struct job *job);
 static void sending_not_done(struct router *router, struct job *job, uint32_t attempt);
@@ -542,7 +543,7 @@ static void open_answered(struct router *router, struct job *job, struct slice b
 /* Handles the result of a settle: a command that voids an earlier command or takes back its new
  * grants. The job is done if the earlier command can no longer take effect: it is settled, its
  * result was already released, or its session (origin) is forgotten. Otherwise the settle is sent
- * again. */
+ * again, after a filler if the origin was full. The filler's result arrives here too. */
 static void settle_answered(struct router *router, struct job *job, struct slice bytes,
                             uint64_t now_ns)
 {
@@ -554,6 +555,7 @@ static void settle_answered(struct router *router, struct job *job, struct slice
     if (done) {
         settle_done(router, job);
     } else {
+        job->needs_room = st == STATUS_OK && result.status == STATUS_OVERLOADED;
         job_again(router, job, now_ns);
     }
 }
@@ -660,7 +662,7 @@ static void job_send(struct router *router, struct job *job, uint64_t now_ns,
     }
 }
 
-static struct command command_of(const struct router *router, const struct job *job)
+static struct command command_of(const struct router *router, struct job *job)
 {
     switch (job->kind) {
     case JOB_KIND_PART:
@@ -671,6 +673,9 @@ static struct command command_of(const struct router *router, const struct job *
             .op = request_part_op(job->request, job->part),
         };
     case JOB_KIND_SETTLE:
+        if (job->needs_room) {
+            return filler_of(router, job);
+        }
         return (struct command){.op = {
                                     .kind = OP_KIND_SETTLE,
                                     .target_origin = job->origin,
@@ -685,6 +690,26 @@ static struct command command_of(const struct router *router, const struct job *
     }
     CHECK(false);
     return (struct command){0};
+}
+
+/* Returns a command without effect that makes room for a settle in a full origin. The state machine
+ * drops confirmed results only when a numbered command brings it the window's mark. No number may
+ * be free, so the filler uses the one that is being settled. It releases a lease only if that has
+ * the origin's id as its token. None has, since ids and tokens come from one counter. */
+static struct command filler_of(const struct router *router, struct job *job)
+{
+    struct slice name = slice_text("filler");
+    job->filler_key = (struct key_item){.key = name, .has_if_token = true, .if_token = job->origin};
+    return (struct command){
+        .origin = job->origin,
+        .sequence = job->sequence,
+        .confirmed = router->window.mark,
+        .op = {.kind = OP_KIND_RELEASE,
+               .ns = slice_text(NAMESPACE_DEFAULT),
+               .owner = name,
+               .keys = &job->filler_key,
+               .key_count = 1},
+    };
 }
 
 /* Returns true if some attempt of this job may have been executed, or still may be. */

@@ -93,6 +93,63 @@ UNIT_WITH(test_router__a_settle_that_was_not_kept_is_sent_again, bed_set_up, bed
     assert_int_equal(bed_stats(bed).unconfirmed, 0);
 }
 
+/* Has takes answered in one burst, so that the state machine has not heard that they are confirmed.
+ * Then loses takes of "lost" with the leader. Returns the first sending to the next leader. */
+static uint32_t lose_after_burst(struct bed *bed, uint32_t answered, uint32_t lost)
+{
+    bed_open(bed);
+    bed_follow(bed, 2, 1);
+    for (uint32_t i = 0; i < answered; i++) {
+        bed_take(bed, "filler", "filler", 5000);
+    }
+    bed_settle_all(bed);
+    for (uint32_t i = 0; i < lost; i++) {
+        bed_take(bed, "lost", "a", 150);
+    }
+    bed_run(bed, 150);
+    assert_int_equal(bed_stats(bed).settling, lost);
+    uint32_t first = bed->sending_count;
+    bed_follow(bed, 3, 2);
+    return first;
+}
+
+static void assert_writes_again(struct bed *bed, uint32_t sending)
+{
+    uint32_t call = bed_take(bed, "next", "a", 5000);
+    for (unsigned round = 0; round < 3; round++) {
+        while (sending < bed->sending_count) {
+            bed_serve(bed, sending++);
+        }
+        bed_run(bed, 100);
+    }
+    assert_true(router_idle(bed->router));
+    assert_int_equal(bed->calls[call].outcome, OUTCOME_KIND_GRANTED);
+    bed_settle_all(bed); /* the lost takes arrive late */
+    assert_null(bed_holder(bed, "lost").base);
+    assert_non_null(bed_holder(bed, "filler").base);
+}
+
+UNIT_WITH(test_router__a_window_of_settles_drains_a_full_origin, bed_set_up, bed_tear_down)
+{
+    assert_writes_again(*state, lose_after_burst(*state, UNCONFIRMED_MAX, UNCONFIRMED_MAX));
+}
+
+UNIT_WITH(test_router__a_few_settles_drain_a_full_origin, bed_set_up, bed_tear_down)
+{
+    assert_writes_again(*state, lose_after_burst(*state, 1000, 30));
+}
+
+UNIT_WITH(test_router__a_grant_just_before_the_filler_is_taken_back, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = *state;
+    uint32_t settle = lose_after_burst(bed, UNCONFIRMED_MAX, 1);
+    bed_serve(bed, settle);
+    assert_int_equal(bed->sendings[settle].result_status, STATUS_OVERLOADED);
+    bed_apply(bed, UNCONFIRMED_MAX);
+    assert_non_null(bed_holder(bed, "lost").base);
+    assert_writes_again(bed, settle + 1);
+}
+
 /* --- who waits meanwhile */
 
 UNIT_WITH(test_router__while_settling_the_owner_and_the_key_wait, bed_set_up, bed_tear_down)

@@ -1,0 +1,48 @@
+"""A node whose stored results are at their limit when it loses writes with the leader."""
+import time
+
+from api import Api
+from harness import Cluster, check, wait_until
+
+LEASE = {"owner": "a", "ttl_ms": 600000}
+
+
+def send_takes(api: Api, prefix: str, count: int, deadline_ms: int) -> None:
+    for number in range(count):
+        api.send("take", key=f"{prefix}{number}", deadline_ms=deadline_ms, **LEASE)
+
+
+def check_writes_again(answered: int, lost: int) -> None:
+    with Cluster(3) as cluster:
+        leader, follower = cluster.leader(), cluster.followers()[0]
+        with follower.api(30) as api:
+            api.take("first", **LEASE)
+            # The pause lets the follower number the whole burst before it confirms any of it.
+            leader.pause()
+            send_takes(api, "answered", answered, 20000)
+            time.sleep(0.1)
+            leader.resume()
+            check(not any(api.receive()[1].error for _ in range(answered)), "all are answered")
+            others = [node for node in cluster.nodes if node is not follower]
+            for node in others:
+                node.pause()
+            send_takes(api, "lost", lost, 250)
+            check(all(api.receive()[1].error for _ in range(lost)), "none is granted")
+            for node in others:
+                node.kill()
+            for node in others:
+                node.start()
+            wait_until(lambda: not api.call("take", key="next", deadline_ms=2000, **LEASE).error,
+                       "the owner writes again at that node", 20)
+            check(api.result("count")["count"] == answered + 2, "no lost take holds a key")
+        cluster.digests()
+
+
+def case_full_origin_and_full_window() -> None:
+    """The lost writes hold every number that the node has."""
+    check_writes_again(1024, 1024)
+
+
+def case_full_origin_and_one_owner() -> None:
+    """Numbers are free, but the only owner that writes is held back by its lost writes."""
+    check_writes_again(1000, 30)
