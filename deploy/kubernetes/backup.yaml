@@ -80,7 +80,7 @@ spec:
                 - {name: tmp, mountPath: /tmp}
           containers:
             - name: keep # only a snapshot with the right checksum displaces an older one
-              image: tenure:0.5.0
+              image: tenure:0.6.0
               command:
                 - sh
                 - -ec

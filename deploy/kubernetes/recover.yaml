@@ -23,7 +23,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
       containers:
         - name: recover
-          image: tenure:0.5.0
+          image: tenure:0.6.0
           command: [tenure, cluster, recover, --data=/var/lib/tenure/node, --yes-i-know]
           securityContext:
             allowPrivilegeEscalation: false

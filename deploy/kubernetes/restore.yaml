@@ -33,7 +33,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
       containers:
         - name: restore
-          image: tenure:0.5.0
+          image: tenure:0.6.0
           command:
             - sh
             - -ec

@@ -20,7 +20,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.join(HERE, "..", "..")
 BUILDS = os.path.realpath(os.path.join(ROOT, "build", "releases"))  # shared by all presets
 LIBRARIES = ("tenure-shared", "tenure-node")
-FORMATS = (5,)  # of the next record; the earlier ones have not changed since theirs
+FORMATS = (6,)  # of the next record; the earlier ones have not changed since theirs
 GO_PACKAGES = ("client/go", "client/go/kubelock", "client/go/tenuretest")
 NAMESPACES = ("default", "jobs")
 REDIS_NAMESPACE = "redis:0"
@@ -227,9 +227,9 @@ def write_format_4(cluster, node, prefix):
     return token_file
 
 
-def use_http(node, token_file, key="web"):
+def use_http(node, token_file, key="web", index=None):
     """Calls on one's own lease, which the releases turn into different entries. From 0.4.0 on they
-    need format 5."""
+    need format 5. Given a first `index`, each later call sends that of the reply before it."""
     with open(token_file, encoding="ascii") as file:
         headers = {"Authorization": f"Bearer {file.readline().strip()}",
                    "Content-Type": "application/json"}
@@ -239,10 +239,13 @@ def use_http(node, token_file, key="web"):
                              ("acquire", {"ttl_ms": DAY_MS}), ("claim", {"ttl_ms": 300_000}),
                              ("acquire", {"ttl_ms": 200_000, "permits": [one]}),
                              ("renew", {"ttl_ms": 100_000})):
-            port.request("POST", f"/v1/{method}", json.dumps({**lease, **more}), headers)
+            order = {"index": index} if index else {}
+            port.request("POST", f"/v1/{method}", json.dumps({**lease, **more, **order}), headers)
             reply = port.getresponse()
             said = reply.read()
             check(reply.status == 200, f"{method} on {node.program}: {said}")
+            if index:
+                index = json.loads(said)["index"]
 
 
 def start_with_bootstrap_expect(cluster):
@@ -271,6 +274,8 @@ def record_format(folder, version):
             token_file = write_format_4(cluster, first, "early")
         if version > 4:
             use_http(first, token_file, "early-web")
+        if version > 5:
+            use_http(first, token_file, "early-ordered", index="0")
         with first.api() as api:
             write_leases(api, "early")
             if version > 1:
@@ -287,6 +292,8 @@ def record_format(folder, version):
             write_format_3(cluster, first, "late")
         if version > 4:
             use_http(first, token_file, "late-web")
+        if version > 5:
+            use_http(first, token_file, "late-ordered", index="0")
         expected = {}
         if version > 3:
             shutil.copy(write_format_4(cluster, first, "late"), f"{cluster.folder}/token")

@@ -157,7 +157,7 @@ def case_go_first_program(source, tmp_path):
                           GOMODCACHE=str(tmp_path / "modules"), GOFLAGS="-modcacherw",
                           GOPROXY=f"file://{cache}/cache/download,{proxy}")
         run(checkout, "sh", "-ec", "git init; git add .; git -c user.name=test -c user.email=test"
-            " commit -m release; git tag client/go/v0.5.0")
+            " commit -m release; git tag client/go/v0.6.0")
         script = by_directory.replace("go mod tidy", f"{by_git}go mod tidy")
     module = tmp_path / "module"
     module.mkdir()
