@@ -4,7 +4,8 @@
  *   TRAP_FOLDER=DIR       the data directory; only calls that change or sync what is in there count
  *   TRAP_FROM=NAME        it sleeps until a file of that name is opened for writing
  *   TRAP_FAULT=KIND@N     what happens to the N-th call, from 1, in all threads, that it can happen
- *                         to; KIND@N+ from that one on; KIND/CALL@N only counts such calls
+ *                         to; KIND@N+ from that one on; KIND/CALL@N only counts such calls,
+ *                         and KIND/CALL,CALL@N those of both sorts
  *   TRAP_SWITCH=FILE      but only while this file exists; nothing is counted while it does not
  *   TRAP_COUNT=FILE       gets a byte for each call that is counted
  *   TRAP_STALL_MS=MS      how long a stalled call waits; if not said, until the switch is gone
@@ -118,7 +119,7 @@ static void read_fault(const char *text)
     char call[16] = "";
     char lasts = ' ';
     if (text == NULL ||
-        (sscanf(text, "%15[a-z]/%15[a-z]@%lu%c", kind, call, &fault_at, &lasts) < 3 &&
+        (sscanf(text, "%15[a-z]/%15[a-z,]@%lu%c", kind, call, &fault_at, &lasts) < 3 &&
          sscanf(text, "%15[a-z]@%lu%c", kind, &fault_at, &lasts) < 2)) {
         return;
     }
@@ -129,8 +130,8 @@ static void read_fault(const char *text)
         }
     }
     for (size_t idx = 0; idx < sizeof call_names / sizeof call_names[0]; idx++) {
-        if (strcmp(call, call_names[idx]) == 0) {
-            fault_calls &= 1u << idx;
+        if (call[0] != '\0' && strstr(call, call_names[idx]) == NULL) {
+            fault_calls &= ~(1u << idx);
         }
     }
     fault_lasts = lasts == '+';
