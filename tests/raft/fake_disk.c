@@ -349,7 +349,12 @@ static struct op_fake *op_create(struct fake_disk *disk, enum op_kind_fake kind)
 static void op_submit(struct op_fake *op, uint64_t min_ns, uint64_t max_ns)
 {
     struct fake_disk *disk = op->disk;
-    uint64_t due_ns = disk->env.now_ns(disk->env.ctx) + fake_latency(disk, min_ns, max_ns);
+    uint64_t now_ns = disk->env.now_ns(disk->env.ctx);
+    uint64_t due_ns = now_ns + fake_latency(disk, min_ns, max_ns);
+    uint64_t sync_ns = op->kind == OP_APPEND ? disk->timing.sync_ns : 0;
+    if (sync_ns != 0 && disk->last_due_ns <= now_ns + sync_ns) { /* the last write has begun */
+        due_ns = max_u64(now_ns, disk->last_due_ns) + sync_ns;
+    }
     disk->last_due_ns = max_u64(disk->last_due_ns, due_ns);
     list_append(&disk->queue, &op->link);
     disk->env.schedule(disk->env.ctx, disk->last_due_ns, on_due, op);
@@ -482,7 +487,7 @@ static int fake_write_term(struct fake_disk *disk, enum fake_disk_call call,
             return code;
         }
     }
-    if (disk->timing.term_ns_max == 0 && !disk->stalled) {
+    if (disk->timing.term_ns_max + disk->timing.sync_ns == 0 && !disk->stalled) {
         return stable_write_term(disk, call, value);
     }
     struct op_fake *wake_up = op_create(disk, OP_TICK);
@@ -491,7 +496,7 @@ static int fake_write_term(struct fake_disk *disk, enum fake_disk_call call,
         .call = call,
         .value = value,
         .ticket = wake_up->ticket,
-        .due_ns = now_ns + fake_latency(disk, 0, disk->timing.term_ns_max),
+        .due_ns = now_ns + disk->timing.sync_ns + fake_latency(disk, 0, disk->timing.term_ns_max),
     };
     disk->env.schedule(disk->env.ctx, write->due_ns, on_due, wake_up);
     return RAFT_BUSY;

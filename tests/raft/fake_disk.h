@@ -34,6 +34,9 @@ struct fake_disk_timing {
     uint64_t snapshot_ns_min; /* writing and reading one */
     uint64_t snapshot_ns_max;
     uint64_t term_ns_max; /* writing the term or the vote; 0: at once, unless the disk stalls */
+    /* If not 0, each write of the term, the vote or entries takes this long. Entries that arrive
+     * during a write share the next one, as in libraft's backend. */
+    uint64_t sync_ns;
 };
 
 /* What can be made to fail. */

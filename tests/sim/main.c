@@ -53,6 +53,7 @@ int main(int argc, char **argv)
         (void)fprintf(stderr,
                       "usage: sim [--seed S] [--seeds N | --minutes N] [--seconds N] "
                       "[--nodes N] [--clients N] [--waiting N] [--keys N] [--think MS] [--faults] "
+                      "[--trouble] "
                       "[--orders] [--accidents all|NAME] [--histories FOLDER] [--twice] [--trace] "
                       "[--quiet] [--formation] [--queues] [--reads] [--pauses]\n");
         return 2;
@@ -113,6 +114,8 @@ static bool parse(int argc, char **argv, struct options *out_options)
             out_options->config.pauses = true;
         } else if (strcmp(name, "--formation") == 0) {
             out_options->formation = true;
+        } else if (strcmp(name, "--trouble") == 0) {
+            out_options->config.trouble = true;
         } else if (strcmp(name, "--quiet") == 0) {
             out_options->quiet = true;
         } else if (i + 1 == argc) {
@@ -211,7 +214,7 @@ static struct sim_config config_by_seed(const struct options *options, uint64_t 
     config.keys = (unsigned)keys;
     config.think_ms = (unsigned)think_ms;
     config.voters = voters_by_seed(seed);
-    if (config.reads) { /* three to six nodes, each size with three voters and with five */
+    if (config.reads || config.trouble) { /* three to six nodes, with three voters and with five */
         config.nodes = nodes != 0 ? (unsigned)nodes : 3 + (unsigned)(seed % 4);
         config.voters = seed / 4 % 2 == 0 ? 3 : 5;
     }
@@ -245,8 +248,9 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
     if (!options->quiet || !well) {
         show(sim, &report, simulated_s, core_s);
     }
-    if (!well && options->formation) {
-        (void)printf("%s\nagain: sim --formation --seed %" PRIu64 "\n", sim->failure, seed);
+    if (!well && (options->formation || config.trouble)) {
+        (void)printf("%s\nagain: sim --%s --seed %" PRIu64 "\n", sim->failure,
+                     config.trouble ? "trouble" : "formation", seed);
         show_nodes(sim);
     } else if (!well) {
         (void)printf("%s\nagain: tests/sim/run --seed %" PRIu64 " --seconds %" PRIu64

@@ -19,6 +19,7 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_split_check.h"
 #include "tests/sim/sim_tls.h"
+#include "tests/sim/sim_trouble.h"
 #include "tests/sim/sim_trust.h"
 #include "tests/sim/sim_twin.h"
 #include "tests/sim/sim_waits.h"
@@ -718,11 +719,13 @@ void sim_run(struct sim *sim, uint64_t seconds)
     }
     sim_faults_begin(sim);
     sim_accidents_begin(sim);
-    for (uint64_t ms = 0; ms < seconds * 1000 && sim->failure[0] == '\0'; ms += 100) {
-        sim_steps(sim, 100);
+    if (sim->config.trouble) {
+        sim_trouble_run(sim, seconds);
+    } else {
+        sim_steps(sim, seconds * 1000);
     }
     sim_accidents_heal(sim);
-    if (sim->config.faults || sim->config.pauses) {
+    if (sim->config.faults || sim->config.pauses || sim->config.trouble) {
         sim_faults_heal(sim);
         check_progress(sim);
     }
@@ -862,6 +865,7 @@ void sim_destroy(struct sim *sim)
     sim_waits_destroy(sim);
     sim_watch_destroy(sim);
     sim_check_destroy(sim);
+    free(sim->holders);
     free(sim);
 }
 

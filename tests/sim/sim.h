@@ -19,6 +19,8 @@
  *   sim_twin.c     a copy of a node's disk that runs beside it
  *   sim_pauses.c   disks that pause, and who must serve meanwhile
  *   sim_formation.c  runs with --bootstrap-expect, and emptied, restored and foreign disks
+ *   sim_trouble.c  pauses, slow syncs and distance that last for a whole run
+ *   sim_holders.c  who must keep a lease meanwhile, and a heavy tenant
  *   sim_inquiry.c  what the nodes of such a run say to each other without a link
  *   sim_split_check.c  the oracle of such a run: two clusters never both grant
  *   sim_trust.c    who lets newcomers in, and wants other keys
@@ -94,6 +96,7 @@ struct sim_config {
     bool reads;                /* and leaders are cut off with one peer, while every node reads */
     bool pauses;               /* disks pause for seconds or minutes, with or without `faults` */
     const char *accidents;     /* and this one of sim_accidents.h happens, or "all"; NULL: none */
+    bool trouble;              /* a run of sim_trouble.h, in place of `faults` */
     bool trace;                /* print each event */
     FILE *history;             /* for tests/checker; NULL: none */
 };
@@ -180,6 +183,7 @@ struct sim {
     struct sim_remote *remote;    /* owned */
     struct sim_queues *queues;    /* owned */
     struct sim_queue_check *queue_check; /* owned */
+    struct sim_holders *holders;  /* owned; only with `trouble` */
     struct sim_wait *waits;       /* owned; of each client */
     struct sim_watcher *watchers; /* owned */
     unsigned watcher_count;

@@ -1,0 +1,24 @@
+/* Holders that must keep their leases, and a heavy tenant beside them.
+ *
+ * Every node has holders, so one that stops committing makes the run fail. A holder renews after a
+ * third of the TTL, and counts from when it sent the request, even if its node was paused then. The
+ * tenant sends one node bursts of takes that exceed the node's window. */
+#ifndef TESTS_SIM_SIM_HOLDERS_H_
+#define TESTS_SIM_SIM_HOLDERS_H_
+
+#include "tests/sim/sim.h"
+
+#define SIM_HOLDERS_TTL_MS 10000u
+
+void sim_holders_begin(struct sim *sim, bool has_tenant);
+
+/* Reports that the node is about to be lost, so that its holders may lose their leases. */
+void sim_holders_excuse(const struct sim_node *node);
+
+/* Fails the run if a holder has reached its local deadline. */
+void sim_holders_check(struct sim *sim);
+
+/* Stops new calls. sim_destroy() frees the holders, once no node has a call of theirs. */
+void sim_holders_end(struct sim *sim);
+
+#endif

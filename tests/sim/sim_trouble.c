@@ -1,0 +1,169 @@
+/* The seed draws a plan. The run then advances in steps, and pauses and resumes nodes between them.
+ */
+#include "tests/sim/sim_trouble.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "tests/sim/sim_holders.h"
+
+#define STEP_MS           10u
+#define RUN_MS            50u /* between two pauses */
+#define PAUSE_MS_MAX      750u
+#define SYNC_MS_MAX       1000u
+#define ROUND_TRIP_MS_MAX 400u
+#define ELECTIONS_MAX     5u
+
+enum loss {
+    LOSS_NONE,
+    LOSS_EARLY, /* the leader is killed before the trouble begins */
+    LOSS_KILL,
+    LOSS_HANG,
+    LOSS_COUNT,
+};
+
+/* Sets of nodes have a bit for each. */
+struct plan {
+    unsigned pausing;
+    uint64_t pause_ms;
+    unsigned syncing;
+    uint64_t sync_ms;
+    unsigned distant;
+    uint64_t round_trip_ms;
+    bool has_tenant;
+    enum loss loss;
+    uint64_t loss_ms;
+};
+
+static unsigned draw_nodes(struct sim *sim)
+{
+    unsigned all = (1u << sim->config.nodes) - 1;
+    return rng_chance(&sim->rng, 400) ? all : 1 + (unsigned)rng_below(&sim->rng, all);
+}
+
+static uint64_t draw_ms(struct sim *sim, uint64_t most_ms)
+{
+    return most_ms - rng_below(&sim->rng, 1 + most_ms * 2 / 3);
+}
+
+/* A plan has one kind of trouble at full strength, or all three at a third of it. */
+static struct plan draw_plan(struct sim *sim)
+{
+    static const unsigned mixes[][3] = {{3, 0, 0}, {0, 3, 0}, {0, 0, 3}, {1, 1, 1}};
+    const unsigned *thirds = mixes[rng_below(&sim->rng, sizeof mixes / sizeof mixes[0])];
+    struct plan plan = {0};
+    plan.pause_ms = draw_ms(sim, PAUSE_MS_MAX * thirds[0] / 3);
+    plan.pausing = plan.pause_ms > 0 ? draw_nodes(sim) : 0;
+    plan.sync_ms = draw_ms(sim, SYNC_MS_MAX * thirds[1] / 3);
+    plan.syncing = plan.sync_ms > 0 ? draw_nodes(sim) : 0;
+    plan.round_trip_ms = draw_ms(sim, ROUND_TRIP_MS_MAX * thirds[2] / 3);
+    plan.distant = plan.round_trip_ms > 0 ? draw_nodes(sim) : 0;
+    plan.has_tenant = rng_chance(&sim->rng, 500);
+    plan.loss = (enum loss)rng_below(&sim->rng, LOSS_COUNT);
+    plan.loss_ms = 1000 + rng_below(&sim->rng, 17000);
+    return plan;
+}
+
+static void slow_down(struct sim *sim, const struct plan *plan)
+{
+    uint64_t sync_ns = plan->sync_ms * SIM_MS;
+    const struct fake_disk_timing slow = {
+        .snapshot_ns_min = sync_ns,
+        .snapshot_ns_max = sync_ns,
+        .sync_ns = sync_ns,
+    };
+    for (unsigned a = 0; a < sim->config.nodes; a++) {
+        sim->nodes[a].disk_odd = true; /* so the run never counts as calm */
+        if ((plan->syncing >> a & 1) != 0) {
+            fake_disk_set_timing(sim->nodes[a].disk, &slow);
+        }
+        for (unsigned b = 0; b < sim->config.nodes; b++) {
+            bool is_far = ((plan->distant >> a | plan->distant >> b) & 1) != 0;
+            sim->network.ways[a][b].delay_ns = is_far ? plan->round_trip_ms * SIM_MS / 2 : 0;
+        }
+    }
+}
+
+/* Returns the running node with the highest term. Within a term it prefers the leader. */
+static struct sim_node *newest_node(struct sim *sim)
+{
+    struct sim_node *newest = &sim->nodes[0];
+    for (unsigned i = 1; i < sim->config.nodes; i++) {
+        const struct replica_view *view = &sim->nodes[i].view;
+        if (view->term + (view->leader ? 1 : 0) > newest->view.term) {
+            newest = &sim->nodes[i];
+        }
+    }
+    return newest;
+}
+
+static void lose_leader(struct sim *sim, struct plan *plan)
+{
+    struct sim_node *leader = newest_node(sim);
+    sim_note(sim, "loss", leader->idx, plan->loss);
+    sim_holders_excuse(leader);
+    plan->pausing &= ~(1u << leader->idx);
+    if (plan->loss != LOSS_HANG) {
+        leader->paused = false;
+        sim_kill(leader);
+    } else if (!leader->paused) {
+        sim_pause(leader);
+    }
+}
+
+/* Pauses a running node, or resumes a paused one. Returns the time until its next change. */
+static uint64_t toggle_pause(struct sim_node *node, const struct plan *plan)
+{
+    sim_note(node->sim, node->paused ? "resume" : "pause", node->idx, 0);
+    if (node->paused) {
+        sim_resume(node);
+        return RUN_MS;
+    }
+    sim_pause(node);
+    return draw_ms(node->sim, plan->pause_ms);
+}
+
+static void add_plan_to_failure(struct sim *sim, const struct plan *plan, uint64_t elections)
+{
+    static const char *const losses[] = {"stays", "was killed before", "is killed", "hangs"};
+    size_t len = strlen(sim->failure);
+    (void)snprintf(sim->failure + len, sizeof sim->failure - len,
+                   "; %" PRIu64 " elections, pauses of %" PRIu64 " ms at %x, syncs of %" PRIu64
+                   " ms at %x, round trips of %" PRIu64 " ms at %x,%s the leader %s",
+                   elections, plan->pause_ms, plan->pausing, plan->sync_ms, plan->syncing,
+                   plan->round_trip_ms, plan->distant, plan->has_tenant ? " a tenant," : "",
+                   losses[plan->loss]);
+}
+
+void sim_trouble_run(struct sim *sim, uint64_t seconds)
+{
+    struct plan plan = draw_plan(sim);
+    sim_holders_begin(sim, plan.has_tenant);
+    if (plan.loss == LOSS_EARLY) {
+        lose_leader(sim, &plan);
+    }
+    sim_steps(sim, SIM_HOLDERS_TTL_MS / 3); /* until all hold their leases */
+    uint64_t first_term = newest_node(sim)->view.term;
+    slow_down(sim, &plan);
+    uint64_t toggle_ms[SIM_NODES_MAX] = {0};
+    for (uint64_t ms = 0; ms < seconds * 1000 && sim->failure[0] == '\0'; ms += STEP_MS) {
+        if (plan.loss >= LOSS_KILL && ms / STEP_MS == plan.loss_ms / STEP_MS) {
+            lose_leader(sim, &plan);
+        }
+        for (unsigned i = 0; i < sim->config.nodes; i++) {
+            if ((plan.pausing >> i & 1) != 0 && ms >= toggle_ms[i]) {
+                toggle_ms[i] = ms + toggle_pause(&sim->nodes[i], &plan);
+            }
+        }
+        sim_steps(sim, STEP_MS);
+        sim_holders_check(sim);
+    }
+    uint64_t elections = newest_node(sim)->view.term - first_term;
+    if (elections > ELECTIONS_MAX) {
+        sim_fail(sim, "too many elections");
+    }
+    if (sim->failure[0] != '\0') {
+        add_plan_to_failure(sim, &plan, elections);
+    }
+    sim_holders_end(sim);
+}
