@@ -73,7 +73,7 @@ tenure_library(node-link SOURCES
     net/link/links.c
     net/link/targets.c
     net/link/twin.c
-    LIBS node-tls node-os
+    LIBS node-tls node-os raft-timing
 )
 tenure_library(node-config SOURCES
     config/config.c

@@ -8,6 +8,10 @@ tenure_library(raft-wrap SOURCES
     wrap/log_write.c
     LIBS fsm-base Tenure::raft
 )
+tenure_library(raft-timing SOURCES
+    timing/timeouts.c
+    LIBS fsm-base
+)
 tenure_library(raft-wire SOURCES
     wire/message_codec.c
     wire/snapshot_transfer.c
@@ -55,6 +59,7 @@ tenure_library(raft-recovery SOURCES
 )
 tenure_library(raft-replica SOURCES
     replica/batch.c
+    replica/campaign.c
     replica/change_rules.c
     replica/cluster_clock.c
     replica/fsm_adapter.c
@@ -67,10 +72,11 @@ tenure_library(raft-replica SOURCES
     replica/replica_members.c
     replica/replica_reads.c
     replica/replica_snapshots.c
+    replica/replica_timing.c
     replica/replica_turn.c
     replica/stall.c
     replica/table_copy.c
-    LIBS raft-disk raft-guard fsm
+    LIBS raft-disk raft-guard raft-timing fsm
 )
 
 add_library(raft-side INTERFACE)

@@ -18,8 +18,13 @@
 #include "node/dispatch/reader.h"
 #include "node/membership/autopilot.h"
 #include "node/membership/role_notice.h"
+#include "raft/timing/timeouts.h"
 
 #define PROBE_NS (100u * NS_PER_MS)
+
+/* After this long without a frame from its leader, a node suspects its copy of the access policy.
+ * Unlike a link's silence, this does not stretch, because a revocation may rest on it. */
+#define POLICY_SILENCE_NS (300u * NS_PER_MS)
 
 /* Most passes over the router's effects (the actions that it asks for) in one turn of the event
  * loop. An effect can cause further ones; those left after the last pass wait for the next turn. */
@@ -54,6 +59,7 @@ struct dispatch {
     bool unfinished;
     bool closing; /* dispatch_drain() was called */
     uint64_t probe_at_ns;
+    uint64_t leader_frame_ns; /* when the leader's last frame arrived; 0: its silence was noticed */
     void (*drain_cb)(void *ctx);
     void *drain_ctx;
     uint64_t drain_deadline_ns;
@@ -64,6 +70,7 @@ static enum status refusal_of_calls(const struct dispatch *dispatch);
 static struct request *take_request(struct dispatch_call *call);
 static void refresh_view(void *ctx);
 static void on_link_changed(struct dispatch *dispatch, uint64_t peer_id);
+static void watch_leader_silence(struct dispatch *dispatch);
 static bool carry_out(struct dispatch *dispatch);
 static void pass_on_wakeups(struct dispatch *dispatch, uint64_t index);
 static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct slice payload);
@@ -230,6 +237,10 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
                       struct slice payload, uint64_t now_ns)
 {
     view_advance(dispatch->view, now_ns);
+    if (peer_id == view_route(dispatch->view)->peer_id) {
+        watch_leader_silence(dispatch);
+        dispatch->leader_frame_ns = view_now_ns(dispatch->view);
+    }
     switch (type) {
     case FRAME_TYPE_REPLICA:
         replica_receive(dispatch->replica, peer_id, payload, view_now_ns(dispatch->view));
@@ -400,6 +411,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
 {
     view_advance(dispatch->view, now_ns);
     dispatch->unfinished = true;
+    watch_leader_silence(dispatch);
     reader_begin_turn(dispatch->reader);
     consistency_turn(dispatch->consistency);
     for (unsigned pass = 0; pass < PASSES_MAX && dispatch->unfinished; pass++) {
@@ -465,6 +477,7 @@ void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t now
 {
     view_advance(dispatch->view, now_ns);
     forward_gate_stalled(dispatch->gate, stall_ns, view_now_ns(dispatch->view));
+    timeouts_note(replica_timeouts(dispatch->replica), DELAY_PAUSE, stall_ns, now_ns);
     inquiries_stalled(dispatch->inquiries, stall_ns);
     leadership_paused(view_leadership(dispatch->view), stall_ns);
     if (stall_ns > FORWARD_GATE_STALL_NS) {
@@ -647,6 +660,15 @@ static void refresh_view(void *ctx)
 static void on_link_changed(struct dispatch *dispatch, uint64_t peer_id)
 {
     if (view_route(dispatch->view)->peer_id == peer_id) {
+        policy_sync_suspect(dispatch->policy);
+    }
+}
+
+static void watch_leader_silence(struct dispatch *dispatch)
+{
+    if (dispatch->leader_frame_ns != 0 && dispatch_policy(dispatch)->version != 0 &&
+        view_now_ns(dispatch->view) - dispatch->leader_frame_ns > POLICY_SILENCE_NS) {
+        dispatch->leader_frame_ns = 0;
         policy_sync_suspect(dispatch->policy);
     }
 }

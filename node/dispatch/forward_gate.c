@@ -18,6 +18,7 @@ struct forward_gate {
     struct gate_peer peers[FORWARD_GATE_PEERS_MAX];
     uint32_t peer_count;
     uint64_t suspect_until_ns;
+    uint64_t stall_ns; /* how long requests that arrive until then may have waited */
     enum status why;
     struct command_decoder *decoder;
     struct command command; /* the one validated last; it points into `decoder` and its frame */
@@ -64,13 +65,14 @@ void forward_gate_peer_down(struct forward_gate *gate, uint64_t peer_id)
 void forward_gate_stalled(struct forward_gate *gate, uint64_t stall_ns, uint64_t now_ns)
 {
     if (stall_ns > FORWARD_GATE_STALL_NS) {
+        gate->stall_ns = max_u64(stall_ns, forward_gate_waited_ns(gate, now_ns));
         gate->suspect_until_ns = now_ns + FORWARD_GATE_SUSPECT_NS;
     }
 }
 
-bool forward_gate_suspects(const struct forward_gate *gate, uint64_t now_ns)
+uint64_t forward_gate_waited_ns(const struct forward_gate *gate, uint64_t now_ns)
 {
-    return now_ns < gate->suspect_until_ns;
+    return now_ns < gate->suspect_until_ns ? gate->stall_ns : 0;
 }
 
 enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t peer_id,
@@ -92,7 +94,7 @@ enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t p
         gate->why = STATUS_NOT_SERVING;
     } else if (frame->left_ms == 0) {
         gate->why = STATUS_DEADLINE;
-    } else if (forward_gate_suspects(gate, now_ns)) {
+    } else if (ms_to_ns(frame->left_ms) <= forward_gate_waited_ns(gate, now_ns)) {
         gate->why = STATUS_OVERLOADED;
     } else if (peer == NULL || peer->in_flight >= FORWARD_GATE_IN_FLIGHT_MAX) {
         gate->why = STATUS_OVERLOADED;

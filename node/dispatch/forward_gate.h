@@ -3,7 +3,7 @@
  * A command is refused, and so certainly not executed, if:
  *
  *   - this node does not lead or does not serve yet, or the frame is meant for another term;
- *   - its deadline has passed, or it may have waited unread while this node's loop stalled;
+ *   - its deadline has passed, or may have passed while this node's loop stalled;
  *   - it is not a command that a node may forward;
  *   - the peer already has FORWARD_GATE_IN_FLIGHT_MAX commands in flight.
  *
@@ -27,12 +27,11 @@ struct command;
  * equals the most that a peer's router can have outstanding. */
 #define FORWARD_GATE_IN_FLIGHT_MAX 4096u
 
-/* If the event loop stalls for longer than this, forwarded commands that waited in the sockets may
- * be past their deadline, and are refused. */
+/* If the event loop stalls for longer than this, the stall is taken off the time that is left to
+ * the forwarded commands that waited in the sockets. */
 #define FORWARD_GATE_STALL_NS (500u * NS_PER_MS)
 
-/* How long peers' requests are refused after a stall of the event loop: enough to read all that
- * waited during the stall. */
+/* For how long after a stall that is done: enough to read all that waited. */
 #define FORWARD_GATE_SUSPECT_NS (50u * NS_PER_MS)
 
 struct forward_gate;
@@ -73,13 +72,11 @@ void forward_gate_destroy(struct forward_gate *gate);
 void forward_gate_peer_up(struct forward_gate *gate, uint64_t peer_id);
 void forward_gate_peer_down(struct forward_gate *gate, uint64_t peer_id);
 
-/* Reports that the event loop stalled for `stall_ns` before this turn's input was read. After more
- * than FORWARD_GATE_STALL_NS, this node briefly refuses all forwarded commands. */
+/* Reports that the event loop stalled for `stall_ns` before this turn's input was read. */
 void forward_gate_stalled(struct forward_gate *gate, uint64_t stall_ns, uint64_t now_ns);
 
-/* Returns true shortly after a stall of the loop, while requests from peers may have waited unread
- * past their deadline. The caller refuses such requests as not executed. */
-bool forward_gate_suspects(const struct forward_gate *gate, uint64_t now_ns);
+/* Returns how long a request that is read now may have waited during a stall of the loop. */
+uint64_t forward_gate_waited_ns(const struct forward_gate *gate, uint64_t now_ns);
 
 enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t peer_id,
                                            const struct frame_forward *frame,

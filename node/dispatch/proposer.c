@@ -173,8 +173,9 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
         struct proposal *proposal = proposal_take(proposer);
         proposal->ticket = (struct router_ticket){.id = frame.ticket, .attempt = frame.attempt};
         proposal->peer_id = peer_id;
-        proposal->replica.deadline_ns =
-            deadline_ns_of(frame.left_ms, view_now_ns(proposer->deps.view));
+        uint64_t now_ns = view_now_ns(proposer->deps.view);
+        proposal->replica.deadline_ns = deadline_ns_of(
+            frame.left_ms, now_ns - forward_gate_waited_ns(proposer->deps.gate, now_ns));
         const struct command *command = forward_gate_command(proposer->deps.gate);
         bool fits = op_format(&command->op) <= self.format;
         st = propose_bytes(

@@ -512,12 +512,7 @@ static enum status leads(const struct reader *reader, uint64_t term)
     if (view->term != term) {
         return STATUS_WRONG_TERM;
     }
-    if (!view->serving) {
-        return STATUS_NOT_SERVING;
-    }
-    return forward_gate_suspects(reader->deps.gate, view_now_ns(reader->deps.view))
-               ? STATUS_OVERLOADED
-               : STATUS_OK;
+    return view->serving ? STATUS_OK : STATUS_NOT_SERVING;
 }
 
 static void send_point_reply(struct reader *reader, uint64_t peer_id,

@@ -8,6 +8,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/fsm.h"
 #include "node/membership/reconfig_plan.h"
+#include "raft/timing/timeouts.h"
 
 /* Longest interval between checks of the members. members_for_roles() has to sample their health at
  * least this often. */
@@ -141,6 +142,7 @@ void autopilot_members(struct autopilot *autopilot,
         .last_index = replica.last_index,
         .commit_index = replica.commit_index,
         .format = fsm_format(replica_fsm(autopilot->replica)),
+        .lag_timeout_ns = timeouts_ns(replica_timeouts(autopilot->replica), TIMEOUT_LAG),
         .now_ns = view_now_ns(autopilot->view),
     };
     members_for_roles(&autopilot->members, &seen, out_members);

@@ -141,11 +141,25 @@ bool health_may_lead(const struct health *health, const struct roles_view *view,
     return roles_may_lead(view, member) && (report == NULL || !report->unfit);
 }
 
+/* Returns true if the other voters that may lead are a majority, and so can elect a leader and
+ * commit without a slow disk. */
+static bool has_fit_majority(const struct health *health, const struct roles_view *view)
+{
+    unsigned voters = 0;
+    unsigned fit = 0;
+    for (unsigned i = 0; i < view->count; i++) {
+        voters += view->members[i].role == ROLE_VOTER ? 1 : 0;
+        fit += health_may_lead(health, view, &view->members[i]) ? 1 : 0;
+    }
+    return fit > voters / 2;
+}
+
 uint64_t health_better_leader(struct health *health, const struct roles_view *view, uint64_t term,
                               bool disk_slow)
 {
     bool guessed = false;
-    uint64_t better_id = best_connected(health, view, disk_slow, &guessed);
+    bool hands_over = disk_slow && has_fit_majority(health, view);
+    uint64_t better_id = best_connected(health, view, hands_over, &guessed);
     if (better_id == 0 || health->better_term != term || health->better_since_ns == 0) {
         health->better_term = term;
         health->better_since_ns = better_id == 0 ? 0 : view->now_ns;

@@ -8,6 +8,7 @@
 
 #include "fsm/base/alloc.h"
 #include "node/membership/autopilot.h"
+#include "raft/timing/timeouts.h"
 
 struct health_monitor {
     struct replica *replica;
@@ -63,6 +64,8 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit)
         .leader_silent = replica.leader_silent,
         .append_refused = replica.append_refused,
     };
+    leadership_set_timeout(view_leadership(monitor->view),
+                           timeouts_ns(replica_timeouts(monitor->replica), TIMEOUT_LAG));
     if (leadership_set_progress(view_leadership(monitor->view), &progress,
                                 view_now_ns(monitor->view))) {
         view_invalidate(monitor->view);

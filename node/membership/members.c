@@ -91,10 +91,10 @@ static bool has_caught_up(const struct members_view *view,
         note->behind_since_ns = view->now_ns;
     }
     note->match_index = configured_member->match_index;
-    bool stuck = lag > 0 && view->now_ns - note->behind_since_ns >= MEMBERS_STUCK_NS;
+    bool stuck = lag > 0 && view->now_ns - note->behind_since_ns >= view->lag_timeout_ns;
     bool measured = configured_member->link_up && configured_member->id != view->self_id;
     lag_update(&note->lag, measured ? view->commit_index : 0, configured_member->match_index,
-               view->now_ns);
+               view->lag_timeout_ns, view->now_ns);
     return lag <= MEMBERS_LAG_MAX && !stuck && !note->lag.behind;
 }
 

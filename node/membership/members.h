@@ -22,10 +22,6 @@
  * what a busy cluster writes in a moment. */
 #define MEMBERS_LAG_MAX 1024u
 
-/* A member whose log is behind and has not grown for this long counts as unable to write: its disk
- * is full or stuck. Even a busy member stores something in that time. */
-#define MEMBERS_STUCK_NS 1000000000ull
-
 /* A voter's unhealthy time is forgotten once it has been healthy for this long. Until then its
  * unhealthy periods add up, minus the healthy time between them. So a voter that keeps crashing is
  * replaced, but one with an occasional brief failure is not. */
@@ -58,6 +54,9 @@ struct members_view {
     /* The format of this node's log and state, which a new standby must be able to read. Only
      * members_for_roles() uses it. */
     uint32_t format;
+    /* A member is not caught up if it trails the commit index for this long, or is behind and
+     * stores nothing in that time. Only members_for_roles() uses it. */
+    uint64_t lag_timeout_ns;
     uint64_t now_ns;
 };
 

@@ -6,9 +6,10 @@
 
 #include "fsm/base/alloc.h"
 #include "node/net/peer_frame.h"
+#include "raft/timing/timeouts.h"
 
 /* Interval at which the leader announces itself to peers without a log; it is less than half of
- * LEADERSHIP_RECEIVED_NS, after which such a peer stops being ready. These notices also serve as
+ * TIMEOUT_LAG, after which such a peer stops being ready. These notices also serve as
  * the leader's pings, and set the pace of the others' (links_beat()). */
 #define SEND_NS (250u * NS_PER_MS)
 
@@ -142,6 +143,8 @@ bool role_notice_receive(struct role_notice *notice, uint64_t peer_id, struct sl
             view_invalidate(notice->view);
         }
         notice->spare_index = view.last_index + 1;
+        timeouts_note_heartbeat(replica_timeouts(notice->replica), peer_id, SEND_NS,
+                                view_now_ns(notice->view));
     } else if (role_notice_has_joined(notice)) {
         notice->removed = true;
         return true;

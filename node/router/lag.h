@@ -3,8 +3,8 @@
  * A count of entries says little: a healthy follower under full load is thousands of entries behind
  * for a few milliseconds, and a stuck one in a calm cluster is three behind for ever. So the target
  * is noted with the time, and noted again when the position has reached it. The position is behind
- * once that takes LAG_BEHIND_NS, and stays so until it reaches the present target, or a noted one
- * within LAG_RECOVERED_NS. The gap between the two keeps the answer from flapping.
+ * once that takes the timeout, and stays so until it reaches the present target, or a noted one
+ * within half of it. The gap between the two keeps the answer from flapping.
  *
  * Pure. A zeroed struct is a position that is caught up. */
 #ifndef NODE_ROUTER_LAG_H_
@@ -14,12 +14,6 @@
 #include <stdint.h>
 
 #include "fsm/base/units.h"
-
-/* A node counts as lagging once it takes this long to reach a log index that was its target, such
- * as the leader's commit index. Equals two election timeouts. */
-#define LAG_BEHIND_NS (1000u * NS_PER_MS)
-
-#define LAG_RECOVERED_NS (500u * NS_PER_MS)
 
 struct lag {
     /* The log index that the node is being timed to reach: the target when it was last sampled. 0:
@@ -32,9 +26,10 @@ struct lag {
 };
 
 /* Updates the measurement of how long a node's log index (`index`) takes to reach a moving target,
- * such as the commit index. Call it several times per LAG_RECOVERED_NS. The target may decrease, as
+ * such as the commit index. Call it several times per `timeout_ns`. The target may decrease, as
  * when a log is truncated. */
-void lag_update(struct lag *lag, uint64_t target_index, uint64_t index, uint64_t now_ns);
+void lag_update(struct lag *lag, uint64_t target_index, uint64_t index, uint64_t timeout_ns,
+                uint64_t now_ns);
 
 /* Returns by how much time the measured log index trails its target (such as the commit index), or
  * 0 if it has caught up. */

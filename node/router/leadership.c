@@ -17,7 +17,12 @@ static void forget_frame(struct leadership *leadership);
 
 void leadership_init(struct leadership *leadership)
 {
-    *leadership = (struct leadership){0};
+    *leadership = (struct leadership){.timeout_ns = LEADERSHIP_TIMEOUT_NS};
+}
+
+void leadership_set_timeout(struct leadership *leadership, uint64_t timeout_ns)
+{
+    leadership->timeout_ns = timeout_ns;
 }
 
 void leadership_set_replica(struct leadership *leadership, const struct leadership_replica *replica)
@@ -35,7 +40,8 @@ bool leadership_set_progress(struct leadership *leadership,
                              const struct leadership_progress *progress, uint64_t now_ns)
 {
     leadership->progress = *progress;
-    lag_update(&leadership->lag, progress->target_index, progress->index, now_ns);
+    lag_update(&leadership->lag, progress->target_index, progress->index, leadership->timeout_ns,
+               now_ns);
     const struct leadership_replica *replica = &leadership->replica;
     bool has_leader = replica->leader || (replica->leader_id != 0 && !progress->leader_silent);
     if (!replica->has_table || !has_leader || leadership->received_term <= replica->term ||
@@ -48,7 +54,7 @@ bool leadership_set_progress(struct leadership *leadership,
 
 void leadership_paused(struct leadership *leadership, uint64_t pause_ns)
 {
-    if (pause_ns >= LAG_BEHIND_NS) {
+    if (pause_ns >= leadership->timeout_ns) {
         leadership->paused = true;
         leadership->lag.behind = true; /* a read point that waited in the socket is old, too */
     }
@@ -133,7 +139,7 @@ uint64_t leadership_live_leader(const struct leadership *leadership, uint64_t no
 {
     uint64_t leader_id = believe(leadership).leader_id;
     bool received =
-        leadership->received_ns != 0 && now_ns - leadership->received_ns <= LEADERSHIP_RECEIVED_NS;
+        leadership->received_ns != 0 && now_ns - leadership->received_ns <= leadership->timeout_ns;
     bool live = leadership->replica.has_table ? !leadership->progress.leader_silent : received;
     live = live || lives_on_heartbeats(leadership);
     return live || leader_id == leadership->replica.node_id ? leader_id : 0;
@@ -171,7 +177,7 @@ bool leadership_ready(const struct leadership *leadership, uint64_t now_ns,
 
 uint64_t leadership_ready_until_ns(const struct leadership *leadership, uint64_t now_ns)
 {
-    uint64_t until_ns = leadership->received_ns + LEADERSHIP_RECEIVED_NS + 1;
+    uint64_t until_ns = leadership->received_ns + leadership->timeout_ns + 1;
     bool counts =
         !leadership->replica.has_table && leadership->received_ns != 0 && until_ns > now_ns;
     return counts ? until_ns : UINT64_MAX;
@@ -221,7 +227,7 @@ static bool lives_on_heartbeats(const struct leadership *leadership)
 
 static bool frame_is_old(const struct leadership *leadership, uint64_t now_ns)
 {
-    return now_ns - leadership->accepted_ns > LEADERSHIP_RECEIVED_NS;
+    return now_ns - leadership->accepted_ns > leadership->timeout_ns;
 }
 
 static void forget_frame(struct leadership *leadership)

@@ -5,7 +5,7 @@
  * leader, so the sources cannot contradict each other. The result is only a hint: a node refuses a
  * request that was meant for another leader or term.
  *
- * A frame that is older than LEADERSHIP_RECEIVED_NS gives way to a live leader of a lower term. Its
+ * A frame that is older than the timeout gives way to a live leader of a lower term. Its
  * sender may have been rolled back to when it was the only voter. Such a node elects itself in any
  * term, and the cluster may never reach that term.
  *
@@ -13,7 +13,7 @@
  * current leader since it last lost that leader, still receives its heartbeats, and does not lag
  * (lag.h) behind their commit index. While its table is stale, the heartbeats suffice. A leader is
  * ready if it commits what it appends. A node without a log is ready if it has heard from a leader
- * within LEADERSHIP_RECEIVED_NS. Pure. */
+ * within the timeout. Pure. */
 #ifndef NODE_ROUTER_LEADERSHIP_H_
 #define NODE_ROUTER_LEADERSHIP_H_
 
@@ -23,7 +23,7 @@
 #include "fsm/base/units.h"
 #include "node/router/lag.h"
 
-#define LEADERSHIP_RECEIVED_NS (1000u * NS_PER_MS)
+#define LEADERSHIP_TIMEOUT_NS (1000u * NS_PER_MS) /* until leadership_set_timeout() */
 
 /* The state of the local replica, as far as it matters for routing. */
 struct leadership_replica {
@@ -78,6 +78,7 @@ struct leadership_news {
 };
 
 struct leadership {
+    uint64_t timeout_ns;
     struct leadership_replica replica;
     uint64_t highest_term;  /* of all LEADER frames that were accepted */
     uint64_t accepted_ns;   /* when the last LEADER frame was accepted */
@@ -97,6 +98,9 @@ struct leadership {
 
 void leadership_init(struct leadership *leadership);
 
+/* Sets for how long this node may trail its leader, or have no news of it, and still be ready. */
+void leadership_set_timeout(struct leadership *leadership, uint64_t timeout_ns);
+
 void leadership_set_replica(struct leadership *leadership,
                             const struct leadership_replica *replica);
 
@@ -104,7 +108,7 @@ void leadership_set_replica(struct leadership *leadership,
 bool leadership_set_progress(struct leadership *leadership,
                              const struct leadership_progress *progress, uint64_t now_ns);
 
-/* Reports that the process did not run for `pause_ns`. After a pause of LAG_BEHIND_NS or more its
+/* Reports that the process did not run for `pause_ns`. After a pause of the timeout or more its
  * knowledge is out of date, so a node with a log is not ready until it has applied a new read index
  * from the leader. */
 void leadership_paused(struct leadership *leadership, uint64_t pause_ns);

@@ -467,6 +467,9 @@ static enum status open_port(struct node *node, const char *listen, char *out_wh
         .insecure_network = node->context.config.insecure_network,
         .connections_max = node->descriptors.links,
     };
+    if (node->context.replica != NULL) { /* else the port is only tried, and closed at once */
+        config.timeouts = replica_timeouts(node->context.replica);
+    }
     struct link_callbacks callbacks = cluster_link_callbacks(node->cluster);
     enum status st =
         links_open(node->context.loop, &config, &callbacks, out_why, &node->context.links);

@@ -17,12 +17,14 @@
 #include "node/net/tls/server_tls.h"
 #include "node/server/api_port.h"
 #include "node/server/web.h"
+#include "raft/timing/timeouts.h"
 
 #define WHAT_LEN  512u
 #define NAMES_LEN 512u
 
 #define REDIS_REFUSED_NS  (600 * NS_PER_S)    /* how long a refusal by the Redis port is shown */
 #define EXPIRES_SOON_S    (21ull * 24 * 3600) /* tools commonly renew 30 days before the end */
+#define STARVED_NS        (3600 * NS_PER_S)   /* how long starvation is shown after its end */
 #define CERTIFICATE_COUNT 4u
 
 /* The certificates that the operator may provide: a title for each, and its metric. */
@@ -67,6 +69,7 @@ static bool detect_disk_stalled(const struct status_sources *sources, char out_w
 static bool detect_disk_slow(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_log_incomplete(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_socket_lost(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_starved(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_twin(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_two_clusters(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_file_unwritten(const struct status_sources *sources, char out_what[WHAT_LEN]);
@@ -107,6 +110,10 @@ static const struct warning warnings[] = {
             "The later process stops with exit 3; stop it yourself if it still runs, and keep its "
             "supervisor from starting it. To add a node, start it on an empty directory with "
             "--join."),
+    WARNING("starved", detect_starved,
+            "Calls and failovers are slower during such pauses, and holders with a short TTL may "
+            "lose their leases. Raise or remove the node's CPU limit, or take load off its host. "
+            "The warning ends an hour after the last pause."),
     WARNING("socket_lost", detect_socket_lost,
             "Free that path, or restart the node with another --socket. The node tries again "
             "every second; open connections keep working."),
@@ -313,6 +320,16 @@ static bool detect_log_incomplete(const struct status_sources *sources, char out
                    "It does not vote until a leader has refilled it or all voters are running.",
                    (unsigned long long)view.last_index);
     return view.log_incomplete && !reported.spare && view.role != ROLE_SPARE;
+}
+
+static bool detect_starved(const struct status_sources *sources, char out_what[WHAT_LEN])
+{
+    const struct context *context = sources->context;
+    struct starvation starvation = timeouts_starvation(replica_timeouts(context->replica));
+    uint64_t ago_ns = sub_or_zero_u64(loop_now_ns(context->loop), starvation.last_ns);
+    (void)snprintf(out_what, WHAT_LEN, "This node repeatedly stood still for %u ms, last %u s ago.",
+                   (unsigned)ns_to_ms_floor(starvation.pause_ns), (unsigned)(ago_ns / NS_PER_S));
+    return starvation.last_ns != 0 && ago_ns < STARVED_NS;
 }
 
 static bool detect_twin(const struct status_sources *sources, char out_what[WHAT_LEN])

@@ -42,14 +42,11 @@ struct watermark {
     uint64_t closed;
 };
 
-/* Libraft's set_term or set_vote. */
-typedef int (*term_write_function)(struct raft_io *io, unsigned long long value);
-
-/* The last write of the term or the vote that was given to the thread pool. */
+/* The last write of the term and the vote that was given to the thread pool. */
 struct term_write {
     uv_work_t work;
-    term_write_function function;
-    unsigned long long value;
+    raft_term term;
+    raft_id vote;
     int code;        /* Libraft's result, valid once the write has ended. */
     uint64_t ticket; /* Its serial number for the watchdog; 0 once it has ended. */
 };
@@ -144,8 +141,8 @@ struct disk {
     struct disk_watch *watch;
     struct disk_pace *pace;
 
-    term_write_function raft_set_term;
-    term_write_function raft_set_vote;
+    int (*raft_set_term)(struct raft_io *io, raft_term term);
+    raft_term next_term; /* The term that the next set_vote writes. */
     struct term_write term;
 
     /* True if DISK_MARK_INCOMPLETE has yet to be set or cleared, as `incomplete` says. */

@@ -1,15 +1,39 @@
-/* Writes the term and the vote in the thread pool.
+/* Writes the term and the vote together, in the thread pool.
  *
- * Libraft's own functions sync a file on the calling thread. Once the node runs, the replacements
- * here start that in the pool and answer RAFT_BUSY. The guard repeats the call until it gets the
- * result (guard_term.c). Only these functions use libraft's copy of the term and the vote. */
+ * Libraft's own functions each sync a file on the calling thread. Here set_term only notes the
+ * term, and set_vote writes both. Once the node runs, it starts that in the pool and answers
+ * RAFT_BUSY. The guard repeats the calls until it gets the result (guard_term.c). Only these
+ * functions use libraft's copy of the term and the vote. */
 #include "fsm/base/list.h"
 #include "raft/disk/disk_internal.h"
 
+/* A copy of libraft's private struct uvMetadata. */
+struct metadata {
+    unsigned long long version;
+    raft_term term;
+    raft_id vote;
+};
+
+/* The vote that this thread's call of libraft's set_term must store; 0 outside such a call. */
+static _Thread_local raft_id added_vote;
+
+/* The linker redirects libraft's write of the metadata file here (`--wrap`). */
+int on_store_metadata(void *uv, struct metadata *metadata) __asm__("__wrap_uvMetadataStore");
+int real_store_metadata(void *uv, struct metadata *metadata) __asm__("__real_uvMetadataStore");
+
+__attribute__((used)) int on_store_metadata(void *uv, struct metadata *metadata)
+{
+    metadata->vote = added_vote != 0 ? added_vote : metadata->vote;
+    added_vote = 0;
+    return real_store_metadata(uv, metadata);
+}
+
 static void on_work(uv_work_t *work)
 {
-    struct term_write *write = CONTAINER_OF(work, struct term_write, work);
-    write->code = write->function(&CONTAINER_OF(write, struct disk, term)->io, write->value);
+    struct disk *disk = CONTAINER_OF(work, struct disk, term.work);
+    added_vote = disk->term.vote;
+    disk->term.code = disk->raft_set_term(&disk->io, disk->term.term);
+    CHECK(added_vote == 0); /* a build without the redirection would lose votes */
 }
 
 static void on_work_done(uv_work_t *work, int status)
@@ -20,43 +44,38 @@ static void on_work_done(uv_work_t *work, int status)
     disk->on_pool_done(disk);
 }
 
-/* Returns the result of libraft's `function` for `value`, or RAFT_BUSY until there is one. A write
- * whose value is no longer wanted runs to its end, and only its failure is reported. */
-static int store(struct disk *disk, term_write_function function, unsigned long long value)
+static int set_term(struct raft_io *io, raft_term term)
 {
+    CONTAINER_OF(io, struct disk, io)->next_term = term;
+    return 0;
+}
+
+/* Returns libraft's result, or RAFT_BUSY until there is one. A write whose values are no longer
+ * wanted runs to its end, and only its failure is reported. */
+static int set_vote(struct raft_io *io, raft_id vote)
+{
+    struct disk *disk = CONTAINER_OF(io, struct disk, io);
     struct term_write *write = &disk->term;
-    if (!atomic_load(&disk->runs)) {
-        return function(&disk->io, value);
-    }
     if (write->ticket != 0) {
         return RAFT_BUSY;
     }
-    if (write->code != 0 || (write->function == function && write->value == value)) {
+    if (write->code != 0 || (write->term == disk->next_term && write->vote == vote)) {
         return write->code;
     }
-    write->function = function;
-    write->value = value;
+    write->term = disk->next_term;
+    write->vote = vote;
+    if (!atomic_load(&disk->runs)) {
+        on_work(&write->work);
+        return write->code;
+    }
     write->ticket = ++disk->ticket;
     CHECK(uv_queue_work(disk->loop, &write->work, on_work, on_work_done) == 0);
     return RAFT_BUSY;
 }
 
-static int set_term(struct raft_io *io, raft_term term)
-{
-    struct disk *disk = CONTAINER_OF(io, struct disk, io);
-    return store(disk, disk->raft_set_term, term);
-}
-
-static int set_vote(struct raft_io *io, raft_id server_id)
-{
-    struct disk *disk = CONTAINER_OF(io, struct disk, io);
-    return store(disk, disk->raft_set_vote, server_id);
-}
-
 void disk_term_init(struct disk *disk)
 {
     disk->raft_set_term = disk->io.set_term;
-    disk->raft_set_vote = disk->io.set_vote;
     disk->io.set_term = set_term;
     disk->io.set_vote = set_vote;
 }

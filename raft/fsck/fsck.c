@@ -140,9 +140,8 @@ static enum status read_metadata(struct check *check)
 }
 
 /* Returns STATUS_CORRUPT if the stored term is implausibly high, since a flipped bit that raises
- * the term passes the other checks. Libraft writes the vote right after each term, so both files
- * have the same term unless the node died in between, and only a node that was away for long takes
- * a large step. A smaller flip costs the cluster only an election. */
+ * the term passes the other checks. Only a node that was away for long takes a large step from one
+ * file to the other. A smaller flip costs the cluster only an election. */
 static enum status check_term_plausible(struct check *check)
 {
     size_t newer = check->metadata_version[0] > check->metadata_version[1] ? 0 : 1;

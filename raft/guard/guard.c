@@ -254,6 +254,7 @@ void guard_watch(struct guard *guard, uint64_t now_ns, uint64_t oldest_write)
     }
     bool same = oldest_write != 0 && oldest_write == guard->watched_write;
     guard->watched_write = oldest_write;
+    guard->stall_ns = same ? guard->stall_ns : guard->next_stall_ns;
     guard->watched_ns = same ? guard->watched_ns + min_u64(step_ns, WATCH_STEP_NS_MAX) : 0;
     if (guard_stalled(guard) && guard_runs(guard)) {
         guard_step_down(guard);
@@ -262,7 +263,17 @@ void guard_watch(struct guard *guard, uint64_t now_ns, uint64_t oldest_write)
 
 bool guard_stalled(const struct guard *guard)
 {
-    return guard->watched_ns > GUARD_DISK_STALL_NS;
+    return guard->watched_ns > guard->stall_ns;
+}
+
+uint64_t guard_write_age_ns(const struct guard *guard)
+{
+    return guard->watched_ns;
+}
+
+void guard_set_stall_timeout(struct guard *guard, uint64_t timeout_ns)
+{
+    guard->next_stall_ns = timeout_ns;
 }
 
 /* --- life cycle ------------------------------------------------------------------------------- */
@@ -282,6 +293,7 @@ struct guard *guard_create(struct raft_io *backend, const struct guard_options *
     guard->backend = backend;
     guard->options = *options;
     guard->next_index = 1;
+    guard->next_stall_ns = GUARD_DISK_STALL_NS;
     guard->history = log_history_create();
     list_init(&guard->appends);
     list_init(&guard->puts);

@@ -242,6 +242,19 @@ void guard_tick(struct guard *guard);
 void guard_watch(struct guard *guard, uint64_t now_ns, uint64_t oldest_write);
 bool guard_stalled(const struct guard *guard);
 
+/* Returns the age of the oldest unfinished write at the last guard_watch(). */
+uint64_t guard_write_age_ns(const struct guard *guard);
+
+/* Replaces GUARD_DISK_STALL_NS, from the next write on. */
+void guard_set_stall_timeout(struct guard *guard, uint64_t timeout_ns);
+
+/* Lets at most `step_ms` of the time since the last call count for libraft's election timer. Call
+ * it before each tick. */
+void guard_advance_timer(struct guard *guard, uint64_t step_ms);
+
+/* Returns true if a log that ends at `index` in `term` is recent enough for this node's vote. */
+bool guard_would_vote_for(const struct guard *guard, raft_term term, raft_index index);
+
 /* Returns how many entries libraft has appended that are not on disk yet. */
 size_t guard_pending_entries(const struct guard *guard);
 /* Returns the size in bytes of the appended entries that are not on disk yet. */

@@ -2,6 +2,8 @@
  * for a sole voter, staggered campaigns after a leader is lost, and nodes that must not lead. */
 #include "raft/guard/guard_internal.h"
 
+#include "fsm/base/units.h"
+
 int guard_assign(struct guard *guard, struct raft_change *request, raft_id id, int role,
                  raft_change_cb cb)
 {
@@ -132,15 +134,44 @@ bool guard_log_reaches(const struct guard *guard, raft_term term, raft_index ind
     return ours > term || (ours == term && raft->last_stored >= index);
 }
 
+bool guard_would_vote_for(const struct guard *guard, raft_term term, raft_index index)
+{
+    raft_index last = raft_last_index(guard_raft(guard));
+    raft_term ours = guard_entry_term(guard, last);
+    return term > ours || (term == ours && index >= last);
+}
+
+void guard_advance_timer(struct guard *guard, uint64_t step_ms)
+{
+    struct raft *raft = guard_raft(guard);
+    raft_time now = guard->backend->time(guard->backend);
+    raft_time since = max_u64(guard->advanced_ms, raft->election_timer_start);
+    raft->election_timer_start += sub_or_zero_u64(sub_or_zero_u64(now, since), step_ms);
+    guard->advanced_ms = now;
+}
+
 void guard_campaign(struct guard *guard)
 {
     struct raft *raft = guard_raft(guard);
     if (!guard_runs(guard) || !guard_campaign_open(guard)) {
         return;
     }
+    /* Libraft forgets the pre-votes when it asks again. Those of slow voters would never add up. */
+    unsigned voter_count = 0;
+    uint64_t granted = 0;
+    for (unsigned idx = 0; raft->state == RAFT_CANDIDATE && idx < raft->configuration.n; idx++) {
+        if (raft->configuration.servers[idx].role == RAFT_VOTER) {
+            granted |= (uint64_t)raft->candidate_state.votes[voter_count].grant << voter_count;
+            voter_count++;
+        }
+    }
     /* The timer runs out now; the subtraction may wrap and the addition in libraft wraps back. */
     raft->election_timer_start = raft->now - guard_election_timeout(raft);
     guard_tick(guard);
+    for (unsigned idx = 0; idx < voter_count; idx++) {
+        CHECK(raft->state == RAFT_CANDIDATE && raft->candidate_state.in_pre_vote);
+        raft->candidate_state.votes[idx].grant = (granted >> idx & 1) != 0;
+    }
 }
 
 void guard_set_reluctant(struct guard *guard, bool reluctant)

@@ -151,6 +151,9 @@ struct guard {
     uint64_t watched_write;
     uint64_t watched_ns;
     uint64_t watch_last_ns;
+    uint64_t stall_ns;      /* The age at which the watched write counts as stalled. */
+    uint64_t next_stall_ns; /* The same for the next write. */
+    raft_time advanced_ms;  /* The time of the last guard_advance_timer(). */
 
     struct guard_peer peers[GUARD_PEERS_MAX];
     size_t peer_next; /* The slot of `peers` to reuse next when all are taken. */

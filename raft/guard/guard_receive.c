@@ -4,6 +4,10 @@
 
 #include <string.h>
 
+/* The most bytes of short entries that a follower may have unacknowledged. They may become one
+ * write, so this must stay below DISK_WRITE_LEN_MAX. */
+#define WINDOW_LEN_MAX (2u * 1024u * 1024u)
+
 void guard_message_clear(struct raft_message *message)
 {
     if (message->type == RAFT_APPEND_ENTRIES) {
@@ -272,6 +276,28 @@ static void guard_note_answer(struct guard *guard, raft_id peer_id,
     }
 }
 
+/* Returns how many entries a follower may be sent beyond those that it acknowledges ("window").
+ * Libraft counts entries, however short. A slow or distant follower would get fewer in a round trip
+ * than the others commit, and fall ever further behind until it is needed. A promotion keeps
+ * libraft's limit, because its end sends entries to all followers. */
+static unsigned guard_window(const struct guard *guard, raft_id peer_id,
+                             const struct raft_append_entries_result *result)
+{
+    struct raft *raft = guard_raft(guard);
+    unsigned count = raft->max_inflight_entries;
+    raft_index match;
+    if (result->rejected != 0 || raft->state != RAFT_LEADER ||
+        raft->leader_state.promotee_id != 0 || raft_match_index(raft, peer_id, &match) != 0 ||
+        result->last_log_index < match) {
+        return count;
+    }
+    while (result->last_log_index + count < raft_last_index(raft) &&
+           log_history_len(guard->history, result->last_log_index, 2 * count) <= WINDOW_LEN_MAX) {
+        count *= 2;
+    }
+    return count;
+}
+
 static bool guard_receive_result(struct guard *guard, struct raft_message *message)
 {
     struct raft_append_entries_result *result = &message->append_entries_result;
@@ -282,7 +308,11 @@ static bool guard_receive_result(struct guard *guard, struct raft_message *messa
     }
     guard_note_answer(guard, message->server_id, result);
     guard->rejected = result->rejected > 0;
+    struct raft *raft = guard_raft(guard);
+    unsigned usual_count = raft->max_inflight_entries;
+    raft_set_max_inflight_entries(raft, guard_window(guard, message->server_id, result));
     guard->recv(&guard->io, message);
+    raft_set_max_inflight_entries(raft, usual_count);
     guard->rejected = false;
     return true;
 }

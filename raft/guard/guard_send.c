@@ -111,8 +111,8 @@ static void guard_spare_entries(struct guard *guard, struct raft_message *messag
     }
     raft_index known = peer->sent.prev_log_index - append->prev_log_index;
     unsigned count = known < append->n_entries ? (unsigned)known : append->n_entries;
-    append->prev_log_index += count;
-    append->prev_log_term = append->entries[count - 1].term;
+    append->prev_log_index = peer->sent.prev_log_index;
+    append->prev_log_term = peer->sent.prev_log_term;
     append->entries += count;
     append->n_entries -= count;
 }

@@ -18,12 +18,16 @@
 #define COVERED_FROM 8u
 #define COVERED_TO   24u
 
+#define HEADERS_LEN 32u /* what libraft adds to an entry on disk */
+
 struct log_history {
     /* The lowest log index whose fingerprint (hash of the entry) is kept. The kept indexes are
      * [first, next). */
     raft_index first;
     raft_index next;
     uint32_t fingerprints[LOG_HISTORY_ENTRIES];
+    /* The running total of bytes at the end of each entry, which may wrap. */
+    uint32_t ends[LOG_HISTORY_ENTRIES];
 };
 
 static uint32_t fingerprint_entry(const struct raft_entry *entry);
@@ -48,12 +52,24 @@ void log_history_append(struct log_history *history, raft_index index,
     if (index < history->first || index > history->next) {
         history->first = index;
     }
+    uint32_t end = index > history->first ? history->ends[(index - 1) % LOG_HISTORY_ENTRIES] : 0;
     for (size_t idx = 0; idx < count; idx++) {
+        end += (uint32_t)entries[idx].buf.len + HEADERS_LEN;
+        history->ends[(index + idx) % LOG_HISTORY_ENTRIES] = end;
         history->fingerprints[(index + idx) % LOG_HISTORY_ENTRIES] =
             fingerprint_entry(&entries[idx]);
     }
     history->next = index + count;
     history->first = max_u64(history->first, sub_or_zero_u64(history->next, LOG_HISTORY_ENTRIES));
+}
+
+uint32_t log_history_len(const struct log_history *history, raft_index index, unsigned count)
+{
+    if (index < history->first || index >= history->next) {
+        return UINT32_MAX;
+    }
+    raft_index last = min_u64(index + count, history->next - 1);
+    return history->ends[last % LOG_HISTORY_ENTRIES] - history->ends[index % LOG_HISTORY_ENTRIES];
 }
 
 uint32_t log_history_fingerprint(const struct log_history *history, raft_index index)

@@ -1,4 +1,4 @@
-/* Fingerprints of the most recent log entries, kept in memory even after the log is compacted.
+/* Fingerprints and lengths of the most recent log entries, kept even after the log is compacted.
  *
  * Raft assumes that two entries with the same index and term are identical. That holds only while
  * no majority loses data: voters that were rolled back to older copies can elect a leader in a term
@@ -13,7 +13,7 @@
 #include <stdint.h>
 
 /* How many fingerprints (hashes that tell log entries apart) are kept: four times the entries that
- * the log holds by default. They take 256 KiB. */
+ * the log holds by default. With the lengths they take 512 KiB. */
 #define LOG_HISTORY_ENTRIES 65536u
 
 struct log_history;
@@ -32,5 +32,9 @@ void log_history_append(struct log_history *history, raft_index index,
 /* Returns the fingerprint of the log entry at `index` (a hash that tells it from another entry of
  * the same index and term), or 0 if it is not known. */
 uint32_t log_history_fingerprint(const struct log_history *history, raft_index index);
+
+/* Returns the bytes that the `count` entries after `index` take on disk, as far as the log has
+ * them, or UINT32_MAX if they are no longer known. */
+uint32_t log_history_len(const struct log_history *history, raft_index index, unsigned count);
 
 #endif

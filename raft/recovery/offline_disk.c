@@ -98,6 +98,9 @@ enum status offline_disk_put(struct offline_disk *offline_disk, struct buf *byte
     offline_disk->waits = true;
     int code = offline_disk->io->set_term(offline_disk->io, term);
     if (code == 0) {
+        code = offline_disk->io->set_vote(offline_disk->io, 0); /* this writes the term */
+    }
+    if (code == 0) {
         code = offline_disk->io->snapshot_put(offline_disk->io, 0, &offline_disk->put,
                                               &offline_disk->snapshot, on_put);
     }

@@ -30,7 +30,6 @@
 #include "raft/wrap/log_memory.h"
 
 #define TICK_MS_DEFAULT          50u
-#define ELECTION_MS_DEFAULT      500u
 #define SNAPSHOT_ENTRIES_DEFAULT 8192u
 
 /* By default a snapshot is due after this many bytes of entries. The log in memory holds the
@@ -99,6 +98,8 @@ enum status replica_open(const struct replica_config *config,
     read_index_init(&replica->reads);
     list_init(&replica->applied_waits);
     replica_links_init(replica);
+    replica->timeouts = timeouts_create(replica->config.election_ms);
+    replica->campaign = campaign_create(replica);
     replica->transfer_number = replica_now(replica);
 
     enum status status = STATUS_OK;
@@ -151,6 +152,8 @@ void replica_destroy(struct replica *replica)
     }
     replica_entries_deinit(replica);
     replica_links_deinit(replica);
+    campaign_destroy(replica->campaign);
+    timeouts_destroy(replica->timeouts);
     replica_snapshots_destroy(replica->snapshots);
     log_audit_destroy(replica->audit);
     free(replica);
@@ -313,7 +316,7 @@ static void config_default(struct replica_config *config)
         config->tick_ms = TICK_MS_DEFAULT;
     }
     if (config->election_ms == 0) {
-        config->election_ms = ELECTION_MS_DEFAULT;
+        config->election_ms = TIMEOUTS_ELECTION_MS_DEFAULT;
     }
     if (config->voters_wanted == 0) {
         config->voters_wanted = VOTERS_WANTED_DEFAULT;
@@ -571,7 +574,6 @@ static void raft_settings(struct replica *replica)
     raft_set_heartbeat_timeout(raft, config->tick_ms); /* raft_start makes it the tick */
     raft_set_election_timeout(raft, config->election_ms);
     raft_set_max_inflight_entries(raft, MESSAGE_ENTRIES_MAX);
-    raft_set_max_catch_up_round_duration(raft, REPLICA_CATCH_UP_MS);
     raft_set_snapshot_threshold(raft, (unsigned)min_u64(config->snapshot_entries, UINT32_MAX));
     raft_set_snapshot_trailing(raft, replica_trailing_entries(config, 1));
     raft_set_capacity_threshold(raft, 0); /* see submit() of replica_entries.c */

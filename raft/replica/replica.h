@@ -348,6 +348,9 @@ bool replica_quiet(const struct replica *replica);
  * own log, if it has one, may be too old to show that. */
 void replica_set_sidecar(struct replica *replica, bool sidecar);
 
+/* Returns the node's timeouts (raft/timing/timeouts.h), which live as long as the replica. */
+struct timeouts *replica_timeouts(const struct replica *replica);
+
 /* Stores the members of the current configuration, at most REPLICA_MEMBERS_MAX, in `out_members`,
  * and returns their number. */
 unsigned replica_members(const struct replica *replica, struct replica_member *out_members);

@@ -3,7 +3,8 @@
  * A new leader first appends an entry of its own, the barrier, and serves only once that is
  * applied. Until then it does not know what is committed, and its clock must not run. The barrier
  * carries the last applied stamp, so it does not move the clock. It also carries the bootstrap
- * command if the cluster needs one.
+ * command if the cluster needs one. Libraft appends a barrier itself if entries are uncommitted,
+ * and on a slow cluster the leader uses that one, which saves a sync.
  *
  * Results are collected while libraft applies an entry, and delivered when libraft calls back for
  * that entry, because a completion might propose, which is not allowed inside apply. */
@@ -33,6 +34,9 @@
  * prepares segments only when an entry needs one, so a node that could prepare none at startup
  * would otherwise report a full disk forever. */
 #define FULL_TRY_NS 1000000000ull
+
+/* On a slow cluster, commands are collected for this part of the time that a commit takes. */
+#define GATHER_PART 8u
 
 #define RESULTS_LEN_MAX (64u * 1024u * 1024u)
 
@@ -144,6 +148,36 @@ static void leadership_won(struct replica *replica, uint64_t now_ns)
         .retry_ns = now_ns,
     };
     replica->stats.elections++;
+    raft_index last = raft_last_index(&replica->raft);
+    bool has_barrier = guard_entry_term(replica->guard, last) == replica->lead.term &&
+                       last > replica->raft.commit_index;
+    if (has_barrier && timeouts_delay_ns(replica->timeouts, DELAY_COMMIT) != 0 &&
+        fsm_bootstrapped(replica->adapter.fsm)) {
+        replica->lead.barrier_sent = true;
+        replica->lead.barrier_index = last;
+    }
+}
+
+/* Returns true if commits are slow because of this node's disk, which takes one write at a time. */
+static bool is_disk_bound(const struct replica *replica)
+{
+    uint64_t sync_ns = timeouts_delay_ns(replica->timeouts, DELAY_SYNC);
+    return 3 * sync_ns > timeouts_delay_ns(replica->timeouts, DELAY_COMMIT) &&
+           sync_ns > timeouts_delay_ns(replica->timeouts, DELAY_PAUSE);
+}
+
+/* The renewals that have waited for the election arrive just after this. On slow disks the leader
+ * waits for them, or all but the first would need a second sync. */
+static void begin_serving(struct replica *replica, uint64_t now_ns)
+{
+    struct replica_lead *lead = &replica->lead;
+    cluster_clock_start(&lead->clock, fsm_clock_ms(replica->adapter.fsm), now_ns);
+    lead->serving = true;
+    if (is_disk_bound(replica)) {
+        lead->gather_until_ns =
+            now_ns + timeouts_delay_ns(replica->timeouts, DELAY_SYNC) / GATHER_PART;
+    }
+    lead->closed_ns = now_ns;
 }
 
 /* Resets the leader's state after this node has lost leadership. Waiting commands were never
@@ -221,11 +255,17 @@ void replica_entries_turn(struct replica *replica, uint64_t now_ns)
     if (!replica->lead.serving) {
         if (!replica->lead.barrier_sent) {
             append_barrier(replica, now_ns);
+        } else if (replica->lead.barrier_index != 0 &&
+                   replica->raft.last_applied >= replica->lead.barrier_index) {
+            begin_serving(replica, replica_now(replica));
         }
         return;
     }
     if (transferring(replica)) {
         replica_entries_drop_waiting(replica, STATUS_NOT_LEADER);
+        return;
+    }
+    if (now_ns < replica->lead.gather_until_ns) {
         return;
     }
     append_ready(replica);
@@ -234,13 +274,28 @@ void replica_entries_turn(struct replica *replica, uint64_t now_ns)
     }
 }
 
+/* Returns when the collected commands must become an entry, unless a commit comes first. They
+ * normally wait for the entry in flight. Where round trips or pauses make that slow, the wait would
+ * double their delay, so entries overlap. */
+static uint64_t entry_due_ns(const struct replica *replica)
+{
+    const struct batch *batch = &replica->batch;
+    if (batch_ready(batch, replica->now_ns)) {
+        return 0;
+    }
+    uint64_t commit_ns = timeouts_delay_ns(replica->timeouts, DELAY_COMMIT);
+    bool overlaps = commit_ns != 0 && !is_disk_bound(replica) && batch_waiting(batch) &&
+                    batch->in_flight > 0 && batch->in_flight < BATCH_IN_FLIGHT_MAX;
+    return overlaps ? replica->lead.closed_ns + commit_ns / GATHER_PART : UINT64_MAX;
+}
+
 /* Submits every entry that is ready. Proposals whose deadline has passed fail only afterwards; if
  * they failed earlier, their callers could retry again and again within one turn. */
 static void append_ready(struct replica *replica)
 {
     struct list expired;
     list_init(&expired);
-    while (replica_running(replica) && batch_ready(&replica->batch, replica->now_ns)) {
+    while (replica_running(replica) && entry_due_ns(replica) <= replica->now_ns) {
         uint64_t now_ns = replica_now(replica);
         if (batch_expire(&replica->batch, now_ns, &expired)) {
             (void)append_entry(replica, now_ns, false);
@@ -258,8 +313,12 @@ uint64_t replica_entries_timer_ns(const struct replica *replica)
     if (!lead->serving) {
         return lead->barrier_sent ? UINT64_MAX : lead->retry_ns;
     }
-    if (batch_ready(&replica->batch, replica->now_ns)) {
-        return 0;
+    if (replica->now_ns < lead->gather_until_ns) {
+        return lead->gather_until_ns;
+    }
+    uint64_t entry_ns = entry_due_ns(replica);
+    if (entry_ns != UINT64_MAX) {
+        return entry_ns;
     }
     if (batch_lingers(&replica->batch, replica->now_ns)) {
         return replica->batch.linger_until_ns;
@@ -558,8 +617,7 @@ static void on_applied(void *ctx, uint64_t index, const struct entry *entry)
         if (replica->lead.term != flight->term) {
             /* Another term's: the turn has not noticed the change yet. */
         } else if (flight->barrier) {
-            cluster_clock_start(&replica->lead.clock, fsm_clock_ms(replica->adapter.fsm), now_ns);
-            replica->lead.serving = true;
+            begin_serving(replica, now_ns);
         } else if (replica->lead.serving) {
             cluster_clock_committed(&replica->lead.clock, flight->stamp_ms, now_ns);
         }

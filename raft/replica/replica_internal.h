@@ -5,7 +5,8 @@
  *   replica_entries.c  leadership: own-term barrier, entries, stamps, completions
  *   replica_reads.c    confirmation rounds and waiting for an index
  *   replica_members.c  members, the change under way, transfer of leadership
- *   replica_links.c    messages to and from peers, snapshots, fail-over
+ *   replica_links.c    messages to and from peers, snapshots, a lost leader
+ *   replica_timing.c   delays, and the timers that follow them
  *
  * Two rules hold in all of them. Callbacks from inside libraft (`on_send`, the adapter's
  * hooks, step_cb) only record what happened; whatever calls libraft happens in the turn. And
@@ -19,6 +20,7 @@
 #include "raft/guard/guard.h"
 #include "raft/guard/status_map.h"
 #include "raft/replica/batch.h"
+#include "raft/replica/campaign.h"
 #include "raft/replica/change_rules.h"
 #include "raft/replica/cluster_clock.h"
 #include "raft/replica/fsm_adapter.h"
@@ -27,6 +29,7 @@
 #include "raft/replica/replica.h"
 #include "raft/replica/replica_snapshots.h"
 #include "raft/replica/stall.h"
+#include "raft/timing/timeouts.h"
 #include "raft/wire/message_codec.h"
 #include "raft/wire/snapshot_transfer.h"
 
@@ -34,11 +37,8 @@ _Static_assert(MESSAGE_PEER_LEN_MAX <= REPLICA_MESSAGE_LEN_MAX, "the transport c
 _Static_assert(REPLICA_MEMBERS_MAX <= MESSAGE_MEMBERS_MAX, "a configuration can be sent");
 _Static_assert(REPLICA_MEMBERS_MAX <= READ_INDEX_VOTERS_MAX, "every voter can be asked");
 
-/* Fixed settings of libraft. The short heartbeat timeout makes libraft send messages at once
- * instead of at the next tick. The catch-up limit abandons a stalled promotion before the leader
- * would step down. */
+/* This short heartbeat timeout makes libraft send messages at once instead of at the next tick. */
 #define REPLICA_HEARTBEAT_MS 5u
-#define REPLICA_CATCH_UP_MS  300u
 
 /* The most peers that the replica tracks. It exceeds the member limit because a joining node has a
  * link before it is a member. */
@@ -77,6 +77,9 @@ struct replica_lead {
     /* The term in which this node leads, as of the last replica_turn(); 0 if it does not lead. */
     uint64_t term;
     bool barrier_sent;
+    /* The index of libraft's own barrier, if that stands in for this leader's; otherwise 0. */
+    raft_index barrier_index;
+    uint64_t gather_until_ns; /* Before this time, a new leader only collects commands. */
     bool serving;
     /* After a refused entry, the leader submits no entry without commands (a clock update, or the
      * first entry of its term) before this time. */
@@ -121,6 +124,15 @@ struct replica_transfer {
     struct raft_transfer request;
     replica_change_cb cb;
     void *ctx;
+};
+
+struct replica_timing {
+    raft_index timed_index; /* The entry whose commit is being timed; 0 if there is none. */
+    uint64_t timed_ns;      /* When it was appended. */
+    uint64_t write_age_ns;  /* The age of the oldest unfinished write in the last turn. */
+    raft_index commit_index;
+    raft_term commit_term; /* The term in which the commit index last changed. */
+    uint64_t starved_ns;   /* Starvation before this time needs no further line in the log. */
 };
 
 struct replica {
@@ -198,15 +210,9 @@ struct replica {
     unsigned peer_count;
     /* The number that identifies the last snapshot transfer that this node started. */
     uint64_t transfer_number;
-    /* When this node next campaigns, after losing its link to the leader; 0 if it does not. */
-    uint64_t campaign_ns;
-    /* After losing its leader, this node retries a campaign that libraft refuses because of
-     * unfinished disk writes. This is the time at which it stops retrying. */
-    uint64_t campaign_end_ns;
-    raft_term campaign_term; /* The term in which the link to the leader was lost. */
-    /* How often this node has asked for votes since it lost the leader. */
-    unsigned campaign_asked;
-    unsigned campaign_asked_max;
+    struct campaign *campaign; /* Owned. */
+    struct timeouts *timeouts; /* Owned. */
+    struct replica_timing timing;
     struct buf scratch_message;
     /* The messages that wait for the term to be stored, each after a struct held_message. */
     struct buf held_messages;
@@ -259,6 +265,16 @@ void replica_leave(struct replica *replica);
 void replica_log(struct replica *replica, int level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
+/* Returns how soon the leader's next heartbeat is due. */
+uint64_t replica_heartbeat_period_ns(const struct replica *replica);
+
+/* --- replica_timing.c */
+
+void replica_timing_turn(struct replica *replica);
+
+/* Prepares libraft's timers for a tick that was due `period_ns` after the last. */
+void replica_timing_tick(struct replica *replica, uint64_t period_ns);
+
 /* --- replica_entries.c */
 
 void replica_entries_init(struct replica *replica);
@@ -304,6 +320,9 @@ void replica_links_turn(struct replica *replica, uint64_t now_ns);
 uint64_t replica_links_timer_ns(const struct replica *replica);
 bool replica_links_up(const struct replica *replica, uint64_t peer_id);
 void replica_links_drop_transfers(struct replica *replica);
+
+/* Gives libraft a message from the peer message->server_id. */
+void replica_links_deliver(struct replica *replica, const struct raft_message *message);
 
 /* Sends the messages that were held back, once the term and the vote are on disk. */
 void replica_links_send_held(struct replica *replica);

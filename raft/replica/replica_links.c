@@ -4,7 +4,6 @@
  * checked here: the candidate in a vote request must be its sender. */
 #include "raft/replica/replica_internal.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -17,20 +16,8 @@
 
 _Static_assert(ENTRIES_LEN_MAX >= ENTRY_LEN_MAX, "one entry always fits");
 
-/* libraft does not let a voter campaign while it writes entries to its disk. The replica retries at
- * this interval, for at most one election timeout, so that the voter keeps its place in the order
- * in which voters campaign. */
-#define CAMPAIGN_RETRY_NS 2000000ull
-
-/* A candidate repeats its vote request at this interval, at most CAMPAIGN_ASKED_MAX times, because
- * other voters may notice the leader's loss a little later and refuse until then. The interval is
- * well within GUARD_CAMPAIGN_STEP_NS, after which the next voter would campaign. Without the
- * repeats, voters with shorter logs could not win, and the cluster would wait for the election
- * timer. */
-#define CAMPAIGN_AGAIN_NS  5000000ull
-#define CAMPAIGN_ASKED_MAX 24u
-/* After a stall it asks for a second, since the other voters' disks may answer that much later. */
-#define CAMPAIGN_ASKED_AFTER_STALL_MAX 200u
+/* After a stall a voter campaigns this long, since the others' disks may answer that much later. */
+#define CAMPAIGN_AFTER_STALL_NS NS_PER_S
 
 /* Messages beyond this many bytes are dropped while the term is being stored. */
 #define HELD_LEN_MAX (2 * ENTRIES_LEN_MAX)
@@ -56,15 +43,13 @@ static void answer_confirm(struct replica *replica, uint64_t peer_id,
 static void send_ack(struct replica *replica, uint64_t peer_id, const struct message_ack *ack);
 static void send_entries(struct replica *replica, const struct raft_message *whole);
 static bool send_bytes(struct replica *replica, uint64_t peer_id, bool bulk, struct slice bytes);
+static bool send_now(struct replica *replica, uint64_t peer_id, bool bulk, struct slice bytes);
 static bool send_message(struct replica *replica, uint64_t peer_id, bool bulk,
                          const struct message *message);
 static void start_snapshot(struct replica *replica, const struct raft_message *message);
 static void pump_snapshot(struct replica *replica, struct replica_peer *peer, uint64_t now_ns);
 static void end_snapshot(struct replica *replica, struct replica_peer *peer);
 static void leader_link_lost(struct replica *replica, uint64_t peer_id, uint64_t now_ns);
-static void campaign_begin(struct replica *replica, uint64_t delay_ns, unsigned asked_max);
-static bool campaigns_first(const struct replica *replica, const struct raft_request_vote *asked);
-static void campaign_turn(struct replica *replica, uint64_t now_ns);
 
 /* --- links */
 
@@ -156,12 +141,11 @@ void replica_links_turn(struct replica *replica, uint64_t now_ns)
             pump_snapshot(replica, peer, now_ns);
         }
     }
-    campaign_turn(replica, now_ns);
 }
 
 uint64_t replica_links_timer_ns(const struct replica *replica)
 {
-    uint64_t next = replica->campaign_ns != 0 ? replica->campaign_ns : UINT64_MAX;
+    uint64_t next = UINT64_MAX;
     for (unsigned i = 0; i < replica->peer_count; i++) {
         next = min_u64(next, snapshot_sender_timer_ns(&replica->peers[i]->sender));
     }
@@ -235,6 +219,8 @@ void replica_receive(struct replica *replica, uint64_t peer_id, struct slice byt
     replica->stats.messages_received++;
     if (message.kind == MESSAGE_KIND_APPEND_ENTRIES) {
         stall_note_heartbeat(replica, peer_id, &message.raft.append_entries);
+        timeouts_note_heartbeat(replica->timeouts, peer_id, replica_heartbeat_period_ns(replica),
+                                replica->now_ns);
     }
     if (guard_stalled(replica->guard)) {
         message_release(&message);
@@ -293,14 +279,18 @@ static void receive_raft(struct replica *replica, uint64_t peer_id, struct messa
         guard_message_clear(&message->raft);
         return;
     }
-    if (message->kind == MESSAGE_KIND_REQUEST_VOTE &&
-        campaigns_first(replica, &message->raft.request_vote)) {
-        return;
+    if (campaign_admits(replica->campaign, &message->raft)) {
+        replica_links_deliver(replica, &message->raft);
     }
+}
+
+void replica_links_deliver(struct replica *replica, const struct raft_message *message)
+{
     char address[24];
-    (void)snprintf(address, sizeof address, "%" PRIu64, peer_id);
-    message->raft.server_address = address;
-    (void)guard_receive(replica->guard, &message->raft);
+    (void)snprintf(address, sizeof address, "%llu", message->server_id);
+    struct raft_message addressed = *message;
+    addressed.server_address = address;
+    (void)guard_receive(replica->guard, &addressed);
 }
 
 static void receive_chunk(struct replica *replica, struct replica_peer *peer,
@@ -389,7 +379,8 @@ static void send_entries(struct replica *replica, const struct raft_message *who
     do {
         unsigned to = from;
         size_t len = 0;
-        while (to < all->n_entries && len + all->entries[to].buf.len <= ENTRIES_LEN_MAX) {
+        while (to < all->n_entries && to - from < MESSAGE_ENTRIES_MAX &&
+               len + all->entries[to].buf.len <= ENTRIES_LEN_MAX) {
             len += all->entries[to].buf.len;
             to++;
         }
@@ -421,6 +412,10 @@ static bool send_message(struct replica *replica, uint64_t peer_id, bool bulk,
     buf_clear(bytes);
     message_encode(message, bytes);
     CHECK(!buf_overflown(bytes));
+    if (message->kind == MESSAGE_KIND_REQUEST_VOTE &&
+        campaign_sends_early(replica->campaign, &message->raft.request_vote)) {
+        return send_now(replica, peer_id, bulk, buf_slice(bytes));
+    }
     return send_bytes(replica, peer_id, bulk, buf_slice(bytes));
 }
 
@@ -439,6 +434,11 @@ static bool send_bytes(struct replica *replica, uint64_t peer_id, bool bulk, str
         }
         return fits;
     }
+    return send_now(replica, peer_id, bulk, bytes);
+}
+
+static bool send_now(struct replica *replica, uint64_t peer_id, bool bulk, struct slice bytes)
+{
     bool sent = replica->callbacks.send(replica->callbacks.ctx, peer_id, bulk, bytes);
     replica->stats.messages_sent += sent ? 1 : 0;
     return sent;
@@ -529,57 +529,12 @@ static void leader_link_lost(struct replica *replica, uint64_t peer_id, uint64_t
     uint64_t delay_ns = 0;
     if (replica_running(replica) && guard_leader_link_lost(replica->guard, peer_id, &delay_ns)) {
         replica->now_ns = max_u64(replica->now_ns, now_ns);
-        campaign_begin(replica, delay_ns, CAMPAIGN_ASKED_MAX);
+        campaign_begin(replica->campaign, delay_ns, 0);
     }
 }
 
 void replica_links_campaign_after_stall(struct replica *replica)
 {
-    campaign_begin(replica, guard_campaign_delay_ns(replica->guard, 0),
-                   CAMPAIGN_ASKED_AFTER_STALL_MAX);
-}
-
-static void campaign_begin(struct replica *replica, uint64_t delay_ns, unsigned asked_max)
-{
-    replica->campaign_ns = replica->now_ns + delay_ns;
-    replica->campaign_end_ns = replica->now_ns + ms_to_ns(replica->config.election_ms);
-    replica->campaign_term = replica->raft.current_term;
-    replica->campaign_asked = 0;
-    replica->campaign_asked_max = asked_max;
-}
-
-/* Returns true if this node should ignore another voter's pre-vote request, because it campaigns
- * first. Two voters that ask at once would grant each other a pre-vote and split the vote, which
- * costs an election timeout. So the lower id goes first, as long as it keeps asking and its log is
- * recent enough for the other to vote for it. */
-static bool campaigns_first(const struct replica *replica, const struct raft_request_vote *asked)
-{
-    bool asking = replica->campaign_ns != 0 && replica->campaign_asked > 0 &&
-                  guard_campaign_open(replica->guard);
-    return asked->pre_vote && asking && replica->raft.id < asked->candidate_id &&
-           guard_log_reaches(replica->guard, asked->last_log_term, asked->last_log_index);
-}
-
-static void campaign_turn(struct replica *replica, uint64_t now_ns)
-{
-    if (replica->campaign_ns == 0 || now_ns < replica->campaign_ns || !replica_running(replica)) {
-        return;
-    }
-    struct raft *raft = &replica->raft;
-    /* In a later term another node is already a candidate, usually with this node's vote. If this
-     * node asked now, it could get a pre-vote meant for the old term and depose the leader that it
-     * has just elected. */
-    if (!guard_campaign_open(replica->guard) || raft->current_term != replica->campaign_term) {
-        replica->campaign_ns = 0;
-        return;
-    }
-    bool writing = raft->last_stored < raft_last_index(raft) || raft->snapshot.installing;
-    if (writing && raft->state == RAFT_FOLLOWER && now_ns < replica->campaign_end_ns) {
-        replica->campaign_ns = now_ns + CAMPAIGN_RETRY_NS;
-        return;
-    }
-    replica->campaign_asked++;
-    replica->campaign_ns =
-        replica->campaign_asked < replica->campaign_asked_max ? now_ns + CAMPAIGN_AGAIN_NS : 0;
-    guard_campaign(replica->guard);
+    campaign_begin(replica->campaign, guard_campaign_delay_ns(replica->guard, 0),
+                   CAMPAIGN_AFTER_STALL_NS);
 }

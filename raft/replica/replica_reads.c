@@ -259,7 +259,7 @@ static void complete_all(struct replica *replica, struct list *reads, enum statu
 static uint64_t round_end_ns(const struct replica *replica)
 {
     return replica->reads.round.began_ns +
-           ms_to_ns((uint64_t)ROUND_ELECTIONS_MAX * replica->config.election_ms);
+           ROUND_ELECTIONS_MAX * timeouts_ns(replica->timeouts, TIMEOUT_ELECTION);
 }
 
 static struct replica_read *read_at(struct list *link)

@@ -39,6 +39,9 @@ void replica_turn(struct replica *replica, uint64_t now_ns)
     replica->now_ns = max_u64(replica->now_ns, now_ns);
     now_ns = replica->now_ns;
     replica_enter(replica);
+    if (replica_running(replica)) {
+        campaign_turn(replica->campaign);
+    }
     tick_turn(replica, now_ns);
     if (replica_running(replica)) {
         fire_completed(replica);
@@ -65,6 +68,7 @@ void replica_turn(struct replica *replica, uint64_t now_ns)
     if (replica_running(replica)) {
         replica_links_send_held(replica);
         stall_turn(replica);
+        replica_timing_turn(replica);
     }
     if (replica->state == REPLICA_STATE_FAILED) {
         replica_abandon(replica);
@@ -83,6 +87,7 @@ uint64_t replica_next_timer_ns(const struct replica *replica)
     next = min_u64(next, replica_reads_timer_ns(replica));
     next = min_u64(next, replica_members_timer_ns(replica));
     next = min_u64(next, table_copies_timer_ns(&replica->adapter.copies));
+    next = min_u64(next, campaign_timer_ns(replica->campaign));
     return min_u64(next, replica_links_timer_ns(replica));
 }
 
@@ -154,6 +159,7 @@ static void tick_turn(struct replica *replica, uint64_t now_ns)
     uint64_t due_ns = replica->ticked_ns + tick_ns(replica);
     if (replica_running(replica) && now_ns + tick_slack_ns(replica) >= due_ns) {
         replica->ticked_ns = now_ns;
+        replica_timing_tick(replica, tick_ns(replica) + tick_slack_ns(replica));
         guard_tick(replica->guard);
     }
 }
@@ -199,14 +205,21 @@ void replica_set_sidecar(struct replica *replica, bool sidecar)
     replica->sidecar = sidecar;
 }
 
+static uint64_t period_ns(const struct replica_config *config, bool is_quiet)
+{
+    uint64_t ticks = min_u64(QUIET_TICKS, max_u64(1, config->election_ms / (2 * config->tick_ms)));
+    return (is_quiet ? ticks : 1) * ms_to_ns(config->tick_ms);
+}
+
 static uint64_t tick_ns(const struct replica *replica)
 {
-    const struct replica_config *config = &replica->config;
-    uint64_t ticks = 1;
-    if (replica_quiet(replica)) {
-        ticks = min_u64(QUIET_TICKS, max_u64(1, config->election_ms / (2 * config->tick_ms)));
-    }
-    return ticks * ms_to_ns(config->tick_ms);
+    return period_ns(&replica->config, replica_quiet(replica));
+}
+
+/* The leader finds the cluster idle sooner than its followers do, so they expect that early. */
+uint64_t replica_heartbeat_period_ns(const struct replica *replica)
+{
+    return period_ns(&replica->config, replica->now_ns - replica->activity_ns > QUIET_AFTER_NS / 2);
 }
 
 static uint64_t tick_slack_ns(const struct replica *replica)

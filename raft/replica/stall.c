@@ -25,7 +25,7 @@ void stall_note_heartbeat(struct replica *replica, uint64_t peer_id,
 bool stall_leader_silent(const struct replica *replica)
 {
     return replica->now_ns - replica->heartbeat.received_ns >
-           2 * ms_to_ns(replica->config.election_ms);
+           2 * timeouts_ns(replica->timeouts, TIMEOUT_ELECTION);
 }
 
 void stall_watch(struct replica *replica, uint64_t now_ns, uint64_t oldest_write)
@@ -36,12 +36,12 @@ void stall_watch(struct replica *replica, uint64_t now_ns, uint64_t oldest_write
         return;
     }
     if (!was_stalled) {
-        replica->stalled_ns = sub_or_zero_u64(now_ns, GUARD_DISK_STALL_NS);
+        replica->stalled_ns = sub_or_zero_u64(now_ns, guard_write_age_ns(replica->guard));
         replica->stats.disk_stalls++;
         replica_log(replica, 1,
                     "event=disk_stalled: the disk has not answered for %" PRIu64
                     " s; until it does, this node does not vote and serves through the others",
-                    (uint64_t)(GUARD_DISK_STALL_NS / NS_PER_S));
+                    (uint64_t)(guard_write_age_ns(replica->guard) / NS_PER_S));
         return;
     }
     replica_log(replica, 2, "event=disk_resumed after_ms=%" PRIu64,

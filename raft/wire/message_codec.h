@@ -23,7 +23,7 @@
 #define MESSAGE_FORMAT_VERSION 1u
 
 /* The most entries in one AppendEntries. It is also libraft's limit on unacknowledged entries per
- * follower, which bounds what libraft sends at once. */
+ * follower, which the guard raises for short entries. */
 #define MESSAGE_ENTRIES_MAX 64u
 
 /* The most members in a configuration. The configuration written at bootstrap must fit one block of

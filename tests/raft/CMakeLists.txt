@@ -1,5 +1,6 @@
 # Unit tests of raft/: tenure_test(test_MODULE LIBS raft-side), one line each.
 tenure_test(replica/test_cluster_clock PURE LIBS raft-side)
+tenure_test(replica/test_timeouts PURE LIBS raft-side)
 tenure_test(wrap/test_crc32 PURE LIBS raft-side)
 tenure_test(guard/test_log_history PURE LIBS raft-side)
 tenure_test(wrap/test_log_memory PURE LIBS raft-side)

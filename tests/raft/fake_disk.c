@@ -60,10 +60,10 @@ struct stable_snapshot {
     uint64_t damaged_bit;
 };
 
-/* The last write of the term or the vote that was answered RAFT_BUSY. */
+/* The last write of the term and the vote that was answered RAFT_BUSY. */
 struct term_write {
-    enum fake_disk_call call;
-    unsigned long long value;
+    raft_term term;
+    raft_id vote;
     uint64_t ticket; /* 0: it has ended */
     uint64_t due_ns;
 };
@@ -92,6 +92,7 @@ struct fake_disk {
     struct list all;
     uint64_t last_due_ns;
     uint64_t ticket;
+    raft_term next_term; /* that the next set_vote writes */
     struct term_write term_write;
     bool stalled;
     bool starved;
@@ -460,21 +461,26 @@ static int fake_recover(struct raft_io *io, const struct raft_configuration *con
     return 0;
 }
 
-static int stable_write_term(struct fake_disk *disk, enum fake_disk_call call,
-                             unsigned long long value)
+static int stable_write_term(struct fake_disk *disk, raft_term term, raft_id vote)
 {
-    int code = fake_take_failure(disk, call);
+    int code = fake_take_failure(disk, FAKE_DISK_CALL_SET_VOTE);
     if (code == 0) {
-        disk->term = call == FAKE_DISK_CALL_SET_TERM ? value : disk->term;
-        disk->vote = call == FAKE_DISK_CALL_SET_TERM ? 0 : value;
+        disk->term = term;
+        disk->vote = vote;
     }
     return code;
 }
 
-/* As raft/disk/disk_term.c: busy until the write has ended, beside the writes of the log. */
-static int fake_write_term(struct fake_disk *disk, enum fake_disk_call call,
-                           unsigned long long value)
+static int fake_set_term(struct raft_io *io, raft_term term)
 {
+    disk_of(io)->next_term = term;
+    return fake_take_failure(disk_of(io), FAKE_DISK_CALL_SET_TERM);
+}
+
+/* As raft/disk/disk_term.c: busy until the write has ended, beside the writes of the log. */
+static int fake_set_vote(struct raft_io *io, raft_id vote)
+{
+    struct fake_disk *disk = disk_of(io);
     struct term_write *write = &disk->term_write;
     uint64_t now_ns = disk->env.now_ns(disk->env.ctx);
     if (write->ticket != 0) {
@@ -482,34 +488,24 @@ static int fake_write_term(struct fake_disk *disk, enum fake_disk_call call,
             return RAFT_BUSY;
         }
         write->ticket = 0;
-        int code = stable_write_term(disk, write->call, write->value);
-        if (code != 0 || (write->call == call && write->value == value)) {
+        int code = stable_write_term(disk, write->term, write->vote);
+        if (code != 0 || (write->term == disk->next_term && write->vote == vote)) {
             return code;
         }
     }
     if (disk->timing.term_ns_max + disk->timing.sync_ns == 0 && !disk->stalled) {
-        return stable_write_term(disk, call, value);
+        return stable_write_term(disk, disk->next_term, vote);
     }
     struct op_fake *wake_up = op_create(disk, OP_TICK);
     wake_up->complete = true;
     *write = (struct term_write){
-        .call = call,
-        .value = value,
+        .term = disk->next_term,
+        .vote = vote,
         .ticket = wake_up->ticket,
         .due_ns = now_ns + disk->timing.sync_ns + fake_latency(disk, 0, disk->timing.term_ns_max),
     };
     disk->env.schedule(disk->env.ctx, write->due_ns, on_due, wake_up);
     return RAFT_BUSY;
-}
-
-static int fake_set_term(struct raft_io *io, raft_term term)
-{
-    return fake_write_term(disk_of(io), FAKE_DISK_CALL_SET_TERM, term);
-}
-
-static int fake_set_vote(struct raft_io *io, raft_id server_id)
-{
-    return fake_write_term(disk_of(io), FAKE_DISK_CALL_SET_VOTE, server_id);
 }
 
 static int fake_append(struct raft_io *io, struct raft_io_append *req,
@@ -703,7 +699,7 @@ void fake_disk_crash(struct fake_disk *disk)
     CHECK(disk->booted && !disk->crashed);
     disk->crashed = true;
     if (disk->term_write.ticket != 0 && disk->env.random(disk->env.ctx) % 2 == 0) {
-        (void)stable_write_term(disk, disk->term_write.call, disk->term_write.value);
+        (void)stable_write_term(disk, disk->term_write.term, disk->term_write.vote);
     }
     struct list *link;
     struct list *after;

@@ -324,6 +324,7 @@ static void see_members(struct world_node *node, struct roles_member *out_member
     struct replica_member members[REPLICA_MEMBERS_MAX];
     struct configured_member seats[REPLICA_MEMBERS_MAX];
     struct members_view seen = {
+        .lag_timeout_ns = NS_PER_S,
         .self_id = node->node_id,
         .configuration = seats,
         .configuration_count = replica_members(node->replica, members),

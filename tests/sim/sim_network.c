@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "raft/timing/timeouts.h"
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_glue.h"
 #include "tests/sim/sim_tls.h"
@@ -20,8 +21,7 @@
 #define QUESTION_NS       (4000 * SIM_MS) /* a stranger waits so long */
 #define DOUBLE_NS_MAX     (20 * SIM_MS)
 #define DATAGRAM_NS_MAX   (2 * SIM_MS)
-#define SILENT_NS         (300 * SIM_MS)  /* node/net/link/links tells it after so long */
-#define DEAD_NS           (2000 * SIM_MS) /* and gives up after so long */
+#define LOOK_NS           (50 * SIM_MS) /* between a listener's looks at a silent connection */
 
 struct sim_frame {
     struct list link;
@@ -43,8 +43,8 @@ static bool runs(const struct sim_node *node);
 static bool can_speak(const struct sim_node *node);
 static bool can_meet(const struct sim_node *a, const struct sim_node *b);
 static void hear(struct sim *sim, unsigned from, unsigned to);
+static uint64_t timeout_of(const struct sim_node *node, enum timeout timeout);
 static void on_silent(void *arg);
-static void on_dead(void *arg);
 static void connection_break(struct sim *sim, unsigned at, unsigned peer);
 static void tell_down(struct sim_node *node, unsigned peer, uint64_t after_ns);
 static void dial(struct sim *sim, unsigned a, unsigned b);
@@ -178,8 +178,15 @@ void sim_network_changed(struct sim *sim)
 
 void sim_network_awake(struct sim_node *node)
 {
-    for (unsigned from = 0; from < node->sim->config.nodes; from++) {
-        node->sim->network.ways[from][node->idx].deaf = false;
+    struct sim *sim = node->sim;
+    bool has_stalled = node->resumed_ns - node->paused_ns > timeout_of(node, TIMEOUT_STALL);
+    for (unsigned from = 0; from < sim->config.nodes; from++) {
+        struct sim_way *way = &sim->network.ways[from][node->idx];
+        if (has_stalled || way->heard_ns > sim_when_ns(node, node->paused_ns)) {
+            way->heard_ns = max_u64(way->heard_ns, sim->clock.now_ns);
+        }
+        way->deaf_number++;
+        pair_schedule(sim, from, node->idx, 0, on_silent);
     }
     sim_network_changed(node->sim);
 }
@@ -257,8 +264,8 @@ static void hear(struct sim *sim, unsigned from, unsigned to)
     way->deaf = deaf;
     way->deaf_number++;
     if (deaf) {
-        pair_schedule(sim, from, to, SILENT_NS, on_silent);
-        pair_schedule(sim, from, to, DEAD_NS, on_dead);
+        way->heard_ns = sim->clock.now_ns + way->delay_ns;
+        pair_schedule(sim, from, to, LOOK_NS, on_silent);
     } else if (way->silence_told) {
         way->silence_told = false;
         struct sim_arrival heard = {
@@ -270,32 +277,35 @@ static void hear(struct sim *sim, unsigned from, unsigned to)
     }
 }
 
-static void on_silent(void *arg)
+static uint64_t timeout_of(const struct sim_node *node, enum timeout timeout)
 {
-    struct pair_event *event = arg;
-    struct sim_way *way = &event->sim->network.ways[event->from][event->to];
-    struct sim_node *listener = &event->sim->nodes[event->to];
-    if (way->deaf && way->deaf_number == event->number && listener->link[event->from] != 0 &&
-        !listener->paused) {
-        way->silence_told = true;
-        struct sim_arrival silent = {
-            .kind = SIM_ARRIVAL_SILENT, .peer = event->from, .link = listener->link[event->from]};
-        sim_deliver(listener, event->sim->clock.now_ns, &silent);
-    }
-    free(event);
+    return node->replica != NULL ? timeouts_ns(replica_timeouts(node->replica), timeout) : 0;
 }
 
-static void on_dead(void *arg)
+/* The listener compares the silence with its own timeouts, which may change while it lasts. */
+static void on_silent(void *arg)
 {
-    struct pair_event *event = arg;
-    struct sim *sim = event->sim;
-    struct sim_way *way = &sim->network.ways[event->from][event->to];
-    struct sim_node *listener = &sim->nodes[event->to];
-    if (way->deaf && way->deaf_number == event->number && listener->link[event->from] != 0 &&
-        !listener->paused) {
-        connection_break(sim, event->to, event->from);
+    struct pair_event event = *(struct pair_event *)arg;
+    free(arg);
+    struct sim *sim = event.sim;
+    struct sim_way *way = &sim->network.ways[event.from][event.to];
+    struct sim_node *listener = &sim->nodes[event.to];
+    if (!way->deaf || way->deaf_number != event.number || listener->link[event.from] == 0 ||
+        listener->replica == NULL || listener->paused) {
+        return;
     }
-    free(event);
+    uint64_t silence_ns = sub_or_zero_u64(sim->clock.now_ns, way->heard_ns);
+    if (silence_ns >= timeout_of(listener, TIMEOUT_DEAD)) {
+        connection_break(sim, event.to, event.from);
+        return;
+    }
+    if (!way->silence_told && silence_ns >= timeout_of(listener, TIMEOUT_SILENT)) {
+        way->silence_told = true;
+        struct sim_arrival silent = {
+            .kind = SIM_ARRIVAL_SILENT, .peer = event.from, .link = listener->link[event.from]};
+        sim_deliver(listener, sim->clock.now_ns, &silent);
+    }
+    pair_schedule(sim, event.from, event.to, LOOK_NS, on_silent);
 }
 
 /* `at` closes it; the other end hears of that, or has its own silence to judge by. */
@@ -303,7 +313,8 @@ static void connection_break(struct sim *sim, unsigned at, unsigned peer)
 {
     tell_down(&sim->nodes[at], peer, 0);
     bool heard = sim->network.ways[at][peer].cuts == 0;
-    tell_down(&sim->nodes[peer], at, heard ? latency_ns(sim) : DEAD_NS);
+    tell_down(&sim->nodes[peer], at,
+              heard ? latency_ns(sim) : timeout_of(&sim->nodes[peer], TIMEOUT_DEAD));
 }
 
 static void tell_down(struct sim_node *node, unsigned peer, uint64_t after_ns)

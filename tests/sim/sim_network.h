@@ -4,7 +4,7 @@
  *
  * What a node writes arrives in order while its connection lives. Written into a cut it waits, as
  * TCP sends it again, and comes in one go when the cut ends. A node that hears nothing of a peer is
- * told after 300 ms, and gives the connection up after 2 s; both ends then look for each other
+ * told, and gives the connection up, by its own timeouts; both ends then look for each other
  * until a new one can be made. The death of a process is seen at once, unless the way is cut. On a
  * crowded way some frames come once more, never before the first time.
  *
@@ -35,6 +35,7 @@ struct sim_way {
     uint64_t arrival_ns[2]; /* of the last frame, and of the last bulk one */
     struct list waiting;    /* struct sim_frame, written into a cut */
     bool deaf;              /* the receiver hears nothing */
+    uint64_t heard_ns;      /* since when */
     bool silence_told;
     unsigned deaf_number; /* of this silence */
 };
@@ -92,7 +93,7 @@ void sim_network_throw(struct sim_node *from, unsigned to, struct slice datagram
 /* A node was started, ended, paused or resumed, or a way was cut or mended. */
 void sim_network_changed(struct sim *sim);
 
-/* The node was not running for a while: its silences begin anew. */
+/* The node was not running for a while: after a long pause its silences begin again. */
 void sim_network_awake(struct sim_node *node);
 
 /* The connection breaks, as by a reset; a new one follows. */

@@ -19,11 +19,12 @@ BELOW = {
 
     "raft/wrap": ["fsm/snapshot"],
     "raft/wire": ["fsm/snapshot"],
+    "raft/timing": ["fsm/base"],
     "raft/guard": ["fsm/snapshot"],
     "raft/fsck": ["raft/wrap"],
     "raft/disk": ["raft/fsck", "raft/wire"],
     "raft/recovery": ["raft/disk"],
-    "raft/replica": ["raft/disk", "raft/guard"],
+    "raft/replica": ["raft/disk", "raft/guard", "raft/timing"],
 
     "client": [],  # the installed headers
     "client/protocol": ["fsm/codec"],
@@ -43,7 +44,7 @@ BELOW = {
     "node/net": ["node/os", "client/protocol"],
     "node/net/tls": ["node/os"],
     "node/net/gossip": ["node/os"],
-    "node/net/link": ["node/net", "node/net/tls"],
+    "node/net/link": ["node/net", "node/net/tls", "raft/timing"],
     "node/config": ["node/net/tls"],
     "node/membership": ["node/router", "node/net", "node/net/gossip", "raft/replica"],
     "node/why": ["node/os", "client/protocol"],
@@ -71,6 +72,7 @@ BELOW = {
 FACES = [
     (r"raft/replica/replica\.h", r"node/(server|cluster|dispatch|membership)/.*"),
     (r"raft/recovery/recovery\.h", r"node/server/offline\.c"),
+    (r"raft/timing/timeouts\.h", r"node/.*"),
     (r"raft/.*", r""),
     (r"client/rpc/base/(process|time_namespace)\.h", r"node/api/.*"),
     (r"client/rpc/.*", r"node/tenure_node\.c|node/api/native/inproc\.[ch]"),

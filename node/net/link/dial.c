@@ -15,8 +15,6 @@
 #include "node/os/nonlocal_bind.h"
 
 #define WHY_LEN             256u
-#define DIAL_NS             (500 * NS_PER_MS)  /* timeout of the TCP connect */
-#define WELCOME_NS          (1000 * NS_PER_MS) /* handshake timeout of a dialled connection */
 #define HELLO_NS            (5000 * NS_PER_MS) /* handshake timeout of an accepted connection */
 #define UNAUTHENTICATED_MAX 64u
 #define NOTSENT_LEN         (128u * 1024u)
@@ -180,7 +178,8 @@ static void on_connection(uv_stream_t *server, int st)
         return;
     }
     set_socket_options(link);
-    link->deadline_ns = loop_now_ns(links->loop) + HELLO_NS;
+    link->deadline_ns =
+        loop_now_ns(links->loop) + max_u64(HELLO_NS, timeouts_ns(links->timeouts, TIMEOUT_WELCOME));
     links_wake(links, link->deadline_ns);
     channel_start(link->channel);
 }
@@ -242,7 +241,8 @@ static void set_socket_options(struct link *link)
     (void)uv_tcp_nodelay(tcp, 1);
     (void)uv_tcp_keepalive(tcp, 1, 1);
     if (uv_fileno((const uv_handle_t *)tcp, &fd) == 0) {
-        unsigned dead_ms = (unsigned)ns_to_ms_floor(LINK_DEAD_NS);
+        unsigned dead_ms =
+            (unsigned)ns_to_ms_floor(timeouts_longest_ns(link->links->timeouts, TIMEOUT_DEAD));
         unsigned notsent_len = NOTSENT_LEN;
         (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &dead_ms, sizeof dead_ms);
         (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &notsent_len, sizeof notsent_len);
@@ -270,7 +270,7 @@ void links_dial(struct links *links, struct link_target *target, uint64_t now_ns
         channel_claim(link->channel, links->self.identity.id);
     }
     link->address = target->address;
-    link->deadline_ns = now_ns + DIAL_NS;
+    link->deadline_ns = now_ns + timeouts_ns(links->timeouts, TIMEOUT_CONNECT);
     link->connect.data = link;
     target->dial = link;
     links->stats.dialled++;
@@ -297,7 +297,9 @@ static void on_connect(uv_connect_t *connect, int st)
         return;
     }
     set_socket_options(link);
-    link->deadline_ns = loop_now_ns(links->loop) + (links_joining(links) ? HELLO_NS : WELCOME_NS);
+    link->deadline_ns =
+        loop_now_ns(links->loop) +
+        max_u64(timeouts_ns(links->timeouts, TIMEOUT_WELCOME), links_joining(links) ? HELLO_NS : 0);
     link_move(link, LINK_STATE_HANDSHAKE);
     link_send_hello(link);
     channel_start(link->channel);

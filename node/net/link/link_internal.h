@@ -23,10 +23,10 @@
 #include "node/net/link/links.h"
 #include "node/net/link/targets.h"
 #include "node/net/link/twin.h"
+#include "raft/timing/timeouts.h"
 
 /* The first byte of a TLS connection (RFC 8446, section 5.1). No plaintext hello begins with it. */
 #define LINK_TLS_FIRST 22u
-#define LINK_DEAD_NS   (2000 * NS_PER_MS) /* A link is closed after this much silence. */
 
 /* The node with the higher id delays its dial by this long, so that the lower id dials first.
  * Simultaneous dials are legal, but waste a connection. */
@@ -99,6 +99,7 @@ struct bulk_frame {
 
 struct links {
     struct loop *loop;
+    const struct timeouts *timeouts;
     struct link_callbacks callbacks;
     uv_tcp_t server;
     bool server_open;

@@ -17,27 +17,24 @@
 #include "node/net/link/link_internal.h"
 #include "node/os/close_on_fork.h"
 
-#define SILENT_NS (300 * NS_PER_MS)
+/* A peer that has announced that it is idle, and so pings less often, may be silent for this much
+ * longer than TIMEOUT_SILENT. */
+#define REST_SILENT_NS (300 * NS_PER_MS)
 
-/* A peer that has announced that it is idle, and so pings less often, is reported silent after this
- * long without input. */
-#define REST_SILENT_NS (600 * NS_PER_MS)
+/* A peer counts as stopped for this long after its host has refused a connection. */
+#define STOPPED_NS (2000 * NS_PER_MS)
 
 /* A ping on a link with a sidecar is overdue after this long. A probe by gossip that begins then
- * fails just after REST_SILENT_NS, so the rare pings do not delay the news of the peer's death. */
+ * fails just after the peer is silent, so the rare pings do not delay the news of its death. */
 #define OVERDUE_NS (360 * NS_PER_MS)
 
 /* An unneeded link stays this long, so that the other end learns of the new roles before it is
  * closed. */
 #define UNNEEDED_NS (2000 * NS_PER_MS)
 
-/* A gap longer than this between two event loop iterations means that this node itself has stalled.
- * An idle node uses REST_STALL_NS instead. */
-#define STALL_NS (200 * NS_PER_MS)
-
-/* While this node is idle (links_rest()), a gap longer than this between two event loop iterations
- * means that the node itself has stalled. */
-#define REST_STALL_NS (450 * NS_PER_MS)
+/* While this node is idle (links_rest()), its loop may sleep this much longer than TIMEOUT_STALL
+ * without having stalled. */
+#define REST_STALL_NS (250 * NS_PER_MS)
 
 /* The limit in bytes on buffered input over all links. Each link holds at most one incomplete
  * message, so a real cluster stays far below it. */
@@ -57,6 +54,7 @@ enum status links_open(struct loop *loop, const struct link_config *config,
 {
     struct links *links = xcalloc(1, sizeof *links);
     links->loop = loop;
+    links->timeouts = config->timeouts;
     links->callbacks = *callbacks;
     links->uses_tls = config->uses_tls;
     links->connections_max = config->connections_max > 0 ? config->connections_max : UINT32_MAX;
@@ -270,7 +268,7 @@ bool links_peer_stopped(const struct links *links, uint64_t peer_id)
     const struct link_target *target = link_targets_find(&links->targets, peer_id);
     return target != NULL && target->up == NULL && !target->fell_silent &&
            target->port_closed_ns != 0 &&
-           loop_now_ns(links->loop) - target->port_closed_ns < LINK_DEAD_NS;
+           loop_now_ns(links->loop) - target->port_closed_ns < STOPPED_NS;
 }
 
 const char *links_peer_refusal(const struct links *links, uint64_t peer_id)
@@ -429,14 +427,16 @@ static void step_link(struct link *link, uint64_t now_ns)
     if (!link->dialled || link->target->need != LINK_NEED_NONE) {
         link->needed_ns = now_ns;
     }
-    if (silence_ns >= LINK_DEAD_NS || now_ns - link->needed_ns >= UNNEEDED_NS) {
+    uint64_t dead_ns = timeouts_ns(links->timeouts, TIMEOUT_DEAD);
+    if (silence_ns >= dead_ns || now_ns - link->needed_ns >= UNNEEDED_NS) {
         link_close(link, false);
         return;
     }
     watch_overdue(link, now_ns);
-    uint64_t silent_ns = link->rests ? REST_SILENT_NS : SILENT_NS;
+    uint64_t silent_ns =
+        timeouts_ns(links->timeouts, TIMEOUT_SILENT) + (link->rests ? REST_SILENT_NS : 0);
     bool silent = silence_ns >= silent_ns;
-    links_wake(links, link->received_ns + (silent ? LINK_DEAD_NS : silent_ns));
+    links_wake(links, link->received_ns + (silent ? dead_ns : silent_ns));
     if (silent && !link->silence_reported) {
         link->silence_reported = true;
         links->callbacks.on_silent(links->callbacks.ctx, link->peer_id);
@@ -462,7 +462,11 @@ static void watch_overdue(struct link *link, uint64_t now_ns)
  * because the gap was not the peers' fault. */
 static void see_turn(struct links *links, uint64_t now_ns)
 {
-    uint64_t stall_ns = links->rests ? REST_STALL_NS : STALL_NS;
+    if (links->closing) {
+        return;
+    }
+    uint64_t stall_ns =
+        timeouts_ns(links->timeouts, TIMEOUT_STALL) + (links->rests ? REST_STALL_NS : 0);
     bool stalled = links->turned_ns != 0 && now_ns - links->turned_ns > stall_ns;
     links->turned_ns = now_ns;
     if (!stalled) {

@@ -9,7 +9,8 @@
  * A node with nothing else to send pings every 60 to 135 ms. Silence of 300 ms is reported
  * (on_silent), and silence of 2 s breaks the link. A broken link is dialled again within 1 s, with
  * back-off up to 1 s. A resting (idle) node sends only every 200 to 500 ms, and announces that by
- * ending what it sends with a REST frame; its silence is then reported after 600 ms.
+ * ending what it sends with a REST frame; its silence is then reported after 600 ms. These
+ * are the timeouts of a healthy cluster, which raft/timing/timeouts.h stretches.
  *
  * The owner says how much it needs each link (links_set_need()). A link with a node without a log
  * always rests (links_beat()). An unneeded link is closed only by the end that dialled it.
@@ -43,6 +44,7 @@
 #define LINK_PEERS_MAX     1024u
 
 struct links;
+struct timeouts;
 struct tls;
 struct tls_secret;
 
@@ -132,6 +134,7 @@ struct link_config {
      * connections are closed to make room, oldest first. Rejecting a connection briefly needs one
      * more file descriptor. */
     uint32_t connections_max;
+    const struct timeouts *timeouts; /* borrowed until links_close() */
 };
 
 /* Creates the links and listens on config->listen. Fails with STATUS_INVALID for an address that

@@ -32,6 +32,7 @@ static void set_up(struct bench *bench)
         };
     }
     bench->view = (struct members_view){.swim = bench->swim,
+                                        .lag_timeout_ns = NS_PER_S,
                                         .self_id = 1,
                                         .configuration = bench->seats,
                                         .configuration_count = 4,
@@ -90,7 +91,7 @@ UNIT(test_members__who_is_behind_and_gets_nothing_is_ill)
     (void)ask(&bench, 10, 1);
     bench.view.last_index = 5001; /* long idle, then an entry that is on its way */
     assert_true(ask(&bench, 20, 1).caught_up);
-    bench.view.now_ns += MEMBERS_STUCK_NS - 1;
+    bench.view.now_ns += NS_PER_S - 1;
     members_for_roles(&bench.members, &bench.view, members);
     assert_true(members[0].caught_up && members[1].caught_up);
     bench.view.now_ns++;

@@ -12,7 +12,8 @@ static unsigned trail(struct lag *lag, uint64_t from_ms, uint64_t to_ms, uint64_
     unsigned changes = 0;
     for (uint64_t ms = from_ms; ms < to_ms; ms += STEP_MS) {
         bool before = lag->behind;
-        lag_update(lag, ms * ENTRIES_PER_MS, (ms - delay_ms) * ENTRIES_PER_MS, ms_to_ns(ms));
+        lag_update(lag, ms * ENTRIES_PER_MS, (ms - delay_ms) * ENTRIES_PER_MS, NS_PER_S,
+                   ms_to_ns(ms));
         changes += lag->behind != before ? 1 : 0;
     }
     return changes;
@@ -21,13 +22,13 @@ static unsigned trail(struct lag *lag, uint64_t from_ms, uint64_t to_ms, uint64_
 UNIT(test_lag__a_stuck_position_is_behind_after_a_second)
 {
     struct lag lag = {0};
-    lag_update(&lag, 8, 7, NS_PER_S);
-    lag_update(&lag, 8, 7, 2 * NS_PER_S - 1);
+    lag_update(&lag, 8, 7, NS_PER_S, NS_PER_S);
+    lag_update(&lag, 8, 7, NS_PER_S, 2 * NS_PER_S - 1);
     assert_false(lag.behind);
-    lag_update(&lag, 8, 7, 2 * NS_PER_S);
+    lag_update(&lag, 8, 7, NS_PER_S, 2 * NS_PER_S);
     assert_true(lag.behind);
     assert_int_equal(lag_ns(&lag, 3 * NS_PER_S), 2 * NS_PER_S);
-    lag_update(&lag, 8, 8, 3 * NS_PER_S);
+    lag_update(&lag, 8, 8, NS_PER_S, 3 * NS_PER_S);
     assert_false(lag.behind);
     assert_int_equal(lag_ns(&lag, 3 * NS_PER_S), 0);
 }
@@ -52,7 +53,7 @@ UNIT(test_lag__the_verdict_does_not_flap)
 UNIT(test_lag__a_target_that_goes_back_is_not_waited_for)
 {
     struct lag lag = {0};
-    lag_update(&lag, 100, 7, NS_PER_S);
-    lag_update(&lag, 9, 8, 3 * NS_PER_S);
+    lag_update(&lag, 100, 7, NS_PER_S, NS_PER_S);
+    lag_update(&lag, 9, 8, NS_PER_S, 3 * NS_PER_S);
     assert_false(lag.behind);
 }

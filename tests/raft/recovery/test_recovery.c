@@ -158,6 +158,7 @@ static void set_voters(const char *dir, bool itself)
     assert_int_equal(io->recover(io, &configuration), 0);
     raft_configuration_close(&configuration);
     assert_int_equal(io->set_term(io, TERM_IN_VAIN), 0);
+    assert_int_equal(io->set_vote(io, 0), 0);
     bool closed = false;
     io->data = &closed;
     io->close(io, on_io_closed);

@@ -169,6 +169,7 @@ void bed_open(struct link_bed *bed)
 {
     *bed = (struct link_bed){0};
     CHECK(loop_create(&bed->loop) == STATUS_OK);
+    bed->timeouts = timeouts_create(TIMEOUTS_ELECTION_MS_DEFAULT);
     loop_add_turn_end(bed->loop, on_turn_end, bed);
 }
 
@@ -204,6 +205,7 @@ void bed_close(struct link_bed *bed)
     }
     loop_close(bed->loop);
     loop_destroy(bed->loop);
+    timeouts_destroy(bed->timeouts);
     if (bed->sealed) {
         people_free(&bed->authority);
     }
@@ -256,6 +258,7 @@ struct bed_node *bed_start(struct link_bed *bed, unsigned idx, uint64_t id,
         .on_yield = on_yield,
     };
     struct link_config config = {.listen = "127.0.0.1:0", .uses_tls = bed->sealed};
+    config.timeouts = bed->timeouts;
     char why[256];
     CHECK(links_open(bed->loop, &config, &callbacks, why, &node->links) == STATUS_OK);
     if (bed->sealed) {

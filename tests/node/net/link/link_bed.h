@@ -5,6 +5,7 @@
 
 #include "node/net/link/link_frame.h"
 #include "node/net/link/links.h"
+#include "raft/timing/timeouts.h"
 #include "tests/node/drive.h"
 #include "tests/node/net/tls/tls_people.h"
 
@@ -53,6 +54,7 @@ struct bed_node {
 
 struct link_bed {
     struct loop *loop;
+    struct timeouts *timeouts;
     bool sealed; /* nodes start with TLS, and certificates of `authority` */
     struct papers authority;
     struct bed_node nodes[BED_NODES];

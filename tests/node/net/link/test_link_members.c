@@ -194,7 +194,7 @@ UNIT_WITH(test_link__nobody_is_dialled_before_there_is_an_address_to_tell,
     struct links *links = NULL;
     char why[256];
     struct link_callbacks callbacks = {0};
-    struct link_config config = {.listen = "127.0.0.1:0", .moves = true};
+    struct link_config config = {.listen = "127.0.0.1:0", .moves = true, .timeouts = bed->timeouts};
     assert_int_equal(links_open(bed->loop, &config, &callbacks, why, &links), STATUS_OK);
     assert_string_equal(links_address(links), "");
     assert_true(links_try_seed(links, links_address(a->links)));

@@ -1,0 +1,227 @@
+/* A campaign has two phases: asking for pre-votes in the old term, and the ballot of the new one.
+ */
+#include "raft/replica/campaign.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/alloc.h"
+#include "raft/replica/replica_internal.h"
+
+/* A voter repeats its pre-vote request at this interval, because the others may notice the leader's
+ * loss a little later and refuse until then. The interval is well within GUARD_CAMPAIGN_STEP_NS,
+ * after which the next voter would campaign. It grows to a part of the campaign's age. */
+#define AGAIN_NS   (5 * NS_PER_MS)
+#define AGAIN_PART 24u
+
+/* Libraft does not let a voter campaign while it writes entries. It looks again this soon. */
+#define WRITING_NS (2 * NS_PER_MS)
+
+struct campaign {
+    struct replica *replica;
+
+    raft_term term;    /* in which the leader was lost */
+    uint64_t next_ns;  /* when to ask for pre-votes next; 0: this node does not campaign */
+    uint64_t first_ns; /* when it first asked; 0: not yet */
+    uint64_t length_ns;
+    bool yields; /* a voter that goes first has asked too */
+
+    raft_term ballot_term; /* the last term in which this node has voted */
+    uint64_t ballot_ns;    /* when that vote was stored; 0: the ballot is over */
+    /* The answers to this node's own request, and how many of them libraft has been given. */
+    struct raft_message answers[REPLICA_MEMBERS_MAX];
+    unsigned answer_count;
+    unsigned delivered_count;
+};
+
+struct campaign *campaign_create(struct replica *replica)
+{
+    struct campaign *campaign = xcalloc(1, sizeof *campaign);
+    campaign->replica = replica;
+    return campaign;
+}
+
+void campaign_destroy(struct campaign *campaign)
+{
+    free(campaign);
+}
+
+/* --- pre-votes */
+
+void campaign_begin(struct campaign *campaign, uint64_t delay_ns, uint64_t length_ns)
+{
+    campaign->term = campaign->replica->raft.current_term;
+    campaign->next_ns = campaign->replica->now_ns + delay_ns;
+    campaign->first_ns = 0;
+    campaign->length_ns = length_ns;
+    campaign->yields = false;
+}
+
+/* In a later term another node is already a candidate, usually with this node's vote. If this node
+ * asked then, it could depose the leader that it has just elected. */
+static bool is_running(const struct campaign *campaign)
+{
+    return campaign->next_ns != 0 && guard_campaign_open(campaign->replica->guard) &&
+           campaign->replica->raft.current_term == campaign->term;
+}
+
+/* Two voters that ask at once would grant each other a pre-vote and split the vote. So the lower id
+ * ignores the other's request, and the other does not count its pre-votes. Both hold only while
+ * their campaigns run, in case the lower id cannot win. */
+static bool admits_pre_vote(struct campaign *campaign, const struct raft_request_vote *asked)
+{
+    struct replica *replica = campaign->replica;
+    if (campaign_awaits_votes(campaign) && asked->candidate_id != replica->raft.voted_for) {
+        return false;
+    }
+    if (!is_running(campaign)) {
+        return true;
+    }
+    if (asked->candidate_id < replica->raft.id) {
+        campaign->yields =
+            campaign->yields ||
+            (asked->term > campaign->term &&
+             guard_would_vote_for(replica->guard, asked->last_log_term, asked->last_log_index));
+        return true;
+    }
+    return campaign->first_ns == 0 ||
+           !guard_log_reaches(replica->guard, asked->last_log_term, asked->last_log_index);
+}
+
+static void ask(struct campaign *campaign)
+{
+    struct replica *replica = campaign->replica;
+    struct raft *raft = &replica->raft;
+    uint64_t now_ns = replica->now_ns;
+    bool writing = raft->last_stored < raft_last_index(raft) || raft->snapshot.installing;
+    if (writing && raft->state == RAFT_FOLLOWER) {
+        campaign->next_ns = now_ns + WRITING_NS;
+        return;
+    }
+    campaign->first_ns = campaign->first_ns != 0 ? campaign->first_ns : now_ns;
+    uint64_t age_ns = now_ns - campaign->first_ns;
+    uint64_t length_ns =
+        max_u64(campaign->length_ns, timeouts_ns(replica->timeouts, TIMEOUT_CAMPAIGN));
+    campaign->next_ns = age_ns < length_ns ? now_ns + max_u64(AGAIN_NS, age_ns / AGAIN_PART) : 0;
+    guard_campaign(replica->guard);
+}
+
+/* --- the ballot */
+
+static bool is_candidate(const struct raft *raft)
+{
+    return raft->state == RAFT_CANDIDATE && !raft->candidate_state.in_pre_vote;
+}
+
+/* Opens the ballot when this node has voted in a new term, and closes it when a leader is known. */
+static void follow_ballot(struct campaign *campaign)
+{
+    const struct replica *replica = campaign->replica;
+    const struct raft *raft = &replica->raft;
+    if (raft->voted_for != 0 && guard_term_pending(replica->guard)) {
+        if (campaign->ballot_term != raft->current_term) {
+            campaign->ballot_term = raft->current_term;
+            campaign->answer_count = 0;
+            campaign->delivered_count = 0;
+        }
+        campaign->ballot_ns = replica->now_ns;
+    }
+    if (raft->state == RAFT_LEADER || replica->heartbeat.term == raft->current_term ||
+        campaign->ballot_term != raft->current_term) {
+        campaign->ballot_ns = 0;
+    }
+}
+
+static bool has_answered(const struct campaign *campaign, raft_id id)
+{
+    for (unsigned i = 0; i < campaign->answer_count; i++) {
+        if (campaign->answers[i].server_id == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool campaign_awaits_votes(const struct campaign *campaign)
+{
+    const struct replica *replica = campaign->replica;
+    const struct raft *raft = &replica->raft;
+    if (campaign->ballot_ns == 0 ||
+        replica->now_ns - campaign->ballot_ns >= timeouts_ns(replica->timeouts, TIMEOUT_VOTE)) {
+        return false;
+    }
+    if (!is_candidate(raft)) {
+        return replica_links_up(replica, raft->voted_for);
+    }
+    for (unsigned i = 0; i < raft->configuration.n; i++) {
+        const struct raft_server *server = &raft->configuration.servers[i];
+        if (server->role == RAFT_VOTER && replica_links_up(replica, server->id) &&
+            !has_answered(campaign, server->id)) {
+            return true;
+        }
+    }
+    return campaign->delivered_count < campaign->answer_count;
+}
+
+/* Asking early is safe, because the candidate counts no vote until its own is on disk. If it
+ * crashes before that, it has not led, and may vote again. A candidate whose syncs are usually
+ * quick does not ask early: if its disk had just stalled, it would take votes that it cannot use.
+ */
+bool campaign_sends_early(const struct campaign *campaign, const struct raft_request_vote *request)
+{
+    return !request->pre_vote && timeouts_delay_ns(campaign->replica->timeouts, DELAY_SYNC) != 0;
+}
+
+static bool admits_answer(struct campaign *campaign, const struct raft_message *message)
+{
+    const struct raft_request_vote_result *result = &message->request_vote_result;
+    if (result->pre_vote) {
+        return !(result->vote_granted && campaign->yields && is_running(campaign));
+    }
+    if (campaign->ballot_ns == 0 || result->term != campaign->ballot_term) {
+        return true;
+    }
+    if (!has_answered(campaign, message->server_id) &&
+        campaign->answer_count < REPLICA_MEMBERS_MAX) {
+        campaign->answers[campaign->answer_count++] = *message;
+    }
+    return false;
+}
+
+bool campaign_admits(struct campaign *campaign, const struct raft_message *message)
+{
+    follow_ballot(campaign);
+    if (message->type == RAFT_REQUEST_VOTE && message->request_vote.pre_vote) {
+        return admits_pre_vote(campaign, &message->request_vote);
+    }
+    return message->type != RAFT_REQUEST_VOTE_RESULT || admits_answer(campaign, message);
+}
+
+/* --- turns */
+
+static bool has_votes_to_count(const struct campaign *campaign)
+{
+    const struct guard *guard = campaign->replica->guard;
+    return campaign->delivered_count < campaign->answer_count && !guard_term_pending(guard) &&
+           !guard_stalled(guard);
+}
+
+void campaign_turn(struct campaign *campaign)
+{
+    follow_ballot(campaign);
+    while (has_votes_to_count(campaign)) {
+        replica_links_deliver(campaign->replica, &campaign->answers[campaign->delivered_count++]);
+    }
+    if (!is_running(campaign)) {
+        campaign->next_ns = 0;
+    } else if (campaign->replica->now_ns >= campaign->next_ns) {
+        ask(campaign);
+    }
+}
+
+uint64_t campaign_timer_ns(const struct campaign *campaign)
+{
+    if (has_votes_to_count(campaign)) {
+        return 0;
+    }
+    return campaign->next_ns != 0 ? campaign->next_ns : UINT64_MAX;
+}
