@@ -3,6 +3,7 @@
 tenure_library(node-os SOURCES
     os/address.c
     os/atomic_file.c
+    os/cgroup.c
     os/child.c
     os/close_on_fork.c
     os/conn.c
@@ -230,6 +231,7 @@ tenure_library(node-server SOURCES
     server/api_port.c
     server/backup.c
     server/heap_trim.c
+    server/memory_check.c
     server/node.c
     server/offline.c
     server/offline_report.c

@@ -26,6 +26,7 @@
 #include "node/os/wall_clock.h"
 #include "node/server/api_port.h"
 #include "node/server/backup.h"
+#include "node/server/memory_check.h"
 #include "node/server/preflight.h"
 #include "node/server/redis_port.h"
 #include "node/server/secret_files.h"
@@ -52,6 +53,7 @@ struct node {
     struct cluster *cluster;
     struct backup *backup;
     struct status_log *status_log;
+    struct memory_check *memory_check;
     struct access *access;
     struct api *api;
     struct api_port *api_port; /* NULL: there is no network port */
@@ -129,6 +131,7 @@ enum node_exit node_create(const struct config *config, const struct node_callba
     node->context.owner = node;
     node->backup = backup_create(&node->context);
     node->status_log = status_log_create(&node->context);
+    node->memory_check = memory_check_create(&node->context);
     if (!check_machine(node)) {
         node->context.exit = NODE_EXIT_CONFIG;
     } else if (loop_create(&node->context.loop) != STATUS_OK) {
@@ -195,6 +198,7 @@ void node_destroy(struct node *node)
     if (node->cluster != NULL) {
         cluster_destroy(node->cluster);
     }
+    memory_check_destroy(node->memory_check);
     status_log_destroy(node->status_log);
     backup_destroy(node->backup);
     log_destroy(node->context.log);
@@ -601,6 +605,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
     dispatch_turn(node->context.dispatch, now_ns);
     status_log_consistency(node->status_log);
     cluster_turn(node->cluster);
+    memory_check_turn(node->memory_check, now_ns);
     web_turn(node->web, now_ns);
     if (node->context.phase == NODE_PHASE_TRANSFERRING && !node->leaving && is_succeeded(node)) {
         drain(node);
@@ -900,6 +905,7 @@ static struct status_sources sources_of(struct node *node)
                                    .cluster = node->cluster,
                                    .api = node->api,
                                    .api_port = node->api_port,
+                                   .memory_check = node->memory_check,
                                    .web = node->web,
                                    .resp = node->resp,
                                    .service = node->service,

@@ -17,6 +17,7 @@ struct status_sources {
     const struct cluster *cluster;
     struct api *api;
     const struct api_port *api_port; /* NULL: there is no network port */
+    const struct memory_check *memory_check;
     struct service *service;
     const struct call_meter *meter;
     const struct web *web;   /* NULL: there is no HTTP port */

@@ -16,6 +16,7 @@
 #include "node/api/resp/resp.h"
 #include "node/net/tls/server_tls.h"
 #include "node/server/api_port.h"
+#include "node/server/memory_check.h"
 #include "node/server/web.h"
 #include "raft/timing/timeouts.h"
 
@@ -64,6 +65,7 @@ static bool detect_ca_certificate(const struct status_sources *sources, char out
 static bool detect_port_certificate(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_voters_fewer(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_format_max_passed(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_memory_limit(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_disk_stalled(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_disk_slow(const struct status_sources *sources, char out_what[WHAT_LEN]);
@@ -106,6 +108,9 @@ static const struct warning warnings[] = {
     WARNING("format_max_passed", detect_format_max_passed,
             "A format never falls, so a release that lacks this one cannot open the data. Raise "
             "format_max to it, or remove the option. The node serves meanwhile."),
+    WARNING("memory_limit", detect_memory_limit,
+            "If the table fills, the kernel kills every voter with that limit. `tenure cluster set "
+            "NAME N` lowers a setting. Long keys and metadata need more: see sizing.md."),
     WARNING("twin", detect_twin,
             "The later process stops with exit 3; stop it yourself if it still runs, and keep its "
             "supervisor from starting it. To add a node, start it on an empty directory with "
@@ -273,6 +278,12 @@ static bool detect_format_max_passed(const struct status_sources *sources, char 
     (void)snprintf(out_what, WHAT_LEN, "format_max is %u, but the cluster already has format %u.",
                    limit, format);
     return limit != 0 && limit < format;
+}
+
+static bool detect_memory_limit(const struct status_sources *sources, char out_what[WHAT_LEN])
+{
+    (void)snprintf(out_what, WHAT_LEN, "%s", memory_check_warning(sources->memory_check));
+    return out_what[0] != '\0';
 }
 
 static bool detect_disk_full(const struct status_sources *sources, char out_what[WHAT_LEN])

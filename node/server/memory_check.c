@@ -1,0 +1,87 @@
+/* The estimate is that of docs/sizing.md: short keys, no metadata, and a snapshot being built. */
+#include "node/server/memory_check.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fsm/base/alloc.h"
+#include "fsm/base/units.h"
+#include "node/cluster/base/context.h"
+#include "node/os/cgroup.h"
+
+#define BASE_BYTES  (48 * MIB) /* the program, its log and its connections */
+#define ENTRY_BYTES 350u       /* a lease or a tombstone */
+#define PERIOD_NS   (2 * NS_PER_S)
+#define REMEDY_LEN  96u
+
+struct memory_check {
+    struct context *context;
+    struct cgroup *cgroup;
+    uint64_t next_ns;
+    char warning[LOG_VALUE_LEN_MAX];
+};
+
+struct memory_check *memory_check_create(struct context *context)
+{
+    struct memory_check *check = xmalloc(sizeof *check);
+    *check = (struct memory_check){.context = context, .cgroup = cgroup_create()};
+    return check;
+}
+
+void memory_check_destroy(struct memory_check *check)
+{
+    cgroup_destroy(check->cgroup);
+    free(check);
+}
+
+/* Writes a warning only if a full table needs more than `limit` bytes. */
+static void describe_excess(const struct fsm *fsm, uint64_t limit,
+                            char out_warning[LOG_VALUE_LEN_MAX])
+{
+    uint64_t entries = fsm_settings(fsm)->leases_max + fsm_settings(fsm)->tombstones_max;
+    uint64_t needed = BASE_BYTES + entries * ENTRY_BYTES;
+    if (needed <= limit) {
+        return;
+    }
+    char remedy[REMEDY_LEN] = "";
+    if (limit > BASE_BYTES) {
+        (void)snprintf(remedy, sizeof remedy,
+                       ", or lower leases_max and tombstones_max to %" PRIu64 " together",
+                       (uint64_t)((limit - BASE_BYTES) / ENTRY_BYTES));
+    }
+    (void)snprintf(out_warning, LOG_VALUE_LEN_MAX,
+                   "A full table needs about %" PRIu64 " MiB, but this node's memory limit is "
+                   "%" PRIu64 " MiB. Raise the limit%s.",
+                   (uint64_t)((needed + MIB - 1) / MIB), (uint64_t)(limit / MIB), remedy);
+}
+
+void memory_check_turn(struct memory_check *check, uint64_t now_ns)
+{
+    if (now_ns < check->next_ns) {
+        return;
+    }
+    const struct context *context = check->context;
+    struct dispatch_view view;
+    dispatch_view(context->dispatch, &view);
+    if (!view.ready) { /* only a node that has caught up knows the current settings */
+        return;
+    }
+    check->next_ns = now_ns + PERIOD_NS;
+    const struct fsm *fsm = replica_fsm(context->replica);
+    bool has_table = context->view.role == ROLE_VOTER || context->view.role == ROLE_STANDBY;
+    char warning[LOG_VALUE_LEN_MAX] = "";
+    if (has_table && fsm != NULL && fsm_bootstrapped(fsm)) {
+        describe_excess(fsm, cgroup_memory_limit(check->cgroup), warning);
+    }
+    if (warning[0] != '\0' && strcmp(warning, check->warning) != 0) {
+        LOG_EVENT(context->log, LOG_LEVEL_WARN, "memory_limit", log_text("why", warning));
+    }
+    memcpy(check->warning, warning, sizeof warning);
+}
+
+const char *memory_check_warning(const struct memory_check *check)
+{
+    return check->warning;
+}
