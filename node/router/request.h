@@ -24,6 +24,7 @@
 #include "fsm/base/list.h"
 #include "fsm/codec/result.h"
 #include "fsm/codec/types.h"
+#include "node/router/barriers.h"
 
 /* Bytes of result stored inside struct request: enough for one key with the longest owner. */
 #define REQUEST_BYTES_INLINE 448u
@@ -89,6 +90,8 @@ struct request {
     bool fine;
     /* The last of this request's commands to be answered took ROUTER_SLOW_NS or longer. */
     bool slow;
+    bool urgent;      /* the write may be numbered ahead of older ones (router.h) */
+    struct hold hold; /* its names, while they are in router.unnumbered */
 
     /* The distinct keys to submit to the state machine: the client's own array if no key repeats,
      * otherwise the copy without duplicates in `joined`. */

@@ -17,6 +17,12 @@ static void request_put(struct router *router, struct request *request);
 static void start(struct router *router, struct request *request);
 static bool is_held(const struct router *router, const struct request *request);
 static void release_held(struct router *router);
+static bool is_upkeep(const struct proto_request *asked);
+static bool is_large(const struct request *request);
+static bool follows_own_write(struct router *router, const struct op *op);
+static void note_queue(struct router *router, struct list *queue);
+static void note_unnumbered(struct router *router, struct request *request);
+static void stop_waiting(struct router *router, struct request *request);
 static struct list *queue_of(struct router *router, const struct request *request);
 static void number_queue(struct router *router);
 static struct request *next_to_number(struct router *router);
@@ -41,6 +47,8 @@ struct router *router_create(uint64_t seed, router_withdraw_cb withdraw, void *c
     router->withdraw_ctx = ctx;
     list_init(&router->queue);
     list_init(&router->queue_large);
+    list_init(&router->queue_urgent);
+    barriers_init(&router->unnumbered);
     list_init(&router->held);
     list_init(&router->numbered);
     list_init(&router->answered);
@@ -82,6 +90,7 @@ void router_destroy(struct router *router)
     }
     waiters_destroy(router->waiters);
     heap_deinit(&router->deadlines);
+    barriers_deinit(&router->unnumbered);
     barriers_deinit(&router->settling);
     barriers_deinit(&router->withdrawing);
     result_decoder_destroy(router->decoder);
@@ -246,7 +255,8 @@ bool router_next_effect(struct router *router, uint64_t now_ns, struct router_ef
             release_held(router);
         }
         waits_next(router, now_ns);
-        jobs_pump(router, !list_empty(&router->queue) || !list_empty(&router->queue_large));
+        jobs_pump(router, !list_empty(&router->queue) || !list_empty(&router->queue_large) ||
+                              !list_empty(&router->queue_urgent));
         number_queue(router);
         if (jobs_next_effect(router, now_ns, out_effect) || next_reply(router, out_effect) ||
             next_read(router, now_ns, out_effect)) {
@@ -351,8 +361,8 @@ static enum status submit(struct router *router, const struct proto_request *ask
     if (router->closing) {
         return STATUS_CLOSING;
     }
-    if (router->stats.waiting >= ROUTER_WAITING_MAX ||
-        (asked->wait_ms > 0 && !waits_have_room(router))) {
+    uint32_t waiting_max = ROUTER_WAITING_MAX + (is_upkeep(asked) ? ROUTER_WAITING_RESERVE : 0);
+    if (router->stats.waiting >= waiting_max || (asked->wait_ms > 0 && !waits_have_room(router))) {
         return STATUS_OVERLOADED;
     }
     *out_request = request_take(router);
@@ -396,6 +406,8 @@ static void start(struct router *router, struct request *request)
     router->stats.waiting++;
     request->state = REQUEST_STATE_QUEUED;
     if (!request->read) {
+        request->urgent = is_upkeep(request->asked) && !is_large(request) &&
+                          !follows_own_write(router, &request->asked->op);
         list_append(queue_of(router, request), &request->link);
     } else if (is_held(router, request)) {
         request->state = REQUEST_STATE_HELD;
@@ -453,10 +465,71 @@ static void release_held(struct router *router)
     }
 }
 
+/* Returns true if the request keeps or ends leases that its caller already has. Closing a channel
+ * counts, since a remote client's renewals may wait for that. */
+static bool is_upkeep(const struct proto_request *asked)
+{
+    enum op_kind kind = proto_method_op(asked->method);
+    return kind == OP_KIND_RENEW || kind == OP_KIND_HEARTBEAT || kind == OP_KIND_RENEW_ALL ||
+           kind == OP_KIND_RELEASE || kind == OP_KIND_RELEASE_ALL || kind == OP_KIND_CLOSE_CHANNEL;
+}
+
+static bool is_large(const struct request *request)
+{
+    return request->part_count > 1 || request->result_len_max > ROUTER_LARGE_LEN;
+}
+
+/* Returns true if a write that waits for a number, and is not urgent, may be by the same owner and
+ * on the same key as `op`. Owners and keys are looked up apart, which errs towards true. */
+static bool follows_own_write(struct router *router, const struct op *op)
+{
+    note_queue(router, &router->queue);
+    note_queue(router, &router->queue_large);
+    return barriers_block_owner(&router->unnumbered, op->ns, op->owner) &&
+           barriers_block_read(&router->unnumbered, op->ns, op->keys, op->key_count);
+}
+
+/* Adds the writes of `queue` that router->unnumbered lacks. They are all at its end. */
+static void note_queue(struct router *router, struct list *queue)
+{
+    for (struct list *link = queue->prev; link != queue; link = link->prev) {
+        struct request *request = CONTAINER_OF(link, struct request, link);
+        if (request->hold.made) {
+            return;
+        }
+        note_unnumbered(router, request);
+    }
+}
+
+static void note_unnumbered(struct router *router, struct request *request)
+{
+    if (request->urgent || request->hold.made) {
+        return;
+    }
+    struct op op = request->asked->op;
+    if (is_large(request)) {
+        op.key_count = 0; /* stands for any key, which saves hashing thousands */
+    }
+    hold_make(&request->hold, &op);
+    barriers_add(&router->unnumbered, &request->hold);
+}
+
+/* Call when a request that counts in stats.waiting is numbered or answered. */
+static void stop_waiting(struct router *router, struct request *request)
+{
+    router->stats.waiting--;
+    if (request->hold.made) {
+        barriers_remove(&router->unnumbered, &request->hold);
+        hold_clear(&request->hold);
+    }
+}
+
 static struct list *queue_of(struct router *router, const struct request *request)
 {
-    bool large = request->part_count > 1 || request->result_len_max > ROUTER_LARGE_LEN;
-    return large ? &router->queue_large : &router->queue;
+    if (request->urgent) {
+        return &router->queue_urgent;
+    }
+    return is_large(request) ? &router->queue_large : &router->queue;
 }
 
 /* Gives sequence numbers to the queued writes, as long as all commands of the next write fit into
@@ -468,7 +541,8 @@ static void number_queue(struct router *router)
         list_remove(&request->link);
         request->state = REQUEST_STATE_NUMBERED;
         list_append(&router->numbered, &request->link);
-        router->stats.waiting--;
+        router->urgent_run = request->urgent ? router->urgent_run + 1 : 0;
+        stop_waiting(router, request);
         for (uint32_t i = 0; i < request->part_count; i++) {
             job_number(router, request, i);
         }
@@ -476,15 +550,22 @@ static void number_queue(struct router *router)
     }
 }
 
-/* Returns the queued write that gets sequence numbers next, or NULL if none can now. That is the
- * oldest write or, if the oldest is large and has to wait for room, a small one that may overtake
- * it. */
+/* Returns the queued write that gets sequence numbers next, or NULL if none can now. That is an
+ * urgent write, unless those have had their share. Otherwise it is the oldest write or, if the
+ * oldest is large and has to wait for room, a small one that may overtake it. */
 static struct request *next_to_number(struct router *router)
 {
+    struct request *urgent = first_free(router, &router->queue_urgent);
     struct request *small = first_free(router, &router->queue);
     struct request *large = first_free(router, &router->queue_large);
     if (router->origin == 0 || !list_empty(&router->renumber)) {
         return NULL;
+    }
+    if (urgent != NULL && router->urgent_run < ROUTER_URGENT_RUN_MAX) {
+        return fits(router, urgent) ? urgent : NULL;
+    }
+    if (urgent != NULL && (small == NULL || urgent->timer_order < small->timer_order)) {
+        small = urgent;
     }
     bool large_first = large != NULL && (small == NULL || large->timer_order < small->timer_order);
     if (large_first && fits(router, large)) {
@@ -509,6 +590,7 @@ static struct request *first_free(struct router *router, struct list *queue)
         list_remove(link);
         request->state = REQUEST_STATE_HELD;
         list_append(&router->held, link);
+        note_unnumbered(router, request);
     }
     return NULL;
 }
@@ -569,7 +651,7 @@ static void answered(struct router *router, struct request *request)
     forget_deadline(router, request);
     waits_end(router, request);
     if (unsent(request)) {
-        router->stats.waiting--;
+        stop_waiting(router, request);
     }
     request->state = REQUEST_STATE_ANSWERED;
     list_append(&router->answered, &request->link);

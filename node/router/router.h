@@ -17,6 +17,9 @@
  *     order of arrival. Small requests may overtake a large one that does not fit yet, but only
  *     into room that it will not need: it is numbered as soon as the numbers that were outstanding
  *     when its turn came are confirmed.
+ *   - Small renewals and releases are urgent: they are numbered first, but after
+ *     ROUTER_URGENT_RUN_MAX in a row the oldest write has its turn. One that may concern the same
+ *     lease as a waiting write of its owner is not urgent, so a release stays behind its take.
  *   - Each attempt to send a part has its own outcome, and a refusal applies to that attempt only.
  *     While any attempt may have been executed, the part counts as possibly executed, until the
  *     state machine answers for its number.
@@ -50,6 +53,12 @@
 /* Most requests that may wait at once: writes that have no sequence number yet, and unanswered
  * reads. */
 #define ROUTER_WAITING_MAX 16384u
+
+/* Further places for renewals and releases, so that a flood of new work cannot shut them out. */
+#define ROUTER_WAITING_RESERVE 16384u
+
+/* Most urgent writes that are numbered in a row ahead of older writes. */
+#define ROUTER_URGENT_RUN_MAX 7u
 
 /* The usual limit on the parts (commands) of one write that are in flight at once, so that a large
  * write does not starve others. */

@@ -102,6 +102,12 @@ struct router {
     struct list queue;
     /* Large writes that wait for sequence numbers, in order of arrival. */
     struct list queue_large;
+    /* Urgent writes (router.h) that wait for a sequence number, in order of arrival. */
+    struct list queue_urgent;
+    uint64_t urgent_run; /* how many of them were numbered since the last other write */
+    /* The owners and keys of the other writes that wait for numbers. A write is added only when it
+     * is held or a renewal or release arrives behind it, so the newest ones may be missing. */
+    struct barriers unnumbered;
     /* Small writes may overtake a large one that waits for room among the outstanding commands.
      * This is the arrival number (timer_order) of the large write that is being overtaken. */
     uint64_t passed_order;

@@ -316,6 +316,104 @@ UNIT_WITH(test_router__16384_wait_and_the_next_is_refused, bed_set_up, bed_tear_
         assert_int_equal(bed_submit(bed, &asked, 1000, &call), STATUS_OK);
     }
     assert_int_equal(bed_submit(bed, &asked, 1000, &call), STATUS_OVERLOADED);
+    struct proto_request renewal = bed_request(bed, PROTO_METHOD_RENEW, "held", "b");
+    assert_int_equal(bed_submit(bed, &renewal, 1000, &call), STATUS_OK);
     bed_run(bed, 1000);
     assert_int_equal(bed_submit(bed, &asked, 1000, &call), STATUS_OK);
+}
+
+/* --- urgent writes */
+
+/* Fills the window. One more take, by the owner "small", waits. */
+static struct bed *crowd(struct bed *bed)
+{
+    bed_open(bed);
+    assert_int_equal(fill_with_small(bed), UNCONFIRMED_MAX);
+    return bed;
+}
+
+/* Checks in which order the waiting writes are sent: t is a take, n a renewal, r a release. */
+static void assert_order(struct bed *bed, const char *expected)
+{
+    bed_settle_all(bed);
+    char order[32] = "";
+    assert_int_equal(bed->sending_count, UNCONFIRMED_MAX + strlen(expected));
+    for (size_t i = 0; expected[i] != 0; i++) {
+        enum op_kind kind = bed->sendings[UNCONFIRMED_MAX + i].kind;
+        order[i] = (char)(kind == OP_KIND_TAKE ? 't' : kind == OP_KIND_RENEW ? 'n' : 'r');
+    }
+    assert_string_equal(order, expected);
+}
+
+UNIT_WITH(test_router__renewals_and_releases_go_first, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = crowd(*state);
+    bed_take(bed, "contended", "rival", 5000);
+    bed_renew(bed, "contended", "holder", 5000);
+    bed_begin_release(bed, "another", "small");
+    assert_order(bed, "nrtt");
+}
+
+UNIT_WITH(test_router__new_work_keeps_a_share, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = crowd(*state);
+    bed_take(bed, "new", "b", 5000);
+    for (unsigned i = 0; i < 16; i++) {
+        bed_renew(bed, "k", "a", 5000);
+    }
+    assert_order(bed, "nnnnnnntnnnnnnntnn");
+}
+
+UNIT_WITH(test_router__a_release_stays_behind_its_take, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = crowd(*state);
+    bed_take(bed, "k", "a", 5000);
+    bed_renew(bed, "k", "a", 5000);
+    bed_begin_release(bed, "k", "a");
+    assert_order(bed, "ttnr");
+}
+
+UNIT_WITH(test_router__a_take_stays_behind_its_release, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = crowd(*state);
+    for (unsigned i = 0; i < 14; i++) {
+        bed_renew(bed, "k", "a", 5000);
+    }
+    bed_begin_release(bed, "k", "a");
+    bed_take(bed, "k", "a", 5000);
+    assert_order(bed, "nnnnnnntnnnnnnnrt");
+}
+
+UNIT_WITH(test_router__a_release_stays_behind_its_held_take, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take_unknown(bed);
+    bed_take(bed, "next", "a", 5000);
+    uint32_t release = bed_begin_release(bed, "next", "a");
+    bed_settle_all(bed);
+    assert_int_equal(bed->calls[release].outcome, OUTCOME_KIND_RELEASED);
+}
+
+UNIT_WITH(test_router__an_expired_take_delays_no_renewal, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = crowd(*state);
+    bed_take(bed, "k", "a", 100);
+    bed_renew(bed, "k", "a", 100);
+    bed_run(bed, 100);
+    bed_renew(bed, "k", "a", 5000);
+    assert_order(bed, "nt");
+}
+
+UNIT_WITH(test_router__closing_a_channel_goes_first, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = crowd(*state);
+    struct proto_request asked = {
+        .method = PROTO_METHOD_CLOSE_CHANNEL,
+        .op = {.kind = OP_KIND_CLOSE_CHANNEL, .channel = {.id = 7}},
+    };
+    uint32_t call = 0;
+    assert_int_equal(bed_submit(bed, &asked, 5000, &call), STATUS_OK);
+    bed_serve(bed, 0);
+    assert_int_equal(bed->sendings[UNCONFIRMED_MAX].kind, OP_KIND_CLOSE_CHANNEL);
 }
