@@ -564,6 +564,10 @@ static struct request *next_to_number(struct router *router)
     if (urgent != NULL && router->urgent_run < ROUTER_URGENT_RUN_MAX) {
         return fits(router, urgent) ? urgent : NULL;
     }
+    bool keeps_reserve = router->commits_are_slow && urgent == NULL;
+    if (keeps_reserve && !window_fits(&router->window, 1 + ROUTER_WINDOW_RESERVE, 0)) {
+        return NULL;
+    }
     if (urgent != NULL && (small == NULL || urgent->timer_order < small->timer_order)) {
         small = urgent;
     }

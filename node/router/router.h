@@ -57,6 +57,10 @@
 /* Further places for renewals and releases, so that a flood of new work cannot shut them out. */
 #define ROUTER_WAITING_RESERVE 16384u
 
+/* While commits are slow, new work leaves this many sequence numbers free. A renewal would
+ * otherwise wait a whole commit for its number. */
+#define ROUTER_WINDOW_RESERVE 128u
+
 /* Most urgent writes that are numbered in a row ahead of older writes. */
 #define ROUTER_URGENT_RUN_MAX 7u
 

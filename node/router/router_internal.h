@@ -159,6 +159,8 @@ struct router {
     bool cuts_finely;
     /* The last full-size command of a split write was answered within ROUTER_SLOW_NS. */
     bool route_is_fast;
+    /* The last command that was answered took ROUTER_SLOW_NS or more. */
+    bool commits_are_slow;
     struct read_queue reads;
     /* Owned: the requests that wait for a key (waiters.h). */
     struct waiters *waiters;
