@@ -26,6 +26,10 @@
  * Unlike a link's silence, this does not stretch, because a revocation may rest on it. */
 #define POLICY_SILENCE_NS (300u * NS_PER_MS)
 
+/* The loop counts a sleep that overran as a stall in full. An idle node sleeps up to this long on
+ * purpose (node/os/loop.c), which is no sign of a slow machine. */
+#define IDLE_SLEEP_NS (300u * NS_PER_MS)
+
 /* Most passes over the router's effects (the actions that it asks for) in one turn of the event
  * loop. An effect can cause further ones; those left after the last pass wait for the next turn. */
 #define PASSES_MAX 4u
@@ -477,7 +481,9 @@ void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t now
 {
     view_advance(dispatch->view, now_ns);
     forward_gate_stalled(dispatch->gate, stall_ns, view_now_ns(dispatch->view));
-    timeouts_note(replica_timeouts(dispatch->replica), DELAY_PAUSE, stall_ns, now_ns);
+    uint64_t pause_ns =
+        sub_or_zero_u64(stall_ns, replica_quiet(dispatch->replica) ? IDLE_SLEEP_NS : 0);
+    timeouts_note(replica_timeouts(dispatch->replica), DELAY_PAUSE, pause_ns, now_ns);
     inquiries_stalled(dispatch->inquiries, stall_ns);
     leadership_paused(view_leadership(dispatch->view), stall_ns);
     if (stall_ns > FORWARD_GATE_STALL_NS) {

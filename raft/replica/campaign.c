@@ -150,11 +150,11 @@ bool campaign_awaits_votes(const struct campaign *campaign)
         return false;
     }
     if (!is_candidate(raft)) {
-        return replica_links_up(replica, raft->voted_for);
+        return replica_links_answers(replica, raft->voted_for);
     }
     for (unsigned i = 0; i < raft->configuration.n; i++) {
         const struct raft_server *server = &raft->configuration.servers[i];
-        if (server->role == RAFT_VOTER && replica_links_up(replica, server->id) &&
+        if (server->role == RAFT_VOTER && replica_links_answers(replica, server->id) &&
             !has_answered(campaign, server->id)) {
             return true;
         }
@@ -177,11 +177,13 @@ static bool admits_answer(struct campaign *campaign, const struct raft_message *
     if (result->pre_vote) {
         return !(result->vote_granted && campaign->yields && is_running(campaign));
     }
-    if (campaign->ballot_ns == 0 || result->term != campaign->ballot_term) {
+    /* A voter that still has a leader refuses in its older term. */
+    bool is_answer = result->vote_granted ? result->term == campaign->ballot_term
+                                          : result->term <= campaign->ballot_term;
+    if (campaign->ballot_ns == 0 || !is_answer) {
         return true;
     }
-    if (!has_answered(campaign, message->server_id) &&
-        campaign->answer_count < REPLICA_MEMBERS_MAX) {
+    if (campaign->answer_count < REPLICA_MEMBERS_MAX) {
         campaign->answers[campaign->answer_count++] = *message;
     }
     return false;

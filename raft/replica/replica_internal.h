@@ -65,6 +65,7 @@ struct replica_flight {
 struct replica_peer {
     uint64_t id; /* The peer's node id; never 0. */
     bool link_up;
+    bool stalled; /* True if it has reported a stalled disk, and sent no message since. */
     /* True if libraft asked to send this peer a snapshot and the transfer was not started. The next
      * replica_turn() calls guard_snapshot_done(), so that the peer can be sent another. */
     bool snapshot_dropped;
@@ -319,6 +320,8 @@ void replica_links_send(struct replica *replica, uint64_t peer_id, const struct 
 void replica_links_turn(struct replica *replica, uint64_t now_ns);
 uint64_t replica_links_timer_ns(const struct replica *replica);
 bool replica_links_up(const struct replica *replica, uint64_t peer_id);
+/* Returns true if the peer is linked and takes part in Raft, so an answer can be expected. */
+bool replica_links_answers(const struct replica *replica, uint64_t peer_id);
 void replica_links_drop_transfers(struct replica *replica);
 
 /* Gives libraft a message from the peer message->server_id. */

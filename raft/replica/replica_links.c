@@ -91,7 +91,17 @@ void replica_link_silent(struct replica *replica, uint64_t peer_id, uint64_t now
 
 void replica_peer_stalled(struct replica *replica, uint64_t peer_id, uint64_t now_ns)
 {
+    struct replica_peer *peer = peer_find(replica, peer_id);
+    if (peer != NULL) {
+        peer->stalled = true;
+    }
     leader_link_lost(replica, peer_id, now_ns);
+}
+
+bool replica_links_answers(const struct replica *replica, uint64_t peer_id)
+{
+    const struct replica_peer *peer = peer_find(replica, peer_id);
+    return peer != NULL && peer->link_up && !peer->stalled;
 }
 
 bool replica_links_up(const struct replica *replica, uint64_t peer_id)
@@ -216,6 +226,7 @@ void replica_receive(struct replica *replica, uint64_t peer_id, struct slice byt
         return;
     }
     peer->link_up = true; /* a silent link is active again */
+    peer->stalled = false;
     replica->stats.messages_received++;
     if (message.kind == MESSAGE_KIND_APPEND_ENTRIES) {
         stall_note_heartbeat(replica, peer_id, &message.raft.append_entries);
