@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "tests/sim/sim_faults.h"
 #include "tests/sim/sim_holders.h"
 
 #define STEP_MS           10u
@@ -166,4 +167,9 @@ void sim_trouble_run(struct sim *sim, uint64_t seconds)
         add_plan_to_failure(sim, &plan, elections);
     }
     sim_holders_end(sim);
+    for (unsigned i = 0; i < sim->config.nodes; i++) {
+        sim_faults_disk_normal(&sim->nodes[i]);
+        sim->nodes[i].disk_odd = true;
+    }
+    sim_steps(sim, 2 * plan.sync_ms + plan.round_trip_ms); /* what is under way is still slow */
 }
