@@ -113,7 +113,7 @@ def case_slow_syncs_handover():
 @pytest.mark.parametrize("options", [[], ["--tick", "300ms", "--election", "3s"]],
                          ids=["default", "tuned"])
 def case_distant_failover(options):
-    """The leader dies, with round trips of 300 ms between the nodes."""
+    """The leader dies, with round trips of 300 ms between the nodes. The first vote succeeds."""
     with Network(3) as network, Cluster(options=options, network=network) as cluster:
         for host in range(3):
             network.ways(host, range(host), delay_ms=150)
@@ -121,5 +121,7 @@ def case_distant_failover(options):
         leader, followers = cluster.leader(), cluster.followers()
         with holders_at(followers):
             check(cluster.leader() is leader, "the leader changed without a fault")
+            before = term_of(followers)
             leader.kill()
             time.sleep(TROUBLE_S)
+        check(term_of(followers) == before + 1, "the first vote failed")
