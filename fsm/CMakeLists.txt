@@ -23,6 +23,7 @@ tenure_library(fsm SOURCES
     fsm_forget.c
     fsm_keys.c
     fsm_lease.c
+    fsm_order.c
     fsm_permits.c
     fsm_query.c
     fsm_queue.c

@@ -31,8 +31,6 @@ static struct slice answer_op(struct fsm *fsm, const struct op *op);
 static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_result);
 static void execute_op(struct fsm *fsm, const struct op *op, struct result *out_result);
 static bool reserved_against(const struct fsm *fsm, const struct op *op);
-static bool is_overtaken(const struct fsm *fsm, const struct op *op);
-static bool lease_is_newer(const struct fsm *fsm, const struct lease *lease, struct position seen);
 static void tidy(struct fsm *fsm);
 
 struct fsm *fsm_create(void)
@@ -334,7 +332,7 @@ static void apply_op(struct fsm *fsm, const struct op *op, struct result *out_re
     } else if (op->channel.id != 0 && op->kind != OP_KIND_CLOSE_CHANNEL &&
                !channels_is_open(&fsm->channels, op->channel, fsm->clock_ms)) {
         out_result->status = STATUS_CHANNEL_CLOSED;
-    } else if (op->ordered && is_overtaken(fsm, op)) {
+    } else if (op->ordered && fsm_is_overtaken(fsm, op)) {
         out_result->status = STATUS_OVERTAKEN;
     } else {
         execute_op(fsm, op, out_result);
@@ -411,45 +409,6 @@ static void execute_op(struct fsm *fsm, const struct op *op, struct result *out_
 static bool reserved_against(const struct fsm *fsm, const struct op *op)
 {
     return fsm->redis_token != 0 && !op->redis && op->ttl_ms != 0 && redis_namespace(op->ns);
-}
-
-/* Returns true if an ordered operation would meet a live lease or ticket of its owner that was
- * written after the position that the caller had seen. A position that this log has not reached
- * orders nothing, and is refused too: it may be from before a restore. */
-static bool is_overtaken(const struct fsm *fsm, const struct op *op)
-{
-    if (!position_before(op->seen, fsm_position(fsm))) {
-        return true;
-    }
-    struct lease_namespace *ns = namespace_find(&fsm->table, op->ns);
-    if (ns == NULL) {
-        return false;
-    }
-    const struct owner *owner = owner_find(ns, op->owner);
-    for (uint32_t i = 0; i < op->key_count; i++) {
-        const struct lease *lease = lease_find(ns, op->keys[i].key);
-        const struct ticket *ticket = ticket_table_find(ns, op->keys[i].key, op->owner);
-        if ((lease != NULL && lease->owner == owner && lease_is_newer(fsm, lease, op->seen)) ||
-            (ticket != NULL && ticket->record.expiry_ms >= fsm->clock_ms &&
-             position_before(op->seen, ticket->record.written))) {
-            return true;
-        }
-    }
-    if (op->kind != OP_KIND_RELEASE_ALL || owner == NULL) {
-        return false;
-    }
-    for (const struct list *link = owner->own.prev; link != &owner->own; link = link->prev) {
-        if (lease_is_newer(fsm, CONTAINER_OF_CONST(link, struct lease, owner_link), op->seen)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool lease_is_newer(const struct fsm *fsm, const struct lease *lease, struct position seen)
-{
-    struct position written = {.index = lease->written_index, .place = lease->written_place};
-    return position_before(seen, written) && !fsm_lease_dead(lease, fsm->clock_ms);
 }
 
 /* Frees the owners and namespaces that have become empty. */

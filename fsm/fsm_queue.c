@@ -5,7 +5,6 @@
 #include "fsm/fsm_state.h"
 
 static struct ticket *find_live_ticket(struct fsm *fsm, const struct op *op);
-static bool asks_for_the_same(const struct ticket *ticket, const struct op *op);
 static bool may_queue(const struct fsm *fsm, const struct op *op, const struct outcome *outcome);
 static void write_ticket(struct fsm *fsm, const struct op *op, struct ticket *old,
                          struct outcome *outcome);
@@ -19,7 +18,7 @@ static void add_wakeup(struct fsm *fsm, const struct lease_namespace *ns, struct
 void fsm_apply_acquire(struct fsm *fsm, const struct op *op, struct result *out_result)
 {
     struct ticket *ticket = find_live_ticket(fsm, op);
-    if (ticket != NULL && !asks_for_the_same(ticket, op)) {
+    if (ticket != NULL && !fsm_ticket_matches(ticket, op)) {
         ticket_table_remove(&fsm->tickets, &fsm->semaphores, ticket);
         ticket = NULL;
     }
@@ -40,6 +39,22 @@ void fsm_apply_withdraw(struct fsm *fsm, const struct op *op, struct result *out
         ticket_table_remove(&fsm->tickets, &fsm->semaphores, ticket);
         out_result->count = 1;
     }
+}
+
+bool fsm_ticket_matches(const struct ticket *ticket, const struct op *op)
+{
+    if (ticket->record.permit_count != op->permit_count) {
+        return false;
+    }
+    for (uint32_t i = 0; i < op->permit_count; i++) {
+        const struct permit *before = &ticket->record.permits[i];
+        if (!slice_equal(before->key, op->permits[i].key) ||
+            before->weight != op->permits[i].weight ||
+            before->exclusive != op->permits[i].exclusive) {
+            return false;
+        }
+    }
+    return true;
 }
 
 bool fsm_remove_expired_ticket(struct fsm *fsm)
@@ -92,24 +107,6 @@ static struct ticket *find_live_ticket(struct fsm *fsm, const struct op *op)
     return ticket;
 }
 
-/* Returns true if the request names the ticket's keys and weights, in the same order. The limits
- * may differ, so that a waiter keeps its place when its limit is raised. */
-static bool asks_for_the_same(const struct ticket *ticket, const struct op *op)
-{
-    if (ticket->record.permit_count != op->permit_count) {
-        return false;
-    }
-    for (uint32_t i = 0; i < op->permit_count; i++) {
-        const struct permit *before = &ticket->record.permits[i];
-        if (!slice_equal(before->key, op->permits[i].key) ||
-            before->weight != op->permits[i].weight ||
-            before->exclusive != op->permits[i].exclusive) {
-            return false;
-        }
-    }
-    return true;
-}
-
 /* Returns true if the outcome is a refusal that the caller may wait out. The holder of the key may
  * not: two readers that both waited to become the writer would wait for each other. */
 static bool may_queue(const struct fsm *fsm, const struct op *op, const struct outcome *outcome)
@@ -136,7 +133,12 @@ static void write_ticket(struct fsm *fsm, const struct op *op, struct ticket *ol
         .permit_count = op->permit_count,
         .place_count = count_places(op, outcome),
     };
-    if (fsm->format >= OP_FLAG_ORDERED_FORMAT) {
+    bool is_shared = old != NULL && op->ordered && position_before(op->seen, old->record.written);
+    if (is_shared) { /* the ticket stays that of the newer wait, which alone may withdraw it */
+        CHECK(op->may_share_ticket);
+        record.written = old->record.written;
+        record.expiry_ms = max_u64(record.expiry_ms, old->record.expiry_ms);
+    } else if (fsm->format >= OP_FLAG_ORDERED_FORMAT) {
         record.written = fsm_position(fsm);
     }
     uint32_t places_before = 0;
@@ -156,6 +158,7 @@ static void write_ticket(struct fsm *fsm, const struct op *op, struct ticket *ol
     }
     ticket_table_add(&fsm->tickets, &fsm->semaphores, ns, &record);
     outcome->queued = true;
+    outcome->shares_ticket = is_shared;
 }
 
 /* Returns the number of the request's keys up to and including the one that refused it. */

@@ -269,10 +269,21 @@ bool fsm_permits_grow(const struct lease *lease, const struct op *op);
 /* Replaces the permits of a lease that was just granted by those that the operation names. */
 void fsm_grant_permits(struct fsm *fsm, struct lease *lease, const struct op *op);
 
+/* --- fsm_order.c */
+
+/* Returns true if an ordered operation would change a live lease or ticket of its owner that was
+ * written after the position that the caller had seen. A position that this log has not reached
+ * orders nothing, and is refused too: it may be from before a restore. */
+bool fsm_is_overtaken(const struct fsm *fsm, const struct op *op);
+
 /* --- fsm_queue.c: tickets and wake-ups. */
 
 void fsm_apply_acquire(struct fsm *fsm, const struct op *op, struct result *out_result);
 void fsm_apply_withdraw(struct fsm *fsm, const struct op *op, struct result *out_result);
+
+/* Returns true if the request names the ticket's keys and weights, in the same order. The limits
+ * may differ, so that a waiter keeps its place when its limit is raised. */
+bool fsm_ticket_matches(const struct ticket *ticket, const struct op *op);
 
 /* Removes the ticket that expired first. Returns false if none has expired. */
 bool fsm_remove_expired_ticket(struct fsm *fsm);

@@ -204,6 +204,12 @@ static enum status op_flags_validate(const struct op *op, struct violation *out_
     if (op->ordered && (!op->remote || op->redis || !op_kind_can_be_ordered(op->kind))) {
         return refuse_u64("index", op->seen.index, RULE_NOT_HERE, out_violation);
     }
+    if (op->may_extend && !op_can_extend(op)) {
+        return refuse_field("may_extend", slice_text("true"), RULE_NOT_HERE, out_violation);
+    }
+    if (op->may_share_ticket && !op->ticket) {
+        return refuse_field("may_share_ticket", slice_text("true"), RULE_NOT_HERE, out_violation);
+    }
     if (op->fence_permits && op->permit_count == 0) {
         return refuse_field("fence_permits", slice_text("true"), RULE_NOT_HERE, out_violation);
     }

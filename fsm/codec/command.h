@@ -20,11 +20,12 @@
  *   4  permits and tickets, the access policy, and the channels of remote clients
  *   5  operations that may be late; the state is as in format 4
  *   6  ordered operations, new tokens for new permits, and the position of each ticket
+ *   7  ordered operations that may extend a newer lease or ticket; the state is as in format 6
  *
  * Tests build a node of an older release by defining FORMAT_VERSION. */
 #define FORMAT_FIRST 1u
 #ifndef FORMAT_VERSION
-#define FORMAT_VERSION 6u
+#define FORMAT_VERSION 7u
 #endif
 
 /* An operation, with the origin (the sending node's session) and the sequence number by which a
@@ -69,10 +70,13 @@ enum op_flag {
     OP_FLAG_LATE = 128,
     OP_FLAG_FENCE_PERMITS = 256,
     OP_FLAG_ORDERED = 512,
+    OP_FLAG_EXTEND = 1024,
+    OP_FLAG_SHARE_TICKET = 2048,
 };
 
 #define OP_FLAG_LATE_FORMAT    5u
 #define OP_FLAG_ORDERED_FORMAT 6u /* also that of OP_FLAG_FENCE_PERMITS */
+#define OP_FLAG_EXTEND_FORMAT  7u /* also that of OP_FLAG_SHARE_TICKET */
 
 /* The flags that format 3 can hold. The others need format 4 or later. */
 #define OP_FLAGS_FORMAT_3 ((uint32_t)(OP_FLAG_REDIS | OP_FLAG_ADD | OP_FLAG_EPHEMERAL))
@@ -81,8 +85,9 @@ static inline uint32_t op_flags(const struct op *op)
 {
     /* Most operations have no flag, and every write asks several times. So test them all at once.
      */
-    uint8_t switches = (uint8_t)(op->redis + op->add + op->ephemeral + op->ticket + op->remote +
-                                 op->may_be_late + op->fence_permits + op->ordered);
+    uint8_t switches =
+        (uint8_t)(op->redis + op->add + op->ephemeral + op->ticket + op->remote + op->may_be_late +
+                  op->fence_permits + op->ordered + op->may_extend + op->may_share_ticket);
     if ((switches | op->permit_count | op->channel.id) == 0) {
         return 0;
     }
@@ -91,11 +96,13 @@ static inline uint32_t op_flags(const struct op *op)
            (op->permit_count != 0 ? OP_FLAG_PERMITS : 0u) | (op->ticket ? OP_FLAG_TICKET : 0u) |
            (op->remote ? OP_FLAG_REMOTE : 0u) | (op->channel.id != 0 ? OP_FLAG_CHANNEL : 0u) |
            (op->may_be_late ? OP_FLAG_LATE : 0u) |
-           (op->fence_permits ? OP_FLAG_FENCE_PERMITS : 0u) | (op->ordered ? OP_FLAG_ORDERED : 0u);
+           (op->fence_permits ? OP_FLAG_FENCE_PERMITS : 0u) | (op->ordered ? OP_FLAG_ORDERED : 0u) |
+           (op->may_extend ? OP_FLAG_EXTEND : 0u) |
+           (op->may_share_ticket ? OP_FLAG_SHARE_TICKET : 0u);
 }
 
 /* Returns the format version that the members must know to execute this operation, or 0 for a read
- * that sets no enum op_flag. The flags of formats 5 and 6 are optional: op_fit_format(). */
+ * that sets no enum op_flag. The flags of formats 5 to 7 are optional: op_fit_format(). */
 static inline uint32_t op_format_required(const struct op *op)
 {
     if ((op_flags(op) & ~OP_FLAGS_FORMAT_3) != 0 ||
@@ -108,6 +115,9 @@ static inline uint32_t op_format_required(const struct op *op)
 /* Returns the oldest format version in which this operation can be written as it is. */
 static inline uint32_t op_format(const struct op *op)
 {
+    if (op->may_extend || op->may_share_ticket) {
+        return OP_FLAG_EXTEND_FORMAT;
+    }
     if (op->ordered || op->fence_permits) {
         return OP_FLAG_ORDERED_FORMAT;
     }
@@ -121,6 +131,8 @@ static inline void op_fit_format(struct op *op, uint32_t format)
     op->may_be_late = op->may_be_late && format >= OP_FLAG_LATE_FORMAT;
     op->fence_permits = op->fence_permits && format >= OP_FLAG_ORDERED_FORMAT;
     op->ordered = op->ordered && format >= OP_FLAG_ORDERED_FORMAT;
+    op->may_extend = op->may_extend && format >= OP_FLAG_EXTEND_FORMAT;
+    op->may_share_ticket = op->may_share_ticket && format >= OP_FLAG_EXTEND_FORMAT;
 }
 
 /* True for the operations that may be ordered: all that have an owner, except renewals. A late
@@ -129,6 +141,12 @@ static inline bool op_kind_can_be_ordered(enum op_kind kind)
 {
     return kind == OP_KIND_TAKE || kind == OP_KIND_CLAIM || kind == OP_KIND_ACQUIRE ||
            kind == OP_KIND_WITHDRAW || kind == OP_KIND_RELEASE || kind == OP_KIND_RELEASE_ALL;
+}
+
+/* True for the operations that may have op.may_extend. */
+static inline bool op_can_extend(const struct op *op)
+{
+    return op->may_be_late && (op->kind == OP_KIND_CLAIM || op->kind == OP_KIND_ACQUIRE);
 }
 
 /* Returns true if this operation's grant may be revoked when its reply does not reach the caller (a

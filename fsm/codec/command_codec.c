@@ -17,8 +17,8 @@
  * ...], OP_FLAG_CHANNEL [id opened_ms], and OP_FLAG_ORDERED [index place].
  *
  * A command of an older kind that needs format 4 has KIND_FORMAT_4 added to its kind. A configure
- * lists the settings of format 4 only then. One that needs format 5 or 6 has KIND_FORMAT_5 or
- * KIND_FORMAT_6 instead. */
+ * lists the settings of format 4 only then. One that needs a later format has the mark of that
+ * format instead. */
 #include "fsm/codec/command_codec.h"
 
 #include <stddef.h>
@@ -39,7 +39,9 @@
 #define KIND_FORMAT_4       0x20u
 #define KIND_FORMAT_5       0x80u
 #define KIND_FORMAT_6       0x100u
-#define KIND_MARKS          (KIND_FLAGGED | KIND_FORMAT_4 | KIND_FORMAT_5 | KIND_FORMAT_6)
+#define KIND_FORMAT_7       0x200u
+
+#define KIND_MARKS (KIND_FLAGGED | KIND_FORMAT_4 | KIND_FORMAT_5 | KIND_FORMAT_6 | KIND_FORMAT_7)
 
 _Static_assert(OP_KIND_LAST < KIND_FORMAT_4, "a kind and its marks share one number");
 
@@ -269,7 +271,7 @@ static uint64_t written_kind(const struct op *op)
     bool raised = format == 4 && op_spec(op->kind)->format < 4;
     return (uint64_t)op->kind | (op_flags(op) != 0 ? KIND_FLAGGED : 0) |
            (raised ? KIND_FORMAT_4 : 0) | (format == 5 ? KIND_FORMAT_5 : 0) |
-           (format == 6 ? KIND_FORMAT_6 : 0);
+           (format == 6 ? KIND_FORMAT_6 : 0) | (format == 7 ? KIND_FORMAT_7 : 0);
 }
 
 /* Returns the oldest format version for a command's encoded kind, which may include KIND_MARKS, or
@@ -280,7 +282,8 @@ static uint32_t written_kind_format(uint64_t written)
     if (format == 0 || (written & KIND_MARKS) == 0) {
         return format;
     }
-    uint32_t marked = (written & KIND_FORMAT_6) != 0   ? 6
+    uint32_t marked = (written & KIND_FORMAT_7) != 0   ? 7
+                      : (written & KIND_FORMAT_6) != 0 ? 6
                       : (written & KIND_FORMAT_5) != 0 ? 5
                       : (written & KIND_FORMAT_4) != 0 ? 4
                                                        : 3;
@@ -543,6 +546,8 @@ static void decode_flags(struct command_decoder *decoder, struct mp_reader *read
         out_op->seen.index = mp_read_u64(reader);
         out_op->seen.place = (uint32_t)mp_read_u64_within(reader, 0, POSITION_PLACE_END);
     }
+    out_op->may_extend = (flags & OP_FLAG_EXTEND) != 0;
+    out_op->may_share_ticket = (flags & OP_FLAG_SHARE_TICKET) != 0;
     if (op_flags(out_op) != flags) {
         mp_fail(reader);
     }

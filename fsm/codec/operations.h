@@ -59,7 +59,8 @@ enum op_forwarder {
 enum op_result {
     OP_RESULT_NONE,
     OP_RESULT_OUTCOMES, /* an array with one outcome for each key */
-    OP_RESULT_ACQUIRED, /* an array with one outcome, then that outcome's field `queued` */
+    /* An array with one outcome, then that outcome's field `queued`, or nil for `shares_ticket`. */
+    OP_RESULT_ACQUIRED,
     /* The result of renew_all: the fields count, set_version and list_again of struct result, then
      * the leases that the owner has lost, each as [key token reason]. */
     OP_RESULT_SET,

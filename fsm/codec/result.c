@@ -184,7 +184,11 @@ static void encode_body(const struct result *result, struct buf *out)
         CHECK(result->outcome_count == 1);
         mp_write_array(out, 1);
         encode_outcome(&result->outcomes[0], out);
-        mp_write_bool(out, result->outcomes[0].queued);
+        if (result->outcomes[0].shares_ticket) {
+            mp_write_nil(out);
+        } else {
+            mp_write_bool(out, result->outcomes[0].queued);
+        }
         return;
     case OP_RESULT_SET:
         encode_renew_all(result, out);
@@ -317,7 +321,9 @@ static void decode_body(struct result_decoder *decoder, struct mp_reader *reader
     case OP_RESULT_ACQUIRED:
         decode_outcomes(decoder, reader, out_result);
         if (out_result->outcome_count == 1) {
-            decoder->outcomes[0].queued = mp_read_bool(reader);
+            struct outcome *outcome = &decoder->outcomes[0];
+            outcome->shares_ticket = mp_read_lead(reader, MP_LEAD_NIL);
+            outcome->queued = outcome->shares_ticket || mp_read_bool(reader);
         } else {
             mp_fail(reader);
         }

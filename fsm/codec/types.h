@@ -335,6 +335,12 @@ struct op {
     /* True if the operation is refused as OVERTAKEN once its owner's lease or ticket has been
      * written after `seen`, a position that the log had reached before the caller sent it. */
     bool ordered;
+    /* For a claim or an acquire that may be late: true if a newer lease does not overtake it where
+     * it would only extend that lease, as a renewal does. */
+    bool may_extend;
+    /* For an acquire with `ticket`: true if a newer ticket for the same keys and
+     * weights does not overtake it. Both waits then use that ticket. */
+    bool may_share_ticket;
     struct position seen;
     /* For an operation on leases, the channel that must still be open, if any. For close_channel,
      * the one to close. */
@@ -446,6 +452,7 @@ struct outcome {
     /* For a refused acquire with op.ticket: true if the caller's ticket now stands in the queue. If
      * it is false, the caller has no ticket, and the refusal is final. */
     bool queued;
+    bool shares_ticket; /* with `queued`: the ticket is a newer wait's (op.may_share_ticket) */
     /* For a refusal, the key's current holder. For GRANTED by a takeover, the previous holder. */
     struct holder holder;
     uint64_t grace_ms_left; /* GRACE: milliseconds until the key can be adopted */

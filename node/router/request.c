@@ -33,6 +33,7 @@
 struct refusal {
     struct keyed_outcome keyed;
     uint64_t waited_ms;
+    struct position seen; /* see request_seen() */
     uint8_t holder[OWNER_LEN_MAX];
     uint8_t blocked[KEY_LEN_MAX];
 };
@@ -135,16 +136,21 @@ struct op request_part_op(const struct request *request, uint32_t idx)
         (op.destroy || (op.may_be_late && op.kind != OP_KIND_TAKE && op.kind != OP_KIND_RENEW));
     if (op.ordered) {
         op.seen = request_seen(request);
+        op.may_extend = op_can_extend(&op);
+        /* A new wait with `index` may replace one at a frozen node. Its client repeats it after
+         * OVERTAKEN, which takes the ticket away from that node. */
+        op.may_share_ticket = op.ticket && (request->refusal != NULL || !request->asked->has_index);
     }
     return op;
 }
 
 struct position request_seen(const struct request *request)
 {
-    if (request->part_one.done && request->part_one.status == STATUS_OK) {
+    if (request->part_one.done && request->part_one.status == STATUS_OK &&
+        !request->outcome_one.outcome.shares_ticket) {
         return request->outcome_one.position;
     }
-    return request->refusal != NULL ? request->refusal->keyed.position : request->asked->op.seen;
+    return request->refusal != NULL ? request->refusal->seen : request->asked->op.seen;
 }
 
 enum status request_part_answer(struct request *request, uint32_t idx,
@@ -190,6 +196,7 @@ void request_keep_refusal(struct request *request)
         request->refusal = xcalloc(1, sizeof *request->refusal);
     }
     struct refusal *refusal = request->refusal;
+    refusal->seen = request_seen(request);
     refusal->keyed = request->outcome_one;
     refusal->waited_ms = request->waited_ms;
     keep_name(&refusal->keyed.outcome.holder.owner, refusal->holder, sizeof refusal->holder);

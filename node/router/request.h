@@ -179,7 +179,8 @@ NODISCARD enum status request_begin(struct request *request, const struct proto_
 struct op request_part_op(const struct request *request, uint32_t idx);
 
 /* Returns op.seen for the next command of an ordered request, or for the withdrawal of its ticket.
- * That is the position of its last refusal, if any, so that a wait does not overtake itself. */
+ * That is the position of its last refusal, if any, so that a wait does not overtake itself. A
+ * refusal that shared the ticket of a newer wait does not count. */
 struct position request_seen(const struct request *request);
 
 /* Records the state machine's encoded result for part `idx` (one of the request's commands),

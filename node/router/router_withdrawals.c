@@ -77,7 +77,8 @@ void withdrawals_see_result(struct router *router, uint64_t job_id, struct slice
         struct result result;
         if (withdrawal->unanswered_id == job_id &&
             result_decode(router->decoder, bytes, &result) == STATUS_OK &&
-            result.status == STATUS_OK && result.kind == OP_KIND_ACQUIRE) {
+            result.status == STATUS_OK && result.kind == OP_KIND_ACQUIRE &&
+            !result.outcomes[0].shares_ticket) {
             withdrawal->asked.op.seen = result.position;
         }
     }

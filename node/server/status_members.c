@@ -68,6 +68,7 @@ static const char *const format_features[] = {
     [4] = "permits, queues, access rules and tokens, remote writes, and Redis scripts",
     [5] = "the protection of a lease from late grants and renewals over HTTP",
     [6] = "the order of HTTP writes, and a new fencing token for a new or larger permit",
+    [7] = "concurrent claims with `index`, and concurrent waits, of one owner over HTTP",
 };
 
 _Static_assert(sizeof format_features / sizeof format_features[0] > FORMAT_VERSION,

@@ -148,4 +148,4 @@ def upgrade(before: str) -> None:
         for node in cluster.nodes:
             wait_until(lambda: keeps_token(node), "the new rule holds")
         equal_digests(voters)
-        check(all(voter.status()["format"] == 6 for voter in voters), "the format has risen")
+        check(all(voter.status()["format"] == 7 for voter in voters), "the format has risen")

@@ -404,6 +404,6 @@ def upgrade(before: str) -> None:
             exchange(node, "tenured")
         expect([400, 200, 200, 400], 5)
         exchange(voters[0], "tenured")
-        expect([503, 503, 503, 400], 6)
+        expect([503, 503, 503, 400], 7)
         exchange(sidecar, "tenured", "--no-vote")
-        expect([503, 503, 503, 503], 6)
+        expect([503, 503, 503, 503], 7)

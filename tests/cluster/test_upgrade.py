@@ -41,7 +41,7 @@ def case_upgrade(rounds):
             wait_until(lambda: accepts(api), "all know what is new")
             check(api.result("cluster_settings")["fields"]["standbys_wanted"] == 1, "it is set")
             status = api.status()
-        check((status["format"], status["format_common"]) == (2, 6), f"status: {status}")
+        check((status["format"], status["format_common"]) == (2, 7), f"status: {status}")
         cluster.digests()
         for load in loads:
             check_present(load, rounds)

@@ -1,15 +1,16 @@
 /* Values are chosen to differ from each other, so that two fields that are swapped show. */
 #include "tests/fsm/samples.h"
 
-#define NUMBERED .origin = 7, .sequence = 300, .confirmed = 299
-#define CALLER .ns = TEXT("default"), .owner = TEXT("gw-1:2f1c")
+#define NUMBERED     .origin = 7, .sequence = 300, .confirmed = 299
+#define CALLER       .ns = TEXT("default"), .owner = TEXT("gw-1:2f1c")
 #define COUNT(array) (sizeof(array) / sizeof(array)[0])
 
 static const struct key_item one_key[] = {
     {.key = TEXT("thread/42")},
 };
 static const struct key_item one_key_full[] = {
-    {.key = TEXT("thread/\xc3\xa4"), .meta = TEXT("http://10.0.0.7:8080"),
+    {.key = TEXT("thread/\xc3\xa4"),
+     .meta = TEXT("http://10.0.0.7:8080"),
      .identity = TEXT("\x01\x02\x03\x00\xff")},
 };
 static const struct key_item one_key_guarded[] = {
@@ -18,7 +19,10 @@ static const struct key_item one_key_guarded[] = {
 static const struct key_item three_keys[] = {
     {.key = TEXT("a"), .has_if_token = true, .if_token = 5},
     {.key = TEXT("b"), .meta = TEXT("")},
-    {.key = TEXT("c"), .has_if_token = true, .if_token = UINT64_MAX, .meta = TEXT("m"),
+    {.key = TEXT("c"),
+     .has_if_token = true,
+     .if_token = UINT64_MAX,
+     .meta = TEXT("m"),
      .identity = TEXT("i")},
 };
 static const struct key_item two_keys_guarded[] = {
@@ -33,9 +37,10 @@ static const struct permit permits[] = {
 #define PERMITS .permits = permits, .permit_count = COUNT(permits)
 #define ONE_KEY CALLER, .keys = one_key, .key_count = 1
 
-#define IDENTITY \
-    .identity = {.id = {0xa0, 0xa1, 0xa2, 0xa3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 0xaf}, \
-                 .generation = 3, .generation_random = 0x1122334455667788ull}, \
+#define IDENTITY                                                                                   \
+    .identity = {.id = {0xa0, 0xa1, 0xa2, 0xa3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 0xaf},       \
+                 .generation = 3,                                                                  \
+                 .generation_random = 0x1122334455667788ull},                                      \
     .token_floor = 1843200000000000ull
 #define SETTINGS                                                                                   \
     .settings = {.leases_max = 1000000,                                                            \
@@ -190,27 +195,56 @@ static const struct sample_command commands[] = {
      {NUMBERED, .op = {.kind = OP_KIND_ACCESS,
                        .access = TEXT("\x92\xc2\x95\x04\xc4\x02gw\xc4\x01*\xc4\x00\x03")}}},
     {"acquire_late",
-     {NUMBERED, .op = {.kind = OP_KIND_ACQUIRE, ONE_KEY, .ttl_ms = 10, .remote = true,
-                       .may_be_late = true, PERMITS}}},
+     {NUMBERED, .op = {.kind = OP_KIND_ACQUIRE,
+                       ONE_KEY,
+                       .ttl_ms = 10,
+                       .remote = true,
+                       .may_be_late = true,
+                       PERMITS}}},
     {"renew_late",
-     {NUMBERED, .op = {.kind = OP_KIND_RENEW, ONE_KEY, .ttl_ms = 90000, .remote = true,
-                       .may_be_late = true}}},
+     {NUMBERED,
+      .op =
+          {.kind = OP_KIND_RENEW, ONE_KEY, .ttl_ms = 90000, .remote = true, .may_be_late = true}}},
     {"acquire_ordered",
-     {NUMBERED, .op = {.kind = OP_KIND_ACQUIRE, ONE_KEY, .ttl_ms = 10, .remote = true,
-                       .may_be_late = true, .fence_permits = true, .ordered = true,
-                       .seen = {70000, 3}, PERMITS}}},
+     {NUMBERED, .op = {.kind = OP_KIND_ACQUIRE,
+                       ONE_KEY,
+                       .ttl_ms = 10,
+                       .remote = true,
+                       .may_be_late = true,
+                       .fence_permits = true,
+                       .ordered = true,
+                       .seen = {70000, 3},
+                       PERMITS}}},
     {"release_ordered",
-     {NUMBERED, .op = {.kind = OP_KIND_RELEASE, ONE_KEY, .remote = true, .ordered = true,
+     {NUMBERED, .op = {.kind = OP_KIND_RELEASE,
+                       ONE_KEY,
+                       .remote = true,
+                       .ordered = true,
                        .seen = {0, POSITION_PLACE_END}}}},
+    {"acquire_extending",
+     {NUMBERED, .op = {.kind = OP_KIND_ACQUIRE,
+                       ONE_KEY,
+                       .ttl_ms = 10,
+                       .ticket = true,
+                       .remote = true,
+                       .may_be_late = true,
+                       .ordered = true,
+                       .may_extend = true,
+                       .may_share_ticket = true,
+                       .seen = {70000, 3}}}},
     {"claim_destroy_fence_permits",
-     {NUMBERED, .op = {.kind = OP_KIND_CLAIM, ONE_KEY, .ttl_ms = 10, .destroy = true,
-                       .fence_permits = true, PERMITS}}},
+     {NUMBERED, .op = {.kind = OP_KIND_CLAIM,
+                       ONE_KEY,
+                       .ttl_ms = 10,
+                       .destroy = true,
+                       .fence_permits = true,
+                       PERMITS}}},
 };
 
-#define HOLDER \
-    .holder = {.owner = TEXT("gw-2:77aa"), .state = LEASE_STATE_OWN, .token = 1001, \
-               .ms_left = 59999}
-#define MARKER \
+#define HOLDER                                                                                     \
+    .holder = {                                                                                    \
+        .owner = TEXT("gw-2:77aa"), .state = LEASE_STATE_OWN, .token = 1001, .ms_left = 59999}
+#define MARKER                                                                                     \
     .holder = {.owner = TEXT("gw-2:77aa"), .state = LEASE_STATE_DEL, .token = 1002, .ms_left = 0}
 #define AT .position = {.index = 123456, .place = 2}, .clock_ms = 987654
 

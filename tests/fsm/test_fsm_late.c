@@ -172,3 +172,43 @@ UNIT_WITH(a_position_that_the_log_has_not_reached_is_refused, setup, teardown)
     assert_int_equal(ordered(OP_KIND_RELEASE, "a", ahead), STATUS_OVERTAKEN);
     assert_int_equal(ordered(OP_KIND_RELEASE, "a", ahead), STATUS_OK);
 }
+
+/* Runs an ordered operation of format 7 whose caller has seen nothing. */
+static struct result outdated(enum op_kind kind, struct ask ask)
+{
+    struct key_item item;
+    ask.seen = &(struct position){0};
+    struct op op = driver_op(kind, &ask, &item);
+    op.may_extend = true;
+    op.may_share_ticket = op.ticket;
+    return driver_run(driver, &op);
+}
+
+#define OUTDATED(kind, ...) outdated(OP_KIND_##kind, (struct ask){__VA_ARGS__})
+
+UNIT_WITH(a_newer_lease_overtakes_only_a_claim_that_would_change_it, setup, teardown)
+{
+    assert_kind(CLAIM(driver, LATE, .meta = slice_text("m"), WITH(PERMIT("p", 2, 5))), GRANTED);
+    assert_int_equal(OUTDATED(CLAIM, LATE).status, STATUS_OK);
+    assert_int_equal(fsm_format(driver->fsm), 7);
+    assert_int_equal(
+        OUTDATED(ACQUIRE, LATE, .meta = slice_text("m"), WITH(PERMIT("p", 2, 5))).status,
+        STATUS_OK);
+    assert_int_equal(OUTDATED(CLAIM, LATE, .meta = slice_text("")).status, STATUS_OVERTAKEN);
+    assert_int_equal(OUTDATED(CLAIM, LATE, .identity = slice_text("i")).status, STATUS_OVERTAKEN);
+    assert_int_equal(OUTDATED(CLAIM, LATE, .destroy = true).status, STATUS_OVERTAKEN);
+    assert_int_equal(OUTDATED(CLAIM, LATE, WITH(PERMIT("p", 3, 5))).status, STATUS_OVERTAKEN);
+}
+
+#define WAITER .owner = "b", .key = "k", .late = true, .ticket = true
+
+UNIT_WITH(an_older_wait_shares_a_ticket_but_neither_shortens_nor_owns_it, setup, teardown)
+{
+    assert_false(OUTDATED(ACQUIRE, WAITER, .ttl_ms = 10000).outcomes[0].shares_ticket);
+    struct position written = end_of_log();
+    assert_true(OUTDATED(ACQUIRE, WAITER, .ttl_ms = 2000).outcomes[0].shares_ticket);
+    fsm_destroy(driver_round_trip(driver));
+    driver->clock_ms += 10000;
+    assert_int_equal(OUTDATED(ACQUIRE, WAITER, WITH(EXCLUSIVE("p"))).status, STATUS_OVERTAKEN);
+    assert_int_equal(ordered(OP_KIND_WITHDRAW, "b", written), STATUS_OK);
+}

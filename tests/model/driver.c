@@ -161,13 +161,17 @@ static void read_cluster_id(struct op *op, char *value)
     memcpy(op->identity.id, id.base, id.len);
 }
 
-/* Reads a field of formats 5 and 6. Returns false if `name` is none of them. */
+/* Reads a field of formats 5 to 7. Returns false if `name` is none of them. */
 static bool read_order(struct op *op, const char *name, char *value)
 {
     if (strcmp(name, "late") == 0) {
         op->may_be_late = number(value) != 0;
     } else if (strcmp(name, "fence") == 0) {
         op->fence_permits = number(value) != 0;
+    } else if (strcmp(name, "extend") == 0) {
+        op->may_extend = number(value) != 0;
+    } else if (strcmp(name, "share") == 0) {
+        op->may_share_ticket = number(value) != 0;
     } else if (strcmp(name, "seen") == 0) {
         op->ordered = true;
         op->seen.index = number(value);
@@ -348,6 +352,7 @@ static void put_result_body(const struct result *result)
         for (uint32_t i = 0; i < result->outcome_count; i++) {
             put_outcome(&result->outcomes[i]);
             printf("%s", result->outcomes[i].queued ? ",queued" : "");
+            printf("%s", result->outcomes[i].shares_ticket ? ",shared" : "");
         }
         return;
     case OP_RESULT_SET:

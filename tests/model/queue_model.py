@@ -35,6 +35,10 @@ def permits_of(cmd):
             for key, weight, limit, exclusive in cmd.get("permits", ())]
 
 
+def same_needs(ticket, cmd):
+    return [need[:2] for need in ticket.needs] == [need[:2] for need in needs_of(cmd)]
+
+
 def needs_of(cmd):
     return [Need(cmd["items"][0]["k"], ALL, ALL)] + permits_of(cmd)
 
@@ -115,13 +119,21 @@ class QueueModel(Model):
             need.key not in lease.permits or lease.permits[need.key].weight < need.weight
             for need in permits_of(cmd))
 
+    def only_extends(self, cmd, lease):
+        item = next(item for item in cmd["items"] if item["k"] == lease.where[1])
+        return (item.get("m") in (None, lease.meta) and item.get("i") in (None, lease.identity) and
+                not (cmd.get("destroy") and lease.state == OWN) and
+                not self.guards_more({**cmd, "fence": True}, lease))
+
     def overtaken(self, cmd):
         ns, owner, seen = cmd["ns"], cmd["owner"], (cmd["seen"], cmd["seen_place"])
         keys = [item["k"] for item in cmd.get("items", ())]
         own = [lease for where, lease in self.leases.items()
                if where[0] == ns and lease.owner == owner and self.live(lease) and
-               (where[1] in keys if keys else lease.state == OWN)]
-        own += [self.tickets[ns, key, owner] for key in keys if (ns, key, owner) in self.tickets]
+               (where[1] in keys if keys else lease.state == OWN) and
+               not (cmd.get("extend") and self.only_extends(cmd, lease))]
+        tickets = [self.tickets[ns, key, owner] for key in keys if (ns, key, owner) in self.tickets]
+        own += [ticket for ticket in tickets if not (cmd.get("share") and same_needs(ticket, cmd))]
         return seen >= (self.index, self.place) or any(each.written > seen for each in own)
 
     def granted(self, cmd, item):
@@ -149,7 +161,7 @@ class QueueModel(Model):
     def acquire(self, cmd, item, got):
         where = (cmd["ns"], item["k"], cmd["owner"])
         ticket = self.tickets.get(where)
-        if ticket and [need[:2] for need in ticket.needs] != [need[:2] for need in needs_of(cmd)]:
+        if ticket and not same_needs(ticket, cmd):
             del self.tickets[where]
             ticket = None
         self.number = ticket.number if ticket else NEWEST
@@ -164,6 +176,11 @@ class QueueModel(Model):
                 lease is not None and lease.owner == cmd["owner"]):
             return outcome
         refusal = self.enqueue(cmd, ticket, fields[0] if kind == "FULL" else item["k"])
+        if not refusal and ticket and "seen" in cmd and (
+                ticket.written > (cmd["seen"], cmd["seen_place"])):
+            shared = self.tickets[where]
+            shared.written, shared.expiry = ticket.written, max(shared.expiry, ticket.expiry)
+            return outcome + ",queued,shared"
         return refusal or outcome + ",queued"
 
     def enqueue(self, cmd, old, refusing_key):

@@ -248,7 +248,7 @@ class Episode:
         return self.number(sender, cmd)
 
     def add_ordering(self, cmd):
-        """Gives the command what format 6 adds, with a position near its owner's last writes."""
+        """Gives the command formats 6 and 7, with a position near its owner's last writes."""
         rng = self.rng
         cmd["fence"] = "permits" in cmd and rng.random() < 0.8
         cmd.pop("seen", None)
@@ -256,6 +256,9 @@ class Episode:
         if cmd["kind"] in ORDERED and "redis" not in cmd and rng.random() < 0.2:
             cmd["seen"] = max(0, self.index - rng.choice([-1, 0, 0, 1, 2, 5, 20, 100]))
             cmd["seen_place"] = rng.choice([0, 1, 2, 2**32 - 1])
+        is_lenient = "seen" in cmd and rng.random() < 0.7
+        cmd["extend"] = is_lenient and cmd.get("late") and cmd["kind"] in ("claim", "acquire")
+        cmd["share"] = is_lenient and cmd.get("ticket")
 
     def invite_command(self, kind):
         """Few invitations that end soon: each is made, used up, revoked and forgotten."""
@@ -307,7 +310,8 @@ class Episode:
                      "seen", "seen_place"):
             if name in cmd:
                 words.append(f"{name}={cmd[name]}")
-        for name in ("destroy", "reestablish", "redis", "add", "ticket", "late", "fence"):
+        for name in ("destroy", "reestablish", "redis", "add", "ticket", "late", "fence",
+                     "extend", "share"):
             if cmd.get(name):
                 words.append(f"{name}=1")
         for name, value in cmd.get("settings", {}).items():

@@ -1,0 +1,74 @@
+/* Decides whether an ordered operation comes too late: whether it would undo something that its
+ * owner has written after op.seen. */
+#include "fsm/fsm_state.h"
+
+static bool lease_is_newer(const struct fsm *fsm, const struct lease *lease, struct position seen);
+static bool only_extends(const struct lease *lease, const struct op *op,
+                         const struct key_item *item);
+static bool keeps_bytes(struct slice present, struct slice asked);
+static bool ticket_overtakes(const struct fsm *fsm, const struct ticket *ticket,
+                             const struct op *op);
+
+bool fsm_is_overtaken(const struct fsm *fsm, const struct op *op)
+{
+    CHECK(op->ordered);
+    if (!position_before(op->seen, fsm_position(fsm))) {
+        return true;
+    }
+    struct lease_namespace *ns = namespace_find(&fsm->table, op->ns);
+    if (ns == NULL) {
+        return false;
+    }
+    const struct owner *owner = owner_find(ns, op->owner);
+    for (uint32_t i = 0; i < op->key_count; i++) {
+        const struct key_item *item = &op->keys[i];
+        const struct lease *lease = lease_find(ns, item->key);
+        if (lease != NULL && lease->owner == owner && lease_is_newer(fsm, lease, op->seen) &&
+            !(op->may_extend && only_extends(lease, op, item))) {
+            return true;
+        }
+        const struct ticket *ticket = ticket_table_find(ns, item->key, op->owner);
+        if (ticket != NULL && ticket_overtakes(fsm, ticket, op)) {
+            return true;
+        }
+    }
+    if (op->kind != OP_KIND_RELEASE_ALL || owner == NULL) {
+        return false;
+    }
+    for (const struct list *link = owner->own.prev; link != &owner->own; link = link->prev) {
+        if (lease_is_newer(fsm, CONTAINER_OF_CONST(link, struct lease, owner_link), op->seen)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool lease_is_newer(const struct fsm *fsm, const struct lease *lease, struct position seen)
+{
+    struct position written = {.index = lease->written_index, .place = lease->written_place};
+    return position_before(seen, written) && !fsm_lease_dead(lease, fsm->clock_ms);
+}
+
+/* Returns true if a claim or an acquire would leave its owner's lease with the same state, token,
+ * metadata, identity and permits. */
+static bool only_extends(const struct lease *lease, const struct op *op,
+                         const struct key_item *item)
+{
+    CHECK(op->may_be_late);
+    return (!op->destroy || lease->state == LEASE_STATE_DEL) &&
+           keeps_bytes(lease_meta(lease), item->meta) &&
+           keeps_bytes(lease_identity(lease), item->identity) && !fsm_permits_grow(lease, op);
+}
+
+static bool keeps_bytes(struct slice present, struct slice asked)
+{
+    return asked.base == NULL || (present.base != NULL && slice_equal(present, asked));
+}
+
+static bool ticket_overtakes(const struct fsm *fsm, const struct ticket *ticket,
+                             const struct op *op)
+{
+    return ticket->record.expiry_ms >= fsm->clock_ms &&
+           position_before(op->seen, ticket->record.written) &&
+           !(op->may_share_ticket && fsm_ticket_matches(ticket, op));
+}
