@@ -115,11 +115,13 @@ tenure_library(node-dispatch SOURCES
     dispatch/dispatch.c
     dispatch/forward_gate.c
     dispatch/inquiries.c
+    dispatch/patience.c
     dispatch/policy_sync.c
     dispatch/proposer.c
     dispatch/queue_reply.c
     dispatch/read_reply.c
     dispatch/reader.c
+    dispatch/revocations.c
     dispatch/watch_hub.c
     LIBS node-membership node-why
 )

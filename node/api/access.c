@@ -12,6 +12,7 @@
 #include "fsm/base/alloc.h"
 #include "node/api/authorize.h"
 #include "node/dispatch/policy_sync.h"
+#include "node/dispatch/revocations.h"
 #include "node/net/tls/digest.h"
 
 #define HELD_MAX  16384u   /* calls that wait for the policy; as many as may wait for a leader */
@@ -245,6 +246,15 @@ enum status access_submit(struct access *access, struct dispatch_call *call,
     return STATUS_OK;
 }
 
+const char *access_deny_revoked(struct access *access, const struct dispatch_call *call)
+{
+    CHECK(call->is_revoked);
+    const struct ruling ruling = ruling_of(access, call);
+    return ruling.kind <= RULING_KIND_UNRULED
+               ? "the caller lacked the right for a part of the call"
+               : record_ruling(access, call->caller, call->request->method, &ruling);
+}
+
 void access_listen(struct access *access, struct access_listener *listener)
 {
     list_init(&listener->link);
@@ -389,8 +399,13 @@ static const char *record_ruling(struct access *access, const struct caller *cal
 static enum status submit_checked(struct access *access, struct dispatch_call *call,
                                   uint64_t now_ns)
 {
+    const struct caller *caller = call->caller;
+    call->caller_group = caller->kind == CALLER_ADMIN ? CALLER_GROUP_NONE
+                         : caller->has_token
+                             ? caller_group_of(slice_text(caller->process.principal))
+                             : CALLER_GROUP_NO_TOKEN;
     enum status st = dispatch_submit(access->config.dispatch, call, now_ns);
-    if (st == STATUS_OK && !call->request->stale && call->caller->kind != CALLER_ADMIN) {
+    if (st == STATUS_OK && !call->request->stale && caller->kind != CALLER_ADMIN) {
         list_init(&call->access_link);
         list_append(&access->allowed, &call->access_link);
     }
@@ -428,7 +443,8 @@ static void release_held(struct access *access, uint64_t now_ns)
 }
 
 /* Ends the calls that the policy no longer allows. A call with a submission under way may take
- * effect, so it stays a suspect until it is answered or that submission has failed. */
+ * effect, so it is marked, and stays a suspect until it is answered or that submission has failed.
+ */
 static void check_suspects(struct access *access, uint64_t now_ns)
 {
     struct list calls;
@@ -436,18 +452,20 @@ static void check_suspects(struct access *access, uint64_t now_ns)
     move_all(&access->suspects, &calls);
     for (struct list *link; (link = list_pop(&calls)) != NULL;) {
         struct dispatch_call *call = CONTAINER_OF(link, struct dispatch_call, access_link);
-        if (!dispatch_is_undone(call)) {
+        if (!call->is_revoked) {
+            const struct ruling ruling = ruling_of(access, call);
+            if (ruling.kind <= RULING_KIND_UNRULED) {
+                list_append(&access->allowed, link);
+                continue;
+            }
+            call->is_revoked = true;
+        }
+        if (dispatch_is_undone(call)) {
+            dispatch_refuse(access->config.dispatch, call, now_ns);
+            fail_call(call, STATUS_DENIED, access_deny_revoked(access, call));
+        } else {
             list_append(&access->suspects, link);
-            continue;
         }
-        const struct ruling ruling = ruling_of(access, call);
-        if (ruling.kind <= RULING_KIND_UNRULED) {
-            list_append(&access->allowed, link);
-            continue;
-        }
-        const char *why = record_ruling(access, call->caller, call->request->method, &ruling);
-        dispatch_refuse(access->config.dispatch, call, now_ns);
-        fail_call(call, STATUS_DENIED, why);
     }
 }
 

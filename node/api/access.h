@@ -111,6 +111,10 @@ NODISCARD enum status access_call_status(struct access *access, const struct dis
 NODISCARD enum status access_submit(struct access *access, struct dispatch_call *call,
                                     enum status policy_status, uint64_t now_ns);
 
+/* Counts and logs the denial of a call that has `is_revoked`, and returns its reason as
+ * access_check() does. */
+const char *access_deny_revoked(struct access *access, const struct dispatch_call *call);
+
 /* Embedded in a front end's struct. `on_change` is called after each change of the policy, from
  * inside access_turn(), and may remove its own listener. */
 struct access_listener {

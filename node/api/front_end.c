@@ -16,7 +16,8 @@ enum status front_end_submit(const struct front_end *front_end, const struct cal
     call_meter_begin(meter, caller->kind);
     call->caller = caller;
     call->process = &caller->process;
-    call->meter = meter;
+    call->access = front_end->access;
+    call->is_revoked = false;
     call->durations = front_end->durations != NULL ? front_end->durations
                       : call->request->wait_ms > 0 ? &meter->waits
                                                    : &meter->durations;
@@ -68,10 +69,18 @@ static enum status submit_call(const struct front_end *front_end, struct dispatc
 
 static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
 {
-    call_meter_end(call->meter, call->caller->kind, reply->status);
+    struct call_meter *meter = access_meter(call->access);
+    struct proto_reply denial;
+    if (call->is_revoked && reply->status == STATUS_CHANNEL_CLOSED) {
+        denial = *reply;
+        denial.status = STATUS_DENIED;
+        denial.detail = slice_text(access_deny_revoked(call->access, call));
+        reply = &denial;
+    }
+    call_meter_end(meter, call->caller->kind, reply->status);
     if (call->caller->kind != CALLER_HTTP) {
         histogram_add(call->durations,
-                      sub_or_zero_u64(loop_now_ns(call->meter->loop), call->submitted_ns));
+                      sub_or_zero_u64(loop_now_ns(meter->loop), call->submitted_ns));
     }
     call->on_metered(call, reply);
 }

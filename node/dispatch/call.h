@@ -8,7 +8,7 @@
 #include "node/router/waiters.h"
 #include "node/router/watchers.h"
 
-struct call_meter;
+struct access;
 struct caller;
 struct caller_process;
 struct histogram;
@@ -25,6 +25,9 @@ struct dispatch_call {
      * carries the state machine's status. */
     const struct proto_request *request;
     uint64_t deadline_ns;
+    /* For an ordered write: the client does not give up before this time (patience.h). 0: unknown.
+     */
+    uint64_t patient_until_ns;
 
     /* Receives the reply. Called exactly once, and never from inside dispatch_submit(). The reply
      * and what it points to are valid only during the callback. */
@@ -38,11 +41,15 @@ struct dispatch_call {
     const struct caller *caller;
     enum access_role role;
     struct list access_link;
+    uint16_t caller_group; /* by which the leader checks for a revocation; see revocations.h */
+    /* Set by access control if the caller has lost its right while the call may have taken effect.
+     * Each command that has not is then sent no more, and ends with CHANNEL_CLOSED. */
+    bool is_revoked;
 
     const struct caller_process *process; /* for `describe` and the log; may be NULL */
 
     /* Private to front_end_submit(), which puts itself in front of `on_done`. */
-    struct call_meter *meter;
+    struct access *access;
     struct histogram *durations;
     uint64_t submitted_ns;
     void (*on_metered)(struct dispatch_call *call, const struct proto_reply *reply);

@@ -50,6 +50,7 @@ struct dispatch {
     struct reconfig *reconfig;
     struct consistency *consistency;
     struct policy_sync *policy;
+    struct patience *patience;
     struct proposer *proposer;
     struct watch_hub *hub;
     struct change_feed *feed;
@@ -104,8 +105,10 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
     };
     dispatch->consistency = consistency_create(&deps);
     dispatch->policy = policy_sync_create(&deps);
+    dispatch->patience = patience_create(&deps, dispatch->policy);
     /* Start in the lower half of the range: the number only grows, and must not wrap. */
-    dispatch->proposer = proposer_create(&deps, rng_next(&rng) / 2);
+    dispatch->proposer =
+        proposer_create(&deps, dispatch->policy, dispatch->patience, rng_next(&rng) / 2);
     dispatch->hub = watch_hub_create(&deps, dispatch->consistency);
     dispatch->feed = change_feed_create(&deps, dispatch->hub, rng_next(&rng) / 2);
     dispatch->inquiries = inquiries_create(&deps, config->log, config->log_leases, rng_next(&rng));
@@ -119,6 +122,12 @@ uint64_t dispatch_applied_index(const struct dispatch *dispatch)
 {
     const struct fsm *fsm = replica_fsm(dispatch->replica);
     return fsm != NULL ? fsm_index(fsm) : 0;
+}
+
+void dispatch_expect_ordered_writes(struct dispatch *dispatch)
+{
+    patience_follow_clock(dispatch->patience);
+    router_keep_origin(dispatch->router);
 }
 
 void dispatch_set_format(struct dispatch *dispatch, uint32_t format)
@@ -262,12 +271,14 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
         reader_receive_point_reply(dispatch->reader, payload);
         return;
     case FRAME_TYPE_QUERY:
-        if (!policy_sync_receive_query(dispatch->policy, peer_id, payload)) {
+        if (!policy_sync_receive_query(dispatch->policy, peer_id, payload) &&
+            !patience_receive_query(dispatch->patience, peer_id, payload)) {
             reader_receive_query(dispatch->reader, peer_id, payload);
         }
         return;
     case FRAME_TYPE_QUERY_REPLY:
-        if (!policy_sync_receive(dispatch->policy, payload)) {
+        if (!policy_sync_receive(dispatch->policy, payload) &&
+            !patience_receive(dispatch->patience, peer_id, payload)) {
             reader_receive_query_reply(dispatch->reader, peer_id, payload);
         }
         return;
@@ -399,6 +410,7 @@ void dispatch_on_applied(struct dispatch *dispatch, uint64_t index, const struct
 {
     consistency_applied(dispatch->consistency, index, changes == NULL);
     policy_sync_applied(dispatch->policy);
+    patience_applied(dispatch->patience, index);
     struct waiters *waiters = router_waiters(dispatch->router);
     if (changes == NULL) {
         waiters_changed_all(waiters, index);
@@ -446,6 +458,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
     }
     /* Access control acts on a new policy before the next turn of the dispatcher. */
     dispatch->unfinished = policy_sync_turn(dispatch->policy) || dispatch->unfinished;
+    patience_turn(dispatch->patience);
     change_feed_turn(dispatch->feed);
     if (watch_hub_turn(dispatch->hub)) {
         dispatch->unfinished = true;
@@ -460,6 +473,7 @@ uint64_t dispatch_next_timer_ns(const struct dispatch *dispatch)
     next_ns = min_u64(next_ns, role_notice_next_timer_ns(dispatch->notice));
     next_ns = min_u64(next_ns, dispatch->drain_deadline_ns);
     next_ns = min_u64(next_ns, policy_sync_next_timer_ns(dispatch->policy));
+    next_ns = min_u64(next_ns, patience_next_timer_ns(dispatch->patience));
     next_ns = min_u64(next_ns, consistency_next_timer_ns(dispatch->consistency));
     next_ns = min_u64(next_ns, autopilot_next_timer_ns(dispatch->autopilot));
     next_ns = min_u64(next_ns, change_feed_next_timer_ns(dispatch->feed));
@@ -576,6 +590,7 @@ void dispatch_destroy(struct dispatch *dispatch)
     change_feed_destroy(dispatch->feed);
     watch_hub_destroy(dispatch->hub);
     proposer_destroy(dispatch->proposer);
+    patience_destroy(dispatch->patience);
     policy_sync_destroy(dispatch->policy);
     consistency_destroy(dispatch->consistency);
     reconfig_destroy(dispatch->reconfig);

@@ -44,6 +44,9 @@ struct dispatch *dispatch_create(const struct dispatch_config *config);
 /* Returns the index of the last entry that this node has applied; 0 if it has no table. */
 uint64_t dispatch_applied_index(const struct dispatch *dispatch);
 
+/* Prepares for calls with `patient_until_ns`, so that even the first reaches the leader in time. */
+void dispatch_expect_ordered_writes(struct dispatch *dispatch);
+
 /* Sets the newest log format (FORMAT_VERSION) that all members which apply the log understand; 0
  * means that one has not reported yet. From now on this node refuses commands that need a newer
  * format, both its own clients' and forwarded ones, because an entry that a member cannot read

@@ -94,6 +94,8 @@ enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t p
         gate->why = STATUS_NOT_SERVING;
     } else if (frame->left_ms == 0) {
         gate->why = STATUS_DEADLINE;
+    } else if (self->caller_outdated) {
+        gate->why = STATUS_BUSY;
     } else if (ms_to_ns(frame->left_ms) <= forward_gate_waited_ns(gate, now_ns)) {
         gate->why = STATUS_OVERLOADED;
     } else if (peer == NULL || peer->in_flight >= FORWARD_GATE_IN_FLIGHT_MAX) {

@@ -5,6 +5,7 @@
  *   - this node does not lead or does not serve yet, or the frame is meant for another term;
  *   - its deadline has passed, or may have passed while this node's loop stalled;
  *   - it is not a command that a node may forward;
+ *   - its caller may have lost a right since the peer checked it;
  *   - the peer already has FORWARD_GATE_IN_FLIGHT_MAX commands in flight.
  *
  * A frame whose number is not above the peer's previous one is a duplicate. It is dropped without a
@@ -48,6 +49,7 @@ struct forward_gate_self {
     bool unreported;
     /* The status with which to refuse this peer's commands on leases, or OK. */
     enum status lease_refusal;
+    bool caller_outdated; /* the peer has checked the frame's caller under too old a policy */
 };
 
 enum forward_verdict {

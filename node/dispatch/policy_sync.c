@@ -5,7 +5,8 @@
  * The question about the version is a QUERY, which an ephemeral node may send too. It holds the
  * round of the node that asks. The answer repeats that, and adds the generation and the version.
  *
- * The notice of the format holds the leader's term and that format. */
+ * The notice of the format holds the leader's term and that format. A leader that checks callers
+ * adds the newest format of its release, which `format_max` hides from gossip. */
 #include "node/dispatch/policy_sync.h"
 
 #include <stdlib.h>
@@ -13,6 +14,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
 #include "fsm/fsm.h"
+#include "node/dispatch/revocations.h"
 #include "node/net/peer_frame.h"
 #include "node/os/wall_clock.h"
 
@@ -20,6 +22,7 @@
 #define ROUND_LEN      8u
 #define ANSWER_LEN     24u
 #define FORMAT_LEN     12u
+#define RELEASE_LEN    4u
 #define ASK_FORMAT     5u                /* releases with this format answer that question */
 #define RESEND_NS      (200 * NS_PER_MS) /* after a link's queue was full, or without an answer */
 #define VERIFY_NS      (50 * NS_PER_MS)  /* between the questions of policy_sync_verify() */
@@ -28,6 +31,7 @@
 struct policy_sync {
     struct dispatch_deps deps;
     struct policy policy;
+    struct revocations revocations;
     uint64_t generation; /* of the cluster from which `policy` came */
     bool confirmed;
     bool changed;         /* since the last turn */
@@ -42,6 +46,7 @@ struct policy_sync {
     uint64_t ask_at_ns;
     uint32_t format;
     uint64_t format_term;        /* of the last leader that has sent the format */
+    uint64_t checking_term;      /* of the last leader that has said that it checks callers */
     uint64_t used_ids[USES_MAX]; /* of tokens, in the order of their first use */
     uint64_t used_s[USES_MAX];   /* the Unix time of the last use of each; 0: the place is free */
 };
@@ -57,6 +62,7 @@ static bool is_newer(const struct policy_sync *sync, uint64_t generation, uint64
 static void adopt(struct policy_sync *sync, uint64_t generation, struct slice bytes);
 static void confirm(struct policy_sync *sync);
 static void send_state(struct policy_sync *sync, uint64_t peer_id);
+static void send_format(struct policy_sync *sync, uint64_t peer_id);
 static void send_notice(struct policy_sync *sync, uint64_t peer_id, uint64_t ticket,
                         struct slice message);
 static bool leads(const struct policy_sync *sync);
@@ -91,9 +97,31 @@ bool policy_sync_is_confirmed(const struct policy_sync *sync)
     return sync->confirmed;
 }
 
+bool policy_sync_leader_checks_callers(const struct policy_sync *sync)
+{
+    const struct route *route = view_route(sync->deps.view);
+    return route->kind == ROUTE_KIND_PEER &&
+           (sync->checking_term == route->term ||
+            view_peer_format(sync->deps.view, route->peer_id) >= PEER_FRAME_CALLER_FORMAT);
+}
+
+bool policy_sync_is_outdated(const struct policy_sync *sync, const struct frame_caller *caller)
+{
+    return revocations_since(&sync->revocations, caller->group, caller->policy_version);
+}
+
 bool policy_sync_is_current(const struct policy_sync *sync)
 {
-    return !sync->changed && !(sync->is_suspect && can_ask(sync));
+    const struct route *route = view_route(sync->deps.view);
+    if (sync->changed || route->kind != ROUTE_KIND_PEER ||
+        policy_sync_leader_checks_callers(sync)) {
+        return !sync->changed;
+    }
+    if (can_ask(sync)) {
+        return !sync->is_suspect;
+    }
+    /* Where there are rules, wait until the leader's release is known. */
+    return sync->policy.version == 0 || view_peer_format(sync->deps.view, route->peer_id) != 0;
 }
 
 void policy_sync_suspect(struct policy_sync *sync)
@@ -186,6 +214,10 @@ bool policy_sync_receive(struct policy_sync *sync, struct slice payload)
     } else if (frame.ticket == FRAME_NOTICE_TICKET_FORMAT && frame.reply.len >= FORMAT_LEN) {
         sync->format_term = max_u64(sync->format_term, bytes_load_u64(bytes));
         sync->format = (uint32_t)max_u64(sync->format, bytes_load_u32(bytes + 8));
+        if (frame.reply.len >= FORMAT_LEN + RELEASE_LEN &&
+            bytes_load_u32(bytes + FORMAT_LEN) >= PEER_FRAME_CALLER_FORMAT) {
+            sync->checking_term = max_u64(sync->checking_term, bytes_load_u64(bytes));
+        }
     }
     return frame.ticket <= FRAME_NOTICE_TICKET_TOKEN_USE &&
            frame.ticket != FRAME_NOTICE_TICKET_WAKEUPS;
@@ -206,6 +238,7 @@ bool policy_sync_receive_query(struct policy_sync *sync, uint64_t peer_id, struc
     }
     view_sync(sync->deps.view);
     if (query.request.len >= ROUND_LEN && leads(sync)) {
+        send_format(sync, peer_id); /* first, or the peer might take this leader for an older one */
         struct buf *message = outbox_message(sync->deps.outbox);
         buf_append(message, query.request.base, ROUND_LEN);
         buf_append_u64(message, sync->generation);
@@ -335,8 +368,11 @@ static bool is_newer(const struct policy_sync *sync, uint64_t generation, uint64
 /* Replaces the copy by `bytes`, which are a valid policy, or empty if the cluster has none. */
 static void adopt(struct policy_sync *sync, uint64_t generation, struct slice bytes)
 {
+    struct policy next = {0};
+    CHECK(bytes.len == 0 || policy_load(&next, bytes) == STATUS_OK);
+    revocations_note(&sync->revocations, &sync->policy, &next);
     policy_deinit(&sync->policy);
-    CHECK(bytes.len == 0 || policy_load(&sync->policy, bytes) == STATUS_OK);
+    sync->policy = next;
     if (generation != sync->generation) {
         sync->format = 0; /* a recovery may have lost the entry that raised it */
     }
@@ -357,9 +393,15 @@ static void send_state(struct policy_sync *sync, uint64_t peer_id)
     buf_append_u64(message, sync->generation);
     buf_append(message, sync->policy.bytes.base, sync->policy.bytes.len);
     send_notice(sync, peer_id, FRAME_NOTICE_TICKET_POLICY, buf_slice(message));
-    message = outbox_message(sync->deps.outbox);
+    send_format(sync, peer_id);
+}
+
+static void send_format(struct policy_sync *sync, uint64_t peer_id)
+{
+    struct buf *message = outbox_message(sync->deps.outbox);
     buf_append_u64(message, view_replica(sync->deps.view)->term);
     buf_append_u32(message, sync->format);
+    buf_append_u32(message, FORMAT_VERSION);
     send_notice(sync, peer_id, FRAME_NOTICE_TICKET_FORMAT, buf_slice(message));
 }
 

@@ -5,9 +5,13 @@
  * node uses the newer of what it was sent and what its own table has, and keeps that when it is cut
  * off.
  *
- * A node that was out of touch with its leader may have missed a change, and the first frames that
- * it reads afterwards may be older than that change. So it asks the leader for the policy's
- * version, and submits nothing until its copy is that new. It asks likewise before it refuses a
+ * A node that is out of touch with its leader misses changes, and may not have noticed that yet. So
+ * each forward names the version under which its caller was checked, and the leader returns it if
+ * the caller may have lost a right since (revocations.h). A leader that serves has applied every
+ * change that was reported as done, or else it is deposed and commits nothing new.
+ *
+ * An older leader cannot do that. After a gap in its contact with one, a node asks for the policy's
+ * version, and submits nothing until its copy is that new. It asks any leader before it refuses a
  * caller, whose token or rule may be on its way.
  *
  * With the policy the leader sends the format of its state, which a spare cannot know otherwise.
@@ -35,9 +39,15 @@ const struct policy *policy_sync_policy(const struct policy_sync *sync);
  * whose release knows no policy. Until then its table may hold one that was replaced long ago. */
 bool policy_sync_is_confirmed(const struct policy_sync *sync);
 
-/* Returns true if requests may be sent to the leader: the copy was current at some time since the
- * last policy_sync_suspect(), and access control has had a turn to act on it. A leader whose
- * release cannot be asked is not waited for. */
+/* Returns true if the leader is another node, and its release knows struct frame_caller. */
+bool policy_sync_leader_checks_callers(const struct policy_sync *sync);
+
+/* For the leader: returns true if the sender of a forward has to check its caller again. */
+bool policy_sync_is_outdated(const struct policy_sync *sync, const struct frame_caller *caller);
+
+/* Returns true if requests may be sent to the leader: access control has had a turn to act on the
+ * copy, and either the leader checks callers, or the copy was current at some time since the last
+ * policy_sync_suspect(). A leader whose release cannot be asked is not waited for. */
 bool policy_sync_is_current(const struct policy_sync *sync);
 
 /* Reports that the copy may be out of date: the leader or its link has changed, or the process was

@@ -22,6 +22,8 @@ struct proposal {
 
 struct proposer {
     struct dispatch_deps deps;
+    const struct policy_sync *policy;
+    const struct patience *patience;
     struct list free_proposals;
     uint32_t free_proposal_count;
     uint32_t proposals; /* number of proposals that the replica has not completed */
@@ -30,8 +32,13 @@ struct proposer {
     enum status fence;
 };
 
+static const struct dispatch_call *call_of(const struct router_effect *effect);
+static struct frame_caller caller_of(const struct proposer *proposer,
+                                     const struct dispatch_call *call);
+static struct slice encode_effect(struct proposer *proposer, const struct router_effect *effect,
+                                  uint32_t format);
 static struct slice encode_for(struct proposer *proposer, const struct command *command,
-                               uint32_t format);
+                               uint32_t format, uint64_t patient_until_ns);
 static enum status propose_bytes(struct proposer *proposer, struct slice command,
                                  struct proposal *proposal);
 static uint64_t deadline_ns_of(uint32_t left_ms, uint64_t now_ns);
@@ -41,10 +48,13 @@ static void send_forward_reply(struct proposer *proposer, uint64_t peer_id,
 static struct proposal *proposal_take(struct proposer *proposer);
 static void proposal_put(struct proposer *proposer, struct proposal *proposal);
 
-struct proposer *proposer_create(const struct dispatch_deps *deps, uint64_t forward_number)
+struct proposer *proposer_create(const struct dispatch_deps *deps, const struct policy_sync *policy,
+                                 const struct patience *patience, uint64_t forward_number)
 {
     struct proposer *proposer = xcalloc(1, sizeof *proposer);
     proposer->deps = *deps;
+    proposer->policy = policy;
+    proposer->patience = patience;
     proposer->forward_number = forward_number;
     list_init(&proposer->free_proposals);
     buf_init(&proposer->command, ENTRY_LEN_MAX);
@@ -76,7 +86,7 @@ enum status proposer_fence(const struct proposer *proposer)
 void proposer_propose(struct proposer *proposer, const struct router_effect *effect)
 {
     struct slice command =
-        encode_for(proposer, &effect->command, view_command_format(proposer->deps.view));
+        encode_effect(proposer, effect, view_command_format(proposer->deps.view));
     struct proposal *proposal = proposal_take(proposer);
     proposal->ticket = effect->ticket;
     proposal->replica.deadline_ns = effect->deadline_ns;
@@ -98,13 +108,17 @@ void proposer_forward(struct proposer *proposer, const struct router_effect *eff
         uint32_t format = op_format(&effect->command.op) >= OP_FLAG_LATE_FORMAT
                               ? view_peer_format(proposer->deps.view, effect->peer_id)
                               : 0;
+        if (format == 0 && !policy_sync_leader_checks_callers(proposer->policy)) {
+            format = PEER_FRAME_CALLER_FORMAT - 1;
+        }
         struct frame_forward frame = {
             .number = ++proposer->forward_number,
             .ticket = effect->ticket.id,
             .attempt = effect->ticket.attempt,
             .term = effect->term,
             .left_ms = left,
-            .command = encode_for(proposer, &effect->command, format),
+            .caller = caller_of(proposer, call_of(effect)),
+            .command = encode_effect(proposer, effect, format),
         };
         frame_forward_encode(&frame, outbox_frame(proposer->deps.outbox));
         proposer->deps.stats->forwards_sent++;
@@ -159,6 +173,7 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
         .format = view_command_format(proposer->deps.view),
         .unreported = view_format(proposer->deps.view) == 0,
         .lease_refusal = policy_sync_admits(&proposer->deps, peer_id),
+        .caller_outdated = policy_sync_is_outdated(proposer->policy, &frame.caller),
     };
     enum status st = STATUS_OK;
     switch (forward_gate_validate(proposer->deps.gate, peer_id, &frame, &self,
@@ -177,9 +192,11 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
         proposal->replica.deadline_ns = deadline_ns_of(
             frame.left_ms, now_ns - forward_gate_waited_ns(proposer->deps.gate, now_ns));
         const struct command *command = forward_gate_command(proposer->deps.gate);
-        bool fits = op_format(&command->op) <= self.format;
+        uint64_t until_ns = frame.caller.patient_until_ns;
+        bool fits = op_format(&command->op) <= self.format && until_ns == 0;
         st = propose_bytes(
-            proposer, fits ? frame.command : encode_for(proposer, command, self.format), proposal);
+            proposer, fits ? frame.command : encode_for(proposer, command, self.format, until_ns),
+            proposal);
         if (st == STATUS_OK) {
             return;
         }
@@ -209,15 +226,61 @@ void proposer_receive_reply(struct proposer *proposer, struct slice payload)
     }
 }
 
-/* Encodes a command for nodes that know `format`, which is 0 if they have not reported it. */
+/* Returns the call that the effect's command belongs to, or NULL if it is the router's own. */
+static const struct dispatch_call *call_of(const struct router_effect *effect)
+{
+    return effect->request != NULL && !effect->request->own ? effect->request->owner : NULL;
+}
+
+/* The router sends nothing until access control has judged every call by the present policy. */
+static struct frame_caller caller_of(const struct proposer *proposer,
+                                     const struct dispatch_call *call)
+{
+    if (call == NULL || !policy_sync_leader_checks_callers(proposer->policy)) {
+        return (struct frame_caller){0};
+    }
+    return (struct frame_caller){
+        .group = call->caller_group,
+        .policy_version = policy_sync_policy(proposer->policy)->version,
+        .patient_until_ns = patience_leader_ns(proposer->patience, call->patient_until_ns),
+    };
+}
+
+/* Encodes the command of a PROPOSE or FORWARD effect. That of a revoked call is replaced by one
+ * with the same number on a channel that is never open. If an earlier attempt was executed, the
+ * state machine answers with its result. Otherwise it stores the refusal, so none ever will be. */
+static struct slice encode_effect(struct proposer *proposer, const struct router_effect *effect,
+                                  uint32_t format)
+{
+    const struct dispatch_call *call = call_of(effect);
+    if (call != NULL && call->is_revoked) {
+        struct command refused = effect->command;
+        refused.op = (struct op){
+            .kind = OP_KIND_WITHDRAW,
+            .ns = slice_text(NAMESPACE_DEFAULT),
+            .owner = slice_text("revoked"),
+            .keys = &(struct key_item){.key = slice_text("revoked")},
+            .key_count = 1,
+            .channel = {.id = 1, .opened_ms = CLOCK_MS_MAX},
+        };
+        return encode_for(proposer, &refused, format, 0);
+    }
+    bool is_local = call != NULL && effect->kind == ROUTER_EFFECT_KIND_PROPOSE;
+    return encode_for(proposer, &effect->command, format, is_local ? call->patient_until_ns : 0);
+}
+
+/* Encodes a command for nodes that know `format`, which is 0 if they have not reported it. The
+ * leader passes `patient_until_ns` for patience_relax(), and other nodes pass 0. */
 static struct slice encode_for(struct proposer *proposer, const struct command *command,
-                               uint32_t format)
+                               uint32_t format, uint64_t patient_until_ns)
 {
     buf_clear(&proposer->command);
-    if (format != 0 && format < FORMAT_VERSION) {
-        struct command older = *command;
-        op_fit_format(&older.op, format);
-        command_encode(&older, &proposer->command);
+    format = format != 0 ? format : FORMAT_VERSION;
+    if (format < FORMAT_VERSION || patient_until_ns != 0) {
+        struct command fitted = *command;
+        op_fit_format(&fitted.op, format);
+        patience_relax(proposer->patience, &fitted.op, patient_until_ns);
+        command_encode(&fitted, &proposer->command);
     } else {
         command_encode(command, &proposer->command);
     }

@@ -1,6 +1,7 @@
 /* The layouts, with each field's length in bytes. Integers are little-endian.
  *
- *   FORWARD           number 8, ticket 8, attempt 4, term 8, left_ms 4, command
+ *   FORWARD           number 8, ticket 8, attempt 4, term 8, left_ms 4, optionally a caller,
+ * command caller          CALLER_MARK 1, group 2 (not 0), policy version 8, patient until 8
  *   FORWARD_REPLY     ticket 8, attempt 4, status 2, result (of status 0 only)
  *   READ_POINT        ticket 8, term 8, optionally the sender's term 8 (not 0)
  *   READ_POINT_REPLY  ticket 8, status 2, index 8, clock_ms 8
@@ -31,6 +32,8 @@
 #include "node/net/peer_frame.h"
 
 #include "fsm/base/byte_cursor.h"
+
+#define CALLER_MARK 0xc1u /* begins no MessagePack value, and so no command */
 
 #define RECONFIG_FORCE   1u
 #define RECONFIG_DRY_RUN 2u
@@ -98,6 +101,12 @@ void frame_forward_encode(const struct frame_forward *frame, struct buf *out)
     buf_append_u32(out, frame->attempt);
     buf_append_u64(out, frame->term);
     buf_append_u32(out, frame->left_ms);
+    if (frame->caller.group != 0) {
+        buf_append_u8(out, CALLER_MARK);
+        buf_append_u16(out, frame->caller.group);
+        buf_append_u64(out, frame->caller.policy_version);
+        buf_append_u64(out, frame->caller.patient_until_ns);
+    }
     buf_append(out, frame->command.base, frame->command.len);
 }
 
@@ -109,6 +118,13 @@ enum status frame_forward_decode(struct slice payload, struct frame_forward *out
     frame.attempt = read_u32(&cursor);
     frame.term = read_u64(&cursor);
     frame.left_ms = read_u32(&cursor);
+    if (cursor.rest.len > 0 && cursor.rest.base[0] == CALLER_MARK) {
+        (void)cursor_bytes(&cursor, 1);
+        frame.caller.group = read_u16(&cursor);
+        frame.caller.policy_version = read_u64(&cursor);
+        frame.caller.patient_until_ns = read_u64(&cursor);
+        cursor.failed = cursor.failed || frame.caller.group == 0;
+    }
     frame.command = read_rest(&cursor, PEER_FRAME_COMMAND_LEN_MAX);
     if (frame.command.len == 0 || frame.term == 0) {
         cursor.failed = true;

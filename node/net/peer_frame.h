@@ -31,6 +31,16 @@
  * deadline. */
 #define PEER_FRAME_NO_DEADLINE UINT32_MAX
 
+/* The first format whose nodes decode frame_forward.caller. Older ones refuse such a frame. */
+#define PEER_FRAME_CALLER_FORMAT 7u
+
+/* What the leader needs to know about the client of a forwarded command. */
+struct frame_caller {
+    uint16_t group;            /* see node/dispatch/revocations.h; 0 leaves this struct out */
+    uint64_t policy_version;   /* of the policy under which the sender has allowed the call */
+    uint64_t patient_until_ns; /* on the leader's clock, or 0; see node/dispatch/patience.h */
+};
+
 /* FORWARD: a node passes one command to the leader of a given term. */
 struct frame_forward {
     /* Increases with each FORWARD frame of the sender, so that the leader can detect duplicates. */
@@ -41,6 +51,7 @@ struct frame_forward {
     uint64_t term; /* the term of the leader that should execute the command */
     /* Milliseconds from receipt until the command's deadline, or PEER_FRAME_NO_DEADLINE. */
     uint32_t left_ms;
+    struct frame_caller caller;
     struct slice command;
 };
 
@@ -95,6 +106,7 @@ enum frame_notice_ticket {
     FRAME_NOTICE_TICKET_WHY = 5, /* a QUERY of node/dispatch/inquiries.h, or its refusal */
     /* The answer to that. It is a QUERY too, since an ephemeral node may send no QUERY_REPLY. */
     FRAME_NOTICE_TICKET_WHY_ANSWER = 6,
+    FRAME_NOTICE_TICKET_CLOCK = 7, /* the leader's clock; also of the QUERY for it */
 };
 
 struct frame_query_reply {

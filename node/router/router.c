@@ -217,6 +217,11 @@ void router_hold_commands(struct router *router, bool hold)
     router->commands_held = hold;
 }
 
+void router_keep_origin(struct router *router)
+{
+    router->keeps_origin = true;
+}
+
 void router_cut_finely(struct router *router, bool finely)
 {
     router->cuts_finely = finely;
@@ -629,6 +634,9 @@ static bool may_pass(struct router *router, const struct request *small,
 
 static uint32_t parts_sending_max(const struct router *router, const struct request *request)
 {
+    if (request->asked->op.ordered) { /* a part that waited for the others might be overtaken */
+        return request->part_count;
+    }
     if (!request->fine) {
         bool wide = router->route_is_fast && request->asked->op.kind == OP_KIND_RENEW;
         return wide ? ROUTER_RENEWAL_PARTS_SENDING_MAX : ROUTER_PARTS_SENDING_MAX;

@@ -115,7 +115,8 @@ struct router_effect {
     uint64_t term;
     uint64_t deadline_ns;
 
-    /* For REPLY: the answered request and its reply. Both are valid until router_delivered(). */
+    /* For REPLY: the answered request and its reply. Both are valid until router_delivered().
+     * PROPOSE and FORWARD have the request of their command, or NULL. */
     struct request *request;
     struct proto_reply reply;
 
@@ -195,6 +196,9 @@ bool router_is_undone(const struct request *request);
  * leader is backlogged: a command that reaches its deadline inside the router certainly was not
  * executed, while one that waits in the link's queue would end UNKNOWN. */
 void router_hold_commands(struct router *router, bool hold);
+
+/* From now on the router opens an origin without waiting for a write that needs it. */
+void router_keep_origin(struct router *router);
 
 /* While `finely` is true, new writes are split into commands of at most REQUEST_FINE_KEYS_MAX keys.
  * A write of many keys then takes longer, but delays other requests less. */

@@ -156,6 +156,7 @@ struct router {
 
     struct route route;
     bool commands_held;
+    bool keeps_origin;
     bool cuts_finely;
     /* The last full-size command of a split write was answered within ROUTER_SLOW_NS. */
     bool route_is_fast;

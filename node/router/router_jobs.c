@@ -142,7 +142,7 @@ void jobs_pump(struct router *router, bool origin_wanted)
         job_renew_id(router, job);
         job_move(router, job, job->fed ? JOB_STATE_READY : JOB_STATE_WAITING);
     }
-    bool wanted = origin_wanted || !list_empty(&router->renumber);
+    bool wanted = origin_wanted || router->keeps_origin || !list_empty(&router->renumber);
     if (router->origin == 0 && router->opening == NULL && wanted && !router->ended) {
         struct job *job = job_take(router, JOB_KIND_OPEN);
         router->opening = job;
@@ -644,6 +644,7 @@ static void job_send(struct router *router, struct job *job, uint64_t now_ns,
         .kind = here ? ROUTER_EFFECT_KIND_PROPOSE : ROUTER_EFFECT_KIND_FORWARD,
         .ticket = {.id = job->id, .attempt = job->attempts},
         .command = command_of(router, job),
+        .request = job->request,
         .peer_id = router->route.peer_id,
         .term = router->route.term,
         .deadline_ns = job->kind == JOB_KIND_PART ? job->request->deadline_ns : UINT64_MAX,

@@ -124,6 +124,9 @@ class Proxy:
         with self.lock:
             self.pairs.append(_Pair(near, far, address[1], source))
 
+    def _send(self, end, data):
+        end.sendall(data)
+
     def _relay(self, ready, pair, other):
         with self.lock:
             if pair not in self.pairs or self._is_cut(pair):
@@ -131,7 +134,7 @@ class Proxy:
         try:
             data = ready.recv(CHUNK)
             if data:
-                other.sendall(data)
+                self._send(other, data)
                 return
         except OSError:
             pass

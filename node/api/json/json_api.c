@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/codec/policy.h"
 #include "node/api/front_end.h"
 #include "node/api/json/json_call.h"
 #include "node/api/json/json_params.h"
@@ -27,6 +28,7 @@
 #define UNREAD_LEN_MAX        HTTP_BODIES_LEN_MAX
 #define UNREAD_WRITES_LEN_MAX (4 * (size_t)HTTP_BODIES_LEN_MAX)
 
+static void on_policy(struct access_listener *listener);
 static void on_request(void *ctx, struct http_request *request);
 static void on_refused(struct http_request *request, unsigned code, const char *why);
 static void send_openapi(struct json_api *api, struct http_request *request);
@@ -43,7 +45,6 @@ static void start_call(struct json_call *call);
 static void count_refusal(const struct json_call *call, enum status status);
 static bool intercept_watch(struct dispatch_call *dispatch_call);
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply);
-static void leave_dispatcher(struct json_call *call);
 static void send_json(struct http_request *request, unsigned code, struct slice json);
 
 struct json_api *json_api_create(struct http *http, const struct json_api_config *config)
@@ -51,6 +52,10 @@ struct json_api *json_api_create(struct http *http, const struct json_api_config
     struct json_api *api = xcalloc(1, sizeof *api);
     api->config = *config;
     buf_init(&api->openapi, HTTP_BODY_LEN_MAX);
+    api->commit_ns = UINT64_MAX;
+    api->listener.on_change = on_policy;
+    access_listen(config->access, &api->listener);
+    on_policy(&api->listener);
     http_set_api(http, &(struct http_api){JSON_API_PREFIX, on_request, on_refused, api});
     return api;
 }
@@ -58,6 +63,7 @@ struct json_api *json_api_create(struct http *http, const struct json_api_config
 void json_api_destroy(struct json_api *api)
 {
     CHECK(api->retained_len == 0);
+    access_unlisten(&api->listener);
     buf_deinit(&api->openapi);
     free(api);
 }
@@ -69,7 +75,12 @@ void json_call_submit(struct json_call *call)
     uint64_t now_ns = loop_refresh_ns(config->loop);
     request->deadline_ns = now_ns + ms_to_ns(call->timeout_ms);
     call->dispatch = (struct dispatch_call){
-        .request = request, .deadline_ns = request->deadline_ns, .on_done = on_done, .ctx = call};
+        .request = request,
+        .deadline_ns = request->deadline_ns,
+        .patient_until_ns = call->order.is_awaited ? call->order.patient_until_ns : 0,
+        .on_done = on_done,
+        .ctx = call,
+    };
     const struct front_end front_end = {
         .dispatch = config->dispatch, .access = config->access, .intercept = intercept_watch};
     struct front_end_refusal refusal = {0};
@@ -125,10 +136,23 @@ void json_call_fail(struct json_call *call, enum status status, const char *deta
     json_call_end(call, &(struct proto_reply){.status = status, .detail = text});
 }
 
+/* A reply counts as delivered at once. Nobody knows whether it arrives, and a remote client's grant
+ * is not taken back in any case. */
+void json_call_leave_dispatcher(struct json_call *call)
+{
+    const struct json_api_config *config = &call->api->config;
+    if (call->state == JSON_CALL_STATE_ASKED) {
+        dispatch_abandon(config->dispatch, &call->dispatch, loop_now_ns(config->loop));
+    } else if (call->state == JSON_CALL_STATE_ANSWERED) {
+        dispatch_delivered(config->dispatch, &call->dispatch, true, loop_now_ns(config->loop));
+    }
+    call->state = JSON_CALL_STATE_IDLE;
+}
+
 void json_call_free(void *ctx)
 {
     struct json_call *call = ctx;
-    leave_dispatcher(call);
+    json_call_leave_dispatcher(call);
     access_login_cancel(&call->login);
     json_stream_deinit(call);
     json_order_deinit(call);
@@ -138,6 +162,15 @@ void json_call_free(void *ctx)
     }
     buf_deinit(&call->message);
     free(call);
+}
+
+/* Without a token nobody can write here, as at a port that serves only probes and metrics. */
+static void on_policy(struct access_listener *listener)
+{
+    struct dispatch *dispatch = CONTAINER_OF(listener, struct json_api, listener)->config.dispatch;
+    if (policy_has_tokens(dispatch_policy(dispatch))) {
+        dispatch_expect_ordered_writes(dispatch);
+    }
 }
 
 static void on_request(void *ctx, struct http_request *request)
@@ -389,7 +422,6 @@ static void on_done(struct dispatch_call *dispatch_call, const struct proto_repl
     struct json_call *call = dispatch_call->ctx;
     call->state = JSON_CALL_STATE_ANSWERED;
     if (json_order_answered(call, reply)) {
-        leave_dispatcher(call);
         return;
     }
     if (!call->observes || reply->status != STATUS_OK) {
@@ -397,23 +429,10 @@ static void on_done(struct dispatch_call *dispatch_call, const struct proto_repl
         return;
     }
     enum status st = json_stream_observe(call, reply);
-    leave_dispatcher(call);
+    json_call_leave_dispatcher(call);
     if (st != STATUS_OK) {
         json_call_fail(call, st, NULL);
     }
-}
-
-/* A reply counts as delivered at once. Nobody knows whether it arrives, and a remote client's grant
- * is not taken back in any case. */
-static void leave_dispatcher(struct json_call *call)
-{
-    const struct json_api_config *config = &call->api->config;
-    if (call->state == JSON_CALL_STATE_ASKED) {
-        dispatch_abandon(config->dispatch, &call->dispatch, loop_now_ns(config->loop));
-    } else if (call->state == JSON_CALL_STATE_ANSWERED) {
-        dispatch_delivered(config->dispatch, &call->dispatch, true, loop_now_ns(config->loop));
-    }
-    call->state = JSON_CALL_STATE_IDLE;
 }
 
 static void send_json(struct http_request *request, unsigned code, struct slice json)

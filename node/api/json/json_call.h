@@ -12,6 +12,9 @@ struct json_api {
     struct buf openapi;  /* the OpenAPI file; empty until it is first asked for */
     size_t retained_len; /* the sum of the calls' retained_len */
     uint64_t index;      /* the newest log index in a reply from the dispatcher */
+    uint64_t
+        commit_ns; /* how long the last write without a wait took; UINT64_MAX before the first */
+    struct access_listener listener;
 };
 
 /* The part of a call that only `watch` and `observe` use. */
@@ -31,8 +34,10 @@ struct json_stream {
 
 /* The part of a call that only writes without `index` use. */
 struct json_order {
-    struct loop_timer *timer; /* owned; NULL until the call first waits for a hang-up */
-    uint64_t index;           /* the newest that the node knew while the request was young */
+    struct loop_timer *timer;  /* owned; NULL until the call first waits for a hang-up */
+    uint64_t index;            /* the newest that the node knew while the request was young */
+    uint64_t patient_until_ns; /* when the request ceases to be young */
+    bool is_awaited;           /* the request is no retransmission from a client that has hung up */
     bool was_overtaken;
 };
 
@@ -72,6 +77,9 @@ void json_call_submit(struct json_call *call);
 void json_call_end(struct json_call *call, const struct proto_reply *reply);
 void json_call_fail(struct json_call *call, enum status status, const char *detail);
 
+/* Ends the dispatcher's part in the call, which may then be submitted again. */
+void json_call_leave_dispatcher(struct json_call *call);
+
 /* The on_gone callback of a call's HTTP request; `ctx` is the call. */
 void json_call_free(void *ctx);
 
@@ -80,8 +88,8 @@ void json_call_free(void *ctx);
 /* Submits a new call, now or a moment later. A write that may be ordered gets its position. */
 void json_order_submit(struct json_call *call);
 
-/* Takes each reply from the dispatcher. Returns true if the call goes on, to be submitted again or
- * ended later. The caller must then drop the reply. */
+/* Takes each reply from the dispatcher. Returns true if it has dealt with the reply. The call
+ * may then be freed already. */
 bool json_order_answered(struct json_call *call, const struct proto_reply *reply);
 
 /* Call it before an HTTP reply is sent. */

@@ -120,7 +120,7 @@ void call_answer_error(struct service_call *call, enum status status, const char
         reply.violation = *violation;
     }
     if (call->intercepted && status_api_error(status) == API_ERROR_INVALID) {
-        call->dispatch.meter->invalid++;
+        access_meter(call->dispatch.access)->invalid++;
     }
     call_answer(call, &reply);
 }

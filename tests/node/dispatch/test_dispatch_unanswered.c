@@ -35,10 +35,8 @@ UNIT_WITH(test_dispatch__unknown_is_settled_by_the_next_leader, bed_set_up, bed_
     assert_int_equal(stats.settling, 0);
 }
 
-/* After a stall the node's access policy may be out of date, so a write waits for the leader's word
- * on it. Until then access control may still end the call. */
-UNIT_WITH(test_dispatch__after_a_stall_nothing_is_sent_before_the_leader_answers, bed_set_up,
-          bed_tear_down)
+/* The leader checks a forward's policy, so a node that pauses often needs no round trip for it. */
+UNIT_WITH(test_dispatch__after_a_stall_a_write_is_sent_at_once, bed_set_up, bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *follower = bed_follower(sim);
@@ -48,7 +46,7 @@ UNIT_WITH(test_dispatch__after_a_stall_nothing_is_sent_before_the_leader_answers
     struct bed_call call = bed_call_of(PROTO_METHOD_TAKE, "k", "me");
     bed_submit(&call, follower, 10000);
     bed_run(sim, 50);
-    assert_true(dispatch_is_undone(&call.dispatch));
+    assert_false(dispatch_is_undone(&call.dispatch));
     bed_finish(&call);
     assert_int_equal(call.outcome, OUTCOME_KIND_GRANTED);
 }

@@ -443,3 +443,24 @@ UNIT(test_peer_frame__a_health_report_has_two_lengths)
     }
     buf_deinit(&bytes);
 }
+
+UNIT(test_peer_frame__a_forward_carries_its_caller)
+{
+    static const uint8_t encoded[] = {0xc1, 2, 1, 3, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0};
+    const size_t head_len = 32;
+    struct buf bytes = {.len_max = 4096};
+    struct frame_forward forward = sent_forward;
+    forward.caller = (struct frame_caller){0x102, 3, 4};
+    frame_forward_encode(&forward, &bytes);
+    assert_memory_equal(bytes.base + head_len, encoded, sizeof encoded);
+    struct frame_forward got;
+    assert_int_equal(frame_forward_decode(buf_slice(&bytes), &got), STATUS_OK);
+    assert_true(got.caller.group == 0x102 && got.caller.policy_version == 3);
+    assert_true(got.caller.patient_until_ns == 4 && slice_equal(got.command, forward.command));
+    for (size_t len = 0; len <= head_len + sizeof encoded; len++) {
+        assert_int_equal(frame_forward_decode(slice_from(bytes.base, len), &got), STATUS_MALFORMED);
+    }
+    memset(bytes.base + head_len + 1, 0, 2);
+    assert_int_equal(frame_forward_decode(buf_slice(&bytes), &got), STATUS_MALFORMED);
+    buf_deinit(&bytes);
+}
