@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """Builds a release into build/dist: for amd64 and arm64 a tar file, an image and a wheel of static
-programs; the Debian packages; the Python client's wheel; the Helm chart; and SHA256SUMS.
+programs; the Debian packages; the Python and Node.js clients; the Helm chart; and SHA256SUMS.
 
 It runs on Debian 12 or 13, installs what it needs with scripts/setup, and needs no Docker. The
 libraries are Debian's, from build/sysroot: delete that directory to get their newest versions. The
@@ -282,6 +282,11 @@ def make_chart() -> bytes:
                               for name, path in files.items()}))
 
 
+def pack_node_client(out: pathlib.Path) -> None:
+    output_of(ROOT / "build/node-tools/usr/bin/npm", "pack", "--offline", "--loglevel=error",
+              "--pack-destination", out, ROOT / "client/node")
+
+
 def release_architecture(arch: str) -> pathlib.Path:
     """Returns the directory with the three files. Dockerfile unpacks layer.tar beside it."""
     sysroot, work = sysroot_of(arch), ROOT / f"build/portable-{arch}"
@@ -309,6 +314,8 @@ def release_all() -> pathlib.Path:
     shutil.copytree(ROOT / "build/packages", out, dirs_exist_ok=True,
                     ignore=shutil.ignore_patterns("debug"))
     (out / f"tenure-{VERSION}.tgz").write_bytes(make_chart())
+    subprocess.run([ROOT / "scripts/setup", "--node"], check=True)
+    pack_node_client(out)
     (out / "SHA256SUMS").write_text("".join(
         f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"
         for path in sorted(out.iterdir())))

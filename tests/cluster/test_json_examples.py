@@ -221,10 +221,11 @@ await assert.rejects(tenure.hold("blocked", block), { cause: "paused" });
 
 
 def case_json_example_node_imported():
-    """The program of docs/http.md with a node that is down, and then the errors of each call."""
+    """The program of docs/node.md with a node that is down, and then the errors of each call."""
     needs("node")
-    with open(os.path.join(EXAMPLES, "../../../docs/http.md"), encoding="utf-8") as page:
+    with open(os.path.join(EXAMPLES, "../../../docs/node.md"), encoding="utf-8") as page:
         program = page.read().split("```js\n")[1].split("```")[0]
+    program = program.replace("tenure-client", "./lock.mjs")
     with Cluster(1, options=HTTP) as cluster, cluster.nodes[0].api() as api:
         ports = free_port(), free_port(), port_of(cluster.nodes[0])
         for number, port in enumerate(ports, 1):

@@ -34,6 +34,9 @@ CASES = [
     ("shellcheck", "tests/x/run", "#!/bin/bash\necho $1\n", "SC2086"),
     ("go-vet", "tests/go/x.go", "package x\n\nfunc f(a int) { a = a }\n", "self-assignment"),
     ("go-vet", "tests/go/x.go", "package x\n\nvar a  = 1\n", "+var a = 1"),
+    ("eslint", "tests/x/x.mjs", "const unused = 1;\n", "no-unused-vars"),
+    ("tsc", "client/node/x.mjs", "export const same = (untyped) => untyped;\n", "TS7006"),
+    ("javac", "client/examples/X.java", "class X { java.util.List raw; }\n", "rawtypes"),
 ]
 
 

@@ -1,0 +1,156 @@
+// Programs for test_nodejs.py, each of which fails with an exception or ends by itself.
+// Arguments: the client's path, the scenario, the token file, and the URLs.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import tls from "node:tls";
+
+const [library, scenario, tokenFile, ...urls] = process.argv.slice(2);
+const { Tenure } = await import(library);
+const connect = (options) =>
+  new Tenure({ urls, tokenFile, ca: readFileSync(tokenFile), ...options });
+const times = (count, run) => Promise.all(Array.from({ length: count }, (_, i) => run(i)));
+const busy = { name: "KeyBusy" };
+
+let dials = 0;
+const dial = tls.connect;
+tls.connect = (...args) => (dials++, dial(...args));
+const warnings = [];
+process.on("warning", ({ message }) => warnings.push(message));
+
+// Lets the test act, and waits until it has.
+async function handOver() {
+  const alive = setInterval(() => {}, 1000), resumed = once(process, "SIGUSR2");
+  console.log("started 0");
+  await resumed;
+  clearInterval(alive);
+}
+
+// Runs `work` while it holds so many keys. A lost one throws.
+async function holding(tenure, count, work, options) {
+  let entered = 0, begin;
+  const done = new Promise((resolve) => (begin = resolve)).then(work);
+  await times(count, (i) => tenure.hold(`held/${i}`, () => {
+    if (++entered === count) begin();
+    return done;
+  }, options));
+}
+
+await {
+  async burst() {
+    const tenure = connect();
+    await tenure.hold("long", () => holding(tenure, 500, () => sleep(3000)));
+    assert.ok(dials <= 128, `${dials} connections`);
+  },
+
+  // The wait outlasts the TTL of the lease and of the tickets.
+  async waiters() {
+    const tenure = connect(), { signal } = new AbortController();
+    let waiters, inside = 0;
+    await tenure.hold("hot", async () => {
+      waiters = times(300, () => tenure.hold("hot", async () => {
+        assert.equal(++inside, 1);
+        await sleep(1);
+        inside--;
+      }, { signal }));
+      inside++;
+      await handOver();
+      await tenure.hold("free", () => {}, { waitMs: 0 });
+      inside--;
+    });
+    await waiters;
+    assert.ok(dials <= 256, `${dials} connections`);
+    assert.deepEqual(warnings, []);
+  },
+
+  // Meanwhile other holds begin, and are given up while their requests are under way.
+  async slow() {
+    const tenure = connect();
+    await holding(tenure, 500, async () => {
+      const before = dials;
+      let count = 0;
+      const impatient = setInterval(() => tenure.hold(`impatient/${count++}`, () => {},
+        { signal: AbortSignal.timeout(500) }).catch(() => {}), 700);
+      await handOver();
+      clearInterval(impatient);
+      assert.ok(dials - before <= 64, `${dials - before} new connections`);
+    });
+  },
+
+  // Each earlier hold of a key moves the next to another owner, and so to another batch.
+  async slow_owners() {
+    const tenure = connect(), signal = AbortSignal.abort();
+    times(24, (i) => times(i, () =>
+      assert.rejects(tenure.hold(`held/${i}`, assert.fail, { signal }))));
+    await holding(tenure, 24, handOver);
+  },
+
+  // Over a slow link these holds queue in the client for more than 5 s, and so do their releases.
+  async queued() {
+    await holding(connect({ ttlMs: 60000 }), 400, () => {}, { waitMs: 0 });
+  },
+
+  async namespace() {
+    const billing = connect({ namespace: "billing" }), seen = new AbortController();
+    await assert.rejects(billing.hold("report", assert.fail, { waitMs: 0 }), busy);
+    await assert.rejects(billing.observe("report", (lease) => seen.abort(lease.owner), seen),
+      { cause: "other" });
+    await connect().hold("report", () => {}, { waitMs: 0 });
+    for (const namespace of ["", null, 7]) assert.throws(() => connect({ namespace }), TypeError);
+  },
+
+  async unknown_options() {
+    await times(2, () => connect({ ns: "billing" }).hold("job", () => {}, { wait: 1 }));
+    assert.deepEqual(warnings, ["new Tenure ignores the unknown option ns",
+      "hold ignores the unknown option wait"]);
+  },
+
+  async variable() {
+    process.env.TENURE_NAMESPACE = "billing";
+    await connect({ namespace: "default" }).hold("report", () => {});
+    assert.deepEqual(warnings, []);
+    await times(2, () => connect().hold("report", () => {}));
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0], /TENURE_NAMESPACE=billing/);
+  },
+
+  async wait_limit() {
+    const tenure = connect();
+    await tenure.hold("job", async ({ signal }) => {
+      for (const waitMs of [0, 0.5, 300, 5500]) {
+        const began = performance.now(), options = { waitMs, signal: AbortSignal.timeout(15000) };
+        await assert.rejects(tenure.hold("job", assert.fail, options), busy);
+        assert.ok(performance.now() - began >= waitMs);
+      }
+      assert.ok(!signal.aborted, "the limit has reached the work");
+    }, { waitMs: 0 });
+    await tenure.hold("job", () => {}, { waitMs: 0 }); // no ticket is in the way
+    await times(2, () => tenure.hold("job", () => sleep(50), { waitMs: 2 ** 40 }));
+    for (const waitMs of [-1, NaN, "5", null]) {
+      await assert.rejects(tenure.hold("job", assert.fail, { waitMs }), RangeError);
+    }
+    await assert.rejects(tenure.hold("", assert.fail), { code: "INVALID" });
+  },
+
+  async outage() {
+    const tenure = connect();
+    await tenure.hold("job", () => {});
+    await handOver();
+    await times(200, (i) => assert.rejects(
+      tenure.hold(`job/${i}`, assert.fail, { waitMs: 0, signal: AbortSignal.timeout(15000) }),
+      { name: "Unavailable" }));
+    assert.ok(dials <= 128, `${dials} connections`);
+  },
+
+  // The test takes one key of a batch.
+  async batch() {
+    const tenure = connect();
+    await Promise.all([
+      holding(tenure, 20, () => handOver().then(() => sleep(3000))),
+      assert.rejects(tenure.hold("lost", ({ signal }) => once(signal, "abort")),
+        { cause: "taken" }),
+    ]);
+  },
+}[scenario]();
+console.log("dials", dials);

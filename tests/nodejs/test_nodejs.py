@@ -1,0 +1,215 @@
+"""The Node.js client against real nodes. TENURE_NODE_CLIENT names another file for scenarios.mjs to
+import. tests/holders has the network faults, and test_json_examples.py the uses of lock.mjs."""
+import contextlib
+import http.client
+import os
+import pathlib
+import re
+import runpy
+import shutil
+import signal
+import socket
+import subprocess
+import time
+
+import pytest
+
+from harness import Skip, check, free_port, wait_until
+from http_api import port_of
+from http_failover import await_renewals, cluster_with_http_ports, lose_each_node
+from test_json_examples import Example, needs, slow_replies
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+CLIENT = os.environ.get("TENURE_NODE_CLIENT", f"{ROOT}/client/node/tenure.mjs")
+TOOLS = ROOT / "build/node-tools/usr"
+
+
+class Scenario(Example):
+    def __init__(self, cluster, urls, name):
+        needs("node")
+        command = ["node", ROOT / "tests/nodejs/scenarios.mjs", CLIENT, name, cluster.token_file()]
+        super().__init__(cluster, [*command, *urls], {"PATH": os.environ["PATH"]})
+
+    @contextlib.contextmanager
+    def waiting(self):
+        """The block runs while the scenario is in handOver."""
+        self.token()
+        yield
+        self.process.send_signal(signal.SIGUSR2)
+
+    def finish(self):
+        check(self.process.wait(60) == 0, "the scenario failed")
+        return f"{self.lines('dials')[0][1]} connections"
+
+
+def count_leases(cluster, namespace="default"):
+    with cluster.leader().api() as api:
+        return api.result("count", ns=namespace)["count"]
+
+
+@pytest.mark.parametrize("name", ["namespace", "unknown_options", "variable", "wait_limit"])
+def case_nodejs_options(name):
+    with cluster_with_http_ports() as (cluster, urls), cluster.leader().api() as api:
+        api.result("take", ns="billing", key="report", owner="other", ttl_ms=600_000)
+        with Scenario(cluster, urls, name) as scenario:
+            scenario.finish()
+
+
+def case_nodejs_burst():
+    """500 holds begin at once, in a process that runs for a third of the time."""
+    with cluster_with_http_ports() as (cluster, urls), Scenario(cluster, urls, "burst") as scenario:
+        until_s = time.monotonic() + 45
+        while scenario.process.poll() is None:
+            check(time.monotonic() < until_s, "the holds have not all run")
+            for number, seconds in ((signal.SIGSTOP, 0.066), (signal.SIGCONT, 0.033)):
+                scenario.process.send_signal(number)
+                time.sleep(seconds)
+        return scenario.finish()
+
+
+def case_nodejs_waiters():
+    """300 waiters keep their tickets, and hold up neither a renewal nor the hold of a free key."""
+    with cluster_with_http_ports() as (cluster, urls), cluster.leader().api() as api, \
+            Scenario(cluster, urls, "waiters") as scenario:
+        def tickets():
+            return [each["ticket"] for each in api.result("describe", key="hot")["waiters"]]
+
+        with scenario.waiting():
+            wait_until(lambda: len(tickets()) == 300, "all have tickets", 30, 0.2)
+            before = tickets()
+            time.sleep(11)
+            check(tickets() == before, "a waiter has lost its place")
+        return scenario.finish()
+
+
+def case_nodejs_batch():
+    with cluster_with_http_ports() as (cluster, urls), Scenario(cluster, urls, "batch") as scenario:
+        with scenario.waiting(), cluster.leader().api() as api:
+            wait_until(lambda: api.owner_of("lost"), "the key is held")
+            api.take("lost", owner="other", ttl_ms=600_000)
+        scenario.finish()
+        check(count_leases(cluster) == 1, "leases were not released")
+
+
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+def case_nodejs_outage(fault):
+    with cluster_with_http_ports() as (cluster, urls), \
+            Scenario(cluster, urls, "outage") as scenario:
+        with scenario.waiting():
+            for node in cluster.nodes:
+                getattr(node, fault)()
+        return scenario.finish()
+
+
+def case_nodejs_queued():
+    with cluster_with_http_ports() as (cluster, _), \
+            slow_replies(port_of(cluster.leader()), 0.4) as port, \
+            Scenario(cluster, [f"http://127.0.0.1:{port}"], "queued") as scenario:
+        scenario.finish()
+        check(count_leases(cluster) == 0, "leases were not released")
+
+
+@pytest.mark.parametrize("name", ["slow", "slow_owners"])
+def case_nodejs_slow_commits(name):
+    """Leases of 10 s outlast 22 s in which the disks stand still for 3 s at a time."""
+    with cluster_with_http_ports() as (cluster, urls):
+        switch = pathlib.Path(cluster.folder, "slow")
+        for node in cluster.nodes:
+            node.stop()
+            node.start(traps={"TRAP_FAULT": "stall/log@1+", "TRAP_SWITCH": str(switch)})
+            cluster.wait_ready()
+        with Scenario(cluster, urls, name) as scenario:
+            with scenario.waiting():
+                for _ in range(7):
+                    switch.touch()
+                    time.sleep(3)
+                    switch.unlink()
+                    time.sleep(0.1)
+            return scenario.finish()
+
+
+def need_tools():
+    if not TOOLS.exists():
+        raise Skip("no build/node-tools; `scripts/setup --node` unpacks them")
+
+
+@pytest.mark.parametrize("module_format, name", [("esm", "lock.mjs"), ("cjs", "lock.cjs")])
+def case_nodejs_bundled(module_format, name, tmp_path):
+    """A bundle does not run the client's own program, whatever its name and arguments."""
+    need_tools()
+    shutil.copy(CLIENT, tmp_path / "copy.mjs")
+    subprocess.run([TOOLS / "bin/esbuild", "--bundle", "--platform=node", f"--outfile={name}",
+                    f"--format={module_format}"], cwd=tmp_path, check=True,
+                   input=b'import { Tenure } from "./copy.mjs"; console.log(typeof Tenure);')
+    bundle, copy = (subprocess.run(["node", file, "lock", "job", "1"], cwd=tmp_path, text=True,
+                                   env={"PATH": os.environ["PATH"]}, capture_output=True)
+                    for file in (name, "copy.mjs"))
+    check((bundle.stdout, bundle.stderr) == ("function\n", ""), f"{bundle}")
+    check("Invalid URL" in copy.stderr, f"a renamed copy does not run: {copy}")
+
+
+def build_server(cluster, urls, port):
+    """Follows docs/node.md outside the checkout. An export lasts until the server gets SIGUSR2."""
+    project = pathlib.Path(cluster.folder, "project")
+    project.mkdir()
+    (project / "package.json").write_text("{}")
+    (project.parent / "node_modules/@types").mkdir(parents=True)
+    (project.parent / "node_modules/@types/node").symlink_to(TOOLS / "share/nodejs/@types/node")
+    runpy.run_path(str(ROOT / "scripts/release.py"))["pack_node_client"](project)
+    page = (ROOT / "docs/node.md").read_text("utf-8")
+    source = re.search(r"```ts\n(.*?)```", page, re.DOTALL)[1].replace("8000", str(port))
+    source = re.sub(r"https://node(\d):7421", lambda found: urls[int(found[1]) - 1], source)
+    (project / "server.ts").write_text(source.replace("sleep(4000, null, { signal })", "done") + """
+        const done = new Promise((resolve) => process.on("SIGUSR2", resolve));
+        // @ts-expect-error the option is misspelled
+        () => tenure.hold("job", () => 1, { wait: 0 });
+        // @ts-expect-error the result is that of the work
+        (): Promise<number> => tenure.hold("job", ({ token }) => token);""")
+    (project / "bin").mkdir()
+    for tool in ("npm", "tsc", "esbuild"):
+        (project / "bin" / tool).symlink_to(TOOLS / "bin" / tool)
+    cluster.token_file()  # waits until the cluster accepts access rules
+    subprocess.run(["bash", "-ec", "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL))],
+                   cwd=project, check=True, env={
+                       "PATH": f"{project}/bin:{cluster.build}:{os.environ['PATH']}",
+                       "HOME": str(project), "npm_config_offline": "true",
+                       "npm_config_audit": "false", "TENURE_SOCKET": cluster.leader().socket_path})
+    shutil.rmtree(project / "node_modules")
+    return project
+
+
+@pytest.mark.timeout(240)
+def case_nodejs_packed():
+    """The manual's server answers 429, and keeps 500 locks while each node dies and then hangs."""
+    need_tools()
+    port = free_port()
+
+    def is_listening():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    def ask(user):
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+        connection.request("POST", f"/user{user}")
+        return connection
+
+    with cluster_with_http_ports() as (cluster, urls):
+        command = ["env", "-C", build_server(cluster, urls, port), "node", "server.cjs"]
+        with Example(cluster, command, {"PATH": os.environ["PATH"]}) as server:
+            wait_until(is_listening, "the server listens")
+            exports = [ask(number // 2) for number in range(500)]
+            wait_until(lambda: count_leases(cluster, "billing") == 500, "all exports run", 30, 0.2)
+
+            def check_exports(node):
+                await_renewals(node, 500, "billing")
+                check(ask(7).getresponse().status == 429, "a third export was not refused")
+
+            for fault in ("kill", "pause"):
+                lose_each_node(cluster, fault, check_exports)
+            server.process.send_signal(signal.SIGUSR2)
+            statuses = {export.getresponse().status for export in exports}
+            check(statuses == {200}, f"the exports ended with {statuses}")
+            check(ask(7).getresponse().status == 200, "a place was not given back")
+            for node in cluster.nodes[1:]:
+                node.kill()
+            check(ask(7).getresponse().status == 503, "an outage looks like something else")
