@@ -19,7 +19,7 @@ PRIVATE = ("/etc", "/var/lib", "/var/log", "/run")
 # A block of code in Markdown: between fences, or indented after an empty line.
 BLOCK = re.compile(r"^ *(?P<fence>```|~~~)(?P<language>[^\n]*)\n(?P<body>.*?)^ *(?P=fence)"
                    r"|(?<=\n\n) {4}[^\n]*", re.MULTILINE | re.DOTALL)
-MODULE = re.compile(r"(?:uvicorn|celery -A) (\w+)")
+MODULE = re.compile(r"(?:uvicorn|gunicorn|celery -A) (\w+)")
 
 
 def temporary_folder():

@@ -22,7 +22,9 @@ ELECTION = "An election from another host"
 FENCING = "Fence writes to a database"
 FASTAPI = "A FastAPI handler with a limit for each user"
 CELERY = "A Celery task that runs once"
-OWN_CASES = (ELECTION, FENCING, FASTAPI, CELERY)
+STREAM = "A streamed response"
+DJANGO = "A transaction under a lock"
+OWN_CASES = (ELECTION, FENCING, FASTAPI, CELERY, STREAM, DJANGO)
 SERVERS = f"{ROOT}/build/servers"
 
 
@@ -92,11 +94,12 @@ def require_modules(*names):
 
 
 @pytest.mark.timeout(180)
-def case_recipes_fastapi():
+@pytest.mark.parametrize("section", [FASTAPI, STREAM], ids=["handler", "stream"])
+def case_recipes_fastapi(section):
     """The server has a network of its own, since the page uses a fixed port."""
     require_modules("fastapi", "uvicorn", "httpx")
     with Network(2) as network, checkout("build/recipes", network.on(0)) as shell:
-        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", FASTAPI))
+        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", section))
     return f"{count} commands"
 
 
@@ -155,6 +158,49 @@ def case_recipes_fencing():
         stored = shell.run('psql -Atc "SELECT body FROM reports"')
         check(stored == (0, ["fresh"]), f"the row has {stored}")
     return f"{count} commands"
+
+
+# Each holder loses its lock as soon as it has it, so that only the fence protects the row.
+DEPOSITS_WITH_LOST_LOCKS = """
+import concurrent.futures, contextlib, random, time
+import bank
+real_lock = bank.client.lock
+
+@contextlib.contextmanager
+def lost_lock(key, **options):
+    with real_lock(key, **options) as lease:
+        bank.client.take(key, owner="rival", ttl_ms=10)
+        time.sleep(random.random() / 5)
+        yield lease
+
+bank.client.lock = lost_lock
+bank.models.signals.pre_save.connect(lambda **_: time.sleep(0.05), weak=False)
+before = bank.Account.objects.get().balance
+with concurrent.futures.ThreadPoolExecutor(8) as pool:
+    statuses = list(pool.map(lambda _: bank.deposit(None, 1).status_code, range(60)))
+added = bank.Account.objects.get().balance - before
+assert added == statuses.count(200) and set(statuses) == {200, 503}, (added, statuses)
+"""
+
+
+@pytest.mark.timeout(180)
+def case_recipes_django():
+    """No deposit is lost, even if every lock is. The SQL of concepts.md runs on the same table."""
+    require_modules("django", "psycopg2", "gunicorn")
+    with postgresql() as connect, Network(2) as network, \
+            checkout("build/recipes", network.on(0)) as shell:
+        shell.run(connect)
+        Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", DJANGO))
+        stored = shell.run('psql -Atc "SELECT balance FROM accounts"')
+        check(stored == (0, ["60"]), f"60 deposits have left {stored}")
+        pathlib.Path(shell.folder, "lost.py").write_text(DEPOSITS_WITH_LOST_LOCKS)
+        code, said = shell.run("python3 lost.py")
+        check(code == 0, f"with lost locks: {said[-5:]}")
+        concepts = pathlib.Path(ROOT, "docs/concepts.md").read_text("utf-8")
+        sql = re.search(r"```sql\n(.*?)```", concepts, re.DOTALL)[1]
+        pathlib.Path(shell.folder, "bob.sql").write_text(sql)
+        _, said = shell.run('psql -At -c "UPDATE accounts SET balance=100, fence=41" -f bob.sql')
+        check(said[1:] == ["BEGIN", "UPDATE 1", "100", "UPDATE 1", "COMMIT"], f"Bob got {said}")
 
 
 @pytest.mark.quick
