@@ -478,7 +478,8 @@ class Rpc {
       const cancel = () => fail(signal.reason);
       const attempt = async () => {
         const number = ++attempts, secret = this.secret();
-        const connection = await this.#pool.take(done.signal, verb === "renew");
+        const connection = await this.#pool.take(done.signal,
+          { isUrgent: verb === "renew", needsReady: session.attempts.size + failures > 0 });
         if (done.signal.aborted) return this.#pool.put(connection);
         timer = after((params.wait_ms ?? 0) + backoff(1500, silences, this.#pauseMsMax), () => {
           silences++;
@@ -552,11 +553,14 @@ class Pool {
   #idle = new Map();
   /** @type {Map<Connection, "probing" | "unready">} those that the search has opened */
   #candidates = new Map();
-  /** @type {{ isUrgent: boolean, resolve: (connection: Connection) => void }[]} */
+  /** @type {Set<Connection>} idle ones whose node is no longer ready */
+  #unready = new Set();
+  /** @type {{ isUrgent: boolean, needsReady: boolean, resolve: (it: Connection) => void }[]} */
   #callers = [];
   /** @type {NodeJS.Timeout | undefined} the search's next round, or its end */
   #timer;
   #suspectedAt = -Infinity;
+  #servedAt = -Infinity; // when a connection was last put back
   #turn = 0;
   /** @type {Error | undefined} why the search has found no node yet */
   failure;
@@ -573,7 +577,7 @@ class Pool {
    * An urgent caller goes first, and gets a connection even beyond CONNECTIONS_MAX.
    * @param {AbortSignal} signal @returns {Promise<Connection>}
    */
-  take(signal, isUrgent = false) {
+  take(signal, { isUrgent = false, needsReady = true } = {}) {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       const newest = [...this.#idle.keys()].pop();
@@ -591,7 +595,7 @@ class Pool {
         leave();
         reject(signal.reason);
       };
-      const caller = { isUrgent, resolve: (/** @type {Connection} */ connection) => {
+      const caller = { isUrgent, needsReady, resolve: (/** @type {Connection} */ connection) => {
         leave();
         resolve(connection);
       } };
@@ -606,6 +610,7 @@ class Pool {
   /** @param {Connection} connection one on which a node has just answered */
   put(connection) {
     if (connection.isClosed) return;
+    this.#servedAt = performance.now();
     connection.closeAfter(this.#callers.length ? Infinity : IDLE_MS);
     if (this.#callers.length) this.#callers[0].resolve(connection);
     else this.#idle.set(connection, performance.now());
@@ -613,7 +618,7 @@ class Pool {
 
   /** @param {Connection} connection one that will not return to the pool */
   detach(connection) {
-    for (const group of [this.#open, this.#idle, this.#candidates]) group.delete(connection);
+    [this.#open, this.#idle, this.#unready, this.#candidates].forEach((s) => s.delete(connection));
   }
 
   /**
@@ -627,8 +632,9 @@ class Pool {
       this.#idle.delete(connection);
       this.#suspectedAt = performance.now();
       connection.closeAfter(ATTEMPT_MS);
+      const demote = () => connection.isBroken ? connection.close() : this.#unready.add(connection);
       if (connection.isBroken) connection.close();
-      else connection.probe().then(() => this.put(connection), connection.close);
+      else connection.probe().then(() => this.put(connection), demote);
     }
   }
 
@@ -640,10 +646,26 @@ class Pool {
   #search(round) {
     this.#timer = after(backoff(250, round, 1000), () => this.#search(round + 1));
     this.#lookUp();
+    if (round >= 3) this.#useUnready();
     this.#candidates.forEach((state, connection) => state === "unready" && this.#probe(connection));
     const targets = this.#targets();
     for (let i = 0; targets.length && i < Math.min(2 ** round, 8); i++) {
       this.#dial(targets[this.#turn++ % targets.length]);
+    }
+  }
+
+  // Nodes whose commits take over a second are not ready, but still serve. So if the search finds
+  // no better, a call makes its first attempt there. Its repeats would only add to their load.
+  #useUnready() {
+    const found = [...this.#candidates].flatMap(([it, state]) => state === "unready" ? [it] : []);
+    found.push(...this.#unready);
+    for (const caller of this.#callers.filter(({ needsReady }) => !needsReady)) {
+      const connection = found.pop();
+      if (!connection) return;
+      this.#unready.delete(connection);
+      this.#candidates.delete(connection);
+      connection.closeAfter(Infinity);
+      caller.resolve(connection);
     }
   }
 
@@ -694,6 +716,8 @@ class Pool {
       this.#dial(candidate.target); // while callers remain, the pool grows as fast as nodes answer
     }, (error) => {
       if (candidate.isClosed) return;
+      // While calls are served the cluster is only slow, and a new connection would be no better.
+      if (performance.now() - this.#servedAt < ANSWER_MS) candidate.closeAfter(jitter(ATTEMPT_MS));
       if (candidate.isBroken) candidate.close();
       else this.#candidates.set(candidate, "unready");
       this.#onError(error);

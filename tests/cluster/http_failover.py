@@ -6,9 +6,9 @@ from http_api import port_of
 
 
 @contextlib.contextmanager
-def cluster_with_http_ports():
-    """Yields three nodes that keep their HTTP ports when they restart, and the URLs."""
-    cluster = Cluster(3)
+def cluster_with_http_ports(count=3):
+    """Yields nodes that keep their HTTP ports when they restart, and the URLs."""
+    cluster = Cluster(count)
     for node in cluster.nodes:
         node.options += ["--http", f"127.0.0.1:{free_port()}"]
     with cluster:

@@ -102,7 +102,7 @@ def case_nodejs_outage(fault):
 
 
 def case_nodejs_queued():
-    with cluster_with_http_ports() as (cluster, _), \
+    with cluster_with_http_ports(1) as (cluster, _), \
             slow_replies(port_of(cluster.leader()), 0.4) as port, \
             Scenario(cluster, [f"http://127.0.0.1:{port}"], "queued") as scenario:
         scenario.finish()
@@ -111,20 +111,19 @@ def case_nodejs_queued():
 
 @pytest.mark.parametrize("name", ["slow", "slow_owners"])
 def case_nodejs_slow_commits(name):
-    """Leases of 10 s outlast 22 s in which the disks stand still for 3 s at a time."""
-    with cluster_with_http_ports() as (cluster, urls):
+    """Leases of 10 s outlast 22 s of slow writes. A commit waits for up to three of them,
+    which is 3.3 s, and the node is not ready. With one node no election adds to that."""
+    with cluster_with_http_ports(1) as (cluster, urls):
         switch = pathlib.Path(cluster.folder, "slow")
-        for node in cluster.nodes:
-            node.stop()
-            node.start(traps={"TRAP_FAULT": "stall/log@1+", "TRAP_SWITCH": str(switch)})
-            cluster.wait_ready()
+        cluster.nodes[0].stop()
+        cluster.nodes[0].start(traps={"TRAP_FAULT": "stall/log@1+", "TRAP_SWITCH": str(switch),
+                                      "TRAP_STALL_MS": "1100"})
+        cluster.wait_ready()
         with Scenario(cluster, urls, name) as scenario:
             with scenario.waiting():
-                for _ in range(7):
-                    switch.touch()
-                    time.sleep(3)
-                    switch.unlink()
-                    time.sleep(0.1)
+                switch.touch()
+                time.sleep(22)
+                switch.unlink()
             return scenario.finish()
 
 
