@@ -11,6 +11,7 @@ import pytest
 
 from harness import Cluster, check, wait_until
 from hosts import Network
+from test_disk_accidents import expect_warning
 
 PACKAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "client", "python")
 HOLDERS = 12
@@ -80,6 +81,25 @@ def case_throttled_quorum(pause_ms):
         cluster.followers()[0].kill()
         with holders_at(cluster.up()):
             pause_repeatedly(cluster.up(), pause_ms / 1000, 0.05)
+        expect_warning(cluster, cluster.up()[0], "starved", "repeatedly stood still")
+
+
+def case_throttled_in_turns():
+    """The two voters never run at the same time, in a cluster with an access policy."""
+    with Cluster() as cluster:
+        cluster.token_file()
+        cluster.followers()[0].kill()
+        nodes = cluster.up()
+        with holders_at(nodes):
+            for node in nodes:
+                node.pause()
+            for node in nodes * round(TROUBLE_S / 0.8):
+                node.resume()
+                time.sleep(0.05)
+                node.pause()
+                time.sleep(0.35)
+            for node in nodes:
+                node.resume()
 
 
 def case_long_election_option():
