@@ -137,9 +137,8 @@ struct op request_part_op(const struct request *request, uint32_t idx)
     if (op.ordered) {
         op.seen = request_seen(request);
         op.may_extend = op_can_extend(&op);
-        /* A new wait with `index` may replace one at a frozen node. Its client repeats it after
-         * OVERTAKEN, which takes the ticket away from that node. */
-        op.may_share_ticket = op.ticket && (request->refusal != NULL || !request->asked->has_index);
+        /* A first attempt may be late, and must not use up the ticket of a newer wait. */
+        op.may_share_ticket = op.ticket && request->refusal != NULL;
     }
     return op;
 }

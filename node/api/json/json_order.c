@@ -5,7 +5,8 @@
  * A client that sends `index` names that position itself, which is exact. For the others the node
  * assumes that no client gives up within PATIENCE_MS of sending. It takes the newest index that it
  * knew within that time, and tells the leader when the time ends (node/dispatch/patience.h). A
- * write that reaches the leader before then is never refused.
+ * write that reaches the leader before then is never refused, unless it is a release. A client
+ * gives up sooner if its node dies, and its late release could then leave a key with two holders.
  *
  * On an idle connection a request may be much older than its arrival, as a retransmission. The node
  * trusts the arrival only after it has waited for a hang-up. Until then the write has just the
@@ -50,8 +51,10 @@ void json_order_submit(struct json_call *call)
     call->order.index = *http_connection_note(call->http);
     uint64_t now_ns = loop_refresh_ns(call->api->config.loop);
     struct tcp_info info = note_index(call);
-    call->order.patient_until_ns =
-        sub_or_zero_u64(now_ns + ms_to_ns(PATIENCE_MS), ms_to_ns(info.tcpi_last_data_recv));
+    if (request->op.kind != OP_KIND_RELEASE && request->op.kind != OP_KIND_RELEASE_ALL) {
+        call->order.patient_until_ns =
+            sub_or_zero_u64(now_ns + ms_to_ns(PATIENCE_MS), ms_to_ns(info.tcpi_last_data_recv));
+    }
     call->order.is_awaited = is_recent(&info);
     if (call->order.is_awaited) {
         submit_after(call, call->order.index);
@@ -147,8 +150,8 @@ static void end_overtaken(struct json_call *call)
     const char *advice =
         call->request.has_index
             ? "repeat the write with this `index`; if its owner keeps renewing or writing the same "
-              "leases, stop that first, or send no `index`"
-            : "the write did not reach the leader within 250 ms; repeat it, and if its owner keeps "
+              "leases, stop that first"
+            : "the write may be late; repeat it, and if its owner keeps "
               "renewing or writing the same leases, stop that first";
     json_call_end(call, &(struct proto_reply){.status = STATUS_OVERTAKEN,
                                               .detail = slice_text(advice),
