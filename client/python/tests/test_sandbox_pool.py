@@ -290,7 +290,7 @@ async def test_concurrent_acquires_keep_the_capacity_and_evict_no_turn(bed):
                                    return_exceptions=True)
     assert sum(isinstance(result, CapacityError) for result in results) == 2
     assert bed.backend.log == ["create", "create"]
-    await until(lambda: bed.peer.count().count == 4)  # of two sandboxes and their two turns
+    await until(lambda: bed.peer.count().count == 6)  # two sandboxes, turns and ready records
 
 
 @both_faces

@@ -358,7 +358,8 @@ async def test_any_gateway_destroys_a_thread_and_creates_or_evicts_nothing(world
     assert fleet.stops == [(0, ID)] and fleet.backend.log.count("create") == 2
     await world.at(RECONCILE_MS)
     assert not turn.is_protected()
-    assert {lease.key async for lease in fleet.peer.leases()} == {bob.id, f"slot/{bob.id}"}
+    ready = f"ready/{bob.id}/{fleet.backend.instances[bob.id].incarnation}"
+    assert {lease.key async for lease in fleet.peer.leases()} == {bob.id, f"slot/{bob.id}", ready}
 
 
 async def test_destroy_needs_no_grace_and_returns_only_when_the_sandbox_is_gone(world, fleet):

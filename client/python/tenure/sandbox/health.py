@@ -2,7 +2,8 @@
 
 A sandbox is dead or gone only if the backend says so twice. One that was ready once lives as long
 as it answers HTTP at all. So that every gateway knows this, the first one that sees it ready
-writes the *ready record* ``ready/ID/INCARNATION``.
+writes the *ready record* ``ready/ID/INCARNATION``. It also keeps a place in the table for the
+sandbox's stop; see ``stopper.py``.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import asyncio
 import logging
 from dataclasses import replace
 
-from tenure import aio, now_ns
+from tenure import UnavailableError, aio, now_ns
 from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend, Health, Instance
 from tenure.sandbox.config import DAY_MS
 from tenure.sandbox.errors import BackendError
@@ -61,7 +62,7 @@ class HealthChecker:
             found = await self._backend.find(sandbox_id, timeout_ms)
         if found is not None and found.health is Health.STARTING and found.is_answering:
             is_known = entry is not None and entry.is_verified and entry.is_for(found)
-            if is_known or await self._client.owner(ready_key(found)) is not None:
+            if is_known or await self._was_ready(found):
                 return replace(found, health=Health.READY)
         return found
 
@@ -77,11 +78,17 @@ class HealthChecker:
                 await asyncio.gather(*(one.release() for one in others[0].turns if one.url == url))
 
     async def record_ready(self, entry: Entry) -> None:
-        """Costs one write in the life of a sandbox, and none for a backend without a probe."""
-        key = ready_key(entry.instance)
-        if entry.instance.is_answering and not entry.is_verified:
-            if await self._client.owner(key) is None:
+        """Costs one write in the life of a sandbox."""
+        if not entry.is_verified and not await self._was_ready(entry.instance):
+            key = ready_key(entry.instance)
+            try:
                 await self._client.claim(key, ttl_ms=DAY_MS, owner=RECORD_OWNER)
+            except UnavailableError:
+                if entry.instance.is_answering:  # without a probe, only a stop needs the record
+                    raise
+
+    async def _was_ready(self, instance: Instance) -> bool:
+        return await self._client.owner(ready_key(instance)) is not None
 
 
 def ready_key(instance: Instance) -> str:

@@ -14,8 +14,8 @@ from typing import Callable, Iterable, Sequence
 
 from tenure import Item, TenureError, aio, now_ns
 from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend, Health, Instance
-from tenure.sandbox.config import Config
-from tenure.sandbox.health import HealthChecker
+from tenure.sandbox.config import DAY_MS, Config
+from tenure.sandbox.health import RECORD_OWNER, HealthChecker, ready_key
 from tenure.sandbox.planner import Planner
 from tenure.sandbox.quota import Quota
 from tenure.sandbox.registry import NS_PER_MS, Entry, Registry
@@ -24,6 +24,7 @@ from tenure.sandbox.stopper import Stopper
 STOPS_MAX = 8  # at a time
 _BATCH_COUNT = 1000  # keys in one call
 _TICK_MS_MIN = 10
+_RECORD_RENEWAL_MS = DAY_MS // 24
 _log = logging.getLogger("tenure.sandbox")
 
 
@@ -44,6 +45,7 @@ class Reaper:
         self._keeper = self._registry.keeper
         self._stops = asyncio.Semaphore(STOPS_MAX)
         self._checks = asyncio.Semaphore(STOPS_MAX)
+        self._records_renewed_ns = now_ns()
 
     async def reconcile_forever(self) -> None:
         while True:
@@ -90,6 +92,8 @@ class Reaper:
         ]
         await asyncio.gather(*map(self._confirm_death, missing))
         await self._quota.renew()
+        if _has_passed(self._records_renewed_ns, _RECORD_RENEWAL_MS):
+            await self._renew_ready_records()
         return min(grace_ends_ns, default=None)
 
     async def reap(self) -> None:
@@ -103,6 +107,14 @@ class Reaper:
         if config.capacity is not None:
             excess = registry.count_owned() - len(registry.stopping) - config.capacity
             await self._stop_all(registry.warm()[: max(excess, 0)], registry.is_warm)
+
+    async def _renew_ready_records(self) -> None:
+        """A sandbox that lives for more than a day still needs the place for its stop."""
+        keys = [ready_key(entry.instance) for entry in self._registry.entries.values()]
+        for start in range(0, len(keys), _BATCH_COUNT):
+            batch = keys[start:start + _BATCH_COUNT]
+            await self._client.renew_many(batch, ttl_ms=DAY_MS, owner=RECORD_OWNER)
+        self._records_renewed_ns = now_ns()
 
     async def _confirm_death(self, entry: Entry) -> None:
         """A list may be stale or incomplete, so ``find`` decides. A sandbox that it does not find

@@ -10,7 +10,8 @@
    lease replaces a recorded incarnation instead of using it. The marker is checked after the record
    is written, so either the next owner sees the record or the stop is never sent.
 
-A record is a marker on the key ``stopping/ID/INCARNATION``, so that it survives a restore.
+A record is a marker on the key ``stopping/ID/INCARNATION``, so that it survives a restore. If
+the table has no room for that, the sandbox's ready record becomes a marker and serves instead.
 """
 
 from __future__ import annotations
@@ -18,9 +19,10 @@ from __future__ import annotations
 import contextlib
 import logging
 from dataclasses import dataclass
+from functools import partial
 from typing import Callable
 
-from tenure import TenureError, aio
+from tenure import State, TenureError, UnavailableError, aio
 from tenure.sandbox.backend import NO_INCARNATION, BoundedBackend, Health, Instance
 from tenure.sandbox.config import DAY_MS
 from tenure.sandbox.errors import BackendError
@@ -49,7 +51,7 @@ class Stopper:
 
         False: it is not due, not ours, being stopped already, or in a turn on another gateway.
         Such a turn does not protect a dead sandbox, nor against ``force``. After an error the
-        sandbox is an orphan, which a later reconciliation adopts.
+        sandbox is an orphan, which a later reconciliation adopts, unless its lease was untouched.
         """
         registry, sandbox_id = self._registry, entry.instance.id
         reservation = await registry.keeper.reserve(
@@ -59,7 +61,10 @@ class Stopper:
             return False
         async with reservation:
             registry.stopping.add(sandbox_id)
+            is_lease_kept = True
             try:
+                place = await self._ensure_place(entry.instance)
+                is_lease_kept = False
                 async with await reservation.promote(ttl_ms=self._ttl_ms) as teardown:
                     if not teardown.ok:
                         return False
@@ -69,10 +74,10 @@ class Stopper:
                         await registry.end_turns(entry)
                         registry.forget(entry)
                         return False
-                    return await self._stop_under(teardown, entry)
+                    return await self._stop_under(teardown, entry, place)
             finally:
                 entry.is_verified = False
-                if not entry.turns:  # else the marker was not granted, and the turns go on
+                if not (is_lease_kept or entry.turns):  # turns go on if no marker was granted
                     registry.abandon(entry)
                 registry.stopping.discard(sandbox_id)
 
@@ -81,7 +86,7 @@ class Stopper:
         try:
             return await self.stop(entry, is_due)
         except TenureError as error:
-            _log.warning("sandbox %s is left for adoption: %s", entry.instance.id, error)
+            _log.warning("sandbox %s was not stopped: %s", entry.instance.id, error)
             return False
 
     async def has_turns_elsewhere(self, sandbox_id: str) -> bool:
@@ -96,14 +101,31 @@ class Stopper:
     async def recorded(self, sandbox_id: str) -> set[str]:
         """The incarnations that must not be used. Call it with the lease and before ``find``: a
         record is released as soon as its incarnation is gone."""
-        page = await self._client.list(prefix=f"stopping/{sandbox_id}/")
-        return {lease.key.rpartition("/")[2] for lease in page.leases}
+        stopping = await self._client.list(prefix=f"stopping/{sandbox_id}/")
+        ready = await self._client.list(prefix=f"ready/{sandbox_id}/", state=State.DEL)
+        return {lease.key.rpartition("/")[2] for lease in (*stopping.leases, *ready.leases)}
 
-    async def _stop_under(self, teardown: aio.Teardown, entry: Entry) -> bool:
+    async def _ensure_place(self, instance: Instance) -> str:
+        """Returns a held key that can become the stop record, or raises. That must be known before
+        the marker ends the lease, because nobody can adopt an orphan while the table is full."""
+        for lease in await self._client.owners([ready_key(instance), _record_key(instance)]):
+            if lease is not None:
+                return lease.key
+        await self._client.claim(_spare_key(instance), ttl_ms=DAY_MS, owner=RECORD_OWNER)
+        return _spare_key(instance)
+
+    async def _write_record(self, instance: Instance, place: str) -> bool:
+        mark = partial(self._client.claim, ttl_ms=DAY_MS, destroy=True, owner=RECORD_OWNER)
+        try:
+            return (await mark(_record_key(instance))).ok
+        except UnavailableError as error:
+            if error.status != "LIMIT":
+                raise
+        return (await mark(place)).ok
+
+    async def _stop_under(self, teardown: aio.Teardown, entry: Entry, place: str) -> bool:
         await self._registry.end_turns(entry)
-        key = _record_key(entry.instance)
-        record = await self._client.claim(key, ttl_ms=DAY_MS, destroy=True, owner=RECORD_OWNER)
-        if not (record.ok and teardown.holds()):
+        if not (await self._write_record(entry.instance, place) and teardown.holds()):
             return False
         self._registry.stuck.add(entry.instance.id)
         await self._backend.stop(entry.instance)
@@ -117,8 +139,13 @@ class Stopper:
         return True
 
     async def _release_records(self, instance: Instance) -> None:
-        keys = [_record_key(instance), ready_key(instance)]
+        keys = [_record_key(instance), ready_key(instance), _spare_key(instance)]
         await self._client.release_many(keys, owner=RECORD_OWNER)
+
+
+def _spare_key(instance: Instance) -> str:
+    """Keeps the place of a sandbox that has no ready record, and must not pass for ready."""
+    return f"ready/{instance.id}/never/{instance.incarnation}"
 
 
 def _record_key(instance: Instance) -> str:
