@@ -201,16 +201,20 @@ func startLock(ctx context.Context, c *tenure.Client, key string, o tenure.Optio
 	return done
 }
 
-// A relay stands between a client and the shared node's network port.
+// A relay stands between a client and a node's network port.
 type relay struct {
 	address  string
 	delay    time.Duration // in each direction
 	accepted atomic.Int32
 	frozen   atomic.Int32 // the connections up to this number hold their data, and their close
+	thawed   atomic.Int32 // except those up to this number
+	open     atomic.Int32 // the connections that the client has not closed
 	ended    sync.Map     // the numbers of connections of which the node has got everything
 }
 
-func newRelay(t *testing.T, delay time.Duration) *relay {
+func newRelay(t *testing.T, delay time.Duration) *relay { return newRelayTo(t, shared, delay) }
+
+func newRelayTo(t *testing.T, n node, delay time.Duration) *relay {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	r := &relay{address: listener.Addr().String(), delay: delay}
@@ -222,7 +226,8 @@ func newRelay(t *testing.T, delay time.Duration) *relay {
 				return
 			}
 			number := r.accepted.Add(1)
-			if server, err := net.Dial("tcp", shared.file("api-address")); err == nil {
+			if server, err := net.Dial("tcp", n.file("api-address")); err == nil {
+				r.open.Add(1)
 				go r.copy(number, server, client, true)
 				go r.copy(number, client, server, false)
 			}
@@ -253,7 +258,7 @@ func (r *relay) copy(number int32, to, from net.Conn, isToNode bool) {
 	}()
 	wasFrozen := false
 	for c := range chunks {
-		for time.Sleep(time.Until(c.due)); number <= r.frozen.Load(); wasFrozen = true {
+		for time.Sleep(time.Until(c.due)); number <= r.frozen.Load() && number > r.thawed.Load(); wasFrozen = true {
 			time.Sleep(10 * time.Millisecond)
 		}
 		to.Write(c.data)
@@ -262,6 +267,7 @@ func (r *relay) copy(number int32, to, from net.Conn, isToNode bool) {
 		time.Sleep(500 * time.Millisecond) // The node gets time to carry out what came late.
 	}
 	if to.Close(); isToNode {
+		r.open.Add(-1)
 		r.ended.Store(number, true)
 	}
 }

@@ -28,6 +28,8 @@ type call struct {
 	trouble   *Error        // why the last attempt failed
 }
 
+func (k *call) isRenewal() bool { return k.method == "renew" || k.method == "heartbeat" }
+
 // A dialing is a search on behalf of all callers. It outlasts those that have little time.
 type dialing struct {
 	done chan struct{}
@@ -58,11 +60,12 @@ func (c *Client) run(ctx context.Context, k *call) error {
 	}
 	isRepeatable := k.method != "take" && !(k.destroy && k.ifToken != 0)
 	longest := callTimeout
-	if !isRepeatable {
-		longest = attemptMax // Only the first attempt can bring the outcome.
+	if !isRepeatable || k.isRenewal() && k.limit > 0 {
+		longest = attemptMax // A repeat cannot bring the outcome, or would only bring it later.
 	}
 	k.trouble = nil
-	for end, pause := time.Now().Add(left), retryMin; ctx.Err() == nil && left > 0; left = time.Until(end) {
+	began := time.Now()
+	for end, pause := began.Add(left), retryMin; ctx.Err() == nil && left > 0; left = time.Until(end) {
 		if life.Err() != nil {
 			return ErrClosed
 		}
@@ -85,8 +88,8 @@ func (c *Client) run(ctx context.Context, k *call) error {
 			if err.Kind != ErrUnavailable && (err.Kind != ErrUnknown || !isRepeatable) {
 				return err
 			}
-			sleep(ctx, pause)
-			k.trouble, pause = err, min(2*pause, retryMax)
+			sleep(ctx, jitter(pause))
+			k.trouble, pause = err, min(2*pause, max(retryMax, pollPause(began)))
 		}
 	}
 	return c.giveUp(ctx, k)
@@ -134,11 +137,14 @@ func (c *Client) giveUp(ctx context.Context, k *call) error {
 // cannot be sent yet, route waits for a change, at most for left, and returns no connection.
 func (c *Client) route(ctx, life context.Context, k *call, left time.Duration) (*conn, *Error) {
 	c.mu.Lock()
-	c.conns = slices.DeleteFunc(c.conns, func(n *conn) bool { return n.ctx.Err() != nil })
-	i := slices.IndexFunc(c.conns, func(n *conn) bool { return k.wait == 0 || n.waits.Load() < waitsPerConn })
+	i := slices.IndexFunc(c.liveConnsLocked(), func(n *conn) bool { return k.wait == 0 || n.waits.Load() < waitsPerConn })
+	var silent *silence // A call that waits for its end has a certain outcome if the node is left.
+	if i >= 0 && !k.isRenewal() {
+		silent = c.conns[i].silence.Load()
+	}
 	// A renewal need not wait, as a Grant sends none after a write that could end its lease.
-	isExempt := k.method == "renew" || k.method == "heartbeat" || k.method == "close_channel"
-	if i >= 0 && (isExempt || c.unsettled.Err() != nil) {
+	isExempt := k.isRenewal() || k.method == "close_channel" || k.method == "hello"
+	if i >= 0 && silent == nil && (isExempt || c.unsettled.Err() != nil) {
 		defer c.mu.Unlock()
 		if k.wait > 0 {
 			c.conns[i].waits.Add(1)
@@ -155,6 +161,8 @@ func (c *Client) route(ctx, life context.Context, k *call, left time.Duration) (
 	if i < 0 {
 		dialing = c.dialLocked()
 		change = dialing.done
+	} else if silent != nil {
+		change = silent.Done()
 	}
 	c.mu.Unlock()
 	life, cancel := context.WithTimeout(life, left)
@@ -168,6 +176,17 @@ func (c *Client) route(ctx, life context.Context, k *call, left time.Duration) (
 	return nil, nil
 }
 
+func (c *Client) liveConnsLocked() []*conn {
+	c.conns = slices.DeleteFunc(c.conns, func(n *conn) bool { return n.ctx.Err() != nil })
+	return c.conns
+}
+
+// hasLeader reports whether the node of the first connection answers soon, and has a leader.
+func (c *Client) hasLeader(ctx context.Context) bool {
+	k := call{request: request{method: "hello"}, limit: silenceMax}
+	return c.run(ctx, &k) == nil && k.last.hasLeader
+}
+
 // dialLocked starts a search for one more connection, unless one is under way.
 func (c *Client) dialLocked() *dialing {
 	if c.dialing == nil {
@@ -175,7 +194,7 @@ func (c *Client) dialLocked() *dialing {
 		c.dialing = d
 		c.spawn(func() {
 			defer close(d.done)
-			n, err := c.dialer.search(c.running)
+			n, err := c.dialer.search(c.running, "")
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			if c.dialing, d.err = nil, err; n != nil {
@@ -208,7 +227,7 @@ func (c *Client) retireChannel(old *channel) {
 	c.settleLocked(func() {
 		k := call{request: request{method: "close_channel", channel: old}}
 		for c.run(c.running, &k) != nil {
-			if !sleep(c.running, retryMax) {
+			if !sleep(c.running, jitter(retryMax)) {
 				return
 			}
 		}

@@ -20,7 +20,8 @@ type Config struct {
 	// Address is a socket's path, or a URL such as tenure://node1,node2?token_file=/etc/app.token.
 	// The default is $TENURE_SOCKET, or else /run/tenure/api.sock.
 	Address string
-	// Namespace is that of all keys. The default is "default".
+	// Namespace is that of all keys. The default is "default". Unlike the command line, a client
+	// ignores $TENURE_NAMESPACE. It logs a warning if that names another, and Namespace is empty.
 	Namespace string
 	// OwnerPrefix begins the owner of each lease, for people and for access rules. A colon and a
 	// suffix that is unique to the lease follow it. The default is the host's name.
@@ -75,6 +76,10 @@ func New(config Config) (*Client, error) {
 	address, err := parseAddress(config.Address)
 	if err != nil {
 		return nil, err
+	}
+	if ignored := os.Getenv("TENURE_NAMESPACE"); config.Namespace == "" && ignored != "" && ignored != "default" {
+		config.Logger.Warn(`tenure: this client ignores TENURE_NAMESPACE and uses the namespace "default"; set Config.Namespace`,
+			"TENURE_NAMESPACE", ignored)
 	}
 	c := &Client{address: address, namespace: config.Namespace, logger: config.Logger}
 	c.ownerPrefix = fmt.Sprintf("%s:%016x%016x-", config.OwnerPrefix, random(), random())
@@ -140,6 +145,16 @@ func (c *Client) spawn(functions ...func()) bool {
 		go func(f func()) { defer c.routines.Done(); f() }(f)
 	}
 	return true
+}
+
+// jitter draws from the upper half of a pause, so that clients that failed together do not return together.
+func jitter(pause time.Duration) time.Duration {
+	return pause - time.Duration(random()%uint64(pause/2+1))
+}
+
+// pollPause returns the pause before a node is asked again. It grows with the length of the trouble.
+func pollPause(began time.Time) time.Duration {
+	return jitter(min(max(time.Since(began)/8, retryMax/2), time.Second))
 }
 
 // sleep returns false if ctx ends first.

@@ -32,17 +32,25 @@ type attempt struct {
 	isWait  bool
 }
 
+// A silence lasts from a probe without an answer until the node sends anything, or is left.
+type silence struct {
+	context.Context
+	end context.CancelFunc
+}
+
 type conn struct {
 	client            *Client
 	name, accessToken string
 	socket            net.Conn
+	files             string          // what the token file and the CA file said at the login
 	roundTrip         time.Duration   // of the login
 	ctx               context.Context // ends when the connection has failed
 	cancel            context.CancelFunc
-	wake              chan struct{} // tells the writer that out has requests
-	changed           chan struct{} // tells an observer that watchedKey may have changed
-	waits             atomic.Int32  // attempts that wait for a key, counted from Client.route on
-	isUsed, isHeard   atomic.Bool   // a message went out, or came in, since the last probe
+	wake              chan struct{}           // tells the writer that out has requests
+	changed           chan struct{}           // tells an observer that watchedKey may have changed
+	waits             atomic.Int32            // attempts that wait for a key, counted from Client.route on
+	isUsed, isHeard   atomic.Bool             // a message went out, or came in, since the last probe
+	silence           atomic.Pointer[silence] // nil while the node answers
 
 	mu         sync.Mutex
 	out        *encoder
@@ -170,7 +178,7 @@ func (n *conn) write() {
 }
 
 func (n *conn) read() {
-	for d := newDecoder(n.socket); ; n.isHeard.Store(true) {
+	for d := newDecoder(n.socket); ; n.noteMessage() {
 		var r reply
 		switch id, isReply := d.message(&r); {
 		case d.err != nil:
@@ -190,64 +198,97 @@ func (n *conn) read() {
 	}
 }
 
-// probe says hello while the connection is in use. A remote client leaves a node that is silent, or
-// that has no leader while another has one. At a socket the cause is only recorded for errors.
+func (n *conn) noteMessage() {
+	n.isHeard.Store(true)
+	if s := n.silence.Load(); s != nil && n.silence.CompareAndSwap(s, nil) {
+		s.end()
+	}
+}
+
+func (n *conn) hello() *attempt {
+	hello := n.send(request{method: "hello", timeout: silenceMax})
+	n.isUsed.Store(false)
+	<-hello.done
+	return hello
+}
+
+// probe says hello while the connection is in use. A remote client looks for another node if this
+// one is silent or has no leader. At a socket the cause is only recorded for errors.
 func (n *conn) probe() {
 	stopSearch := func() {}
+	var trouble *Error
 	for leaderless := 0; sleep(n.ctx, probePause); {
 		n.mu.Lock()
-		isIdle := len(n.pending) == 0 && !n.isUsed.Load() && leaderless == 0
+		isIdle := len(n.pending) == 0 && !n.isUsed.Load() && trouble == nil
 		n.mu.Unlock()
 		if isIdle {
 			continue
 		}
 		n.isHeard.Store(false)
-		hello := n.send(request{method: "hello", timeout: silenceMax})
-		n.isUsed.Store(false)
-		<-hello.done
-		trouble := hello.err
-		if trouble == nil && !hello.hasLeader {
+		hello := n.hello()
+		if trouble = hello.err; trouble == nil && !hello.hasLeader {
 			trouble, leaderless = errorf(ErrUnknown, "%s has no leader", n.name), leaderless+1
 		} else if n.ctx.Err() != nil {
 			return
-		} else if trouble == nil || n.isHeard.Load() { // A node that answers others is only busy.
-			trouble, leaderless = nil, 0
+		} else {
+			leaderless = 0
 			stopSearch()
+			if n.isHeard.Load() { // A node that answers others is only busy.
+				trouble = nil
+			}
 		}
 		n.client.trouble.Store(trouble)
 		if n.client.isRemote() && trouble != nil && hello.err != nil {
-			n.leave(trouble.Message)
+			n.outlastSilence(trouble.Message)
 		} else if n.client.isRemote() && leaderless == leaderlessProbes {
 			ctx, cancel := context.WithCancel(n.ctx)
 			stopSearch = cancel
-			n.client.spawn(func() { n.seekLeader(ctx) })
+			n.client.spawn(func() { n.replace(ctx, n.name+" has no leader", n.staysLeaderless) })
 		}
 	}
 }
 
-// seekLeader replaces the connection once another node has a leader, and its own still has none.
-// To leave sooner would gain nothing, and lose the outcome of the writes that wait here.
-func (n *conn) seekLeader(ctx context.Context) {
-	for c := n.client; ctx.Err() == nil; {
-		other, _ := c.dialer.search(ctx)
-		sleep(ctx, retryMax) // After an election, this node needs a moment to hear of the leader too.
-		if other == nil {
-			continue
-		}
-		hello := n.send(request{method: "hello", timeout: silenceMax})
-		<-hello.done
-		isBehind := hello.err == nil && !hello.hasLeader
+// outlastSilence returns when the node has sent something, or another has taken its place.
+func (n *conn) outlastSilence(cause string) {
+	ctx, end := context.WithCancel(n.ctx)
+	defer end()
+	n.silence.Store(&silence{ctx, end})
+	if n.isHeard.Load() { // The reader was just ahead of the Store.
+		n.noteMessage()
+	}
+	n.replace(ctx, cause, func() bool { return true })
+}
+
+func (n *conn) staysLeaderless() bool {
+	sleep(n.ctx, retryMax) // After an election, this node needs a moment to hear of the leader too.
+	hello := n.hello()
+	return hello.err != nil || !hello.hasLeader
+}
+
+// replace leaves the node once another has a leader, if ctx has not ended and isStillBad agrees. To
+// leave sooner would gain nothing, and lose the outcome of the writes that wait here.
+//
+// Only the client's first connection searches. The others, such as those of observers, wait until
+// that one works, and their users then dial again.
+func (n *conn) replace(ctx context.Context, cause string, isStillBad func() bool) {
+	c := n.client
+	for began := time.Now(); ctx.Err() == nil; sleep(ctx, pollPause(began)) {
 		c.mu.Lock()
-		isNeeded := isBehind && slices.Contains(c.conns, n) // An observer dials for itself.
-		if isNeeded {
-			c.conns = append(c.conns, other)
-		}
+		isFirst := slices.Index(c.liveConnsLocked(), n) == 0
 		c.mu.Unlock()
-		if !isNeeded {
-			other.close()
+		var other *conn
+		if isFirst {
+			other, _ = c.dialer.search(ctx, n.name)
 		}
-		if isBehind {
-			n.leave(n.name + " has no leader")
+		if (other != nil || !isFirst && c.hasLeader(ctx)) && isStillBad() && ctx.Err() == nil {
+			if other != nil {
+				c.mu.Lock()
+				c.conns = slices.Insert(c.conns, 0, other)
+				c.mu.Unlock()
+			}
+			n.leave(cause)
+		} else if other != nil {
+			other.close()
 		}
 	}
 }

@@ -1,4 +1,4 @@
-// This file finds a node to talk to (protocol.md, 3.2). A search dials one address after the other
+// This file finds a node to talk to (protocol.md, 3.2 and 3.3). A search dials one address after the other
 // without waiting for slow ones, and goes round until a node with a leader has answered. So it
 // also works where one address is a load balancer. Lookups of names run beside it.
 
@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -20,7 +21,8 @@ const (
 	searchMax              = 30 * time.Second       // a caller that still waits then starts another search
 	loginMax               = 10 * time.Second       // a node waits no longer for a login
 	loginStagger           = 300 * time.Millisecond // how long a login is left alone before the next begins
-	pauseStep              = 10 * time.Millisecond  // each failed login adds this to the pause before the next
+	staggerMax             = 4 * time.Second
+	pauseStep              = 10 * time.Millisecond // each failed login adds this to the pause before the next
 	lookupPause, sparesMax = time.Second, 64
 )
 
@@ -30,7 +32,8 @@ type target struct{ address, host string }
 // A dialer remembers the addresses of the client's hosts, and the cluster behind them.
 type dialer struct {
 	*Client
-	clusterOf sync.Map // the first cluster that took each text of token_file and ca_file
+	clusterOf sync.Map     // the first cluster that took each text of token_file and ca_file
+	spares    atomic.Int32 // the connections that all searches keep open for a balancer to count
 
 	mu        sync.Mutex
 	ips       map[string][]string  // stay until a lookup finds others, as the name server may fail
@@ -72,66 +75,119 @@ func (d *dialer) lookUp(host string) {
 	}
 }
 
-// search returns a connection to a node that has a leader, or to the socket's node.
+// A finding is what a search has learned about one address. It has both a connection and an error
+// if the node has no leader.
+type finding struct {
+	conn *conn
+	err  *Error
+}
+
+// search returns a connection to a node that has a leader, or to the socket's node. It dials the
+// address avoid last.
 //
-// Connections to nodes without a leader stay open meanwhile, and such an answer from a lone address
-// causes no pause. A balancer that picks the node with the fewest connections then picks another.
-func (d *dialer) search(ctx context.Context) (*conn, *Error) {
+// The first connection without a leader at each address is asked again, which costs its node less
+// than a handshake. At one or two addresses the later ones stay open too, and cause no pause. A
+// balancer that picks the node with the fewest connections then picks another.
+func (d *dialer) search(ctx context.Context, avoid string) (*conn, *Error) {
 	ctx, cancel := context.WithTimeout(ctx, searchMax)
 	defer cancel()
-	type result struct {
-		conn *conn
-		err  *Error
+	findings, polled := make(chan finding), map[string]*conn{}
+	start := func(find func() (*conn, *Error)) {
+		d.spawn(func() {
+			n, err := find()
+			select {
+			case findings <- finding{n, err}:
+			case <-ctx.Done():
+				if n != nil {
+					n.close()
+				}
+			}
+		})
 	}
-	results := make(chan result)
 	var denial *Error // an error that dialing the same target again does not cure
-	began, turn, failures, spares, count := time.Now(), int(random()>>44), 0, 0, 0
+	began, first, logins, failures, count := time.Now(), int(random()>>44), 0, 0, 0
 	for next := time.After(0); ; {
 		select {
 		case <-ctx.Done():
 			return nil, errorf(ErrUnavailable, "found no node")
 		case <-next:
-			targets := d.targets()
-			if count, turn = len(targets), turn+1; count == 0 {
+			targets := inTurn(d.targets(), first, avoid)
+			if count = len(targets); count == 0 {
 				d.trouble.CompareAndSwap(nil, errorf(ErrUnavailable, "no name is resolved yet"))
 				next = time.After(min(time.Since(began)+time.Millisecond, loginStagger))
 				continue
 			}
-			t := targets[turn%count]
-			next = time.After(loginStagger)
-			if failures == 0 && spares == 0 {
+			t := targets[logins%count]
+			logins++
+			next = time.After(stagger(logins-failures, count, began))
+			if failures == 0 && len(polled) == 0 {
 				d.trouble.Store(errorf(ErrUnavailable, "%s has not answered yet", t.address))
 			}
-			d.spawn(func() {
-				n, err := d.login(ctx, t)
-				select {
-				case results <- result{n, err}:
-				case <-ctx.Done():
-					if n != nil {
-						n.close()
-					}
+			start(func() (*conn, *Error) { return d.login(ctx, t) })
+		case f := <-findings:
+			if d.trouble.Store(f.err); f.err == nil {
+				d.spawn(f.conn.probe)
+				return f.conn, nil
+			} else if !isTransient(f.err) {
+				denial = f.err
+			}
+			if f.conn == nil {
+				pause := min(time.Duration(failures)*pauseStep, loginStagger)
+				if f.err.Status != "" { // The node has paid for a handshake.
+					pause *= 3
 				}
-			})
-		case r := <-results:
-			if d.trouble.Store(r.err); r.err == nil {
-				d.spawn(r.conn.probe)
-				return r.conn, nil
-			} else if !isTransient(r.err) {
-				denial = r.err
+				failures, next = failures+1, time.After(jitter(pause))
+				break
 			}
-			if r.conn != nil && count <= 2 && spares < sparesMax {
-				defer r.conn.close()
-				spares, next = spares+1, time.After(0)
-				continue
-			} else if r.conn != nil {
-				r.conn.close()
+			hasRoom := count <= 2 && d.spares.Load() < sparesMax
+			if hasRoom || logins < count {
+				next = time.After(0)
 			}
-			next = time.After(min(time.Duration(failures)*pauseStep, loginStagger))
-			failures++
+			if old := polled[f.conn.name]; old == nil || old.ctx.Err() != nil {
+				polled[f.conn.name] = f.conn
+				start(func() (*conn, *Error) { return d.awaitLeader(ctx, f.conn) })
+			} else if hasRoom {
+				d.spares.Add(1)
+				defer func() { f.conn.close(); d.spares.Add(-1) }()
+			} else {
+				f.conn.close()
+			}
 		}
 		// One node that denies the client may belong to another cluster, so the rest get a turn.
 		if denial != nil && (failures >= count || time.Since(began) > silenceMax) {
 			return nil, denial
+		}
+	}
+}
+
+// inTurn rotates the targets by first, and puts the address avoid at the end.
+func inTurn(targets []target, first int, avoid string) []target {
+	var last []target
+	if i := slices.IndexFunc(targets, func(t target) bool { return t.address == avoid }); i >= 0 {
+		last = append(last, targets[i])
+		targets = slices.Delete(targets, i, i+1)
+	}
+	first %= max(len(targets), 1)
+	return append(append(targets[first:], targets[:first]...), last...)
+}
+
+// stagger returns how long a login is left alone, when so many to count addresses were silent or
+// found no leader. A balancer may need many logins to reach a good node, so there it grows slowly.
+func stagger(logins, count int, began time.Time) time.Duration {
+	if count <= 2 {
+		return max(loginStagger, jitter(min(time.Since(began)/4, staggerMax)))
+	} else if logins < count {
+		return loginStagger
+	}
+	return jitter(min(loginStagger<<min(logins-count+2, 4), staggerMax))
+}
+
+// awaitLeader asks a node until it has a leader. After an error the connection is closed.
+func (d *dialer) awaitLeader(ctx context.Context, n *conn) (*conn, *Error) {
+	for began := time.Now(); ; {
+		sleep(ctx, pollPause(began))
+		if open, err := d.greet(ctx, n, request{}); open == nil || err == nil {
+			return open, err
 		}
 	}
 }
@@ -160,19 +216,27 @@ func (d *dialer) login(ctx context.Context, t target) (*conn, *Error) {
 		return nil, errorf(ErrUnavailable, "cannot connect to %s: %v", t.address, err)
 	}
 	n := newConn(d.Client, socket, t.address, token)
+	n.files = files
+	return d.greet(ctx, n, request{accessToken: token, isLogin: true})
+}
+
+// greet sends r as a hello, and returns what login does.
+func (d *dialer) greet(ctx context.Context, n *conn, r request) (*conn, *Error) {
 	defer context.AfterFunc(ctx, n.close)()
-	hello := n.send(request{method: "hello", accessToken: token, timeout: loginMax, isLogin: true})
+	r.method, r.timeout = "hello", loginMax
+	hello := n.send(r)
 	<-hello.done
 	if hello.err == nil || hello.err.Kind == ErrUnavailable && hello.err.Status != "" {
 		d.hasConnected.Store(true) // The address is right, even if the node cannot serve yet.
 	}
-	switch failure = hello.err; {
+	failure := hello.err
+	switch {
 	case failure != nil && failure.Kind == ErrUnknown:
 		failure = failure.notDone()
 	case failure == nil && d.isRemote() && !hello.hasLeader:
 		return n, errorf(ErrUnavailable, "%s has no leader", n.name)
 	case failure == nil && d.isRemote():
-		if first, _ := d.clusterOf.LoadOrStore(files, hello.clusterID); first != hello.clusterID {
+		if first, _ := d.clusterOf.LoadOrStore(n.files, hello.clusterID); first != hello.clusterID {
 			failure = errorf(ErrUnavailable, "%s belongs to another cluster", n.name)
 		}
 	}
@@ -180,7 +244,7 @@ func (d *dialer) login(ctx context.Context, t target) (*conn, *Error) {
 		n.close()
 		return nil, failure
 	}
-	n.roundTrip = now() - hello.sent
+	n.roundTrip = min(now()-hello.sent, silenceMax) // A login may have met a pause.
 	d.clockMs.Store(hello.clockMs)
 	return n, nil
 }

@@ -119,7 +119,7 @@ func (g *Grant) ask(ctx context.Context, k *call) error {
 	} else if err := g.accept(k, "GRANTED"); err != nil {
 		return err
 	} else if g.token = k.last.token; g.Left() < g.ttl/10 {
-		g.renew(ctx) // The request may have waited for a leader, which Left cannot know.
+		g.renew(ctx, 0) // The request may have waited for a leader, which Left cannot know.
 	}
 	if g.Left() < g.ttl/10 {
 		k.isUnknown = true
@@ -246,19 +246,23 @@ func (g *Grant) Cause(ctx context.Context) string {
 }
 
 // Renew starts the TTL again. If the lease has ended or was taken, the error matches [ErrLost].
-func (g *Grant) Renew(ctx context.Context) error {
+func (g *Grant) Renew(ctx context.Context) error { return g.renewOrEnd(ctx, 0) }
+
+// renewOrEnd takes the limit of a call.
+func (g *Grant) renewOrEnd(ctx context.Context, limit time.Duration) error {
 	if g.isOver.Load() {
 		return g.lost("was given up or refused")
 	}
-	err := g.renew(ctx)
+	err := g.renew(ctx, limit)
 	if errors.Is(err, ErrLost) {
 		g.end(err)
 	}
 	return err
 }
 
-func (g *Grant) renew(ctx context.Context) error {
+func (g *Grant) renew(ctx context.Context, limit time.Duration) error {
 	k := g.newCall("renew", g.ttl)
+	k.limit = limit
 	if g.isTeardown {
 		k.method = "heartbeat"
 	}

@@ -24,7 +24,7 @@ func (c *Client) Observe(ctx context.Context, key string, report func(leader *Le
 		}
 		return err
 	}
-	for ; ; sleep(ctx, retryMax) {
+	for ; ; sleep(ctx, jitter(retryMax)) {
 		err := read()
 		if err == nil {
 			err = c.watch(ctx, key, read)
@@ -48,7 +48,7 @@ func (c *Client) Observe(ctx context.Context, key string, report func(leader *Le
 // watch calls read once the node watches key, and after each change, until the watch ends. Since a
 // change only says when to read, no position has to be kept from one watch to the next.
 func (c *Client) watch(ctx context.Context, key string, read func() error) error {
-	n, err := c.dialer.search(ctx)
+	n, err := c.dialer.search(ctx, "")
 	if err != nil {
 		return err
 	}
