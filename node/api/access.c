@@ -443,8 +443,7 @@ static void release_held(struct access *access, uint64_t now_ns)
 }
 
 /* Ends the calls that the policy no longer allows. A call with a submission under way may take
- * effect, so it is marked, and stays a suspect until it is answered or that submission has failed.
- */
+ * effect, so it is marked and stays a suspect until it is answered or that attempt has failed. */
 static void check_suspects(struct access *access, uint64_t now_ns)
 {
     struct list calls;

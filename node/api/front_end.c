@@ -70,6 +70,9 @@ static enum status submit_call(const struct front_end *front_end, struct dispatc
 static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
 {
     struct call_meter *meter = access_meter(call->access);
+    if (call->access_link.next != NULL) { /* the request may be freed before the reply is written */
+        list_remove(&call->access_link);
+    }
     struct proto_reply denial;
     if (call->is_revoked && reply->status == STATUS_CHANNEL_CLOSED) {
         denial = *reply;

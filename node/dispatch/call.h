@@ -36,8 +36,8 @@ struct dispatch_call {
 
     /* For access control (node/api/access.h), which may hold a call back, or end its wait: who
      * asks, a role that the request needs beside its method's or 0, and a link in a list of such
-     * calls. dispatch_delivered() and dispatch_abandon() unlink the call. If it was ever linked,
-     * they accept it although the dispatcher does not have it. */
+     * calls. Its reply or dispatch_abandon() unlinks the call. If it was ever linked, the latter
+     * and dispatch_delivered() accept it although the dispatcher does not have it. */
     const struct caller *caller;
     enum access_role role;
     struct list access_link;

@@ -12,8 +12,7 @@ struct json_api {
     struct buf openapi;  /* the OpenAPI file; empty until it is first asked for */
     size_t retained_len; /* the sum of the calls' retained_len */
     uint64_t index;      /* the newest log index in a reply from the dispatcher */
-    uint64_t
-        commit_ns; /* how long the last write without a wait took; UINT64_MAX before the first */
+    uint64_t commit_ns;  /* how long the last write without a wait took; at first UINT64_MAX */
     struct access_listener listener;
 };
 
