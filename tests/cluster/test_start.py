@@ -187,7 +187,7 @@ def patch_entry(data):
             at, start, end = last
             check(crc(segment[start:end]) == struct.unpack_from("<I", segment, at + 4)[0],
                   "the layout that this test knows")
-            struct.pack_into("<H", segment, start + 8, 7)
+            struct.pack_into("<H", segment, start + 8, 8)
             struct.pack_into("<I", segment, at + 4, crc(segment[start:end]))
             with open(path, "wb") as file:
                 file.write(segment)
@@ -205,7 +205,7 @@ def patch_snapshot(data):
             file.seek(4)
             check(file.read(4) == b"\x01\0\0\0", "a snapshot of version 1")
             file.seek(4)
-            file.write(b"\x07")
+            file.write(b"\x08")
 
 
 def fingerprint(folder):
@@ -227,8 +227,8 @@ def other_versions(cluster, place):
             api.take(f"k{number}", owner="a", ttl_ms=60000)
     check(node.stop() == 0, "stops")
     for patch, words in ((patch_identity, ["identity", "version 4", "versions 1 to 3"]),
-                         (patch_entry, ["version 7", "version 6"]),
-                         (patch_snapshot, ["snapshot", "version 7", "version 6"])):
+                         (patch_entry, ["version 8", "version 7"]),
+                         (patch_snapshot, ["snapshot", "version 8", "version 7"])):
         data = place.path("data")
         shutil.copytree(node.data, data)
         patch(data)
