@@ -6,6 +6,7 @@ tenure_library(fsm-base SOURCES
     base/duration.c
     base/hash.c
     base/heap.c
+    base/limit.c
     base/mp_codec.c
     base/mp_scan.c
     base/rng.c

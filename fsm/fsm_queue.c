@@ -4,6 +4,8 @@
  * acquire as a claim, and this file keeps the caller's ticket in step with the outcome. */
 #include "fsm/fsm_state.h"
 
+#include "fsm/base/limit.h"
+
 static struct ticket *find_live_ticket(struct fsm *fsm, const struct op *op);
 static bool may_queue(const struct fsm *fsm, const struct op *op, const struct outcome *outcome);
 static void write_ticket(struct fsm *fsm, const struct op *op, struct ticket *old,
@@ -197,7 +199,7 @@ static enum limit_kind limit_reached(struct fsm *fsm, struct lease_namespace *ns
 static void wake_sleepers(struct fsm *fsm, struct semaphore *semaphore)
 {
     uint64_t used = tally_total(&semaphore->holders).weight;
-    for (unsigned i = 0; i < WAKEUPS_PER_KEY_MAX && semaphore->sleepers.count > 0; i++) {
+    for (unsigned i = 0; i < LIMIT(WAKEUPS_PER_KEY_MAX) && semaphore->sleepers.count > 0; i++) {
         struct ticket *ticket =
             CONTAINER_OF(tree_first(&semaphore->sleepers), struct ticket, sleeper_node);
         struct tally_sum ahead = tally_before(&semaphore->queue, ticket->record.number);

@@ -6,6 +6,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
+#include "fsm/base/limit.h"
 #include "fsm/codec/digest.h"
 
 /* The most records that one close forgets for their age, so that it takes bounded time. */
@@ -55,7 +56,7 @@ void channels_close(struct channels *channels, struct client_channel channel, ui
     }
     for (unsigned i = 0; i < FORGET_MAX && channels->by_id.count > 0; i++) {
         struct closed_channel *closed = oldest(channels);
-        if (channels->by_id.count <= CHANNELS_MAX &&
+        if (channels->by_id.count <= LIMIT(CHANNELS_MAX) &&
             now_ms - closed->closed_ms <= CHANNEL_RETENTION_MS) {
             break;
         }

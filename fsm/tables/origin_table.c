@@ -8,6 +8,7 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/buf.h"
 #include "fsm/base/bytes.h"
+#include "fsm/base/limit.h"
 #include "fsm/codec/digest.h"
 
 /* Initial capacity of a session's ring buffer of stored results. Every capacity is a power of
@@ -107,7 +108,7 @@ struct origin *origin_table_longest_silent(const struct origin_table *table)
 
 bool origin_full(const struct origin *origin)
 {
-    return origin->count >= UNCONFIRMED_MAX || origin->results_len >= UNCONFIRMED_LEN_MAX;
+    return origin->count >= LIMIT(UNCONFIRMED_MAX) || origin->results_len >= UNCONFIRMED_LEN_MAX;
 }
 
 struct origin_outcome *origin_outcome_find(const struct origin *origin, uint64_t sequence)

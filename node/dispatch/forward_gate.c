@@ -6,6 +6,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
+#include "fsm/base/limit.h"
 
 struct gate_peer {
     uint64_t id;
@@ -98,7 +99,7 @@ enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t p
         gate->why = STATUS_BUSY;
     } else if (ms_to_ns(frame->left_ms) <= forward_gate_waited_ns(gate, now_ns)) {
         gate->why = STATUS_OVERLOADED;
-    } else if (peer == NULL || peer->in_flight >= FORWARD_GATE_IN_FLIGHT_MAX) {
+    } else if (peer == NULL || peer->in_flight >= LIMIT(FORWARD_GATE_IN_FLIGHT_MAX)) {
         gate->why = STATUS_OVERLOADED;
     } else {
         gate->why = validate_command(gate, peer_id, frame->command, self);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/limit.h"
 #include "node/dispatch/policy_sync.h"
 #include "node/dispatch/proposer.h"
 #include "node/dispatch/read_reply.h"
@@ -199,7 +200,7 @@ void reader_receive_point(struct reader *reader, uint64_t peer_id, struct slice 
         return;
     }
     enum status st = leads(reader, frame.term);
-    if (st == STATUS_OK && reader->point_count >= POINTS_MAX) {
+    if (st == STATUS_OK && reader->point_count >= LIMIT(POINTS_MAX)) {
         st = STATUS_OVERLOADED;
     }
     if (st == STATUS_OK) {
@@ -435,7 +436,7 @@ static enum status query_start(struct reader *reader, uint64_t peer_id,
     if (frame->left_ms == 0) {
         return STATUS_DEADLINE;
     }
-    if (reader->query_count >= QUERIES_MAX ||
+    if (reader->query_count >= LIMIT(QUERIES_MAX) ||
         frame->request.len > QUERIES_LEN_MAX - reader->queries_len) {
         return STATUS_OVERLOADED;
     }

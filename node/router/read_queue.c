@@ -3,6 +3,7 @@
 #include "node/router/read_queue.h"
 
 #include "fsm/base/check.h"
+#include "fsm/base/limit.h"
 
 #define PAUSE_NS_MIN (5u * NS_PER_MS)
 #define PAUSE_NS_MAX (100u * NS_PER_MS)
@@ -373,7 +374,7 @@ static bool ask(struct read_queue *reads, uint64_t now_ns, struct read_effect *o
 static bool query(struct read_queue *reads, uint64_t now_ns, struct read_effect *out_effect)
 {
     reads->probe = false;
-    if (list_empty(&reads->wanting) || reads->query_count == READ_QUEUE_QUERIES_MAX) {
+    if (list_empty(&reads->wanting) || reads->query_count == LIMIT(READ_QUEUE_QUERIES_MAX)) {
         return false;
     }
     struct request *request = CONTAINER_OF(list_pop(&reads->wanting), struct request, link);
@@ -394,7 +395,7 @@ static bool query(struct read_queue *reads, uint64_t now_ns, struct read_effect 
 
 static struct pending_read_round *round_free(struct read_queue *reads)
 {
-    for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
+    for (uint32_t i = 0; i < LIMIT(READ_QUEUE_ROUNDS_MAX); i++) {
         if (reads->rounds[i].state == READ_ROUND_STATE_FREE) {
             return &reads->rounds[i];
         }

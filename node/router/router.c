@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/limit.h"
 #include "node/router/router_internal.h"
 
 static enum status submit(struct router *router, const struct proto_request *asked,
@@ -366,7 +367,8 @@ static enum status submit(struct router *router, const struct proto_request *ask
     if (router->closing) {
         return STATUS_CLOSING;
     }
-    uint32_t waiting_max = ROUTER_WAITING_MAX + (is_upkeep(asked) ? ROUTER_WAITING_RESERVE : 0);
+    uint32_t waiting_max =
+        LIMIT(ROUTER_WAITING_MAX) + (is_upkeep(asked) ? LIMIT(ROUTER_WAITING_RESERVE) : 0);
     if (router->stats.waiting >= waiting_max || (asked->wait_ms > 0 && !waits_have_room(router))) {
         return STATUS_OVERLOADED;
     }
@@ -623,7 +625,7 @@ static bool may_pass(struct router *router, const struct request *small,
     }
     uint64_t count = router->passed_count + small->part_count;
     uint64_t len = router->passed_len + small->result_len_max;
-    if (count + large->part_count > UNCONFIRMED_MAX ||
+    if (count + large->part_count > LIMIT(UNCONFIRMED_MAX) ||
         len + large->result_len_max > UNCONFIRMED_LEN_MAX) {
         return false;
     }

@@ -44,6 +44,7 @@
 #ifndef NODE_ROUTER_ROUTER_H_
 #define NODE_ROUTER_ROUTER_H_
 
+#include "fsm/base/limit.h"
 #include "fsm/codec/command.h"
 #include "node/router/leadership.h"
 #include "node/router/read_queue.h"
@@ -59,7 +60,7 @@
 
 /* While commits are slow, new work leaves this many sequence numbers free. A renewal would
  * otherwise wait a whole commit for its number. */
-#define ROUTER_WINDOW_RESERVE 128u
+#define ROUTER_WINDOW_RESERVE (LIMIT(UNCONFIRMED_MAX) / 8)
 
 /* Most urgent writes that are numbered in a row ahead of older writes. */
 #define ROUTER_URGENT_RUN_MAX 7u

@@ -5,6 +5,8 @@
  * never be needed again. When its turn comes it is queued like a new request. */
 #include "node/router/router_internal.h"
 
+#include "fsm/base/limit.h"
+
 void router_await(struct router *router, struct request *request, uint64_t now_ns)
 {
     const struct proto_request *asked = request->asked;
@@ -19,7 +21,7 @@ bool waits_have_room(const struct router *router)
     struct waiters_stats stats;
     waiters_stats(router->waiters, &stats);
     /* Each wait may end in a withdrawal, so this bounds those too. */
-    return stats.waiting + router->withdrawing.active < WAITERS_MAX;
+    return stats.waiting + router->withdrawing.active < LIMIT(WAITERS_MAX);
 }
 
 bool waits_on(struct router *router, struct request *request, uint64_t now_ns)

@@ -20,6 +20,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/limit.h"
 #include "node/router/waiters_internal.h"
 
 static struct queue *queue_get(struct waiters *waiters, struct slice ns, struct slice key);
@@ -83,7 +84,7 @@ struct waiter *waiters_add(struct waiters *waiters, const struct op *op, uint64_
 {
     CHECK(op->kind == OP_KIND_TAKE || op->kind == OP_KIND_CLAIM || op->kind == OP_KIND_ACQUIRE);
     CHECK(op->key_count == 1 && op->owner.len <= OWNER_LEN_MAX);
-    if (waiters->stats.waiting >= WAITERS_MAX) {
+    if (waiters->stats.waiting >= LIMIT(WAITERS_MAX)) {
         return NULL;
     }
     struct waiter *waiter = xcalloc(1, sizeof *waiter + op->owner.len + KIN_LEN_REST);
@@ -254,7 +255,7 @@ enum waiters_step waiters_next(struct waiters *waiters, uint64_t now_ns, void **
             return WAITERS_STEP_ANSWER;
         }
     }
-    if (waiters->stats.waiting == 0 || waiters->asking >= WAITERS_ASKING_MAX) {
+    if (waiters->stats.waiting == 0 || waiters->asking >= LIMIT(WAITERS_ASKING_MAX)) {
         return WAITERS_STEP_NONE;
     }
     waiter = next_plain(waiters);

@@ -3,6 +3,7 @@
 #include "node/router/window.h"
 
 #include "fsm/base/check.h"
+#include "fsm/base/limit.h"
 
 _Static_assert((UNCONFIRMED_MAX & (UNCONFIRMED_MAX - 1)) == 0, "the ring's index is a mask");
 _Static_assert(UNCONFIRMED_LEN_MAX <= UINT32_MAX, "a length fits its field");
@@ -14,8 +15,8 @@ void window_init(struct window *window)
 
 bool window_fits(const struct window *window, uint64_t count, uint64_t len)
 {
-    return count <= UNCONFIRMED_MAX - (window->last - window->mark) && len <= UNCONFIRMED_LEN_MAX &&
-           window->len <= UNCONFIRMED_LEN_MAX - len;
+    return count <= LIMIT(UNCONFIRMED_MAX) - (window->last - window->mark) &&
+           len <= UNCONFIRMED_LEN_MAX && window->len <= UNCONFIRMED_LEN_MAX - len;
 }
 
 uint64_t window_take(struct window *window, uint64_t len)

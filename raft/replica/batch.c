@@ -7,6 +7,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
+#include "fsm/base/limit.h"
 #include "fsm/codec/command_codec.h"
 
 #define SPARE_MAX        (BATCH_IN_FLIGHT_MAX + 1u)
@@ -45,7 +46,7 @@ enum status batch_add(struct batch *batch, struct slice command, struct replica_
     if (entry_encoded_len(command.len) > ENTRY_LEN_MAX) {
         return STATUS_TOO_LARGE;
     }
-    if (command.len > BATCH_OUTSTANDING_LEN_MAX - batch->outstanding_len) {
+    if (command.len > LIMIT(BATCH_OUTSTANDING_LEN_MAX) - batch->outstanding_len) {
         return STATUS_OVERLOADED;
     }
     struct batch_entry *entry = collecting(batch, command.len);
@@ -87,7 +88,7 @@ bool batch_cancel(struct batch *batch, struct replica_proposal *proposal)
 
 bool batch_ready(const struct batch *batch, uint64_t now_ns)
 {
-    if (list_empty(&batch->waiting) || batch->in_flight >= BATCH_IN_FLIGHT_MAX) {
+    if (list_empty(&batch->waiting) || batch->in_flight >= LIMIT(BATCH_IN_FLIGHT_MAX)) {
         return false;
     }
     if (batch->follows || (batch->in_flight == 0 && !batch_lingers(batch, now_ns))) {

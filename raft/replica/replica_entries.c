@@ -15,6 +15,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
+#include "fsm/base/limit.h"
 #include "fsm/codec/command_codec.h"
 
 /* The interval between entries that carry the leader's cluster time (stamps). A leader must commit
@@ -285,7 +286,7 @@ static uint64_t entry_due_ns(const struct replica *replica)
     }
     uint64_t commit_ns = timeouts_delay_ns(replica->timeouts, DELAY_COMMIT);
     bool overlaps = commit_ns != 0 && !is_disk_bound(replica) && batch_waiting(batch) &&
-                    batch->in_flight > 0 && batch->in_flight < BATCH_IN_FLIGHT_MAX;
+                    batch->in_flight > 0 && batch->in_flight < LIMIT(BATCH_IN_FLIGHT_MAX);
     return overlaps ? replica->lead.closed_ns + commit_ns / GATHER_PART : UINT64_MAX;
 }
 

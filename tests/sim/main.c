@@ -53,7 +53,7 @@ int main(int argc, char **argv)
         (void)fprintf(stderr,
                       "usage: sim [--seed S] [--seeds N | --minutes N] [--seconds N] "
                       "[--nodes N] [--clients N] [--waiting N] [--keys N] [--think MS] [--faults] "
-                      "[--trouble] "
+                      "[--trouble] [--limits] "
                       "[--orders] [--accidents all|NAME] [--histories FOLDER] [--twice] [--trace] "
                       "[--quiet] [--formation] [--queues] [--reads] [--pauses]\n");
         return 2;
@@ -116,6 +116,8 @@ static bool parse(int argc, char **argv, struct options *out_options)
             out_options->formation = true;
         } else if (strcmp(name, "--trouble") == 0) {
             out_options->config.trouble = true;
+        } else if (strcmp(name, "--limits") == 0) {
+            out_options->config.small_limits = true;
         } else if (strcmp(name, "--quiet") == 0) {
             out_options->quiet = true;
         } else if (i + 1 == argc) {
@@ -254,11 +256,12 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
         show_nodes(sim);
     } else if (!well) {
         (void)printf("%s\nagain: tests/sim/run --seed %" PRIu64 " --seconds %" PRIu64
-                     " --nodes %u --clients %u --waiting %u --keys %u --think %u%s%s%s%s%s%s%s\n",
+                     " --nodes %u --clients %u --waiting %u --keys %u --think %u%s%s%s%s%s%s%s%s\n",
                      sim->failure, seed, options->seconds, config.nodes, config.clients,
                      config.waiting, config.keys, config.think_ms, config.faults ? " --faults" : "",
                      config.orders ? " --orders" : "", config.queues ? " --queues" : "",
                      config.reads ? " --reads" : "", config.pauses ? " --pauses" : "",
+                     config.small_limits ? " --limits" : "",
                      config.accidents != NULL ? " --accidents " : "",
                      config.accidents != NULL ? config.accidents : "");
         show_nodes(sim);

@@ -15,6 +15,7 @@
 #include "tests/sim/sim_formation.h"
 #include "tests/sim/sim_glue.h"
 #include "tests/sim/sim_inquiry.h"
+#include "tests/sim/sim_limits.h"
 #include "tests/sim/sim_machine.h"
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_split_check.h"
@@ -681,6 +682,7 @@ struct sim *sim_create(const struct sim_config *config)
     fake_clock_init(&sim->clock, SIM_START_NS);
     rng_init(&sim->rng, config->seed);
     list_init(&sim->old_disks);
+    sim_limits_begin(sim);
     sim_machine_begin(sim);
     sim_network_init(sim);
     sim_tls_create(sim);

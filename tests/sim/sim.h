@@ -19,6 +19,7 @@
  *   sim_twin.c     a copy of a node's disk that runs beside it
  *   sim_pauses.c   disks that pause, and who must serve meanwhile
  *   sim_formation.c  runs with --bootstrap-expect, and emptied, restored and foreign disks
+ *   sim_limits.c   tables and queues that have only a few places
  *   sim_trouble.c  pauses, slow syncs and distance that last for a whole run
  *   sim_holders.c  who must keep a lease meanwhile, and a heavy tenant
  *   sim_inquiry.c  what the nodes of such a run say to each other without a link
@@ -97,6 +98,7 @@ struct sim_config {
     bool pauses;               /* disks pause for seconds or minutes, with or without `faults` */
     const char *accidents;     /* and this one of sim_accidents.h happens, or "all"; NULL: none */
     bool trouble;              /* a run of sim_trouble.h, in place of `faults` */
+    bool small_limits;         /* the seed shrinks tables and queues: sim_limits.h */
     bool trace;                /* print each event */
     FILE *history;             /* for tests/checker; NULL: none */
 };

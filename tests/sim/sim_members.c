@@ -7,6 +7,7 @@
 #include "fsm/base/check.h"
 #include "tests/sim/sim.h"
 #include "tests/sim/sim_faults.h"
+#include "tests/sim/sim_limits.h"
 
 #define ORDER_MS_MAX  10000u
 #define DESIGN_MS_MAX 5000u
@@ -44,6 +45,7 @@ void sim_members_design(struct sim_node *node)
                .settings = {.replace_after_ms = node->sim->config.replace_after_ms},
                .settings_given = 1u << idx},
     };
+    sim_limits_configure(&design->request.op);
     if (node->sim->config.listed > 0) { /* --bootstrap-expect has set the number of voters */
         CHECK(settings_find(slice_text("voters_wanted"), &idx));
         design->request.op.settings = (struct settings){.voters_wanted = node->sim->config.voters};
@@ -56,7 +58,12 @@ void sim_members_design(struct sim_node *node)
         .on_done = on_designed,
         .ctx = design,
     };
-    CHECK(dispatch_submit(node->dispatch, &design->call, now_ns) == STATUS_OK);
+    enum status status;
+    while ((status = dispatch_submit(node->dispatch, &design->call, sim_local_ns(node))) ==
+           STATUS_OVERLOADED) {
+        sim_steps(node->sim, 1); /* under small limits, the node's own requests fill its queue */
+    }
+    CHECK(status == STATUS_OK);
     sim_turn_soon(node);
 }
 

@@ -139,6 +139,7 @@ static void add_plan_to_failure(struct sim *sim, const struct plan *plan, uint64
 void sim_trouble_run(struct sim *sim, uint64_t seconds)
 {
     struct plan plan = draw_plan(sim);
+    sim_steps(sim, RUN_MS); /* until the last promotion is committed */
     sim_holders_begin(sim, plan.has_tenant);
     if (plan.loss == LOSS_EARLY) {
         lose_leader(sim, &plan);

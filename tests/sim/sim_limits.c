@@ -1,0 +1,48 @@
+/* A limit's value is a hash of its name and the seed, so a new LIMIT needs no entry here. */
+#include "tests/sim/sim_limits.h"
+
+#include <string.h>
+
+#include "fsm/base/hash.h"
+#include "fsm/base/limit.h"
+#include "tests/sim/sim.h"
+
+#define PLACES_MAX 6u
+#define PLACE_LEN  4096u /* of a limit in bytes; the clients' longest command fits */
+
+static uint64_t limits_seed; /* 0: nothing shrinks */
+
+void sim_limits_begin(const struct sim *sim)
+{
+    limits_seed = sim->config.small_limits ? sim->config.seed + 1 : 0;
+}
+
+/* Half of the limits keep their value. If all were small, the first on a request's way would shield
+ * the others. */
+uint32_t limit_of(const char *name, uint32_t value)
+{
+    if (limits_seed == 0) {
+        return value;
+    }
+    uint64_t places = 1 + hash64(limits_seed, name, strlen(name)) % (2 * PLACES_MAX);
+    uint64_t small = places * (strstr(name, "_LEN_") != NULL ? PLACE_LEN : 1);
+    return places > PLACES_MAX ? value : (uint32_t)min_u64(small, value);
+}
+
+static void shrink(struct op *op, const char *name, uint64_t *setting)
+{
+    unsigned idx = 0;
+    CHECK(settings_find(slice_text(name), &idx));
+    if (limit_of(name, UINT32_MAX) != UINT32_MAX) {
+        *setting = limit_of(name, UINT32_MAX);
+        op->settings_given |= 1u << idx;
+    }
+}
+
+void sim_limits_configure(struct op *op)
+{
+    shrink(op, "departures_max", &op->settings.departures_max);
+    shrink(op, "removal_slice", &op->settings.removal_slice);
+    shrink(op, "tombstones_max", &op->settings.tombstones_max);
+    shrink(op, "origins_max", &op->settings.origins_max);
+}
