@@ -36,7 +36,7 @@ class Change:
     def __init__(self, number, path):
         self.number, self.path = number, path
         self.before, self.old, self.new = "", [], []
-        self.finding = ""  # only in `client_list`
+        self.finding = ""  # the check that has to find it, if the list names one
 
 
 def read_list(path):
