@@ -428,6 +428,8 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
     view_advance(dispatch->view, now_ns);
     dispatch->unfinished = true;
     watch_leader_silence(dispatch);
+    router_set_forward_timeout(dispatch->router,
+                               timeouts_ns(replica_timeouts(dispatch->replica), TIMEOUT_FORWARD));
     reader_begin_turn(dispatch->reader);
     consistency_turn(dispatch->consistency);
     for (unsigned pass = 0; pass < PASSES_MAX && dispatch->unfinished; pass++) {

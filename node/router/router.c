@@ -46,6 +46,7 @@ struct router *router_create(uint64_t seed, router_withdraw_cb withdraw, void *c
     struct router *router = xcalloc(1, sizeof *router);
     router->withdraw = withdraw;
     router->withdraw_ctx = ctx;
+    router->forward_timeout_ns = ROUTER_SILENCE_NS_MIN;
     list_init(&router->queue);
     list_init(&router->queue_large);
     list_init(&router->queue_urgent);
@@ -226,6 +227,11 @@ void router_keep_origin(struct router *router)
 void router_cut_finely(struct router *router, bool finely)
 {
     router->cuts_finely = finely;
+}
+
+void router_set_forward_timeout(struct router *router, uint64_t timeout_ns)
+{
+    router->forward_timeout_ns = min_u64(timeout_ns, ROUTER_SILENCE_NS_MAX);
 }
 
 void router_tick(struct router *router, uint64_t now_ns)

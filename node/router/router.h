@@ -205,6 +205,10 @@ void router_keep_origin(struct router *router);
  * A write of many keys then takes longer, but delays other requests less. */
 void router_cut_finely(struct router *router, bool finely);
 
+/* Sets how long a forward waits for its answer before the first resend, in place of
+ * ROUTER_SILENCE_NS_MIN. On a slow cluster, early copies would only add to the leader's log. */
+void router_set_forward_timeout(struct router *router, uint64_t timeout_ns);
+
 /* Expires requests whose deadline has passed, and runs the retry timers that are due. */
 void router_tick(struct router *router, uint64_t now_ns);
 uint64_t router_next_timer_ns(const struct router *router);

@@ -158,6 +158,7 @@ struct router {
     bool commands_held;
     bool keeps_origin;
     bool cuts_finely;
+    uint64_t forward_timeout_ns;
     /* The last full-size command of a split write was answered within ROUTER_SLOW_NS. */
     bool route_is_fast;
     /* The last command that was answered took ROUTER_SLOW_NS or more. */

@@ -659,7 +659,7 @@ static void job_send(struct router *router, struct job *job, uint64_t now_ns,
     job->sent_ns = now_ns;
     job_move(router, job, JOB_STATE_SENT);
     if (!here) {
-        job->silence_ns = job->silence_ns == 0 ? ROUTER_SILENCE_NS_MIN : job->silence_ns;
+        job->silence_ns = max_u64(job->silence_ns, router->forward_timeout_ns);
         job_timer(router, job, now_ns + job->silence_ns);
     }
 }

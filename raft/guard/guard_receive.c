@@ -371,16 +371,16 @@ static void guard_receive_vote(struct guard *guard, struct raft_message *message
 {
     struct raft *raft = guard_raft(guard);
     struct raft_server *self = guard_self(raft);
+    /* A leader that asks for votes has stepped down. Libraft would refuse it until this node's
+     * timer ends, which may be stretched, and which a non-voter does not have. */
+    if (raft->state == RAFT_FOLLOWER && message->request_vote.term > raft->current_term &&
+        raft->follower_state.current_leader.id == message->server_id) {
+        raft->follower_state.current_leader.id = 0;
+    }
     if (self == NULL || self->role == RAFT_VOTER ||
         !guard_has_workaround(guard, GUARD_WORKAROUND_VOTES)) {
         guard->recv(&guard->io, message);
         return;
-    }
-    /* Only a voter's timer clears the known leader, and a leader that asks for votes no longer
-     * leads. */
-    if (raft->state == RAFT_FOLLOWER && message->request_vote.term > raft->current_term &&
-        raft->follower_state.current_leader.id == message->server_id) {
-        raft->follower_state.current_leader.id = 0;
     }
     if (guard_has_left_alone(guard, message->request_vote.candidate_id)) {
         message->request_vote.last_log_term = UINT64_MAX;

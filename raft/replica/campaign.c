@@ -2,6 +2,7 @@
  */
 #include "raft/replica/campaign.h"
 
+#include <limits.h>
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
@@ -207,11 +208,23 @@ static bool has_votes_to_count(const struct campaign *campaign)
            !guard_stalled(guard);
 }
 
+/* The last vote makes this node the leader, and libraft then sends its first AppendEntries. It
+ * takes the whole log for unacknowledged, so its limit would leave out the new term's first entry.
+ * That would cost a round trip. */
+static void count_vote(struct campaign *campaign)
+{
+    struct raft *raft = &campaign->replica->raft;
+    unsigned usual_count = raft->max_inflight_entries;
+    raft_set_max_inflight_entries(raft, UINT_MAX);
+    replica_links_deliver(campaign->replica, &campaign->answers[campaign->delivered_count++]);
+    raft_set_max_inflight_entries(raft, usual_count);
+}
+
 void campaign_turn(struct campaign *campaign)
 {
     follow_ballot(campaign);
     while (has_votes_to_count(campaign)) {
-        replica_links_deliver(campaign->replica, &campaign->answers[campaign->delivered_count++]);
+        count_vote(campaign);
     }
     if (!is_running(campaign)) {
         campaign->next_ns = 0;

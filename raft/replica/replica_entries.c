@@ -141,6 +141,13 @@ void replica_entries_role(struct replica *replica, uint64_t now_ns)
     }
 }
 
+/* Returns how long a commit is likely to take on a slow cluster, and 0 on a healthy one. */
+static uint64_t slow_commit_ns(const struct replica *replica)
+{
+    uint64_t sync_ns = timeouts_delay_ns(replica->timeouts, DELAY_SYNC);
+    return sync_ns != 0 ? sync_ns : timeouts_delay_ns(replica->timeouts, DELAY_COMMIT);
+}
+
 static void leadership_won(struct replica *replica, uint64_t now_ns)
 {
     guard_lead(replica->guard);
@@ -152,8 +159,7 @@ static void leadership_won(struct replica *replica, uint64_t now_ns)
     raft_index last = raft_last_index(&replica->raft);
     bool has_barrier = guard_entry_term(replica->guard, last) == replica->lead.term &&
                        last > replica->raft.commit_index;
-    if (has_barrier && timeouts_delay_ns(replica->timeouts, DELAY_COMMIT) != 0 &&
-        fsm_bootstrapped(replica->adapter.fsm)) {
+    if (has_barrier && slow_commit_ns(replica) != 0 && fsm_bootstrapped(replica->adapter.fsm)) {
         replica->lead.barrier_sent = true;
         replica->lead.barrier_index = last;
     }
@@ -167,16 +173,16 @@ static bool is_disk_bound(const struct replica *replica)
            sync_ns > timeouts_delay_ns(replica->timeouts, DELAY_PAUSE);
 }
 
-/* The renewals that have waited for the election arrive just after this. On slow disks the leader
- * waits for them, or all but the first would need a second sync. */
+/* The renewals that have waited for the election arrive just after this. On a slow cluster the
+ * leader waits for them, or all but the first would need a second sync. A leader that is about to
+ * be paused cannot afford to. */
 static void begin_serving(struct replica *replica, uint64_t now_ns)
 {
     struct replica_lead *lead = &replica->lead;
     cluster_clock_start(&lead->clock, fsm_clock_ms(replica->adapter.fsm), now_ns);
     lead->serving = true;
-    if (is_disk_bound(replica)) {
-        lead->gather_until_ns =
-            now_ns + timeouts_delay_ns(replica->timeouts, DELAY_SYNC) / GATHER_PART;
+    if (timeouts_delay_ns(replica->timeouts, DELAY_PAUSE) == 0 || is_disk_bound(replica)) {
+        lead->gather_until_ns = now_ns + slow_commit_ns(replica) / GATHER_PART;
     }
     lead->closed_ns = now_ns;
 }

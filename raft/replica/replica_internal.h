@@ -63,7 +63,8 @@ struct replica_flight {
 };
 
 struct replica_peer {
-    uint64_t id; /* The peer's node id; never 0. */
+    uint64_t id;        /* The peer's node id; never 0. */
+    uint64_t silent_ns; /* when its link fell silent; 0: it is active or down */
     bool link_up;
     bool stalled; /* True if it has reported a stalled disk, and sent no message since. */
     /* True if libraft asked to send this peer a snapshot and the transfer was not started. The next

@@ -53,6 +53,20 @@ static void leader_link_lost(struct replica *replica, uint64_t peer_id, uint64_t
 
 /* --- links */
 
+/* A voter's pauses count even while the others commit without it, since it may be needed next. */
+static void mark_active(struct replica *replica, struct replica_peer *peer)
+{
+    const struct raft_configuration *members = &replica->raft.configuration;
+    for (unsigned i = 0; peer->silent_ns != 0 && replica_running(replica) && i < members->n; i++) {
+        if (members->servers[i].id == peer->id && members->servers[i].role == RAFT_VOTER) {
+            uint64_t now_ns = replica_now(replica);
+            timeouts_note(replica->timeouts, DELAY_VOTER, now_ns - peer->silent_ns, now_ns);
+        }
+    }
+    peer->silent_ns = 0;
+    peer->link_up = true;
+}
+
 void replica_link_up(struct replica *replica, uint64_t peer_id)
 {
     struct replica_peer *peer = peer_get(replica, peer_id);
@@ -63,7 +77,7 @@ void replica_link_up(struct replica *replica, uint64_t peer_id)
         /* messages sent while the link was down are lost too */
         guard_link_lost(replica->guard, peer_id);
     }
-    peer->link_up = true;
+    mark_active(replica, peer);
 }
 
 void replica_link_down(struct replica *replica, uint64_t peer_id, uint64_t now_ns)
@@ -71,6 +85,7 @@ void replica_link_down(struct replica *replica, uint64_t peer_id, uint64_t now_n
     struct replica_peer *peer = peer_find(replica, peer_id);
     if (peer != NULL) {
         peer->link_up = false;
+        peer->silent_ns = 0;
         peer_drop_transfers(replica, peer);
     }
     if (replica_running(replica)) {
@@ -85,6 +100,7 @@ void replica_link_silent(struct replica *replica, uint64_t peer_id, uint64_t now
     struct replica_peer *peer = peer_find(replica, peer_id);
     if (peer != NULL) {
         peer->link_up = false;
+        peer->silent_ns = sub_or_zero_u64(now_ns, timeouts_ns(replica->timeouts, TIMEOUT_SILENT));
     }
     leader_link_lost(replica, peer_id, now_ns);
 }
@@ -225,7 +241,7 @@ void replica_receive(struct replica *replica, uint64_t peer_id, struct slice byt
         replica->stats.messages_refused++;
         return;
     }
-    peer->link_up = true; /* a silent link is active again */
+    mark_active(replica, peer);
     peer->stalled = false;
     replica->stats.messages_received++;
     if (message.kind == MESSAGE_KIND_APPEND_ENTRIES) {

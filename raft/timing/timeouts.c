@@ -20,7 +20,7 @@
 
 #define PAUSES     (1u << DELAY_PAUSE | 1u << DELAY_HEARTBEAT)
 #define CLUSTER    (PAUSES | 1u << DELAY_COMMIT)
-#define ALL_DELAYS (CLUSTER | 1u << DELAY_SYNC)
+#define ALL_DELAYS (CLUSTER | 1u << DELAY_SYNC | 1u << DELAY_VOTER)
 
 static const struct rule {
     unsigned fixed_ms;
@@ -36,6 +36,7 @@ static const struct rule {
     [TIMEOUT_STALL] = {0, 200, PAUSES},
     [TIMEOUT_CONNECT] = {0, 500, CLUSTER},
     [TIMEOUT_WELCOME] = {0, 1000, CLUSTER},
+    [TIMEOUT_FORWARD] = {250, 250, ALL_DELAYS},
     [TIMEOUT_LAG] = {500, 500, CLUSTER},
     [TIMEOUT_DISK] = {1875, 125, 1u << DELAY_SYNC},
 };

@@ -25,6 +25,7 @@ enum delay {
     DELAY_HEARTBEAT, /* the leader's heartbeat was late */
     DELAY_COMMIT,    /* an entry waited for a quorum's round trip and sync */
     DELAY_SYNC,      /* a write to this node's disk */
+    DELAY_VOTER,     /* another voter was silent, and then answered again */
     DELAY_COUNT,
 };
 
@@ -38,6 +39,7 @@ enum timeout {
     TIMEOUT_STALL,    /* after a longer pause of its own, a node counts silence from zero again */
     TIMEOUT_CONNECT,  /* of a dial's TCP connection */
     TIMEOUT_WELCOME,  /* of a dial's handshake */
+    TIMEOUT_FORWARD,  /* after this long without an answer, a forwarded command is sent again */
     TIMEOUT_LAG,      /* a member that trails the leader for this long is behind */
     TIMEOUT_DISK,     /* a disk that leaves a write unanswered for this long has stalled */
 };

@@ -67,9 +67,11 @@ static void send_call(void *arg)
     if (!node->sim->holders->running) {
         return;
     }
+    /* As in the clients, a renewal may take all the time that the lease has left. */
+    uint64_t left_ns = sub_or_zero_u64(caller->until_ns, node->sim->clock.now_ns);
     caller->call = (struct dispatch_call){
         .request = &caller->request,
-        .deadline_ns = sim_local_ns(node) + CALL_NS,
+        .deadline_ns = sim_local_ns(node) + (caller->is_holder && left_ns > 0 ? left_ns : CALL_NS),
         .on_done = on_done,
         .ctx = caller,
     };

@@ -39,10 +39,10 @@ static void shrink(struct op *op, const char *name, uint64_t *setting)
     }
 }
 
+/* `removal_slice` stays, because the oracles expect a lease to be removed as soon as it is due. */
 void sim_limits_configure(struct op *op)
 {
     shrink(op, "departures_max", &op->settings.departures_max);
-    shrink(op, "removal_slice", &op->settings.removal_slice);
     shrink(op, "tombstones_max", &op->settings.tombstones_max);
     shrink(op, "origins_max", &op->settings.origins_max);
 }

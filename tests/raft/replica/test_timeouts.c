@@ -79,3 +79,11 @@ UNIT(test_timeouts__failed_elections_lengthen_the_next_up_to_a_limit)
     assert_int_equal(ms_of(timeouts, TIMEOUT_ELECTION), 2000);
     timeouts_destroy(timeouts);
 }
+
+UNIT(test_timeouts__a_pausing_voter_stretches_elections_but_hides_no_hung_leader)
+{
+    struct timeouts *timeouts = after_three(DELAY_VOTER, 750);
+    assert_int_equal(ms_of(timeouts, TIMEOUT_ELECTION), 3000);
+    assert_int_equal(ms_of(timeouts, TIMEOUT_SILENT), 300);
+    timeouts_destroy(timeouts);
+}
