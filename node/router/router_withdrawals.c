@@ -29,7 +29,12 @@ static void withdrawal_begin(struct router *router, struct withdrawal *withdrawa
 
 void withdrawals_answered(struct router *router, struct request *request)
 {
-    if (request->asked->op.kind != OP_KIND_ACQUIRE || !may_have_ticket(request)) {
+    /* An acquire that was never sent may continue the ticket of an earlier one. That ticket goes
+     * only if the caller has hung up, since the reply says that nothing was done. */
+    enum status status = request->part_one.status;
+    bool is_unsent = (status == STATUS_DEADLINE || status == STATUS_NO_LEADER) &&
+                     request->refusal == NULL && !request->asked->op.ordered;
+    if (request->asked->op.kind != OP_KIND_ACQUIRE || !(is_unsent || may_have_ticket(request))) {
         return;
     }
     /* A client with a channel fails over when its node stops, and continues the ticket there. */
@@ -44,7 +49,7 @@ void withdrawals_answered(struct router *router, struct request *request)
             position_before(seen, request->inherited) ? request->inherited : seen;
         withdrawal->unanswered_id = request->unanswered_id;
     }
-    if (request->asked->stay) {
+    if (request->asked->stay || is_unsent) {
         request->withdrawal = withdrawal;
     } else {
         withdrawal_begin(router, withdrawal);

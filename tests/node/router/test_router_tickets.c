@@ -179,6 +179,21 @@ UNIT_WITH(test_router__a_ticket_stays_only_if_the_reply_arrives, bed_set_up, bed
     assert_true(router_idle(bed->router));
 }
 
+UNIT_WITH(test_router__a_caller_that_hangs_up_before_its_next_wait_is_sent_loses_its_ticket,
+          bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    queue_up(bed, "a", 700, true);
+    bed_run(bed, 700);
+    assert_int_equal(tickets(bed), 1);
+    router_hold_commands(bed->router, true);
+    uint32_t next = ask(bed, "a", 700, true);
+    router_hold_commands(bed->router, false);
+    bed_abandon(bed, next);
+    bed_settle_all(bed);
+    assert_int_equal(tickets(bed), 0);
+}
+
 /* Otherwise the late submission would write the ticket again. */
 UNIT_WITH(test_router__a_submission_in_flight_is_settled_before_the_withdrawal,
           bed_set_up, bed_tear_down)
