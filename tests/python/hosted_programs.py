@@ -105,6 +105,19 @@ def gevent_after_lock_in_pool(address: str) -> None:
     check_renewal(tenure.Client(address))
 
 
+def gevent_with_one_client_in_two_hubs(address: str) -> None:
+    """The connection of the short lock outlives the hub in which it was made."""
+    import gevent.monkey
+    gevent.monkey.patch_all()
+    import tenure
+
+    client, pool = tenure.Client(address), gevent.get_hub().threadpool
+    pool.apply(take_short_lock, (client,))
+    pool.kill()
+    time.sleep(0.2)
+    check_renewal(client)
+
+
 def eventlet_after_lock_in_pool(address: str) -> None:
     import eventlet.tpool
     eventlet.monkey_patch()

@@ -18,6 +18,7 @@ PROGRAMS = pathlib.Path(__file__).with_name("hosted_programs.py")
     ("fork_after_short_lock", False), ("fork_beside_full_lane", False),
     ("fork_during_lookup", True), ("fork_during_handshake", True),
     ("gevent_after_lock_in_pool", False), ("eventlet_after_lock_in_pool", False),
+    ("gevent_with_one_client_in_two_hubs", False), ("gevent_with_one_client_in_two_hubs", True),
     ("eventlet_with_name", True)])
 def case_hosted(program: str, is_remote: bool) -> None:
     host = program.split("_")[0]

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import functools
 import inspect
+import threading
+import weakref
 from collections.abc import AsyncGenerator, Generator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from datetime import timedelta
 from types import TracebackType
-from typing import Callable, Literal, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Callable, Literal, ParamSpec, TypeVar, overload
 
 from tenure._internal.keeper import lock as core
-from tenure._internal.keeper.callers import caller_stack
+from tenure._internal.keeper.callers import Caller
 from tenure._internal.protocol import rules
-from tenure._internal.rpc.blocking import blocking
 from tenure._internal.rpc.threads import run
 
 _P = ParamSpec("_P")
@@ -26,32 +27,34 @@ _RULE_FUNCTION = (
 _RULE_ON_LOST = "must not be `async`; for that, use tenure.aio"
 _SUSPENDED = (Generator, AsyncGenerator, AbstractContextManager, AbstractAsyncContextManager)
 
+_statement = threading.local()  # ``exit`` refers to the ``__exit__`` that was looked up last.
 
-class LockLease:
-    """One acquisition of a lock. A thread renews it each third of its TTL until it is released."""
 
-    _core: core.LockLease  # set from outside, as a teardown's is
+class LockLease(core.BaseLease):
+    """One acquisition of a lock. It is renewed each third of its TTL until it is released."""
 
-    @property
-    def key(self) -> str:
-        """What is locked; of several keys, the first."""
-        return self._core.key
+    def release(self) -> None:
+        run(self._core.release())
 
-    @property
-    def token(self) -> int:
-        """The fencing token: larger than that of every earlier holder of the key."""
-        return self._core.token
+    release.__doc__ = core.LockLease.release.__doc__
 
-    @property
-    def owner(self) -> str:
-        """Under which the cluster lists it: the client's owner, ``/lock-`` and a random suffix."""
-        return self._core.owner
 
-    def holds(self) -> bool:
-        """Is it still ours? Answered without a round trip; False in a forked child."""
-        return self._core.holds()
+class _WatchedExit:
+    """Gives each ``with`` statement an ``__exit__`` of its own, which lives as long as the block.
 
-    release = blocking(core.LockLease.release)
+    A signal handler can raise on entry to ``__exit__``, before any ``try``. The death of that
+    object then tells the renewer that the block is over, even if the program keeps the lock.
+    """
+
+    def __init__(self, method: Callable[..., None]) -> None:
+        self._method = method
+
+    def __get__(self, lock: Lock | None, kind: type | None = None) -> Callable[..., None]:
+        if lock is None:
+            return self._method
+        bound = functools.partial(self._method, lock)
+        _statement.exit = weakref.ref(bound)
+        return bound
 
 
 class Lock:
@@ -60,7 +63,7 @@ class Lock:
 
     def __init__(self, lock: core.Lock) -> None:
         """For the client."""
-        if _runs_later(lock._on_lost):
+        if lock._on_lost is not None and _runs_later(lock._on_lost):
             raise rules.wrong_type("on_lost", lock._on_lost, "a plain function", _RULE_ON_LOST)
         self._core = lock
 
@@ -75,11 +78,11 @@ class Lock:
     def acquire(
         self, blocking: bool = True, timeout: float | timedelta | None = None
     ) -> LockLease | Literal[False]:
-        lease: LockLease = run(self._core._try(caller_stack(), _wrap, blocking, timeout))
-        return lease
+        caller = Caller(threading.current_thread())
+        return run(self._core._try(caller, LockLease, blocking, timeout))
 
     def release(self) -> None:
-        run(self._core._release(caller_stack()))
+        run(self._core._release(Caller(threading.current_thread())))
 
     def locked(self) -> bool:
         """Asks the node whether anybody has the key, or whether a semaphore is full."""
@@ -108,8 +111,13 @@ class Lock:
         return locked
 
     def __enter__(self) -> LockLease:
-        lease: LockLease = run(self._core._enter(caller_stack(), _wrap))
-        return lease
+        lock, caller = self._core, Caller(threading.current_thread())
+        # A statement looks ``__exit__`` up just before this call. An exit stack does not.
+        block: Any = _statement.__dict__.pop("exit", None)
+        caller.is_statement = block is not None and getattr(block(), "args", ()) == (self,)
+        if not caller.is_statement:
+            block = weakref.ref(lock)
+        return run(lock._acquire(caller, LockLease, lock._wait_ms, block))
 
     def __exit__(
         self,
@@ -117,16 +125,13 @@ class Lock:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        run(self._core._leave(caller_stack(), error))
+        run(self._core._leave(Caller(threading.current_thread()), error))
+
+    if not TYPE_CHECKING:
+        __exit__ = _WatchedExit(__exit__)
 
 
 def _runs_later(function: object) -> bool:
     """Its body runs after its call has returned, and so would run without the lock."""
     is_generator = inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
     return is_generator or inspect.iscoroutinefunction(function)
-
-
-def _wrap(held: core.LockLease) -> LockLease:
-    lease = LockLease()
-    lease._core = held
-    return lease

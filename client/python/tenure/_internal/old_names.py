@@ -1,4 +1,4 @@
-"""Registers the module names that pickles of versions 0.1.0 and 0.2.0 contain."""
+"""Registers the module names that pickles of earlier versions contain."""
 
 import sys
 
@@ -10,9 +10,11 @@ sys.modules.update(
     {
         "tenure.core": keeper,
         "tenure.core.lock": lock,
+        "tenure._internal.keeper.fair_lock": lock,
         "tenure.pool": pool,
         "tenure.process": process,
         "tenure.threads": threads,
     }
 )
+vars(lock).update(FairLock=lock.Lock, FairLease=lock.LockLease)
 setattr(lock, "LockOwners", lock_owners.LockOwners)

@@ -1,47 +1,61 @@
-"""Finds which acquisition of a shared ``Lock`` a block or a ``release()`` means.
+"""Who calls a lock, so that a release finds that caller's own acquisition.
 
-Python does not tell ``__exit__`` which ``__enter__`` it belongs to, and the thread or task does not
-tell either: generators interleave on one thread, and the loop closes an asynchronous generator in
-another task. The call stack does. Only one acquisition can hold the key, so there is a choice only
-when earlier ones have lost it.
+Python does not tell ``release`` or ``__exit__`` which acquisition it belongs to. The thread or task
+usually does. But generators take turns on one thread, and an event loop closes an asynchronous
+generator in another task, so a generator counts as a caller of its own.
 """
 
 from __future__ import annotations
 
 import sys
-from types import CodeType, FrameType
-from typing import Sequence
+import weakref
+from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
+from types import FrameType
+from typing import Protocol, TypeVar
 
-Stack = list[tuple[int, CodeType]]
-"""Frames by id, innermost first. A reference to a frame would keep its generators from ending."""
-
-
-def caller_stack() -> Stack:
-    """The stack of the function that called the caller of this one."""
-    stack: Stack = []
-    frame: FrameType | None = sys._getframe(1).f_back
-    while frame is not None:
-        stack.append((id(frame), frame.f_code))
-        frame = frame.f_back
-    return stack
+_GENERATOR = CO_GENERATOR | CO_ASYNC_GENERATOR
 
 
-def find_caller(entered: Sequence[Stack], leaving: Stack, is_block: bool) -> int:
-    """The index in ``entered``, which is oldest first, of the stack that ``leaving`` continues.
+class Caller:
+    """Identifies the code that has called the method which makes this object.
 
-    A ``with`` statement enters and leaves in one frame, innermost block first. Other callers, such
-    as exit stacks, get the stack that shares the innermost frame with theirs. In a tie the oldest
-    wins, because releasing a lost lease by mistake lets nobody in.
+    It keeps nothing alive: an abandoned generator or task must be collected to leave its blocks.
     """
-    depths = {frame: depth for depth, frame in enumerate(leaving)}
-    for index in reversed(range(len(entered))):
-        if entered[index][:1] == leaving[:1]:
-            return index
 
-    def distance(index: int) -> int:
-        stack = entered[index]
-        if is_block and stack and stack[0] in depths:
-            return sys.maxsize  # That frame is still inside its own ``with`` statement.
-        return min((depths[frame] for frame in stack if frame in depths), default=len(leaving))
+    __slots__ = ("runner", "generator", "invocation", "is_statement")
 
-    return min(range(len(entered)), key=distance)
+    def __init__(self, thread_or_task: object) -> None:
+        frame: FrameType | None = sys._getframe(1).f_back
+        self.runner = None if thread_or_task is None else weakref.ref(thread_or_task)
+        self.invocation = frame and (id(frame), frame.f_code)
+        while frame is not None and not frame.f_code.co_flags & _GENERATOR:
+            frame = frame.f_back
+        self.generator = frame and id(frame)
+        self.is_statement = False  # True if it is known to be a ``with`` statement.
+
+    def is_within(self, block: Caller) -> bool:
+        """True if this call comes from inside the block that the other one has entered."""
+        frame: FrameType | None = sys._getframe()
+        while frame is not None and id(frame) != block.generator:
+            frame = frame.f_back
+        return frame is not None if block.generator else self.runner == block.runner
+
+
+class _Entry(Protocol):
+    caller: Caller
+
+
+_E = TypeVar("_E", bound=_Entry)
+
+
+def entries_of(caller: Caller, entries: list[_E]) -> list[_E]:
+    """The entries that the caller's generator, or else its thread or task, has made, oldest first.
+
+    If the running function has made some itself, only the last of those: its blocks are nested.
+    """
+    by_generator = [one for one in entries if one.caller.generator == caller.generator]
+    own = [one for one in by_generator if one.caller.runner == caller.runner]
+    if not own and caller.generator:
+        own = by_generator
+    own = own or [one for one in entries if one.caller.runner == caller.runner]
+    return [one for one in own if one.caller.invocation == caller.invocation][-1:] or own

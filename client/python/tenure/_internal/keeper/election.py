@@ -6,13 +6,11 @@ import weakref
 from types import TracebackType
 from typing import Any, AsyncIterator, Callable, Union
 
-from tenure._internal.keeper.fair_lock import FairLock
 from tenure._internal.keeper.lock import Lock
 from tenure._internal.protocol import rules
-from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.queue_verbs import QueueClient
-from tenure.duration import Duration, to_ms
-from tenure.results import Change, Item, Lease, Position
+from tenure.duration import Duration
+from tenure.results import Change, Lease, Position
 
 Leader = Union[Lease, None]
 
@@ -36,8 +34,7 @@ class Election:
     ) -> Lock:
         """A fair lock on the election's key: its ``with`` block is one term as leader, and leaving
         it resigns. ``meta`` is what observers read, such as the leader's address."""
-        claim = Request("acquire", self._namespace, ttl_ms=to_ms(ttl_ms))
-        return FairLock(self._client, claim, Item(self._key, meta=meta), wait_ms, on_lost, ())
+        return Lock(self._client, self._namespace, self._key, ttl_ms, meta, wait_ms, on_lost)
 
     async def leader(self, *, deadline_ms: Duration | None = None) -> Leader:
         """The present leader's lease, or None if there is no leader."""

@@ -30,7 +30,6 @@ RULE_PROCESS = "belongs to another process: a child inherits no lease"
 Listener = Callable[[Event], object]
 
 _CALLS_TTL = 3  # a renewal ends before the next one is due
-_CALL_MS_MAX = 5000
 _KINDS = {
     Standing.SAFE: EventKind.SAFE,
     Standing.JEOPARDY: EventKind.JEOPARDY,
@@ -216,7 +215,8 @@ class Engine:
         if not batch.is_late:
             request.method, request.ttl_ms = "renew", batch.ttl_ms
             request.reestablish, request.permits = batch.reestablish, batch.permits
-        length_ms = max(min(batch.ttl_ms // _CALLS_TTL, _CALL_MS_MAX), rules.DEADLINE_MS_MIN)
+        length_ms = max(batch.ttl_ms // _CALLS_TTL, rules.DEADLINE_MS_MIN)
+        length_ms = min(length_ms, rules.DEADLINE_MS_MAX)
         return Job(request, now_ns() + length_ms * NS_PER_MS)
 
     async def _tell(self) -> None:

@@ -6,21 +6,19 @@ from __future__ import annotations
 from typing import Any, Callable, Collection, Iterable
 
 from tenure._internal.keeper.election import Election
-from tenure._internal.keeper.fair_lock import FairLock, lock_permits
 from tenure._internal.keeper.keeper import Keeper
-from tenure._internal.keeper.lock import Lock
+from tenure._internal.keeper.lock import Lock, lock_permits
 from tenure._internal.keeper.shutdown import Stop
 from tenure._internal.keeper.starting import Starting
 from tenure._internal.keeper.teardown import Teardown
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.permits import Permits, permits_of
-from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.access_verbs import AccessClient
 from tenure._internal.rpc.process import now_ns
 from tenure._internal.rpc.session import NS_PER_MS
 from tenure._internal.rpc.waits import until_over
-from tenure.duration import Duration, to_ms
-from tenure.results import Item, Permit
+from tenure.duration import Duration
+from tenure.results import Permit
 
 
 class FullClient(AccessClient):
@@ -51,15 +49,14 @@ class FullClient(AccessClient):
         ``permits`` are nested quotas that are held with the lock: name the narrowest first.
         Those three kinds are always fair.
         """
-        claim = Request("claim", self._space(namespace), ttl_ms=to_ms(ttl_ms))
         rules.check_flag("fair", fair)
-        own, quota = Permits(), permits_of(permits)
+        own: Permits = ()
+        space, quota = self._space(namespace), permits_of(permits)
         if rules.check_flag("shared", shared) or not isinstance(key, str):
             own = lock_permits(key, shared)
             key = own[0].key
-        if fair or own or permits is not None:
-            return FairLock(self, claim, Item(key, meta=meta), wait_ms, on_lost, own, quota)
-        return Lock(self, claim, Item(key, meta=meta), wait_ms, on_lost)
+        is_fair = fair or bool(own) or permits is not None
+        return Lock(self, space, key, ttl_ms, meta, wait_ms, on_lost, is_fair, own, quota)
 
     def semaphore(
         self,
@@ -79,9 +76,8 @@ class FullClient(AccessClient):
         share back after ``ttl_ms``.
         """
         rules.check_number("limit", limit, 1, rules.U32_MAX, rules.RULE_WEIGHT)
-        claim = Request("claim", self._space(namespace), ttl_ms=to_ms(ttl_ms))
-        permit = Permit(key, limit=limit, weight=weight)
-        return FairLock(self, claim, Item(key, meta=meta), wait_ms, on_lost, (permit,))
+        own = (Permit(key, limit=limit, weight=weight),)
+        return Lock(self, self._space(namespace), key, ttl_ms, meta, wait_ms, on_lost, permits=own)
 
     def election(self, key: str, *, namespace: str | None = None) -> Election:
         """A leader election on that key: ``campaign`` to lead, ``leader`` and ``observe`` to see
@@ -103,7 +99,8 @@ class FullClient(AccessClient):
         the like, which is ``Teardown.outcome``: leave the sandbox alone. TEARDOWN: another teardown
         of this owner is running, in this process or another.
         """
-        return Starting(lambda: self._teardown(self._space(namespace), key, ttl_ms, deadline_ms))
+        space = self._space(namespace)
+        return Starting(self.runtime, lambda: self._teardown(space, key, ttl_ms, deadline_ms))
 
     async def _teardown(
         self, namespace: str, key: str, ttl_ms: Duration, deadline_ms: Duration | None

@@ -1,6 +1,6 @@
 """One lease with a worker of its own, which refreshes it and at last releases it.
 
-Teardowns and locks are built on it. Only that worker writes the lease once it runs, so no refresh
+A teardown is built on it. Only that worker writes the lease once it runs, so no refresh
 can follow the release.
 """
 
@@ -30,9 +30,6 @@ logger = logging.getLogger("tenure")
 
 _Held = TypeVar("_Held", bound="Held")
 
-REFRESH_MS_MAX = 5000
-"""One refresh lasts no longer, nor longer than a third of the TTL."""
-
 _RETRY_PARTS = 20  # of the TTL: as a keeper does, when a refresh was not answered
 _RETRY_NS_MAX = 1000 * NS_PER_MS
 _ABANDON_NS = 1000 * NS_PER_MS
@@ -61,7 +58,6 @@ class Held:
         self._namespace = namespace
         self._owner = owner
         self._key = key
-        self._lease_key = key  # A lock that consists of permits has a private one.
         self._ttl_ms = ttl_ms
         self._holding = Holding()
         self._until_ns = 0
@@ -73,7 +69,6 @@ class Held:
         self._is_refreshing = False
         self._is_ending = False
         self._release_outcome: Outcome | None = None
-        self._is_release_repeated = False
         self.outcome = Outcome(key, Kind.UNAVAILABLE, NOWHERE)  # nobody has asked yet
         self._is_release_tried = False
         self._is_loss_reported = False
@@ -110,11 +105,8 @@ class Held:
         handle = object.__new__(type(self))
         handle.__dict__ = self.__dict__
         if self.outcome.ok:
-            self._watch_handle(handle)
+            self._handle = weakref.ref(handle, self._warn_unreleased)
         return handle
-
-    def _watch_handle(self, handle: object) -> None:
-        self._handle = weakref.ref(handle, self._warn_unreleased)
 
     def _warn_unreleased(self, _: object) -> None:
         if self.holds() and not self._ended.is_stranded:
@@ -133,19 +125,13 @@ class Held:
         self._client._pool.remove_holder(self._ended)
         self._ended.open()
 
-    def _on_loss(self) -> None:
-        """Called once by the worker, when the lease no longer holds."""
-
-    def _log_loss(self) -> bool:
-        """Returns False if the loss was logged before."""
-        was_reported, self._is_loss_reported = self._is_loss_reported, True
-        if not was_reported:
-            logger.warning(
-                "lost the %s on %r in namespace %s (token %s): another holder may run%s",
-                self._noun, self._key, self._namespace, self.outcome.token,
-                f" (cause: {self._deadline_cause})" if self._deadline_cause else "",
-            )
-        return not was_reported
+    def _log_loss(self) -> None:
+        self._is_loss_reported = True
+        logger.warning(
+            "lost the %s on %r in namespace %s (token %s): another holder may run%s",
+            self._noun, self._key, self._namespace, self.outcome.token,
+            f" (cause: {self._deadline_cause})" if self._deadline_cause else "",
+        )
 
     async def _cancel_start(self, end_ns: int) -> None:
         """In place of the worker, which will do nothing."""
@@ -181,8 +167,6 @@ class Held:
         if self._is_release_tried or not self.outcome.ok or not ended.is_ours:
             return
         if ended.is_open or not ended.is_in_reach:
-            # A worker on another open loop may be the first to release it.
-            self._is_release_repeated = not ended.is_open and not ended.is_stranded
             with contextlib.suppress(Exception):  # An exiting interpreter may be half torn down.
                 client = self._client._with_connections(self._client._pool.blocking_copy())
                 await self._release(client, now_ns() + _ABANDON_NS, self.outcome.token)
@@ -194,8 +178,8 @@ class Held:
         at_ns = self._holding.renewal_ns(now_ns())
         while (end_ns := await self._orders.get(min(at_ns, self._loss_ns()))) is None:
             self._note_deadline()
-            if now_ns() >= self._loss_ns() and self._log_loss():
-                self._on_loss()
+            if now_ns() >= self._loss_ns():
+                self._log_loss()
             if now_ns() < at_ns:
                 continue
             self._is_refreshing = True
@@ -226,7 +210,7 @@ class Held:
     async def _refresh(self) -> bool:
         """False: it was not answered."""
         called_ns = now_ns()
-        length_ms = min(self._ttl_ms // 3, REFRESH_MS_MAX, left_ms(self._loss_ns()))
+        length_ms = min(self._ttl_ms // 3, rules.DEADLINE_MS_MAX, left_ms(self._loss_ns()))
         self._active_ns = called_ns + length_ms * NS_PER_MS
         self._holding.news(called_ns)  # its deadline may have passed
         number = self._holding.ask(called_ns, self._ttl_ms)
@@ -253,7 +237,7 @@ class Held:
         while not self._is_release_tried:
             try:
                 self._release_outcome = await client.release(
-                    self._lease_key,
+                    self._key,
                     if_token=token,
                     namespace=self._namespace,
                     owner=self._owner,
@@ -263,7 +247,6 @@ class Held:
                 again_ns = now_ns() + PAUSE_NS
                 is_late = again_ns + rules.DEADLINE_MS_MIN * NS_PER_MS > end_ns
                 if not is_late and isinstance(error, UnknownError):
-                    self._is_release_repeated = True
                     await client.runtime.sleep_until(again_ns)
                     continue
             self._is_release_tried = True

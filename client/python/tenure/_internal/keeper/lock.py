@@ -1,34 +1,36 @@
-"""A distributed lock: wait for a key, renew it while the block runs, release it.
+"""A distributed lock: one call to acquire it, a row in the renewer, and one call to release it.
 
 No two acquisitions share an owner at a time: each has the client's with a suffix. So the node
 excludes threads and tasks of one client as it excludes other processes, and all wait in one queue.
+
+The kinds differ only in their request. A plain or fair lock is a lease on its key. A read lock, a
+lock on several keys and a semaphore are a lease on a private key, with permits on the keys that
+the program named. The private key is the owner, which is reused so that it leaves few tombstones.
 """
 
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import functools
 import inspect
 import math
-import threading
-from collections import deque
-from dataclasses import dataclass
+import warnings
+import weakref
+from collections.abc import Callable, Coroutine, Iterable
 from datetime import timedelta
-from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Callable, Coroutine, Literal, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, ParamSpec, TypeVar, overload
 
-from tenure._internal.keeper.callers import Stack, caller_stack, find_caller
-from tenure._internal.keeper.held import PAUSE_NS, Held, left_ms, logger
+from tenure._internal.keeper.callers import Caller, entries_of
+from tenure._internal.keeper.held import PAUSE_NS, left_ms, logger
+from tenure._internal.keeper.lock_errors import lost_error, timeout_error
+from tenure._internal.keeper.renewer import Renewer, Row, held_rows
 from tenure._internal.protocol import rules
-from tenure._internal.protocol.protocol import Request
-from tenure._internal.protocol.rules import WAIT_MS_MAX
-from tenure._internal.rpc import answers
+from tenure._internal.protocol.permits import Permits, check_permits
 from tenure._internal.rpc.process import NEVER_NS, now_ns
-from tenure._internal.rpc.runtime import try_spawn
 from tenure._internal.rpc.session import NS_PER_MS, retryable
 from tenure._internal.rpc.slots import Lane
-from tenure._internal.rpc.threads import start_worker
 from tenure.duration import Duration, to_ms
 from tenure.errors import (
     LockLostError,
@@ -38,319 +40,93 @@ from tenure.errors import (
     UnavailableError,
     UnknownError,
 )
-from tenure.results import Item, Kind, Outcome
+from tenure.results import Kind, Outcome, Permit
 
 if TYPE_CHECKING:
-    from tenure._internal.rpc.client import BaseClient
+    from tenure._internal.rpc.queue_verbs import QueueClient
 
 _RULE_WAIT_MS = "must be a whole number of milliseconds, 0 or more, or None to wait for ever"
 _RULE_TIMEOUT = "must be seconds or a timedelta, 0 or more, and goes with blocking=True only"
+_RULE_KEYS = f"must be one key, or a list of 1..{rules.PERMITS_MAX} keys"
 
-_JOIN_S = 1.0  # for a worker that has nothing left to do
-_LEADERLESS = ("NO_LEADER", "NO_QUORUM")  # statuses of a node that is there
-_RELEASE_PAUSE_NS = 1000 * NS_PER_MS
-_CAUSE_MS = 500  # the deadline for asking why a lock was lost
-_CAUSES = {
-    "paused": "this process was paused, or its event loop blocked",
-    "unreachable": "no node was reached that could renew it",
-}
-_asked_ns = deque([-NEVER_NS] * 20, 20)  # A process asks for at most so many causes in a second.
+_LEADERLESS = ("NO_LEADER", "NO_QUORUM")  # The statuses of a node that is up but cannot write.
+_CLEANUP_MS = 1000  # An interrupted caller waits no longer, since the process may be exiting.
+_CROWD = 16  # With more acquires than this under way, their first claims queue.
+
+_acquiring: set[int] = set()  # The ids of the acquisitions under way in this process.
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 
 
-class LockLease(Held):
-    """One acquisition of a lock. It is renewed each third of its TTL until it is released."""
+class Spec(NamedTuple):
+    """What a lock asks the node for."""
 
-    _noun = "lock"
-    _may_be_granted = False  # by an earlier claim than the one under way
-    _is_inherited = False  # The owner may have an earlier lock's lease, and no claim has told yet.
-    _on_lost: Callable[[Any], object] | None = None
-    _thread: threading.Thread | None = None  # the worker of a blocking client
-    _kind: object  # Equal for the locks that may take over each other's lease.
-    _wrap: Callable[[LockLease], object]  # Makes the object that the program sees.
+    namespace: str
+    key: str
+    ttl_ms: int
+    meta: bytes | None
+    is_fair: bool
+    permits: Permits  # On the lock's keys. If there are none, the lease is on ``key`` itself.
+    quota: Permits  # The further permits that the program named.
 
-    @property
-    def token(self) -> int:
-        """The fencing token: larger than that of every earlier holder of the key."""
-        return self.outcome.token or 0
+    def needs(self) -> Permits:
+        """The lock's keys, and how much it needs of each."""
+        return self.permits or (Permit(self.key, exclusive=True),)
 
-    @property
-    def owner(self) -> str:
-        """Under which the cluster lists it: the client's owner, ``/lock-`` and a random suffix."""
-        return self._owner
-
-    async def release(self) -> None:
-        """Gives the key back; if the node cannot be told within the client's deadline, a worker
-        goes on trying. Raises LockLostError if it was lost before. Harmless a second time."""
-        if self._is_ending or not self._ended.is_ours:
-            return
-        was_held, until_ns = self.holds(), self._until_ns
-        self._note_deadline()
-        on_lost = self._bind_on_lost()
-        await self._end(None)
-        # uWSGI may fork next, and its child hangs if a thread is still waiting for the GIL.
-        if self._thread is not None and self._ended.is_open and self._ended.is_in_reach:
-            if self._thread is not threading.current_thread():
-                self._thread.join(_JOIN_S)
-        answer = self._release_outcome
-        if answer is not None and answer.kind is Kind.RELEASED:
-            return  # the node still had our token, so nobody else had the key in between
-        is_refused = answer is not None and not self._is_release_repeated and now_ns() < until_ns
-        if is_refused or not was_held:
-            if self._log_loss() and on_lost is not None:
-                try:
-                    await self._runtime.call(on_lost)
-                except Exception as error:
-                    self._runtime.report(error)
-            holder = None if answer is None else answer.holder
-            why = "it expired or was removed" if holder is None else f"{holder.owner} has it now"
-            raise await self._explain_loss(
-                f"the lock on {self._key!r} (token {self.token}) was lost before its release: "
-                f"{'it was not renewed within its TTL' if answer is None else why}; "
-                "another holder may have run at the same time"
-            )
-
-    async def _explain_loss(self, message: str) -> LockLostError:
-        """Adds the cause. The node is asked only if it has just answered the release."""
-        cause, taker = self._deadline_cause, None
-        if self._release_outcome is not None and now_ns() - _asked_ns[0] > 1000 * NS_PER_MS:
-            _asked_ns.append(now_ns())
-            items = (Item(self._lease_key),)
-            request = Request("describe", self._namespace, None, items, why_token=self.token)
-            with contextlib.suppress(TenureError):
-                page = await self._client._run(request, _CAUSE_MS, answers.description_page)
-                for row in page.description.why.ended if page.description.why else ():
-                    # A repeated release may have ended the lease itself.
-                    if cause is None or row.get("cause") not in ("expired", "released"):
-                        cause, taker = (str(row.get(n, "")) or None for n in ("cause", "taker"))
-        if cause is not None:
-            message += f" (cause: {_CAUSES.get(cause, cause)}{f' by {taker}' if taker else ''})"
-        error = LockLostError(message)
-        error.cause, error.taker = cause, taker
-        return error
-
-    async def begin(self, wait_ms: int | None, meta: bytes | None) -> None:
-        """For the library. The caller does the waiting, so that it can be interrupted."""
-        wait = self._client._pool.waits.of_caller(self._runtime)
-        try:
-            wait.depth += 1
-            await self._claim(wait_ms, meta)
-            wait.check()
-            if self._runtime.is_event_loop:
-                self._runtime.spawn(self._run, "tenure-lock", self._on_worker_end)
-            else:
-                self._thread = start_worker(self._run, "tenure-lock", self._on_worker_end)
-        except BaseException:
-            await self.abandon()
-            raise
-        finally:
-            wait.depth -= 1
-
-    async def _claim(self, wait_ms: int | None, meta: bytes | None) -> None:
-        """A claim that does not wait comes first, and again after an error: so a node that stays
-        away is reported, however long the caller would wait for the key."""
-        end_ns = NEVER_NS if wait_ms is None else now_ns() + wait_ms * NS_PER_MS
-        await self._claim_now(meta, end_ns)
-        while not self.outcome.ok and (rest_ms := -((now_ns() - end_ns) // NS_PER_MS)) > 0:
-            length_ms = None  # The client adds its deadline to a wait that is longer.
-            if rest_ms <= self._client.deadline_ms:
-                length_ms = min(rest_ms + self._client.deadline_ms, rules.DEADLINE_MS_MAX)
-            # The wait may lose an answer and go on, so an interrupt has to release in any case.
-            was_in_doubt, self._may_be_granted = self._may_be_granted, True
-            try:
-                await self._claim_once(meta, rest_ms, length_ms)
-                self._may_be_granted = was_in_doubt
-            except TenureError as error:
-                if not retryable(error) and not isinstance(error, UnknownError):
-                    raise
-                await self._claim_now(meta, end_ns)
-            if self.outcome.ok and not self.holds():
-                await self._claim_now(meta, end_ns)
-        if not self.outcome.ok:
-            self._on_timeout()
-            raise LockTimeoutError(
-                f"could not lock {self._name_keys()} within {wait_ms} ms: "
-                f"{self._explain_refusal()}; retry, or raise wait_ms"
-            )
-
-    def _on_timeout(self) -> None:
-        if not self._may_be_granted:
-            self._client._lock_owners.give(self._owner)
-
-    def _name_keys(self) -> str:
-        return repr(self._key)
-
-    def _explain_refusal(self) -> str:
-        holder = self.outcome.holder
-        return self.outcome.kind.value if holder is None else f"{holder.owner} holds it"
-
-    async def _claim_now(self, meta: bytes | None, wait_end_ns: int) -> None:
-        """The time that a claim queues behind those of other locks counts against ``wait_ms`` and
-        not against the client's deadline, so a crowd of waiters makes none of them fail. A caller
-        that has said how long it waits, waits that long for a leader too."""
-        while True:
-            try:
-                with self._client._pool.slot(Lane.LOCK) as slot:
-                    await slot.wait(min(wait_end_ns, now_ns() + WAIT_MS_MAX * NS_PER_MS))
-                    return await self._claim_until_answered(meta)
-            except UnavailableError as error:
-                if error.status not in _LEADERLESS or not now_ns() < wait_end_ns < NEVER_NS:
-                    raise
-            self._client._pool.waits.of_caller(self._runtime).check()
-
-    async def _claim_until_answered(self, meta: bytes | None) -> None:
-        """Asks again where the answer was lost, or came after the TTL, as it may in an election: no
-        block begins without its lease. Nobody else has this owner, so that harms nobody."""
-        end_ns = now_ns() + self._client.deadline_ms * NS_PER_MS
-        while True:
-            try:
-                await self._claim_once(meta, None, left_ms(end_ns))
-                if not self.outcome.ok or self.holds():
-                    return
-                error: TenureError = UnavailableError(
-                    f"could not lock {self._key!r}: each grant arrived after its TTL of "
-                    f"{self._ttl_ms} ms had passed; raise ttl_ms",
-                    status="DEADLINE",
-                )
-            except UnknownError as unknown:
-                self._may_be_granted, error = True, unknown
-            if now_ns() + PAUSE_NS >= end_ns:
-                raise error
-            await self._runtime.sleep_until(now_ns() + PAUSE_NS)
-
-    async def _claim_once(
-        self, meta: bytes | None, wait_ms: int | None, length_ms: int | None
-    ) -> None:
-        called_ns = now_ns()
-        self.outcome, self._is_inherited = await self._ask(meta, wait_ms, length_ms), False
-        if self.outcome.ok:
-            self._note_claim(called_ns, self.outcome)
-
-    async def _ask(self, meta: bytes | None, wait_ms: int | None, length_ms: int | None) -> Outcome:
-        return await self._client.claim(
-            self._key,
-            ttl_ms=self._ttl_ms,
-            wait_ms=wait_ms,
-            meta=meta,
-            namespace=self._namespace,
-            owner=self._owner,
-            deadline_ms=length_ms,
+    def admits_several(self) -> bool:
+        """True if two such locks can be held at once."""
+        return not any(
+            one.exclusive or (one.limit is not None and one.limit < 2 * one.weight)
+            for one in self.needs() + self.quota
         )
-
-    async def _run(self) -> None:
-        if self._turn.acquire(blocking=False):
-            await self._hold()
-            if self._release_outcome is None:
-                self._client._lock_owners.give(self._owner, self._kind)
-                try_spawn(self._runtime, self._release_later, "tenure-release")
-            elif not self._may_be_granted:
-                self._client._lock_owners.give(self._owner)
-
-    async def _release_later(self) -> None:
-        """Goes on releasing for a TTL, or until the client is closed. A lock that takes over the
-        owner meanwhile gets a new token, so this cannot end its lease."""
-        end_ns = now_ns() + self._ttl_ms * NS_PER_MS
-        while True:
-            await self._runtime.sleep_until(now_ns() + _RELEASE_PAUSE_NS)
-            if self._client._pool._is_closed or now_ns() >= end_ns:
-                return
-            try:
-                await self._client.release(
-                    self._lease_key,
-                    if_token=self.token,
-                    namespace=self._namespace,
-                    owner=self._owner,
-                )
-                return
-            except TenureError as error:
-                if not isinstance(error, (UnavailableError, UnknownError)):
-                    return
-
-    async def _cancel_start(self, end_ns: int) -> None:
-        await self._runtime.finish(self._give_up(end_ns))
-
-    async def _give_up(self, end_ns: int) -> None:
-        """Releases what may have been granted, by whichever token: the owner is ours alone."""
-        may_have_lease = self.outcome.ok or self._may_be_granted
-        if not self._ended.is_ours:
-            return
-        if may_have_lease:
-            await self._release(self._renewer, end_ns, None)
-        if (may_have_lease or self._is_inherited) and self._release_outcome is None:
-            self._client._lock_owners.give(self._owner, self._kind)
-
-    def _bind_on_lost(self) -> Callable[[], object] | None:
-        if self._on_lost is None:
-            return None
-        handle = None if self._handle is None else self._handle()
-        return partial(self._on_lost, handle or self._wrap(self))
-
-    def _on_loss(self) -> None:
-        """The callback gets a worker of its own, so that it may block or release the lease."""
-        if (on_lost := self._bind_on_lost()) is None:
-            return
-
-        async def call(function: Callable[[], object]) -> None:
-            await self._runtime.call(function)
-
-        work = partial(call, on_lost)
-        try:
-            self._runtime.spawn(lambda: self._runtime.contain(work()), "tenure-lock-lost")
-        except TenureError as error:
-            self._runtime.report(error)
-
-    async def _extend(self, deadline_ms: int) -> Outcome:
-        return await self._renewer.renew(
-            self._lease_key,
-            ttl_ms=self._ttl_ms,
-            if_token=self.token,
-            namespace=self._namespace,
-            owner=self._owner,
-            deadline_ms=deadline_ms,
-        )
-
-
-@dataclass(eq=False)
-class _Acquisition:
-    """A lease of a ``Lock``, the object that the program was given for it, and who asked."""
-
-    lease: LockLease
-    handle: Any
-    stack: Stack
-    is_block: bool
-    is_vacant: bool = False  # ``Lock.release`` has ended the lease, and the block still runs.
 
 
 class Lock:
     """What ``Client.lock`` returns. It may be used again, and by many at once; like
     ``threading.Lock`` it is not reentrant."""
 
-    _on_lost: Callable[[Any], object] | None = None  # An older pickle has none.
-
     def __init__(
         self,
-        client: BaseClient,
-        claim: Request,
-        item: Item,
+        client: QueueClient,
+        namespace: str,
+        key: str,
+        ttl_ms: Duration,
+        meta: bytes | None,
         wait_ms: Duration | None,
-        on_lost: Callable[[Any], object] | None = None,
+        on_lost: Callable[[Any], object] | None,
+        is_fair: bool = True,
+        permits: Permits = (),
+        quota: Permits = (),
     ) -> None:
-        """For the client. ``claim`` has namespace and TTL."""
-        claim.items = (item,)
-        claim.check()
+        """For the client."""
+        if namespace is not client._namespace:
+            namespace = rules.check_namespace(namespace)
+        ttl_ms = rules.check_ttl_ms(ttl_ms)
+        rules.check_text("key", key, rules.KEY_LEN_MAX, rules.RULE_KEY)
+        if meta is not None:
+            rules.check_bytes("meta", meta, rules.META_LEN_MAX, rules.RULE_META)
         if wait_ms is not None:
             wait_ms = rules.check_duration("wait_ms", wait_ms, 0, rules.U64_MAX, _RULE_WAIT_MS)
         if on_lost is not None and not callable(on_lost):
             raise rules.wrong_type("on_lost", on_lost, "a callable")
+        if permits or quota:
+            check_permits(permits + quota, None if permits else key)
         self._client = client
-        self._new_lease = partial(LockLease, client, claim.namespace or "", item.key)
-        self._ttl_ms = claim.ttl_ms or 0
-        self._meta = item.meta
+        self._spec = Spec(namespace, key, ttl_ms, meta, is_fair, permits, quota)
         self._wait_ms = wait_ms
         self._on_lost = on_lost
-        self._entered: dict[_Acquisition, None] = {}  # An ordered set, oldest first.
+        # The acquisitions, oldest first, each with the lease that the program was given for it.
+        self._entered: dict[Acquisition, object] = {}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """A pickle of version 0.5.0 or earlier has its request in a ``functools.partial``."""
+        vars(self).update({"_on_lost": None}, **state)
+        if (old := vars(self).pop("_new_lease", None)) is not None:
+            _, namespace, key = old.args
+            permits, quota = old.keywords.get("permits", ()), old.keywords.get("quota", ())
+            ttl_ms, meta, is_fair = state["_ttl_ms"], state["_meta"], bool(old.keywords)
+            self._spec = Spec(namespace, key, ttl_ms, meta, is_fair, permits, quota)
 
     @overload
     async def acquire(self, blocking: Literal[True] = True) -> LockLease: ...
@@ -368,18 +144,25 @@ class Lock:
         With ``blocking=False``, or after ``timeout`` seconds, it returns False as a
         ``threading.Lock`` does, in place of waiting for ``wait_ms`` and raising.
         """
-        lease: LockLease = await self._try(caller_stack(), LockLease._new_handle, blocking, timeout)
-        return lease
+        caller = Caller(self._client.runtime.current())
+        return await self._try(caller, LockLease, blocking, timeout)
 
     async def release(self) -> None:
         """Releases the caller's acquisition, else the one that there is: see ``LockLease.release``.
         Raises LockNotHeldError if there is none."""
-        await self._release(caller_stack())
+        await self._release(Caller(self._client.runtime.current()))
 
     async def locked(self) -> bool:
-        """Asks the node whether anybody has the key, in this process or another."""
-        _, namespace, key = self._new_lease.args
-        return await self._client.owner(key, namespace=namespace) is not None
+        """Asks the node whether anybody has one of the keys, or whether a semaphore is full."""
+        spec = self._spec
+        if not spec.is_fair:
+            return await self._client.owner(spec.key, namespace=spec.namespace) is not None
+        for permit in spec.needs():
+            found = await self._client.describe(permit.key, namespace=spec.namespace)
+            used_max = 0 if permit.limit is None else permit.limit - permit.weight
+            if found.lease is not None or found.used > used_max:
+                return True
+        return False
 
     def __call__(
         self, function: Callable[_P, Coroutine[Any, Any, _T]]
@@ -397,8 +180,8 @@ class Lock:
         return locked
 
     async def __aenter__(self) -> LockLease:
-        lease: LockLease = await self._enter(caller_stack(), LockLease._new_handle)
-        return lease
+        caller = Caller(self._client.runtime.current())
+        return await self._acquire(caller, LockLease, self._wait_ms, weakref.ref(self))
 
     async def __aexit__(
         self,
@@ -406,75 +189,481 @@ class Lock:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        await self._leave(caller_stack(), error)
+        await self._leave(Caller(self._client.runtime.current()), error)
 
     # --- for both clients; ``wrap`` makes the lease that the program sees ---
 
-    async def _enter(self, stack: Stack, wrap: Callable[[LockLease], object]) -> Any:
-        return await self._acquire(stack, wrap, self._wait_ms, is_block=True)
-
     async def _try(
-        self, stack: Stack, wrap: Callable[[LockLease], object], blocking: bool, timeout: object
-    ) -> Any:
+        self, caller: Caller, wrap: Callable[[Acquisition], _T], blocking: bool, timeout: object
+    ) -> _T | Literal[False]:
         if blocking and timeout in (None, -1):  # -1 is the default of threading.Lock.
-            return await self._acquire(stack, wrap, self._wait_ms, is_block=False)
+            return await self._acquire(caller, wrap, self._wait_ms, None)
         try:
-            return await self._acquire(stack, wrap, _timeout_ms(blocking, timeout), is_block=False)
+            return await self._acquire(caller, wrap, _timeout_ms(blocking, timeout), None)
         except LockTimeoutError:
             return False
 
     async def _acquire(
-        self, stack: Stack, wrap: Callable[[LockLease], object], wait_ms: int | None, is_block: bool
-    ) -> Any:
-        """Nothing is called after the grant, so no signal handler can make the caller miss it.
+        self,
+        caller: Caller,
+        wrap: Callable[[Acquisition], _T],
+        wait_ms: int | None,
+        block: weakref.ref[Any] | None,
+    ) -> _T:
+        """``block`` refers to the object through which a ``with`` block will be left.
 
         A block that calls ``release`` and then ``acquire`` gets the new lease, and releases it at
         its end, as it would a ``threading.Lock``.
         """
-        block = None
-        for one in list(self._entered):
-            if one.lease._is_ending and not one.is_block:
-                self._entered.pop(one, None)
-            elif one.is_vacant and not is_block and one.stack and one.stack[0] in stack:
-                block = one
-        owners, new_lease = self._client._lock_owners, self._new_lease
-        # A grant without metadata would keep that of the earlier lease.
-        kind = (new_lease.args[1:], tuple(new_lease.keywords.values()), self._meta is None)
-        earlier = owners.take_unreleased(kind)
-        lease = new_lease(self._ttl_ms, earlier or owners.take(self._client.owner_id))
-        lease._kind, lease._is_inherited = kind, earlier is not None
-        lease._on_lost, lease._wrap = self._on_lost, wrap
-        acquisition = _Acquisition(lease, wrap(lease), stack, is_block)
-        lease._watch_handle(acquisition.handle)
-        await lease.begin(wait_ms, self._meta)
-        if block is None:
-            self._entered[acquisition] = None
-        else:
-            block.lease, block.handle, block.is_vacant = lease, acquisition.handle, False
-        return acquisition.handle
+        vacated = None
+        for one in self._entries() if self._entered else ():
+            if block is None and one.is_vacated and caller.is_within(one.caller):
+                vacated = one
+        new = Acquisition(self, vacated.caller if vacated else caller, wrap)
+        new.block = vacated.block if vacated else block
+        lease = wrap(new)
+        new.lease = weakref.ref(lease, None if new.block else new.warn_unreleased)
+        await new.acquire(wait_ms)
+        # Nothing is called after the grant, so no signal handler can make the caller miss it.
+        if vacated in self._entered:
+            del self._entered[vacated]
+        self._entered[new] = lease
+        return lease
 
-    async def _release(self, stack: Stack) -> None:
-        held = [one for one in list(self._entered) if not one.lease._is_ending]
-        if not held:
-            key = self._new_lease.args[2]
-            raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
-        own = held[find_caller([one.stack for one in held], stack, is_block=False)]
-        own.is_vacant = own.is_block
-        await own.lease.release()
-
-    async def _leave(self, stack: Stack, error: BaseException | None) -> None:
-        blocks = [one for one in list(self._entered) if one.is_block]
-        block = blocks[find_caller([one.stack for one in blocks], stack, is_block=True)]
+    async def _release(self, caller: Caller) -> None:
+        own = None
+        while own is None or own.is_chosen:  # Another thread may choose the same one.
+            held = [one for one in self._entries() if not one.is_ending and not one.is_chosen]
+            if not held:
+                key = self._spec.key
+                raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
+            outside_blocks = [one for one in held if one.block is None]
+            own = _choose(entries_of(caller, held) or outside_blocks or held, self._entered)
         try:
-            self._entered.pop(block, None)
-            await block.lease.release()
+            own.is_chosen, own.is_vacated = True, own.block is not None
+            await own.release()
+        finally:
+            own.is_chosen = False
+
+    async def _leave(self, caller: Caller, error: BaseException | None) -> None:
+        own = None
+        while own is None or own not in self._entered:  # Another thread may choose the same one.
+            blocks = [one for one in self._entries(caller) if one.block is not None]
+            own = blocks[0]
+            if len(blocks) > 1:
+                own = _choose(entries_of(caller, blocks) or blocks, self._entered)
+        try:
+            del self._entered[own]
+            if not own.is_ending:
+                await own.release()
         except LockLostError as lost:
-            if error is None:  # the block's own exception, a cancellation among them, goes first
+            if error is None:  # The block's own exception, or its cancellation, goes first.
                 raise
             logger.warning("%s", lost)
         except BaseException:
-            await block.lease.abandon()
+            await own.abandon()
             raise
+
+    def _entries(self, leaving: Caller | None = None) -> list[Acquisition]:
+        """Drops the acquisitions that no release or block can mean any more; returns the rest."""
+        for one in list(self._entered):
+            is_over = one.is_ending if one.block is None else not (one.block() or one.holds())
+            if is_over and one.block is not None:
+                # A generator or coroutine that is being collected still leaves its blocks.
+                is_leaving = leaving is not None and leaving.invocation == one.caller.invocation
+                is_over = one.caller.is_statement and not one.caller.generator and not is_leaving
+            if is_over:
+                self._entered.pop(one, None)
+        return list(self._entered)
+
+
+def _choose(candidates: list[Acquisition], everyone: Iterable[Acquisition]) -> Acquisition:
+    """Picks the acquisition to release, where nothing tells which of these is the caller's.
+
+    A lost one goes first, and else the oldest, so that a late release never ends the successor of
+    an exclusive lock. The places of a semaphore are interchangeable: the holder of the chosen one
+    may still be working, so from now on the others stand in for it. They join the one group that
+    ``everyone``, all acquisitions of the lock, may have already.
+    """
+    chosen = next((one for one in candidates if not one.is_valid()), candidates[0])
+    if len(candidates) > 1 and chosen.is_valid() and chosen.spec.admits_several():
+        group: set[Acquisition] = next((one.group for one in list(everyone) if one.group), set())
+        group.update(candidates)
+        for one in candidates:
+            one.group = group
+        chosen.stand_ins = group
+    return chosen
+
+
+class BaseLease:
+    """The program's view of an acquisition. The renewer has no reference to it."""
+
+    def __init__(self, acquisition: Acquisition) -> None:
+        """For the lock."""
+        self._core = acquisition
+
+    @property
+    def key(self) -> str:
+        """What is locked; of several keys, the first."""
+        return self._core.spec.key
+
+    @property
+    def token(self) -> int:
+        """The fencing token: larger than that of every earlier holder of the key."""
+        return self._core.token
+
+    @property
+    def owner(self) -> str:
+        """Under which the cluster lists it: the client's owner, ``/lock-`` and a random suffix."""
+        return self._core.owner
+
+    def holds(self) -> bool:
+        """Is it still ours? Answered without a round trip; False in a forked child."""
+        return self._core.holds()
+
+
+class LockLease(BaseLease):
+    """One acquisition of a lock. It is renewed each third of its TTL until it is released."""
+
+    async def release(self) -> None:
+        """Gives the key back; if the node cannot be told within the client's deadline, a worker
+        goes on trying. Raises LockLostError if it was lost before. Harmless a second time."""
+        await self._core.release()
+
+
+class Acquisition(Row):
+    """One lease of a lock, from the first claim to the release."""
+
+    lease: weakref.ref[Any] | None = None  # The object that the program was given.
+    block: weakref.ref[Any] | None = None  # See ``Lock._acquire``.
+    is_chosen = False  # A call of ``Lock.release`` is about to end it.
+    is_vacated = False  # ``Lock.release`` has ended the lease, and the block still runs.
+    group: set[Acquisition] | None = None  # Held places that are interchangeable with this one.
+    stand_ins: set[Acquisition] | None = None  # Its group, if it was released in another's place.
+    _may_be_granted = False  # A claim got no answer, and may still take effect.
+    _may_have_ticket = False
+    _is_refused = False  # The wait has run out, and none of its calls is under way.
+    _is_release_repeated = False
+    _is_settled = False  # The owner is passed on, so only a request with the token may follow.
+
+    def __init__(self, lock: Lock, caller: Caller, wrap: Callable[[Acquisition], object]) -> None:
+        client, spec = self._client, self.spec = lock._client, lock._spec
+        self.caller, self._wrap, self._on_lost = caller, wrap, lock._on_lost
+        self._context = contextvars.copy_context()
+        # Locks of one kind may take over each other's unreleased lease. The metadata counts,
+        # because a grant without any would keep that of the earlier lease.
+        self._kind = (spec[:2], spec.meta is None, spec.is_fair, spec.permits, spec.quota)
+        earlier = client._lock_owners.take_unreleased(self._kind)
+        self._is_inherited = earlier is not None
+        self.owner = earlier or client._lock_owners.take(client.owner_id)
+        self.namespace, self.ttl_ms = spec.namespace, spec.ttl_ms
+        self.lease_key = self.owner if spec.permits else spec.key
+        self._renewer = Renewer.of(client)
+
+    def is_valid(self) -> bool:
+        """True while this very lease keeps others out."""
+        return not self.is_ending and now_ns() < self.until_ns
+
+    def holds(self) -> bool:
+        """True while its holder may work."""
+        if self.stand_ins is None:
+            return self._renewer.home.is_ours and self.is_valid()
+        deadlines = [one.until_ns for one in self.stand_ins.copy() if not one.is_ending]
+        return self._renewer.home.is_ours and now_ns() < min(deadlines, default=0)
+
+    # --- acquiring ---
+
+    async def acquire(self, wait_ms: int | None) -> None:
+        """Waits in the caller, so that it can be interrupted. If it raises, nothing is held."""
+        end_ns = NEVER_NS if wait_ms is None else now_ns() + wait_ms * NS_PER_MS
+        wait = self._client._pool.waits.of_caller(self._client.runtime)
+        try:
+            wait.depth += 1
+            _acquiring.add(id(self))
+            while not self._renewer.enter(self):
+                self._renewer.leave(self)
+                self._renewer = Renewer.of(self._client)
+            # The first claim does not wait, so that an absent node is reported by the deadline.
+            outcome = await self._claim(end_ns)
+            if not self.token and not (outcome := await self._wait(outcome, end_ns)).ok:
+                self._is_refused = True
+                raise timeout_error([one.key for one in self.spec.needs()], wait_ms, outcome)
+            wait.check()
+            self._renewer.keep(self)
+            _acquiring.discard(id(self))
+        except BaseException:
+            _acquiring.discard(id(self))
+            await self.abandon()
+            raise
+        finally:
+            wait.depth -= 1
+
+    async def _wait(self, outcome: Outcome, end_ns: int) -> Outcome:
+        """A fair lock's ticket stays between the calls and after errors, so it keeps its place."""
+        if now_ns() < end_ns:
+            self._warn_of_deadlock(outcome)
+        while not outcome.ok and (rest_ms := -((now_ns() - end_ns) // NS_PER_MS)) > 0:
+            length_ms = None  # The client adds its deadline to a wait that is longer.
+            if rest_ms <= self._client.deadline_ms:
+                length_ms = min(rest_ms + self._client.deadline_ms, rules.DEADLINE_MS_MAX)
+            # The wait may lose an answer and go on, so an interrupt has to release in any case.
+            was_in_doubt, self._may_be_granted = self._may_be_granted, True
+            try:
+                outcome = await self._call(rest_ms, length_ms)
+                self._may_be_granted = was_in_doubt
+                if not outcome.ok or self.is_valid():
+                    continue
+            except TenureError as error:
+                if not retryable(error) and not isinstance(error, UnknownError):
+                    raise
+            outcome = await self._claim(end_ns)
+        return outcome
+
+    async def _claim(self, wait_end_ns: int) -> Outcome:
+        """The time that a claim queues behind those of other locks counts against ``wait_ms`` and
+        not against the client's deadline, so a crowd of waiters makes none of them fail. A caller
+        that has said how long it waits, waits that long for a leader too."""
+        while True:
+            try:
+                if len(_acquiring) <= _CROWD:
+                    return await self._claim_until_answered()
+                with self._client._pool.slot(Lane.LOCK) as slot:
+                    await slot.wait(min(wait_end_ns, now_ns() + rules.WAIT_MS_MAX * NS_PER_MS))
+                    return await self._claim_until_answered()
+            except UnavailableError as error:
+                if error.status not in _LEADERLESS or not now_ns() < wait_end_ns < NEVER_NS:
+                    raise
+            self._client._pool.waits.of_caller(self._client.runtime).check()
+
+    async def _claim_until_answered(self) -> Outcome:
+        """Asks again where the answer was lost, or came after the TTL, as it may in an election: no
+        block begins without its lease. Nobody else has this owner, so that harms nobody."""
+        end_ns, length_ms = now_ns() + self._client.deadline_ms * NS_PER_MS, None
+        while True:
+            try:
+                outcome = await self._call(None, length_ms)
+                if not self.token or self.is_valid():
+                    return outcome
+                error: TenureError = UnavailableError(
+                    f"could not lock {self.spec.key!r}: each grant arrived after its TTL of "
+                    f"{self.ttl_ms} ms had passed; raise ttl_ms",
+                    status="DEADLINE",
+                )
+            except UnknownError as unknown:
+                self._may_be_granted, error = True, unknown
+            if now_ns() + PAUSE_NS >= end_ns:
+                raise error
+            await self._client.runtime.sleep_until(now_ns() + PAUSE_NS)
+            length_ms = left_ms(end_ns)
+
+    async def _call(self, wait_ms: int | None, length_ms: int | None) -> Outcome:
+        spec = self.spec
+        if spec.is_fair:
+            self._may_have_ticket |= wait_ms is not None
+            outcome = await self._client.acquire(
+                self.lease_key, ttl_ms=self.ttl_ms, wait_ms=wait_ms, meta=spec.meta,
+                permits=_ordered(spec.permits, spec.quota), stay=wait_ms is not None,
+                namespace=self.namespace, owner=self.owner, deadline_ms=length_ms,
+            )
+        else:
+            outcome = await self._client.claim(
+                self.lease_key, ttl_ms=self.ttl_ms, wait_ms=wait_ms, meta=spec.meta,
+                namespace=self.namespace, owner=self.owner, deadline_ms=length_ms,
+            )
+        self.token, self._is_inherited = outcome.token or 0, False  # Only a grant has a token.
+        if self.token:
+            self._may_have_ticket = False
+            self.extend(outcome)
+        return outcome
+
+    def _warn_of_deadlock(self, refusal: Outcome) -> None:
+        """The caller still waits, because another thread or task may release the lock."""
+        key = refusal.blocked.key if refusal.blocked else self.spec.key
+        for other in held_rows():
+            if (
+                isinstance(other, Acquisition)
+                and other.caller.runner == self.caller.runner
+                and other.namespace == self.namespace
+                and any(one.key == key for one in other.spec.needs())
+                and not (other.spec.admits_several() and self.spec.admits_several())
+                and other.holds()
+            ):
+                logger.warning(
+                    "waiting for the lock on %r in namespace %s, which this thread or task has "
+                    "acquired itself: a lock is not reentrant", key, self.namespace,
+                )
+                return
+
+    # --- releasing ---
+
+    async def release(self) -> None:
+        """See ``LockLease.release``."""
+        if not self._renewer.home.is_ours:
+            return
+        if self.is_ending:
+            stand_ins, self.stand_ins = self.stand_ins, None
+            if others := [one for one in list(stand_ins or ()) if not one.is_ending]:
+                await _choose(others, others).release()
+            return
+        try:
+            self.is_ending = True
+            lease, self.lease = self.lease and self.lease(), None
+            began_ns, until_ns = now_ns(), self.until_ns
+            self.note_deadline(began_ns)
+            answer = await self._end(self.token, self._client.deadline_ms)
+        except BaseException:
+            await self.abandon()
+            raise
+        if answer is not None and answer.kind is Kind.RELEASED:
+            return  # The node still had our token, so nobody else had the key in between.
+        is_refused = answer is not None and not self._is_release_repeated and now_ns() < until_ns
+        if is_refused or until_ns <= began_ns:
+            self.stand_ins = None
+            if self._log_loss():
+                try:
+                    await self._call_on_lost(lease)
+                except Exception as error:
+                    self._client.runtime.report(error)
+            raise await lost_error(self._client, self.spec.key, self, answer)
+
+    async def abandon(self) -> None:
+        """After an error or an interrupt: ends whatever the owner may have."""
+        # On an event loop, a release that has begun outlasts the cancellation of its caller.
+        is_under_way = self.is_ending and self._client.runtime.is_event_loop
+        self.is_ending, self.lease = True, None
+        if self._renewer.home.is_ours and not is_under_way:
+            await self._end(self.token if self._renewer.has(self) else None, _CLEANUP_MS)
+
+    async def _end(self, token: int | None, length_ms: int) -> Outcome | None:
+        """Releases in the way that the caller's situation allows. Returns the node's answer."""
+        renewer, runtime = self._renewer, self._client.runtime
+        if self.group is not None:
+            self.group.discard(self)
+        if not renewer.home.is_in_reach:  # The interpreter exits, or the event loop is gone.
+            with contextlib.suppress(Exception):  # An exiting interpreter may be half torn down.
+                client = self._client._with_connections(self._client._pool.blocking_copy())
+                return await self._give_back(client, token, _CLEANUP_MS)
+        elif runtime.is_in_worker() and renewer.has(self):  # A finalizer must not block a worker.
+            self.failures = 0
+            renewer.release_later(self, now_ns())
+        else:
+            return await runtime.finish(self._give_back(renewer.background, token, length_ms))
+        return None
+
+    async def _give_back(self, client: Any, token: int | None, length_ms: int) -> Outcome | None:
+        """Ends the lease and the ticket, and passes the owner on to a later lock."""
+        answer, end_ns = None, now_ns() + length_ms * NS_PER_MS
+        if self._is_settled:
+            self._renewer.leave(self)
+            return None
+        may_have_lease = bool(self.token) or self._may_be_granted
+        try:
+            if may_have_lease:
+                answer = await self._send_release(client, token, length_ms, end_ns)
+            if self._may_have_ticket:
+                with contextlib.suppress(TenureError):  # The ticket then ends with its TTL.
+                    await client.withdraw(
+                        self.lease_key,
+                        namespace=self.namespace, owner=self.owner, deadline_ms=left_ms(end_ns),
+                    )
+                    self._may_have_ticket = False
+        except BaseException:
+            self._renewer.leave(self)
+            raise
+        self._is_settled = True
+        if answer is None and (may_have_lease or self._is_inherited):
+            self._client._lock_owners.give(self.owner, self._kind)
+        elif (token or self._is_refused) and not self._may_be_granted and not self._may_have_ticket:
+            self._client._lock_owners.give(self.owner)
+        if answer is None and self._renewer.has(self):
+            self.failures = 1
+            self._renewer.release_later(self, now_ns() + _CLEANUP_MS * NS_PER_MS)
+        else:
+            self._renewer.leave(self)
+        return answer
+
+    async def _send_release(
+        self, client: QueueClient, token: int | None, length_ms: int, end_ns: int
+    ) -> Outcome | None:
+        """Repeats a release whose answer was lost: it can end no other lease than ours."""
+        while length_ms >= rules.DEADLINE_MS_MIN:
+            try:
+                return await client.release(
+                    self.lease_key, if_token=token,
+                    namespace=self.namespace, owner=self.owner, deadline_ms=length_ms,
+                )
+            except UnknownError:
+                self._is_release_repeated = True
+            except TenureError:
+                break
+            await client.runtime.sleep_until(min(now_ns() + PAUSE_NS, end_ns))
+            length_ms = (end_ns - now_ns()) // NS_PER_MS
+        return None
+
+    # --- losing ---
+
+    def is_orphaned(self) -> bool:
+        """A signal handler that raises on entry to ``__exit__`` ends a block without a release.
+        Whoever called ``__enter__`` by hand can still release through the lease."""
+        if self.block is None or self.block() is not None:
+            return False
+        return self.caller.is_statement or self.lease is None or self.lease() is None
+
+    def report_loss(self) -> None:
+        """The callback gets a worker of its own, so that it may block or release the lease."""
+        runtime, lease = self._client.runtime, self.lease and self.lease()
+        if self._log_loss() and self._on_lost is not None:
+            call = functools.partial(self._call_on_lost, lease)
+            try:
+                self._context.run(
+                    runtime.spawn, lambda: runtime.contain(call()), "tenure-lock-lost"
+                )
+            except TenureError as error:
+                runtime.report(error)
+
+    async def _call_on_lost(self, lease: object) -> None:
+        if self._on_lost is not None:
+            call = functools.partial(self._on_lost, lease or self._wrap(self))
+            await self._client.runtime.call(call)
+
+    def _log_loss(self) -> bool:
+        """Returns False if the loss was logged before."""
+        was_reported, self.is_loss_reported = self.is_loss_reported, True
+        if not was_reported:
+            is_orphaned = not self.is_ending and self.is_orphaned()
+            cause = "its block ended without a release" if is_orphaned else self.deadline_cause
+            logger.warning(
+                "lost the lock on %r in namespace %s (token %s): another holder may run%s",
+                self.spec.key, self.namespace, self.token, f" (cause: {cause})" if cause else "",
+            )
+        return not was_reported
+
+    def warn_unreleased(self, _: object) -> None:
+        """Called when the program has dropped both the lock and the lease."""
+        if self.holds() and not self._renewer.home.is_stranded:
+            message = (
+                f"the lock on {self.spec.key!r} was dropped without a release, and stays held "
+                "until the process ends; use it in a `with` block"
+            )
+            warnings.warn(message, ResourceWarning, stacklevel=2)
+
+
+def lock_permits(keys: object, is_shared: bool) -> Permits:
+    """One permit for each key of a lock. A key that is named twice is locked once."""
+    if isinstance(keys, str):
+        keys = [keys]
+    if not isinstance(keys, (list, tuple, set, frozenset)):
+        raise rules.wrong_type("key", keys, "str or a list of str", _RULE_KEYS)
+    unique = {rules.check_text("key", key, rules.KEY_LEN_MAX, rules.RULE_KEY): None for key in keys}
+    if not 1 <= len(unique) <= rules.PERMITS_MAX:
+        raise rules.invalid("key", f"{len(unique)} keys", _RULE_KEYS)
+    return tuple(Permit(key, exclusive=not is_shared) for key in unique)
+
+
+def _ordered(own: Permits, quota: Permits) -> Permits:
+    """A waiter takes room in the queues up to the one that refused it, so the narrowest limit goes
+    first. An exclusive permit admits one holder, and a reader's any number."""
+    return own + quota if own and own[0].exclusive else quota + own
 
 
 def _timeout_ms(blocking: bool, timeout: object) -> int:

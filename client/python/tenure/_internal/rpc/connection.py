@@ -23,7 +23,7 @@ from tenure._internal.protocol.protocol import Reply, Request, encode_request, p
 from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, Reader
 from tenure._internal.protocol.rules import U32_MAX
 from tenure._internal.rpc.process import NEVER_NS, after_fork, introduction, now_ns, process_stamp
-from tenure._internal.rpc.runtime import SLICE_S, Runtime, read_poller
+from tenure._internal.rpc.runtime import SLICE_S, Runtime, read_poller, socket_class
 from tenure._internal.rpc.session import not_connected, not_submitted
 from tenure.errors import DeniedError, IncompatibleError, TenureError, UnavailableError
 
@@ -309,7 +309,7 @@ def open_socket(path: bytes) -> socket.socket | TenureError:
     if not hasattr(socket, "AF_UNIX"):
         return IncompatibleError("this system has no unix sockets; use a tenure:// URL")
     try:
-        connecting = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        connecting = socket_class()(socket.AF_UNIX, socket.SOCK_STREAM)
     except OSError as error:
         return _error_of(error, path)
     try:

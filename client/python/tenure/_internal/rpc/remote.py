@@ -27,7 +27,7 @@ from tenure._internal.rpc.dial import SEARCH_NS, Attempt, Dial, UntrustedError
 from tenure._internal.rpc.login import Credentials, TokenConnection, TokenFile
 from tenure._internal.rpc.nodes import SILENCE_NS, Address, Node, Nodes
 from tenure._internal.rpc.process import NEVER_NS, fork_guard, now_ns, process_stamp
-from tenure._internal.rpc.runtime import Runtime, is_ready, try_spawn
+from tenure._internal.rpc.runtime import Runtime, is_ready, socket_class, try_spawn
 from tenure._internal.rpc.session import NS_PER_MS
 from tenure._internal.rpc.tls import TlsStream
 from tenure._internal.rpc.url import Url
@@ -143,7 +143,7 @@ class Remote:
         self, runtime: Runtime, used: Credentials, context: ssl.SSLContext, address: Address
     ) -> Attempt:
         try:
-            connecting = socket.socket(address.family, socket.SOCK_STREAM)
+            connecting = socket_class()(address.family, socket.SOCK_STREAM)
         except OSError as error:
             raise_if_foreign(error)
             return lack_of_descriptors(error, "cannot open a socket") or _failure(error)

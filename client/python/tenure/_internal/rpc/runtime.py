@@ -9,10 +9,12 @@ Instants are CLOCK_BOOTTIME in nanoseconds.
 
 from __future__ import annotations
 
+import _socket
 import select
 import socket
 import sys
-from typing import Any, Callable, Coroutine, Protocol, TypeVar
+from types import BuiltinFunctionType
+from typing import Any, Callable, Coroutine, Protocol, TypeVar, cast
 
 from tenure._internal.rpc.process import NEVER_NS, process_stamp
 from tenure.errors import UnavailableError
@@ -38,10 +40,21 @@ def is_ready(connected: socket.socket, to_write: bool, within_s: float = 0) -> b
     return bool(poll.poll(within_s * 1000))
 
 
+class _PlainSocket(_socket.socket):
+    """Unlike its base it allows weak references."""
+
+
+def socket_class() -> type[socket.socket]:
+    """A socket of gevent belongs to one thread's hub. Ours never block, so they need no hub."""
+    is_green = socket.socket.__module__.startswith("gevent")
+    return cast("type[socket.socket]", _PlainSocket) if is_green else socket.socket
+
+
 def read_poller(connected: socket.socket) -> Callable[[float], object]:
     """As ``is_ready`` for reading, prepared once for a socket that stays open. The function takes
     milliseconds."""
-    if not hasattr(select, "poll"):
+    # The poll object of gevent belongs to one hub, and a connection may move to another.
+    if not isinstance(getattr(select, "poll", None), BuiltinFunctionType):
         return lambda within_ms: is_ready(connected, False, within_ms / 1000)
     poll = select.poll()
     poll.register(connected.fileno(), select.POLLIN)

@@ -1,0 +1,108 @@
+"""A lock whose release comes from another caller than its acquire, or never comes."""
+
+import asyncio
+import contextlib
+import gc
+import random
+import sys
+import threading
+
+import pytest
+
+from keeper_bed import KEPT_MS, LONG_MS, wait_for
+from tenure import LockLostError
+
+
+@pytest.mark.parametrize("by_lease", [0, 0.5])
+async def test_tasks_that_share_a_semaphore_see_no_loss_and_keep_its_limit(world, by_lease):
+    client, rng, working = world.client(), random.Random(1), set()
+    semaphore = client.semaphore("pool", limit=5, ttl_ms=300)
+
+    async def work():
+        lease = await asyncio.create_task(semaphore.acquire())  # as `wait_for` does before 3.12
+        working.add(lease)
+        await asyncio.sleep(rng.random())
+        assert len(working) <= 5 and all(one.holds() for one in working)
+        working.remove(lease)
+        await (lease if rng.random() < by_lease else semaphore).release()
+        return lease
+
+    leases = await asyncio.gather(*(work() for _ in range(40)))
+    assert (await client.count()).count == 0 and not any(one.holds() for one in leases)
+
+
+async def test_the_loss_of_an_interchangeable_place_is_seen_by_whoever_may_need_it(world):
+    client = world.client()
+    semaphore = client.semaphore("pool", limit=2, ttl_ms=300)
+    first, second = await asyncio.gather(semaphore.acquire(), semaphore.acquire())
+    await semaphore.release()
+    assert first.holds() and second.holds()
+    [left] = (await client.list()).leases
+    await client.release(left.key, owner=left.owner)
+    await world.at(100)
+    assert not first.holds() and not second.holds()
+
+
+async def test_a_late_release_by_an_unknown_task_spares_the_successor(world):
+    client = world.client()
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    lost = await asyncio.create_task(lock.acquire())
+    await client.release("box", owner=lost.owner)
+    successor = await asyncio.create_task(lock.acquire())
+    with pytest.raises(LockLostError):
+        await lock.release()
+    assert successor.holds() and not lost.holds() and await lock.locked()
+
+
+@contextlib.contextmanager
+def signal_on_entry_to_exit():
+    def strike(frame, event, _):
+        if event == "call" and frame.f_code.co_name == "__exit__":
+            raise TimeoutError
+
+    with pytest.raises(TimeoutError):
+        yield lambda: sys.setprofile(strike)
+
+
+def test_a_block_that_a_signal_ends_without_a_release_expires(client, caplog):
+    lock = client.lock("box", ttl_ms=KEPT_MS)
+    with signal_on_entry_to_exit() as arm, lock as lease:
+        arm()
+    wait_for(lambda: client.owner("box") is None, "it expires")
+    wait_for(lambda: "ended without a release" in caplog.text, "that is logged")
+    assert not lease.holds()
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(lock)
+    assert not lock.locked()
+
+
+async def test_a_block_entered_by_hand_lasts_while_its_lease_can_be_reached(world):
+    client = world.client()
+    lease = await client.lock("box", ttl_ms=300).__aenter__()
+    await world.at(1000)
+    assert lease.holds()
+    del lease
+    gc.collect()
+    await world.at(1400)
+    assert await client.owner("box") is None
+
+
+@pytest.mark.parametrize("outer", [{}, {"fair": True}, {"shared": True}])
+def test_a_caller_that_waits_for_itself_is_warned_and_still_waits(client, caplog, outer):
+    def release_when_warned():
+        try:
+            wait_for(lambda: "not reentrant" in caplog.text, "it is warned")
+        finally:
+            lease.release()
+
+    with client.lock("box", ttl_ms=LONG_MS, **outer) as lease:
+        inner = client.lock("box", ttl_ms=LONG_MS, fair=bool(outer))
+        other = threading.Thread(target=inner.acquire, args=(True, 0.05))
+        other.start()
+        other.join()
+        assert not inner.acquire(blocking=False) and "not reentrant" not in caplog.text
+        other = threading.Thread(target=release_when_warned)
+        other.start()
+        with inner:
+            other.join()
+    assert caplog.text.count("not reentrant") == 1

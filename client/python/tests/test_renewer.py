@@ -1,0 +1,78 @@
+"""One renewer keeps all locks of a client, also when the cluster is slow or a callback blocks."""
+
+import threading
+
+import pytest
+
+from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, outlast
+from tenure import LockLostError, aio
+from virtual_time import Fault
+
+
+@pytest.mark.parametrize("ttl_ms", [3000, 60_000])
+async def test_renewals_that_take_a_third_of_the_ttl_keep_every_lock(world, ttl_ms):
+    client, lost, leases = world.client(), [], []
+    world.node.fault = lambda method: ttl_ms // 3 if method == "renew" else None
+    for number in range(20):
+        await world.at(number * ttl_ms // 50)
+        leases.append(await client.lock(f"{number}", ttl_ms=ttl_ms, on_lost=lost.append).acquire())
+    await world.at(5 * ttl_ms)
+    assert lost == [] and all(lease.holds() for lease in leases)
+
+
+async def test_slow_renewals_keep_a_keepers_lease_and_a_marker_with_a_long_ttl(world):
+    client = world.client()
+    world.node.fault = lambda method: 19_000 if method in ("renew", "heartbeat") else None
+    async with aio.Keeper(client) as keeper, client.teardown("gone", ttl_ms=60_000) as teardown:
+        await keeper.claim("kept", ttl_ms=60_000)
+        await world.at(200_000)
+        assert keeper.holds("kept") and teardown.holds()
+
+
+async def test_retries_back_off_with_jitter(world):
+    async with world.client().lock("box", ttl_ms=12_000):
+        world.node.fail_next("renew", *[Fault.REFUSE] * 6)
+        await world.at(12_000)
+    times = world.node.times("renew")[:7]
+    pauses = [later - earlier for earlier, later in zip(times, times[1:])]
+    assert pauses[0] < pauses[1] < min(pauses[2:]) and max(pauses) <= 1000 and len(set(pauses)) == 6
+
+
+async def test_slow_renewals_of_long_locks_do_not_delay_a_short_one(world):
+    client = world.client()
+    world.node.fail_next("renew", 15_000, 15_000)
+    async with client.lock("a", ttl_ms=60_000):
+        await world.at(6000)
+        async with client.lock("b", ttl_ms=60_000):
+            await world.at(27_000)
+            async with client.lock("short", ttl_ms=300) as lease:
+                await world.at(30_000)
+                assert lease.holds()
+
+
+def test_locks_of_any_ttl_share_one_thread_that_ends_with_the_last(client):
+    before = set(threading.enumerate())
+    leases = [client.lock(f"{n}", ttl_ms=LONG_MS * (n + 1)).acquire() for n in range(20)]
+    assert len(set(threading.enumerate()) - before) == 1
+    for lease in leases:
+        lease.release()
+    assert set(threading.enumerate()) <= before
+
+
+def test_neither_a_blocked_callback_nor_a_lack_of_threads_costs_a_lock(client, monkeypatch):
+    def block(_):
+        is_called.set()
+        is_over.wait(WAIT_S)
+
+    def no_thread(_):
+        raise RuntimeError("can't start new thread")
+
+    is_called, is_over = threading.Event(), threading.Event()
+    with client.lock("kept", ttl_ms=KEPT_MS) as kept:
+        with pytest.raises(LockLostError), client.lock("lost", ttl_ms=KEPT_MS, on_lost=block):
+            client.take("lost", ttl_ms=LONG_MS, owner="you")
+            assert is_called.wait(WAIT_S)
+        monkeypatch.setattr(threading.Thread, "start", no_thread)
+        outlast(KEPT_MS)
+        is_over.set()
+        assert kept.holds()
