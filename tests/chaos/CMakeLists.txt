@@ -6,4 +6,5 @@ set_target_properties(chaos_load PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_B
 add_subdirectory(gateway)
 
 tenure_case(compose LABELS engine time_bound SHORT 2 LONG 20 TIMEOUT 1800)
+tenure_case(pools LABELS engine SHORT 1 LONG 10 TIMEOUT 1800)
 tenure_case(gateways LONG 5)

@@ -14,20 +14,20 @@ import time
 import traceback
 
 from containers import COMPOSE_ALONE, WITH_GATEWAYS, Deployment, run, sweep
-from faults import ALONE, ON_ALL, ON_ONE, OUT, clock_jumps
+from faults import ALONE, ON_ALL, ON_ONE, OUT, clock_jumps, killed, paused
 from gateways import Gateways
 from load import Load
 from api import ApiError, boot_ns
 from harness import (TestFailure, check, check_time, equal_digests, leave_on_sigterm, wait_until,
                      write_token)
+from overload import heavy_tenant, hung_in_a_burst, throttled
+from pools import TTL_S, Pools
 from remote import RemoteLoad
 
 BACK_S_MAX = 5.0  # after healing every node serves again
 OTHERS_S_MAX = 3.0  # while one is out, the others serve again (hazard F3)
 LASTS_S = (0.3, 4.0)
 QUIET_S = (0.1, 1.2)
-# The cluster of each case, and who uses it.
-CASES = {"compose": (COMPOSE_ALONE, Load), "gateways": (WITH_GATEWAYS, Gateways)}
 WITNESS = {"ns": "witness", "owner": "nemesis", "ttl_ms": 600000}
 
 
@@ -63,7 +63,7 @@ class Nemesis:
         return fault, leader if hits_leader else self.rng.choice(self.deployment.nodes)
 
     def one_round(self):
-        """One fault, sometimes two on different nodes, and how long service took to come back."""
+        """One fault, sometimes two on different nodes."""
         drawn = [self.draw()]
         if self.rng.random() < 0.5:
             second = self.draw()
@@ -72,7 +72,10 @@ class Nemesis:
                 drawn.append(second)
             else:
                 self.deck.insert(0, (second[0], second[1] is not None))  # its turn comes
-        lasts_s = self.rng.uniform(*LASTS_S)
+        self.inflict(drawn, self.rng.uniform(*LASTS_S))
+
+    def inflict(self, drawn, lasts_s):
+        """Plays these (fault, victim) together, and notes how long service took to come back."""
         token = self.witness()
         began_ns = boot_ns()
         with contextlib.ExitStack() as faults:
@@ -120,6 +123,35 @@ class Nemesis:
         return took_s * 1000
 
 
+class PoolNemesis(Nemesis):
+    """Deals only faults that no lease may be lost to. An overload outlasts the pools' TTL, and a
+    node's absence does not."""
+
+    def one_round(self):
+        leader, long_s = self.deployment.leader, 1.2 * TTL_S
+        deck = [(throttled, None, long_s), (hung_in_a_burst, None, 1),
+                (heavy_tenant, lambda: self.rng.choice(self.deployment.nodes[:2]), long_s),
+                (killed, leader, 1), (paused, leader, 2)]
+        for fault, choose, lasts_s in self.rng.sample(deck, len(deck)):
+            if fault in (killed, hung_in_a_burst):
+                wait_until(self.lead_from_third, "the node without a gateway leads", pause_s=0.2)
+            self.inflict([(fault, choose and choose())], lasts_s)
+            time.sleep(TTL_S / 3)  # every lease is renewed, so that two faults do not add up
+
+    def lead_from_third(self):
+        """A gateway cannot renew while its own node is dead, and a busy engine takes most of a TTL
+        to restart one. So the leader that is killed is the third node."""
+        third = self.deployment.nodes[2]
+        with contextlib.suppress(ApiError), third.api() as api:
+            api.call("cluster_transfer", node_id=int(api.status()["node_id"], 16))
+        return self.deployment.leader() is third
+
+
+# The cluster of each case, who uses it, and who hurts it.
+CASES = {"compose": (COMPOSE_ALONE, Load, Nemesis), "pools": (COMPOSE_ALONE, Pools, PoolNemesis),
+         "gateways": (WITH_GATEWAYS, Gateways, Nemesis)}
+
+
 def engine_share(nodes, since_s):
     """What of a wait was the container engine's, which is slow on a busy machine."""
     started = ((node.name, node.started_s() - since_s) for node in nodes)
@@ -131,10 +163,10 @@ def engine_share(nodes, since_s):
 def record(case, seconds, seed, path):
     """Plays one seed and writes its history, also that of a run that failed."""
     began_s = time.monotonic()
-    layout, users = CASES[case]
+    layout, users, dealer = CASES[case]
     with Deployment(layout) as deployment:
         print(f"    seed {seed}: three voters after {time.monotonic() - began_s:.1f} s")
-        nemesis = Nemesis(deployment, random.Random(seed))
+        nemesis = dealer(deployment, random.Random(seed))
         token_file = write_token(deployment.leader(), deployment.folder)
         remote = RemoteLoad(lambda: deployment.url(token_file), seed)
         load = users(deployment.folder, deployment.nodes, seed)
@@ -164,7 +196,7 @@ def play(case, seconds, seed):
     print(f"[ RUN      ] chaos__{case}")
     folder = os.path.join(os.environ["TENURE_BUILD"], "histories")
     os.makedirs(folder, exist_ok=True)
-    stem = os.path.join(folder, f"chaos-{seed}")
+    stem = os.path.join(folder, f"chaos-{case}-{seed}")
     try:
         figure = record(case, seconds, seed, stem + ".jsonl")
         judge(stem + ".jsonl")

@@ -14,6 +14,7 @@ import time
 from containers import (FIFREEZE, FITHAW, FS_IOC_SHUTDOWN, SHUTDOWN_WITHOUT_FLUSH, run)
 from api import ApiError
 from harness import wait_until
+from overload import heavy_tenant, hung_in_a_burst, throttled
 
 HOUR_S = 3600
 DISK_FREE_S_MAX = 60.0  # others on this machine may be in the way
@@ -321,8 +322,9 @@ def keys_rotated(deployment, _node, _rng):
 
 ON_ONE = (killed, stopped, paused, cut, cut_one_way, cut_from_one, lossy, slow_network,
           slow_processor, clock_jumps, full_disk, slow_disk, paused_disk, failing_disk,
-          without_power, moved, replaced)
-ON_ALL = (killed, without_power, paused_disk, handed_over, moved, keys_rotated)
+          without_power, moved, replaced, throttled, heavy_tenant)
+ON_ALL = (killed, without_power, paused_disk, handed_over, moved, keys_rotated, throttled,
+          hung_in_a_burst)
 # Whoever this happens to is out, so the other two go on without it.
 OUT = (killed, stopped, paused, cut, cut_one_way, paused_disk, failing_disk, without_power, moved,
        replaced)
