@@ -27,8 +27,11 @@ def temporary_folder():
 
 
 @contextlib.contextmanager
-def checkout(cluster_folder, prefix=()):
-    """A shell in a folder that has nothing but the Python package and what scripts/demo builds."""
+def checkout(cluster_folder, prefix=(), installed=True):
+    """A shell in a folder that has nothing but the Python package and what scripts/demo builds.
+
+    With `installed`, it has run the line of installing.md that puts both on its paths.
+    """
     build = os.environ["TENURE_BUILD"]
     with temporary_folder() as folder:
         os.mkdir(f"{folder}/build")
@@ -37,6 +40,9 @@ def checkout(cluster_folder, prefix=()):
         os.symlink(f"{ROOT}/client/python", f"{folder}/client/python")
         shell = Shell(prefix, folder, os.defpath)
         try:
+            if installed:
+                page = pathlib.Path(ROOT, "docs/installing.md").read_text("utf-8")
+                shell.run(re.search(r"export PATH=.*", page)[0])
             yield shell
         finally:
             shell.close()
@@ -47,7 +53,7 @@ def checkout(cluster_folder, prefix=()):
 
 def follow_tour(page, cluster_folder):
     """Returns the number of commands."""
-    with checkout(cluster_folder) as shell:
+    with checkout(cluster_folder, installed=page != "README.md") as shell:
         return Reader({"$": shell}).follow(page)
 
 
@@ -55,9 +61,8 @@ def blocks_not_run(text, fresh):
     """The first lines of the blocks that no test runs.
 
     A Reader runs `console` blocks, and the saved files that their commands name, also as a module.
-    `fresh` maps a heading to the number of commands that tests/fresh/run or
-    package/release_first_lock takes from its first `sh` block. cluster/recipes_cron runs the
-    `crontab` blocks.
+    `fresh` maps a heading to the number of commands that tests/fresh/run takes from its first `sh`
+    block. cluster/recipes_cron runs the `crontab` blocks.
     """
     commands = " ".join(step.command for step in steps_of(text.splitlines()))
     named = commands.split() + [f"{module}.py" for module in MODULE.findall(commands)]
@@ -75,9 +80,7 @@ def blocks_not_run(text, fresh):
 @pytest.mark.quick
 def case_readme():
     """The README works, and neither it nor the recipes have a block that no test runs."""
-    readme = {"From the tar file": 4, "With pip": 4, "With Docker": 3, "Build from source": 2,
-              "Install": 2}
-    for page, fresh in (("README.md", readme), ("docs/recipes.md", {})):
+    for page, fresh in (("README.md", {"Try it": 2}), ("docs/recipes.md", {})):
         missed = blocks_not_run(pathlib.Path(ROOT, page).read_text("utf-8"), fresh)
         check(not missed, f"no test runs these blocks of {page}: {missed}")
     return f"{follow_tour('README.md', 'build/tour')} commands"

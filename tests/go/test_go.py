@@ -138,35 +138,20 @@ def case_go_shares_a_semaphore(tmp_path):
 def blocks(language):
     page = (ROOT / "docs" / "go.md").read_text("utf-8")
     found = re.findall(rf"^```{language}\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-    check(len(found) == {"sh": 3, "go": 3}[language], "docs/go.md has a block that no test runs")
+    check(len(found) == {"sh": 2, "go": 3}[language], "docs/go.md has a block that no test runs")
     return found
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("source", ["directory", "git"])
-def case_go_first_program(source, tmp_path):
+def case_go_first_program(tmp_path):
     use_go(CLIENT)
-    by_directory, by_git, _ = blocks("sh")
-    script, checkout = by_directory, ROOT
-    if source == "git":
-        checkout = tmp_path / "checkout"
-        shutil.copytree(CLIENT, checkout / "client" / "go")
-        # A module cache of its own, because the tag means another commit each time.
-        cache, proxy = run(CLIENT, "go", "env", "GOMODCACHE", "GOPROXY").split()
-        os.environ.update(GIT_CONFIG_GLOBAL=str(tmp_path / "gitconfig"), GOSUMDB="off",
-                          GOMODCACHE=str(tmp_path / "modules"), GOFLAGS="-modcacherw",
-                          GOPROXY=f"file://{cache}/cache/download,{proxy}")
-        run(checkout, "sh", "-ec", "git init; git add .; git -c user.name=test -c user.email=test"
-            " commit -m release; git tag client/go/v0.6.0")
-        script = by_directory.replace("go mod tidy", f"{by_git}go mod tidy")
     module = tmp_path / "module"
     module.mkdir()
     (module / "main.go").write_text(blocks("go")[0])
     with Cluster(1) as cluster:
-        os.environ.update(CHECKOUT=str(checkout), TENURE_SOCKET=cluster.nodes[0].socket_path)
-        output = run(module, "sh", "-ec", script)
+        os.environ.update(CHECKOUT=str(ROOT), TENURE_SOCKET=cluster.nodes[0].socket_path)
+        output = run(module, "sh", "-ec", blocks("sh")[0])
     check(re.search(r"writing with fencing token \d+", output), output)
-    check(("src.git" in (module / "go.mod").read_text()) == (source == "git"), "another source")
 
 
 def build_recipe(directory, name, block, *requirements):
@@ -198,7 +183,7 @@ def case_go_kubelock_keeps_an_operators_versions(tmp_path: pathlib.Path) -> None
     before = versions()
     (tmp_path / "main.go").write_text(blocks("go")[1])
     os.environ["CHECKOUT"] = str(ROOT)
-    script = blocks("sh")[2].split("\n", 2)[2]
+    script = blocks("sh")[1].split("\n", 2)[2]
     run(tmp_path, "sh", "-ec", script.replace(" && go build", ""))
     check(before <= versions(), f"these were raised: {before - versions()}")
 
@@ -208,7 +193,7 @@ def build_operator(directory: pathlib.Path) -> pathlib.Path:
     (directory / "main.go").write_text(blocks("go")[1])
     # -race shares the tests' cache.
     os.environ.update(CHECKOUT=str(ROOT), GOFLAGS="-race -buildvcs=false")
-    run(directory, "sh", "-ec", blocks("sh")[2])
+    run(directory, "sh", "-ec", blocks("sh")[1])
     shutil.copy(pathlib.Path(__file__).parent / "slow_stop.go.in", directory / "slow_stop.go")
     (directory / "main.go").write_text(
         blocks("go")[1].replace("// Add your controllers to mgr here.", "mgr.Add(slowStop{})"))

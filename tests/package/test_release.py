@@ -206,7 +206,7 @@ def case_release_kernel(native: Release, foreign: Release, tmp_path: pathlib.Pat
     check("locked on aarch64" in said and "Lua says :42" in said, said)
 
 
-def code_block(heading: str, page: str = "README.md") -> str:
+def code_block(heading: str, page: str = "docs/installing.md") -> str:
     """The first block of code after that heading."""
     found = re.search(rf"^#+ {heading}\n.*?^```\w+\n(.*?)^```", (ROOT / page).read_text(),
                       re.MULTILINE | re.DOTALL)
@@ -221,11 +221,11 @@ def lay_out_downloads(release: Release, folder: pathlib.Path) -> None:
                              ignore=shutil.ignore_patterns("build", "tests", "*.egg-info"))
     run(sys.executable, "-m", "pip", "wheel", "--no-index", "--no-build-isolation", "--no-deps",
         "--no-cache-dir", "--wheel-dir", folder, source)
-    (folder / "lock.py").write_text(code_block("Tenure"))
+    (folder / "lock.py").write_text(code_block("Tenure", "README.md"))
 
 
 def case_release_first_lock(native: Release, tmp_path: pathlib.Path) -> None:
-    """The README's ways with the tar file and with pip, as a plain user without a compiler."""
+    """The manual's ways with the tar file and with pip, as a plain user without a compiler."""
     lay_out_downloads(native, tmp_path / "downloads")
     (tmp_path / "Dockerfile").write_text(
         f"FROM {require_debian()}\nRUN apt-get update && apt-get install -y "
@@ -247,7 +247,7 @@ def case_release_first_lock(native: Release, tmp_path: pathlib.Path) -> None:
 
 
 def case_release_docker_run(native: Release, tmp_path: pathlib.Path) -> None:
-    """The README's way with Docker. The printed URL serves the host, but only with the token."""
+    """The manual's way with Docker. The printed URL serves the host, but only with the token."""
     require_engine()
     if succeeds("docker", "container", "inspect", "tenure-dev"):
         raise Skip("a container tenure-dev is there already")
@@ -264,7 +264,7 @@ def case_release_docker_run(native: Release, tmp_path: pathlib.Path) -> None:
             [url] = re.findall(r"export TENURE_SOCKET='(.*)'", log.read_text())
             check(LOCKED in run("sh", "-c", lock), "no lock in the container")
             said = run("env", f"TENURE_SOCKET={url}", f"PYTHONPATH={ROOT}/client/python",
-                       sys.executable, "-c", code_block("Tenure"))
+                       sys.executable, "-c", code_block("Tenure", "README.md"))
             check(LOCKED in said, f"on the host: {said}")
             check(token.stat().st_mode & 0o077 == 0, "others can read the token")
             secret, _, root = token.read_text().partition("\n")
@@ -304,7 +304,7 @@ def case_release_image(native: Release) -> None:
 @pytest.mark.long_only
 def case_release_service(native: Release) -> None:
     """Installed as the manual says, the tar file's node serves under its systemd unit."""
-    commands = code_block("Install the tar file", "docs/installing.md")
+    commands = code_block("Install the tar file")
     # systemd mounts file systems to confine a service.
     options = ("--cgroupns=private", "--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined",
                "--tmpfs", "/sys/fs/cgroup")
