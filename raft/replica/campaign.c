@@ -17,6 +17,10 @@
 /* Libraft does not let a voter campaign while it writes entries. It looks again this soon. */
 #define WRITING_NS (2 * NS_PER_MS)
 
+/* A voter that loses its leader this soon after it has refused a pre-vote answers that request
+ * again. The candidate may be paused or distant, so its next request could take long. */
+#define EARLY_NS (100 * NS_PER_MS)
+
 struct campaign {
     struct replica *replica;
 
@@ -25,6 +29,10 @@ struct campaign {
     uint64_t first_ns; /* when it first asked; 0: not yet */
     uint64_t length_ns;
     bool yields; /* a voter that goes first has asked too */
+
+    /* The last pre-vote request that came while this node still had a leader, and when; 0: none. */
+    struct raft_message early_request;
+    uint64_t early_ns;
 
     raft_term ballot_term; /* the last term in which this node has voted */
     uint64_t ballot_ns;    /* when that vote was stored; 0: the ballot is over */
@@ -194,6 +202,11 @@ bool campaign_admits(struct campaign *campaign, const struct raft_message *messa
 {
     follow_ballot(campaign);
     if (message->type == RAFT_REQUEST_VOTE && message->request_vote.pre_vote) {
+        const struct raft *raft = &campaign->replica->raft;
+        if (raft->state == RAFT_FOLLOWER && raft->follower_state.current_leader.id != 0) {
+            campaign->early_request = *message;
+            campaign->early_ns = campaign->replica->now_ns;
+        }
         return admits_pre_vote(campaign, &message->request_vote);
     }
     return message->type != RAFT_REQUEST_VOTE_RESULT || admits_answer(campaign, message);
@@ -220,6 +233,16 @@ static void count_vote(struct campaign *campaign)
     raft_set_max_inflight_entries(raft, usual_count);
 }
 
+static void answer_early_request(struct campaign *campaign)
+{
+    bool is_recent =
+        campaign->early_ns != 0 && campaign->replica->now_ns < campaign->early_ns + EARLY_NS;
+    campaign->early_ns = 0;
+    if (is_recent && admits_pre_vote(campaign, &campaign->early_request.request_vote)) {
+        replica_links_deliver(campaign->replica, &campaign->early_request);
+    }
+}
+
 void campaign_turn(struct campaign *campaign)
 {
     follow_ballot(campaign);
@@ -228,7 +251,10 @@ void campaign_turn(struct campaign *campaign)
     }
     if (!is_running(campaign)) {
         campaign->next_ns = 0;
-    } else if (campaign->replica->now_ns >= campaign->next_ns) {
+        return;
+    }
+    answer_early_request(campaign);
+    if (campaign->replica->now_ns >= campaign->next_ns) {
         ask(campaign);
     }
 }
