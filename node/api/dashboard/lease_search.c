@@ -67,6 +67,7 @@ struct search {
 
     struct key_item described; /* in a search for shares, the key; its bytes are in `after` */
     bool asks_why;
+    uint64_t start_ns;
 
     struct proto_request asked;
     struct dispatch_call call;
@@ -89,6 +90,7 @@ static void take_leases(struct search *search, const struct proto_reply *reply);
 static void take_owners(struct search *search, const struct proto_reply *reply);
 static void add_count(struct search *search, struct slice name, uint64_t count);
 static void take_queues(struct search *search, const struct proto_reply *reply);
+static void take_contenders(struct search *search, const struct proto_reply *reply);
 static struct listed_queue queue_of_row(const struct proto_reply *reply, size_t idx);
 static void move_cursor(struct search *search, struct slice last_key, uint32_t count,
                         bool has_more);
@@ -132,6 +134,7 @@ void lease_searches_start(struct lease_searches *searches, enum search_kind kind
     searches->count++;
     search->searches = searches;
     search->request = request;
+    search->start_ns = loop_now_ns(searches->loop);
     bool counts = kind == SEARCH_KIND_OWNERS || kind == SEARCH_KIND_NAMESPACES;
     search->found = counts ? json_object() : json_array();
     search->timer = loop_timer_create(searches->loop, on_step, search);
@@ -160,6 +163,8 @@ static const char *read_query(struct search *search, const struct http_request *
         memcpy(search->owner, value.base, value.len);
         search->owner_len = value.len;
     }
+    search->asks_why = (search->kind == SEARCH_KIND_SHARES || search->kind == SEARCH_KIND_QUEUES) &&
+                       http_query(request, "why", &value);
     search->limit = LEASE_SEARCH_LIMIT_MAX;
     if (http_query(request, "limit", &value)) {
         uint64_t limit = 0;
@@ -192,7 +197,6 @@ static const char *read_cursor(struct search *search, const struct http_request 
         }
         memcpy(search->after, value.base, value.len);
         search->described.key = slice_from(search->after, value.len);
-        search->asks_why = http_query(request, "why", &value);
     } else if (http_query(request, "after", &value) && value.len > 0) {
         if (search->ns.len == 0) {
             return "after goes with ns only";
@@ -219,9 +223,14 @@ static void on_step(void *ctx, uint64_t now_ns)
         enter_namespace(search, &search->names[search->name_idx++]);
     }
     bool has_more = search->ns_has_more || search->names_have_more;
+    bool is_late = search->kind == SEARCH_KIND_QUEUES && search->steps > 0 &&
+                   now_ns - search->start_ns > NS_PER_S;
+    /* A cursor cannot say that a namespace is done, so a search with `why` stops only before one.
+     */
+    bool may_stop = !search->asks_why || search->ns_has_more;
     /* The answer names the namespace in which to go on, so it must be one that the caller sees. */
-    if (!has_more ||
-        ((is_full(search) || search->steps++ >= STEPS_MAX) && may_read_namespace(search))) {
+    if (!has_more || ((is_full(search) || is_late || search->steps++ >= STEPS_MAX) && may_stop &&
+                      may_read_namespace(search))) {
         search_answer(search, has_more);
         return;
     }
@@ -239,6 +248,7 @@ static void on_step(void *ctx, uint64_t now_ns)
         search->asked.method =
             search->kind == SEARCH_KIND_QUEUES ? PROTO_METHOD_QUEUES : PROTO_METHOD_LIST;
         search->asked.op.ns = ns;
+        search->asked.why = search->asks_why;
         search->asked.op.owner = search->owner_len > 0
                                      ? slice_from(search->owner, search->owner_len)
                                      : (struct slice){0};
@@ -249,7 +259,6 @@ static void on_step(void *ctx, uint64_t now_ns)
         search->asked.method = PROTO_METHOD_DESCRIBE;
         search->asked.op.keys = &search->described;
         search->asked.op.key_count = 1;
-        search->asked.why = search->asks_why;
         search->asked.limit = STEP_LEASES;
     }
     search->call = (struct dispatch_call){
@@ -307,7 +316,7 @@ static void on_reply(struct dispatch_call *call, const struct proto_reply *reply
     if (st == STATUS_OK && search->asked.method == PROTO_METHOD_LIST) {
         (search->kind == SEARCH_KIND_OWNERS ? take_owners : take_leases)(search, reply);
     } else if (st == STATUS_OK && search->asked.method == PROTO_METHOD_QUEUES) {
-        take_queues(search, reply);
+        (search->asks_why ? take_contenders : take_queues)(search, reply);
     } else if (st == STATUS_OK && search->asked.method == PROTO_METHOD_DESCRIBE) {
         description = dashboard_json_description(search->asked.op.ns, reply);
     } else if (st == STATUS_OK) {
@@ -398,6 +407,34 @@ static void take_queues(struct search *search, const struct proto_reply *reply)
         }
     }
     move_cursor(search, names.key, count, reply->more || count < row_count);
+}
+
+static void take_contenders(struct search *search, const struct proto_reply *reply)
+{
+    struct listed_queue queues[LEASE_SEARCH_LIMIT_MAX];
+    size_t count = 0;
+    size_t count_max = search->limit - json_array_size(search->found);
+    struct lease_view names = {.ns = search->asked.op.ns};
+    for (uint32_t i = 0; i < reply->why_count; i++) {
+        const struct why_row *row = &reply->why[i];
+        names.key = row->blocked_key.len > 0 ? row->blocked_key : row->key;
+        if (row->list != WHY_LIST_CONTENDERS || !lease_matches(search, &names)) {
+            continue;
+        }
+        size_t at = 0;
+        while (at < count && !slice_equal(queues[at].key, names.key)) {
+            at++;
+        }
+        if (at < count) {
+            queues[at].waiting++;
+        } else if (count < count_max) {
+            queues[count++] = (struct listed_queue){names.key, PERMIT_ALL, PERMIT_ALL, 1};
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        dashboard_json_append(search->found, dashboard_json_queue(names.ns, &queues[i]));
+    }
+    move_cursor(search, slice_text(""), 1, false);
 }
 
 static struct listed_queue queue_of_row(const struct proto_reply *reply, size_t idx)

@@ -19,6 +19,10 @@
  * key's 500 oldest holders and waiters (dashboard_json_description()); with `why`, also with the
  * rows of that flag.
  *
+ * With `why`, a search for queues instead counts the waiters without a ticket, by the key that
+ * blocks them. It asks all members about each namespace, and leaves out a namespace's keys beyond
+ * `limit`. Either search for queues answers with what it has after about a second.
+ *
  * A search for owners walks the leases too, and answers with "counts": {owner: leases}, for the
  * part that it has walked; the page adds the parts up. It skips namespaces with hidden owners. A
  * search for namespaces answers in the same form, but from the table's counters, and reads no

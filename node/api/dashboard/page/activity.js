@@ -1,8 +1,8 @@
 // The activity: changes of leases, first those that the node remembers and then as it sends them,
 // and changes of the cluster as the overviews show them. Each group keeps its own newest rows, so a
 // flood in one evicts no other.
-import { $, askHistory, clockTime, exact, html, isPressed, name, plural, rounded, setPressed,
-  setText } from "./common.js";
+import { $, askHistory, clockTime, exact, html, isPressed, name, ownerName, plural, rounded,
+  setPressed, setText } from "./common.js";
 import { nameOf } from "./cluster.js";
 import { listen } from "./stream.js";
 
@@ -78,10 +78,10 @@ function holders(change) {
     return [html("span", { class: "withheld" }, "value hidden")];
   }
   if (change.change === "transferred") {
-    return [name(change.previous_owner), html("span", { "aria-label": "to" }, "→"),
-      name(change.owner)];
+    return [ownerName(change.previous_owner), html("span", { "aria-label": "to" }, "→"),
+      ownerName(change.owner)];
   }
-  return [html("span", {}, WORDS[change.change]?.[1]), name(change.owner)];
+  return [html("span", {}, WORDS[change.change]?.[1]), ownerName(change.owner)];
 }
 
 function addCount(kind, count) {

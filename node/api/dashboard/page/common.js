@@ -68,6 +68,13 @@ export function name(text) {
   return html("bdi", { class: "name", title: shown }, ...parts);
 }
 
+// A generated owner has a UUID or the like after a colon, and loses its middle as in `describe`.
+export const shortOwner = (text) => (/^[!-~]*:[-0-9a-f]{32}[!-~]*$/.test(text)
+  ? `${text.slice(0, 12)}…${text.slice(-8)}` : visible(text));
+
+export const ownerName = (text) => (shortOwner(text) === visible(text) ? name(text)
+  : html("bdi", { class: "name", title: text }, shortOwner(text)));
+
 export const exact = (digits) => BigInt(digits).toLocaleString("en");
 
 export function plural(count, word) {

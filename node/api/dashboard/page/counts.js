@@ -1,7 +1,7 @@
 // Leases by namespace and by owner. A row narrows the table of leases to that name. The node has
 // counters for namespaces, but must read leases to count owners, so in a large table the page
 // counts only the first ones until it is asked for all.
-import { $, ask, clockTime, exact, html, name, plural, route, setText, showRows }
+import { $, ask, clockTime, exact, html, name, ownerName, plural, route, setText, showRows }
   from "./common.js";
 import { onView, setView, view } from "./view.js";
 
@@ -36,7 +36,8 @@ function showBars(kind) {
   const rows = largest[kind];
   showRows($(`${kind}-rows`), rows.map(([text, leases]) => [
     html("td", {},
-      html("button", { type: "button", "aria-pressed": view[kind] === text }, name(text))),
+      html("button", { type: "button", "aria-pressed": view[kind] === text },
+        (kind === "owner" ? ownerName : name)(text))),
     html("td", { class: "bar" },
       html("progress", { value: (leases / rows[0][1]).toFixed(3), "aria-hidden": true })),
     html("td", { class: "number" }, exact(leases)),

@@ -1,8 +1,8 @@
 // The table of leases. The node examines a bounded part of its table for each request, so a search
 // asks again until it has a page. The node knows only the order of namespace and key. For any
 // other, the page fetches the first SORTED_MAX matches, sorts those, and says so if there are more.
-import { $, ask, duration, exact, html, name, plural, route, setChildren, setPressed, setText,
-  visible } from "./common.js";
+import { $, ask, duration, exact, html, name, ownerName, plural, route, setChildren, setPressed,
+  setText, visible } from "./common.js";
 import { permitKeyOf } from "./queues.js";
 import { onView, setView, view } from "./view.js";
 import { showWhy } from "./why.js";
@@ -48,7 +48,7 @@ function cells(lease) {
       html("button", { type: "button" }, name(lease.key)),
       lease.state === "del" && html("span", { class: "tag teardown" }, "teardown"))),
     html("td", { class: "ns" }, name(lease.ns)),
-    html("td", { class: "owner" }, lease.hidden ? withheld() : name(lease.owner)),
+    html("td", { class: "owner" }, lease.hidden ? withheld() : ownerName(lease.owner)),
     html("td", { class: "token" }, lease.token),
     html("td", { class: "left" },
       html("progress", { value: share, class: share < 0.25 ? "low" : "", "aria-hidden": true }),

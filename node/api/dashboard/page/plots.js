@@ -71,7 +71,8 @@ const PLOTS = [
     title: "Local calls",
     measure: (now, recent) => [rate(recent.at(-1), now, "calls")],
     headline: perSecond,
-    remark: (_, now) => plural(now.metrics.tenure_api_connections, "connection"),
+    remark: (_, { metrics }) => plural(Number(metrics.tenure_api_connections) +
+      Number(metrics.tenure_network_connections ?? 0), "connection"),
   },
   {
     id: "latency",

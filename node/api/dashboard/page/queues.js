@@ -1,10 +1,12 @@
 // The keys that have permits or waiters, and who holds and who waits for the chosen one. The card
 // appears with the first such key, and then stays, so that the page does not jump.
-import { $, ask, clockTime, duration, exact, html, name, route, setText, showRows, visible }
-  from "./common.js";
+import { $, ask, clockTime, duration, exact, html, name, ownerName, route, setText, showRows,
+  visible } from "./common.js";
 
 const KEYS_MAX = 50;
 const REFRESH_MS = 1000; // for each request that the list of keys has taken
+const CONTENDED_MS = 2000; // between searches for waiters without a ticket, which ask all members
+const CONTENDED_MS_PER_NAMESPACE = 100;
 const TYPING_MS = 150;
 
 let queues = [];
@@ -12,6 +14,8 @@ let chosen = null;
 let run = 0; // a refresh ends when a later one has begun
 let refreshAt = 0;
 let typing = 0;
+let contended = { q: "", keys: [] }; // the keys with such waiters, and the search that found them
+let contendedAt = 0;
 
 let permitKeys = new Map(); // by lease, for the holders that the card shows
 
@@ -34,13 +38,15 @@ function queueCells(queue) {
   ];
 }
 
+// A waiter without a ticket is a row of `why`. It has `list`, but no place or weight.
 function shareCells(share, place) {
-  const forMs = Number(share.for_ms);
-  const weight = share.weight ? exact(share.weight) : "all";
+  const forMs = Number(share.for_ms ?? 0);
+  const weight = share.weight ? exact(share.weight) : !share.list && "all";
   return [
     html("td", {}, html("span", { class: "tag", "data-tone": place ? "warn" : "good" },
-      place ? `waits ${place}` : "holds")),
-    html("td", {}, name(share.owner ?? "")),
+      share.list ? "waits" : place ? `waits ${place}` : "holds")),
+    html("td", {}, share.program && name(share.program),
+      html(share.program ? "small" : "span", {}, ownerName(share.owner ?? ""))),
     html("td", { class: "lease" }, name(share.key)),
     html("td", { class: "number weight" }, weight,
       share.limit && html("small", {}, ` of ${exact(share.limit)}`)),
@@ -50,19 +56,62 @@ function shareCells(share, place) {
 }
 
 // Shows the holders and waiters, and returns a summary of them.
-function showShares({ lease, holding, waiting, shares }) {
-  const holders = lease ? [{ ...lease, for_ms: lease.held_ms }]
-    : shares.filter((share) => !share.waits);
-  const waiters = shares.filter((share) => share.waits);
+function showShares({ lease, holding, waiting, shares, why }) {
+  const idOf = ({ key, owner }) => `${key}\n${owner}`;
+  const rowsOf = (list) => why.filter((row) => row.list === list);
+  const withPrograms = (rows, list) => {
+    const programs = new Map(rowsOf(list).map((row) => [idOf(row), row.program]));
+    return rows.map((row) => ({ ...row, program: programs.get(idOf(row)) }));
+  };
+  const holders = withPrograms(lease ? [{ ...lease, for_ms: lease.held_ms }]
+    : shares.filter((share) => !share.waits), "callers");
+  const tickets = withPrograms(shares.filter((share) => share.waits), "contenders");
+  const ticketIds = new Set(tickets.map(idOf));
+  const waiters = [...tickets, ...rowsOf("contenders").filter((row) => !ticketIds.has(idOf(row)))];
   permitKeys = new Map(lease ? [] : holders.map(({ key }) => [`${chosen.ns} ${key}`, chosen.key]));
   showRows($("share-rows"), [...holders.map((share) => shareCells(share, 0)),
     ...waiters.map((share, index) => shareCells(share, index + 1))]);
   return [
     `${visible(chosen.key)}: ${inUse(chosen)}${chosen.used ? " in use" : ""}`,
-    `${exact(waiting)} waiting`,
+    `${exact(Math.max(waiting, waiters.length))} waiting`,
+    rowsOf("notes").some(({ cause }) => ["silent", "older", "too_many"].includes(cause)) &&
+      "maybe more",
     shares.length < Number(holding) + Number(waiting) &&
       `these are the oldest ${shares.length}; “tenure describe” shows all`,
   ];
+}
+
+// This runs beside refresh(), since a silent member delays it by half a second for each namespace.
+async function findContended() {
+  const q = $("queue-search").value.trim();
+  const keys = [];
+  let namespaces = 0;
+  contendedAt = Infinity;
+  try {
+    for (let cursor = {}; cursor && keys.length <= KEYS_MAX;) {
+      const reply = await ask(route("api/queues", { q, why: 1, ...cursor }));
+      keys.push(...reply.queues);
+      [cursor, namespaces] = [reply.next, namespaces + Number(reply.examined)];
+    }
+    contended = { q, keys };
+  } catch (error) {
+    contended = { q, keys, note: `Waiters may be missing: ${error.message}` };
+  }
+  contendedAt = Date.now() + CONTENDED_MS + CONTENDED_MS_PER_NAMESPACE * namespaces;
+}
+
+// Adds the waiters without a ticket. The keys that only they wait for come first.
+function addContended(found) {
+  const others = [];
+  for (const row of contended.keys) {
+    const queue = found.find(({ ns, key }) => ns === row.ns && key === row.key);
+    if (queue) {
+      queue.waiting = Number(queue.waiting) + Number(row.waiting);
+    } else {
+      others.push(row);
+    }
+  }
+  found.unshift(...others.sort((a, b) => a.ns.localeCompare(b.ns) || a.key.localeCompare(b.key)));
 }
 
 async function refresh() {
@@ -79,13 +128,17 @@ async function refresh() {
       found.push(...reply.queues);
       cursor = reply.next;
     }
+    if (contended.q === q) {
+      addContended(found);
+    }
     const next = found.find(isChosen) ?? found[0];
-    const seen = next && await ask(route("api/shares", { ns: next.ns, key: next.key }));
+    const seen = next && await ask(route("api/shares", { ns: next.ns, key: next.key, why: 1 }));
     if (own !== run) {
       return;
     }
     [queues, chosen] = [found.slice(0, KEYS_MAX), next];
     notes = seen ? showShares(seen) : [q ? "No key matches" : "No key has permits or waiters now"];
+    notes.push(contended.note);
     notes.push(found.length > KEYS_MAX && `more than ${KEYS_MAX} keys; search for the others`);
   } catch (error) {
     if (own !== run) {
@@ -103,10 +156,13 @@ async function refresh() {
   refreshAt = Date.now() + REFRESH_MS * Math.max(requests, 1);
 }
 
-// A node with a table counts its permits and tickets, so there is nothing to ask for while it has
-// none.
+// A node with a table counts its permits and tickets, so it need not list them while it has none.
 export function refreshQueues({ status }) {
-  const isIdle = status.permits === "0" && status.tickets === "0" && $("queues").hidden;
+  if (Date.now() >= contendedAt) {
+    findContended();
+  }
+  const isIdle = status.permits === "0" && status.tickets === "0" && $("queues").hidden &&
+    contended.keys.length === 0;
   if (!isIdle && Date.now() >= refreshAt) {
     refresh();
   }
