@@ -5,11 +5,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/cli/screen.h"
+
+#define REDIS_NS   "redis:0"
 #define INDENT     7
 #define LINE_WIDTH 79 /* leaves room for a comma */
 #define HELD       "| {ago_ms} ago|, held for {for_ms}|, token {token}"
 #define PROCESS                                                                                    \
-    " {program},| pid {pid}| on {host}| ({address})| as {principal}| via {port}| at {node}"
+    " {program},| pid {pid}| in a container (pid namespace {pid_namespace})| on {host}|"           \
+    " ({address})| as {principal}| via {port}| at {node}"
 
 static const char *const lists[] = {"callers", "contenders", "ended", "notes"};
 
@@ -29,6 +33,10 @@ static const struct wording {
     {"notes", "silent", "note", " {node} did not answer:| its clients are missing here", true},
     {"notes", "older", "note", " {node} is older than 0.5.0:| its clients are missing here", true},
     {"notes", "too_many", "note", " some waiters| at {node}| are left out: too many", true},
+    {"notes", "forgotten", "note",
+     " the table of processes| at {node}| is full:| some holders are not named", false},
+    {"notes", "renewed", "note",
+     " this process renews all leases| of {owner}|, last active {ago_ms} ago", false},
     {"notes", "unsupported", "note",
      " the node that answered is older than 0.5.0:| it shows only waiters with a ticket,| and no "
      "processes or past holders",
@@ -90,7 +98,44 @@ bool why_is_partial(const json_t *why)
     return is_partial;
 }
 
-void why_print(const json_t *why, const char *key)
+/* Cuts the middle out of the row's member `name` if it is a generated owner: plain ASCII with a
+ * UUID or the like after a colon. The dashboard has the same rule. */
+static void shorten_owner(json_t *row, const char *name)
+{
+    const char *owner = text_of(row, name);
+    bool is_generated = false;
+    for (const char *at = owner; *at != '\0'; at++) {
+        if (*at < '!' || *at > '~') {
+            return;
+        }
+        is_generated |= *at == ':' && strspn(at + 1, "0123456789abcdef-") >= 32;
+    }
+    if (is_generated) {
+        json_set(row, name, json_sprintf("%.12s...%s", owner, owner + strlen(owner) - 8));
+    }
+}
+
+static void print_row(const struct wording *wording, json_t *row, bool is_terminal)
+{
+    bool has_process = json_object_get(row, "port") != NULL;
+    if (is_terminal) {
+        shorten_owner(row, "owner");
+        shorten_owner(row, "taker");
+    }
+    if (is_terminal && has_process && strcmp(wording->list, "notes") != 0) {
+        print_sentence(wording->label, PROCESS, row);
+        print_sentence("", wording->pattern, row);
+        return;
+    }
+    print_sentence(wording->label, wording->pattern, row);
+    if (has_process) {
+        print_sentence("", PROCESS, row);
+    } else if (strcmp(wording->list, "callers") == 0) {
+        print_sentence("", " no node that answered knows its process", row);
+    }
+}
+
+void why_print(const struct cli *cli, const json_t *why, const char *key)
 {
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) {
         const json_t *rows = json_object_get(why, lists[i]);
@@ -101,12 +146,7 @@ void why_print(const json_t *why, const char *key)
                 json_object_del(row, "blocked_key");
             }
             if (key != NULL || wording->is_gap) {
-                print_sentence(wording->label, wording->pattern, row);
-            }
-            if (key != NULL && json_object_get(row, "port") != NULL) {
-                print_sentence("", PROCESS, row);
-            } else if (key != NULL && strcmp(lists[i], "callers") == 0) {
-                print_sentence("", " no node that answered knows its process", row);
+                print_row(wording, row, screen_is_used(cli));
             }
             json_decref(row);
         }
@@ -120,15 +160,44 @@ static bool has_trace(const json_t *why)
            json_array_size(json_object_get(why, "ended")) > 0;
 }
 
+/* Returns true if the caller's rules cover REDIS_NS, or it needs none. Just trying would make the
+ * node log and count a denial of something that the user never asked for. */
+static bool may_read_redis(const struct cli *cli)
+{
+    struct tenure_reply *reply = NULL;
+    if (tenure_whoami(cli->client, NULL, &reply, NULL) != TENURE_ERROR_NONE) {
+        return false;
+    }
+    bool needs_rule = false;
+    bool is_allowed = false;
+    for (size_t i = 0; i < reply_row_count(reply); i++) {
+        const struct tenure_reply row = reply_row(reply, i);
+        const char *kind = reply_text(&row, "kind");
+        const char *value = reply_text(&row, "value");
+        if (strcmp(kind, "mode") == 0) {
+            needs_rule |= strcmp(value, "off") != 0;
+        } else if (strcmp(kind, "caller") == 0) {
+            needs_rule |= strcmp(value, "token") == 0;
+            is_allowed |= strcmp(value, "administrator") == 0;
+        } else if (strcmp(kind, "rule") == 0) { /* every role may read */
+            const char *pattern = reply_text(&row, "namespace");
+            size_t len = strcspn(pattern, "*");
+            is_allowed |= strncmp(pattern, REDIS_NS, pattern[len] == '*' ? len : len + 1) == 0;
+        }
+    }
+    tenure_reply_free(reply);
+    return is_allowed || !needs_rule;
+}
+
 void why_print_redis(const struct cli *cli, const json_t *why, const char *key)
 {
-    json_t *other = key == NULL || cli->options.ns != NULL || has_trace(why)
+    json_t *other = key == NULL || cli->options.ns != NULL || has_trace(why) || !may_read_redis(cli)
                         ? NULL
-                        : why_fetch(cli, "redis:0", NULL);
+                        : why_fetch(cli, REDIS_NS, NULL);
     if (has_trace(other)) {
         puts("\nA Redis lock has that name (--namespace redis:0):");
         json_object_del(other, "notes");
-        why_print(other, key);
+        why_print(cli, other, key);
     }
     json_decref(other);
 }

@@ -13,10 +13,12 @@ json_t *why_fetch(const struct cli *cli, const char *ns, struct tenure_failure *
 /* Returns true if a note says that waiters may be missing. */
 bool why_is_partial(const json_t *why);
 
-/* Prints each row about `key` as a sentence. With NULL, prints only why waiters may be missing. */
-void why_print(const json_t *why, const char *key);
+/* Prints each row about `key` as a sentence. With NULL, prints only why waiters may be missing.
+ * At a terminal, the process comes first and generated owners are shortened. */
+void why_print(const struct cli *cli, const json_t *why, const char *key);
 
-/* If `why` has no trace of the key, prints what is known of a Redis lock of that name. */
+/* If `why` has no trace of the key, prints what is known of a Redis lock of that name, provided
+ * that the caller may read those. */
 void why_print_redis(const struct cli *cli, const json_t *why, const char *key);
 
 #endif

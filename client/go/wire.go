@@ -95,6 +95,17 @@ func put[T string | bool | int | uint64 | time.Duration](e *encoder, name string
 	}
 }
 
+// pidNamespace returns the inode number of this process's PID namespace, or 0 if that is the
+// host's or unknown.
+func pidNamespace() (inode uint64) {
+	const ofHost = 0xEFFFFFFC // PROC_PID_INIT_INO in Linux
+	link, _ := os.Readlink("/proc/self/ns/pid")
+	if _, err := fmt.Sscanf(link, "pid:[%d]", &inode); err != nil || inode == ofHost {
+		return 0
+	}
+	return inode
+}
+
 func (e *encoder) request(id uint32, r *request) {
 	e.pack.EncodeArrayLen(4)
 	e.pack.EncodeUint(typeRequest)
@@ -125,6 +136,7 @@ func (e *encoder) request(id uint32, r *request) {
 		_, program := filepath.Split(path)
 		put(e, "client_host", host)
 		put(e, "client_pid", os.Getpid())
+		put(e, "client_pid_namespace", pidNamespace())
 		put(e, "client_program", program)
 	}
 	if len(r.meta) > 0 {

@@ -7,10 +7,11 @@
 
 #define PARAM(name) PROTO_PARAM_BIT(PROTO_PARAM_##name)
 #define DEADLINE    (PARAM(DEADLINE_NS) | PARAM(HOST_DEADLINE_NS) | PARAM(TIMEOUT_MS))
-#define PROCESS     (PARAM(CLIENT_HOST) | PARAM(CLIENT_PID) | PARAM(CLIENT_PROGRAM))
-#define ALWAYS      (DEADLINE | PARAM(VERSION) | PROCESS)
-#define CHANNEL     (PARAM(CHANNEL) | PARAM(CHANNEL_MS))
-#define FILTER      (ALWAYS | PARAM(NS) | PARAM(OWNER) | PARAM(PREFIX))
+#define PROCESS                                                                                    \
+    (PARAM(CLIENT_HOST) | PARAM(CLIENT_PID) | PARAM(CLIENT_PID_NAMESPACE) | PARAM(CLIENT_PROGRAM))
+#define ALWAYS  (DEADLINE | PARAM(VERSION) | PROCESS)
+#define CHANNEL (PARAM(CHANNEL) | PARAM(CHANNEL_MS))
+#define FILTER  (ALWAYS | PARAM(NS) | PARAM(OWNER) | PARAM(PREFIX))
 
 /* The parameters that the decoder accepts for every method that writes leases. op_validate() later
  * refuses those that the particular operation does not take, so that the error message is the same

@@ -93,6 +93,7 @@ struct proto_request {
     uint32_t client_version; /* the client's protocol version; 0 if it sent none */
     /* What the client says about its process. The node keeps it for the connection. */
     uint32_t client_pid;
+    uint64_t client_pid_namespace;
     struct slice client_host, client_program;
     struct slice
         waiter;         /* owner: the name under which the caller waits for the key that it polls */

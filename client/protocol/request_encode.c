@@ -63,6 +63,7 @@ void proto_encode_request(const struct proto_request *request, struct buf *out)
         {"offset", request->offset, request->offset != 0},
         {"version", request->client_version, request->client_version != 0},
         {"client_pid", request->client_pid, request->client_pid != 0},
+        {"client_pid_namespace", request->client_pid_namespace, request->client_pid_namespace != 0},
         {"why_token", request->why_token, request->why_token != 0},
         {"deadline_ns", request->deadline_ns, request->deadline_ns != 0},
         {"timeout_ms", request->timeout_ms, request->timeout_ms != 0},

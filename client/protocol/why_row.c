@@ -9,8 +9,9 @@
 
 static const char *const list_names[WHY_LIST_COUNT] = {"callers", "contenders", "ended", "notes"};
 static const char *const names[COLUMNS] = {
-    "key",     "owner",   "blocked_key", "cause", "taker", "node",   "port",   "host",
-    "program", "address", "principal",   "pid",   "token", "for_ms", "ago_ms", "idle_ms"};
+    "key",   "owner",  "blocked_key", "cause",   "taker",        "node",
+    "port",  "host",   "program",     "address", "principal",    "pid",
+    "token", "for_ms", "ago_ms",      "idle_ms", "pid_namespace"};
 static const uint16_t lens_max[TEXT_COLUMNS] = {
     KEY_LEN_MAX, OWNER_LEN_MAX, KEY_LEN_MAX, 32, OWNER_LEN_MAX, 128, 32, 64, 64, 64, 64};
 static const size_t offsets[COLUMNS] = {AT(key),
@@ -28,7 +29,8 @@ static const size_t offsets[COLUMNS] = {AT(key),
                                         AT(token),
                                         AT(for_ms),
                                         AT(ago_ms),
-                                        AT(process.idle_ms)};
+                                        AT(process.idle_ms),
+                                        AT(process.pid_namespace)};
 
 void why_row_fields(const struct why_row *row, struct proto_field *out_fields)
 {

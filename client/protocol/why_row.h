@@ -6,7 +6,7 @@
 
 #include "fsm/base/slice.h"
 
-#define WHY_ROW_FIELDS  17u
+#define WHY_ROW_FIELDS  18u
 #define WHY_ROWS_MAX    2600u /* in a reply: a page of holders, one of waiters, ends and notes */
 #define WHY_ROW_LEN_MAX 2304u /* bytes of an encoded row */
 
@@ -28,7 +28,7 @@ struct why_row {
     /* The process behind `owner`, as the node that it calls has seen it. */
     struct why_process {
         struct slice node, port, host, program, address, principal;
-        uint64_t pid, idle_ms;
+        uint64_t pid, idle_ms, pid_namespace;
     } process;
 };
 

@@ -49,16 +49,16 @@ void caller_init(struct caller *caller, enum caller_kind kind, int fd)
     } else if (peer.any.sa_family == AF_INET6) {
         (void)inet_ntop(AF_INET6, &peer.v6.sin6_addr, caller->address, sizeof caller->address);
     } else if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &cred, &cred_len) == 0) {
-        caller_set_local(caller, cred.uid, cred.pid);
+        caller_set_local(caller, cred.uid, cred.pid, 0);
         return;
     }
     (void)snprintf(caller->process.address, sizeof caller->process.address,
                    strchr(caller->address, ':') != NULL ? "[%s]:%u" : "%s:%u", caller->address,
                    (unsigned)ntohs(peer.v4.sin_port));
-    caller_set_process(caller, slice_text(""), 0, slice_text(""));
+    caller_set_process(caller, slice_text(""), 0, 0, slice_text(""));
 }
 
-void caller_set_local(struct caller *caller, uint32_t uid, int32_t pid)
+void caller_set_local(struct caller *caller, uint32_t uid, int32_t pid, uint64_t pid_namespace)
 {
     (void)snprintf(caller->address, sizeof caller->address, "uid %u", uid);
     memcpy(caller->process.address, caller->address, sizeof caller->address);
@@ -75,19 +75,25 @@ void caller_set_local(struct caller *caller, uint32_t uid, int32_t pid)
     if (pid > 0) {                         /* otherwise the client is in another container */
         (void)gethostname(host, sizeof host);
     }
-    caller_set_process(caller, slice_text(host), (uint32_t)pid, slice_text(program));
+    caller_set_process(caller, slice_text(host), (uint32_t)pid, pid_namespace, slice_text(program));
 }
 
 void caller_set_process(struct caller *caller, struct slice host, uint32_t pid,
-                        struct slice program)
+                        uint64_t pid_namespace, struct slice program)
 {
     struct caller_process *process = &caller->process;
     keep_text(process->program, sizeof process->program, program);
     if (process->pid == 0) {
         keep_text(process->host, sizeof process->host, host);
         process->pid = pid;
+        process->pid_namespace = pid != 0 ? pid_namespace : 0;
     }
     process->id =
         hash64(hash64(0, &process->pid, sizeof pid), process->host, strlen(process->host));
     process->id = hash64(process->id, caller->address, strlen(caller->address));
+    process->id = hash64(process->id, &process->pid_namespace, sizeof pid_namespace);
+    if (caller->kind ==
+        CALLER_NETWORK) { /* older clients in two containers may differ only in this */
+        process->id = hash64(process->id, process->program, strlen(process->program));
+    }
 }

@@ -29,11 +29,12 @@ struct caller {
 /* Initializes a caller without credentials, for the client on the socket `fd`. */
 void caller_init(struct caller *caller, enum caller_kind kind, int fd);
 
-/* Sets the address and the process of a client of a unix socket. */
-void caller_set_local(struct caller *caller, uint32_t uid, int32_t pid);
+/* Sets the address and the process of a client of a unix socket. The kernel gives the pid that the
+ * client has in the node's own PID namespace, so `pid_namespace` is the node's, or 0 if unknown. */
+void caller_set_local(struct caller *caller, uint32_t uid, int32_t pid, uint64_t pid_namespace);
 
 /* Stores what a client says about its process. A pid that is known already stays, with its host. */
 void caller_set_process(struct caller *caller, struct slice host, uint32_t pid,
-                        struct slice program);
+                        uint64_t pid_namespace, struct slice program);
 
 #endif

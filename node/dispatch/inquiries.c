@@ -1,5 +1,9 @@
 /* A question is the client's request, followed by a reply with the rows that are known so far. Its
- * frame has the term 0, so an older node refuses it at once, and is known as older by that. */
+ * frame has the term 0, so an older node refuses it at once, and is known as older by that.
+ *
+ * Inquiries are paced, so that they do not delay heartbeats and renewals. The members are asked in
+ * order of arrival: when the last inquiry has ended, or after ASK_GAP_NS. After each answer,
+ * inquiries rest for a multiple of the time that it took. */
 #include "node/dispatch/inquiries.h"
 
 #include <stdlib.h>
@@ -11,6 +15,9 @@
 
 #define INQUIRIES_MAX 32u
 #define WAIT_NS       (500 * NS_PER_MS)
+#define ASK_GAP_NS    (10 * NS_PER_MS)
+#define REST_FACTOR   3u
+#define REST_NS_MAX   (20 * NS_PER_MS)  /* a longer time was probably spent without a processor */
 #define PAUSE_NS      (2 * NS_PER_S)    /* from this length on, a stall of the loop is a pause */
 #define NOTED_MS      (3600 * MS_PER_S) /* how long answers mention a pause or a restore */
 #define REJOIN_MS     (60 * MS_PER_S)   /* how long nodes may take to join a restored cluster */
@@ -24,6 +31,9 @@ struct inquiry {
     void *ctx;
     uint32_t id;
     uint64_t until_ns;
+    uint64_t spent_ns; /* how long inquiries_begin() took */
+    bool has_asked;
+    struct buf question;
     struct buf replies; /* the encoded reply of the read, and then those of the members */
     uint32_t awaited;
     uint32_t peer_count;
@@ -42,7 +52,8 @@ struct inquiries {
     struct list pending;
     uint32_t pending_count;
     uint32_t last_id;
-    uint64_t restored_token; /* the token counter when `ends` began, if just after a restore */
+    uint64_t ask_ns, rest_end_ns; /* the earliest times for the next question, and for any work */
+    uint64_t restored_token;      /* the token counter when `ends` began, if just after a restore */
     uint64_t pause_ns, pause_end_ns;
     struct answer *answer; /* scratch, allocated at the first use */
 };
@@ -61,6 +72,7 @@ static void inquiry_free(struct inquiries *inquiries, struct inquiry *inquiry)
 {
     inquiries->pending_count--;
     list_remove(&inquiry->link);
+    buf_deinit(&inquiry->question);
     buf_deinit(&inquiry->replies);
     free(inquiry);
 }
@@ -217,18 +229,15 @@ void inquiries_receive_query(struct inquiries *inquiries, uint64_t peer_id, stru
 
 /* --- asking the members */
 
-static void ask_members(struct inquiries *inquiries, struct inquiry *inquiry,
-                        const struct answer *answer)
+static void ask_members(struct inquiries *inquiries, struct inquiry *inquiry, uint64_t now_ns)
 {
     struct outbox *outbox = inquiries->deps.outbox;
-    const struct proto_request *asked = answer->asked;
-    struct buf *message = outbox_message(outbox);
-    proto_encode_request(&(struct proto_request){inquiry->id, asked->method, .op = asked->op,
-                                                 .prefix = asked->prefix, .why = true},
-                         message);
-    encode_rows(answer, inquiry->id, message);
+    inquiries->ask_ns = now_ns + ASK_GAP_NS;
+    inquiry->has_asked = true;
+    inquiry->until_ns =
+        now_ns + min_u64(WAIT_NS, sub_or_zero_u64(inquiry->request->deadline_ns, now_ns) / 2);
     frame_query_encode(
-        &(struct frame_query){FRAME_NOTICE_TICKET_WHY, .request = buf_slice(message)},
+        &(struct frame_query){FRAME_NOTICE_TICKET_WHY, .request = buf_slice(&inquiry->question)},
         outbox_frame(outbox));
     for (uint32_t i = 0; i < min_u64(outbox_peer_count(outbox), REPLICA_MEMBERS_MAX); i++) {
         uint64_t id = outbox_peer(outbox, i);
@@ -255,6 +264,7 @@ void inquiries_begin(struct inquiries *inquiries, struct request *request,
         cb(ctx, request, &full);
         return;
     }
+    uint64_t start_ns = view_clock_ns(inquiries->deps.view);
     struct answer *answer = begin_answer(inquiries, asked);
     const struct fsm *fsm = replica_fsm(inquiries->deps.replica);
     if (asked->op.key_count == 1 && fsm != NULL && view_route(inquiries->deps.view)->has_table) {
@@ -267,7 +277,7 @@ void inquiries_begin(struct inquiries *inquiries, struct request *request,
         return;
     }
     struct inquiry *inquiry = xmalloc(sizeof *inquiry);
-    uint64_t wait_ns = min_u64(WAIT_NS, sub_or_zero_u64(request->deadline_ns, answer->now_ns) / 2);
+    uint64_t wait_ns = sub_or_zero_u64(request->deadline_ns, answer->now_ns) / 2;
     inquiries->last_id = inquiries->last_id % UINT32_MAX + 1;
     *inquiry =
         (struct inquiry){.request = request, cb, ctx, inquiries->last_id, answer->now_ns + wait_ns};
@@ -275,10 +285,15 @@ void inquiries_begin(struct inquiries *inquiries, struct request *request,
     list_append(&inquiries->pending, &inquiry->link);
     inquiries->pending_count++;
     add_described(answer, reply);
-    ask_members(inquiries, inquiry, answer);
+    buf_init(&inquiry->question, MESSAGE_LEN_MAX);
+    proto_encode_request(&(struct proto_request){inquiry->id, asked->method, .op = asked->op,
+                                                 .prefix = asked->prefix, .why = true},
+                         &inquiry->question);
+    encode_rows(answer, inquiry->id, &inquiry->question);
     full.why_count = answer->count;
     buf_init(&inquiry->replies, 2 * MESSAGE_LEN_MAX);
     proto_encode_reply(&full, &inquiry->replies);
+    inquiry->spent_ns = view_clock_ns(inquiries->deps.view) - start_ns;
 }
 
 bool inquiries_cancel(struct inquiries *inquiries, const struct request *request)
@@ -317,32 +332,46 @@ void inquiries_receive_answer(struct inquiries *inquiries, uint64_t peer_id, str
     }
 }
 
-static bool on_own_ticket(void *ctx, const struct share_view *share)
+static bool on_ticket(void *ctx, const struct share_view *share)
 {
-    struct why_row *row = ctx;
-    if (share->waiting && slice_equal(share->owner, row->owner)) {
-        row->blocked_key = share->blocked_key;
+    for (struct why_row *row = NULL;
+         share->waiting && (row = answer_find(ctx, share->key, share->owner, row)) != NULL;) {
+        if (row->list == WHY_LIST_CONTENDERS && row->blocked_key.len == 0) {
+            row->blocked_key = share->blocked_key;
+        }
     }
-    return row->blocked_key.len == 0;
+    return true;
 }
 
 /* Says what blocks the waiters whose tickets have not reached the asked key's queue yet. */
 static void add_blocked_keys(struct answer *answer, const struct fsm *fsm)
 {
     const struct op *op = &answer->asked->op;
+    struct slice scanned = slice_text(""); /* one scan of a queue serves all of its waiters */
     for (struct why_row *row = answer->rows; row < answer->rows + answer->count; row++) {
         if (row->list == WHY_LIST_CONTENDERS && row->blocked_key.len == 0 && fsm != NULL &&
-            op->key_count == 1 && !slice_equal(row->key, op->keys[0].key)) {
+            op->key_count == 1 && !slice_equal(row->key, op->keys[0].key) &&
+            !slice_equal(row->key, scanned)) {
+            scanned = row->key;
             fsm_query_shares(fsm, &(struct share_filter){op->ns, row->key, 0}, fsm_clock_ms(fsm),
-                             on_own_ticket, row);
+                             on_ticket, answer);
         }
     }
+}
+
+static void end_inquiry(struct inquiries *inquiries, struct inquiry *inquiry,
+                        const struct proto_reply *reply)
+{
+    list_remove(&inquiry->link);
+    inquiry->cb(inquiry->ctx, inquiry->request, reply);
+    inquiry_free(inquiries, inquiry);
 }
 
 static void finish_inquiry(struct inquiries *inquiries, struct inquiry *inquiry)
 {
     const struct dispatch_deps *deps = &inquiries->deps;
     const struct proto_request *asked = inquiry->request->asked;
+    uint64_t start_ns = view_clock_ns(deps->view) - inquiry->spent_ns;
     struct slice bytes = buf_slice(&inquiry->replies);
     struct answer *answer = inquiries->answer;
     answer_init(answer, asked, view_name_of(deps->view, view_replica(deps->view)->node_id),
@@ -365,9 +394,33 @@ static void finish_inquiry(struct inquiries *inquiries, struct inquiry *inquiry)
     }
     reply.why = answer->rows;
     reply.why_count = answer->count;
-    list_remove(&inquiry->link);
-    inquiry->cb(inquiry->ctx, inquiry->request, &reply);
-    inquiry_free(inquiries, inquiry);
+    end_inquiry(inquiries, inquiry, &reply);
+    uint64_t spent_ns = view_clock_ns(deps->view) - start_ns;
+    inquiries->rest_end_ns =
+        view_now_ns(deps->view) + spent_ns + min_u64(REST_FACTOR * spent_ns, REST_NS_MAX);
+    inquiries->ask_ns = 0;
+}
+
+/* Returns when the inquiry's next step is due: to ask the members, to answer, or to give up. */
+static uint64_t step_due_ns(const struct inquiries *inquiries, const struct inquiry *inquiry)
+{
+    if (!inquiry->has_asked) {
+        return min_u64(inquiry->until_ns, max_u64(inquiries->ask_ns, inquiries->rest_end_ns));
+    }
+    return max_u64(inquiry->awaited > 0 ? inquiry->until_ns : 0, inquiries->rest_end_ns);
+}
+
+static void run_step(struct inquiries *inquiries, struct inquiry *inquiry, uint64_t now_ns)
+{
+    if (inquiry->has_asked) {
+        finish_inquiry(inquiries, inquiry);
+    } else if (now_ns >= max_u64(inquiries->ask_ns, inquiries->rest_end_ns)) {
+        ask_members(inquiries, inquiry, now_ns);
+    } else {
+        struct proto_reply reply;
+        request_error_reply(inquiry->request, STATUS_OVERLOADED, &reply);
+        end_inquiry(inquiries, inquiry, &reply);
+    }
 }
 
 /* --- the dispatcher's events */
@@ -409,8 +462,8 @@ void inquiries_turn(struct inquiries *inquiries)
     callers_turn(inquiries->callers, inquiries->ends, now_ns);
     for (struct list *it = inquiries->pending.next; it != &inquiries->pending; it = it->next) {
         struct inquiry *inquiry = CONTAINER_OF(it, struct inquiry, link);
-        if (inquiry->awaited == 0 || now_ns >= inquiry->until_ns) {
-            finish_inquiry(inquiries, inquiry);
+        if (now_ns >= step_due_ns(inquiries, inquiry)) {
+            run_step(inquiries, inquiry, now_ns);
             return; /* one at a time, so that the loop stays prompt */
         }
     }
@@ -421,8 +474,7 @@ uint64_t inquiries_next_timer_ns(const struct inquiries *inquiries)
     uint64_t next_ns = UINT64_MAX;
     for (struct list *it = inquiries->pending.next; it != &inquiries->pending; it = it->next) {
         const struct inquiry *inquiry = CONTAINER_OF(it, struct inquiry, link);
-        next_ns = min_u64(next_ns, inquiry->awaited > 0 ? inquiry->until_ns
-                                                        : view_now_ns(inquiries->deps.view));
+        next_ns = min_u64(next_ns, step_due_ns(inquiries, inquiry));
     }
-    return next_ns;
+    return max_u64(next_ns, view_now_ns(inquiries->deps.view));
 }

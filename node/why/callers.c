@@ -9,6 +9,8 @@
 #include "fsm/codec/changes.h"
 
 #define BUCKETS       16384u
+#define TOKEN_SLOTS   32768u
+#define RENEWERS_MAX  4u    /* notes `renewed` that one node adds to an answer */
 #define ACTION_LAG_MS 2000u /* how far apart nodes may date a release or purge and its effect */
 #define POLL_GAP_NS   (5 * NS_PER_S) /* a waiter that makes no call for so long has given up */
 
@@ -29,8 +31,8 @@ struct record {
     bool has_ticket; /* a wait that the lease table lists */
     uint32_t count;  /* a holder's leases, or a waiter's calls under way */
     uint64_t since_ns, last_ns;
-    uint64_t until_ns; /* when a holder's last lease runs out */
-    uint64_t token_min, token_max;
+    uint64_t until_ns;             /* when a holder's last lease runs out */
+    uint64_t token_min, token_max; /* the last run of consecutive tokens that a holder was given */
     uint32_t permit_tags[PERMITS_MAX];
     struct slice ns, owner, key, blocked_key; /* in `names`; a holder of several keys has no key */
     struct slice permits;                     /* their keys, each after a comma, for the log */
@@ -43,9 +45,14 @@ struct callers {
     uint64_t seed;
     uint64_t sweep_ns;
     uint64_t crowded_until_ns; /* until then a wait that was forgotten may still go on */
+    uint64_t forgot_until_ns;  /* until then a holder that was forgotten may still hold */
     struct list lists[KIND_COUNT];
     size_t lens[KIND_COUNT];
     struct record *buckets[BUCKETS];
+    /* Who was given a token, at the token's remainder: the record's hash XOR the token. So a slot
+     * that another token has overwritten leads to no record. Leases that are renewed have their own
+     * array, where brief locks do not overwrite them. */
+    uint64_t granted_to[TOKEN_SLOTS], renewed_by[TOKEN_SLOTS];
 };
 
 /* --- the table */
@@ -83,10 +90,13 @@ static void file_record(struct callers *callers, struct record *record, enum kin
     list_remove(&record->link);
     callers->lens[record->kind] -= record->len;
     while (callers->lens[kind] + record->len > shares[kind]) {
-        drop_record(callers, CONTAINER_OF(list_pop(&callers->lists[kind]), struct record, link));
+        struct record *oldest = CONTAINER_OF(list_pop(&callers->lists[kind]), struct record, link);
         if (kind == KIND_WAIT) {
             callers->crowded_until_ns = now_ns + ms_to_ns(DEADLINE_MS_MAX);
+        } else if (kind == KIND_HOLDER) {
+            callers->forgot_until_ns = max_u64(callers->forgot_until_ns, oldest->until_ns);
         }
+        drop_record(callers, oldest);
     }
     list_append(&callers->lists[kind], &record->link);
     callers->lens[kind] += record->len;
@@ -171,7 +181,8 @@ static struct why_row row_of(const struct record *record, struct slice node, uin
         record->blocked_key,
         .for_ms = record->kind == KIND_ACTION ? 0 : ns_to_ms_floor(now_ns - record->since_ns),
         .process = {node, slice_text(it->port), slice_text(it->host), slice_text(it->program),
-                    slice_text(it->address), slice_text(it->principal), it->pid, idle_ms}};
+                    slice_text(it->address), slice_text(it->principal), it->pid, idle_ms,
+                    it->pid_namespace}};
 }
 
 static void log_record(struct callers *callers, struct record *record, enum lease_log_cause cause,
@@ -286,6 +297,31 @@ static void see_holder(struct callers *callers, struct record *record, uint64_t 
     file_record(callers, record, record->count > 0 ? KIND_HOLDER : KIND_RELEASED, now_ns);
 }
 
+/* Remembers that the holder was given this token. Redis clients on one host can share a record,
+ * which has the address of the last one, so it stands only for the last token. */
+static void add_token(struct callers *callers, struct record *holder, const struct outcome *outcome,
+                      bool is_redis)
+{
+    uint64_t token = outcome->token;
+    if (is_redis || token < holder->token_min || token - 1 > holder->token_max) {
+        holder->token_min = holder->token_max = token;
+    }
+    holder->token_max = max_u64(holder->token_max, token);
+    if (!is_redis) {
+        bool is_renewed = outcome->kind != OUTCOME_KIND_GRANTED || holder->renews_all;
+        uint64_t *slots = is_renewed ? callers->renewed_by : callers->granted_to;
+        slots[token % TOKEN_SLOTS] = holder->hash ^ token;
+    }
+}
+
+/* Returns the holder that last renewed the lease with this token, else its grantee, else NULL. */
+static const struct record *find_holder(struct callers *callers, uint64_t token)
+{
+    size_t slot = token % TOKEN_SLOTS;
+    const struct record *holder = *find_record(callers, callers->renewed_by[slot] ^ token);
+    return holder != NULL ? holder : *find_record(callers, callers->granted_to[slot] ^ token);
+}
+
 static void end_write(struct callers *callers, const struct seen_call *call,
                       const struct proto_reply *reply)
 {
@@ -293,16 +329,14 @@ static void end_write(struct callers *callers, const struct seen_call *call,
     enum op_kind bulk_kind = reply->count > 0 ? op->kind : 0;
     uint32_t granted = 0;
     uint32_t released = bulk_kind == OP_KIND_RELEASE_ALL ? UINT32_MAX : 0;
-    uint64_t token_min = UINT64_MAX;
-    uint64_t token_max = 0;
+    bool has_token = false;
     uint64_t left_ms = op->ttl_ms;
     for (uint32_t i = 0; i < reply->outcome_count; i++) {
         const struct outcome *outcome = &reply->outcomes[i].outcome;
         released += outcome->kind == OUTCOME_KIND_RELEASED ? 1 : 0;
         if (outcome->token != 0) {
             granted += outcome->kind == OUTCOME_KIND_GRANTED && !outcome->held_before ? 1 : 0;
-            token_min = min_u64(token_min, outcome->token);
-            token_max = max_u64(token_max, outcome->token);
+            has_token = true;
             left_ms = min_u64(sub_or_zero_u64(outcome->expiry_ms, reply->clock_ms), TTL_MS_MAX);
         }
     }
@@ -310,19 +344,21 @@ static void end_write(struct callers *callers, const struct seen_call *call,
     uint64_t hash = hash_of(callers, hash_of(callers, call->process->id, op->ns), op->owner);
     hash = op->redis ? hash_of(callers, hash, key) : hash; /* many locks have the value "1" */
     struct record *record = *find_record(callers, hash);
-    if (token_max != 0 || bulk_kind == OP_KIND_RENEW_ALL) {
+    if (has_token || bulk_kind == OP_KIND_RENEW_ALL) {
         if (record == NULL || record->count == 0 || (op->redis && granted > 0)) {
             record = put_record(callers, hash, KIND_HOLDER, call, slice_text(""));
             record->since_ns = record->until_ns = call->now_ns;
-            record->token_min = op->redis ? token_min : record->token_min;
             record->is_logged = false;
         } else if (!slice_equal(record->key, key)) {
             record->key.len = 0;
         }
         record->count = record->key.len > 0 ? 1 : (uint32_t)max_u64(record->count + granted, 1);
         record->renews_all = record->renews_all || bulk_kind == OP_KIND_RENEW_ALL;
-        record->token_min = min_u64(record->token_min, token_min);
-        record->token_max = max_u64(record->token_max, token_max);
+        for (uint32_t i = 0; i < reply->outcome_count; i++) {
+            if (reply->outcomes[i].outcome.token != 0) {
+                add_token(callers, record, &reply->outcomes[i].outcome, op->redis);
+            }
+        }
         record->until_ns =
             max_u64(record->key.len > 0 ? 0 : record->until_ns, call->now_ns + ms_to_ns(left_ms));
         see_holder(callers, record, call->now_ns);
@@ -412,20 +448,41 @@ static void report_wait(const struct record *wait, struct answer *answer)
     }
 }
 
-/* Says what the record knows about the leases among the answer's first `count` rows. */
-static void report_holder(const struct record *record, struct answer *answer, uint32_t count)
+/* The leases of an answer, in hash chains by owner. A link is a row's index plus 1, or 0. */
+struct report {
+    struct answer *answer;
+    uint32_t renewer_count;
+    uint16_t first[BUCKETS], next[WHY_ROWS_MAX];
+    uint16_t purged_first, purged_next[WHY_ROWS_MAX]; /* one chain, since a purge has no owner */
+};
+
+/* Says what the record knows about the answer's leases. `renew_all` also renews the leases of other
+ * processes with the same owner, so it yields a note and names no holder. */
+static void report_holder(struct callers *callers, const struct record *record,
+                          struct report *report)
 {
-    const char *action = record->owner.len > 0 ? "released" : "purged";
+    bool is_purge = record->owner.len == 0;
+    const uint16_t *next = is_purge ? report->purged_next : report->next;
+    uint16_t link = is_purge ? report->purged_first
+                             : report->first[hash_of(callers, 0, record->owner) % BUCKETS];
+    if (link == 0) {
+        return;
+    }
+    struct answer *answer = report->answer;
+    const char *action = is_purge ? "purged" : "released";
     struct why_row own = row_of(record, answer->node, answer->now_ns);
     own.ago_ms = own.process.idle_ms;
-    for (struct why_row *row = answer->rows; row < answer->rows + count; row++) {
-        if (row->token == 0 || (record->owner.len > 0 && !slice_equal(row->owner, record->owner))) {
+    bool has_renewed = false;
+    for (; link != 0; link = next[link - 1]) {
+        struct why_row *row = &answer->rows[link - 1];
+        if (!is_purge && !slice_equal(row->owner, record->owner)) {
             continue;
         }
-        if ((row->token >= record->token_min && row->token <= record->token_max) ||
-            (record->renews_all && row->ago_ms <= own.for_ms &&
-             own.ago_ms <= row->ago_ms + row->for_ms)) {
+        if (row->token >= record->token_min && row->token <= record->token_max) {
             answer_name(row, own.process);
+        } else if (record->renews_all) {
+            has_renewed |= row->ago_ms <= own.for_ms && own.ago_ms <= row->ago_ms + row->for_ms &&
+                           find_holder(callers, row->token) != record;
         } else if (record->kind == KIND_ACTION && slice_equal(row->cause, slice_text(action)) &&
                    (record->key.len == 0 || slice_equal(row->key, record->key)) &&
                    max_u64(row->ago_ms, own.ago_ms) - min_u64(row->ago_ms, own.ago_ms) <
@@ -433,20 +490,43 @@ static void report_holder(const struct record *record, struct answer *answer, ui
             answer_note(answer, action, own);
         }
     }
+    if (has_renewed && report->renewer_count++ < RENEWERS_MAX) {
+        answer_note(
+            answer, "renewed",
+            (struct why_row){.owner = own.owner, .ago_ms = own.ago_ms, .process = own.process});
+    }
+}
+
+/* Enters the lease in the row `idx` into the report's chains. */
+static void link_lease(const struct callers *callers, struct report *report, uint32_t idx)
+{
+    const struct why_row *row = &report->answer->rows[idx];
+    uint16_t *first = &report->first[hash_of(callers, 0, row->owner) % BUCKETS];
+    report->next[idx] = *first;
+    *first = (uint16_t)(idx + 1);
+    if (slice_equal(row->cause, slice_text("purged"))) {
+        report->purged_next[idx] = report->purged_first;
+        report->purged_first = *first;
+    }
 }
 
 void callers_report(struct callers *callers, struct answer *answer)
 {
     struct slice ns = answer->asked->op.ns;
-    uint32_t count = answer->count;
-    bool has_owner[BUCKETS] = {false}; /* by hash; spares most records the search of the rows */
-    for (struct why_row *row = answer->rows; row < answer->rows + count; row++) {
-        const struct record *wait =
-            *find_record(callers, hash_of_wait(callers, ns, row->key, row->owner));
-        has_owner[hash_of(callers, 0, row->owner) % BUCKETS] = true;
-        if (row->list == WHY_LIST_CONTENDERS && wait != NULL && wait->has_ticket &&
-            wait->count == 0) {
-            answer_name(row, row_of(wait, answer->node, answer->now_ns).process);
+    struct report report = {.answer = answer};
+    for (uint32_t i = 0; i < answer->count; i++) {
+        struct why_row *row = &answer->rows[i];
+        const struct record *record = NULL;
+        if (row->token != 0) {
+            link_lease(callers, &report, i);
+            record = find_holder(callers, row->token);
+        } else if (row->list == WHY_LIST_CONTENDERS) {
+            record = *find_record(callers, hash_of_wait(callers, ns, row->key, row->owner));
+            record = record != NULL && record->has_ticket && record->count == 0 ? record : NULL;
+        }
+        if (record != NULL && slice_equal(record->ns, ns) &&
+            slice_equal(record->owner, row->owner)) {
+            answer_name(row, row_of(record, answer->node, answer->now_ns).process);
         }
     }
     for (struct list *list = callers->lists; list < callers->lists + KIND_COUNT; list++) {
@@ -454,12 +534,13 @@ void callers_report(struct callers *callers, struct answer *answer)
             const struct record *record = CONTAINER_OF_CONST(link, struct record, link);
             if (slice_equal(record->ns, ns) && record->kind == KIND_WAIT) {
                 report_wait(record, answer);
-            } else if (slice_equal(record->ns, ns) &&
-                       (record->owner.len == 0 ||
-                        has_owner[hash_of(callers, 0, record->owner) % BUCKETS])) {
-                report_holder(record, answer, count);
+            } else if (answer->asked->op.key_count == 1 && slice_equal(record->ns, ns)) {
+                report_holder(callers, record, &report);
             }
         }
+    }
+    if (answer->now_ns < callers->forgot_until_ns) {
+        answer_note(answer, "forgotten", (struct why_row){.process.node = answer->node});
     }
     if (answer->now_ns < callers->crowded_until_ns) {
         answer_note(answer, "too_many", (struct why_row){.process.node = answer->node});

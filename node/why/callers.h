@@ -1,8 +1,9 @@
 /* Remembers which processes hold leases through this node and which wait, on all ports. It takes at
- * most 8 MiB, and then forgets those that called longest ago; their next call brings them back.
+ * most 9 MiB, and then forgets those that called longest ago; their next call brings them back.
  *
- * A holder's record is of one owner in one process, with the range of its fencing tokens. So a call
- * of many keys costs one lookup, and a name that is used again is not taken for its last user. */
+ * A holder's record is of one owner in one process, so a call of many keys costs one lookup.
+ * Processes may share an owner. One is named for a lease only if a reply gave it that lease's
+ * fencing token. */
 #ifndef NODE_WHY_CALLERS_H_
 #define NODE_WHY_CALLERS_H_
 

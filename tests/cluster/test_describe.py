@@ -5,10 +5,11 @@ import functools
 import json
 import os
 import re
+import subprocess
 import sys
 import types
 
-from access_bed import Token, basic, grant, http_get, open_cluster
+from access_bed import Token, basic, grant, http_get, logged, metric, open_cluster
 from browser import open_browser
 from harness import Cluster, check, wait_until
 from http_api import HttpApi
@@ -16,6 +17,7 @@ from redis_port import Wire
 from test_cli_people import at_terminal, expect
 from test_dashboard import HOUR_MS, MARKUP, SECRET, cluster_with_http
 from test_queue_commands import WAITS, Queues
+from test_socket_file import unshare
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../client/python"))
 
@@ -49,8 +51,8 @@ def case_describe_stuck():
         expect(cluster.cli(asked, "describe", "k"), 0, r"\Ak own .* waiting=0\n\Z")
         waiters.append(there.queue("k", "--fair"))
         shows(cluster, asked, ["k"], "^k: held, 3 waiting",
-              rf"holds \S+ for [^:]* pid {holder.process.pid} [^:]*at node{here.node.number}",
-              *(rf"waits \S+ [^:]* pid {each.process.pid} " for each in waiters))
+              rf"holds \S+, pid {holder.process.pid} [^:]*at node{here.node.number}",
+              *(rf"waits \S+, pid {each.process.pid} " for each in waiters))
         shows(cluster, asked, ["--prefix", "k"], r" k 3 all none 0$")
         wait_until(lambda: "3 waiting" in cluster.cli(asked, "describe", "k", "--why")[1], "a pipe")
         for words, count in ((["k"], 3), ([], 2)):
@@ -75,15 +77,57 @@ def case_describe_lost():
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:
         node = cluster.nodes[0]
         api.take("k", owner="a", ttl_ms=10)
-        shows(cluster, node, ["k"], "before a: expired", "^k: free, 0 waiting")
+        shows(cluster, node, ["k"], "before .* a: expired", "^k: free, 0 waiting")
         api.take("k", owner="b", ttl_ms=HOUR_MS)
         api.take("k", owner="c\u202e{pid}|%s", ttl_ms=HOUR_MS)
         api.result("purge")
         with node.api() as other:
             other.take("k", owner="d", ttl_ms=HOUR_MS, client_program="p\u202e\x1b[2J")
         text = shows(cluster, node, ["k"], "the namespace was purged", r" p\\u\{202e\}, pid",
-                     r"purged .* before b: taken over by c\\u\{202e\}\{pid\}\|%s .* before a: ")
+                     r"purged .* before .* b: taken over by c\\u\{202e\}\{pid\}\|%s "
+                     r".* before .* a: ")
         check(text.isascii() and text.isprintable(), text)
+
+
+def case_describe_generated_owner():
+    """A terminal has the whole owner only in the table. A pipe has it everywhere, and first."""
+    with Cluster(1) as cluster, tenure.Client(cluster.nodes[0].socket_path) as client, \
+            client.lock("k", ttl_ms=HOUR_MS):
+        node, owner = cluster.nodes[0], client.owner("k").owner
+        text = shows(cluster, node, ["k"], "holds", rf"holds \S+, pid {os.getpid()} ",
+                     re.escape(f" {owner[:12]}...{owner[-8:]} for"))
+        check(text.count(owner) == 1, text)
+        expect(cluster.cli(node, "describe", "k", "--why"), 0, rf"holds +{re.escape(owner)}\s")
+
+
+def case_describe_container():
+    """Both clients have pid 1, the host's name and one owner."""
+    contained = [*unshare("--map-root-user", "--pid", "--fork"), "sh", "-c",
+                 'stat -Lc %i /proc/self/ns/pid && exec "$@"', "sh"]
+    with Cluster(1, with_api=True) as cluster:
+        node, url = cluster.nodes[0], cluster.url()
+        script = f"import tenure; tenure.Client({url!r}).take('py', owner='a', ttl_ms={HOUR_MS})"
+        for key, command in (("py", [sys.executable, "-c", script]),
+                             ("c", [cluster.program("tenure"), "take", "c", "--owner", "a",
+                                    "--ttl", "1h", "--socket", url])):
+            inode = subprocess.check_output([*contained, *command], text=True,
+                                            cwd=os.path.dirname(tenure.__path__[0])).split()[0]
+            shows(cluster, node, [key], "holds",
+                  rf"pid 1 in a container \(pid namespace {inode}\) on ")
+
+
+def case_describe_looks_for_redis_locks_only_if_allowed():
+    with Cluster(1, with_api=True) as cluster, cluster.nodes[0].api() as api:
+        node = cluster.nodes[0]
+        api.take("k", ns="redis:0", owner="a", ttl_ms=HOUR_MS)
+        for number, pattern in enumerate(("redis:0", "redis:*", "*", "redis", "redis:01", "x*")):
+            grant(node, f"reader{number}", "read", pattern)
+            token = cluster.token_file(f"reader{number}", "read", "default")
+            remote = types.SimpleNamespace(socket_path=cluster.url(token_file=token))
+            code, text, _ = cluster.cli(remote, "describe", "k", "--why")
+            check(code == 0 and ("A Redis lock" in text) == (number < 3), f"{pattern}: {text}")
+        denials = logged(node, "access_denied")
+        check(not denials and metric(node, "tenure_access_denied_total") == 0, denials)
 
 
 def ask_older_node(program):
@@ -160,3 +204,51 @@ def case_describe_dashboard():
             check(not browser.run("return document.querySelector('dialog :is(img, script, b)')"),
                   "a name became markup")
             check(not (said := browser.complaints()), f"the console says {said}")
+
+
+def case_describe_deadlock_on_the_front_page():
+    """Three remote programs each hold one plain lock and wait for the next."""
+    with open_browser() as browser, open_cluster(1) as cluster, contextlib.ExitStack() as stack:
+        cluster.start()
+        node, token = cluster.nodes[0], cluster.token_file()
+        browser.open(f"http://127.0.0.1:{node.http_port}/")
+        apis = [stack.enter_context(node.remote(token)) for _ in range(3)]
+        owners = [f"web1:{str(number) * 55}" for number in range(3)]
+        for number, api in enumerate(apis):
+            api.take(f"k{number}", owner=owners[number], ttl_ms=HOUR_MS, client_pid=number + 1,
+                     client_program=f"job{number}.py")
+        for number, api in enumerate(apis):
+            api.send("claim", key=f"k{(number + 1) % 3}", owner=owners[number], ttl_ms=HOUR_MS,
+                     wait_ms=55_000, deadline_ms=59_000)
+        wait_until(lambda: len(browser.texts("#queue-rows tr")) == 3, "three keys are contended")
+        cells = browser.texts("#queue-rows :is(.name, .number)")
+        check(cells == [cell for number in range(3)
+                        for cell in (f"k{number}", "default", "locked", "1")], cells)
+        for state, number in ("holds", "0"), ("waits", "2"):
+            row = "".join(browser.wait_for("#share-rows tr", state).split())
+            check(row.startswith(f"{state}job{number}.pyweb1:{number * 7}…{number * 8}"), row)
+        browser.wait_for("#plots", "3 connections")
+        check(not any(owner in browser.texts("main")[0] for owner in owners), "a long owner")
+        check(not (said := browser.complaints()), f"the console says {said}")
+
+
+def case_describe_contended_keys_of_many_namespaces():
+    """The search takes several requests, and lists each key once."""
+    with open_cluster(1) as cluster:
+        cluster.start()
+        node, namespaces = cluster.nodes[0], [f"n{number:02}" for number in range(70)]
+
+        def contended():
+            found, cursor = [], {"ns": ""}
+            while cursor:
+                reply = json.loads(http_get(node, f"/api/queues?why=1&ns={cursor['ns']}")[1])
+                found, cursor = found + [row["ns"] for row in reply["queues"]], reply["next"]
+            return found
+
+        with node.api() as api:
+            for ns in namespaces:
+                api.take("k", ns=ns, owner="a", ttl_ms=HOUR_MS)
+            for ns in namespaces:
+                api.send("claim", ns=ns, key="k", owner="b", ttl_ms=HOUR_MS, wait_ms=50_000,
+                         deadline_ms=55_000)
+            wait_until(lambda: contended() == namespaces, "each namespace has one contended key")

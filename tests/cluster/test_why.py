@@ -144,6 +144,37 @@ def case_why_of_an_outer_limit_and_of_new_owners():
         wait_until(lambda: logged([node], "permits=outer key=brief"), "the log names the limit")
 
 
+def case_why_of_a_shared_owner():
+    """The mailer has tokens below and above the backup's, calls later, and renews everything."""
+    with Cluster(3, with_api=True) as cluster:
+        token, home = cluster.token_file(), cluster.nodes[0]
+        for node in cluster.nodes[:2]:
+            own = {"ns": f"at-{node.number}", "owner": "web1", **LONG}
+            with home.remote(token) as backup, node.remote(token) as mailer:
+                mailer.result("claim", key="mail-1", client_pid=22, **own)
+                backup.result("claim", key="backup", client_pid=11, **own)
+                mailer.result("claim", key="mail-2", **own)
+                mailer.result("renew_all", **own)
+            for key, pid, renewers in ("backup", 11, [(22,)]), ("mail-1", 22, []):
+                answer = why(node, key, ns=own["ns"])
+                check(columns(answer["callers"], "pid") == [(pid,)], answer)
+                check(columns(noted(answer, "renewed"), "pid") == renewers, answer)
+
+
+def case_why_is_paced():
+    """While a member has not answered, it gets one question in 10 ms. Each waits 500 ms for it."""
+    with Cluster(3) as cluster, cluster.leader().api() as api:
+        paused = cluster.followers()[0]
+        paused.pause()
+        began = time.monotonic()
+        for _ in range(32):
+            api.send("describe", key="k", why=True, stale=True, deadline_ms=20_000)
+        errors = [api.receive()[1].error for _ in range(32)]
+        took_s = time.monotonic() - began
+        paused.resume()
+        check(not any(errors) and took_s > 0.8, f"{took_s} s, {errors}")
+
+
 def case_why_of_redis_locks():
     with redis_cluster(1) as cluster:
         node = cluster.nodes[0]
@@ -213,3 +244,18 @@ def beside_older_nodes(old_program):
         check("notes" not in ask(old, "describe", key="k", why=True), "an older node has rows")
         check_time(longest_s < 1, f"an answer took {longest_s} s")
         return f"the slowest answer took {longest_s * 1000:.0f} ms"
+
+
+def beside_a_node_without_pid_namespaces(old_program):
+    """Each release shows the other's clients, and the older one ignores the namespace."""
+    cluster = with_names(Cluster(3, with_api=True))
+    old, new, _ = cluster.nodes
+    old.program = old_program
+    with cluster:
+        token = cluster.token_file()
+        for home, key, namespace in (old, "old", None), (new, "new", 99):
+            with home.remote(token) as api:
+                api.take(key, owner="a", client_pid=7, client_pid_namespace=99, **LONG)
+            for node, shown in (old, None), (new, namespace):
+                answer = why(node, key)
+                check(columns(answer["callers"], "pid", "pid_namespace") == [(7, shown)], answer)

@@ -314,5 +314,11 @@ def case_format_max():
 
 
 @pytest.mark.timeout(600)
+def case_why_pid_namespaces():
+    program = os.path.join(release.build("a0266260"), "tenured")
+    test_why.beside_a_node_without_pid_namespaces(program)
+
+
+@pytest.mark.timeout(600)
 def case_why():
     return test_why.beside_older_nodes(os.path.join(release.build("81c30afd"), "tenured"))

@@ -50,7 +50,7 @@ enum exit_code command_describe(struct cli *cli)
     enum exit_code code = key != NULL ? describe_key(cli, why) : list_queues(cli, why);
     if (code == EXIT_CODE_DONE && why != NULL && !options->json) {
         fputs(key != NULL ? "\n" : "", stdout);
-        why_print(why, key);
+        why_print(cli, why, key);
         why_print_redis(cli, why, key);
     }
     json_decref(why);

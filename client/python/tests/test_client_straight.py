@@ -45,6 +45,7 @@ def test_it_sends_and_returns_what_a_first_call_does(fake):
         first, second = ((peer, method, {**names, "deadline_ns": 0})
                          for peer, method, names in fake.requests[-2:])
         assert all(first[2].pop(name) for name in ("client_host", "client_pid", "client_program"))
+        first[2].pop("client_pid_namespace", None)  # only in a container
         assert first == second
 
 

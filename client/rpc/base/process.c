@@ -8,10 +8,13 @@
 #include <stdatomic.h>
 #include <sys/auxv.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "client/tenure.h"
 #include "fsm/base/check.h"
+
+#define HOST_PID_NAMESPACE 0xEFFFFFFCu /* PROC_PID_INIT_INO in Linux */
 
 static _Atomic(const char *) program_path;
 static _Atomic uint32_t last_generation;
@@ -57,6 +60,13 @@ void tenure_set_program(const char *path)
     atomic_store(&program_path, path);
 }
 
+uint64_t process_pid_namespace(void)
+{
+    struct stat file;
+    return stat("/proc/self/ns/pid", &file) == 0 && file.st_ino != HOST_PID_NAMESPACE ? file.st_ino
+                                                                                      : 0;
+}
+
 /* The name does not come from argv[0], which a program may overwrite with a title. */
 void process_introduce(struct proto_request *request, char host[HOST_NAME_MAX + 1])
 {
@@ -66,4 +76,5 @@ void process_introduce(struct proto_request *request, char host[HOST_NAME_MAX + 
     request->client_program = slice_from(name, strnlen(name, NAME_MAX));
     request->client_host = slice_text(gethostname(host, HOST_NAME_MAX + 1) == 0 ? host : "");
     request->client_pid = (uint32_t)getpid();
+    request->client_pid_namespace = process_pid_namespace();
 }

@@ -11,6 +11,10 @@
  * descendant. Siblings may share it. It is never 0. Takes no lock after the first call. */
 uint64_t process_stamp(void);
 
+/* Returns the inode number of this process's PID namespace, or 0 if that is the host's or unknown.
+ */
+uint64_t process_pid_namespace(void);
+
 /* Names this process's host, pid and program in the request, which then borrows `host`. */
 void process_introduce(struct proto_request *request, char host[HOST_NAME_MAX + 1]);
 

@@ -56,7 +56,7 @@ static const struct {
     {"Why", 0, "With `why`: a holder, a waiter, a lease that has ended, or a note. It is advisory.",
      "key?string owner?string token?digits blocked_key?string cause?string taker?string "
      "for_ms?integer ago_ms?integer node?string port?string host?string pid?integer "
-     "program?string address?string principal?string idle_ms?integer"},
+     "program?string address?string principal?string idle_ms?integer pid_namespace?digits"},
     {"Changes", 0, "To continue after these changes, pass `resume` as `from` or Last-Event-ID.",
      "resume:string changes:[]Change"},
     {"Change", 0, "A change of a lease.",

@@ -178,7 +178,7 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
     const struct proto_request *request = &call->request;
     if (request->client_pid != 0 || request->client_host.len + request->client_program.len > 0) {
         caller_set_process(&peer->caller, request->client_host, request->client_pid,
-                           request->client_program);
+                           request->client_pid_namespace, request->client_program);
     }
     if (call->request.token.base != NULL && !call_log_in(call)) {
         return;

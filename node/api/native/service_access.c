@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/random.h>
 
+#include "client/rpc/base/process.h"
 #include "fsm/base/alloc.h"
 #include "fsm/base/digits.h"
 #include "node/api/native/policy_text.h"
@@ -36,7 +37,7 @@ void call_identify(struct service_call *call, struct api_peer *peer)
     peer->caller = (struct caller){
         .kind = admin ? admin_kind : CALLER_LOCAL, .uid = peer->uid, .gid = peer->gid};
     peer->caller.process.port = "socket";
-    caller_set_local(&peer->caller, peer->uid, peer->pid);
+    caller_set_local(&peer->caller, peer->uid, peer->pid, process_pid_namespace());
 }
 
 bool call_log_in(struct service_call *call)

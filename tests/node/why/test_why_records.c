@@ -165,7 +165,7 @@ UNIT_WITH(test_why__a_holder_that_released_elsewhere_is_not_silent, set_up, tear
     describe(bed, 1);
 }
 
-UNIT_WITH(test_why__renew_all_answers_only_for_leases_of_its_time, set_up, tear_down)
+UNIT_WITH(test_why__renew_all_is_noted_for_leases_of_its_time, set_up, tear_down)
 {
     struct bed *bed = *state;
     end(bed, "k", END_REASON_EXPIRED, 1, 5000);
@@ -177,10 +177,58 @@ UNIT_WITH(test_why__renew_all_answers_only_for_leases_of_its_time, set_up, tear_
     callers_end(bed->callers, &(struct seen_call){&process, &request, bed->now_ns},
                 &(struct proto_reply){.count = 1});
     pass(bed, 1);
+    assert_int_equal(describe(bed, 1)->process.pid, 0);
     end(bed, "k", END_REASON_EXPIRED, 2, 1500);
-    const struct why_row *rows = describe(bed, 2);
-    assert_int_equal(rows[0].process.pid, 7);
+    const struct why_row *rows = describe(bed, 3);
+    assert_int_equal(rows[0].process.pid, 0);
     assert_int_equal(rows[1].process.pid, 0);
+    assert_true(slice_equal(rows[4].cause, slice_text("renewed")));
+    assert_int_equal(rows[4].process.pid, 7);
+}
+
+/* Returns the pid that is named for the live lease with this owner and token. */
+static uint64_t holder_pid(struct bed *bed, const char *owner, uint64_t token)
+{
+    answer_init(&bed->answer, &bed->asked, slice_text("n1"), bed->now_ns);
+    answer_add(&bed->answer, &(struct why_row){WHY_LIST_CALLERS, bed->item.key, slice_text(owner),
+                                               .token = token});
+    callers_report(bed->callers, &bed->answer);
+    answer_finish(&bed->answer, false);
+    return bed->answer.rows[0].process.pid;
+}
+
+UNIT_WITH(test_why__a_shared_owner_names_the_holder_or_nobody, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    enum { LAST = 100000, RENEWED = 4 };
+    for (uint32_t token = 1; token <= LAST; token++) {
+        if (token % 3 != 0) { /* every third goes through another node */
+            call(bed, "a", token % 3, OUTCOME_KIND_GRANTED, token);
+        }
+        if (token == RENEWED) {
+            call(bed, "a", token % 3, OUTCOME_KIND_RENEWED, token);
+        }
+    }
+    for (uint64_t token = RENEWED; token <= LAST; token += 101) {
+        uint64_t pid = holder_pid(bed, "a", token);
+        assert_true(pid == token % 3 || (pid == 0 && token != RENEWED && token < LAST - 32000));
+    }
+}
+
+UNIT_WITH(test_why__a_forgotten_holder_is_noted, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    for (uint32_t pid = 1; pid <= 20000; pid++) {
+        call(bed, "a", pid, OUTCOME_KIND_GRANTED, pid);
+    }
+    assert_int_equal(holder_pid(bed, "a", 1), 0);
+    assert_int_equal(bed->answer.count, 2);
+    assert_true(slice_equal(bed->answer.rows[1].cause, slice_text("forgotten")));
+    assert_int_equal(holder_pid(bed, "a", 20000), 20000);
+    assert_int_equal(bed->answer.count, 1);
+    pass(bed, 21);
+    assert_int_equal(holder_pid(bed, "a", 1), 0);
+    assert_int_equal(bed->answer.count, 1);
 }
 
 UNIT_WITH(test_why__a_name_that_is_used_again_keeps_each_process, set_up, tear_down)

@@ -15,6 +15,7 @@ NEVER_NS = 2**63
 """Later than any time."""
 
 _HOST_LEN_MAX = 200  # of the host's name in an owner
+_HOST_PID_NAMESPACE = 0xEFFFFFFC  # PROC_PID_INIT_INO in Linux
 
 # macOS has no CLOCK_BOOTTIME; its CLOCK_MONOTONIC counts suspend. Windows has neither, and there
 # ``time.monotonic`` does.
@@ -87,7 +88,11 @@ def introduction() -> dict[str, object]:
     module = getattr(getattr(main, "__spec__", None), "name", "").removesuffix(".__main__")
     program = module or os.path.basename(getattr(main, "__file__", None) or sys.executable or "")
     host, name = (text.encode(errors="replace")[:255] for text in (socket.gethostname(), program))
-    return {"client_host": host, "client_pid": os.getpid(), "client_program": name}
+    names = {"client_host": host, "client_pid": os.getpid(), "client_program": name}
+    with contextlib.suppress(OSError):
+        if (inode := os.stat("/proc/self/ns/pid").st_ino) != _HOST_PID_NAMESPACE:
+            names["client_pid_namespace"] = inode
+    return names
 
 
 class GeneratedOwner:
