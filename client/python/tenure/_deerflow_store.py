@@ -16,8 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Callable, NoReturn
 
 from tenure._internal.protocol.rules import DEADLINE_MS_MIN
-from tenure._internal.rpc.process import now_ns
-from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure.client import Client
 from tenure.duration import Duration, to_ms
 from tenure.errors import InvalidError, TenureError, UnknownError

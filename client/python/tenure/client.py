@@ -9,12 +9,11 @@ from typing import TYPE_CHECKING, Any, Callable, Collection, Iterable
 from tenure._internal.keeper.full_client import FullClient
 from tenure._internal.keeper.shutdown import Stop
 from tenure._internal.protocol import rules
-from tenure._internal.rpc.blocking import blocking, blocking_iterator, blocking_write
+from tenure._internal.rpc.blocking import blocking, blocking_iterator
 from tenure._internal.rpc.client import SOCKET_DEFAULT, BaseClient, Keys
 from tenure._internal.rpc.default_namespace import NOT_GIVEN
 from tenure._internal.rpc.lock_owners import LockOwners
 from tenure._internal.rpc.process import GeneratedOwner
-from tenure._internal.rpc.queue_verbs import QueueClient
 from tenure._internal.rpc.threads import THREADS, run
 from tenure.duration import Duration
 from tenure.election import Election
@@ -212,12 +211,12 @@ class Client:
 
     leases = blocking_iterator(BaseClient.leases)
     close = blocking(BaseClient.close)
-    take = blocking_write(BaseClient.take)
-    claim = blocking_write(BaseClient.claim)
-    acquire = blocking(QueueClient.acquire)
-    withdraw = blocking(QueueClient.withdraw)
-    renew = blocking_write(BaseClient.renew)
-    heartbeat = blocking_write(BaseClient.heartbeat)
+    take = blocking(BaseClient.take)
+    claim = blocking(BaseClient.claim)
+    acquire = blocking(BaseClient.acquire)
+    withdraw = blocking(BaseClient.withdraw)
+    renew = blocking(BaseClient.renew)
+    heartbeat = blocking(BaseClient.heartbeat)
     release = blocking(BaseClient.release)
     claim_many = blocking(BaseClient.claim_many)
     renew_many = blocking(BaseClient.renew_many)
@@ -226,8 +225,8 @@ class Client:
     release_all = blocking(BaseClient.release_all)
     owner = blocking(BaseClient.owner)
     owners = blocking(BaseClient.owners)
-    describe = blocking(QueueClient.describe)
-    queues = blocking(QueueClient.queues)
+    describe = blocking(BaseClient.describe)
+    queues = blocking(BaseClient.queues)
     list = blocking(BaseClient.list)
     count = blocking(BaseClient.count)
     namespaces = blocking(BaseClient.namespaces)
@@ -249,7 +248,7 @@ class Client:
     cluster_revoke = blocking(BaseClient.cluster_revoke)
     cluster_rotate_keys = blocking(BaseClient.cluster_rotate_keys)
     cluster_rotate_authority = blocking(BaseClient.cluster_rotate_authority)
-    access_change = blocking(FullClient.access_change)
-    access_token = blocking(FullClient.access_token)
-    access_show = blocking(FullClient.access_show)
-    whoami = blocking(FullClient.whoami)
+    access_change = blocking(BaseClient.access_change)
+    access_token = blocking(BaseClient.access_token)
+    access_show = blocking(BaseClient.access_show)
+    whoami = blocking(BaseClient.whoami)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
+import select
 import socket
 import threading
 import time
@@ -14,8 +14,6 @@ import pytest
 from client_bed import NS_PER_MS, SLACK_MS, Stopwatch
 from fake_node import FakeNode, Peer
 from tenure import Client, UnavailableError, UnknownError, now_ns
-from tenure._internal.rpc import connection, runtime, threads
-from tenure._internal.rpc.threads import THREADS, run
 
 
 def test_the_deadline_travels(fake: FakeNode) -> None:
@@ -91,27 +89,28 @@ def test_a_full_backlog_is_unavailable_by_the_deadline(tmp_path: os.PathLike[str
     assert watch.ms <= 200 + SLACK_MS
 
 
-def test_a_long_wait_is_made_of_short_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_long_wait_is_made_of_short_ones_with_no_thread(
+    fake: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A suspend is not counted by a wait of the kernel, but by the deadline."""
     asked: list[float] = []
-    thread, read = threading.get_ident(), time.clock_gettime_ns
-    ours, theirs = socket.socketpair()
-    ours.setblocking(False)
+    thread, read, wait = threading.get_ident(), time.clock_gettime_ns, select.select
 
     # Time passes only in the waits. Threads that other tests have left keep the real calls.
     def clock(which: int) -> int:
         return round(sum(asked) * 1e9) if threading.get_ident() == thread else read(which)
 
-    def is_ready(connected: socket.socket, to_write: bool, within_s: float) -> bool:
-        if connected is not ours:
-            return runtime.is_ready(connected, to_write, within_s)
-        asked.append(within_s)
-        return False
+    def pass_time(*arguments: Any) -> Any:
+        if threading.get_ident() != thread:
+            return wait(*arguments)
+        asked.append(arguments[3])
+        return [], [], []
 
-    with contextlib.closing(connection.Connection(ours, THREADS)) as receiving, theirs:
-        with monkeypatch.context() as patch:
-            patch.setattr(time, "clock_gettime_ns", clock)
-            patch.setattr(threads, "SLICE_S", 0.01)
-            patch.setattr(threads, "is_ready", is_ready)
-            assert not run(receiving.listen(35 * NS_PER_MS))
-    assert asked == [0.01, 0.01, 0.01, 0.005]
+    fake.on_request = lambda *_: None
+    with Client(fake.path) as client, monkeypatch.context() as patch:
+        patch.setattr(time, "clock_gettime_ns", clock)
+        patch.setattr(select, "select", pass_time)
+        patch.delattr(select, "poll")
+        with pytest.raises(UnknownError):
+            client.take("a", ttl_ms=10, deadline_ms=3450)
+    assert asked == [1, 1, 1, 0.5]

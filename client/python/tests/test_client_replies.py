@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import socket
+from collections import deque
 from typing import Any
 
 import pytest
 
-from client_bed import NS_PER_MS
 from fake_node import GRANTED, FakeNode, Peer, packed
-from tenure import Client, UnavailableError, UnknownError, now_ns
+from tenure import Client, UnavailableError, UnknownError
 from tenure._internal.rpc import connection
-from tenure._internal.rpc.threads import THREADS, run
+from tenure._internal.rpc.threads import THREADS
 
 
 def test_a_large_answer_comes_in_pieces(fake: FakeNode) -> None:
@@ -30,8 +30,9 @@ def test_all_that_is_there_is_received_before_it_is_read() -> None:
     with contextlib.closing(connection.Connection(ours, THREADS)) as receiving, theirs:
         theirs.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
         theirs.sendall(message)
-        assert run(receiving.listen(now_ns() + 10_000 * NS_PER_MS))
-        assert receiving.reader.next() == message
+        receiving.stream = deque()
+        receiving.receive()
+        assert [reply.number for reply in receiving.stream] == [1]
 
 
 def test_a_reply_to_somebody_else_is_dropped(fake: FakeNode) -> None:

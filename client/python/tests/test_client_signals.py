@@ -15,9 +15,9 @@ import pytest
 
 from client_bed import NS_PER_MS
 from fake_node import FakeNode, Peer
-from tenure import Client, Item, Kind, Outcome, Position, UnavailableError, UnknownError, now_ns
+from tenure import Client, UnavailableError, UnknownError, now_ns
 from tenure._internal.protocol import protocol
-from tenure._internal.rpc import call, connection, pool, threads
+from tenure._internal.rpc import runtime
 
 
 class Signalled(BaseException):
@@ -120,7 +120,7 @@ def test_an_error_of_a_handler_is_not_taken_for_the_kernels(
         setattr(Struck, operation, getattr(socket.socket, operation))
         raising_after(monkeypatch, handler, Struck, operation, error)
     struck = types.SimpleNamespace(**{**vars(socket), "socket": Struck})
-    monkeypatch.setattr(connection, "socket", struck)
+    monkeypatch.setattr(runtime, "socket", struck)
     with Client(fake.path) as client, pytest.raises(OSError) as caught:
         client.take("a", ttl_ms=1000)
     assert caught.value is error
@@ -177,22 +177,24 @@ def test_a_grant_that_nobody_will_see_is_released_by_its_token(
 
 
 def test_the_release_of_a_grant_that_nobody_will_see_ends_with_the_call(
-    tmp_path: os.PathLike[str], monkeypatch: pytest.MonkeyPatch
+    fake: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ends_ns: list[int] = []
+    """The clock stands still, but for a jump past the deadline while the grant is decoded."""
 
-    def encode(request: protocol.Request, number: int, deadline_ns: int) -> bytes:
-        ends_ns.append(deadline_ns)
-        return protocol.encode_request(request, number, deadline_ns)
+    def strike(*_: object) -> None:
+        monkeypatch.setattr(protocol, "_number", number)
+        clock_ns[0] += 1040 * NS_PER_MS
+        raise Signalled
 
-    monkeypatch.setattr(call, "encode_request", encode)
-    idle = pool.Pool(os.fsencode(os.path.join(tmp_path, "nobody")), 0)
-    request = protocol.Request("take", owner="me", items=(Item("a"),), ttl_ms=1000)
-    late = call.Call(idle, request, now_ns() - 40 * NS_PER_MS, lambda result: result)
-    late._result = (Outcome("a", Kind.GRANTED, Position(1, 0, 0), token=7),)
-    threads.run(late._abandon())
-    assert len(ends_ns) == 2
-    assert ends_ns[1] + call.ANSWER_GRACE_NS <= ends_ns[0] + 100 * NS_PER_MS
+    clock_ns, number = [now_ns()], protocol._number
+    thread, read = threading.get_ident(), time.clock_gettime_ns
+    monkeypatch.setattr(protocol, "_number", strike)
+    monkeypatch.setattr(time, "clock_gettime_ns", lambda which: (
+        clock_ns[0] if threading.get_ident() == thread else read(which)))
+    with Client(fake.path, deadline_ms=1000) as client, pytest.raises(Signalled):
+        client.take("a", ttl_ms=1000)
+    take_ns, release_ns = (names["deadline_ns"] for _, _, names in fake.requests)
+    assert release_ns + 50 * NS_PER_MS <= take_ns + 100 * NS_PER_MS
 
 
 def test_an_interrupted_call_is_settled_by_a_real_node(client: Client, alarm: Any) -> None:

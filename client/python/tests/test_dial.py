@@ -98,6 +98,16 @@ async def test_without_a_failover_a_silent_address_gets_one_more_attempt_in_two_
     assert [ms // 1000 for ms in network.begun] == [0, 2, 4] and network.open == []
 
 
+async def test_the_pauses_grow_at_random_once_every_node_is_silent(world):
+    network = Network(world, [1, 2, 3], lambda _: "silent")
+    network.nodes.failed_ns = now_ns()
+    await network.dial(deadline_ms=10_000)
+    pauses = [after - before for before, after in zip(network.begun, network.begun[1:])]
+    assert 5 <= len(pauses) <= 7 and max(pauses[:2]) <= 500 + LOOK_MS
+    for pause_ms, longest_ms in zip(pauses[2:], (1000, 2000, 4000, 4000, 4000)):
+        assert longest_ms / 2 <= pause_ms < longest_ms
+
+
 async def test_a_client_that_is_pinned_to_a_node_without_a_leader_searches_once(world):
     network = Network(world, [1], lambda _: "leaderless")
     for _ in range(2):

@@ -98,3 +98,35 @@ async def test_a_failed_release_of_an_older_token_leaves_the_lease(world):
         world.node.start()
         await world.at(2 * TTL_MS)
         assert keeper.holds("box") and (await world.client("you").owner("box")).token == newer
+
+
+async def test_a_slow_renewal_warns_and_may_take_all_the_time_that_the_lease_has_left(world):
+    events = []
+    async with keeping(world, events) as keeper:
+        await keeper.claim("box", ttl_ms=30_000)
+        await world.at(1)
+        world.node.fail_next("renew", 19_000)
+        await world.at(29_000)
+        assert events == [(0, "SAFE"), (15_050, "JEOPARDY"), (29_000, "SAFE")]
+
+
+async def test_a_renewal_without_an_answer_is_not_taken_for_a_pause_of_the_process(world):
+    events = []
+    async with tenure.aio.Keeper(world.client(), on_event=events.append) as keeper:
+        await keeper.claim("box", ttl_ms=60_000)
+        await world.at(1)
+        world.node.fault = lambda method: Fault.IGNORE if method == "renew" else None
+        await world.at(60_000)
+        assert events[-1].cause == "unreachable"
+
+
+@pytest.mark.parametrize("fault", [Fault.IGNORE, UnavailableError("x", status="NO_LEADER")])
+async def test_closing_neither_waits_for_an_overdue_renewal_nor_repeats_it(world, fault):
+    async with keeping(world, []) as keeper:
+        await keeper.claim("box", ttl_ms=60_000)
+        await world.at(1)
+        world.node.fault = lambda _: fault
+        await world.at(20_001)
+    assert world.ms <= 25_050
+    await world.at(60_000)
+    assert world.node.times("renew")[-1] <= 25_050

@@ -68,7 +68,7 @@ def test_a_ticket_stays_only_if_asked_to(client):
 
 
 def test_a_long_wait_keeps_its_ticket_across_calls(client, threads, monkeypatch):
-    monkeypatch.setattr("tenure._internal.rpc.waiting_call.WAIT_MS_MAX", 20)
+    monkeypatch.setattr("tenure._internal.rpc.waiting.WAIT_MS_MAX", 20)
     client.claim("box", ttl_ms=LONG_MS, owner="you")
     wait = partial(client.acquire, "box", ttl_ms=LONG_MS, wait_ms=600_000)
     [waiting] = line_up(threads, client, "box", [wait])
@@ -88,7 +88,7 @@ def test_a_long_wait_ends_at_a_refusal_that_the_node_does_not_wait_out(client):
 
 
 def test_describe_and_queues_read_all_pages(client, monkeypatch):
-    monkeypatch.setattr("tenure._internal.rpc.queue_verbs.Request",
+    monkeypatch.setattr("tenure._internal.rpc.client.Request",
                         partial(tenure._internal.protocol.protocol.Request, limit=2))
     for key in "abcde":
         permits = [Permit(f"on/{key}"), Permit("all", limit=3)]

@@ -33,15 +33,16 @@ from tenure import (
     aio,
 )
 from tenure._internal.protocol.protocol import Request
-from tenure._internal.protocol.reader import BrokenReply
+from tenure._internal.protocol.reader import BrokenReply, Reader
 from tenure._internal.rpc import threads
+from tenure._internal.rpc.call import Call
 from tenure._internal.rpc.channels import Channels
 from tenure._internal.rpc.login import TokenFile
 from tenure._internal.rpc.nodes import Host
-from tenure._internal.rpc.pipeline import Job
 from tenure._internal.rpc.remote import RemoteConnection
 from tenure._internal.rpc.url import parse_url
 from test_aio import until
+from test_interrupts import sweep
 from test_portable import WITHOUT_LINUX
 
 GOLDEN = Path(__file__).resolve().parents[3] / "tests/golden/urls.txt"
@@ -272,10 +273,36 @@ def test_an_interrupted_call_leaves_no_lease(url, local, monkeypatch, wait_ms):
 
     with Client(url, namespace=local.namespace, deadline_ms=30_000) as client:
         client.hello()
-        monkeypatch.setattr(RemoteConnection, "listen", interrupt)
+        monkeypatch.setattr(RemoteConnection, "wait", interrupt)
         with pytest.raises(KeyboardInterrupt):
             client.claim("a", ttl_ms=LONG_MS, wait_ms=wait_ms)
         assert client.owner("a") is None
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize("how", ["claim", "acquire", "lock", "held before"])
+def test_an_interrupt_at_each_step_of_an_acquire_leaves_nothing_held(url, local, how):
+    def prepare(key):
+        assert client.claim(key if how == "held before" else "warm", ttl_ms=LONG_MS)
+
+    def acquire(key):
+        if how == "lock":
+            leases.append(client.lock(key, ttl_ms=LONG_MS).acquire())
+        elif how == "acquire":
+            client.acquire(key, ttl_ms=LONG_MS, wait_ms=9000)
+        else:
+            client.claim(key, ttl_ms=LONG_MS)
+
+    with Client(url, namespace=local.namespace, deadline_ms=30_000) as client:
+        leases = []
+        for key in sweep(acquire, prepare):
+            if how == "held before":
+                assert client.owner(key) is not None, key
+            else:
+                wait_for(lambda: client.owner(key) is None, f"{key} is released")
+        for lease in leases:
+            lease.release()
+        assert local.queues() == []
 
 
 @pytest.mark.parametrize("is_granted", [False, True])
@@ -304,6 +331,7 @@ def lose_reply(monkeypatch):
             if reply.number not in connection._unanswered:
                 return note(connection, reply)
             monkeypatch.setattr(RemoteConnection, "note", note)
+            connection._reader = Reader()  # A last look does not find the reply either.
             then()
             raise BrokenReply("lost")
 
@@ -345,13 +373,14 @@ def test_a_renewal_waits_for_a_write_that_could_shorten_its_lease(
         return UnavailableError("not yet", status="NO_LEADER")
 
     def is_sent(key):
-        job = Job(Request("renew", space, "me", (tenure.Item(key),), ttl_ms), tenure.now_ns() + ns)
+        request = Request("renew", space, "me", (tenure.Item(key),), ttl_ms)
+        job = Call(request, tenure.now_ns() + ns)
         threads.run(client._core.run_jobs([job], list))
         try:
             client.renew(key, ttl_ms=ttl_ms, deadline_ms=ns // 10**6)
         except UnavailableError:
-            return isinstance(job.result, tenure.Outcomes), False
-        return isinstance(job.result, tenure.Outcomes), True
+            return job.error is None, False
+        return job.error is None, True
 
     with Client(url, namespace=space, owner="me") as client:
         client.owner("a", deadline_ms=30_000)  # connects, which the deadline below has no time for

@@ -10,12 +10,14 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from harness import Cluster
 from keeper_bed import WAIT_S, wait_for
-from tenure import Client, aio
+from tenure import Client, UnavailableError, aio
+from tenure._internal.rpc.process import process_stamp
 from tenure._internal.rpc.tls import TlsStream
 
 
@@ -37,7 +39,9 @@ class Link:
         self._target, self._delay_s = ("127.0.0.1", node.api_port), delay_s
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.place = self._listener.getsockname()
-        self.is_silent = False
+        self.is_silent = False  # for new connections
+        self.accepted = 0
+        self.stalled = 0  # So many of the first connections pass nothing on.
         self._sockets = [self._listener]
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -54,16 +58,19 @@ class Link:
         with contextlib.suppress(OSError):
             while True:
                 self._sockets.append(near := self._listener.accept()[0])
+                self.accepted += 1
                 if not self.is_silent:
                     self._sockets.append(far := socket.create_connection(self._target))
                     for ends in ((near, far, 0), (far, near, self._delay_s)):
-                        threading.Thread(target=self._copy, args=ends, daemon=True).start()
+                        arguments = (self.accepted, *ends)
+                        threading.Thread(target=self._copy, args=arguments, daemon=True).start()
 
-    @staticmethod
-    def _copy(source, target, delay_s):
+    def _copy(self, number, source, target, delay_s):
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 16):
                 time.sleep(delay_s)
+                while number <= self.stalled and source.fileno() >= 0:
+                    time.sleep(0.01)
                 target.sendall(data)
 
 
@@ -148,7 +155,40 @@ def test_an_address_that_has_ended_a_connection_is_not_the_first_to_be_tried(ser
         place = pool.remote.nodes.chosen.address.place
         first, other = sorted(links, key=lambda one: one.place != place)
         first.hang_up()
-        assert pool.take() is None and pool.remote.nodes.hosts[0].port == other.place[1]
+        assert pool.take(process_stamp()) is None
+        assert pool.remote.nodes.hosts[0].port == other.place[1]
+
+
+def test_a_silent_connection_is_kept_while_no_other_is_answered(served, link):
+    slow = link()
+    client = Client(url_of(served, "%s:%d" % slow.place), deadline_ms=20_000)
+    with client, ThreadPoolExecutor() as pool:
+        client.hello()
+        slow.is_silent, slow.stalled = True, slow.accepted
+        take = pool.submit(client.take, "kept", ttl_ms=1000)
+        wait_for(lambda: slow.accepted > slow.stalled, "the client searches")
+        slow.stalled = 0
+        assert take.result().ok
+
+
+def test_a_silent_connection_is_left_for_a_new_one_to_the_same_node(served, link):
+    dead = link()
+    with Client(url_of(served, "%s:%d" % dead.place), deadline_ms=20_000) as client:
+        client.hello()
+        dead.stalled = dead.accepted
+        assert client.claim("moved", ttl_ms=1000).ok
+
+
+def test_the_callers_of_a_client_share_one_search(served, link):
+    silent = link()
+    silent.is_silent = True
+    client = Client(url_of(served, "%s:%d" % silent.place))
+    with ThreadPoolExecutor(9) as pool:
+        first = pool.submit(client.hello, deadline_ms=1900)
+        wait_for(lambda: silent.accepted, "the search begins")
+        others = [pool.submit(client.hello, deadline_ms=100) for _ in range(8)]
+    assert {type(call.exception()) for call in (first, *others)} == {UnavailableError}
+    assert silent.accepted == 1
 
 
 def test_a_login_may_take_longer_than_a_node_may_be_silent(served, link):

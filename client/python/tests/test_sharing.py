@@ -9,7 +9,7 @@ import pytest
 from fake_node import packed
 from tenure import UnavailableError, UnknownError, aio
 from tenure._internal.protocol.reader import BrokenReply, Reader
-from tenure._internal.rpc.shared import BATCH_MAX, IN_FLIGHT_MAX
+from tenure._internal.rpc.pipeline import BATCH_MAX, IN_FLIGHT_MAX
 from test_aio import until
 from test_client_cost import profile
 

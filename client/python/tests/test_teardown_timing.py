@@ -65,6 +65,14 @@ async def test_a_refresh_that_was_not_answered_comes_again_after_a_twentieth_of_
         assert teardown.holds()
 
 
+async def test_refreshes_that_take_a_third_of_the_ttl_keep_the_marker(world):
+    world.node.fault = lambda method: 10_000 if method == "heartbeat" else None
+    async with world.client().teardown("box", ttl_ms=31_000) as teardown:
+        await world.at(100_000)
+        assert teardown.holds() and await claimed_by_other(world) is Kind.HELD
+    await world.at(110_000)
+
+
 async def test_it_is_given_up_before_others_may_have_it(world):
     async with world.client().teardown("box", ttl_ms=TTL_MS) as teardown:
         world.node.fault = lambda method: Fault.REFUSE if method == "heartbeat" else None

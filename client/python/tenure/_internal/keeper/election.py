@@ -8,7 +8,7 @@ from typing import Any, AsyncIterator, Callable, Union
 
 from tenure._internal.keeper.lock import Lock
 from tenure._internal.protocol import rules
-from tenure._internal.rpc.queue_verbs import QueueClient
+from tenure._internal.rpc.client import BaseClient
 from tenure.duration import Duration
 from tenure.results import Change, Lease, Position
 
@@ -18,7 +18,7 @@ Leader = Union[Lease, None]
 class Election:
     """What ``Client.election`` returns. Making one asks the node nothing."""
 
-    def __init__(self, client: QueueClient, namespace: str, key: str) -> None:
+    def __init__(self, client: BaseClient, namespace: str, key: str) -> None:
         """For the client."""
         self._client = client
         self._namespace = rules.check_namespace(namespace)
@@ -49,7 +49,7 @@ class Election:
 class Observer(AsyncIterator[Leader]):
     """The leaders of an election for ``async for``; see ``tenure.Observer``."""
 
-    def __init__(self, client: QueueClient, namespace: str, key: str) -> None:
+    def __init__(self, client: BaseClient, namespace: str, key: str) -> None:
         """For the election."""
         self._client = client
         self._namespace = namespace

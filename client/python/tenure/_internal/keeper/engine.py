@@ -4,6 +4,7 @@ takes a lease away."""
 
 from __future__ import annotations
 
+import threading
 from functools import partial
 from typing import TYPE_CHECKING, Callable
 
@@ -13,10 +14,10 @@ from tenure._internal.lease.holding import Answer, Standing, sent_ns_of
 from tenure._internal.lease.keeping import Batch, Keeping, News
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
-from tenure._internal.rpc.pipeline import Job
-from tenure._internal.rpc.process import NEVER_NS, now_ns, process_stamp
+from tenure._internal.rpc.call import ANSWER_GRACE_NS, Call, no_answer
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.runtime import Mailbox, Work
-from tenure._internal.rpc.session import NS_PER_MS, no_answer
+from tenure._internal.rpc.schedule import Schedule
 from tenure._internal.rpc.watch import Told
 from tenure.errors import TenureError, UnknownError
 from tenure.events import Event, EventKind, Verdict
@@ -29,7 +30,8 @@ RULE_PROCESS = "belongs to another process: a child inherits no lease"
 
 Listener = Callable[[Event], object]
 
-_CALLS_TTL = 3  # a renewal ends before the next one is due
+_CALLS_TTL = 3  # A renewal is overdue when the next one is due, or after _CALL_MS_MAX.
+_CALL_MS_MAX = 5000
 _KINDS = {
     Standing.SAFE: EventKind.SAFE,
     Standing.JEOPARDY: EventKind.JEOPARDY,
@@ -60,6 +62,10 @@ class Engine:
         self._is_stopping = False
         self._listener: object = None  # the thread or task that ran ``on_event`` last
         self._has_teller_ended = False
+        self._renewer_end = threading.Lock()  # Taken once: by the renewer, or by the desk.
+        self._unanswered: Schedule[Batch] = Schedule()  # by when each is to be called overdue
+        self._calls: list[Call] = []  # of the latest pass
+        self._pass_overdue_ns = 0  # when all calls of the pass are overdue
 
     @property
     def is_ours(self) -> bool:
@@ -119,17 +125,30 @@ class Engine:
         self._stop()
 
     def _look(self) -> int:
-        if self._is_stopping:
-            return NEVER_NS
         at_ns = now_ns()
+        if self._is_stopping:
+            if self._is_renewing and at_ns < self._pass_overdue_ns:
+                return self._pass_overdue_ns
+            if self._is_renewing:  # Only calls that can grant nothing are still under way.
+                for call in self._calls:
+                    call.deadline_ns = at_ns  # It is not sent again.
+                self._end_renewer()
+            return NEVER_NS
         if not self._is_renewing and (batches := self.keeping.next_pass(at_ns)):
             self._is_renewing = True
+            for batch in batches:
+                self._unanswered.move(batch, at_ns + _overdue_ns(batch))
+            self._pass_overdue_ns = at_ns + max(map(_overdue_ns, batches))
             self._passes.put(batches)
+        while (first := self._unanswered.first()) is not None and first[0] <= at_ns:
+            self.keeping.overdue([] if first[1].is_late else first[1].kept, at_ns)
+            self._unanswered.move(first[1], at_ns + _overdue_ns(first[1]))
         if self.keeping.next_renewal_ns < NEVER_NS:
             self._losses.begin()
         while not self._is_telling and (news := self.keeping.news(at_ns)) is not None:
             self._pass_on(news)
         return min(
+            NEVER_NS if first is None else first[0],
             NEVER_NS if self._is_renewing else self.keeping.next_renewal_ns,
             NEVER_NS if self._is_telling else self.keeping.next_news_ns,
         )
@@ -172,6 +191,7 @@ class Engine:
 
     def _renewed(self, ended: list[tuple[Batch, Outcomes | TenureError]]) -> None:
         for batch, result in ended:
+            self._unanswered.remove(batch)
             at_ns = now_ns()
             for index, kept in enumerate(batch.kept):
                 if batch.is_late:
@@ -191,33 +211,39 @@ class Engine:
             self.desk.do(self._end_pass)
 
     def _end_renewer(self) -> None:
-        self.client._pool.remove_holder(self)
-        self.desk.do(self._end_worker)
+        if self._renewer_end.acquire(blocking=False):
+            self.client._pool.remove_holder(self)
+            self.desk.do(self._end_worker)
 
     async def _run_pass(self, batches: list[Batch]) -> None:
         """Sends all batches at once, and hands each answer to the desk when it comes."""
         unanswered = {self._job_of(batch): batch for batch in batches}
+        self._calls = list(unanswered)
 
-        def on_ended(jobs: list[Job]) -> None:
-            ended = [(unanswered.pop(job), job.result) for job in jobs]
+        def on_ended(jobs: list[Call]) -> None:
+            ended = [(unanswered.pop(job), job.error or job.result) for job in jobs]
             self.desk.do(partial(self._renewed, ended))
 
         try:
-            await self.client.run_jobs(list(unanswered), on_ended)
+            await self.client.run_jobs(self._calls, on_ended)
         except Exception as error:  # a bug, for which the leases need not end
             self.runtime.report(error)
             for job in unanswered:
-                job.result = no_answer()
+                job.error = no_answer()
             on_ended(list(unanswered))
 
-    def _job_of(self, batch: Batch) -> Job:
+    def _job_of(self, batch: Batch) -> Call:
         request = Request("release", batch.namespace, self.owner, tuple(batch.items))
         if not batch.is_late:
             request.method, request.ttl_ms = "renew", batch.ttl_ms
             request.reestablish, request.permits = batch.reestablish, batch.permits
-        length_ms = max(batch.ttl_ms // _CALLS_TTL, rules.DEADLINE_MS_MIN)
-        length_ms = min(length_ms, rules.DEADLINE_MS_MAX)
-        return Job(request, now_ns() + length_ms * NS_PER_MS)
+        at_ns, length_ns = now_ns(), _call_ns(batch)
+        if not batch.is_late and not batch.reestablish:
+            # A renewal gets all the time that its leases have left. After a write has timed out,
+            # the node holds the owner's next one back, so a repeat would only be slower.
+            left_ns = max(kept.shown[0] for kept in batch.kept) - at_ns
+            length_ns = min(max(left_ns, length_ns), rules.DEADLINE_MS_MAX * NS_PER_MS)
+        return Call(request, at_ns + length_ns)
 
     async def _tell(self) -> None:
         while (event := await self._events.get()) is not None:
@@ -233,3 +259,12 @@ class Engine:
         if not self._has_teller_ended:
             self._has_teller_ended = True
             self.desk.do(self._end_worker)
+
+
+def _call_ns(batch: Batch) -> int:
+    """The shortest deadline of the batch's call."""
+    return max(min(batch.ttl_ms // _CALLS_TTL, _CALL_MS_MAX), rules.DEADLINE_MS_MIN) * NS_PER_MS
+
+
+def _overdue_ns(batch: Batch) -> int:
+    return _call_ns(batch) + ANSWER_GRACE_NS

@@ -13,15 +13,14 @@ from tenure._internal.keeper.starting import Starting
 from tenure._internal.keeper.teardown import Teardown
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.permits import Permits, permits_of
-from tenure._internal.rpc.access_verbs import AccessClient
-from tenure._internal.rpc.process import now_ns
-from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.client import BaseClient
+from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure._internal.rpc.waits import until_over
 from tenure.duration import Duration
 from tenure.results import Permit
 
 
-class FullClient(AccessClient):
+class FullClient(BaseClient):
     """See ``tenure.Client``. A subclass chooses the runtime."""
 
     def lock(

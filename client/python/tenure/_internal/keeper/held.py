@@ -15,10 +15,8 @@ from typing import TYPE_CHECKING, TypeVar
 
 from tenure._internal.lease.holding import NOWHERE, Answer, Holding, sent_ns_of
 from tenure._internal.protocol import rules
-from tenure._internal.rpc.pool import RenewalConnections
-from tenure._internal.rpc.process import NEVER_NS, now_ns
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
 from tenure._internal.rpc.runtime import Mailbox
-from tenure._internal.rpc.session import NS_PER_MS
 from tenure.duration import Duration
 from tenure.errors import TenureError, UnknownError
 from tenure.results import Kind, Outcome
@@ -53,7 +51,7 @@ class Held:
         self, client: BaseClient, namespace: str, key: str, ttl_ms: int, owner: str
     ) -> None:
         self._client = client
-        self._renewer = client._with_connections(RenewalConnections(client._pool))
+        self._renewer = client._in_background()
         self._runtime = client.runtime
         self._namespace = namespace
         self._owner = owner
@@ -168,7 +166,7 @@ class Held:
             return
         if ended.is_open or not ended.is_in_reach:
             with contextlib.suppress(Exception):  # An exiting interpreter may be half torn down.
-                client = self._client._with_connections(self._client._pool.blocking_copy())
+                client = self._client._blocking()
                 await self._release(client, now_ns() + _ABANDON_NS, self.outcome.token)
 
     def _note_claim(self, called_ns: int, outcome: Outcome) -> None:
@@ -210,7 +208,9 @@ class Held:
     async def _refresh(self) -> bool:
         """False: it was not answered."""
         called_ns = now_ns()
-        length_ms = min(self._ttl_ms // 3, rules.DEADLINE_MS_MAX, left_ms(self._loss_ns()))
+        # It gets all the time that the lease has left, since a repeat would only be slower.
+        length_ms = self._ttl_ms // 3 if self._is_loss_reported else left_ms(self._until_ns)
+        length_ms = min(length_ms, rules.DEADLINE_MS_MAX)
         self._active_ns = called_ns + length_ms * NS_PER_MS
         self._holding.news(called_ns)  # its deadline may have passed
         number = self._holding.ask(called_ns, self._ttl_ms)

@@ -17,10 +17,9 @@ from tenure._internal.protocol import rules
 from tenure._internal.protocol.permits import permits_of
 from tenure._internal.protocol.protocol import Request, Result
 from tenure._internal.rpc import answers
-from tenure._internal.rpc.client import Keys, items_of
-from tenure._internal.rpc.process import NEVER_NS, now_ns
-from tenure._internal.rpc.queue_verbs import QueueClient
-from tenure._internal.rpc.session import NS_PER_MS, not_submitted
+from tenure._internal.rpc.call import not_submitted
+from tenure._internal.rpc.client import BaseClient, Keys, items_of
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
 from tenure.duration import Duration, to_ms
 from tenure.errors import InvalidError, TenureError, UnknownError
 from tenure.events import Verdict
@@ -36,8 +35,8 @@ class Keeper:
     ``on_event``, and the functions given to ``drop`` and ``Client.shutdown``, may be ``async``.
     """
 
-    def __init__(self, client: QueueClient, *, on_event: Listener | None = None) -> None:
-        if not isinstance(client, QueueClient):
+    def __init__(self, client: BaseClient, *, on_event: Listener | None = None) -> None:
+        if not isinstance(client, BaseClient):
             raise rules.wrong_type("client", client, "tenure.aio.Client")
         self._client = client
         self._engine = Engine(client, on_event)

@@ -28,8 +28,8 @@ from tenure._internal.keeper.lock_errors import lost_error, timeout_error
 from tenure._internal.keeper.renewer import Renewer, Row, held_rows
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.permits import Permits, check_permits
-from tenure._internal.rpc.process import NEVER_NS, now_ns
-from tenure._internal.rpc.session import NS_PER_MS, retryable
+from tenure._internal.rpc.call import retryable
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
 from tenure._internal.rpc.slots import Lane
 from tenure.duration import Duration, to_ms
 from tenure.errors import (
@@ -43,7 +43,7 @@ from tenure.errors import (
 from tenure.results import Kind, Outcome, Permit
 
 if TYPE_CHECKING:
-    from tenure._internal.rpc.queue_verbs import QueueClient
+    from tenure._internal.rpc.client import BaseClient
 
 _RULE_WAIT_MS = "must be a whole number of milliseconds, 0 or more, or None to wait for ever"
 _RULE_TIMEOUT = "must be seconds or a timedelta, 0 or more, and goes with blocking=True only"
@@ -88,7 +88,7 @@ class Lock:
 
     def __init__(
         self,
-        client: QueueClient,
+        client: BaseClient,
         namespace: str,
         key: str,
         ttl_ms: Duration,
@@ -541,7 +541,7 @@ class Acquisition(Row):
             self.group.discard(self)
         if not renewer.home.is_in_reach:  # The interpreter exits, or the event loop is gone.
             with contextlib.suppress(Exception):  # An exiting interpreter may be half torn down.
-                client = self._client._with_connections(self._client._pool.blocking_copy())
+                client = self._client._blocking()
                 return await self._give_back(client, token, _CLEANUP_MS)
         elif runtime.is_in_worker() and renewer.has(self):  # A finalizer must not block a worker.
             self.failures = 0
@@ -583,7 +583,7 @@ class Acquisition(Row):
         return answer
 
     async def _send_release(
-        self, client: QueueClient, token: int | None, length_ms: int, end_ns: int
+        self, client: BaseClient, token: int | None, length_ms: int, end_ns: int
     ) -> Outcome | None:
         """Repeats a release whose answer was lost: it can end no other lease than ours."""
         while length_ms >= rules.DEADLINE_MS_MIN:

@@ -7,7 +7,7 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from tenure._internal.keeper.renewer import Row
-from tenure._internal.protocol.protocol import Request
+from tenure._internal.protocol.protocol import DescriptionPage, Request
 from tenure._internal.rpc import answers
 from tenure._internal.rpc.process import NEVER_NS, now_ns
 from tenure.errors import LockLostError, LockTimeoutError, TenureError
@@ -51,7 +51,7 @@ async def lost_error(
         items = (Item(row.lease_key),)
         request = Request("describe", row.namespace, None, items, why_token=row.token)
         with contextlib.suppress(TenureError):
-            page = await client._run(request, _CAUSE_MS, answers.description_page)
+            page = await client._run(request, _CAUSE_MS, answers.of(DescriptionPage))
             for end in page.description.why.ended if page.description.why else ():
                 # A repeated release may have ended the lease itself.
                 if cause is None or end.get("cause") not in ("expired", "released"):

@@ -12,9 +12,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Callable
 
 from tenure._internal.protocol.protocol import Request
-from tenure._internal.rpc.process import now_ns
+from tenure._internal.rpc.call import retryable
+from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure._internal.rpc.runtime import Mailbox
-from tenure._internal.rpc.session import NS_PER_MS, retryable
 from tenure._internal.rpc.watch import Told
 from tenure.errors import TenureError
 from tenure.results import Change, ChangeKind, ListAgain

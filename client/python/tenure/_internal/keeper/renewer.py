@@ -19,13 +19,11 @@ from typing import TYPE_CHECKING, Iterator
 
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
-from tenure._internal.rpc.pipeline import Job
-from tenure._internal.rpc.pool import RenewalConnections
-from tenure._internal.rpc.process import NEVER_NS, now_ns, process_stamp
+from tenure._internal.rpc.call import Call
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.runtime import Mailbox, Work
-from tenure._internal.rpc.session import NS_PER_MS
 from tenure._internal.rpc.threads import start_worker
-from tenure.errors import TenureError, UnavailableError
+from tenure.errors import UnavailableError
 from tenure.results import Item, Kind, Outcome
 
 if TYPE_CHECKING:
@@ -90,7 +88,7 @@ class Renewer:
     def __init__(self, client: BaseClient) -> None:
         self._client, self._runtime = client, client.runtime
         self._scheduler = client.runtime.scheduler()  # Its id is in the key of ``_renewers``.
-        self.background = client._with_connections(RenewalConnections(client._pool))
+        self.background = client._in_background()
         self.home = client.runtime.latch()  # It tells whose process and event loop this is.
         self._users: set[Row] = set()
         self._rows: dict[Row, None] = {}  # The users that were granted their lease.
@@ -231,9 +229,9 @@ class Renewer:
         jobs = {job: row for row in batch if (job := self._job_of(row)) is not None}
         jitter = random.uniform(0.5, 1)  # One for the batch, so that its retries share one too.
 
-        def on_ended(ended: list[Job]) -> None:
+        def on_ended(ended: list[Call]) -> None:
             for job in ended:
-                outcome = None if isinstance(job.result, TenureError) else job.result[0]
+                outcome = None if job.error else job.result[0]
                 self._record(jobs.pop(job), job, outcome, jitter)
 
         try:
@@ -245,7 +243,7 @@ class Renewer:
         self._senders.remove(ttl_class)
         self._wake_by(0)
 
-    def _job_of(self, row: Row) -> Job | None:
+    def _job_of(self, row: Row) -> Call | None:
         """Each request names the token, so it cannot touch a later lease of the same owner."""
         at_ns = now_ns()
         request = Request("release", row.namespace, row.owner, (Item(row.lease_key, row.token),))
@@ -263,9 +261,9 @@ class Renewer:
             # holds the owner's next one back, so a repeat would only be slower.
             length_ms = max((row.until_ns - at_ns) // NS_PER_MS, _RENEWAL_MS_MIN)
             length_ms = min(length_ms, rules.DEADLINE_MS_MAX)
-        return Job(request, at_ns + length_ms * NS_PER_MS)
+        return Call(request, at_ns + length_ms * NS_PER_MS)
 
-    def _record(self, row: Row, job: Job, outcome: Outcome | None, jitter: float) -> None:
+    def _record(self, row: Row, job: Call, outcome: Outcome | None, jitter: float) -> None:
         at_ns, is_release = now_ns(), job.request.method == "release"
         if outcome is None or outcome.kind in (Kind.UNKNOWN, Kind.UNAVAILABLE):
             # The pause starts at a quarter of its maximum, and doubles.

@@ -17,8 +17,8 @@ from tenure._internal.keeper.teardown import Teardown
 from tenure._internal.lease.holding import Answer
 from tenure._internal.lease.keeping import Kept, Mark
 from tenure._internal.protocol import rules
-from tenure._internal.rpc.process import now_ns
-from tenure._internal.rpc.session import NS_PER_MS, not_submitted
+from tenure._internal.rpc.call import not_submitted
+from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure.duration import Duration
 from tenure.results import Outcome
 

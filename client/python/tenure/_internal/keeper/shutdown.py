@@ -15,9 +15,8 @@ from tenure._internal.keeper.teardown import Teardown
 from tenure._internal.lease.keeping import Kept, Mark
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
-from tenure._internal.rpc.pipeline import Job
-from tenure._internal.rpc.process import now_ns
-from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.call import Call
+from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure.errors import TenureError, UnknownError
 from tenure.results import Item, Kind, Outcome, State
 
@@ -56,20 +55,20 @@ class Ending:
             await self._client.run_jobs(list(jobs), lambda ended: None)
             pending = []
             for job, some in jobs.items():
-                if isinstance(job.result, UnknownError):
+                if isinstance(job.error, UnknownError):
                     pending += some
-                elif not isinstance(job.result, TenureError):
+                elif job.error is None:
                     left -= sum(outcome.kind in _GONE for outcome in job.result)
                     pending += [kept for kept, one in zip(some, job.result) if _rename(kept, one)]
-            if any(isinstance(job.result, UnknownError) for job in jobs):
+            if any(isinstance(job.error, UnknownError) for job in jobs):
                 await self._client.runtime.sleep_until(min(now_ns() + PAUSE_NS, self._end_ns))
         for kept in leases:
             _forget(kept)
         return left
 
-    def _job_of(self, leases: list[Kept], deadline_ns: int) -> Job:
+    def _job_of(self, leases: list[Kept], deadline_ns: int) -> Call:
         items = tuple(Item(kept.key, kept.token) for kept in leases)
-        return Job(Request("release", leases[0].namespace, self._owner, items), deadline_ns)
+        return Call(Request("release", leases[0].namespace, self._owner, items), deadline_ns)
 
     def _left_ms(self) -> int:
         """For the next call; 0: there is no time for one."""

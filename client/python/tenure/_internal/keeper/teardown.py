@@ -14,8 +14,8 @@ from tenure._internal.keeper.held import PAUSE_NS, Held, left_ms
 from tenure._internal.lease.holding import NOWHERE
 from tenure._internal.lease.marker_claim import MarkerClaim
 from tenure._internal.protocol import rules
-from tenure._internal.rpc.process import now_ns
-from tenure._internal.rpc.session import NS_PER_MS, link_lost, not_submitted
+from tenure._internal.rpc.call import link_lost, not_submitted
+from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure.duration import Duration
 from tenure.errors import TenureError, UnknownError
 from tenure.results import Kind, Outcome

@@ -23,8 +23,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass
 
-from tenure._internal.rpc.process import NEVER_NS
-from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS
 from tenure.results import Holder, Kind, Outcome, Position
 
 NOWHERE = Position(0, 0, 0)
@@ -163,6 +162,10 @@ class Holding:
     def not_done(self, number: int) -> None:
         """It certainly was not."""
         self._close(number, is_answered=False)
+        self._fail()
+
+    def overdue(self) -> None:
+        """The answer to a renewal is late, and may still come."""
         self._fail()
 
     def let_go(self) -> None:

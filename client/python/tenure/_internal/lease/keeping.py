@@ -32,9 +32,8 @@ from tenure._internal.lease.holding import (
 )
 from tenure._internal.protocol.permits import Permits
 from tenure._internal.protocol.rules import KEYS_MAX
-from tenure._internal.rpc.process import NEVER_NS
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS
 from tenure._internal.rpc.schedule import Schedule
-from tenure._internal.rpc.session import NS_PER_MS
 from tenure.results import Change, ChangeKind, Holder, Item, Kind, Outcome, Position, State
 
 ANYWHERE = Position(2**64, 0, 0)
@@ -118,7 +117,7 @@ class Kept:
         return len(self.namespace) + 4 * len(self.key) + attached
 
 
-@dataclass
+@dataclass(eq=False)
 class Batch:
     """Leases for one call: all to be renewed, all to be established again, or all to be let go."""
 
@@ -390,6 +389,14 @@ class Keeping:
             kept.leftover = leftover
             self._late.setdefault(kept.namespace, {})[kept] = None
         self._settle(kept)
+
+    def overdue(self, leases: list[Kept], now_ns: int) -> None:
+        """Puts leases in jeopardy whose renewal is still under way, and notes that we run."""
+        self._expire(now_ns)
+        self._active_ns = max(self._active_ns, now_ns)
+        for kept in leases:
+            kept.holding.overdue()
+            self._settle(kept)
 
     def not_renewed(self, kept: Kept, is_unknown: bool, now_ns: int) -> None:
         """There was no answer."""

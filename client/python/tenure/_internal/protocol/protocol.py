@@ -8,6 +8,7 @@ is no reply raises ``BrokenReply``: the connection it came on is of no use any m
 from __future__ import annotations
 
 import contextlib
+import itertools
 from dataclasses import dataclass, replace
 from typing import Any, Iterable, TypeVar, Union
 
@@ -16,7 +17,7 @@ import msgpack  # type: ignore
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.protocol.permits import Permits, check_permits, encode_permit
-from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, BrokenReply
+from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, BrokenReply, Reader
 from tenure.errors import (
     ERRORS_BY_CODE,
     IncompatibleError,
@@ -317,7 +318,7 @@ class Request:
             raise rules.invalid("keys", str(len(self.items)), rules.RULE_KEYS)
         guarded, attaching = self.item_rules()
         for item in self.items:
-            _check_item(item, guarded, attaching)
+            _check_item(item.key, item.if_token, item.meta, item.identity, guarded, attaching)
 
     def item_rules(self) -> tuple[bool, bool]:
         """Whether its items may have a token, and whether they may have meta and identity."""
@@ -337,32 +338,24 @@ class Form:
         request.check()
         request.items = ()
         self.request = request
-        self._names = _names_of(request)
+        self._names = parameters_of(request)
         self._guarded, self._attaching = request.item_rules()
 
-    def complete(self, item: ItemFields) -> Request:
-        """The request with that item."""
-        return replace(self.request, items=(Item(*item),))
-
-    def encode(self, item: ItemFields, number: int, deadline_ns: int, offset_ns: int) -> bytes:
-        """Checks the item, and returns the message with it. ``offset_ns``: of the clock."""
+    def parameters(self, item: ItemFields) -> dict[str, object]:
+        """Checks the item, and returns the parameters of the request with it."""
         key, if_token, meta, identity = item
-        names = self._names.copy()
         if if_token is None and meta is None and identity is None:
             rules.check_text("key", key, rules.KEY_LEN_MAX, rules.RULE_KEY)
+            names = self._names.copy()
             names["key"] = key
-        else:
-            _check_item(whole := Item(*item), self._guarded, self._attaching)
-            names.update(_names_of_item(whole))
-        _add_deadline(names, deadline_ns, offset_ns)
-        packer = _idle_packer.pop(None, None) or msgpack.Packer()
-        data: bytes = packer.pack((0, number, self.request.method, names))
-        _idle_packer[None] = packer
-        return data
+            return names
+        _check_item(key, if_token, meta, identity, self._guarded, self._attaching)
+        return _add_item(self._names.copy(), key, if_token, meta, identity)
 
 
 # A new packer allocates a megabyte. ``pop`` is atomic, so no thread or signal handler shares one.
 _idle_packer: dict[None, Any] = {}
+_PACKER_LEN = 1024 * 1024
 
 
 _TIMED = frozenset(("take", "claim", "acquire", "renew", "heartbeat", "renew_all"))
@@ -381,17 +374,19 @@ def _check_state(value: object) -> State:
         raise rules.invalid("state", rules.describe(value), rules.RULE_STATE) from None
 
 
-def _check_item(item: Item, guarded: bool, attaching: bool) -> None:
-    rules.check_text("key", item.key, rules.KEY_LEN_MAX, rules.RULE_KEY)
-    if item.if_token is not None:
-        rules.check_number("if_token", item.if_token, 0, rules.U64_MAX, rules.RULE_U64)
+def _check_item(
+    key: object, if_token: object, meta: object, identity: object, guarded: bool, attaching: bool
+) -> None:
+    rules.check_text("key", key, rules.KEY_LEN_MAX, rules.RULE_KEY)
+    if if_token is not None:
+        rules.check_number("if_token", if_token, 0, rules.U64_MAX, rules.RULE_U64)
         if not guarded:
-            raise rules.invalid("if_token", str(item.if_token), rules.RULE_IF_TOKEN)
-    if item.meta is not None:
-        _check_attached("meta", item.meta, rules.META_LEN_MAX, rules.RULE_META, attaching)
-    if item.identity is not None:
+            raise rules.invalid("if_token", str(if_token), rules.RULE_IF_TOKEN)
+    if meta is not None:
+        _check_attached("meta", meta, rules.META_LEN_MAX, rules.RULE_META, attaching)
+    if identity is not None:
         _check_attached(
-            "identity", item.identity, rules.IDENTITY_LEN_MAX, rules.RULE_IDENTITY, attaching
+            "identity", identity, rules.IDENTITY_LEN_MAX, rules.RULE_IDENTITY, attaching
         )
 
 
@@ -401,38 +396,37 @@ def _check_attached(field: str, value: object, len_max: int, rule: str, attachin
         raise rules.invalid(field, rules.escape(data), rules.RULE_META_WHERE)
 
 
-def encode_request(
-    request: Request,
-    number: int,
-    deadline_ns: int | None = None,
-    extra: dict[str, object] | None = None,
-) -> bytes:
-    """The message. InvalidError (status TOO_LARGE) if it is longer than one may be.
-
-    ``extra`` has the parameters that depend on the connection.
-    """
-    names = _names_of(request)
-    if extra is not None:
-        names.update(extra)
+def encode_request(request: Request, number: int, deadline_ns: int | None = None) -> bytes:
+    """The message for a unix socket; see ``pack_request``."""
+    names = parameters_of(request)
     if deadline_ns is not None:
-        _add_deadline(names, deadline_ns, request.clock_offset_ns)
-    data: bytes = msgpack.packb([0, number, request.method, names], use_bin_type=True)
-    if len(data) > MESSAGE_LEN_MAX:
+        add_deadline(names, deadline_ns, request.clock_offset_ns)
+    return pack_request(number, request.method, names)
+
+
+def pack_request(number: int, method: str, names: dict[str, object]) -> bytes:
+    """The message. InvalidError (status TOO_LARGE) if it is longer than one may be."""
+    packer = _idle_packer.pop(None, None) or msgpack.Packer()
+    data: bytes = packer.pack((0, number, method, names))
+    if len(data) < _PACKER_LEN:  # A packer that has grown would keep its memory.
+        _idle_packer[None] = packer
+    elif len(data) > MESSAGE_LEN_MAX:
         raise InvalidError(
-            f"the {request.method} request is {len(data)} bytes, and the limit is "
+            f"the {method} request is {len(data)} bytes, and the limit is "
             f"{MESSAGE_LEN_MAX}; send fewer keys or less metadata in one call",
             status="TOO_LARGE",
         )
     return data
 
 
-def _add_deadline(names: dict[str, object], deadline_ns: int, clock_offset_ns: int) -> None:
+def add_deadline(names: dict[str, object], deadline_ns: int, clock_offset_ns: int) -> None:
+    """Adds the parameters that give a node on this host the deadline."""
     names["deadline_ns"] = deadline_ns
     if clock_offset_ns:
         names["host_deadline_ns"] = deadline_ns - clock_offset_ns
 
 
-def _names_of(request: Request) -> dict[str, object]:
+def parameters_of(request: Request) -> dict[str, object]:
     """The parameters in the order in which they are written."""
     names: dict[str, object] = {}
     is_default = request.namespace == rules.NAMESPACE_DEFAULT and request.method != "watch"
@@ -513,13 +507,23 @@ _PLAIN = (
 
 
 def _names_of_item(item: Item) -> dict[str, object]:
-    names: dict[str, object] = {"key": item.key}
-    if item.if_token is not None:
-        names["if_token"] = item.if_token
-    if item.meta is not None:
-        names["meta"] = bytes(item.meta)
-    if item.identity is not None:
-        names["identity"] = bytes(item.identity)
+    return _add_item({}, item.key, item.if_token, item.meta, item.identity)
+
+
+def _add_item(
+    names: dict[str, object],
+    key: str,
+    if_token: int | None,
+    meta: bytes | None,
+    identity: bytes | None,
+) -> dict[str, object]:
+    names["key"] = key
+    if if_token is not None:
+        names["if_token"] = if_token
+    if meta is not None:
+        names["meta"] = bytes(meta)
+    if identity is not None:
+        names["identity"] = bytes(identity)
     return names
 
 
@@ -548,7 +552,7 @@ def _refuse_extension(code: int, data: bytes) -> object:
 
 
 def _map_of(pairs: Iterable[tuple[object, object]]) -> Wire:
-    listed = list(pairs)  # the extension of msgpack gives a list, its fallback a generator
+    listed = pairs if type(pairs) is list else list(pairs)  # msgpack's fallback gives a generator.
     names = dict(listed)
     if len(names) != len(listed):
         raise BrokenReply("a name stands twice")
@@ -580,6 +584,16 @@ def parse_reply(message: bytes) -> Reply:
     if not type(kind) is type(number) is int or kind != 1 or number >> 32:
         raise BrokenReply("not a reply")
     return Reply(number, None if error is None else _error_of(error), result)
+
+
+def read_replies(reader: Reader, expects_one: bool) -> Iterable[Reply]:
+    """The whole replies that the reader has not handed out. Iterating may raise BrokenReply."""
+    if expects_one and (piece := reader.only_piece()):
+        try:
+            return (parse_reply(piece),)
+        except BrokenReply:
+            pass  # The piece may be a part of a reply, or several replies.
+    return map(parse_reply, itertools.chain(reader.split(), iter(reader.next, None)))
 
 
 def _notification(parts: list[object]) -> Reply:
@@ -621,12 +635,12 @@ def decode_result(request: Request, result: object, sent_ns: int, key: str = "")
     ``sent_ns``: CLOCK_BOOTTIME before the request was written; local deadlines count from there.
     ``key``: for the request of a ``Form``, which has no items.
     """
-    names = _wire_map(result)
+    names = result if type(result) is dict else _wire_map(result)
+    if request.method in _KEYED:
+        return _outcomes(request, key, names, _position(names), sent_ns)
     if request.method == "watch":
         return _changes(names)
     position = _position(names)
-    if request.method in _KEYED:
-        return _outcomes(request, key, names, position, sent_ns)
     if request.method == "renew_all":
         return _renew_all(names, position, _local_deadline_ns(request, sent_ns))
     if request.method in _COUNTS:
@@ -647,7 +661,7 @@ def decode_result(request: Request, result: object, sent_ns: int, key: str = "")
         return tuple(_values(row) for row in _array(names, _ROWS[request.method]))
     if request.method in _FIELDS:
         return Fields(_values(names.get(b"fields")), position)
-    if request.method == "cluster_set":
+    if request.method in ("cluster_set", "close_channel"):
         return Fields({}, position)
     raise ValueError(f"this client has no method {request.method!r}")
 
@@ -671,10 +685,9 @@ def _local_deadline_ns(request: Request, sent_ns: int) -> int:
 def _outcomes(
     request: Request, key: str, names: Wire, position: Position, sent_ns: int
 ) -> tuple[Outcome, ...]:
-    values = _array(names, b"outcomes")
-    count = 1 if key else len(request.items)
-    if len(values) != count:
-        raise BrokenReply(f"{len(values)} outcomes for {count} keys")
+    values, count = names.get(b"outcomes"), 1 if key else len(request.items)
+    if type(values) is not list or len(values) != count:
+        raise BrokenReply(f"{len(_array(names, b'outcomes'))} outcomes for {count} keys")
     waited_ms = _number(names, b"waited_ms", rules.DEADLINE_MS_MAX) if b"waited_ms" in names else 0
     deadline_ns = _local_deadline_ns(request, sent_ns + waited_ms * 1_000_000)
     if key:
@@ -689,8 +702,7 @@ _KINDS = {kind.value.encode(): kind for kind in Kind}
 _STATES = {state.value.encode(): state for state in State}
 _REASONS = {reason.value.encode(): reason for reason in Reason}
 _CHANGES = {kind.value.encode(): kind for kind in ChangeKind}
-_PLACED = frozenset((b"index", b"place", b"clock_ms"))
-_LEASED = frozenset((Kind.GRANTED, Kind.RENEWED, Kind.REESTABLISHED))
+_LEASED = frozenset((b"GRANTED", b"RENEWED", b"REESTABLISHED"))
 _OUTCOME_DEFAULTS = dict(vars(Outcome("", Kind.UNKNOWN, Position(0, 0, 0))).items())
 _new, _set = object.__new__, object.__setattr__
 
@@ -720,10 +732,11 @@ def decodable_outcomes(request: Request, result: object, sent_ns: int) -> tuple[
 def _outcome(
     key: str, value: object, shared: Position, deadline_ns: int, waited_ms: int = 0
 ) -> Outcome:
-    names = _wire_map(value)
-    kind = _word(names, b"outcome", _KINDS)
+    names = value if type(value) is dict else _wire_map(value)
+    word = names.get(b"outcome")
+    kind = (type(word) is bytes and _KINDS.get(word)) or _word(names, b"outcome", _KINDS)
     position = shared
-    if not _PLACED.isdisjoint(names):
+    if b"index" in names or b"place" in names or b"clock_ms" in names:
         inherited = {b"index": shared.index, b"place": shared.place, b"clock_ms": shared.clock_ms}
         position = _position(inherited | names)
     # The constructor of a frozen class costs a call for each field, also for those that keep their
@@ -732,12 +745,12 @@ def _outcome(
     _set(outcome, "__dict__", fields)
     fields["key"], fields["kind"] = key, kind
     fields["position"], fields["waited_ms"] = position, waited_ms
-    if kind in _LEASED:
+    if word in _LEASED:
         fields["token"], fields["ms_left"] = _number(names, b"token"), _number(names, b"ms_left")
         fields["deadline_ns"] = deadline_ns
-    elif kind is Kind.GRACE:
+    elif word == b"GRACE":
         fields["grace_ms_left"] = _number(names, b"grace_ms_left")
-    elif kind is Kind.FULL:
+    elif word == b"FULL":
         fields["blocked"] = _blocked(names.get(b"blocked"))
     if b"held_before" in names:
         fields["held_before"] = _flag(names, b"held_before")

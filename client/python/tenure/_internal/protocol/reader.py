@@ -6,8 +6,6 @@ depth or number of objects raises ``BrokenReply``, and the connection is of no u
 
 from __future__ import annotations
 
-from typing import Callable
-
 import msgpack  # type: ignore
 
 from tenure._internal.protocol import rules
@@ -18,6 +16,7 @@ KEPT_LEN_MAX = 2 * MESSAGE_LEN_MAX  # bytes that may come while one call waits
 DEPTH_MAX = 8  # containers inside each other
 REPLY_ITEMS_MAX = rules.KEYS_MAX * 32 + 65536  # objects in one reply
 
+_SHORT_LEN = 2048  # A reply about one key is shorter.
 _SPLIT_LEN_MAX = 64 * 1024  # So many bytes cannot hold too many objects.
 _SPLITTING = frozenset((__name__, "msgpack._unpacker", "msgpack._cmsgpack", "msgpack.fallback"))
 
@@ -54,20 +53,16 @@ class Reader:
     """Cuts what comes from a connection into messages.
 
     Each byte is looked at once, however small the pieces in which it comes. All pieces since the
-    last ``clear`` are kept, so that an exception that comes in between, by a signal, anywhere in
+    last ``forget`` are kept, so that an exception that comes in between, by a signal, anywhere in
     here, loses nothing: after ``rewind`` the same messages are read again.
     """
 
     def __init__(self) -> None:
-        self.clear()
-
-    def clear(self) -> None:
-        """As new."""
-        self._pieces: list[bytes] = []
+        self.pieces: list[bytes] = []  # An empty one marks the end of the connection.
         self.rewind()
 
     def rewind(self) -> None:
-        """Begins again with the first message since the last ``clear``."""
+        """Begins again with the first message since the last ``forget``."""
         self._buffer = bytearray()
         self._joined = 0  # pieces that are in the buffer
         self._joined_len = 0  # bytes of them
@@ -79,51 +74,37 @@ class Reader:
         self._left = [1]  # elements that are missing, per open container; none at the end
 
     @property
-    def is_new(self) -> bool:
-        """Nothing came since the last ``clear``."""
-        return not self._pieces
-
-    @property
     def is_empty(self) -> bool:
         """Nothing came that is not part of a message that was handed out."""
         is_between = not self._left or self._at == 0
-        return is_between and self._at == len(self._buffer) and self._joined == len(self._pieces)
-
-    @property
-    def is_ended(self) -> bool:
-        """The last piece was empty: there is no more."""
-        return bool(self._pieces) and not self._pieces[-1]
+        return is_between and self._at == len(self._buffer) and self._joined == len(self.pieces)
 
     def feed(self, data: bytes) -> None:
         """Adds what came."""
-        self._pieces.append(data)
-
-    def fill(self, receive: Callable[[int], bytes], size: int) -> bytes:
-        """Adds what ``receive(size)`` gives, and returns it.
-
-        As one step: a signal handler that raises when ``receive`` is done finds the piece kept,
-        where it would be lost on its way to ``feed``.
-        """
-        self._pieces.extend(map(receive, (size,)))
-        return self._pieces[-1]
-
-    def drop_piece(self) -> None:
-        """As ``clear``, for a caller that has read the only piece itself."""
-        self._pieces = []
+        self.pieces.append(data)
 
     def forget(self) -> None:
-        """Keeps nothing of the messages that were handed out: for a stream, which has no end. Only
-        when ``next`` has just given None."""
-        self._pieces = [bytes(self._buffer)] if self._buffer else []
-        self._joined = len(self._pieces)
-        self._joined_len = len(self._buffer)
+        """Drops the messages that were handed out. No whole message may be left."""
+        if self._buffer:
+            self.pieces = [bytes(self._buffer)]
+            self._joined, self._joined_len = 1, len(self._buffer)
+        else:
+            self.pieces = []
+            self._joined = self._joined_len = 0
+
+    def only_piece(self) -> bytes | None:
+        """Returns all that has come, if that is one new piece which is too short to exceed a limit.
+        Its depth is left to msgpack, as in ``split``."""
+        pieces = self.pieces
+        is_short = len(pieces) == 1 and not self._joined and len(pieces[0]) <= _SHORT_LEN
+        return pieces[0] if is_short else None
 
     def split(self) -> list[bytes]:
         """Takes the whole messages of a short first piece, which is faster than ``next`` for many.
         It leaves their depth to msgpack's own limit, and whatever is wrong to ``next``."""
-        if self._joined or not self._pieces or not 0 < len(self._pieces[0]) <= _SPLIT_LEN_MAX:
+        if self._joined or not self.pieces or not 0 < len(self.pieces[0]) <= _SPLIT_LEN_MAX:
             return []
-        piece, at, messages = self._pieces[0], 0, []
+        piece, at, messages = self.pieces[0], 0, []
         skipper = msgpack.Unpacker(max_buffer_size=len(piece))
         skipper.feed(piece)
         try:
@@ -141,7 +122,7 @@ class Reader:
         if not self._left:
             del self._buffer[: self._at]
             self._begin()
-        for piece in self._pieces[self._joined :]:
+        for piece in self.pieces[self._joined :]:
             self._buffer += piece
             self._joined += 1
             self._joined_len += len(piece)

@@ -1,1 +1,10 @@
-"""Calls and watches: connections, retries, and the two runtimes that wait for them."""
+"""Calls and watches. Every call goes through these layers:
+
+    client      the verbs: arguments in, results out
+    driver      waits for one call; ``pipeline`` puts many on one connection
+    call        the rules for a request's deadline, errors and repeats, without I/O
+    connection  requests to a socket, and replies to their calls; ``pool`` keeps the idle ones
+    remote      what the network port adds: ``tls``, ``channels``, and ``dial`` among ``nodes``
+
+They wait only through a ``runtime``, which is ``threads`` or ``tasks``.
+"""

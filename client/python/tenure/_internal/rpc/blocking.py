@@ -28,25 +28,6 @@ def blocking(
     return method
 
 
-def blocking_write(
-    verb: Callable[Concatenate[Any, _P], Coroutine[Any, Any, _T]]
-) -> Callable[Concatenate[Any, _P], _T]:
-    """As ``blocking``, for a client's write of one key. The commonest call names only a key and a
-    TTL, and takes the straight path without a coroutine."""
-    name = verb.__name__
-
-    def method(self: Any, /, *arguments: _P.args, **options: _P.kwargs) -> _T:
-        if len(arguments) == len(options) == 1 and "ttl_ms" in options:
-            item = (arguments[0], None, None, None)
-            done: _T | None = self._core._straight(name, item, None, None, None, options["ttl_ms"])
-            if done is not None:
-                return done
-        return run(verb(self._core, *arguments, **options))
-
-    _describe(method, verb)
-    return method
-
-
 def blocking_iterator(
     verb: Callable[Concatenate[Any, _P], AsyncIterator[_T]]
 ) -> Callable[Concatenate[Any, _P], Iterator[_T]]:

@@ -1,428 +1,216 @@
-"""One call while it runs: what the session decides is done here, on one connection at a time.
+"""The fate of one request: how an attempt has ended, and whether another follows. No I/O.
 
-If anything is raised in the middle, a KeyboardInterrupt or a cancellation, the connection is
-closed and never used again: no later call can find this call's reply on it. A lease that the node
-has granted in a reply that nobody will see is released, by its token, as far as that is possible:
-an exception that comes when the call has just returned its outcome is the caller's.
+Every request is a ``Call``, on any connection and under either runtime. The kind of an error
+decides what follows it:
 
-On an event loop, concurrent calls share a connection, which one caller's leaving must not close.
-Such a request is followed to its end by a worker: see ``rpc.undoing``.
+    UNAVAILABLE  certainly not done: the call tries again, after a pause that doubles
+    UNKNOWN      may have been done: final, unless the write is safe to repeat at the network port
+    others       final
+
+client/rpc/base/retry.h has the same rules for C.
 """
 
 from __future__ import annotations
 
-import contextlib
 import itertools
+import random
 from dataclasses import replace
-from functools import partial
-from typing import Any, Awaitable, Callable, Generic, TypeVar
+from typing import Any, Callable
 
 from tenure._internal.protocol.protocol import (
+    ItemFields,
     Reply,
     Request,
-    Result,
     decodable_outcomes,
     decode_result,
-    encode_request,
+    parameters_of,
 )
 from tenure._internal.protocol.reader import BrokenReply
-from tenure._internal.rpc.connection import PROBE_NUMBER, Connection
-from tenure._internal.rpc.pool import Connections
-from tenure._internal.rpc.process import clock_offset_ns, now_ns, process_stamp
-from tenure._internal.rpc.runtime import Work
-from tenure._internal.rpc.session import (
-    ANSWER_GRACE_NS,
-    NS_PER_MS,
-    Action,
-    Event,
-    Session,
-    not_submitted,
-)
-from tenure._internal.rpc.shared import Exchange
-from tenure._internal.rpc.slots import Lane
-from tenure.errors import TenureError
-from tenure.results import Item, Kind, Outcome
+from tenure._internal.protocol.rules import U32_MAX
+from tenure._internal.rpc.process import NS_PER_MS
+from tenure.errors import TenureError, UnavailableError, UnknownError
+from tenure.results import Item, Kind
 
-_OVERRUN_NS_MAX = 100 * NS_PER_MS  # by which a call may end after its deadline
-_RELEASE_NS_MIN = 40 * NS_PER_MS
-_RELEASE_NS_MAX = 1000 * NS_PER_MS
-_LATE_RELEASE_NS = 5000 * NS_PER_MS  # of a worker, for which no caller waits so long
+ANSWER_GRACE_NS = 50 * NS_PER_MS  # A node that gives up at the deadline says so just after it.
+PAUSE_NS_MIN = 5 * NS_PER_MS  # A restarting node is back in tens of milliseconds.
+PAUSE_NS_MAX = 500 * NS_PER_MS  # An election fits several times into a deadline.
 
-# A waiter that has no slot asks for its key after a pause, which grows with the number of such
-# waiters so that together they make 500 calls a second at most.
-_POLL_NS_MIN = 100 * NS_PER_MS
-_POLL_NS_PER_WAITER = 2 * NS_PER_MS
+PROBE_NUMBER = U32_MAX
+"""The id of the ``hello`` with which a connection logs in, or checks on its node."""
 
 ACQUIRING = frozenset(("take", "claim", "acquire"))
-_RENEWING = frozenset(("renew", "heartbeat", "renew_all", "release", "release_all"))
+RENEWALS = frozenset(("renew", "heartbeat", "renew_all"))
 
-# The node answers these at once and briefly, so they hold up no other call on their connection.
-_SHARING = ACQUIRING | _RENEWING | {"withdraw", "owner", "count", "hello", "status"}
-_SHARING_KEYS_MAX = 16
+# These statuses last longer than a call, because somebody has to act first.
+_LASTING = frozenset(("LIMIT", "UNINITIALISED", "QUARANTINED", "DEADLINE", "NO_TLS", "HINDERED"))
+_CHECK_FIRST = "it may have been applied, so check through the same client before a retry"
 
-# The numbers of calls start again below that of probes. ``itertools.cycle`` would store them all.
-next_number = itertools.chain.from_iterable(itertools.repeat(range(1, PROBE_NUMBER))).__next__
-
-# Looking a member up in its enum costs as much as calling a function.
-_ANSWERED, _CALL, _GRANTED = Event.ANSWERED, Lane.CALL, Kind.GRANTED
-
-LANES = dict.fromkeys(_RENEWING, Lane.RENEW)
-"""The methods that do not use ``Lane.CALL``."""
+# The ids wrap around below that of probes. ``itertools.cycle`` would store them all.
+_next_number = itertools.chain.from_iterable(itertools.repeat(range(1, PROBE_NUMBER))).__next__
 
 
-_Answer = TypeVar("_Answer")
+class Call:
+    """A checked request with its deadline. After an attempt, ``error`` is None if ``result`` is
+    the decoded reply.
 
-
-class Call(Generic[_Answer]):
-    """A checked request on its way; ``run`` once.
-
-    ``finish`` makes the caller's answer of the result and may raise a TenureError instead.
+    A request that comes from a ``Form`` has no items. Its ``item`` and ``parameters`` are given
+    beside it, which saves building a ``Request`` for each call.
     """
-
-    check: Callable[[], None] | None = None
-    """It is called at least once a second while the call waits, and may raise to end it."""
-    _connection: Connection | None = None
-    _exchange: Exchange | None = None  # on a shared connection, until its end has been seen
-    _is_asked = False  # the connection has some of the request and no answer was read
-    _is_sent = False  # it has all of it
-    _is_hurried = False  # Other calls are under way in its lane.
-    _sent_ns = 0
-    _wait_end_ns = 0
-    _stamp: tuple[int, int] | None = None  # of the process whose the connection is
-    _result: Result | None = None
 
     def __init__(
         self,
-        pool: Connections,
         request: Request,
         deadline_ns: int,
-        finish: Callable[[Result], _Answer],
+        parameters: dict[str, Any] | None = None,
+        item: ItemFields | None = None,
     ) -> None:
-        self._pool = pool
-        self._request = request
-        self._deadline_ns = deadline_ns
-        self._number = next_number()
-        self._finish = finish
-        request.clock_offset_ns = clock_offset_ns()
-        self._prepare(request)
+        self.request = request
+        self.parameters: dict[str, Any] = parameters or parameters_of(request)
+        self.number = _next_number()
+        self.deadline_ns = deadline_ns
+        self.expiry_ns = deadline_ns + ANSWER_GRACE_NS  # The client waits so long for a reply.
+        self.result: Any = None
+        self.error: TenureError | None = None
+        self.on_end: Callable[[Call], object] | None = None  # Called once, when an attempt ends.
+        self.is_pending = False  # A connection has the request, and a reply may still come.
+        self.sent_ns = 0
+        self.end_offset = 0  # Where the request ends in all that its connection writes.
+        self.wait_end_ns = 0  # Of a request with ``wait_ms``. A repeat waits only for the rest.
+        self._item = item
+        self._is_expired = False
+        self._unknown: UnknownError | None = None
+        self._pause_ns = PAUSE_NS_MIN
 
-    def _prepare(self, request: Request) -> None:
-        """Sets the request of the next attempts."""
-        self._attempt = request
-        self._message = encode_request(request, self._number, self._deadline_ns)
+    def whole_request(self) -> Request:
+        """Returns the request with its items."""
+        if self._item is None:
+            return self.request
+        return replace(self.request, items=(Item(*self._item),))
 
-    def _encode(self, connection: Connection) -> bytes:
-        if self._message and not self._attempt.wait_ms and not connection.is_new:
-            return self._message
-        return connection.encode(self._shorten(self._attempt), self._number, self._deadline_ns)
-
-    def _shorten(self, request: Request) -> Request:
-        """A wait that is sent again ends when the first would have."""
-        if not request.wait_ms:
-            return request
-        rest_ms = -((now_ns() - self._wait_end_ns) // NS_PER_MS)
-        return replace(request, wait_ms=max(min(request.wait_ms, rest_ms), 1))
-
-    def take_over(
-        self,
-        number: int,
-        sent_ns: int,
-        stamp: tuple[int, int],
-        connection: Connection | None,
-        result: Result | None = None,
-    ) -> Call[_Answer]:
-        """Continues a call that ``rpc.straight`` has sent. With a ``result`` it can only be
-        abandoned, and may have given its connection back."""
-        self._number, self._sent_ns, self._stamp = number, sent_ns, stamp
-        self._connection, self._result = connection, result
-        self._is_asked = self._is_sent = True
-        self._prepare(self._request)
-        return self
-
-    async def run(self) -> _Answer:
-        """The answer; raises a TenureError, by the deadline + 50 ms at the latest.
-
-        CPython looks for signals after calls and on jumps: none are left behind the ``try``, so
-        that an answer cannot be dropped on its way to the caller of the client.
-        """
-        try:
-            pool = self._pool
-            if pool.undoing.writes and pool.lane is None and self._request.method != "watch":
-                if not await pool.undoing.wait(self._request, self._deadline_ns):
-                    raise not_submitted()
-            error = await self._perform()
-            if error is not None:
-                raise error
-            if self._result is None:
-                raise AssertionError("a call ends with an error or a result")
-            answer = self._finish(self._result)
-        except BaseException:
-            await self._abandon()
-            raise
-        return answer
-
-    async def attempt(self) -> None:
-        """As ``run`` where nobody wants to know how it ended: raises only what a signal handler
-        raises. It does not wait for abandoned writes, since it cleans up after one."""
-        try:
-            await self._perform()
-        except BaseException:
-            await self._abandon()
-            raise
-
-    def _perform(self) -> Awaitable[TenureError | None]:
-        request, pool = self._request, self._pool
-        if request.wait_ms:
-            return self._wait_for_key()
-        if self._is_asked:  # ``take_over``: the caller has a slot.
-            return self._converse()
-        lane = pool.lane or LANES.get(request.method) or _CALL
-        if pool.runtime.is_event_loop and request.method in _SHARING:
-            if len(request.items) <= _SHARING_KEYS_MAX:
-                return self._share(lane)
-        return self._queue(lane)
-
-    async def _share(self, lane: Lane) -> TenureError | None:
-        """Makes the call on the shared connection of its lane, unless it is alone there."""
-        pool, session = self._pool, None
-        sharing, key = pool.sharing, (pool.runtime.scheduler(), lane)
-        while (shared := sharing.find(pool, key)) is not None:
-            exchange = self._exchange = Exchange(
-                shared, self._attempt, self._number, self._message, self._deadline_ns
-            )
-            shared.submit(exchange)
-            await exchange.future
-            event = self._read_end(exchange)
-            if exchange.event is not None:
-                self._exchange = None
-            if event is _ANSWERED and exchange.error is None:
-                return None
-            session = session or Session(self._deadline_ns, self._request.read_only)
-            if session.step(event, exchange.error, now_ns()) is Action.FINISH:
-                return session.error
-            await pool.runtime.sleep_until(session.wait_until_ns)
-        try:
-            sharing.lone.add(key)
-            return await self._queue(lane, session)
-        finally:
-            sharing.lone.discard(key)
-
-    def _read_end(self, exchange: Exchange) -> Event:
-        """Decodes the result, if the exchange has one."""
-        if exchange.event is not _ANSWERED or exchange.error is not None:
-            return exchange.event or Event.TIMED_OUT
-        self._sent_ns = exchange.sent_ns
-        try:
-            self._decode(exchange.result)
-        except BrokenReply:
-            exchange.shared.is_retired = True
-            return Event.LOST
-        if self._request.method in ACQUIRING and self._pool.lacks_spare():
-            if has_grant(self._result):
-                exchange.shared.set_aside()
-        return _ANSWERED
-
-    async def _queue(self, lane: Lane, session: Session | None = None) -> TenureError | None:
-        """Makes the call on a connection of its own, when its lane has a slot."""
-        with self._pool.slot(lane) as slot:
-            if not slot.is_granted and not await slot.wait(self._deadline_ns):
-                return not_submitted()
-            self._is_hurried = not slot.is_alone
-            return await self._converse(session)
-
-    async def _wait_for_key(self) -> TenureError | None:
-        """Waits at the node when there is a slot for that, and polls until then: the waiters that
-        have the slots may be after other keys, and may never leave."""
-        self._wait_end_ns = self._wait_end_ns or now_ns() + (self._request.wait_ms or 0) * NS_PER_MS
-        with self._pool.slot(Lane.WAIT) as slot:
-            if slot.is_granted:
-                return await self._converse()
-            # The last poll needs time for its answer.
-            end_ns = min(self._wait_end_ns, self._deadline_ns - _POLL_NS_MIN)
-            while not slot.is_granted and now_ns() < end_ns:
-                with self._pool.slot(Lane.POLL) as poll:
-                    if await poll.wait(end_ns) and not slot.is_granted:
-                        self._prepare(self._request.with_wait(None, is_last=False))
-                        error = await self._converse()
-                        if error is not None or has_grant(self._result):
-                            return error
-                pause_ns = max(_POLL_NS_MIN, slot.queue_length * _POLL_NS_PER_WAITER)
-                await slot.wait(min(now_ns() + pause_ns, end_ns))
-            rest_ms = max((end_ns - now_ns()) // NS_PER_MS, 0)
-            self._prepare(self._request.with_wait(rest_ms, is_last=True))
-            return await (self._converse() if slot.is_granted else self._queue(Lane.CALL))
-
-    async def _converse(self, session: Session | None = None) -> TenureError | None:
-        session = session or Session(self._deadline_ns, self._request.read_only)
-        action = session.start(is_sent=self._is_asked)
-        while action is not Action.FINISH:
-            if self.check is not None:
-                self.check()
-            connection = self._connection
-            if action is Action.WAIT:
-                await self._pool.runtime.sleep_until(session.wait_until_ns)
-                event, error = Event.WAITED, None
-            elif connection is None:  # That is when the session asks for one.
-                event, error = await self._connect(session.fresh)
-            elif action is Action.SEND:
-                event, error = await self._send(connection)
-            else:
-                event, error = await self._receive(connection)
-            action = session.step(event, error, now_ns())
-        is_granted = self._request.method in ACQUIRING and has_grant(self._result)
-        connection, self._connection = self._connection, None
-        if connection is not None:
-            self._pool.give(connection, is_granted)
-        return session.error
-
-    async def _connect(self, is_fresh: bool) -> tuple[Event, TenureError | None]:
-        idle = None if is_fresh else self._pool.take(self._is_hurried)
-        made = idle or await self._pool.connect(self._deadline_ns)
-        if isinstance(made, TenureError):
-            return Event.CONNECT_FAILED, made
-        self._connection, self._stamp = made, made.stamp
-        return Event.REUSED if idle else Event.CONNECTED, None
-
-    async def _send(self, connection: Connection) -> tuple[Event, TenureError | None]:
-        connection.begin()
-        self._sent_ns = now_ns()
-        message = self._encode(connection)
-        self._is_asked, self._is_sent = True, False
-        error = await connection.send(message, self._deadline_ns)
-        if error is not None:
-            self._disconnect()
-            return Event.SEND_FAILED, error
-        self._is_sent = True
-        return Event.SENT, None
-
-    async def _receive(self, connection: Connection) -> tuple[Event, TenureError | None]:
-        until_ns = self._deadline_ns + ANSWER_GRACE_NS
-        try:
-            while connection.reader.is_new or (reply := self._find(connection)) is None:
-                if connection.reader.is_ended:
-                    raise BrokenReply("the connection ended")
-                # Where nothing came until then, nothing can come after the last look.
-                if not await connection.listen(until_ns, self.check) and not connection.last_look():
-                    self._disconnect()
-                    return Event.TIMED_OUT, None
-            if reply.error is None:
-                self._decode(reply.result)
-        except BrokenReply:
-            self._disconnect()
-            return Event.LOST, None
-        self._is_asked = False
-        if reply.number == 0:
-            self._disconnect()
-            return Event.REFUSED, reply.error
-        return Event.ANSWERED, reply.error
-
-    def _decode(self, result: object) -> None:
-        try:
-            self._result = decode_result(self._request, result, self._sent_ns)
-        except BrokenReply:
-            # The call ends in an error, and what was granted is released with it.
-            self._result = decodable_outcomes(self._request, result, self._sent_ns)
-            raise
-
-    def _find(self, connection: Connection) -> Reply | None:
-        """Our reply or one that speaks of the connection, if it is there; others are dropped."""
-        while (reply := connection.next_reply()) is not None:
-            if reply.number == self._number:
-                return reply
-            if reply.number == 0:
-                if reply.error is None:
-                    raise BrokenReply("a result for nobody")
-                return reply
-        return None
-
-    def _disconnect(self) -> None:
-        self._is_asked = False
-        connection, self._connection = self._connection, None
-        if connection is not None:
-            connection.close()
-
-    # --- when something was raised in the middle ---
-
-    async def _abandon(self) -> None:
-        exchange, self._exchange = self._exchange, None
-        if exchange is not None:
-            exchange.shared.abandon(exchange)
-            if exchange.event in (None, _ANSWERED) and not self._request.read_only:
-                await self._undo_in_background(partial(self._follow_exchange, exchange))
-            return
-        connection, self._connection = self._connection, None
-        is_ours = self._stamp in (None, process_stamp())
-        if connection is not None:
+    def answer(self, reply: Reply) -> bool:
+        """Ends the attempt with the node's reply. Returns False if the reply is malformed."""
+        if reply.error is None:
+            key = self._item[0] if self._item else ""
             try:
-                if self._is_asked and is_ours:
-                    self._look_for_result(connection)
-            finally:
-                connection.close()
-        # A child that was forked on top of the call leaves the answer to the parent.
-        dropped = _new_grants(self._result) if is_ours else ()
-        self._result = None  # A second call of this method releases nothing.
-        if dropped:
-            began_ns = now_ns()
-            length_ns = min(max(self._deadline_ns - began_ns, _RELEASE_NS_MIN), _RELEASE_NS_MAX)
-            limit_ns = self._deadline_ns + _OVERRUN_NS_MAX - ANSWER_GRACE_NS
-            release = self._release(dropped, min(began_ns + length_ns, limit_ns))
-            await self._pool.runtime.finish(release)
+                self.result = decode_result(self.request, reply.result, self.sent_ns, key)
+            except BrokenReply:
+                # The call fails, and its driver releases the grants that can still be read.
+                self.result = decodable_outcomes(self.whole_request(), reply.result, self.sent_ns)
+                self.disconnect(True, self.sent_ns)
+                return False
+        if not self._is_expired:
+            self.error = reply.error
+        self.is_pending = False
+        if self.on_end is not None:
+            self._notify()
+        return True
 
-    async def _undo_in_background(self, work: Work) -> bool:
-        """Returns False if no worker can start. A caller that may have been granted a lease waits
-        a second for the worker, within its deadline: the program may be about to end."""
-        runtime = self._pool.runtime
-        until_ns = min(now_ns() + _RELEASE_NS_MAX, self._deadline_ns + ANSWER_GRACE_NS)
-        ended = self._pool.undoing.start(runtime, self._request, work)
-        if ended is not None and self._request.method in ACQUIRING and now_ns() < until_ns:
-            await runtime.finish(ended.wait(until_ns))
-        return ended is not None
+    def fail(self, error: TenureError) -> None:
+        """Ends the attempt without a reply. If it has only run out of time before it was sent,
+        the error of the previous attempt stays, because that tells the caller more."""
+        if self.error is None or error.status != "DEADLINE":
+            self.error = error
+        self.is_pending = False
+        self._notify()
 
-    async def _follow_exchange(self, exchange: Exchange) -> None:
-        await exchange.wait_for_end()
-        self._read_end(exchange)
-        await self._release_late()
+    def disconnect(self, was_sent: bool, at_ns: int) -> None:
+        """Ends the attempt with its connection. ``was_sent``: the socket took the whole request."""
+        if at_ns >= self.deadline_ns:
+            self.fail(no_answer() if was_sent else not_submitted())
+        else:
+            self.fail(link_lost() if was_sent and not self.request.read_only else not_connected())
 
-    async def _release_late(self) -> None:
-        if dropped := _new_grants(self._result):
-            await self._release(dropped, now_ns() + _LATE_RELEASE_NS)
+    def expire(self) -> None:
+        """Times the call out on a connection that stays open, so a late reply still sets
+        ``result``. The error is final."""
+        self.error, self._is_expired = no_answer(), True
+        self._notify()
 
-    def _look_for_result(self, connection: Connection) -> None:
-        """Either the answer is there, or the node can no longer write it and settles it."""
-        connection.last_look()
-        connection.reader.rewind()
-        with contextlib.suppress(BrokenReply):
-            reply = self._find(connection)
-            if reply is not None and reply.error is None:
-                self._decode(reply.result)
+    def plan_retry(self, at_ns: int, may_repeat: bool) -> int | None:
+        """After a failed attempt, returns when to make the next, or None if ``error`` is final.
 
-    async def _release(self, items: tuple[Item, ...], end_ns: int) -> None:
-        """Best effort: where it fails the leases end with their TTL."""
-        request = Request(
-            "release", namespace=self._request.namespace, owner=self._request.owner, items=items
+        ``may_repeat`` allows the repeat of a harmless write whose outcome is unknown.
+        """
+        can_help = retryable(self.error)
+        if isinstance(self.error, UnknownError):
+            self._unknown, self._pause_ns = self.error, PAUSE_NS_MIN
+            can_help = may_repeat and is_repeatable(self.whole_request())
+        last_ns = self.deadline_ns - PAUSE_NS_MIN  # The last attempt is made just before the end.
+        if not can_help or at_ns >= last_ns:
+            self.error = self._unknown or self.error  # An earlier attempt may have been done.
+            return None
+        pause_ns, self._pause_ns = self._pause_ns, min(2 * self._pause_ns, PAUSE_NS_MAX)
+        return min(at_ns + jitter(pause_ns), last_ns)
+
+    def has_grant(self) -> bool:
+        """True if the result grants some key."""
+        if self.request.method in ACQUIRING:
+            for outcome in self.result or ():
+                if outcome.token is not None:
+                    return True
+        return False
+
+    def undo_request(self) -> Request | None:
+        """Returns the release of what the result grants and the owner did not have before."""
+        request = self.request
+        items = tuple(
+            Item(outcome.key, if_token=outcome.token)
+            for outcome in (self.result if self.has_grant() else ())
+            if outcome.kind is Kind.GRANTED and not outcome.held_before
         )
-        call: type[Call[Any]] = type(self)
-        await call(self._pool, request, end_ns, _ignore).attempt()
+        return Request("release", request.namespace, request.owner, items) if items else None
+
+    def _notify(self) -> None:
+        if self.on_end is not None:
+            self.on_end(self)
+            self.on_end = None
 
 
-def _ignore(result: Result) -> None:
-    """Of a release that nobody waits for."""
+def jitter(pause_ns: int) -> int:
+    """Draws from the upper half of a pause, so that callers that failed together spread out."""
+    return pause_ns // 2 + int(random.random() * (pause_ns // 2 + 1))
 
 
-def has_grant(result: Result | None) -> bool:
-    """True if some key of the result was granted."""
-    for one in result if isinstance(result, tuple) else ():
-        if isinstance(one, Outcome) and one.kind is _GRANTED:
-            return True
-    return False
+def retryable(error: TenureError | None) -> bool:
+    """True if another attempt within a deadline can help."""
+    return isinstance(error, UnavailableError) and error.status not in _LASTING
 
 
-def _new_grants(result: Result | None) -> tuple[Item, ...]:
-    """What the result has given to the caller that it did not have before."""
-    if not isinstance(result, tuple):
-        return ()
-    return tuple(
-        Item(one.key, if_token=one.token)
-        for one in result
-        if isinstance(one, Outcome) and one.kind is Kind.GRANTED and not one.held_before
+def is_repeatable(request: Request) -> bool:
+    """True if doing the write twice takes nothing from a peer, and does not change its answer."""
+    if request.method == "claim" or request.reestablish:  # A grant changes the token.
+        return all(item.if_token is None for item in request.items)
+    return request.method in RENEWALS or request.method == "acquire"
+
+
+def link_lost() -> UnknownError:
+    """The connection broke after the request was sent."""
+    return UnknownError(
+        f"the connection to the node broke after the request was sent; {_CHECK_FIRST}",
+        status="LINK_LOST",
+    )
+
+
+def no_answer() -> UnknownError:
+    """The deadline passed after the request was sent."""
+    return UnknownError(
+        f"the request got no answer before its deadline; {_CHECK_FIRST}", status="UNKNOWN"
+    )
+
+
+def not_submitted() -> UnavailableError:
+    """The deadline passed before the request was sent."""
+    return UnavailableError(
+        "the deadline passed before the request could be sent, so nothing was done; retry, or "
+        "raise deadline_ms",
+        status="DEADLINE",
+    )
+
+
+def not_connected() -> UnavailableError:
+    """The connection broke, and nothing was done."""
+    return UnavailableError(
+        "the connection to the node broke and nothing was done; check that tenured is running, "
+        "then retry",
+        status="NOT_CONNECTED",
     )

@@ -12,19 +12,17 @@ import weakref
 from functools import partial
 from typing import Awaitable, Callable, NamedTuple
 
-from tenure._internal.protocol.protocol import Request, encode_request
-from tenure._internal.protocol.reader import BrokenReply
+from tenure._internal.protocol.protocol import Request
+from tenure._internal.rpc.call import PAUSE_NS_MIN, RENEWALS, Call, jitter, not_connected
 from tenure._internal.rpc.connection import Connection
-from tenure._internal.rpc.process import now_ns, process_stamp
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.runtime import Latch, Runtime, try_spawn
-from tenure._internal.rpc.session import NS_PER_MS, PAUSE_NS_MIN, not_connected
 from tenure.errors import TenureError, UnavailableError, UnknownError
 
 _CLOSING_NS = 60_000 * NS_PER_MS  # How long a worker tries. The next call starts another.
-_PAUSE_NS_MAX = 100 * NS_PER_MS  # Calls wait for the close, so it is retried sooner than they are.
+_PAUSE_NS_MAX = 100 * NS_PER_MS  # Calls wait for the close, so only a long outage makes it rarer.
 _BATCH_MAX = 256  # of closes in flight
 
-RENEWALS = frozenset(("renew", "heartbeat", "renew_all"))
 _ABOUT_THE_NODE = frozenset(("hello", "status", "metrics", "members", "whoami", "watch"))
 
 Connect = Callable[[Runtime, int], Awaitable["Connection | TenureError"]]
@@ -63,8 +61,9 @@ class Channels:
         """The channel of all writes that do not wait."""
         return self._current.get(None) or self._current.setdefault(None, self.draw())
 
-    def must_wait(self, request: Request) -> bool:
-        """True if the request may not be sent before the retired channels are closed."""
+    def must_wait(self, call: Call) -> bool:
+        """True if the call may not be sent before the retired channels are closed."""
+        request = call.whole_request()
         if request.method in RENEWALS:
             retired = list(self.unclosed.values())
             return any(_may_shorten(write, request) for writes in retired for write in writes)
@@ -121,47 +120,43 @@ class Channels:
         return ended
 
     async def _close(self, runtime: Runtime, connect: Connect, end_ns: int) -> None:
-        awaited, pause_ns = set(self.unclosed), PAUSE_NS_MIN
-        error: TenureError | None = None
-        while awaited := awaited.intersection(self.unclosed):
-            if error is not None:
-                if not isinstance(error, UnavailableError) or now_ns() + pause_ns >= end_ns:
-                    return
-                await runtime.sleep_until(now_ns() + pause_ns)
-                pause_ns = min(2 * pause_ns, _PAUSE_NS_MAX)
-            made = await connect(runtime, end_ns)
-            if isinstance(made, TenureError):
-                self._error = error = made
-                continue
-            try:
-                self._error = error = await self._close_on(made, list(awaited), end_ns)
-            finally:
-                made.close()
-        self._error = None
+        """Keeps its connection between attempts, since a handshake costs a busy node much."""
+        awaited, began_ns, pause_ns = set(self.unclosed), now_ns(), PAUSE_NS_MIN
+        connection: Connection | None = None
+        try:
+            while awaited := awaited.intersection(self.unclosed):
+                if connection and not (connection.is_reusable() and connection.is_fit(False)):
+                    connection.close()
+                    connection = None
+                made = connection or await connect(runtime, end_ns)
+                if isinstance(made, TenureError):
+                    error: TenureError | None = made
+                else:
+                    error = await self._close_on(connection := made, list(awaited), end_ns)
+                self._error = error
+                if error is not None:
+                    if not isinstance(error, UnavailableError) or now_ns() + pause_ns >= end_ns:
+                        return
+                    await runtime.sleep_until(now_ns() + jitter(pause_ns))
+                    pause_ns = min(2 * pause_ns, max(_PAUSE_NS_MAX, (now_ns() - began_ns) // 64))
+            self._error = None
+        finally:
+            if connection is not None:
+                connection.close()
 
     async def _close_on(
         self, connection: Connection, channels: list[Channel], end_ns: int
     ) -> TenureError | None:
-        asked = dict(enumerate(channels[:_BATCH_MAX], 1))
-        messages = b"".join(
-            encode_request(Request("close_channel"), number, None, channel.parameters())
-            for number, channel in asked.items()
-        )
-        if await connection.send(messages, end_ns) is not None:
-            return not_connected()
-        try:
-            while asked:
-                if (reply := connection.next_reply()) is None:
-                    if connection.reader.is_ended or not await connection.listen(end_ns):
-                        return not_connected()
-                elif reply.number in asked or reply.number == 0:
-                    if reply.error is not None or reply.number == 0:
-                        is_final = reply.error and not isinstance(reply.error, UnknownError)
-                        return reply.error if is_final else not_connected()
-                    self.unclosed.pop(asked.pop(reply.number), None)
-        except BrokenReply:
-            return not_connected()
-        return None
+        request, error = Request("close_channel"), None
+        calls = {one: Call(request, NEVER_NS, one.parameters()) for one in channels[:_BATCH_MAX]}
+        for call in calls.values():
+            connection.submit(call)
+        await connection.complete(end_ns)
+        for channel, call in calls.items():
+            if call.error is None:
+                self.unclosed.pop(channel, None)
+            error = error or call.error
+        return not_connected() if isinstance(error, UnknownError) else error
 
 
 def _may_shorten(write: Request, renewal: Request) -> bool:

@@ -1,9 +1,13 @@
-"""The verbs of both clients."""
+"""The verbs of both clients. Each checks its arguments, and hands a ``Call`` to a ``Driver``."""
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import itertools
 import os
+from dataclasses import replace
+from datetime import timedelta
 from types import TracebackType
 from typing import (
     Any,
@@ -19,26 +23,38 @@ from typing import (
 
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.permits import permits_of
-from tenure._internal.protocol.protocol import PROTOCOL_VERSION, ItemFields, Request, Result
+from tenure._internal.protocol.protocol import (
+    PROTOCOL_VERSION,
+    DescriptionPage,
+    Form,
+    ItemFields,
+    NamespacePage,
+    QueuePage,
+    Request,
+    Result,
+    SnapshotPart,
+    pack_request,
+)
 from tenure._internal.rpc import answers
 from tenure._internal.rpc.answers import Leases, Members
+from tenure._internal.rpc.call import Call
 from tenure._internal.rpc.default_namespace import NOT_GIVEN, or_default
+from tenure._internal.rpc.driver import Driver
 from tenure._internal.rpc.lock_owners import LockOwners
-from tenure._internal.rpc.pipeline import Job
-from tenure._internal.rpc.pipelined_calls import OnEnded, run_jobs
-from tenure._internal.rpc.pool import Connections, Pool, RenewalConnections
-from tenure._internal.rpc.process import GeneratedOwner, now_ns
-from tenure._internal.rpc.remote_call import new_call
+from tenure._internal.rpc.pipeline import run_batch
+from tenure._internal.rpc.pool import Pool
+from tenure._internal.rpc.process import NS_PER_MS, GeneratedOwner, now_ns, process_stamp
 from tenure._internal.rpc.runtime import Runtime
-from tenure._internal.rpc.session import NS_PER_MS
-from tenure._internal.rpc.straight import FORM_TYPES, call_straight, form_of
+from tenure._internal.rpc.slots import Lane
 from tenure._internal.rpc.url import is_url, parse_url
-from tenure._internal.rpc.waiting_call import wait_for_key
+from tenure._internal.rpc.waiting import wait_for_key
+from tenure._internal.rpc.waits import is_shutdown
 from tenure._internal.rpc.watch import Watch
 from tenure.duration import Duration, to_ms
-from tenure.errors import InternalError
+from tenure.errors import DeniedError, IncompatibleError, InternalError, InvalidError, TenureError
 from tenure.results import (
     Count,
+    Description,
     Fields,
     Item,
     Lease,
@@ -47,6 +63,7 @@ from tenure.results import (
     Outcomes,
     Page,
     Permit,
+    QueueCounts,
     RenewAll,
     State,
 )
@@ -54,9 +71,18 @@ from tenure.results import (
 SOCKET_DEFAULT = "/run/tenure/api.sock"
 
 _FINISH_NS = 1000 * NS_PER_MS  # How long ``close`` waits for the cleanup after earlier calls.
+_WITHDRAW_MS_MAX = 1000  # An interrupted caller waits no longer for the end of its ticket.
+_LARGE_KEYS = 4096  # Fewer keys always fit into one message.
+_RULE_TEXT = "must be 1..255 bytes of UTF-8 without control characters"
+
+# The types of namespace, owner, TTL and ``reestablish`` whose equal values mean the same.
+_CACHED_TYPES = frozenset(
+    itertools.product([str], [str, type(None)], [int, float, timedelta, type(None)], [bool])
+)
 
 # `list` is a verb of the class below.
 Keys = Iterable[Union[str, Item]]
+OnEnded = Callable[[list[Call]], object]
 Namespaces = list[NamespaceCount]
 _Answer = TypeVar("_Answer")
 _Client = TypeVar("_Client", bound="BaseClient")
@@ -66,6 +92,7 @@ class BaseClient:
     """The plain calls of ``tenure.Client``, on which locks, teardowns and keepers are built."""
 
     runtime: Runtime
+    _lane: Lane | None = None  # of all its calls. None: that depends on the method.
 
     def __init__(
         self,
@@ -150,9 +177,8 @@ class BaseClient:
         """
         if wait_ms is None and permits is None:
             item = (key, None, meta, identity)
-            done = self._straight("take", item, namespace, owner, deadline_ms, ttl_ms)
-            if done is not None:
-                return done
+            driver = self._plain("take", item, namespace, owner, deadline_ms, ttl_ms)
+            return await driver.run(answers.outcome)
         request = self._write(
             "take", namespace, owner, ttl_ms=ttl_ms, wait_ms=wait_ms, permits=permits
         )
@@ -185,9 +211,8 @@ class BaseClient:
         """
         if wait_ms is None and permits is None and grace_ms is None and destroy is False:
             item = (key, if_token, meta, identity)
-            done = self._straight("claim", item, namespace, owner, deadline_ms, ttl_ms)
-            if done is not None:
-                return done
+            driver = self._plain("claim", item, namespace, owner, deadline_ms, ttl_ms)
+            return await driver.run(answers.outcome)
         request = self._write(
             "claim",
             namespace,
@@ -221,9 +246,8 @@ class BaseClient:
         """
         if permits is None:
             item = (key, if_token, meta, identity)
-            done = self._straight("renew", item, namespace, owner, deadline_ms, ttl_ms, reestablish)
-            if done is not None:
-                return done
+            driver = self._plain("renew", item, namespace, owner, deadline_ms, ttl_ms, reestablish)
+            return await driver.run(answers.outcome)
         request = self._write(
             "renew", namespace, owner, ttl_ms=ttl_ms, reestablish=reestablish, permits=permits
         )
@@ -241,11 +265,8 @@ class BaseClient:
     ) -> Outcome:
         """Extends our teardown marker: RENEWED, LAPSED, LOST or STALE."""
         item = (key, if_token, None, None)
-        done = self._straight("heartbeat", item, namespace, owner, deadline_ms, ttl_ms)
-        if done is not None:
-            return done
-        request = self._write("heartbeat", namespace, owner, ttl_ms=ttl_ms)
-        return await self._one(request, Item(key, if_token), deadline_ms)
+        driver = self._plain("heartbeat", item, namespace, owner, deadline_ms, ttl_ms)
+        return await driver.run(answers.outcome)
 
     async def release(
         self,
@@ -257,11 +278,134 @@ class BaseClient:
         deadline_ms: Duration | None = None,
     ) -> Outcome:
         """Ends our lease or marker: RELEASED, NOT_OWNER or STALE."""
-        done = self._straight("release", (key, if_token, None, None), namespace, owner, deadline_ms)
-        if done is not None:
-            return done
-        request = self._write("release", namespace, owner)
-        return await self._one(request, Item(key, if_token), deadline_ms)
+        item = (key, if_token, None, None)
+        driver = self._plain("release", item, namespace, owner, deadline_ms)
+        return await driver.run(answers.outcome)
+
+    # --- tickets and permits: docs/protocol.md, 1.6 ---
+
+    async def acquire(
+        self,
+        key: str,
+        *,
+        ttl_ms: Duration,
+        wait_ms: Duration | None = None,
+        permits: Iterable[Permit] | None = None,
+        stay: bool = False,
+        meta: bytes | None = None,
+        identity: bytes | None = None,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Outcome:
+        """As ``claim``, but never overtakes an older waiter at any node. FULL: a permit does not
+        fit, or it is not our turn; ``Outcome.blocked`` says where.
+
+        With ``wait_ms`` the call has a ticket in the queue, and keeps its place however long it
+        waits. ``stay`` keeps the ticket after a refusal or an error, so that the next ``acquire``
+        continues it; a caller that gives up then calls ``withdraw``.
+        """
+        request = self._write(
+            "acquire", namespace, owner, ttl_ms=ttl_ms, wait_ms=wait_ms, permits=permits
+        )
+        request.items, request.stay = (Item(key, None, meta, identity),), stay
+        return await self.run_acquire(request, deadline_ms, answers.outcome)
+
+    async def run_acquire(
+        self, request: Request, deadline_ms: Duration | None, finish: Callable[[Result], Outcome]
+    ) -> Outcome:
+        """For the keeper too. The node withdraws a ticket when the connection of its wait closes.
+        It cannot between two calls of a long wait, or if it has died, so the client does it."""
+        stamp, began_ns, wait = process_stamp(), now_ns(), self._pool.waits.of_caller(self.runtime)
+        try:
+            wait.depth += 1
+            return await self._run_waiting(request, deadline_ms, finish)
+        except BaseException as error:
+            is_refused = isinstance(error, (InvalidError, DeniedError, IncompatibleError))
+            must_withdraw = request.wait_ms and not request.stay and not is_refused
+            if (must_withdraw or is_shutdown(error)) and stamp == process_stamp():
+                length_ms = _WITHDRAW_MS_MAX
+                if isinstance(error, TenureError):  # A call that fails keeps its deadline.
+                    call_ms = max(request.wait_ms or 0, self._deadline_ms)
+                    call_ms = rules.deadline_ms_or(deadline_ms, call_ms)
+                    length_ms = min(length_ms, call_ms - (now_ns() - began_ns) // NS_PER_MS)
+                await self.runtime.finish(self._try_withdraw(request, length_ms))
+            raise
+        finally:
+            wait.depth -= 1
+
+    async def _try_withdraw(self, request: Request, length_ms: int) -> None:
+        if length_ms < rules.DEADLINE_MS_MIN:
+            return
+        with contextlib.suppress(TenureError):  # The ticket then ends with its TTL.
+            await self.withdraw(
+                request.items[0].key,
+                namespace=request.namespace,
+                owner=request.owner,
+                deadline_ms=length_ms,
+            )
+
+    async def withdraw(
+        self,
+        key: str,
+        *,
+        namespace: str | None = None,
+        owner: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Count:
+        """Ends the ticket that an ``acquire`` of this key has left. The count is 1 or 0."""
+        request = self._write("withdraw", namespace, owner)
+        request.items = (Item(key),)
+        return await self._run(request, deadline_ms, answers.of(Count))
+
+    async def describe(
+        self,
+        key: str,
+        *,
+        stale: bool = False,
+        why: bool = False,
+        namespace: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Description:
+        """Who holds the key or a permit on it, and who waits for it.
+
+        The node answers in pages of 1,000, which share the deadline. Each page is true of its own
+        moment; the lease and the totals are those of the first, as is what ``why`` adds: the
+        processes, the waiters without a ticket, and how the last leases ended.
+        """
+        began_ns, space = now_ns(), self._space(namespace)
+        request = Request("describe", space, None, (Item(key),), stale=stale, why=why)
+        page = await self._run(request, deadline_ms, answers.of(DescriptionPage), began_ns)
+        whole = page.description
+        while page.resume is not None:
+            request = replace(request, resume=page.resume, why=False)
+            page = await self._run(request, deadline_ms, answers.of(DescriptionPage), began_ns)
+            more = page.description
+            whole = replace(
+                whole, holders=whole.holders + more.holders, waiters=whole.waiters + more.waiters
+            )
+        return whole
+
+    async def queues(
+        self,
+        *,
+        prefix: str | None = None,
+        stale: bool = False,
+        why: bool = False,
+        namespace: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> QueueCounts:
+        """Every key that has permits or tickets, in byte order. The pages share the deadline."""
+        began_ns, space = now_ns(), self._space(namespace)
+        rows = QueueCounts()
+        while True:
+            after = rows[-1].key if rows else None
+            request = Request("queues", space, stale=stale, prefix=prefix, after=after, why=why)
+            page = await self._run(request, deadline_ms, answers.of(QueuePage), began_ns)
+            rows += page.rows
+            rows.why, why = rows.why or page.why, False
+            if not page.more or not page.rows:
+                return rows
 
     # --- many keys: 1..10000, one outcome each, in their order ---
 
@@ -322,7 +466,7 @@ class BaseClient:
         request = self._write(
             "renew_all", namespace, owner, ttl_ms=ttl_ms, set_version=set_version
         )
-        return await self._run(request, deadline_ms, answers.renew_all)
+        return await self._run(request, deadline_ms, answers.of(RenewAll))
 
     async def release_all(
         self,
@@ -333,7 +477,7 @@ class BaseClient:
     ) -> Count:
         """Ends every lease of ours in state ``own``."""
         request = self._write("release_all", namespace, owner)
-        return await self._run(request, deadline_ms, answers.count)
+        return await self._run(request, deadline_ms, answers.of(Count))
 
     # --- reads ---
 
@@ -346,14 +490,11 @@ class BaseClient:
         deadline_ms: Duration | None = None,
     ) -> Lease | None:
         """The lease of the key, None where nobody has it. ``stale``: as this node knows it."""
-        space, pool = self._space(namespace), self._pool
-        if pool.straight_lanes is not None and stale is False and type(space) is type(key) is str:
-            length_ms = rules.deadline_ms_or(deadline_ms, self._deadline_ms)
-            form = form_of("owner", space, None, None, False)
-            return call_straight(pool, form, (key, None, None, None), length_ms, answers.leases)[0]
-        item = key if isinstance(key, Item) else Item(key)
-        request = Request("owner", space, None, (item,), stale=stale)
-        return (await self._run(request, deadline_ms, answers.leases))[0]
+        if stale is False and type(key) is str:
+            driver = self._plain("owner", (key, None, None, None), namespace, None, deadline_ms)
+            return await driver.run(answers.lease)
+        request = Request("owner", self._space(namespace), None, items_of([key]), stale=stale)
+        return await self._run(request, deadline_ms, answers.lease)
 
     async def owners(
         self,
@@ -367,7 +508,7 @@ class BaseClient:
         began_ns = now_ns()
         items = items_of(keys)
         request = Request("owner", self._space(namespace), None, items, stale=stale)
-        return await self._run(request, deadline_ms, answers.leases, began_ns)
+        return await self._run(request, deadline_ms, Leases, began_ns)
 
     async def list(
         self,
@@ -395,7 +536,7 @@ class BaseClient:
             after=after,
             limit=limit,
         )
-        return await self._run(request, deadline_ms, answers.page)
+        return await self._run(request, deadline_ms, answers.of(Page))
 
     async def leases(
         self,
@@ -442,7 +583,7 @@ class BaseClient:
         request = Request(
             "count", self._space(namespace), owner, stale=stale, prefix=prefix, state=state
         )
-        return await self._run(request, deadline_ms, answers.count)
+        return await self._run(request, deadline_ms, answers.of(Count))
 
     async def namespaces(
         self, *, stale: bool = False, deadline_ms: Duration | None = None
@@ -452,7 +593,7 @@ class BaseClient:
         began_ns, rows = now_ns(), Namespaces()
         while True:
             request = Request("namespaces", stale=stale, after=rows[-1].namespace if rows else None)
-            page = await self._run(request, deadline_ms, answers.namespace_page, began_ns)
+            page = await self._run(request, deadline_ms, answers.of(NamespacePage), began_ns)
             rows += page.rows
             if not page.more or not page.rows:
                 return rows
@@ -488,9 +629,9 @@ class BaseClient:
         """For the keeper: one call. ``finish`` sees the result even if an interrupt comes next."""
         await self._run(request, deadline_ms, finish)
 
-    async def run_jobs(self, jobs: Sequence[Job], on_ended: OnEnded) -> None:
-        """For the keeper: many calls at once, on one connection."""
-        await run_jobs(RenewalConnections(self._pool), jobs, on_ended)
+    async def run_jobs(self, calls: Sequence[Call], on_ended: OnEnded) -> None:
+        """For the workers that renew: many calls at once, on one connection."""
+        await run_batch(self._pool, calls, on_ended)
 
     # --- node and cluster ---
 
@@ -508,12 +649,12 @@ class BaseClient:
 
     async def members(self, *, deadline_ms: Duration | None = None) -> Members:
         """One map per node of the cluster."""
-        return await self._run(Request("members"), deadline_ms, answers.members)
+        return await self._run(Request("members"), deadline_ms, Members)
 
     async def purge(self, *, namespace: str, deadline_ms: Duration | None = None) -> Count:
         """Administrator: ends every lease of a namespace, markers too."""
         request = Request("purge", rules.check_namespace(namespace))
-        return await self._run(request, deadline_ms, answers.count)
+        return await self._run(request, deadline_ms, answers.of(Count))
 
     async def snapshot(self, *, deadline_ms: Duration | None = None) -> bytes:
         """Administrator: the whole table at one moment, as the bytes of a snapshot file.
@@ -522,7 +663,7 @@ class BaseClient:
         """
         began_ns, request, data = now_ns(), Request("snapshot"), bytearray()
         while True:
-            part = await self._run(request, deadline_ms, answers.snapshot_part, began_ns)
+            part = await self._run(request, deadline_ms, answers.of(SnapshotPart), began_ns)
             data += part.data
             if not part.data or len(data) > part.total_len:
                 raise InternalError(f"the node sent {len(data)} of {part.total_len} snapshot bytes")
@@ -617,12 +758,12 @@ class BaseClient:
 
     async def cluster_invites(self, *, deadline_ms: Duration | None = None) -> Members:
         """Administrator: one map per invitation; none of them has the token."""
-        return await self._run(Request("cluster_invites"), deadline_ms, answers.members)
+        return await self._run(Request("cluster_invites"), deadline_ms, Members)
 
     async def cluster_revoke(self, invite_id: int, *, deadline_ms: Duration | None = None) -> Count:
         """Administrator: ends an invitation; 0: there is none of that number."""
         request = Request("cluster_revoke", invite_id=invite_id)
-        return await self._run(request, deadline_ms, answers.count)
+        return await self._run(request, deadline_ms, answers.of(Count))
 
     async def cluster_rotate_keys(self, *, deadline_ms: Duration | None = None) -> Fields:
         """Administrator: another key for gossip; answered when the old one counts no more."""
@@ -632,18 +773,59 @@ class BaseClient:
         """Administrator: another authority for certificates; answered when the old one is gone."""
         return await self._fields(Request("cluster_rotate_authority"), deadline_ms)
 
+    # --- the access policy: docs/protocol.md, 2.5 ---
+
+    async def access_change(
+        self,
+        action: str,
+        *,
+        principal: str | None = None,
+        namespace: str | None = None,
+        value: str | int | None = None,
+        owner_prefix: str | None = None,
+        deadline_ms: Duration | None = None,
+    ) -> Fields:
+        """Administrator: one change, such as ``grant`` with the role as ``value``. The result has
+        the policy's ``version``, and ``count``, which is 0 if there was nothing to change."""
+        text = str(value) if isinstance(value, int) else value
+        names = _texts(
+            action=action, principal=principal, ns=namespace, value=text, owner=owner_prefix
+        )
+        return await self._fields(Request("access_change", access=names), deadline_ms)
+
+    async def access_token(self, principal: str, *, deadline_ms: Duration | None = None) -> Fields:
+        """Administrator: a new token's ``token_id``, and ``token_file``, the text of its file."""
+        request = Request("access_token", access=_texts(principal=principal))
+        return await self._fields(request, deadline_ms)
+
+    async def access_show(self, *, deadline_ms: Duration | None = None) -> Members:
+        """Administrator: one map for each record of the policy; a token has only its id there."""
+        return await self._run(Request("access_show"), deadline_ms, Members)
+
+    async def whoami(self, *, deadline_ms: Duration | None = None) -> Members:
+        """As ``access_show``, for any caller, with only its own credentials and rules."""
+        return await self._run(Request("whoami"), deadline_ms, Members)
+
     # --- how all of them are done ---
 
-    def _with_connections(self, connections: Connections) -> BaseClient:
-        """This client, making its plain calls on other connections."""
+    def _in_background(self) -> BaseClient:
+        """This client for the workers that renew, with the spare connection and their own lane."""
+        return self._copy(_lane=Lane.BACKGROUND)
+
+    def _blocking(self) -> BaseClient:
+        """This client with calls that block, for use where its event loop is gone."""
+        pool = self._pool.blocking_copy()
+        return self._copy(_pool=pool, runtime=pool.runtime)
+
+    def _copy(self, **changes: object) -> BaseClient:
         other = object.__new__(type(self))  # copy.copy imports, which fails at exit.
-        vars(other).update(vars(self), _pool=connections, runtime=connections.runtime)
+        vars(other).update(vars(self), **changes)
         return other
 
     def _space(self, namespace: str | None) -> str:
         return self._namespace if namespace is None else namespace
 
-    def _straight(
+    def _plain(
         self,
         method: str,
         item: ItemFields,
@@ -652,22 +834,23 @@ class BaseClient:
         deadline_ms: Duration | None,
         ttl_ms: Duration | None = None,
         reestablish: bool = False,
-    ) -> Outcome | None:
-        """Makes a write that does not wait by ``rpc.straight``. Returns None, with nothing done,
-        for a client that cannot and for arguments of unusual types."""
-        if self._pool.straight_lanes is None:
-            return None
-        if namespace is None:
-            namespace = self._namespace
-        if owner is None:
-            owner = self._owner or self._generated.get()
-        if (type(namespace), type(owner), type(ttl_ms), type(reestablish)) not in FORM_TYPES:
-            return None
+    ) -> Driver:
+        """Prepares a call of one key without rarer options. A cache saves checking all but the
+        item again."""
         length_ms = self._deadline_ms
         if deadline_ms is not None:
             length_ms = rules.check_deadline_ms(deadline_ms)
-        form = form_of(method, namespace, owner, ttl_ms, reestablish)
-        return call_straight(self._pool, form, item, length_ms, answers.outcome)
+        if namespace is None:
+            namespace = self._namespace
+        stamp = process_stamp()
+        if owner is None and method != "owner":
+            owner = self._owner or self._generated.by_stamp.get(stamp) or self._generated.get()
+        if (type(namespace), type(owner), type(ttl_ms), type(reestablish)) in _CACHED_TYPES:
+            form = _form_of(method, namespace, owner, ttl_ms, reestablish)
+        else:
+            form = _form_of.__wrapped__(method, namespace, owner, ttl_ms, reestablish)
+        call = Call(form.request, now_ns() + length_ms * NS_PER_MS, form.parameters(item), item)
+        return Driver(self._pool, call, self._lane, stamp)
 
     def _write(
         self,
@@ -700,8 +883,6 @@ class BaseClient:
         self, request: Request, item: Item, deadline_ms: Duration | None
     ) -> Awaitable[Outcome]:
         request.items = (item,)
-        if request.wait_ms is None:
-            return self._run(request, deadline_ms, answers.outcome)
         return self._run_waiting(request, deadline_ms, answers.outcome)
 
     def _run_waiting(
@@ -722,13 +903,13 @@ class BaseClient:
         return await self._run(request, deadline_ms, answers.outcomes, began_ns)
 
     async def _fields(self, request: Request, deadline_ms: Duration | None) -> Fields:
-        return await self._run(request, deadline_ms, answers.fields)
+        return await self._run(request, deadline_ms, answers.of(Fields))
 
     def _run(
         self,
         request: Request,
         deadline_ms: Duration | None,
-        finish: Callable[[Result], _Answer],
+        finish: Callable[[Any], _Answer],
         began_ns: int | None = None,
     ) -> Awaitable[_Answer]:
         """``began_ns``: when the caller called, if something was done since; the deadline counts
@@ -741,7 +922,18 @@ class BaseClient:
         request.check()
         if request.wait_ms is not None:
             rules.check_wait_ms(request.wait_ms, length_ms)
-        return new_call(self._pool, request, began_ns + length_ms * NS_PER_MS, finish).run()
+        call = Call(request, began_ns + length_ms * NS_PER_MS)
+        if len(request.items) >= _LARGE_KEYS:  # One that is too large fails without a connection.
+            pack_request(call.number, request.method, call.parameters)
+        return Driver(self._pool, call, self._lane).run(finish)
+
+
+@functools.lru_cache(maxsize=1024)
+def _form_of(
+    method: str, namespace: str, owner: str | None, ttl_ms: Duration | None, reestablish: bool
+) -> Form:
+    """Raises InvalidError. A program uses few forms, again and again."""
+    return Form(Request(method, namespace, owner, ttl_ms=to_ms(ttl_ms), reestablish=reestablish))
 
 
 def _checked_path(socket_path: object) -> bytes:
@@ -762,3 +954,12 @@ def items_of(keys: Keys) -> tuple[Item, ...]:
         raise rules.invalid("keys", str(len(keys)), rules.RULE_KEYS)
     some = itertools.islice(keys, rules.KEYS_MAX + 1)
     return tuple(key if isinstance(key, Item) else Item(key) for key in some)
+
+
+def _texts(**given: str | None) -> dict[str, str]:
+    """The parameters that were given. The node knows what each may be."""
+    return {
+        name: rules.check_text(name, text, rules.OWNER_LEN_MAX, _RULE_TEXT)
+        for name, text in given.items()
+        if text is not None
+    }

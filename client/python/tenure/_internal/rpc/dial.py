@@ -12,15 +12,17 @@ import socket
 from dataclasses import dataclass
 from typing import Callable, Generator
 
-from tenure._internal.rpc.connection import Connection, connection_count
+from tenure._internal.rpc.call import jitter, not_submitted, retryable
+from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.nodes import SILENCE_NS, Address, Node, Nodes
-from tenure._internal.rpc.process import fork_guard, now_ns
+from tenure._internal.rpc.process import NS_PER_MS, fork_guard, now_ns
 from tenure._internal.rpc.runtime import Runtime, is_ready
-from tenure._internal.rpc.session import NS_PER_MS, not_submitted, retryable
 from tenure._internal.rpc.slots import open_files_max
+from tenure._internal.rpc.sockets import connection_count
 from tenure.errors import ERRORS_BY_CODE, DeniedError, TenureError, UnavailableError
 
 _STAGGER_NS = 500 * NS_PER_MS  # of silence, before the next attempt begins
+BACKOFF_NS_MAX = 4000 * NS_PER_MS  # between attempts while all nodes are slow
 _REDIAL_NS = 100 * NS_PER_MS  # between rounds whose attempts have all ended
 _ALERT_NS = 60_000 * NS_PER_MS  # after a failover: silence is then taken for a dead node
 _POLL_NS_MAX = 20 * NS_PER_MS  # between looks at lookups, and at all attempts but the newest
@@ -54,49 +56,74 @@ class Dial:
         self.begun: list[Address] = []
         self._nodes = nodes
         self._begin = begin
+        self._backoff_ns = 0  # It grows with each attempt once three addresses are silent.
         self._moved_ns = 0  # when an attempt last began, advanced or ended
         self._pending: dict[Attempt, _Pending] = {}
         self._leaderless: dict[Attempt, Login] = {}  # ``leastconn`` counts them while they are open
         self._failures: list[tuple[object, TenureError]] = []
 
     async def run(
-        self, runtime: Runtime, deadline_ns: int, needs_leader: bool
+        self,
+        runtime: Runtime,
+        deadline_ns: int,
+        needs_leader: bool,
+        is_needed: Callable[[], object] = lambda: True,
     ) -> Login | TenureError:
         """A node that has a leader. Unless the caller ``needs_leader`` the chosen node will do
         too, and any other once the search has failed. While no node is known to have a leader,
         the search takes only half of the caller's time."""
         began_ns = now_ns()
         end_ns = min(deadline_ns, began_ns + SEARCH_NS)
-        try:
-            while now_ns() < end_ns:
-                chosen = self._nodes.chosen
-                if (found := self._step(None if needs_leader else chosen)) is not None:
-                    return found
-                if self._leaderless and (chosen is None or chosen.leaderless_ns):
-                    if now_ns() >= (began_ns + end_ns) // 2:
-                        break
-                count = len(self.begun)
-                if not self._dial_more(any([host.refresh() for host in self._nodes.hosts])):
+        while now_ns() < end_ns and is_needed():
+            chosen = self._nodes.chosen
+            if (found := self._step(None if needs_leader else chosen)) is not None:
+                return found
+            if self._leaderless and (chosen is None or chosen.leaderless_ns):
+                if now_ns() >= (began_ns + end_ns) // 2:
                     break
-                if len(self.begun) > count:
-                    continue
-                pause_ns = min(NS_PER_MS + (now_ns() - began_ns) // 8, _POLL_NS_MAX)
-                until_ns = min(now_ns() + pause_ns, end_ns)
-                if self._pending and (newest := next(reversed(self._pending.values())).awaited):
-                    await runtime.ready(newest[0], until_ns, newest[1])
-                else:
-                    await runtime.sleep_until(until_ns)
-            if needs_leader or not self._leaderless:
-                return self._summary()
-            login = self._leaderless.pop(next(iter(self._leaderless)))
-            self._nodes.choose(login[1])
-            return login
-        finally:
-            while self._pending:
-                self._pending.popitem()[0].close()
+            count = len(self.begun)
+            if not self._dial_more(any([host.refresh() for host in self._nodes.hosts])):
+                break
+            if len(self.begun) > count:
+                continue
+            pause_ns = min(NS_PER_MS + (now_ns() - began_ns) // 8, _POLL_NS_MAX)
+            until_ns = min(now_ns() + pause_ns, end_ns)
+            if self._pending and (newest := next(reversed(self._pending.values())).awaited):
+                await runtime.ready(newest[0], until_ns, newest[1])
+            else:
+                await runtime.sleep_until(until_ns)
+        if needs_leader or not self._leaderless:
+            return self._summary()
+        login = self._leaderless.pop(next(iter(self._leaderless)))
+        self._nodes.choose(login[1])
+        return login
+
+    async def wait_for_leader(
+        self, runtime: Runtime, until_ns: int, is_needed: Callable[[], object]
+    ) -> Login | None:
+        """After a search has failed, keeps asking its nodes whether they have a leader. That costs
+        them less than the handshakes of a new search."""
+        attempts = {node: attempt for attempt, (_, node) in self._leaderless.items()}
+        while attempts and now_ns() < until_ns and is_needed():
+            await runtime.sleep_until(now_ns() + _POLL_NS_MAX)
+            for node, attempt in attempts.items():
+                connection = self._leaderless[attempt][0]
+                connection.receive()
+                if connection.is_broken:
+                    return None
+                if not node.leaderless_ns:
+                    return self._leaderless.pop(attempt)
+                connection.check_node(now_ns())
+        return None
+
+    def has_balancer(self) -> bool:
+        """True if the search has dialled one of few addresses more than once."""
+        return len(set(self.begun)) <= min(_BALANCERS_MAX, len(self.begun) - 1)
 
     def close(self) -> None:
-        """Closes the connections to nodes without a leader."""
+        """Closes the slow attempts, and the connections to nodes without a leader."""
+        while self._pending:
+            self._pending.popitem()[0].close()
         while self._leaderless:
             self._leaderless.popitem()[1][0].close()
 
@@ -105,7 +132,8 @@ class Dial:
         nodes, waited_ns = self._nodes, now_ns() - self._moved_ns
         # A busy node is silent too, and more attempts would only make it busier.
         is_alert = bool(self._leaderless) or 0 < nodes.failed_ns > now_ns() - _ALERT_NS
-        is_slow = waited_ns >= max(_STAGGER_NS if is_alert else SILENCE_NS, 2 * nodes.login_ns)
+        stagger_ns = _STAGGER_NS if is_alert else SILENCE_NS
+        is_slow = waited_ns >= max(stagger_ns, 2 * nodes.login_ns, self._backoff_ns)
         addresses = [one for host in nodes.hosts for one in host.addresses]
         if untried := [one for one in addresses if one not in self.begun]:
             if waited_ns >= _STAGGER_NS or not self._pending:
@@ -137,6 +165,9 @@ class Dial:
         attempt = self._begin(address)
         self._pending[attempt] = _Pending(address, now_ns())
         self.begun.append(address)
+        if len({one.address for one in self._pending.values()}) > _BALANCERS_MAX:
+            doublings = len(self._pending) - _BALANCERS_MAX
+            self._backoff_ns = jitter(min(_STAGGER_NS << doublings, BACKOFF_NS_MAX))
         return attempt
 
     def _step(self, chosen: Node | None) -> Login | TenureError | None:

@@ -10,28 +10,14 @@ import stat
 from dataclasses import dataclass, field
 
 from tenure._internal.protocol import rules
-from tenure._internal.protocol.protocol import (
-    PROTOCOL_VERSION,
-    Reply,
-    Request,
-    decode_result,
-    encode_request,
-)
-from tenure._internal.protocol.reader import BrokenReply
-from tenure._internal.rpc import answers
-from tenure._internal.rpc.connection import (
-    PROBE_NUMBER,
-    Connection,
-    lack_of_descriptors,
-    open_socket,
-    raise_if_foreign,
-)
-from tenure._internal.rpc.process import introduction
+from tenure._internal.protocol.protocol import PROTOCOL_VERSION, Reply, Request
+from tenure._internal.rpc.call import PROBE_NUMBER, Call, not_connected
+from tenure._internal.rpc.connection import Connection
+from tenure._internal.rpc.process import NEVER_NS, now_ns
 from tenure._internal.rpc.runtime import Runtime
-from tenure._internal.rpc.session import not_connected
+from tenure._internal.rpc.sockets import lack_of_descriptors, open_socket, raise_if_foreign
 from tenure._internal.rpc.url import TOKEN
 from tenure.errors import DeniedError, TenureError, UnavailableError
-from tenure.results import Fields
 
 _HELLO = Request("hello", version=PROTOCOL_VERSION)
 _FILE_LEN_MAX = 64 * 1024
@@ -103,23 +89,16 @@ class TokenConnection(Connection):
         self._file = file
         self._used = used
 
-    def login_message(self) -> bytes:
-        """The ``hello`` that has the token."""
-        self.is_new, names = False, introduction()
-        return _Secret(
-            encode_request(_HELLO, PROBE_NUMBER, None, {"!token": self._used.token, **names})
-        )
+    def log_in(self) -> Call:
+        """Sends the ``hello`` that has the token. If it fails, the connection is of no use."""
+        hello = Call(_HELLO, NEVER_NS)
+        hello.number, hello.parameters["!token"] = PROBE_NUMBER, self._used.token
+        self.submit(hello)
+        self.flush()
+        return hello
 
-    def login_result(self) -> Fields | TenureError | None:
-        """The answer to it, once it has been read. After an error the connection is of no use."""
-        try:
-            if (reply := self.next_reply()) is None:
-                return not_connected() if self.reader.is_ended else None
-            fields = reply.error or answers.fields(decode_result(_HELLO, reply.result, 0))
-        except BrokenReply:
-            return not_connected()
-        self.reader.clear()
-        return fields
+    def is_fit(self, is_hurried: bool) -> bool:
+        return not self.is_outdated() and super().is_fit(is_hurried)
 
     def is_outdated(self) -> bool:
         return self._file.latest is not self._used
@@ -140,15 +119,14 @@ async def log_in_locally(
         return connected
     connection = TokenConnection(connected, runtime, file, used)
     try:
-        hello: Fields | TenureError | None
-        hello = await connection.send(connection.login_message(), deadline_ns)
-        while hello is None and (hello := connection.login_result()) is None:
-            if not await connection.listen(deadline_ns):
-                hello = UnavailableError("no answer to hello", status="NOT_CONNECTED")
+        hello = connection.log_in()
+        await connection.complete(deadline_ns)
     except BaseException:
         connection.close()
         raise
-    if isinstance(hello, TenureError):
-        connection.close()
-        return hello
-    return connection
+    if hello.error is None and not connection.is_broken:
+        return connection
+    connection.close()
+    if now_ns() >= deadline_ns:
+        return UnavailableError("no answer to hello", status="NOT_CONNECTED")
+    return hello.error or not_connected()

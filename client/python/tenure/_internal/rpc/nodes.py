@@ -14,8 +14,7 @@ import threading
 import weakref
 from typing import Any, Iterable, NamedTuple
 
-from tenure._internal.rpc.process import now_ns, process_stamp
-from tenure._internal.rpc.session import NS_PER_MS
+from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.threads import start_thread
 from tenure.errors import UnavailableError
 
@@ -54,6 +53,10 @@ class Node:
         self.has_closed = False
         """It has ended a connection since the last login."""
         self._last_asked_ns = 0
+
+    def is_silent(self) -> bool:
+        """True if the node has owed an answer for too long."""
+        return 0 < self.asked_ns <= now_ns() - SILENCE_NS
 
     def ask(self) -> None:
         """Notes that the node owes an answer."""

@@ -1,165 +1,311 @@
-"""Many requests on one connection at once, so that together they cost one round trip. No I/O.
+"""Many calls on one connection at once, so that together they cost one round trip.
 
-Replies are matched by id. Each request has its own deadline and ends as a single call does (see
-``rpc.session``): what is certainly not done is sent again after a pause, and what was wholly
-sent and gets no answer is UNKNOWN. Meant for renewals and releases, which leave nothing to undo if
-their reply is dropped.
+``run_batch`` drives a pipeline for the renewals of a worker, and an event loop drives a
+``SharedPipeline`` for its tasks. Each call has its own deadline, and ends as it would alone.
 """
 
 from __future__ import annotations
 
-import random
-from collections import deque
-from dataclasses import dataclass, field
-from typing import Callable, Iterable
+import weakref
+from collections import OrderedDict
+from typing import TYPE_CHECKING, Callable, Sequence, cast
 
-from tenure._internal.protocol.protocol import Reply, Request, decode_result, encode_request
-from tenure._internal.protocol.reader import BrokenReply
-from tenure._internal.rpc import answers
-from tenure._internal.rpc.process import NEVER_NS
-from tenure._internal.rpc.schedule import Schedule
-from tenure._internal.rpc.session import (
-    ANSWER_GRACE_NS,
-    PAUSE_NS_MAX,
-    PAUSE_NS_MIN,
-    link_lost,
-    no_answer,
-    not_submitted,
-    retryable,
-)
-from tenure.errors import TenureError
-from tenure.results import Outcomes
+from tenure._internal.rpc.call import Call, not_connected, not_submitted
+from tenure._internal.rpc.connection import Connection
+from tenure._internal.rpc.pool import Pool
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
+from tenure._internal.rpc.runtime import SLICE_S
+from tenure._internal.rpc.slots import Lane, LaneSlots
+from tenure.errors import TenureError, UnavailableError
 
-IN_FLIGHT_MAX = 1024
+if TYPE_CHECKING:
+    import asyncio  # The blocking client does without it.
+
+NODE_IN_FLIGHT_MAX = 1024
 """A node reads no more requests from one connection until it has answered some."""
 
+IN_FLIGHT_MAX = 128
+"""The limit of an event loop. It keeps a turn of the loop short, which renewals depend on."""
 
-@dataclass(eq=False)
-class Job:
-    """A checked request about keys. When it has ended, ``result`` says how."""
+BATCH_MAX = 32
+"""An event loop writes so many requests without waiting for the end of its turn. The node then
+works on them while the loop prepares the next ones."""
 
-    request: Request
-    deadline_ns: int
-    result: Outcomes | TenureError = field(init=False)
-    number: int = 0
-    sent_ns: int = 0
-    end_offset: int = 0  # of its last byte in all that is written to the connection
+_OUTPUT_LEN_MAX = 16 * 1024  # Further calls stay in the queue until the socket has taken this.
+_TICK_NS_MIN = 5 * NS_PER_MS  # Each tick looks at every call.
+_FIRST_CHECK_NS = 100 * NS_PER_MS  # until a remote connection has calls, and can say when to check
 
 
 class Pipeline:
-    """The driver writes ``output``, hands in replies and time, and collects ``take_ended``."""
+    """A queue in front of a connection. It makes one attempt for each call, and never waits."""
 
-    def __init__(self, jobs: Iterable[Job]) -> None:
-        self.output = bytearray()
-        self.has_unanswered = False  # a reply may still come: the connection cannot be reused
-        self._unsent = deque(jobs)
-        self._in_flight: dict[int, Job] = {}
-        self._timeouts: Schedule[Job] = Schedule()
-        self._paused: list[Job] = []
-        self._resume_ns = NEVER_NS
-        self._pause_ns = PAUSE_NS_MIN
-        self._ended: list[Job] = []
-        self._number = 0
-        self._written = 0
+    def __init__(self, pool: Pool, in_flight_max: int, is_spare: bool) -> None:
+        self.connection: Connection | None = None
+        self.queue: OrderedDict[int, Call] = OrderedDict()
+        self.expiry_ns = NEVER_NS  # No call times out before this.
+        self._pool = pool
+        self._in_flight_max = in_flight_max
+        self._is_spare = is_spare  # The pool is to keep the connection for renewals.
+        self._abandoned: set[int] = set()  # The calls that were sent, and that nobody waits for.
 
-    @property
-    def is_done(self) -> bool:
-        """Every job has ended."""
-        return not (self._unsent or self._in_flight or self._paused)
+    def add(self, call: Call) -> None:
+        """Queues the call."""
+        self.queue[call.number] = call
+        if call.expiry_ns < self.expiry_ns:
+            self.expiry_ns = call.expiry_ns
 
-    @property
-    def next_ns(self) -> int:
-        """When to call ``prepare`` and ``expire`` again, if no reply comes before."""
-        if self._unsent and len(self._in_flight) < IN_FLIGHT_MAX:
-            return 0
-        first = self._timeouts.first()
-        return min(self._resume_ns, NEVER_NS if first is None else first[0])
+    def is_over(self) -> bool:
+        """True if its connection is broken, or no longer needed."""
+        if (connection := self.connection) is None:
+            return False
+        is_needed = self.queue or not self._abandoned.issuperset(connection.calls)
+        return connection.is_broken or not is_needed
 
-    def take_ended(self) -> list[Job]:
-        """The jobs that have ended since the last call."""
-        ended, self._ended = self._ended, []
+    def send(self) -> None:
+        """Sends as many of the queued calls as the connection has room for."""
+        if (connection := self.connection) is None:
+            return
+        if connection.is_broken or connection.is_outdated():
+            self._fail_queued(not_connected())
+        while self.queue and len(connection.calls) < self._in_flight_max:
+            if len(connection.output) >= _OUTPUT_LEN_MAX:
+                connection.flush()
+                if connection.output:
+                    return
+            number = next(iter(self.queue))
+            connection.submit(self.queue[number])
+            del self.queue[number]
+        connection.flush()
+
+    def expire(self) -> None:
+        """Times out the calls that are overdue, after a last look for their replies."""
+        if (at_ns := now_ns()) < self.expiry_ns:
+            return
+        connection, self.expiry_ns = self.connection, NEVER_NS
+        if connection is not None:
+            connection.receive()
+        for call in [*self.queue.values(), *(connection.calls.values() if connection else ())]:
+            if call.expiry_ns > at_ns:
+                self.expiry_ns = min(self.expiry_ns, call.expiry_ns)
+            elif self.queue.pop(call.number, None) is not None:
+                call.fail(not_submitted())
+            elif connection is not None:
+                connection.is_spent = True  # The node may never answer.
+                connection.give_up(call)
+                self._abandoned.add(call.number)
+                call.expire()
+
+    def close(self, error: TenureError | None = None) -> None:
+        """Ends all attempts and gives the connection back. ``error`` is why there is none."""
+        connection, self.connection = self.connection, None
+        try:
+            if connection is not None:
+                for number in connection.calls:  # An interrupt may have left a call in both.
+                    self.queue.pop(number, None)
+                self._pool.give(connection, self._is_spare)
+        finally:
+            # If one call's deadline has ended the connecting, the others try again.
+            self._fail_queued(error if error and error.status != "DEADLINE" else not_connected())
+
+    def _fail_queued(self, error: TenureError) -> None:
+        while self.queue:
+            self.queue.popitem(last=False)[1].fail(error)
+
+
+async def run_batch(
+    pool: Pool, calls: Sequence[Call], on_ended: Callable[[list[Call]], object]
+) -> None:
+    """Makes renewals and releases, which leave nothing to undo if their caller is interrupted.
+    ``on_ended`` gets each call once, as soon as it has a result or a final error."""
+    pipeline = Pipeline(pool, NODE_IN_FLIGHT_MAX, is_spare=True)
+    attempted: list[Call] = []
+    # The failed calls share one pause, so that a node that is down sees one connect for all.
+    paused, resume_ns, left = list(calls), 0, len(calls)
+    try:
+        while left:
+            if resume_ns <= now_ns():
+                for call in paused:
+                    call.on_end = attempted.append
+                    pipeline.add(call)
+                paused, resume_ns = [], NEVER_NS
+            await _advance(pool, pipeline, resume_ns, attempted)
+            ended = []
+            for call in attempted:
+                # A keeper has to know if a lease may have been granted again.
+                may_repeat = pool.remote is not None and not call.request.reestablish
+                if call.error and (retry_ns := call.plan_retry(now_ns(), may_repeat)):
+                    paused.append(call)
+                    resume_ns = min(resume_ns, retry_ns)
+                else:
+                    ended.append(call)
+            attempted.clear()
+            if ended:
+                left -= len(ended)
+                on_ended(ended)
+    finally:
+        pipeline.close()
+
+
+async def _advance(pool: Pool, pipeline: Pipeline, until_ns: int, attempted: list[Call]) -> None:
+    """Connects if need be, sends, and waits until a reply or that instant has come."""
+    queued, remote = pipeline.queue.values(), pool.remote
+    if remote and remote.channels.unclosed and any(map(remote.channels.must_wait, queued)):
+        deadline_ns = min(call.deadline_ns for call in queued)
+        if error := await remote.wait_until_closed(pool.runtime, deadline_ns):
+            return pipeline.close(None if isinstance(error, UnavailableError) else error)
+    if pipeline.connection is None:
+        if not queued:
+            return await pool.runtime.sleep_until(until_ns)
+        idle = pool.take(process_stamp(), is_background=True)
+        made = idle or await pool.connect(min(call.deadline_ns for call in queued))
+        if isinstance(made, TenureError):
+            return pipeline.close(made)
+        pipeline.connection = made
+    pipeline.send()
+    if not attempted:
+        await pipeline.connection.wait(min(until_ns, pipeline.expiry_ns))
+    pipeline.expire()
+    if pipeline.is_over():
+        pipeline.close()
+
+
+class SharedPipeline(Pipeline):
+    """The concurrent calls of one event loop in one lane. It writes the requests of a turn of the
+    loop together.
+
+    It ends with its last call, so an idle client is bound to no loop. If abandoned calls are left
+    by then, their connection is closed, and a local node settles them.
+    """
+
+    def __init__(self, pool: Pool, lane: LaneSlots) -> None:
+        super().__init__(pool, IN_FLIGHT_MAX, is_spare=lane.lane is Lane.BACKGROUND)
+        self.loop = cast("asyncio.AbstractEventLoop", pool.runtime.scheduler())
+        self.is_retired = False  # New calls must start another pipeline.
+        self._lane = lane
+        self._descriptor = -1  # The loop watches it from the end of the first turn.
+        self._is_turn_ending = False
+        self._is_blocked = False  # The loop calls ``send`` when the socket has room.
+        self._timer: asyncio.TimerHandle | None = None
+
+    def start(self, connection: Connection, first: Call) -> asyncio.Future[None]:
+        """Takes the connection, and submits the call that has borrowed it ahead of the others."""
+        self.connection = connection
+        self._lane.occupy(self)
+        ended = self.submit(first)
+        self.queue.move_to_end(first.number, last=False)
         return ended
 
-    @property
-    def waiting(self) -> tuple[Job, ...]:
-        """The jobs that wait to be sent."""
-        return (*self._unsent, *self._paused)
+    def submit(self, call: Call) -> asyncio.Future[None]:
+        """Queues the call, and returns ``end_of`` it."""
+        ended, is_earliest = self.end_of(call), call.expiry_ns < self.expiry_ns
+        self.add(call)
+        if is_earliest:
+            self._set_timer()
+        if not self._is_turn_ending:
+            self._end_turn_soon()
+        elif len(self.queue) == BATCH_MAX and self._descriptor >= 0:
+            self._guard(self.send)
+        return ended
 
-    @property
-    def first_deadline_ns(self) -> int:
-        """The earliest deadline of the jobs that wait to be sent."""
-        return min((job.deadline_ns for job in self.waiting), default=0)
+    def end_of(self, call: Call) -> asyncio.Future[None]:
+        """Returns a future for the end of the attempt, which goes on if the future is cancelled."""
 
-    def prepare(
-        self, now_ns: int, encode: Callable[[Request, int, int], bytes] = encode_request
-    ) -> None:
-        """Adds the requests that may be sent now to ``output``."""
-        if self._resume_ns <= now_ns:
-            self._unsent.extend(self._paused)
-            self._paused, self._resume_ns = [], NEVER_NS
-        while self._unsent and len(self._in_flight) < IN_FLIGHT_MAX:
-            job = self._unsent.popleft()
-            if job.deadline_ns <= now_ns:
-                self._end(job, not_submitted())
-                continue
-            self._number += 1
-            self.output += encode(job.request, self._number, job.deadline_ns)
-            job.number, job.sent_ns = self._number, now_ns
-            job.end_offset = self._written + len(self.output)
-            self._in_flight[job.number] = job
-            self._timeouts.move(job, job.deadline_ns + ANSWER_GRACE_NS)
+        def wake(_: Call) -> None:
+            if not future.done() and not self.loop.is_closed():
+                future.set_result(None)
 
-    def wrote(self, length: int) -> None:
-        """The connection took the first ``length`` bytes of ``output``."""
-        del self.output[:length]
-        self._written += length
+        future: asyncio.Future[None] = self.loop.create_future()
+        call.on_end = wake
+        return future
 
-    def answered(self, reply: Reply, now_ns: int) -> None:
-        """Raises BrokenReply if the connection is of no more use. Drops a reply that is late."""
-        if reply.number == 0:
-            raise BrokenReply("the node ends the connection")
-        job = self._in_flight.get(reply.number)
-        if job is None:
+    def abandon(self, call: Call) -> None:
+        """Notes that the caller has left. A remote node takes no grant back, so there the pipeline
+        still waits for the reply."""
+        self.queue.pop(call.number, None)
+        if call.is_pending and self.connection is not None:
+            if not self.connection.is_remote or self.loop.is_closed():
+                self._abandoned.add(call.number)
+        self.close_if_over()
+
+    def set_aside(self) -> None:
+        """Has the connection given back soon, for the pool to keep for renewals."""
+        self.is_retired = self._is_spare = True
+
+    def close_if_over(self) -> None:
+        """Closes it unless a caller still waits for a reply."""
+        if self.is_over():
+            self.close()
+
+    def send(self) -> None:
+        if (connection := self.connection) is None:
             return
-        if reply.error is None:
-            result = decode_result(job.request, reply.result, job.sent_ns)
-            self._end(job, answers.outcomes(result))
-        else:
-            self._fail(job, reply.error, now_ns)
+        if self._descriptor < 0:
+            self._descriptor = connection.socket.fileno()
+            self.loop.add_reader(self._descriptor, self._guard, self._receive)
+        super().send()
+        # Calls that wait in the lane need this pipeline's slot.
+        if self._lane.waiting or connection.is_spent or connection.is_outdated():
+            self.is_retired = True
+        if connection.output and not self._is_blocked:
+            self.loop.add_writer(self._descriptor, self._guard, self._end_turn)
+        elif self._is_blocked and not connection.output:
+            self.loop.remove_writer(self._descriptor)
+        self._is_blocked = bool(connection.output)
 
-    def expire(self, now_ns: int) -> None:
-        """Ends what is overdue. All that had arrived by ``now_ns`` must have been handed in."""
-        while (first := self._timeouts.first()) is not None and first[0] <= now_ns:
-            self.has_unanswered = True
-            self._end(first[1], no_answer())
+    def close(self, error: TenureError | None = None) -> None:
+        self.is_retired = True
+        if self._timer is not None:
+            self._timer.cancel()
+        try:
+            # A forked child shares its parent's epoll instance, and must not change it.
+            if self.connection is not None and self._descriptor >= 0 and self.connection.is_ours:
+                self.loop.remove_reader(self._descriptor)
+                if self._is_blocked:
+                    self.loop.remove_writer(self._descriptor)
+        finally:
+            super().close(error)
+            self._lane.vacate(weakref.ref(self))
 
-    def disconnected(self, error: TenureError, now_ns: int) -> None:
-        """There is no connection, or no longer. ``error`` is for what was not wholly sent."""
-        for job in list(self._in_flight.values()):
-            self._fail(job, link_lost() if job.end_offset <= self._written else error, now_ns)
-        while self._unsent:
-            self._fail(self._unsent.popleft(), error, now_ns)
-        self.output.clear()
-        self.has_unanswered = False
+    def _guard(self, step: Callable[[], None]) -> None:
+        """Ends the connection if a signal handler raises in the middle of the step."""
+        try:
+            step()
+        except BaseException:
+            if self.connection is not None:
+                self.connection.is_spent = True
+                self.close()
+            raise
 
-    def _fail(self, job: Job, error: TenureError, now_ns: int) -> None:
-        """All failed jobs share one pause, so that a node that is down sees one connect each."""
-        if retryable(error) and not self._paused:
-            self._resume_ns = now_ns + random.randint(self._pause_ns // 2, self._pause_ns)
-        if not retryable(error) or job.deadline_ns <= self._resume_ns:
-            self._resume_ns = self._resume_ns if self._paused else NEVER_NS
-            self._end(job, error)
-            return
-        if not self._paused:
-            self._pause_ns = min(2 * self._pause_ns, PAUSE_NS_MAX)
-        self._land(job)
-        self._paused.append(job)
+    def _receive(self) -> None:
+        if self.connection is not None:
+            self.connection.receive()
+            if self.connection.is_spent:
+                self.is_retired = True
+            # The callers that were just woken run first, so their next calls find the pipeline.
+            if not self._is_turn_ending:
+                self._end_turn_soon()
 
-    def _end(self, job: Job, result: Outcomes | TenureError) -> None:
-        self._land(job)
-        job.result = result
-        self._ended.append(job)
+    def _end_turn_soon(self) -> None:
+        self.loop.call_soon(self._guard, self._end_turn)
+        self._is_turn_ending = True
 
-    def _land(self, job: Job) -> None:
-        self._in_flight.pop(job.number, None)
-        self._timeouts.remove(job)
+    def _end_turn(self) -> None:
+        self._is_turn_ending = False
+        self.send()
+        self.close_if_over()
+
+    def _set_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        at_ns, due_ns = now_ns(), self.expiry_ns
+        if self.connection is not None and self.connection.calls:
+            due_ns = min(due_ns, self.connection.check_node(at_ns))
+        elif self._pool.remote is not None:
+            due_ns = min(due_ns, at_ns + _FIRST_CHECK_NS)
+        delay_s = min(max(due_ns - at_ns, _TICK_NS_MIN) / 1e9, SLICE_S)
+        self._timer = self.loop.call_later(delay_s, self._guard, self._tick)
+
+    def _tick(self) -> None:
+        self.expire()
+        self._set_timer()
+        self._end_turn()

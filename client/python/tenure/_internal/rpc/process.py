@@ -11,6 +11,8 @@ import time
 import uuid
 from typing import Callable, ContextManager
 
+NS_PER_MS = 1_000_000
+
 NEVER_NS = 2**63
 """Later than any time."""
 
@@ -100,19 +102,19 @@ class GeneratedOwner:
     copy keeps it. A forked child generates its own, and a pickle does not contain it."""
 
     def __init__(self) -> None:
-        self._by_stamp: dict[tuple[int, int], str] = {}
+        self.by_stamp: dict[tuple[int, int], str] = {}
 
     def get(self) -> str:
         """The owner of this process; of two threads that generate one at once the first wins."""
         stamp = process_stamp()
-        return self._by_stamp.get(stamp) or self._by_stamp.setdefault(stamp, new_owner())
+        return self.by_stamp.get(stamp) or self.by_stamp.setdefault(stamp, new_owner())
 
     def __reduce__(self) -> tuple[type[GeneratedOwner], tuple[()]]:
         return GeneratedOwner, ()
 
     def __deepcopy__(self, memo: object) -> GeneratedOwner:
         duplicate = GeneratedOwner()
-        duplicate._by_stamp = dict(self._by_stamp)
+        duplicate.by_stamp = dict(self.by_stamp)
         return duplicate
 
 

@@ -1,7 +1,8 @@
-"""Connections to the network port, and failover among its nodes: docs/protocol.md, section 3.2.
+"""Connections to the network port, and failover among its nodes: docs/protocol.md, 3.2 and 3.3.
 
-A connection that waits checks on its node with ``hello``. If the node is to be left, the connection
-shuts its socket down. So its callers see a broken connection, and need to know no other failure.
+A connection that waits checks on its node with ``hello``. If the node is silent or has no leader,
+a worker searches for another. Only when it has found one does the connection abort. So calls need
+to know only one failure, a broken connection.
 """
 
 from __future__ import annotations
@@ -10,25 +11,33 @@ import contextlib
 import os
 import socket
 import ssl
+import weakref
 from functools import partial
-from typing import Generator
+from typing import Callable, Generator, Iterator
 
 from tenure._internal.protocol import rules
-from tenure._internal.protocol.protocol import Reply, Request, encode_request, has_unknown_outcome
+from tenure._internal.protocol.protocol import Reply, has_unknown_outcome, pack_request
+from tenure._internal.protocol.reader import BrokenReply
+from tenure._internal.rpc.call import PROBE_NUMBER, Call, jitter, not_connected, retryable
 from tenure._internal.rpc.channels import Channel, Channels
-from tenure._internal.rpc.connection import (
-    PROBE_NUMBER,
-    Connection,
+from tenure._internal.rpc.connection import PROBE, RECEIVE_LEN, Connection
+from tenure._internal.rpc.dial import (
+    BACKOFF_NS_MAX,
+    SEARCH_NS,
+    Attempt,
+    Dial,
+    Login,
+    UntrustedError,
+)
+from tenure._internal.rpc.login import Credentials, TokenConnection, TokenFile
+from tenure._internal.rpc.nodes import SILENCE_NS, Address, Node, Nodes
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, fork_guard, now_ns, process_stamp
+from tenure._internal.rpc.runtime import Runtime, is_ready, socket_class, try_spawn
+from tenure._internal.rpc.sockets import (
     ignoring_kernel_errors,
     lack_of_descriptors,
     raise_if_foreign,
 )
-from tenure._internal.rpc.dial import SEARCH_NS, Attempt, Dial, UntrustedError
-from tenure._internal.rpc.login import Credentials, TokenConnection, TokenFile
-from tenure._internal.rpc.nodes import SILENCE_NS, Address, Node, Nodes
-from tenure._internal.rpc.process import NEVER_NS, fork_guard, now_ns, process_stamp
-from tenure._internal.rpc.runtime import Runtime, is_ready, socket_class, try_spawn
-from tenure._internal.rpc.session import NS_PER_MS
 from tenure._internal.rpc.tls import TlsStream
 from tenure._internal.rpc.url import Url
 from tenure.errors import IncompatibleError, TenureError, UnavailableError, UnknownError
@@ -42,21 +51,43 @@ _CONNECTION_QUIET_NS = 5000 * NS_PER_MS  # the same, while other connections hea
 _LEADERLESS_NS = 1000 * NS_PER_MS  # before the other nodes are asked for a leader
 _LOOK_NS = 100 * NS_PER_MS  # between looks at a node that is in doubt
 _PAUSE_NS_PER_ATTEMPT = 200 * NS_PER_MS  # the longest pause after a search that has failed
+_FRESH_NS = 2 * NS_PER_MS  # after a reply, in which a hurried caller does not check the connection
 
 _LEAVING = frozenset(("CLOSING", "QUARANTINED", "UNINITIALISED"))
-_PROBE = encode_request(Request("hello"), PROBE_NUMBER)
+
+
+class _Search:
+    """A search that the client's other callers wait for, in place of making their own."""
+
+    def __init__(self, runtime: Runtime, deadline_ns: int) -> None:
+        self.ended = runtime.latch()
+        self.end_ns = min(deadline_ns, now_ns() + SEARCH_NS)
+        self.error: TenureError | None = None
+        self._thread = None if runtime.is_event_loop else runtime.current()
+
+    def can_be_awaited(self, runtime: Runtime) -> bool:
+        """False if it is over, or if the caller is a signal handler on top of it."""
+        if self.ended.is_open or not self.ended.is_ours or not self.ended.is_in_reach:
+            return False
+        is_own = self._thread is not None and self._thread is runtime.current()
+        return not is_own and now_ns() < self.end_ns
 
 
 class Remote:
     """What all connections of one client know about its cluster."""
 
-    def __init__(self, url: Url) -> None:
+    def __init__(self, url: Url, adopt: weakref.WeakMethod[Callable[[Connection], None]]) -> None:
+        """``adopt`` takes the connection that a failover has found, if the pool still exists."""
         self.nodes = Nodes(url.nodes)
+        self.found_ns = 0  # when a failover has last reached a node with a leader
         self.token_file = TokenFile(url.token_file)
         self._ca_file = url.ca_file
         self._contexts: dict[str, ssl.SSLContext] = {}  # by the root that they trust
         self._cluster_ids: dict[Credentials, object] = {}
         self._channels = Channels()
+        self._adopt = adopt
+        # Each event loop has its own search, since another loop may have stopped.
+        self._searches: weakref.WeakValueDictionary[object, _Search] = weakref.WeakValueDictionary()
         self._next_search_ns = 0
 
     @property
@@ -66,46 +97,96 @@ class Remote:
             self._channels, self._next_search_ns = Channels(), 0
         return self._channels
 
-    def retire(self, channel: Channel, write: Request, runtime: Runtime) -> None:
-        """Stops using the channel of a write that may be under way, and starts to close it."""
-        self.channels.retire(channel, write, runtime, self.connect)
-
     async def wait_until_closed(self, runtime: Runtime, deadline_ns: int) -> TenureError | None:
         """Waits until each write that has ended UNKNOWN has either happened or never will."""
         return await self.channels.wait_until_closed(runtime, self.connect, deadline_ns)
 
     async def connect(self, runtime: Runtime, deadline_ns: int) -> Connection | TenureError:
-        """Connects to the chosen node, else to the first one with a leader, else to any."""
-        if isinstance(dial := self._new_dial(runtime), TenureError):
-            return dial
-        with contextlib.closing(dial):
-            made = await dial.run(runtime, deadline_ns, needs_leader=False)
-        return made if isinstance(made, TenureError) else made[0]
-
-    def search(self, runtime: Runtime, leaderless: Node) -> None:
-        """Has a worker fail over if another node has a leader. While none has, as in an election,
-        the requests at that node are better off there, and the searches become rarer."""
-
-        async def run() -> None:
+        """Connects to the chosen node, else to the first one with a leader, else to any. While no
+        node is known to answer, one caller searches and the others wait for it."""
+        while (node := self.nodes.chosen) is None or node.has_closed or node.is_silent():
+            search = self._searches.get(runtime.scheduler())
+            if search is None or not search.can_be_awaited(runtime):
+                break
+            await search.ended.wait(min(deadline_ns, search.end_ns))
+            if search.error is not None:
+                return search.error
+            if now_ns() >= deadline_ns:
+                hosts = "; ".join(f"{host}: no answer" for host in self.nodes.hosts)
+                message = f"cannot connect to any node ({hosts})"
+                return UnavailableError(message, status="NOT_CONNECTED")
+        with self._searching(runtime, deadline_ns) as search:
             if isinstance(dial := self._new_dial(runtime), TenureError):
-                return
+                return dial
             with contextlib.closing(dial):
-                made = await dial.run(runtime, NEVER_NS, needs_leader=True)
-                if isinstance(made, TenureError):
-                    pause_ns = min(len(dial.begun) * _PAUSE_NS_PER_ATTEMPT, now_ns() - since_ns)
-                    self._next_search_ns = now_ns() + pause_ns
-                    return
-                made[0].close()
-                self._next_search_ns = now_ns() + _LOOK_NS
-                if made[1] is not leaderless:
-                    self.nodes.leave(leaderless)
-                    # While the search's connections are open, ``leastconn`` sends the calls that
-                    # now reconnect to other nodes.
-                    await runtime.sleep_until(now_ns() + SEARCH_NS)
+                made = await dial.run(runtime, deadline_ns, needs_leader=False)
+            if not isinstance(made, TenureError):
+                return made[0]
+            if retryable(made) and now_ns() < deadline_ns:  # Else the others may have more time.
+                search.error = made
+            return made
 
-        if now_ns() >= self._next_search_ns:
-            self._next_search_ns, since_ns = now_ns() + SEARCH_NS, leaderless.leaderless_ns
-            try_spawn(runtime, run, "tenure-failover")
+    def start_failover(
+        self, runtime: Runtime, node: Node, since_ns: int, is_needed: Callable[[], object]
+    ) -> bool:
+        """Has a worker look for a node to replace one that has been silent or leaderless since that
+        instant. Returns False if no worker can start."""
+        if now_ns() < self._next_search_ns:
+            return True
+        self._next_search_ns = now_ns() + SEARCH_NS + BACKOFF_NS_MAX
+        work = partial(self._fail_over, runtime, node, since_ns, is_needed)
+        return try_spawn(runtime, work, "tenure-failover")
+
+    async def _fail_over(
+        self, runtime: Runtime, node: Node, since_ns: int, is_needed: Callable[[], object]
+    ) -> None:
+        """While no node has a leader, as in an election or an overload, the requests are better
+        off where they are, and the searches become rarer."""
+        if isinstance(dial := self._new_dial(runtime), TenureError):
+            return
+        if not node.leaderless_ns:  # The silent address is tried last.
+            self.nodes.failed_ns = now_ns()
+            self.nodes.pass_over(node.address)
+        with contextlib.closing(dial):
+            with self._searching(runtime, NEVER_NS):
+                made = await dial.run(runtime, NEVER_NS, True, is_needed)
+            if isinstance(made, TenureError):
+                if (login := await self._back_off(runtime, dial, since_ns, is_needed)) is None:
+                    return
+                made = login
+            connection, other = made
+            if other is not node and (node.leaderless_ns or node.is_silent()):
+                self.nodes.leave(node)
+                self.nodes.choose(other)
+            (self._adopt() or type(connection).close)(connection)
+            self.found_ns, self._next_search_ns = now_ns(), now_ns() + _LOOK_NS
+            if node.is_left and dial.has_balancer():
+                # While the search's connections are open, ``leastconn`` sends the calls that now
+                # reconnect to other nodes.
+                await runtime.sleep_until(now_ns() + SEARCH_NS)
+
+    async def _back_off(
+        self, runtime: Runtime, dial: Dial, since_ns: int, is_needed: Callable[[], object]
+    ) -> Login | None:
+        """Sets the pause after a failed search. Returns a node that gets a leader meanwhile."""
+        at_ns = now_ns()
+        trouble_ns, cost_ns = at_ns - since_ns, len(dial.begun) * _PAUSE_NS_PER_ATTEMPT
+        pause_ns = jitter(max(min(cost_ns, trouble_ns), min(trouble_ns // 4, BACKOFF_NS_MAX)))
+        until_ns = at_ns + min(pause_ns, BACKOFF_NS_MAX)
+        if (login := await dial.wait_for_leader(runtime, until_ns, is_needed)) is None:
+            self._next_search_ns = at_ns + (pause_ns if is_needed() else _LOOK_NS)
+        else:  # After an election, the client's own node needs a moment to report the leader too.
+            await runtime.sleep_until(now_ns() + 2 * _LOOK_NS)
+        return login
+
+    @contextlib.contextmanager
+    def _searching(self, runtime: Runtime, deadline_ns: int) -> Iterator[_Search]:
+        search = _Search(runtime, deadline_ns)
+        try:
+            self._searches[runtime.scheduler()] = search
+            yield search
+        finally:
+            search.ended.open()
 
     def _new_dial(self, runtime: Runtime) -> Dial | TenureError:
         if isinstance(used := self.token_file.read(), TenureError):
@@ -142,15 +223,19 @@ class Remote:
     def _attempt(
         self, runtime: Runtime, used: Credentials, context: ssl.SSLContext, address: Address
     ) -> Attempt:
+        name = _ROOT_NAME if used.root and not self._ca_file else address.host.name.rstrip(".")
+        try:
+            tls = TlsStream(context, name)
+        except ValueError:
+            return rules.invalid("socket", name, "must name a host that a certificate can name")
         try:
             connecting = socket_class()(address.family, socket.SOCK_STREAM)
         except OSError as error:
             raise_if_foreign(error)
             return lack_of_descriptors(error, "cannot open a socket") or _failure(error)
-        name = _ROOT_NAME if used.root and not self._ca_file else address.host.name.rstrip(".")
-        connection = RemoteConnection(connecting, runtime, self, Node(address), used)
+        connection = RemoteConnection(connecting, tls, runtime, self, Node(address), used)
         try:
-            hello = yield from connection.open(context, name)
+            hello = yield from connection.open()
         except BaseException:
             connection.close()
             raise
@@ -186,6 +271,7 @@ class RemoteConnection(TokenConnection):
     def __init__(
         self,
         connecting: socket.socket,
+        tls: TlsStream,
         runtime: Runtime,
         remote: Remote,
         node: Node,
@@ -195,103 +281,122 @@ class RemoteConnection(TokenConnection):
         self.node = node
         self._remote = remote
         self._channels = remote.channels
-        self._tls: TlsStream | None = None  # It is set once the connection has logged in.
-        self._unanswered: dict[int, tuple[Channel, Request]] = {}  # the writes, by their numbers
+        self._tls = tls
+        self._is_logged_in = False
+        self._unanswered: dict[int, tuple[Channel, Call]] = {}  # the writes, by their ids
+        self._written_len = 0  # as ``check_node`` has last seen it
         self._round_trip_ns = 0
-        self._quiet_ns = _QUIET_NS
-        self._heard_ns = 0
+        self._received_ns = 0
         self._asked_ns = 0  # when the ``hello`` was sent that has no answer yet
 
-    def open(
-        self, context: ssl.SSLContext, name: str
-    ) -> Generator[tuple[socket.socket, bool], None, Fields | TenureError]:
+    def open(self) -> Generator[tuple[socket.socket, bool], None, Fields | TenureError]:
         """Connects, verifies the node and logs in. It yields as an ``Attempt`` does."""
+        connecting = self.socket
         try:
-            self._stream = tls = TlsStream(self._socket, context, name)
-        except ValueError:
-            return rules.invalid("socket", name, "must name a host that a certificate can name")
-        try:
-            self._socket.setblocking(False)
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            connecting.setblocking(False)
+            connecting.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             with contextlib.suppress(BlockingIOError):
-                self._socket.connect(self.node.address.place)
-            while not is_ready(self._socket, to_write=True):
-                yield self._socket, True
-            if number := self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                connecting.connect(self.node.address.place)
+            while not is_ready(connecting, to_write=True):
+                yield connecting, True
+            if number := connecting.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
                 raise OSError(number, os.strerror(number))
-            while not _shake_hands(tls):
-                yield self._socket, tls.must_write
-            began_ns = now_ns()
-            tls.post(self.login_message())
+            while (data := self._tls.shake_hands()) is not None:
+                self.post(data)
+                yield connecting, bool(self.output)
+                with contextlib.suppress(BlockingIOError):
+                    if self.is_broken or not self._tls.feed(connecting.recv(RECEIVE_LEN)):
+                        raise OSError(0, "the connection was closed in the TLS handshake")
+            hello = self.log_in()
         except OSError as error:
             raise_if_foreign(error)
             return _failure(error)
-        while (hello := self.login_result()) is None:
-            yield self._socket, False
-            self.read()
-        self._tls, self._round_trip_ns = tls, min(now_ns() - began_ns, SILENCE_NS)
-        return hello
+        while hello.is_pending:
+            yield connecting, bool(self.output)
+            self.flush()
+            self.receive()
+        if hello.error is not None or self.is_broken:
+            return hello.error or not_connected()
+        self._is_logged_in, self._round_trip_ns = True, min(now_ns() - hello.sent_ns, SILENCE_NS)
+        fields: Fields = hello.result
+        return fields
 
     def is_outdated(self) -> bool:
-        return self._tls is not None and (self.node.is_left or super().is_outdated())
+        return self.node.is_left or self._file.latest is not self._used
 
-    def guards_ticket(self) -> bool:
-        writes = (write for _, write in self._unanswered.values())
-        return self.node.is_left and any(one.method == "acquire" and one.wait_ms for one in writes)
+    def is_fit(self, is_hurried: bool) -> bool:
+        """A send over TCP succeeds after the node has closed, and its outcome is then unknown."""
+        if self.is_outdated():
+            return False
+        return (is_hurried and now_ns() - self._received_ns < _FRESH_NS) or not self._poll(0)
 
-    def begin(self) -> None:
-        super().begin()
-        self._heard_ns = now_ns()
-
-    def encode(self, request: Request, number: int, deadline_ns: int) -> bytes:
+    def _encode(self, call: Call) -> bytes:
         """The node's deadline is a round trip before the client's, so that its answer is in time.
 
         A waiting call has a channel of its own, which can be closed without disturbing others.
         """
-        left_ns = deadline_ns - now_ns()
-        timeout_ms = max(max(left_ns - self._round_trip_ns, left_ns // 2) // NS_PER_MS, 1)
-        names: dict[str, object] = {"timeout_ms": timeout_ms}
-        if request.wait_ms:
-            names["wait_ms"] = min(request.wait_ms, timeout_ms)
-        if request.method == "watch":
-            self._quiet_ns = _WATCH_QUIET_NS
-        if not request.has_channel:
-            return encode_request(request, number, None, names)
-        channel = self._channels.draw() if request.wait_ms else self._channels.current()
-        message = encode_request(request, number, None, names | channel.parameters())
-        self._unanswered[number] = (channel, request)
-        return message
+        request, parameters, channel = call.request, call.parameters, None
+        if not self.calls:  # The silence of an idle connection does not count.
+            self._received_ns = call.sent_ns
+        if call.deadline_ns < NEVER_NS:
+            left_ns = call.deadline_ns - call.sent_ns
+            timeout_ms = max(left_ns - self._round_trip_ns, left_ns // 2, NS_PER_MS) // NS_PER_MS
+            parameters["timeout_ms"] = timeout_ms
+            if request.wait_ms:
+                parameters["wait_ms"] = min(parameters["wait_ms"], timeout_ms)
+        if request.has_channel:
+            channel = self._channels.draw() if request.wait_ms else self._channels.current()
+            parameters["!channel"], parameters["channel_ms"] = channel
+        message = pack_request(call.number, request.method, parameters)
+        if channel is not None:
+            self._unanswered[call.number] = (channel, call)
+        return self._tls.encrypt(message)
 
-    def give_up(self, number: int) -> None:
-        if (sent := self._unanswered.pop(number, None)) is not None and self.is_ours:
-            self._remote.retire(*sent, self._runtime)
+    def _read(self) -> int:
+        # No signal handler runs between the two steps of the ``map``.
+        [length] = map(self._tls.feed, map(self.socket.recv, (RECEIVE_LEN,)))
+        self._tls.decrypt(self._reader.pieces)
+        if length:
+            self._received_ns, self._asked_ns, self.node.asked_ns = now_ns(), 0, 0
+        else:
+            self._reader.feed(b"")
+        return length
+
+    def recover(self) -> None:
+        with ignoring_kernel_errors():
+            self._tls.decrypt(self._reader.pieces)
+        super().recover()
+
+    def give_up(self, call: Call) -> None:
+        if (sent := self._unanswered.get(call.number)) is not None and self.is_ours:
+            self._channels.retire(sent[0], call.whole_request(), self.runtime, self._remote.connect)
+        self._unanswered.pop(call.number, None)
 
     def note(self, reply: Reply) -> None:
-        node, error, result = self.node, reply.error, reply.result
-        self._heard_ns, self._asked_ns, node.asked_ns = now_ns(), 0, 0
-        if error is not None:
+        result, write = reply.result, self._unanswered.get(reply.number)
+        if (error := reply.error) is not None:
+            if write and (isinstance(error, UnknownError) or error.status == "CHANNEL_CLOSED"):
+                self.give_up(write[1])
             self._note_error(reply, error)
         elif not isinstance(result, dict):
-            return  # The caller finds the reply broken, and closes the connection.
+            raise BrokenReply("not a map")
         elif reply.number == PROBE_NUMBER:
             fields = result.get(b"fields")
-            node.checked_ns = self._heard_ns
+            self.node.checked_ns = self._received_ns
             self._note_leader(isinstance(fields, dict) and fields.get(b"has_leader") is not False)
-        elif reply.number in self._unanswered:
-            if has_unknown_outcome(result):
-                self.give_up(reply.number)
-            self._note_leader(True)
-        if isinstance(result, dict) and reply.number != PROBE_NUMBER:
+        else:
             if isinstance(clock_ms := result.get(b"clock_ms"), int) and b"stale" not in result:
                 self._channels.clock_ms = clock_ms
+            if write:
+                self.node.leaderless_ns = 0
+                if has_unknown_outcome(result):
+                    self.give_up(write[1])
         self._unanswered.pop(reply.number, None)
 
     def _note_error(self, reply: Reply, error: TenureError) -> None:
-        if isinstance(error, UnknownError) or error.status == "CHANNEL_CLOSED":
-            self.give_up(reply.number)
-        elif error.status == "NO_LEADER":
+        if error.status == "NO_LEADER":
             self._note_leader(False)
-        elif error.status in _LEAVING and self._tls is not None:
+        elif error.status in _LEAVING and self._is_logged_in:
             if error.status == "CLOSING":
                 self._remote.nodes.expect_restart(self.node)
             self._remote.nodes.leave(self.node)
@@ -301,67 +406,66 @@ class RemoteConnection(TokenConnection):
 
     def _note_leader(self, has_leader: bool) -> None:
         node = self.node
-        node.leaderless_ns = 0 if has_leader else node.leaderless_ns or now_ns()
-        if not has_leader and now_ns() - node.leaderless_ns >= _LEADERLESS_NS:
-            self._remote.search(self._runtime, node)
+        since_ns = node.leaderless_ns = 0 if has_leader else node.leaderless_ns or now_ns()
+        if not has_leader and now_ns() - since_ns >= _LEADERLESS_NS:
+            self._remote.start_failover(self.runtime, node, since_ns, lambda: node.leaderless_ns)
 
-    def look_after(self) -> int:
-        at_ns, node, tls = now_ns(), self.node, self._tls
-        if tls is None:
-            return super().look_after()
-        # A node in doubt is asked more often, so that the client moves on soon after 1 s.
-        pause_ns = _LOOK_NS if node.is_left or node.leaderless_ns else self._quiet_ns
-        if at_ns < self._heard_ns + pause_ns:
-            return self._heard_ns + pause_ns
-        since_ns = min(self._asked_ns, node.asked_ns or at_ns)
-        is_silent = 0 < since_ns <= at_ns - SILENCE_NS - self._round_trip_ns
-        if (is_silent or node.is_left) and not is_ready(self._socket, to_write=False):
-            self._remote.nodes.leave(node)
-            with ignoring_kernel_errors():
-                if self.is_ours:
-                    sides = socket.SHUT_RD if self.guards_ticket() else socket.SHUT_RDWR
-                    self._socket.shutdown(sides)
-        elif not self._asked_ns:
-            # One answer serves all connections, of which a crowd of waiters has hundreds.
-            due_ns = min(node.checked_ns + pause_ns, self._heard_ns + _CONNECTION_QUIET_NS)
-            if at_ns < due_ns:
-                return due_ns
-            if node.asked_ns and at_ns < self._heard_ns + _CONNECTION_QUIET_NS:
-                if at_ns < node.asked_ns + _QUIET_NS:
-                    return at_ns + _LOOK_NS
+    def check_node(self, at_ns: int) -> int:
+        node = self.node
+        # On a slow link ``hello`` may be behind a long request, whose progress counts instead.
+        if self.output and (length := self._queued_len - len(self.output)) != self._written_len:
+            self._written_len, self._received_ns, self._asked_ns = length, at_ns, 0
+        quiet_ns = _QUIET_NS if self.stream is None else _WATCH_QUIET_NS
+        if node.is_left or node.leaderless_ns:  # So the client moves on soon after 1 s.
+            quiet_ns = _LOOK_NS
+        if at_ns < self._received_ns + quiet_ns:
+            return self._received_ns + quiet_ns
+        if is_ready(self.socket, to_write=False):  # This process is the slow one.
+            return at_ns
+        if node.is_left:
+            self.abort()
+            return at_ns
+        return self._check_silence(at_ns) if self._asked_ns else self._probe(at_ns, quiet_ns)
+
+    def _probe(self, at_ns: int, quiet_ns: int) -> int:
+        """One answer serves all connections to a node, of which a crowd of waiters has hundreds."""
+        node, own_turn_ns = self.node, self._received_ns + _CONNECTION_QUIET_NS
+        if at_ns < (due_ns := min(node.checked_ns + quiet_ns, own_turn_ns)):
+            return due_ns
+        if at_ns >= min(node.asked_ns + _QUIET_NS, own_turn_ns):
             self._asked_ns = at_ns
             node.ask()
             with ignoring_kernel_errors():
-                if not tls.is_mid_message and self.is_ours:
-                    tls.post(_PROBE)
+                self.post(self._tls.encrypt(PROBE))
         return at_ns + _LOOK_NS
 
-    async def _wait(self, until_ns: int, to_write: bool) -> None:
-        await self._runtime.ready(self._socket, min(until_ns, self.look_after()), to_write)
-        # On a slow link the answer to ``hello`` may be behind a long message.
-        if self._asked_ns and is_ready(self._socket, to_write):
-            self._heard_ns, self._asked_ns, self.node.asked_ns = now_ns(), 0, 0
+    def _check_silence(self, at_ns: int) -> int:
+        """Keeps a silent connection until a new one has reached a node with a leader. That may be
+        the same node, if only the path of this connection is dead."""
+        node, remote = self.node, self._remote
+        since_ns = min(self._asked_ns, node.asked_ns or at_ns) + SILENCE_NS + self._round_trip_ns
+        if at_ns < since_ns:
+            return min(since_ns, at_ns + _LOOK_NS)
+        if remote.found_ns > since_ns or not remote.start_failover(
+            self.runtime, node, since_ns, lambda: self._asked_ns
+        ):
+            remote.nodes.leave(node)
+            return at_ns
+        return at_ns + min(5 * NS_PER_MS + (at_ns - since_ns) // 4, _LOOK_NS)
 
-    def close(self) -> None:
-        # The node has ended the connection, or a call has timed out. Trying that address first
-        # would cost a round trip or more.
-        if self._tls is not None and self.fileno() >= 0 and is_ready(self._socket, to_write=False):
-            self._remote.nodes.failed_ns = now_ns()
-            self._remote.nodes.expect_restart(self.node)
-            self._remote.nodes.pass_over(self.node.address)
-        super().close()
-        for number in list(self._unanswered):
-            self.give_up(number)
-
-
-def _shake_hands(tls: TlsStream) -> bool:
-    """Returns True once the handshake is complete."""
-    try:
-        tls.shake_hands()
-    except BlockingIOError as error:
-        raise_if_foreign(error)
-        return False
-    return True
+    def abort(self) -> None:
+        if self._is_logged_in and self.is_ours:
+            self._is_logged_in, at_ns, nodes = False, now_ns(), self._remote.nodes
+            # If the node has ended the connection or let a call time out, trying its address first
+            # would cost a round trip or more.
+            is_late = any(call.deadline_ns <= at_ns for call in self.calls.values())
+            if is_late or is_ready(self.socket, to_write=False):
+                nodes.failed_ns = at_ns
+                nodes.expect_restart(self.node)
+                nodes.pass_over(self.node.address)
+        super().abort()
+        for _, call in list(self._unanswered.values()):
+            self.give_up(call)
 
 
 def _failure(error: OSError) -> TenureError:

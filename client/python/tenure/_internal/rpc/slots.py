@@ -17,7 +17,6 @@ import weakref
 from collections import OrderedDict
 
 from tenure._internal.protocol.origin import is_raised_in
-from tenure._internal.rpc.process import process_stamp
 from tenure._internal.rpc.runtime import Latch, Runtime
 
 if sys.platform != "win32":
@@ -68,13 +67,14 @@ def _size(lane: Lane) -> int:
     return max(1, min(open_files_max() // divisor, cap))
 
 
-class _Queue:
+class LaneSlots:
     """The slots of one lane that are in use, and the callers that wait for one, oldest first."""
 
     def __init__(self, lane: Lane) -> None:
         self.lane = lane
         # The references are weak so that an interrupt on the way out cannot leak a slot.
         self.in_use: set[weakref.ref[object]] = set()
+        self._free = self.in_use.discard
         self.waiting: OrderedDict[Slot, Latch] = OrderedDict()
         self.size = 1  # as ``has_room`` has last found it
 
@@ -84,9 +84,23 @@ class _Queue:
 
     def occupy(self, user: object) -> weakref.ref[object]:
         """Uses a slot until ``vacate``, or until the user is collected."""
-        place = weakref.ref(user, self.in_use.discard)
+        place = weakref.ref(user, self._free)
         self.in_use.add(place)
         return place
+
+    def try_occupy(self, user: object) -> weakref.ref[object] | None:
+        """As ``occupy``, but returns None if the user has to wait."""
+        if self.waiting or (len(self.in_use) >= self.size and not self.has_room()):
+            return None
+        self.in_use.add(place := weakref.ref(user, self._free))
+        return place
+
+    async def wait_to_occupy(
+        self, user: object, runtime: Runtime, until_ns: int
+    ) -> weakref.ref[object] | None:
+        """As ``occupy``, after the earlier callers. Returns None if that instant comes first."""
+        with Slot(runtime, self) as slot:
+            return self.occupy(user) if await slot.wait(until_ns) else None
 
     def vacate(self, place: weakref.ref[object]) -> None:
         """Harmless a second time."""
@@ -112,32 +126,31 @@ class _Queue:
             granted.open()
 
 
-Lanes = dict[Lane, _Queue]
+Lanes = dict[Lane, LaneSlots]
 
 _lanes: weakref.WeakKeyDictionary[object, dict[object, Lanes]] = weakref.WeakKeyDictionary()
 
 
-def lanes_of(runtime: Runtime, path: bytes) -> Lanes:
+def lanes_of(runtime: Runtime, stamp: object, path: bytes) -> Lanes:
     """The lanes to that node for the caller's event loop, or for all threads. A forked child has
     none of its parent's callers, and so has lanes of its own."""
-    scheduler, key = runtime.scheduler(), (process_stamp(), path)
+    scheduler, key = runtime.scheduler(), (stamp, path)
     nodes = _lanes.get(scheduler) or _lanes.setdefault(scheduler, {})
-    return nodes.get(key) or nodes.setdefault(key, {lane: _Queue(lane) for lane in Lane})
+    return nodes.get(key) or nodes.setdefault(key, {lane: LaneSlots(lane) for lane in Lane})
 
 
 class Slot:
     """A place in a lane for a ``with`` block. Entering never waits: see ``is_granted``."""
 
-    def __init__(self, runtime: Runtime, queue: _Queue) -> None:
+    def __init__(self, runtime: Runtime, queue: LaneSlots) -> None:
         self._queue = queue
         self._runtime = runtime
         self._granted: Latch | None = None
         self.is_granted = False
         self.has_left = False
-        self.is_alone = not self._queue.in_use
 
     def __enter__(self) -> Slot:
-        if self.is_alone or (not self._queue.waiting and self._queue.has_room()):
+        if not self._queue.in_use or (not self._queue.waiting and self._queue.has_room()):
             self._queue.admit(self)
         else:
             self._granted = self._queue.waiting[self] = self._runtime.latch()

@@ -44,7 +44,7 @@ class Undoing:
 
 
 def _overlap(write: Request, request: Request) -> bool:
-    if write.namespace != request.namespace:
+    if write.namespace != request.namespace or request.method == "watch":
         return False
     if not write.items or not request.items:
         return None in (write.owner, request.owner) or write.owner == request.owner

@@ -10,9 +10,9 @@ import weakref
 from functools import partial
 
 from tenure._internal.protocol import rules
-from tenure._internal.rpc.process import now_ns, process_stamp
+from tenure._internal.rpc.call import PAUSE_NS_MIN
+from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.runtime import Runtime
-from tenure._internal.rpc.session import NS_PER_MS, PAUSE_NS_MIN
 from tenure.errors import TenureError
 
 _RULE = "was shut down during the wait"

@@ -7,28 +7,22 @@ connection, and the stream begins again behind that: changes may come twice, but
 
 from __future__ import annotations
 
+import contextlib
 from collections import deque
 from dataclasses import replace
 from types import TracebackType
 from typing import AsyncIterator, Union
 
-from tenure._internal.protocol.protocol import (
-    Changes,
-    Request,
-    Result,
-    decode_result,
-    encode_request,
-)
+from tenure._internal.protocol.protocol import Changes, Request, decode_result
 from tenure._internal.protocol.reader import BrokenReply
-from tenure._internal.rpc.connection import PROBE_NUMBER, Connection
+from tenure._internal.rpc import answers
+from tenure._internal.rpc.call import PROBE_NUMBER, Call, retryable
+from tenure._internal.rpc.connection import PROBE, Connection
+from tenure._internal.rpc.driver import Driver
 from tenure._internal.rpc.login import TokenConnection
 from tenure._internal.rpc.pool import Pool
-from tenure._internal.rpc.process import now_ns
-from tenure._internal.rpc.remote_call import new_call
+from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure._internal.rpc.runtime import SLICE_S
-from tenure._internal.rpc.session import NS_PER_MS, retryable
-from tenure._internal.rpc.slots import Lane, Slot
-from tenure.errors import TenureError
 from tenure.results import Change, ListAgain
 
 _SLICE_NS = int(SLICE_S * 1e9)
@@ -43,7 +37,10 @@ class Watch(AsyncIterator[Told]):
 
     def __init__(self, pool: Pool, request: Request, length_ms: int) -> None:
         """For the client. ``length_ms``: of the call that begins the stream, each time."""
-        self._line = _Line(pool)
+        self._pool = pool
+        self._connection: Connection | None = None
+        self._received_ns = 0
+        self._asked_ns = 0  # when the ``hello`` was sent that has no answer yet
         self._request = request
         self._length_ms = length_ms
         self._ahead: deque[Told] = deque()  # what was heard and is not handed out
@@ -100,16 +97,16 @@ class Watch(AsyncIterator[Told]):
         """The stream begins again behind what was dealt with."""
         self._heard = self._dealt
         self._ahead.clear()
-        self._line.close()
+        self._disconnect()
 
     async def _read(self) -> None:
         """Takes in the next message, if it comes within a second."""
-        connection = self._line.connection
+        connection = self._connection
         changes = await self._begin() if connection is None else await self._listen(connection)
         if changes is None:
             return
         if changes.resume is None:
-            self._line.close()
+            self._disconnect()
         elif self._dealt is None:
             self._ahead.append(ListAgain())
         self._ahead.extend(changes.changes)
@@ -118,93 +115,62 @@ class Watch(AsyncIterator[Told]):
     async def _begin(self) -> Changes:
         """The first message comes at once."""
         request = replace(self._request, resume=self._dealt)
-        deadline_ns = now_ns() + self._length_ms * NS_PER_MS
-        return await new_call(self._line, request, deadline_ns, _changes).run()
+        opener = _Opener(self._pool, Call(request, now_ns() + self._length_ms * NS_PER_MS))
+        try:
+            changes = await opener.run(answers.of(Changes))
+        finally:
+            self._connection = opener.opened
+        self._received_ns, self._asked_ns = now_ns(), 0
+        return changes
 
     async def _listen(self, connection: Connection) -> Changes | None:
-        try:
-            while (reply := connection.next_reply()) is None:
-                if connection.reader.is_ended:
-                    raise BrokenReply("the connection ended")
-                connection.reader.forget()
-                if not await connection.listen(now_ns() + _SLICE_NS):
-                    await self._line.look_after()
-                    return None
-                self._line.hear()
-            if reply.number == PROBE_NUMBER:
+        until_ns = now_ns() + _SLICE_NS
+        while not connection.stream:
+            if not connection.is_ours or not await connection.wait(until_ns):
+                self._check_node(connection)
                 return None
-            if reply.error is None:
-                return _changes(decode_result(self._request, reply.result, 0))
-            if isinstance(connection, TokenConnection) and retryable(reply.error):
-                raise BrokenReply("another node or another token may do")
-        except BrokenReply:
-            self._line.close()
+        reply = connection.stream.popleft()
+        self._received_ns, self._asked_ns = now_ns(), 0
+        if reply.number == PROBE_NUMBER:
             return None
-        raise reply.error
-
-
-class _Line:
-    """Makes connections for the call that begins a stream, and keeps the one that it leaves: no
-    other call can have it."""
-
-    lane: Lane | None = None
-
-    def __init__(self, pool: Pool) -> None:
-        self.runtime, self.remote = pool.runtime, pool.remote
-        self.sharing, self.undoing = pool.sharing, pool.undoing
-        self._pool = pool
-        self._heard_ns = 0
-        self._asked_ns = 0  # since when the node has not said whether it is there; 0: not asked
-        self.connection: Connection | None = None
-
-    def take(self, is_hurried: bool = False) -> Connection | None:
-        """There is none yet."""
+        if reply.error is None:
+            with contextlib.suppress(BrokenReply):
+                return answers.of(Changes)(decode_result(self._request, reply.result, 0))
+        elif not (isinstance(connection, TokenConnection) and retryable(reply.error)):
+            raise reply.error
+        self._disconnect()  # Another node or another token may do.
         return None
 
-    def lacks_spare(self) -> bool:
-        """A stream brings no grant."""
-        return False
-
-    async def connect(self, deadline_ns: int) -> Connection | TenureError:
-        """As the pool does."""
-        return await self._pool.connect(deadline_ns)
-
-    def slot(self, lane: Lane) -> Slot:
-        """As the pool does."""
-        return self._pool.slot(lane)
-
-    def give(self, connection: Connection, has_grant: bool = False) -> None:
-        """The stream goes on there."""
-        self.hear()
-        self.connection = connection
-
-    def hear(self) -> None:
-        """The node has said something."""
-        self._heard_ns = now_ns()
-        self._asked_ns = 0
-
-    async def look_after(self) -> None:
-        """Where nothing happens and where the node is stopped or hangs, the stream looks the same.
-        So it is asked whether it is there, and the stream ends if it does not say so."""
+    def _check_node(self, connection: Connection) -> None:
+        """A node that hangs is as quiet as one without changes, so the watch sends it ``hello``. A
+        remote connection does that by itself."""
         at_ns = now_ns()
-        if self.remote is not None:
-            return  # A remote connection does that by itself.
-        if self._asked_ns != 0:
-            if at_ns - self._asked_ns >= _PATIENCE_NS:
-                self.close()
-        elif at_ns - self._heard_ns >= _QUIET_NS and self.connection is not None:
+        is_silent = 0 < self._asked_ns <= at_ns - _PATIENCE_NS
+        if is_silent or connection.is_broken or not connection.is_ours:
+            self._disconnect()
+        elif not (connection.is_remote or self._asked_ns or at_ns < self._received_ns + _QUIET_NS):
             self._asked_ns = at_ns
-            probe = encode_request(Request("hello"), PROBE_NUMBER)
-            await self.connection.send(probe, at_ns + _SLICE_NS)
+            connection.post(PROBE)
 
-    def close(self) -> None:
-        """Harmless where there is none."""
-        connection, self.connection = self.connection, None
+    def _disconnect(self) -> None:
+        connection, self._connection = self._connection, None
         if connection is not None:
             connection.close()
 
 
-def _changes(result: Result) -> Changes:
-    if not isinstance(result, Changes):
-        raise AssertionError("whoever watches is told changes")
-    return result
+class _Opener(Driver):
+    """Makes the call that begins a stream on a new connection, and keeps that for the watch."""
+
+    opened: Connection | None = None
+
+    def _borrow_idle(self) -> Connection | None:
+        return self._connection
+
+    async def _borrow(self) -> Connection | None:
+        if (connection := await super()._borrow()) is not None:
+            connection.stream = deque()
+        return connection
+
+    def _give_back(self) -> None:
+        self.opened, self._connection = self.opened or self._connection, None
+        super()._give_back()

@@ -9,10 +9,11 @@ from typing import Callable
 
 from tenure._internal.protocol.protocol import Request, Result
 from tenure._internal.protocol.rules import DEADLINE_MS_MAX, WAIT_MS_MAX
+from tenure._internal.rpc.call import Call, is_repeatable, retryable
+from tenure._internal.rpc.driver import Driver
 from tenure._internal.rpc.pool import Pool
-from tenure._internal.rpc.process import now_ns
-from tenure._internal.rpc.remote_call import is_repeatable, new_call
-from tenure._internal.rpc.session import NS_PER_MS, retryable
+from tenure._internal.rpc.process import NS_PER_MS, now_ns
+from tenure._internal.rpc.slots import Lane
 from tenure._internal.rpc.waits import is_shutdown
 from tenure.errors import TenureError, UnknownError
 from tenure.results import Outcome
@@ -20,6 +21,11 @@ from tenure.results import Outcome
 _PAUSE_NS = 50 * NS_PER_MS  # after a call that has failed
 _LAST_CALL_NS = 250 * NS_PER_MS  # of the deadline, for the call that ends the ticket
 _MISSES_MAX = 2  # calls in a row that get no answer by their deadline: one whole minute at least
+
+# A waiter that has no slot asks for its key after a pause, which grows with the number of such
+# waiters so that together they make 500 calls a second at most.
+_POLL_NS_MIN = 100 * NS_PER_MS
+_POLL_NS_PER_WAITER = 2 * NS_PER_MS
 
 
 async def wait_for_key(
@@ -47,10 +53,9 @@ async def wait_for_key(
             is_last = at_ns >= stay_ns and rest_ms <= part_ms_max
             part_ms = min(rest_ms, part_ms_max)
             deadline_ns = min(limit_ns, at_ns + DEADLINE_MS_MAX * NS_PER_MS)
-            call = new_call(pool, request.with_wait(part_ms, is_last), deadline_ns, answer)
-            call.check = wait.check
+            call = Call(request.with_wait(part_ms, is_last), deadline_ns)
             try:
-                outcome = await call.run()
+                outcome = await _Waiter(pool, call, wait.check).run(answer)
             except TenureError as error:
                 again_ns = now_ns() + _PAUSE_NS
                 misses = misses + 1 if again_ns >= deadline_ns else 0
@@ -70,3 +75,36 @@ async def wait_for_key(
             unknown, misses = None, 0
     finally:
         wait.depth -= 1
+
+
+class _Waiter(Driver):
+    """Waits at the node when there is a slot for that, and polls until then. The waiters that have
+    the slots may be after other keys, and may never leave."""
+
+    def __init__(self, pool: Pool, call: Call, check: Callable[[], None]) -> None:
+        super().__init__(pool, call)
+        self._check = check
+
+    async def _perform(self) -> None:
+        request, pool = self._call.request, self._pool
+        with pool.slot(Lane.WAIT) as slot:
+            if slot.is_granted or not request.wait_ms:
+                return await self._ask(request, slot.is_granted)
+            end_ns = now_ns() + request.wait_ms * NS_PER_MS
+            end_ns = min(end_ns, self._call.deadline_ns - _POLL_NS_MIN)  # for the last answer
+            while not slot.is_granted and now_ns() < end_ns:
+                with pool.slot(Lane.POLL) as poll:
+                    if await poll.wait(end_ns) and not slot.is_granted:
+                        await self._ask(request.with_wait(None, is_last=False), True)
+                        if self._call.error is not None or self._call.has_grant():
+                            return
+                pause_ns = max(_POLL_NS_MIN, slot.queue_length * _POLL_NS_PER_WAITER)
+                await slot.wait(min(now_ns() + pause_ns, end_ns))
+            rest_ms = max((end_ns - now_ns()) // NS_PER_MS, 0)
+            await self._ask(request.with_wait(rest_ms, is_last=True), slot.is_granted)
+
+    async def _ask(self, request: Request, has_slot: bool) -> None:
+        self._call, self._has_own_slot = Call(request, self._call.deadline_ns), has_slot
+        if request.wait_ms:
+            self._call.wait_end_ns = now_ns() + request.wait_ms * NS_PER_MS
+        await super()._perform()

@@ -12,6 +12,7 @@ import pytest
 from fake_node import BASE, GRANTED, packed
 from keeper_bed import LONG_MS, wait_for
 from tenure import Client, InvalidError, UnknownError
+from tenure._internal.rpc.process import process_stamp
 from test_interrupts import interrupted
 
 pytestmark = pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
@@ -101,11 +102,11 @@ def test_what_a_broken_reply_has_granted_is_released_once(fake, warm):
     assert fake.methods() == ["take", "release"]
 
 
-@pytest.mark.parametrize("is_long", [False, True], ids=["straight", "taken over"])
+@pytest.mark.parametrize("is_long", [False, True], ids=["short reply", "long reply"])
 def test_an_interrupt_at_any_step_leaves_no_lease_and_no_slot(client, monkeypatch, is_long):
     if is_long:
-        monkeypatch.setattr("tenure._internal.rpc.connection._SHORT_LEN", 8)
-    lanes = client._core._pool.straight_lanes.values()
+        monkeypatch.setattr("tenure._internal.protocol.reader._SHORT_LEN", 8)
+    lanes = client._core._pool.lanes(process_stamp()).values()
     for step in itertools.count():
         key = f"key-{step}"
         client.take("warm", ttl_ms=LONG_MS)
