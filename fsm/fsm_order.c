@@ -5,9 +5,11 @@
 static bool lease_is_newer(const struct fsm *fsm, const struct lease *lease, struct position seen);
 static bool only_extends(const struct lease *lease, const struct op *op,
                          const struct key_item *item);
+static bool keeps_permits(const struct lease *lease, const struct op *op);
 static bool keeps_bytes(struct slice present, struct slice asked);
 static bool ticket_overtakes(const struct fsm *fsm, const struct ticket *ticket,
                              const struct op *op);
+static bool keeps_ticket(const struct ticket *ticket, const struct op *op);
 
 bool fsm_is_overtaken(const struct fsm *fsm, const struct op *op)
 {
@@ -57,7 +59,21 @@ static bool only_extends(const struct lease *lease, const struct op *op,
     CHECK(op->may_be_late);
     return (!op->destroy || lease->state == LEASE_STATE_DEL) &&
            keeps_bytes(lease_meta(lease), item->meta) &&
-           keeps_bytes(lease_identity(lease), item->identity) && !fsm_permits_grow(lease, op);
+           keeps_bytes(lease_identity(lease), item->identity) && keeps_permits(lease, op);
+}
+
+/* A permit of the same weight replaces the held one, and so stores its own limit. */
+static bool keeps_permits(const struct lease *lease, const struct op *op)
+{
+    for (uint32_t i = 0; i < op->permit_count; i++) {
+        const struct held_permit *held = permit_set_find(lease_permits(lease), op->permits[i].key);
+        struct tally_sum asked = permit_share(&op->permits[i], 0);
+        if (held == NULL || asked.weight > held->node.own.weight ||
+            (asked.weight == held->node.own.weight && asked.limit != held->node.own.limit)) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static bool keeps_bytes(struct slice present, struct slice asked)
@@ -70,5 +86,15 @@ static bool ticket_overtakes(const struct fsm *fsm, const struct ticket *ticket,
 {
     return ticket->record.expiry_ms >= fsm->clock_ms &&
            position_before(op->seen, ticket->record.written) &&
-           !(op->may_share_ticket && fsm_ticket_matches(ticket, op));
+           !(op->may_share_ticket && keeps_ticket(ticket, op));
+}
+
+/* Returns true if the wait names the ticket's keys, weights and limits. */
+static bool keeps_ticket(const struct ticket *ticket, const struct op *op)
+{
+    bool keeps = fsm_ticket_matches(ticket, op);
+    for (uint32_t i = 0; keeps && i < op->permit_count; i++) {
+        keeps = ticket->record.permits[i].limit == op->permits[i].limit;
+    }
+    return keeps;
 }

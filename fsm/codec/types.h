@@ -338,8 +338,8 @@ struct op {
     /* For a claim or an acquire that may be late: true if a newer lease does not overtake it where
      * it would only extend that lease, as a renewal does. */
     bool may_extend;
-    /* For an acquire with `ticket`: true if a newer ticket for the same keys and
-     * weights does not overtake it. Both waits then use that ticket. */
+    /* For an acquire with `ticket`: true if a newer ticket for the same keys, weights and limits
+     * does not overtake it. Both waits then use that ticket. */
     bool may_share_ticket;
     struct position seen;
     /* For an operation on leases, the channel that must still be open, if any. For close_channel,

@@ -25,9 +25,9 @@ struct dispatch_call {
      * carries the state machine's status. */
     const struct proto_request *request;
     uint64_t deadline_ns;
-    /* For an ordered write: the client does not give up before this time (patience.h). 0: unknown.
-     */
-    uint64_t patient_until_ns;
+    /* For an ordered write: returns true if the client cannot have given up yet (patience.h). It is
+     * called whenever a command is sent. May be NULL. */
+    bool (*client_waits)(const struct dispatch_call *call);
 
     /* Receives the reply. Called exactly once, and never from inside dispatch_submit(). The reply
      * and what it points to are valid only during the callback. */
@@ -64,6 +64,15 @@ static inline uint32_t dispatch_request_format(const struct proto_request *reque
     return proto_method_reads_queues(request->method) ? op_kind_format(OP_KIND_ACQUIRE)
                                                       : op_format_required(&request->op);
 }
+
+/* A question for the leader's applied index. The caller initializes `link`, and cancels the
+ * question by removing it from its list. */
+struct dispatch_index_query {
+    struct list link;
+    /* Called at most once. It must not submit a call. */
+    void (*on_index)(struct dispatch_index_query *query, uint64_t index);
+    uint64_t number; /* private to the dispatcher */
+};
 
 /* One watch stream (watchers.h) of a client, on a connection of its own. Embedded in the
  * caller's own struct, which must live until dispatch_unwatch() or on_end. */

@@ -105,10 +105,10 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
     };
     dispatch->consistency = consistency_create(&deps);
     dispatch->policy = policy_sync_create(&deps);
-    dispatch->patience = patience_create(&deps, dispatch->policy);
     /* Start in the lower half of the range: the number only grows, and must not wrap. */
-    dispatch->proposer =
-        proposer_create(&deps, dispatch->policy, dispatch->patience, rng_next(&rng) / 2);
+    uint64_t number = rng_next(&rng) / 2;
+    dispatch->patience = patience_create(&deps, dispatch->policy, number);
+    dispatch->proposer = proposer_create(&deps, dispatch->policy, dispatch->patience, number);
     dispatch->hub = watch_hub_create(&deps, dispatch->consistency);
     dispatch->feed = change_feed_create(&deps, dispatch->hub, rng_next(&rng) / 2);
     dispatch->inquiries = inquiries_create(&deps, config->log, config->log_leases, rng_next(&rng));
@@ -126,8 +126,13 @@ uint64_t dispatch_applied_index(const struct dispatch *dispatch)
 
 void dispatch_expect_ordered_writes(struct dispatch *dispatch)
 {
-    patience_follow_clock(dispatch->patience);
+    patience_follow_leader(dispatch->patience);
     router_keep_origin(dispatch->router);
+}
+
+bool dispatch_ask_leader_index(struct dispatch *dispatch, struct dispatch_index_query *query)
+{
+    return patience_ask(dispatch->patience, query);
 }
 
 void dispatch_set_format(struct dispatch *dispatch, uint32_t format)
@@ -410,7 +415,6 @@ void dispatch_on_applied(struct dispatch *dispatch, uint64_t index, const struct
 {
     consistency_applied(dispatch->consistency, index, changes == NULL);
     policy_sync_applied(dispatch->policy);
-    patience_applied(dispatch->patience, index);
     struct waiters *waiters = router_waiters(dispatch->router);
     if (changes == NULL) {
         waiters_changed_all(waiters, index);

@@ -44,8 +44,12 @@ struct dispatch *dispatch_create(const struct dispatch_config *config);
 /* Returns the index of the last entry that this node has applied; 0 if it has no table. */
 uint64_t dispatch_applied_index(const struct dispatch *dispatch);
 
-/* Prepares for calls with `patient_until_ns`, so that even the first reaches the leader in time. */
+/* Prepares for calls with `client_waits`, so that even the first counts as prompt. */
 void dispatch_expect_ordered_writes(struct dispatch *dispatch);
+
+/* Asks the leader for its applied index; the answer may never come. Returns false, and asks
+ * nothing, if this node leads, has no leader, or has one that is too old to answer. */
+bool dispatch_ask_leader_index(struct dispatch *dispatch, struct dispatch_index_query *query);
 
 /* Sets the newest log format (FORMAT_VERSION) that all members which apply the log understand; 0
  * means that one has not reported yet. From now on this node refuses commands that need a newer

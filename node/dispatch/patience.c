@@ -1,119 +1,137 @@
-/* The question is a QUERY that holds a term. The answer repeats that, and adds the clock. Only the
- * leader of that term accepts the forwards that rest on the answer, so they never meet the clock of
- * another process.
- *
- * This file reads the clock itself: the turn's time is too early if the process was frozen. */
+/* The question is a QUERY that holds a term and a number. The answer repeats both, and adds the
+ * leader's count and applied index. Each has 8 bytes. */
 #include "node/dispatch/patience.h"
 
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
+#include "fsm/base/hash.h"
+#include "fsm/fsm.h"
 
-#define TERM_LEN   8u
-#define ANSWER_LEN 16u
-#define ASK_NS     NS_PER_S
-#define DRIFT_PART 100u /* clocks differ in rate by 1 % at most, as holders assume too */
+#define NUMBER_AT    8u
+#define QUESTION_LEN 16u
+#define COUNT_AT     16u
+#define INDEX_AT     24u
+#define ANSWER_LEN   32u
+#define ASK_NS       NS_PER_S
+#define SLOT_COUNT   4096u
 
-/* A busy node remembers its applied index for 8 s, which outlasts a call's default deadline. */
-#define HISTORY_COUNT   512u
-#define HISTORY_STEP_NS (16 * NS_PER_MS)
-
-/* The clock of the leader of `term` had passed `leader_ns` when this node's showed `local_ns`. */
-struct clock_sample {
-    uint64_t term;
-    uint64_t leader_ns;
-    uint64_t local_ns;
-};
-
-struct applied_sample {
-    uint64_t index;
-    uint64_t at_ns;
+/* The last commands of the owners whose names hash to one slot. A collision only keeps an order
+ * that the leader could have dropped. */
+struct owner_slot {
+    uint64_t origin;      /* of the last command; a node that restarts has a new one */
+    uint64_t count;       /* of the last command */
+    uint64_t other_count; /* of the last command from any other origin */
 };
 
 struct patience {
     struct dispatch_deps deps;
     const struct policy_sync *policy;
-    bool follows_clock;
+
+    /* As the node that asks. */
+    bool follows_leader;
+    bool must_ask;
+    struct list queries; /* of struct dispatch_index_query, oldest first */
+    uint64_t asked_number;
     uint64_t asked_term;
     uint64_t asked_ns;
-    struct clock_sample clocks[2]; /* the last two, so that one delayed answer does not matter */
-    struct applied_sample history[HISTORY_COUNT]; /* a ring; the last entry of each step */
-    uint32_t newest_idx;
+    uint64_t heard_term;
+    uint64_t heard_count;
+
+    /* As the leader. */
+    uint64_t first_count;
+    uint64_t count;
+    struct owner_slot slots[SLOT_COUNT];
 };
 
-static uint64_t convert_ns(const struct clock_sample *sample, uint64_t local_ns);
-static uint64_t index_applied_by(const struct patience *patience, uint64_t at_ns);
+static void answer_queries(struct patience *patience, uint64_t number, uint64_t index);
+static size_t slot_idx(const struct op *op);
 static bool must_raise_format(const struct patience *patience, const struct op *op);
 
-struct patience *patience_create(const struct dispatch_deps *deps, const struct policy_sync *policy)
+struct patience *patience_create(const struct dispatch_deps *deps, const struct policy_sync *policy,
+                                 uint64_t random)
 {
     struct patience *patience = xcalloc(1, sizeof *patience);
     patience->deps = *deps;
     patience->policy = policy;
+    patience->first_count = random + 1;
+    patience->count = patience->first_count;
+    list_init(&patience->queries);
     return patience;
 }
 
 void patience_destroy(struct patience *patience)
 {
+    while (list_pop(&patience->queries) != NULL) {
+        /* The caller may still cancel its query, so the link must not point here. */
+    }
     free(patience);
 }
 
-void patience_follow_clock(struct patience *patience)
+void patience_follow_leader(struct patience *patience)
 {
-    patience->follows_clock = true;
+    patience->follows_leader = true;
 }
 
-uint64_t patience_leader_ns(const struct patience *patience, uint64_t local_ns)
+bool patience_ask(struct patience *patience, struct dispatch_index_query *query)
 {
-    uint64_t leader_ns = 0;
-    for (unsigned i = 0; local_ns != 0 && i < 2; i++) {
-        if (patience->clocks[i].term == view_route(patience->deps.view)->term) {
-            leader_ns = max_u64(leader_ns, convert_ns(&patience->clocks[i], local_ns));
-        }
+    if (!policy_sync_leader_checks_callers(patience->policy)) {
+        return false;
     }
-    return leader_ns;
+    query->number = patience->asked_number + 1;
+    list_append(&patience->queries, &query->link);
+    patience->follows_leader = true;
+    patience->must_ask = true;
+    return true;
 }
 
-void patience_relax(const struct patience *patience, struct op *op, uint64_t until_ns)
+uint64_t patience_leader_count(const struct patience *patience)
 {
-    if (!op->ordered || until_ns == 0) {
+    const struct route *route = view_route(patience->deps.view);
+    if (route->kind != ROUTE_KIND_PEER) {
+        return patience->count;
+    }
+    return patience->heard_term == route->term ? patience->heard_count : 0;
+}
+
+bool patience_is_prompt(const struct patience *patience, const struct command *command,
+                        uint64_t count)
+{
+    if (count < patience->first_count || count > patience->count ||
+        must_raise_format(patience, &command->op)) {
+        return false;
+    }
+    const struct owner_slot *slot = &patience->slots[slot_idx(&command->op)];
+    return (slot->origin == command->origin ? slot->other_count : slot->count) <= count;
+}
+
+void patience_count(struct patience *patience, const struct command *command)
+{
+    if (command->op.owner.len == 0) {
         return;
     }
-    if (view_clock_ns(patience->deps.view) < until_ns && !must_raise_format(patience, op)) {
-        op->ordered = false;
-        return;
+    struct owner_slot *slot = &patience->slots[slot_idx(&command->op)];
+    if (slot->origin != command->origin) {
+        slot->origin = command->origin;
+        slot->other_count = slot->count;
     }
-    struct position applied = {index_applied_by(patience, until_ns), POSITION_PLACE_END};
-    if (position_before(op->seen, applied)) {
-        op->seen = applied;
-    }
-}
-
-void patience_applied(struct patience *patience, uint64_t index)
-{
-    uint64_t now_ns = view_clock_ns(patience->deps.view);
-    uint64_t last_ns = patience->history[patience->newest_idx].at_ns;
-    if (now_ns / HISTORY_STEP_NS != last_ns / HISTORY_STEP_NS) {
-        patience->newest_idx = (patience->newest_idx + 1) % HISTORY_COUNT;
-    }
-    patience->history[patience->newest_idx] = (struct applied_sample){index, now_ns};
+    slot->count = ++patience->count;
 }
 
 bool patience_receive(struct patience *patience, uint64_t peer_id, struct slice payload)
 {
     struct frame_query_reply frame;
     if (frame_query_reply_decode(payload, &frame) != STATUS_OK ||
-        frame.ticket != FRAME_NOTICE_TICKET_CLOCK) {
+        frame.ticket != FRAME_NOTICE_TICKET_COUNT) {
         return false;
     }
     if (frame.reply.len >= ANSWER_LEN && peer_id == view_route(patience->deps.view)->peer_id) {
-        patience->clocks[1] = patience->clocks[0];
-        patience->clocks[0] = (struct clock_sample){
-            .term = bytes_load_u64(frame.reply.base),
-            .leader_ns = bytes_load_u64(frame.reply.base + TERM_LEN),
-            .local_ns = view_clock_ns(patience->deps.view),
-        };
+        const uint8_t *answer = frame.reply.base;
+        patience->heard_term = bytes_load_u64(answer);
+        patience->heard_count = bytes_load_u64(answer + COUNT_AT);
+        answer_queries(patience, bytes_load_u64(answer + NUMBER_AT),
+                       bytes_load_u64(answer + INDEX_AT));
     }
     return true;
 }
@@ -123,13 +141,15 @@ bool patience_receive_query(struct patience *patience, uint64_t peer_id, struct 
     struct outbox *outbox = patience->deps.outbox;
     struct frame_query query;
     if (frame_query_decode(payload, &query) != STATUS_OK ||
-        query.ticket != FRAME_NOTICE_TICKET_CLOCK) {
+        query.ticket != FRAME_NOTICE_TICKET_COUNT) {
         return false;
     }
-    if (query.request.len >= TERM_LEN) {
+    const struct fsm *fsm = replica_fsm(patience->deps.replica);
+    if (query.request.len >= QUESTION_LEN && fsm != NULL) {
         struct buf *message = outbox_message(outbox);
-        buf_append(message, query.request.base, TERM_LEN);
-        buf_append_u64(message, view_clock_ns(patience->deps.view));
+        buf_append(message, query.request.base, QUESTION_LEN);
+        buf_append_u64(message, patience->count);
+        buf_append_u64(message, fsm_index(fsm));
         const struct frame_query_reply answer = {.ticket = query.ticket,
                                                  .reply = buf_slice(message)};
         frame_query_reply_encode(&answer, outbox_frame(outbox));
@@ -148,40 +168,42 @@ void patience_turn(struct patience *patience)
     struct outbox *outbox = patience->deps.outbox;
     struct buf *message = outbox_message(outbox);
     buf_append_u64(message, route->term);
-    const struct frame_query query = {.ticket = FRAME_NOTICE_TICKET_CLOCK,
+    buf_append_u64(message, ++patience->asked_number);
+    const struct frame_query query = {.ticket = FRAME_NOTICE_TICKET_COUNT,
                                       .request = buf_slice(message)};
     frame_query_encode(&query, outbox_frame(outbox));
     (void)outbox_send(outbox, route->peer_id, FRAME_TYPE_QUERY, false);
     patience->asked_term = route->term;
     patience->asked_ns = now_ns;
+    patience->must_ask = false;
 }
 
 uint64_t patience_next_timer_ns(const struct patience *patience)
 {
-    if (!patience->follows_clock || !policy_sync_leader_checks_callers(patience->policy)) {
+    if (!patience->follows_leader || !policy_sync_leader_checks_callers(patience->policy)) {
         return UINT64_MAX;
     }
     bool is_new_leader = patience->asked_term != view_route(patience->deps.view)->term;
-    return is_new_leader ? 0 : patience->asked_ns + ASK_NS;
+    return is_new_leader || patience->must_ask ? 0 : patience->asked_ns + ASK_NS;
 }
 
-static uint64_t convert_ns(const struct clock_sample *sample, uint64_t local_ns)
+/* Answers the queries that were made before the question with this number was sent. */
+static void answer_queries(struct patience *patience, uint64_t number, uint64_t index)
 {
-    uint64_t apart_ns = max_u64(local_ns, sample->local_ns) - min_u64(local_ns, sample->local_ns);
-    return sub_or_zero_u64(sample->leader_ns + local_ns, sample->local_ns + apart_ns / DRIFT_PART);
-}
-
-/* Returns an index that this node had applied at that time, or 0 if it remembers none. */
-static uint64_t index_applied_by(const struct patience *patience, uint64_t at_ns)
-{
-    for (uint32_t age = 0; age < HISTORY_COUNT; age++) {
-        const struct applied_sample *sample =
-            &patience->history[(patience->newest_idx + HISTORY_COUNT - age) % HISTORY_COUNT];
-        if (sample->at_ns <= at_ns) {
-            return sample->index;
+    while (!list_empty(&patience->queries)) {
+        struct dispatch_index_query *query =
+            CONTAINER_OF(list_first(&patience->queries), struct dispatch_index_query, link);
+        if (query->number > number) {
+            return;
         }
+        list_remove(&query->link);
+        query->on_index(query, index);
     }
-    return 0;
+}
+
+static size_t slot_idx(const struct op *op)
+{
+    return hash64(0, op->owner.base, op->owner.len) % SLOT_COUNT;
 }
 
 /* A ticket stores its position only from format 6 on. Returns true if the operation may write one,

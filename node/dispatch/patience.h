@@ -1,39 +1,47 @@
-/* Lets the leader tell a prompt write from a late one.
+/* Lets the leader tell a prompt write from a late one, without comparing clocks.
  *
- * The node that takes an ordered write (op.ordered) may know a time until which the client waits
- * for it: the end of the client's patience. Whatever the client does after giving up, it does later
- * than that. So a write that the leader queues before that time precedes all such writes in the
- * log, and needs no order. One that it queues later may still follow every entry that it had
- * applied by then.
+ * An ordered write (op.ordered) must not follow a write that its owner sent after giving it up. A
+ * node may know that the client still waits at the moment when it sends the write on. It knows
+ * nothing about later moments: the node may die, and the client then gives up at once.
  *
- * A forward names that time on the leader's monotonic clock, which the node asks for. The answer is
- * old when it arrives, so every delay makes the time earlier and the order stricter. */
+ * Two kinds of command are certainly older than that moment: those that the node itself has sent
+ * before, and those that the leader had queued when the node last heard from it. So the leader
+ * counts the commands that it queues, and a forward repeats the last count that its node has heard.
+ * If no other node has written for that owner since, the leader drops the order.
+ *
+ * Otherwise the state machine decides by op.seen. For that a node can ask for the leader's applied
+ * index, which covers every write that has been answered, however far behind the node is. */
 #ifndef NODE_DISPATCH_PATIENCE_H_
 #define NODE_DISPATCH_PATIENCE_H_
 
+#include "node/dispatch/call.h"
 #include "node/dispatch/policy_sync.h"
 
 struct patience;
 
-struct patience *patience_create(const struct dispatch_deps *deps,
-                                 const struct policy_sync *policy);
+/* The count starts above `random`, so that this process accepts no count of an earlier one. */
+struct patience *patience_create(const struct dispatch_deps *deps, const struct policy_sync *policy,
+                                 uint64_t random);
 void patience_destroy(struct patience *patience);
 
-/* From now on this node asks its leader for the clock once a second. */
-void patience_follow_clock(struct patience *patience);
+/* From now on this node asks its leader for the count at least once a second. */
+void patience_follow_leader(struct patience *patience);
 
-/* Returns a time that the leader's clock reaches no later than this node's reaches `local_ns`.
- * Returns 0 if `local_ns` is 0, or if this leader has not sent its clock. */
-uint64_t patience_leader_ns(const struct patience *patience, uint64_t local_ns);
+/* See dispatch_ask_leader_index(). */
+bool patience_ask(struct patience *patience, struct dispatch_index_query *query);
 
-/* Loosens the order of `op` as far as is safe if its client waits until `until_ns` on this node's
- * clock; 0 changes nothing. Call it on the leader, right before proposing the operation. */
-void patience_relax(const struct patience *patience, struct op *op, uint64_t until_ns);
+/* Returns the last count that this node knows of the present leader, or 0 if it knows none. */
+uint64_t patience_leader_count(const struct patience *patience);
 
-/* Call it after applying an entry. */
-void patience_applied(struct patience *patience, uint64_t index);
+/* Returns true if the command needs no order. `count` is patience_leader_count() of its node, at a
+ * moment when the client still waited. Call it on the leader, right before queuing the command. */
+bool patience_is_prompt(const struct patience *patience, const struct command *command,
+                        uint64_t count);
 
-/* Returns true if the payload of this QUERY_REPLY frame was about the clock, and is dealt with. */
+/* Call it on the leader for every command that it queues. */
+void patience_count(struct patience *patience, const struct command *command);
+
+/* Returns true if the payload of this QUERY_REPLY frame was about the count, and is dealt with. */
 bool patience_receive(struct patience *patience, uint64_t peer_id, struct slice payload);
 /* The same for a QUERY frame. */
 bool patience_receive_query(struct patience *patience, uint64_t peer_id, struct slice payload);

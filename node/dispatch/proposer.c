@@ -23,7 +23,7 @@ struct proposal {
 struct proposer {
     struct dispatch_deps deps;
     const struct policy_sync *policy;
-    const struct patience *patience;
+    struct patience *patience;
     struct list free_proposals;
     uint32_t free_proposal_count;
     uint32_t proposals; /* number of proposals that the replica has not completed */
@@ -35,10 +35,11 @@ struct proposer {
 static const struct dispatch_call *call_of(const struct router_effect *effect);
 static struct frame_caller caller_of(const struct proposer *proposer,
                                      const struct dispatch_call *call);
+static uint64_t prompt_count_of(const struct proposer *proposer, const struct dispatch_call *call);
 static struct slice encode_effect(struct proposer *proposer, const struct router_effect *effect,
                                   uint32_t format);
 static struct slice encode_for(struct proposer *proposer, const struct command *command,
-                               uint32_t format, uint64_t patient_until_ns);
+                               uint32_t format, uint64_t prompt_count);
 static enum status propose_bytes(struct proposer *proposer, struct slice command,
                                  struct proposal *proposal);
 static uint64_t deadline_ns_of(uint32_t left_ms, uint64_t now_ns);
@@ -49,7 +50,7 @@ static struct proposal *proposal_take(struct proposer *proposer);
 static void proposal_put(struct proposer *proposer, struct proposal *proposal);
 
 struct proposer *proposer_create(const struct dispatch_deps *deps, const struct policy_sync *policy,
-                                 const struct patience *patience, uint64_t forward_number)
+                                 struct patience *patience, uint64_t forward_number)
 {
     struct proposer *proposer = xcalloc(1, sizeof *proposer);
     proposer->deps = *deps;
@@ -92,6 +93,7 @@ void proposer_propose(struct proposer *proposer, const struct router_effect *eff
     proposal->replica.deadline_ns = effect->deadline_ns;
     enum status st = propose_bytes(proposer, command, proposal);
     if (st == STATUS_OK) {
+        patience_count(proposer->patience, &effect->command);
         router_proposed(proposer->deps.router, effect->ticket, proposal);
     } else {
         router_answered(proposer->deps.router, effect->ticket, st, (struct slice){0},
@@ -192,12 +194,13 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
         proposal->replica.deadline_ns = deadline_ns_of(
             frame.left_ms, now_ns - forward_gate_waited_ns(proposer->deps.gate, now_ns));
         const struct command *command = forward_gate_command(proposer->deps.gate);
-        uint64_t until_ns = frame.caller.patient_until_ns;
-        bool fits = op_format(&command->op) <= self.format && until_ns == 0;
-        st = propose_bytes(
-            proposer, fits ? frame.command : encode_for(proposer, command, self.format, until_ns),
-            proposal);
+        uint64_t count = frame.caller.prompt_count;
+        bool fits = op_format(&command->op) <= self.format && count == 0;
+        st = propose_bytes(proposer,
+                           fits ? frame.command : encode_for(proposer, command, self.format, count),
+                           proposal);
         if (st == STATUS_OK) {
+            patience_count(proposer->patience, command);
             return;
         }
         forward_gate_done(proposer->deps.gate, peer_id);
@@ -242,8 +245,15 @@ static struct frame_caller caller_of(const struct proposer *proposer,
     return (struct frame_caller){
         .group = call->caller_group,
         .policy_version = policy_sync_policy(proposer->policy)->version,
-        .patient_until_ns = patience_leader_ns(proposer->patience, call->patient_until_ns),
+        .prompt_count = prompt_count_of(proposer, call),
     };
+}
+
+/* Returns the leader's count if the call's client still waits, and otherwise 0. */
+static uint64_t prompt_count_of(const struct proposer *proposer, const struct dispatch_call *call)
+{
+    bool waits = call->client_waits != NULL && call->client_waits(call);
+    return waits ? patience_leader_count(proposer->patience) : 0;
 }
 
 /* Encodes the command of a PROPOSE or FORWARD effect. That of a revoked call is replaced by one
@@ -266,20 +276,22 @@ static struct slice encode_effect(struct proposer *proposer, const struct router
         return encode_for(proposer, &refused, format, 0);
     }
     bool is_local = call != NULL && effect->kind == ROUTER_EFFECT_KIND_PROPOSE;
-    return encode_for(proposer, &effect->command, format, is_local ? call->patient_until_ns : 0);
+    return encode_for(proposer, &effect->command, format,
+                      is_local ? prompt_count_of(proposer, call) : 0);
 }
 
 /* Encodes a command for nodes that know `format`, which is 0 if they have not reported it. The
- * leader passes `patient_until_ns` for patience_relax(), and other nodes pass 0. */
+ * leader passes `prompt_count` for patience_is_prompt(), and other nodes pass 0. */
 static struct slice encode_for(struct proposer *proposer, const struct command *command,
-                               uint32_t format, uint64_t patient_until_ns)
+                               uint32_t format, uint64_t prompt_count)
 {
     buf_clear(&proposer->command);
     format = format != 0 ? format : FORMAT_VERSION;
-    if (format < FORMAT_VERSION || patient_until_ns != 0) {
+    if (format < FORMAT_VERSION || prompt_count != 0) {
         struct command fitted = *command;
         op_fit_format(&fitted.op, format);
-        patience_relax(proposer->patience, &fitted.op, patient_until_ns);
+        fitted.op.ordered =
+            fitted.op.ordered && !patience_is_prompt(proposer->patience, &fitted, prompt_count);
         command_encode(&fitted, &proposer->command);
     } else {
         command_encode(command, &proposer->command);

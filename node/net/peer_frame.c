@@ -1,7 +1,7 @@
 /* The layouts, with each field's length in bytes. Integers are little-endian.
  *
- *   FORWARD           number 8, ticket 8, attempt 4, term 8, left_ms 4, optionally a caller,
- * command caller          CALLER_MARK 1, group 2 (not 0), policy version 8, patient until 8
+ *   FORWARD           number 8, ticket 8, attempt 4, term 8, left_ms 4, [caller], command
+ *     caller          CALLER_MARK 1, group 2 (not 0), policy version 8, prompt count 8
  *   FORWARD_REPLY     ticket 8, attempt 4, status 2, result (of status 0 only)
  *   READ_POINT        ticket 8, term 8, optionally the sender's term 8 (not 0)
  *   READ_POINT_REPLY  ticket 8, status 2, index 8, clock_ms 8
@@ -105,7 +105,7 @@ void frame_forward_encode(const struct frame_forward *frame, struct buf *out)
         buf_append_u8(out, CALLER_MARK);
         buf_append_u16(out, frame->caller.group);
         buf_append_u64(out, frame->caller.policy_version);
-        buf_append_u64(out, frame->caller.patient_until_ns);
+        buf_append_u64(out, frame->caller.prompt_count);
     }
     buf_append(out, frame->command.base, frame->command.len);
 }
@@ -122,7 +122,7 @@ enum status frame_forward_decode(struct slice payload, struct frame_forward *out
         (void)cursor_bytes(&cursor, 1);
         frame.caller.group = read_u16(&cursor);
         frame.caller.policy_version = read_u64(&cursor);
-        frame.caller.patient_until_ns = read_u64(&cursor);
+        frame.caller.prompt_count = read_u64(&cursor);
         cursor.failed = cursor.failed || frame.caller.group == 0;
     }
     frame.command = read_rest(&cursor, PEER_FRAME_COMMAND_LEN_MAX);

@@ -36,9 +36,9 @@
 
 /* What the leader needs to know about the client of a forwarded command. */
 struct frame_caller {
-    uint16_t group;            /* see node/dispatch/revocations.h; 0 leaves this struct out */
-    uint64_t policy_version;   /* of the policy under which the sender has allowed the call */
-    uint64_t patient_until_ns; /* on the leader's clock, or 0; see node/dispatch/patience.h */
+    uint16_t group;          /* see node/dispatch/revocations.h; 0 leaves this struct out */
+    uint64_t policy_version; /* of the policy under which the sender has allowed the call */
+    uint64_t prompt_count;   /* 0 unless the client still waits; see node/dispatch/patience.h */
 };
 
 /* FORWARD: a node passes one command to the leader of a given term. */
@@ -106,7 +106,7 @@ enum frame_notice_ticket {
     FRAME_NOTICE_TICKET_WHY = 5, /* a QUERY of node/dispatch/inquiries.h, or its refusal */
     /* The answer to that. It is a QUERY too, since an ephemeral node may send no QUERY_REPLY. */
     FRAME_NOTICE_TICKET_WHY_ANSWER = 6,
-    FRAME_NOTICE_TICKET_CLOCK = 7, /* the leader's clock; also of the QUERY for it */
+    FRAME_NOTICE_TICKET_COUNT = 7, /* the leader's count of commands; also of the QUERY for it */
 };
 
 struct frame_query_reply {

@@ -137,8 +137,9 @@ struct op request_part_op(const struct request *request, uint32_t idx)
     if (op.ordered) {
         op.seen = request_seen(request);
         op.may_extend = op_can_extend(&op);
-        /* A first attempt may be late, and must not use up the ticket of a newer wait. */
-        op.may_share_ticket = op.ticket && request->refusal != NULL;
+        /* A first attempt may be late, and must not use up the ticket of a newer wait, unless the
+         * caller knows better. */
+        op.may_share_ticket = op.ticket && (op.may_share_ticket || request->refusal != NULL);
     }
     return op;
 }

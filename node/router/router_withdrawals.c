@@ -130,6 +130,8 @@ static struct withdrawal *withdrawal_create(const struct op *acquire)
     op->kind = OP_KIND_WITHDRAW;
     op->ttl_ms = 0;
     op->may_be_late = false;
+    op->ticket = false;
+    op->may_share_ticket = false;
     op->permits = NULL;
     op->permit_count = 0;
     op->keys = &withdrawal->key;

@@ -11,7 +11,7 @@ from distance import distant_cluster
 from harness import Cluster, check, check_time, equal_digests, wait_until
 from http_api import HTTP, HttpApi
 from test_late_requests import PATIENT, outcome, set_cut
-from test_ordered_writes import GIVE_UP_S, TTL_MS, end_of, wait_reported
+from test_ordered_writes import GIVE_UP_S, TTL_MS, end_of, half_close, wait_reported
 
 LEASE = {"key": "k", "owner": "a"}
 
@@ -62,7 +62,6 @@ def case_claims_of_one_owner():
 
 
 @pytest.mark.parametrize("round_trip_ms, sync_ms", [(0, 300), (80, 100)])
-@pytest.mark.xfail(reason="a prompt release without `index` can be overtaken")
 def case_serial_calls_round_the_nodes(round_trip_ms, sync_ms):
     """Each call goes to a node that has not yet heard of the one before."""
     with (distant_cluster(round_trip_ms, sync_ms) as (cluster, token_file),
@@ -75,7 +74,6 @@ def case_serial_calls_round_the_nodes(round_trip_ms, sync_ms):
 
 
 @pytest.mark.parametrize("round_trip_ms, sync_ms", [(80, 0), (0, 300)])
-@pytest.mark.xfail(reason="a prompt release without `index` can be overtaken")
 def case_release_of_many_keys(round_trip_ms, sync_ms):
     keys = [f"{number:050}" for number in range(4000)]
     with (distant_cluster(round_trip_ms, sync_ms) as (cluster, token_file),
@@ -91,28 +89,49 @@ def case_release_of_many_keys(round_trip_ms, sync_ms):
 
 
 @pytest.mark.time_bound
-@pytest.mark.xfail(reason="a prompt release without `index` can be overtaken")
 def case_release_all_beside_renewals():
-    """It is done on a busy and on an idle connection. An `index` cannot show that it is prompt."""
+    """It is done at the node that renews, on a busy and on an idle connection."""
     with distant_cluster(20) as (cluster, token_file), contextlib.ExitStack() as stack:
-        apis = connect_all(stack, cluster.nodes, token_file)
-        stack.enter_context(renewing(connect_all(stack, cluster.nodes, token_file), **LEASE))
         ends = collections.Counter()
-        for pause_s in 0.1, GIVE_UP_S:
-            for api in apis:
-                index = api.post("claim", ttl_ms=TTL_MS, **LEASE).json.get("index", "0")
-                time.sleep(pause_s)
-                ends[call(api, "release_all", owner="a")] += 1
-        check(ends["200"] >= 7, ends)
-        check_time(ends["200"] == 8, f"a node has stalled for 250 ms: {ends}")
-        outcome(apis[0], "claim", ttl_ms=TTL_MS, **LEASE)
-        refusal = apis[0].post("release_all", owner="a", index=index)
-        check(refusal.status == 503 and b"stop that first" in refusal.body, refusal.body)
+        for node in cluster.nodes:
+            api, *renewers = connect_all(stack, 5 * [node], token_file)
+            with renewing(renewers, **LEASE):
+                for pause_s in 0.1, GIVE_UP_S:
+                    outcome(api, "claim", ttl_ms=TTL_MS, **LEASE)
+                    time.sleep(pause_s)
+                    ends[call(api, "release_all", owner="a"), api.get("count").json["count"]] += 1
+        check(ends["200", 0] >= 7, ends)
+        check_time(ends["200", 0] == 8, f"a node has stalled for 250 ms: {ends}")
 
 
-def case_waits_of_one_owner():
+def case_release_all_beside_renewals_elsewhere():
+    """A renewal at another node may come from a client that has given the release up. So the
+    release is refused, and both ways out that the error names work."""
+    with distant_cluster(80) as (cluster, token_file), contextlib.ExitStack() as stack:
+        one, other = cluster.followers()[0], cluster.nodes[3]
+        far, near, *renewers = connect_all(stack, [one] + 9 * [other], token_file)
+
+        def refusal():
+            outcome(near, "claim", ttl_ms=TTL_MS, **LEASE)
+            return far.post("release_all", owner="a", **PATIENT).json.get("error")
+
+        with renewing(renewers, **LEASE):
+            error = wait_until(refusal, "it is refused")
+            check(error["status"] == "OVERTAKEN" and
+                  "stop that first, or send all of its calls to one node" in str(error), error)
+            check(near.get("count").json["count"] == 1, "the refused release has ended the lease")
+            wait_until(lambda: call(near, "release_all", owner="a") == "200", "one node serves", 5)
+            outcome(near, "claim", ttl_ms=TTL_MS, **LEASE)
+        index = far.post("release_all", owner="a", index="0").json["error"]["index"]
+        check(call(far, "release_all", owner="a", index=index) == "200", "the renewals have ended")
+        check(far.get("count").json["count"] == 0, "the lease stays")
+
+
+@pytest.mark.parametrize("round_trip_ms, sync_ms", [(0, 0), (20, 300)])
+def case_waits_of_one_owner(round_trip_ms, sync_ms):
     """All are granted, though they have renewed their common ticket in turn."""
-    with distant_cluster() as (cluster, token_file), contextlib.ExitStack() as stack:
+    with (distant_cluster(round_trip_ms, sync_ms) as (cluster, token_file),
+          contextlib.ExitStack() as stack):
         holder, *apis = connect_all(stack, 2 * cluster.nodes, token_file)
         outcome(holder, "claim", key="k", owner="holder", ttl_ms=TTL_MS)
         for api in apis:
@@ -125,6 +144,54 @@ def case_waits_of_one_owner():
         equal_digests(cluster.nodes[:3])
 
 
+def case_short_wait_beside_a_long_one():
+    """The short wait at another node withdraws their common ticket. The long one queues again."""
+    with distant_cluster() as (cluster, token_file), contextlib.ExitStack() as stack:
+        holder, long, short = connect_all(stack, cluster.nodes[:3], token_file)
+
+        def tickets():
+            return {each["ticket"] for each in holder.get("describe", key="k").json["waiters"]}
+
+        outcome(holder, "claim", key="k", owner="holder", ttl_ms=TTL_MS)
+        long.send_post("acquire", ttl_ms=TTL_MS, wait_ms=50000, **LEASE)
+        first = wait_until(tickets, "it has a ticket")
+        call(short, "acquire", ttl_ms=TTL_MS, wait_ms=1, stay=True, **LEASE)
+        check(tickets() == first, "`stay` keeps the place")
+        call(short, "acquire", ttl_ms=TTL_MS, wait_ms=1, **LEASE)
+        wait_until(lambda: tickets() - first, "it has a new ticket")
+        outcome(holder, "release", key="k", owner="holder")
+        check(end_of(long) == "200", "the long wait is not granted")
+
+
+@pytest.mark.parametrize("way", ["node_dies", "retransmitted"])
+def case_writes_given_up_early(way):
+    """Clients give up within 250 ms of their requests' arrival, and acquire at another node."""
+    late = {"take": {"ttl_ms": TTL_MS}, "claim": {"ttl_ms": TTL_MS, "meta": "old"}, "release": {}}
+    with distant_cluster() as (cluster, token_file), contextlib.ExitStack() as stack:
+        leader, follower = cluster.leader(), cluster.followers()[0]
+        near, *stuck = connect_all(stack, [leader] + 3 * [follower], token_file)
+        time.sleep(1.5)  # until the follower knows the leader's count
+        for api, verb in zip(stuck, late):
+            outcome(api, "acquire", key=verb, owner=verb, ttl_ms=TTL_MS)
+        if way == "retransmitted":
+            time.sleep(0.19)  # to the node, the first transmissions were lost
+        set_cut(cluster, follower, True)
+        for api, verb in zip(stuck, late):
+            api.send_post(verb, key=verb, owner=verb, **late[verb])
+        time.sleep(0.08)
+        if way == "node_dies":
+            follower.pause()  # unlike a kill, this resets no link that still holds the writes
+        for api in stuck:
+            half_close(api)
+        had = [(outcome(near, "acquire", key=verb, owner=verb, ttl_ms=TTL_MS, meta="new")["token"],
+                "new") for verb in late]
+        set_cut(cluster, follower, False)
+        time.sleep(0.6)
+        leases = near.post("owner", keys=list(late), **PATIENT).json["leases"]
+        follower.resume()
+        check([lease and (lease["token"], lease.get("meta")) for lease in leases] == had, leases)
+
+
 def case_release_that_is_barely_late():
     """A release that ended UNKNOWN after 60 ms leaves alone the lease that its owner took next."""
     with Cluster(3, options=HTTP, with_proxies=True) as cluster, contextlib.ExitStack() as stack:
@@ -132,7 +199,7 @@ def case_release_that_is_barely_late():
         wait_reported(cluster)
         follower = cluster.followers()[0]
         near, far = connect_all(stack, [cluster.leader(), follower], token_file)
-        time.sleep(1.5)  # until the follower knows the leader's clock
+        time.sleep(1.5)  # until the follower knows the leader's count
         outcome(far, "acquire", ttl_ms=TTL_MS, **LEASE)
         set_cut(cluster, follower, True)
         far.send_post("release", timeout_ms=60, **LEASE)

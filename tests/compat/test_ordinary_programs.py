@@ -1,5 +1,7 @@
 """Ordinary programs, without faults, against earlier releases and today's nodes. A kind of call
-that a release always served must be served today. A refusal such as HELD counts as served."""
+that a release always served must be served today. A refusal such as HELD counts as served.
+
+The one exception is AMBIGUOUS, which docs/upgrading.md describes."""
 import collections
 import contextlib
 import http.client
@@ -22,6 +24,11 @@ RELEASES = ("81c30afd", "a0266260")
 TTL = {"ttl_ms": 600_000}
 PAUSES_S = (0, 0, 0, 0.02, 0.05, 0.3)  # after the longest, a connection counts as idle
 THREADS = 3
+# These change a lease that their owner writes at another node at the same time, just as a client
+# does whose node has died. They may be OVERTAKEN, and must then be served when they are repeated.
+AMBIGUOUS = {f"Http, one owner, all nodes: {kind}"
+             for kind in ("take", "claim meta", "release", "release many", "release_all")}
+REPEAT_S = 60
 
 
 def native_calls(name):
@@ -102,7 +109,11 @@ def run_thread(client, name, owner, rng, rounds):
     ends = []
     for (kind, params), connection in zip(calls, itertools.cycle(client.connections)):
         time.sleep(rng.choice(PAUSES_S))
-        ends.append((kind, client.call(connection, kind.split()[0], owner, params)))
+        until = time.monotonic() + (REPEAT_S if f"{name}: {kind}" in AMBIGUOUS else 0)
+        failure = client.call(connection, kind.split()[0], owner, params)
+        while failure == "OVERTAKEN" and time.monotonic() < until:
+            failure = client.call(connection, kind.split()[0], owner, params)
+        ends.append((kind, failure))
     return ends
 
 
@@ -139,7 +150,6 @@ def run_programs(tenured, setting, seed, rounds):
 @pytest.mark.timeout(900)
 @pytest.mark.rounds(1, long=10)
 @pytest.mark.parametrize("round_trip_ms, sync_ms", [(0, 0), (20, 0), (80, 0), (0, 300), (80, 100)])
-@pytest.mark.xfail(reason="a prompt release without `index` can be overtaken")
 def case_ordinary_programs(round_trip_ms, sync_ms, seed, rounds):
     programs = [os.path.join(release.build(commit), "tenured") for commit in RELEASES]
     *earlier, today = (run_programs(program, (round_trip_ms, sync_ms), seed, rounds)

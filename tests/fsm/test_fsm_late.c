@@ -198,9 +198,18 @@ UNIT_WITH(a_newer_lease_overtakes_only_a_claim_that_would_change_it, setup, tear
     assert_int_equal(OUTDATED(CLAIM, LATE, .identity = slice_text("i")).status, STATUS_OVERTAKEN);
     assert_int_equal(OUTDATED(CLAIM, LATE, .destroy = true).status, STATUS_OVERTAKEN);
     assert_int_equal(OUTDATED(CLAIM, LATE, WITH(PERMIT("p", 3, 5))).status, STATUS_OVERTAKEN);
+    assert_int_equal(OUTDATED(ACQUIRE, LATE, WITH(PERMIT("p", 2, 4))).status, STATUS_OVERTAKEN);
+    assert_int_equal(OUTDATED(ACQUIRE, LATE, WITH(PERMIT("p", 1, 4))).status, STATUS_OK);
 }
 
 #define WAITER .owner = "b", .key = "k", .late = true, .ticket = true
+
+UNIT_WITH(an_older_wait_does_not_change_the_limit_of_a_ticket, setup, teardown)
+{
+    assert_true(OUTDATED(ACQUIRE, WAITER, WITH(PERMIT("p", 1, 5))).outcomes[0].queued);
+    assert_int_equal(OUTDATED(ACQUIRE, WAITER, WITH(PERMIT("p", 1, 4))).status, STATUS_OVERTAKEN);
+    assert_int_equal(OUTDATED(ACQUIRE, WAITER, WITH(PERMIT("p", 1, 5))).status, STATUS_OK);
+}
 
 UNIT_WITH(an_older_wait_shares_a_ticket_but_neither_shortens_nor_owns_it, setup, teardown)
 {

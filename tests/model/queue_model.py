@@ -123,7 +123,9 @@ class QueueModel(Model):
         item = next(item for item in cmd["items"] if item["k"] == lease.where[1])
         return (item.get("m") in (None, lease.meta) and item.get("i") in (None, lease.identity) and
                 not (cmd.get("destroy") and lease.state == OWN) and
-                not self.guards_more({**cmd, "fence": True}, lease))
+                not self.guards_more({**cmd, "fence": True}, lease) and
+                all(need.limit == lease.permits[need.key].limit for need in permits_of(cmd)
+                    if need.weight == lease.permits[need.key].weight))
 
     def overtaken(self, cmd):
         ns, owner, seen = cmd["ns"], cmd["owner"], (cmd["seen"], cmd["seen_place"])
@@ -133,7 +135,8 @@ class QueueModel(Model):
                (where[1] in keys if keys else lease.state == OWN) and
                not (cmd.get("extend") and self.only_extends(cmd, lease))]
         tickets = [self.tickets[ns, key, owner] for key in keys if (ns, key, owner) in self.tickets]
-        own += [ticket for ticket in tickets if not (cmd.get("share") and same_needs(ticket, cmd))]
+        own += [ticket for ticket in tickets
+                if not (cmd.get("share") and ticket.needs == needs_of(cmd))]
         return seen >= (self.index, self.place) or any(each.written > seen for each in own)
 
     def granted(self, cmd, item):

@@ -77,9 +77,7 @@ void json_call_submit(struct json_call *call)
     call->dispatch = (struct dispatch_call){
         .request = request,
         .deadline_ns = request->deadline_ns,
-        .patient_until_ns = call->order.is_awaited
-                                ? min_u64(call->order.patient_until_ns, request->deadline_ns)
-                                : 0,
+        .client_waits = request->op.ordered && !request->has_index ? json_order_client_waits : NULL,
         .on_done = on_done,
         .ctx = call,
     };

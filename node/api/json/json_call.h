@@ -33,10 +33,12 @@ struct json_stream {
 
 /* The part of a call that only writes without `index` use. */
 struct json_order {
-    struct loop_timer *timer;  /* owned; NULL until the call first waits for a hang-up */
-    uint64_t index;            /* the newest that the node knew while the request was young */
-    uint64_t patient_until_ns; /* when the request ceases to be young */
-    bool is_awaited;           /* the request is no retransmission from a client that has hung up */
+    struct loop_timer *timer; /* owned; NULL until the call first waits */
+    uint64_t index;           /* the newest that the node knew while the request was young */
+    struct dispatch_index_query query;
+    bool awaits_leader;   /* the call is not submitted until `query` is answered */
+    bool awaited_hang_up; /* an earlier hang-up has had time to arrive, once the timer has run */
+    bool reached_leader;  /* the leader has answered `query` while the client still waited */
     bool was_overtaken;
 };
 
@@ -93,6 +95,9 @@ bool json_order_answered(struct json_call *call, const struct proto_reply *reply
 
 /* Call it before an HTTP reply is sent. */
 void json_order_replying(struct json_call *call);
+
+/* Serves as dispatch_call.client_waits. */
+bool json_order_client_waits(const struct dispatch_call *dispatch_call);
 
 void json_order_deinit(struct json_call *call);
 

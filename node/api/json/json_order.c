@@ -3,10 +3,10 @@
  * given the request up and gone on at another node.
  *
  * A client that sends `index` names that position itself, which is exact. For the others the node
- * assumes that no client gives up within PATIENCE_MS of sending. It takes the newest index that it
- * knew within that time, and tells the leader when the time ends (node/dispatch/patience.h). A
- * write that reaches the leader before then is never refused, unless it is a release. A client
- * gives up sooner if its node dies, and its late release could then leave a key with two holders.
+ * assumes that no client gives up within PATIENCE_MS of sending, as long as the node lives and has
+ * not answered. It takes the newest index that it learns within that time. Its own may be behind,
+ * so it also asks for the leader's, and tries again with that after OVERTAKEN. The leader drops the
+ * order of a write that it can prove to be prompt (node/dispatch/patience.h).
  *
  * On an idle connection a request may be much older than its arrival, as a retransmission. The node
  * trusts the arrival only after it has waited for a hang-up. Until then the write has just the
@@ -14,8 +14,7 @@
  * tries that index first, and waits only after OVERTAKEN.
  *
  * The ages come from the kernel, which also counts the time that this process was frozen. The node
- * always reads the index and the clock before the ages, so that a freeze in between makes the
- * request old. */
+ * always reads the index before the ages, so that a freeze in between makes the request old. */
 #include <linux/tcp.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
@@ -26,7 +25,10 @@
 #define NS_PER_RTT        1000u /* the kernel reports round trips in microseconds */
 #define STATE_ESTABLISHED 1u    /* of tcpi_state; the kernel's headers do not export it */
 
+static bool ask_leader(struct json_call *call);
+static void on_leader_index(struct dispatch_index_query *query, uint64_t index);
 static void await_hang_up(struct json_call *call);
+static void set_timer(struct json_call *call, uint64_t wait_ns);
 static uint64_t hang_up_wait_ns(const struct tcp_info *info);
 static void on_awaited(void *ctx, uint64_t now_ns);
 static void end_overtaken(struct json_call *call);
@@ -49,17 +51,17 @@ void json_order_submit(struct json_call *call)
         return;
     }
     call->order.index = *http_connection_note(call->http);
-    uint64_t now_ns = loop_refresh_ns(call->api->config.loop);
+    call->order.query.on_index = on_leader_index;
+    list_init(&call->order.query.link);
     struct tcp_info info = note_index(call);
-    if (request->op.kind != OP_KIND_RELEASE && request->op.kind != OP_KIND_RELEASE_ALL) {
-        call->order.patient_until_ns =
-            sub_or_zero_u64(now_ns + ms_to_ns(PATIENCE_MS), ms_to_ns(info.tcpi_last_data_recv));
-    }
-    call->order.is_awaited = is_recent(&info);
-    if (call->order.is_awaited) {
+    /* Many keys may become several commands, which cannot be tried again once some are done. */
+    bool has_one_try = request->op.key_count > 1;
+    if (has_one_try && ask_leader(call)) {
+        call->order.awaits_leader = true;
+        set_timer(call, ms_to_ns(min_u64(PATIENCE_MS, call->timeout_ms)));
+    } else if (is_recent(&info)) {
         submit_after(call, call->order.index);
-    } else if (request->op.key_count > 1 || hang_up_wait_ns(&info) < call->api->commit_ns) {
-        /* Many keys may become several commands, which cannot be tried again once some are done. */
+    } else if (has_one_try || hang_up_wait_ns(&info) < call->api->commit_ns) {
         await_hang_up(call);
     } else {
         submit_after(call, *http_connection_note(call->http));
@@ -93,10 +95,39 @@ void json_order_replying(struct json_call *call)
     *http_connection_note(call->http) = known_index(call->api);
 }
 
+bool json_order_client_waits(const struct dispatch_call *dispatch_call)
+{
+    const struct json_call *call = dispatch_call->ctx;
+    struct tcp_info info = tcp_info_of(call);
+    return is_recent(&info) ||
+           (call->order.awaited_hang_up && info.tcpi_state == STATE_ESTABLISHED &&
+            info.tcpi_last_data_recv < PATIENCE_MS);
+}
+
 void json_order_deinit(struct json_call *call)
 {
+    if (call->order.query.on_index != NULL) {
+        list_remove(&call->order.query.link);
+    }
     if (call->order.timer != NULL) {
         loop_timer_destroy(call->order.timer);
+    }
+}
+
+static bool ask_leader(struct json_call *call)
+{
+    return dispatch_ask_leader_index(call->api->config.dispatch, &call->order.query);
+}
+
+static void on_leader_index(struct dispatch_index_query *query, uint64_t index)
+{
+    struct json_call *call = CONTAINER_OF(query, struct json_call, order.query);
+    call->api->index = max_u64(call->api->index, index);
+    (void)note_index(call);
+    if (call->order.awaits_leader) {
+        set_timer(call, 0);
+    } else if (call->request.wait_ms > 0 && json_order_client_waits(&call->dispatch)) {
+        call->order.reached_leader = true;
     }
 }
 
@@ -104,36 +135,52 @@ void json_order_deinit(struct json_call *call)
  * Its FIN follows only once the request is acknowledged, so this does that and waits for it. */
 static void await_hang_up(struct json_call *call)
 {
-    struct loop *loop = call->api->config.loop;
+    list_remove(&call->order.query.link); /* the wait vouches only for an index from before it */
     struct tcp_info info = note_index(call);
     uint64_t wait_ns = 0;
     if (!is_recent(&info)) {
         const int on = 1;
         (void)setsockopt(http_client_fd(call->http), IPPROTO_TCP, TCP_QUICKACK, &on, sizeof on);
         wait_ns = hang_up_wait_ns(&info);
+        call->order.awaited_hang_up = true;
     }
+    set_timer(call, wait_ns);
+}
+
+static void set_timer(struct json_call *call, uint64_t wait_ns)
+{
+    struct loop *loop = call->api->config.loop;
     if (call->order.timer == NULL) {
         call->order.timer = loop_timer_create(loop, on_awaited, call);
     }
     loop_timer_set(call->order.timer, loop_refresh_ns(loop) + wait_ns);
 }
 
-/* Two round trips. The kernel's average includes the 40 ms for which an idle client delays its
- * acknowledgements, so the shortest round trip bounds it. */
+/* Two round trips to the client. */
 static uint64_t hang_up_wait_ns(const struct tcp_info *info)
 {
-    uint64_t rtt_ns = min_u64((uint64_t)info->tcpi_rtt * NS_PER_RTT,
-                              2 * (uint64_t)info->tcpi_min_rtt * NS_PER_RTT + NS_PER_MS);
+    uint64_t rtt_ns = (uint64_t)info->tcpi_rtt * NS_PER_RTT;
     return min_u64(2 * rtt_ns + NS_PER_MS, ms_to_ns(PATIENCE_MS));
 }
 
 static void on_awaited(void *ctx, uint64_t now_ns)
 {
     struct json_call *call = ctx;
+    if (call->order.awaits_leader) {
+        call->order.awaits_leader = false;
+        await_hang_up(call);
+        return;
+    }
     struct tcp_info info = tcp_info_of(call);
     bool is_awaited = is_recent(&info) || info.tcpi_state == STATE_ESTABLISHED;
-    bool knows_more = !call->order.is_awaited || call->order.index != call->request.op.seen.index;
-    call->order.is_awaited = is_awaited;
+    struct op *op = &call->request.op;
+    bool knows_more = call->order.index != op->seen.index;
+    if (op->kind == OP_KIND_ACQUIRE && call->order.reached_leader && !op->may_share_ticket) {
+        /* This wait began in time, so it may join one that its owner began at another node. */
+        op->ticket = true;
+        op->may_share_ticket = true;
+        knows_more = true;
+    }
     uint64_t left_ms = ns_to_ms_floor(sub_or_zero_u64(call->request.deadline_ns, now_ns));
     if (!call->order.was_overtaken) {
         submit_after(call, is_awaited ? call->order.index : *http_connection_note(call->http));
@@ -151,8 +198,8 @@ static void end_overtaken(struct json_call *call)
         call->request.has_index
             ? "repeat the write with this `index`; if its owner keeps renewing or writing the same "
               "leases, stop that first"
-            : "the write may be late; repeat it, and if its owner keeps "
-              "renewing or writing the same leases, stop that first";
+            : "the write may be late; repeat it; if its owner keeps renewing or writing the same "
+              "leases, stop that first, or send all of its calls to one node";
     json_call_end(call, &(struct proto_reply){.status = STATUS_OVERTAKEN,
                                               .detail = slice_text(advice),
                                               .position.index = known_index(call->api)});
@@ -162,6 +209,9 @@ static void end_overtaken(struct json_call *call)
 static void submit_after(struct json_call *call, uint64_t index)
 {
     call->request.op.seen = (struct position){.index = index, .place = POSITION_PLACE_END};
+    if (!call->request.has_index) {
+        (void)ask_leader(call);
+    }
     json_call_submit(call);
 }
 

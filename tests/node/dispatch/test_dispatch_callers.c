@@ -13,39 +13,41 @@ static struct sim_node *prepared_spare(struct sim *sim)
     return spare;
 }
 
-/* Submits a release whose client has seen nothing and waits for 50 ms. */
-static void submit_release(struct bed_call *call, struct sim_node *node)
+static bool still_waits(const struct dispatch_call *call)
 {
-    *call = bed_call_of(PROTO_METHOD_RELEASE, "k", "me");
-    call->asked.op.remote = call->asked.op.ordered = true;
-    bed_submit(call, node, 5000);
-    call->dispatch.caller_group = CALLER_GROUP_NO_TOKEN;
-    call->dispatch.patient_until_ns = sim_local_ns(node) + 50 * NS_PER_MS;
+    (void)call;
+    return true;
 }
 
-/* The release is held up for `before_ms`, then its owner takes the key, and it is held up for
- * another `after_ms`. */
-static enum status delayed_release(struct sim *sim, uint64_t before_ms, uint64_t after_ms)
+/* The owner takes the key at `taker`. After `pause_ms` it releases the key at `node`, with a
+ * position from before the take. */
+static enum status release_after_take(struct sim *sim, struct sim_node *taker, uint64_t pause_ms,
+                                      struct sim_node *node, bool waits)
 {
-    struct sim_node *spare = prepared_spare(sim);
-    struct bed_call call;
-    submit_release(&call, spare);
-    spare->crowded = true;
-    bed_run(sim, before_ms);
-    assert_int_equal(bed_ask(bed_leader(sim), PROTO_METHOD_TAKE, "k", "me").status, STATUS_OK);
-    bed_run(sim, after_ms);
-    spare->crowded = false;
-    sim_turn_soon(spare);
+    bed_run(sim, 2100); /* until the spare has heard of all earlier writes */
+    assert_int_equal(bed_ask(taker, PROTO_METHOD_TAKE, "k", "me").status, STATUS_OK);
+    bed_run(sim, pause_ms);
+    struct bed_call call = bed_call_of(PROTO_METHOD_RELEASE, "k", "me");
+    call.asked.op.remote = call.asked.op.ordered = true;
+    bed_submit(&call, node, 5000);
+    call.dispatch.caller_group = CALLER_GROUP_NO_TOKEN;
+    call.dispatch.client_waits = waits ? still_waits : NULL;
     bed_finish(&call);
     return call.status;
 }
 
-UNIT_WITH(test_dispatch__only_what_follows_the_clients_patience_overtakes, bed_set_up,
+UNIT_WITH(test_dispatch__a_prompt_write_passes_only_what_its_node_knew_of, bed_set_up,
           bed_tear_down)
 {
-    assert_int_equal(delayed_release(*state, 0, 0), STATUS_OK);
-    assert_int_equal(delayed_release(*state, 0, 1000), STATUS_OK);
-    assert_int_equal(delayed_release(*state, 51, 0), STATUS_OVERTAKEN);
+    struct sim *sim = *state;
+    struct sim_node *spare = prepared_spare(sim);
+    struct sim_node *leader = bed_leader(sim);
+    assert_int_equal(release_after_take(sim, spare, 0, spare, true), STATUS_OK);
+    assert_int_equal(release_after_take(sim, spare, 0, leader, true), STATUS_OK);
+    assert_int_equal(release_after_take(sim, leader, 2000, spare, true), STATUS_OK);
+    assert_int_equal(release_after_take(sim, leader, 0, spare, true), STATUS_OVERTAKEN);
+    assert_int_equal(release_after_take(sim, spare, 0, spare, false), STATUS_OVERTAKEN);
+    assert_int_equal(release_after_take(sim, leader, 0, leader, false), STATUS_OVERTAKEN);
 }
 
 UNIT_WITH(test_dispatch__a_forward_under_an_outdated_policy_is_not_done, bed_set_up, bed_tear_down)

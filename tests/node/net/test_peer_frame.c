@@ -456,7 +456,7 @@ UNIT(test_peer_frame__a_forward_carries_its_caller)
     struct frame_forward got;
     assert_int_equal(frame_forward_decode(buf_slice(&bytes), &got), STATUS_OK);
     assert_true(got.caller.group == 0x102 && got.caller.policy_version == 3);
-    assert_true(got.caller.patient_until_ns == 4 && slice_equal(got.command, forward.command));
+    assert_true(got.caller.prompt_count == 4 && slice_equal(got.command, forward.command));
     for (size_t len = 0; len <= head_len + sizeof encoded; len++) {
         assert_int_equal(frame_forward_decode(slice_from(bytes.base, len), &got), STATUS_MALFORMED);
     }
