@@ -28,7 +28,7 @@ type call struct {
 	trouble   *Error        // why the last attempt failed
 }
 
-func (k *call) isRenewal() bool { return k.method == "renew" || k.method == "heartbeat" }
+func (r *request) isRenewal() bool { return r.method == "renew" || r.method == "heartbeat" }
 
 // A dialing is a search on behalf of all callers. It outlasts those that have little time.
 type dialing struct {

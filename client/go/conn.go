@@ -49,7 +49,7 @@ type conn struct {
 	wake              chan struct{}           // tells the writer that out has requests
 	changed           chan struct{}           // tells an observer that watchedKey may have changed
 	waits             atomic.Int32            // attempts that wait for a key, counted from Client.route on
-	isUsed, isHeard   atomic.Bool             // a message went out, or came in, since the last probe
+	isUsed, isHeard   atomic.Bool             // a call went out or failed, or a message came in, since the last probe
 	silence           atomic.Pointer[silence] // nil while the node answers
 
 	mu         sync.Mutex
@@ -99,7 +99,9 @@ func (n *conn) send(r request) *attempt {
 		}
 	}
 	n.out.request(id, &r)
-	n.isUsed.Store(true)
+	if !r.isRenewal() { // A probe after each renewal would double the requests of a holder.
+		n.isUsed.Store(true)
+	}
 	notify(n.wake)
 	return a
 }
@@ -119,6 +121,9 @@ func (n *conn) answer(id uint32, r reply) {
 func (n *conn) finish(a *attempt, r reply) {
 	if a.channel != nil && r.err != nil && (r.err.Kind == ErrUnknown || r.err.Status == "CHANNEL_CLOSED") {
 		n.client.retireChannel(a.channel)
+	}
+	if r.err != nil {
+		n.isUsed.Store(true)
 	}
 	if a.timer != nil {
 		a.timer.Stop()

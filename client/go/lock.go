@@ -118,7 +118,7 @@ func (l *Lock) tick() {
 // renew tries to renew the lease once. Even ErrDenied may pass, with a new token file.
 func (l *Lock) renew() {
 	again := time.Now().Add(jitter(min(l.grant.ttl/20, time.Second)))
-	limit := min(max(l.grant.ttl/2, callTimeout), attemptMax)
+	limit := min(max(l.grant.Left(), callTimeout), attemptMax) // A repeat would only finish later.
 	if err := l.grant.renewOrEnd(l.ctx, limit); err != nil && l.ctx.Err() == nil {
 		l.grant.client.logger.Warn("tenure: a renewal failed", "key", l.grant.name, "error", err)
 		sleep(l.ctx, time.Until(again))
