@@ -605,7 +605,7 @@ TENURE_API void tenure_derive_id(const char *const *parts, size_t part_count,
  * key, except after a `take` of which the keeper has not yet been notified. Leases with the same
  * namespace and TTL share a request, and all requests are in flight together.
  *
- *     acquired ──► SAFE ◄──► JEOPARDY (a renewal failed) ──► LOST
+ *     acquired ──► SAFE ◄──► JEOPARDY (a renewal failed or is overdue) ──► LOST
  *
  * A lease is LOST when its local deadline passes, whether or not the node answers, or when the
  * cluster reports another owner. If only the deadline has passed, the lease may become SAFE again;

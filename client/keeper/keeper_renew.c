@@ -12,8 +12,8 @@
 #include "client/rpc/pipeline.h"
 #include "fsm/base/units.h"
 
-/* A renewal's timeout is the TTL divided by this, so that it ends before the next renewal is due.
- * The result is clamped to between DEADLINE_MS_MIN and the default timeout. */
+/* A renewal is overdue after the TTL divided by this, when the next one is due. The result is
+ * clamped to between DEADLINE_MS_MIN and the default timeout. */
 #define CALLS_TTL 3u
 /* The renewer thread lets other threads have the lock after this many leases, which take about 0.25
  * ms. */
@@ -69,6 +69,24 @@ static uint64_t call_ms(uint64_t ttl_ms)
     return min_u64(max_u64(ttl_ms / CALLS_TTL, DEADLINE_MS_MIN), TENURE_DEADLINE_MS_DEFAULT);
 }
 
+/* Puts the call's leases in jeopardy. Returns true if the keeper still needs the reply. */
+static bool on_call_overdue(void *ctx, size_t idx)
+{
+    const struct pass *pass = ctx;
+    struct tenure_keeper *keeper = pass->keeper;
+    const struct tenure_call *call = &calls_of(pass)[idx].call;
+    struct lease_set_entry **leases = keeper->due + (call->items - items_of(pass));
+    bool is_needed = false;
+    keeper_lock_first(keeper);
+    for (size_t i = 0; i < call->item_count; i++) {
+        is_needed |= lease_set_overdue(&keeper->lease_set, leases[i]);
+    }
+    is_needed = is_needed && !keeper->stopping;
+    keeper_unlock(keeper);
+    sleeper_wake(&keeper->notifier_sleeper);
+    return is_needed;
+}
+
 static void add_call(struct pass *pass, enum proto_method method,
                      const struct lease_set_batch *batch)
 {
@@ -80,6 +98,14 @@ static void add_call(struct pass *pass, enum proto_method method,
                  .reestablish = batch->reestablish,
                  .item_count = batch->count},
     };
+    if (method == PROTO_METHOD_RENEW && !batch->reestablish) {
+        /* An overdue renewal goes on for the rest of the lease. A repeat would start from the
+         * beginning, and would first wait until the node has settled this one. */
+        uint64_t longest_ms = min_u64(batch->ttl_ms - batch->ttl_ms / CALLS_TTL, DEADLINE_MS_MAX);
+        call.overtime_ms = sub_or_zero_u64(longest_ms, call.call.deadline_ms);
+        call.on_overdue = on_call_overdue;
+        call.ctx = pass;
+    }
     if (batch->has_permits) {
         call.permits =
             kept_permits_decode(buf_slice(&batch->entries[0]->permits), &call.permit_count);

@@ -78,7 +78,7 @@ static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
     struct tenure_reply *reply = NULL;
     uint64_t called_ns = tenure_now_ns();
     uint64_t number = held_lease_ask(&teardown->lease, called_ns, teardown->ttl_ms);
-    uint64_t length_ms = min_u64(teardown->ttl_ms / 3, TENURE_DEADLINE_MS_DEFAULT);
+    uint64_t length_ms = min_u64(teardown->ttl_ms / 3, DEADLINE_MS_MAX);
     call.ttl_ms = teardown->ttl_ms;
     call.deadline_ms = max_u64(length_ms, DEADLINE_MS_MIN);
     call.cancel_fd = teardown->sleeper.timer_fd; /* tenure_teardown_end sets it to its deadline */

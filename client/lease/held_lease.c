@@ -95,6 +95,11 @@ void held_lease_not_done(struct held_lease *lease, uint64_t number)
     fail(lease);
 }
 
+void held_lease_overdue(struct held_lease *lease)
+{
+    fail(lease);
+}
+
 void held_lease_let_go(struct held_lease *lease)
 {
     lease->state = HELD_LEASE_STATE_NONE;

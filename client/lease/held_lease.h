@@ -117,6 +117,9 @@ void held_lease_unknown(struct held_lease *lease, uint64_t number);
  * effect. A lease in state SAFE moves to JEOPARDY: still held, but in danger. */
 void held_lease_not_done(struct held_lease *lease, uint64_t number);
 
+/* Records that the reply to a renewal is overdue. A lease in state SAFE moves to JEOPARDY. */
+void held_lease_overdue(struct held_lease *lease);
+
 /* Gives the lease up, for a release. From now on it is not held, however the release ends. */
 void held_lease_let_go(struct held_lease *lease);
 

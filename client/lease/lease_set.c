@@ -591,6 +591,14 @@ void lease_set_renewed(struct lease_set *lease_set, struct lease_set_entry *entr
     settle(lease_set, entry);
 }
 
+bool lease_set_overdue(struct lease_set *lease_set, struct lease_set_entry *entry)
+{
+    bool is_wanted = !entry->closed && entry->lease.state != HELD_LEASE_STATE_NONE;
+    held_lease_overdue(&entry->lease);
+    settle(lease_set, entry);
+    return is_wanted;
+}
+
 void lease_set_not_renewed(struct lease_set *lease_set, struct lease_set_entry *entry, bool unknown,
                            uint64_t now_ns)
 {

@@ -285,6 +285,10 @@ struct lease_set_batch {
 unsigned lease_set_due(struct lease_set *lease_set, uint64_t now_ns, unsigned more_max,
                        struct lease_set_batch *batch);
 
+/* Records that the reply to the entry's renewal is overdue, which puts the lease in jeopardy.
+ * Returns false if the application has given the lease up. */
+bool lease_set_overdue(struct lease_set *lease_set, struct lease_set_entry *entry);
+
 /* Ends a renewal with the node's answer. answer->number must equal entry->renewal. */
 void lease_set_renewed(struct lease_set *lease_set, struct lease_set_entry *entry,
                        const struct held_lease_answer *answer, uint64_t now_ns);

@@ -728,6 +728,11 @@ static enum retry_event perform_receive(struct exchange *exchange, enum status *
             exchange->left = remote_detach(exchange->client->remote, pooled->conn);
             pooled->conn = -1;
         }
+        if (st == STATUS_DEADLINE && pooled->in.len == 0 &&
+            remote_call_keeps_conn(exchange->client->remote, exchange->request)) {
+            remote_note_overdue(exchange->client->remote, pooled->conn);
+            return RETRY_EVENT_TIMED_OUT;
+        }
         if (st != STATUS_OK) {
             pooled_conn_disconnect(exchange->client->io, pooled);
             return st == STATUS_DEADLINE ? RETRY_EVENT_TIMED_OUT : RETRY_EVENT_LOST;

@@ -26,10 +26,12 @@ struct flight {
     struct remote_call remote; /* used only by a client with a URL */
     enum retry_action action;
     uint64_t sent_ns;
+    uint64_t overdue_ns; /* when the call times out, or its `on_overdue` is next asked */
 };
 
 struct pipeline {
     struct tenure_client *client;
+    const struct pipeline_call *calls;
     pipeline_done_cb cb;
     void *ctx;
     struct pooled_conn *pooled;
@@ -45,7 +47,7 @@ struct pipeline {
     size_t next; /* index of the next call to consider for sending */
     size_t window_calls;
     size_t window_keys;
-    bool timed_out; /* true if a reply may still arrive for a call that has timed out */
+    bool must_close; /* true if a call has timed out whose late reply must not be delivered */
     struct proto_scanner scanner;
     struct proto_reply reply; /* the reply that is being handled */
 };
@@ -217,20 +219,35 @@ static void read_replies(struct pipeline *pipeline)
     }
 }
 
-/* Times out the calls in flight whose deadline has passed at `now_ns`. Returns when the next one
- * times out. */
+/* Lets an overdue call wait on if it has overtime left and its caller agrees, or times it out. */
+static void review_overdue(struct pipeline *pipeline, size_t idx, uint64_t now_ns)
+{
+    const struct pipeline_call *call = &pipeline->calls[idx];
+    struct flight *flight = &pipeline->flights[idx];
+    struct remote *remote = pipeline->client->remote;
+    if (remote != NULL) {
+        remote_note_overdue(remote, pipeline->pooled->conn);
+    }
+    uint64_t end_ns = flight->request.deadline_ns + CLIENT_ANSWER_GRACE_NS;
+    if (now_ns < end_ns && call->on_overdue(call->ctx, idx)) {
+        flight->overdue_ns = min_u64(now_ns + ms_to_ns(call->call.deadline_ms), end_ns);
+        return;
+    }
+    pipeline->must_close |= !remote_call_keeps_conn(remote, &flight->request);
+    flight_step(pipeline, flight, RETRY_EVENT_TIMED_OUT, STATUS_OK);
+}
+
+/* Reviews the calls in flight that are overdue at `now_ns`. Returns when the next one is. */
 static uint64_t expire_flights(struct pipeline *pipeline, uint64_t now_ns)
 {
     uint64_t next_ns = UINT64_MAX;
     for (size_t i = pipeline->oldest; i < pipeline->next; i++) {
         struct flight *flight = &pipeline->flights[i];
-        uint64_t end_ns = flight->retry.deadline_ns + CLIENT_ANSWER_GRACE_NS;
-        if (flight->action == RETRY_ACTION_RECEIVE && end_ns <= now_ns) {
-            pipeline->timed_out = true;
-            flight_step(pipeline, flight, RETRY_EVENT_TIMED_OUT, STATUS_OK);
+        if (flight->action == RETRY_ACTION_RECEIVE && flight->overdue_ns <= now_ns) {
+            review_overdue(pipeline, i, now_ns);
         }
         if (flight->action == RETRY_ACTION_RECEIVE) {
-            next_ns = min_u64(next_ns, end_ns);
+            next_ns = min_u64(next_ns, flight->overdue_ns);
         } else if (i == pipeline->oldest) {
             pipeline->oldest++;
         }
@@ -244,7 +261,7 @@ static void exchange_calls(struct pipeline *pipeline)
     struct pooled_conn *pooled = pipeline->pooled;
     pipeline->oldest = 0;
     pipeline->next = 0;
-    pipeline->timed_out = false;
+    pipeline->must_close = false;
     proto_scanner_init(&pipeline->scanner);
     buf_clear(&pooled->in);
     while (pooled->conn >= 0 && (pipeline->next < pipeline->count || pipeline->window_calls > 0)) {
@@ -258,7 +275,7 @@ static void exchange_calls(struct pipeline *pipeline)
             (void)expire_flights(pipeline, pipeline_now(pipeline));
         }
     }
-    if (pipeline->timed_out || pooled->in.len > 0) {
+    if (pipeline->must_close || pooled->in.len > 0) {
         pooled_conn_disconnect(io, pooled);
     }
 }
@@ -302,7 +319,7 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
                   pipeline_done_cb cb, void *ctx)
 {
     struct pipeline pipeline = {
-        .client = client, .cb = cb, .ctx = ctx, .count = count, .open = count};
+        .client = client, .calls = calls, .cb = cb, .ctx = ctx, .count = count, .open = count};
     size_t key_count = 0;
     size_t permit_count = 0;
     for (size_t i = 0; i < count; i++) {
@@ -322,9 +339,11 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
         client_add_permits(&flight->request, calls[i].permits, calls[i].permit_count, room);
         room += calls[i].permit_count;
         flight->request.id = first_id + (uint32_t)i;
-        flight->request.deadline_ns = now_ns + ms_to_ns(calls[i].call.deadline_ms);
-        flight->action = retry_start(&flight->retry, flight->request.deadline_ns, false,
-                                     now_ns ^ flight->request.id);
+        uint64_t deadline_ns = now_ns + ms_to_ns(calls[i].call.deadline_ms);
+        flight->overdue_ns = deadline_ns + CLIENT_ANSWER_GRACE_NS;
+        flight->request.deadline_ns = deadline_ns + ms_to_ns(calls[i].overtime_ms);
+        flight->action =
+            retry_start(&flight->retry, deadline_ns, false, now_ns ^ flight->request.id);
         if (client->remote != NULL) {
             remote_call_begin(client->remote, &flight->remote, &flight->request, &flight->retry);
         }

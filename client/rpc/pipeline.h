@@ -15,6 +15,13 @@ struct pipeline_call {
     /* The permits of the one lease that the call re-establishes, at most TENURE_PERMITS_MAX. */
     struct tenure_permit *permits;
     size_t permit_count;
+
+    /* No attempt begins after the call's deadline, but one that is under way gets this much more
+     * time. Unless that is 0, `on_overdue` is called at the deadline and after each further
+     * deadline_ms. It returns false to give the call up. */
+    uint64_t overtime_ms;
+    bool (*on_overdue)(void *ctx, size_t idx);
+    void *ctx;
 };
 
 /* Called when the call at index `idx` has ended; the pipeline no longer uses that call's memory.

@@ -10,6 +10,8 @@
 
 static enum retry_event pooled_conn_open(struct tenure_client *client, struct pooled_conn *pooled,
                                          const struct pooled_use *use, enum status *out_status);
+static enum status pooled_conn_check(struct tenure_client *client, struct pooled_conn *pooled,
+                                     const struct pooled_use *use);
 static struct pooled_conn *pooled_conn_create(void);
 static void pooled_conn_adopt_dedicated(struct tenure_client *client, struct pooled_conn *pooled);
 static void pooled_conn_trim(struct pooled_conn *pooled, size_t len_max);
@@ -25,11 +27,7 @@ enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled
     }
     *out_status =
         remote_close_channel(client->remote, pooled->conn, use->deadline_ns, use->cancel_fd);
-    if (*out_status != STATUS_OK) {
-        pooled_conn_disconnect(client->io, pooled);
-        return RETRY_EVENT_CONNECT_FAILED;
-    }
-    return event;
+    return *out_status == STATUS_OK ? event : RETRY_EVENT_CONNECT_FAILED;
 }
 
 static enum retry_event pooled_conn_open(struct tenure_client *client, struct pooled_conn *pooled,
@@ -41,12 +39,14 @@ static enum retry_event pooled_conn_open(struct tenure_client *client, struct po
         pooled_conn_adopt_dedicated(client, pooled);
     }
     if (pooled->conn >= 0) {
-        /* An idle, healthy connection has nothing to read: neither an end of stream nor unexpected
-         * bytes. */
         buf_clear(&pooled->in);
-        if (!fresh && io->receive(io->ctx, pooled->conn, &pooled->in, 0) == STATUS_DEADLINE &&
-            (client->remote == NULL || remote_is_current(client->remote, pooled->conn))) {
+        enum status health = fresh ? STATUS_NOT_CONNECTED : pooled_conn_check(client, pooled, use);
+        if (health == STATUS_OK) {
             return RETRY_EVENT_REUSED;
+        }
+        if (health == STATUS_DEADLINE) {
+            *out_status = STATUS_NOT_CONNECTED;
+            return RETRY_EVENT_CONNECT_FAILED;
         }
         pooled_conn_disconnect(io, pooled);
         /* A restore may have changed it. */
@@ -61,6 +61,18 @@ static enum retry_event pooled_conn_open(struct tenure_client *client, struct po
     pooled->process = process_stamp();
     pooled->is_new = client->remote == NULL;
     return RETRY_EVENT_CONNECTED;
+}
+
+/* Like remote_reuse(), for any client. At a socket, an idle and healthy connection has nothing to
+ * read: neither an end of stream nor unexpected bytes. */
+static enum status pooled_conn_check(struct tenure_client *client, struct pooled_conn *pooled,
+                                     const struct pooled_use *use)
+{
+    if (client->remote != NULL) {
+        return remote_reuse(client->remote, pooled->conn, use->deadline_ns, use->cancel_fd);
+    }
+    enum status st = client->io->receive(client->io->ctx, pooled->conn, &pooled->in, 0);
+    return st == STATUS_DEADLINE ? STATUS_OK : STATUS_NOT_CONNECTED;
 }
 
 void pooled_conn_date(const struct pooled_conn *pooled, struct proto_request *request)

@@ -51,7 +51,7 @@ struct pooled_use {
 
 /* Makes sure that `pooled` has a usable connection. Returns REUSED if its connection is idle and
  * healthy and need not be fresh. Otherwise opens a new one and returns CONNECTED, or CONNECT_FAILED
- * with the reason in *out_status. */
+ * with the reason in *out_status. A silent connection to a network port then stays open. */
 enum retry_event pooled_conn_connect(struct tenure_client *client, struct pooled_conn *pooled,
                                      const struct pooled_use *use, enum status *out_status);
 

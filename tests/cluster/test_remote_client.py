@@ -245,7 +245,7 @@ if kind == "asyncio":
 
 @pytest.mark.parametrize("kind", ["c", "python", "asyncio"])
 def case_remote_left_node(kind):
-    """A waiter keeps its ticket if the node that it has left recovers before it reaches another."""
+    """A waiter keeps its ticket if its silent node recovers before it reaches another."""
     def connections(age):
         return [pair for pair in list(relay.pairs) if pair.source == age]
 
@@ -265,13 +265,36 @@ def case_remote_left_node(kind):
         before = wait_until(lambda: tickets(node), "the waiter has a ticket")
         age = "new"
         relay.cut_from(["old", "new"])
-        wait_until(lambda: connections("new"), "the waiter leaves its silent node")
+        wait_until(lambda: connections("new"), "the waiter searches for another node")
         relay.heal(but=["new"])
         time.sleep(0.3)  # for the node to see the end of the old connection, if that has ended
         relay.heal()
-        wait_until(lambda: not connections("old"), "the waiter closes its old connection")
+        wait_until(lambda: not (connections("old") and connections("new")), "the search ends")
         wait_until(lambda: metric(node, "waiting") and tickets(node), "it waits again")
         check(tickets(node) == before, "the waiter has lost its place")
+
+
+def case_remote_silent_node():
+    """While no node answers, a call stays on its connection, which also outlasts a timeout."""
+    with Cluster(1, with_api=True) as cluster, contextlib.ExitStack() as stack:
+        age = "old"
+        relay = Proxy(cluster.nodes[0].api_port, lambda _: age)
+        stack.callback(relay.close)
+        url = f"tenure://127.0.0.1:{relay.port}?token_file={cluster.token_file()}"
+        client = stack.enter_context(Client(cluster, url))
+        client.expect("GRANTED", "take", "k", 600_000, PATIENT_MS)
+        age = "new"  # no such connection ever reaches the node
+        relay.cut_from(["old", "new"])
+        client.send("take", "other", TTL_MS, PATIENT_MS)
+        wait_until(lambda: any(pair.source == "new" for pair in list(relay.pairs)), "a search")
+        relay.heal(but=["new"])
+        check((answer := client.answer()).startswith("GRANTED"), answer)
+
+        relay.cut_from(["old", "new"])
+        client.expect("UNKNOWN", "renew", "k", 600_000, 500)
+        client.expect("UNAVAILABLE", "take", "unsent", TTL_MS, 500)
+        relay.heal(but=["new"])
+        client.expect("GRANTED", "take", "last", TTL_MS, PATIENT_MS)
 
 
 def case_remote_dead_backend():

@@ -163,15 +163,6 @@ enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrup
     return dial->failure != STATUS_OK && !runs ? dial->failure : STATUS_NOT_CONNECTED;
 }
 
-void dial_put_back(struct dial *dial, const struct dial_result *result)
-{
-    CHECK(dial->settled && dial->best.conn == NULL);
-    dial->best = *result;
-    for (unsigned i = 0; i < ATTEMPTS_MAX; i++) {
-        end_attempt(dial, &dial->attempts[i]);
-    }
-}
-
 bool dial_was_wide(const struct dial *dial)
 {
     return dial->redials > REDIALS_NARROW;

@@ -63,10 +63,6 @@ struct dial_result {
 NODISCARD enum status dial_run(struct dial *dial, uint64_t deadline_ns, const int interrupt_fds[2],
                                struct dial_result *out_result);
 
-/* Takes back the result of dial_run(), whose next call returns it again, and closes the other
- * connections. */
-void dial_put_back(struct dial *dial, const struct dial_result *result);
-
 /* Returns true if the search has dialled an address again more often than a narrow one may. */
 bool dial_was_wide(const struct dial *dial);
 

@@ -13,16 +13,16 @@
 #include "client/rpc/remote/remote_internal.h"
 #include "fsm/base/alloc.h"
 
-/* How long an interrupted search may rest before its connections are too old to be trusted. */
+/* How long an interrupted search or a spare link may rest before it is too old to be trusted. */
 #define PARKED_NS (2 * NS_PER_S)
 
 /* How long the reason of a failed search outranks the "no answer" of one that a deadline cut short.
  * A call's last attempt begins only just before its deadline. */
 #define FAILURE_NS NS_PER_S
 
-/* The pauses between searches for a leader. They grow, so that thousands of clients do not keep a
- * cluster without a quorum busy with handshakes. */
-#define SEARCH_PAUSE_NS_MIN (250 * NS_PER_MS)
+/* The pauses between searches for a better node. They grow, so that thousands of clients do not
+ * keep a cluster without a quorum busy with handshakes. */
+#define SEARCH_PAUSE_NS_MIN (330 * NS_PER_MS)
 #define SEARCH_PAUSE_NS_MAX (4 * NS_PER_S)
 
 /* The pauses after a wide search has failed, which double. */
@@ -41,6 +41,11 @@
 _Static_assert(REMOTE_WHY_LEN == DIAL_WHY_LEN, "a search's reason is kept whole");
 _Static_assert(REMOTE_WHY_LEN == CLIENT_LOGIN_WHY_LEN, "and so is a file's");
 
+static enum status search(struct remote *remote, const struct remote_link *silent,
+                          uint64_t deadline_ns, int cancel_fd, int *out_conn);
+static int take_spare(struct remote *remote);
+static uint64_t search_pause_ns(uint64_t trouble_ns);
+static uint64_t jitter_ns(uint64_t pause_ns);
 static bool make_absolute(char path[URL_PATH_LEN_MAX + 1]);
 static void shuffle_nodes(struct url *url);
 static bool refresh_login(struct remote *remote, uint64_t *out_files_hash);
@@ -49,7 +54,7 @@ static struct dial *unpark_dial(struct remote *remote);
 static void park_dial(struct remote *remote, struct dial **dial);
 static void pause_wide_searches(struct remote *remote, const struct dial *dial);
 static void adopt_node(struct remote *remote, const struct dial_result *result);
-static int add_link(struct remote *remote, const struct dial_result *result);
+static int add_link(struct remote *remote, const struct dial_result *result, bool is_spare);
 static void set_leaderless(struct remote *remote, bool leaderless);
 static bool take_search_turn(struct remote *remote);
 
@@ -82,6 +87,9 @@ void remote_destroy(struct remote *remote)
         (void)st; /* nobody is left to tell */
         remote_conn_destroy(remote_detach(remote, conn));
     }
+    for (conn = take_spare(remote); conn >= 0; conn = take_spare(remote)) {
+        remote_conn_destroy(remote_detach(remote, conn));
+    }
     dial_destroy(remote->parked);
     client_login_drop(remote->login);
     free((void *)remote->links);
@@ -96,40 +104,16 @@ const struct io *remote_io(struct remote *remote)
 enum status remote_connect(struct remote *remote, uint64_t deadline_ns, int cancel_fd,
                            int *out_conn)
 {
-    if (remote->url.node_count > 0 && !client_tls_is_available()) {
-        remote_set_why(remote, WHY_NO_OPENSSL);
-        return STATUS_HINDERED;
+    for (int conn = take_spare(remote); conn >= 0; conn = take_spare(remote)) {
+        const struct remote_conn *spare = remote_link_of(remote, conn)->conn;
+        if (spare->process == process_stamp() &&
+            io_system()->now(NULL) < spare->heard_ns + PARKED_NS) {
+            *out_conn = conn;
+            return STATUS_OK;
+        }
+        remote_conn_destroy(remote_detach(remote, conn));
     }
-    uint64_t files_hash = 0;
-    struct dial *dial = unpark_dial(remote);
-    if (dial == NULL && !refresh_login(remote, &files_hash)) {
-        return STATUS_INVALID;
-    }
-    dial = dial != NULL ? dial : create_dial(remote, false);
-    struct dial_result result;
-    enum status st = dial_run(dial, deadline_ns, (const int[2]){cancel_fd, 0}, &result);
-    uint64_t now_ns = io_system()->now(NULL);
-    uint64_t new_hash = 0;
-    if (st == STATUS_DENIED && refresh_login(remote, &new_hash) && new_hash != files_hash) {
-        st = STATUS_NOT_CONNECTED; /* the search may have begun with the old token */
-    }
-    remote_lock(remote);
-    remote->moved_ns = max_u64(remote->moved_ns, dial_dead_node_ns(dial));
-    if (st != STATUS_DEADLINE) {
-        pause_wide_searches(remote, dial);
-    }
-    if (st == STATUS_OK) {
-        adopt_node(remote, &result);
-        *out_conn = add_link(remote, &result);
-    } else if (st != STATUS_DEADLINE || now_ns >= remote->failed_ns + FAILURE_NS) {
-        dial_explain(dial, remote->why);
-        remote->failed_ns = st != STATUS_DEADLINE ? now_ns : 0;
-    }
-    if (st == STATUS_DEADLINE) {
-        park_dial(remote, &dial);
-    }
-    remote_unlock();
-    dial_destroy(dial);
+    enum status st = search(remote, NULL, deadline_ns, cancel_fd, out_conn);
     return st == STATUS_DEADLINE ? STATUS_NOT_CONNECTED : st;
 }
 
@@ -141,7 +125,7 @@ void remote_explain(struct remote *remote, char out_why[REMOTE_WHY_LEN])
     remote_unlock();
 }
 
-bool remote_is_current(struct remote *remote, int conn)
+bool remote_is_current(struct remote *remote, const struct remote_link *link)
 {
     remote_lock(remote);
     if (take_search_turn(remote)) {
@@ -149,7 +133,6 @@ bool remote_is_current(struct remote *remote, int conn)
         remote->epoch++;
     }
     /* Behind a balancer, a connection may lead to another node than the client's others. */
-    const struct remote_link *link = remote->links[conn];
     bool is_behind = link->leaderless_ns != 0 && remote->leaderless_ns == 0;
     bool current = link->epoch == remote->epoch && !(is_behind && link->conn->tls != NULL);
     remote_unlock();
@@ -237,6 +220,18 @@ void remote_move_on(struct remote *remote, uint64_t epoch, bool may_restart)
     remote_unlock();
 }
 
+void remote_suspect(struct remote *remote, uint64_t epoch)
+{
+    remote_lock(remote);
+    remote->moved_ns = io_system()->now(NULL);
+    if (epoch == remote->epoch) {
+        remote->calm_ns = 0;
+        remote->target_failed = true;
+        remote->silent_epoch = epoch;
+    }
+    remote_unlock();
+}
+
 void remote_note_leader(struct remote *remote, struct remote_link *link, bool has_leader)
 {
     if (has_leader || link->leaderless_ns == 0) {
@@ -245,6 +240,8 @@ void remote_note_leader(struct remote *remote, struct remote_link *link, bool ha
     remote_lock(remote);
     if (link->epoch == remote->epoch) {
         set_leaderless(remote, !has_leader);
+        remote->target_failed = false;
+        remote->silent_epoch = 0;
     }
     remote_unlock();
 }
@@ -265,21 +262,111 @@ bool remote_find_leader(struct remote *remote, const struct remote_link *link, u
     struct dial *dial = create_dial(remote, true);
     struct dial_result result;
     enum status st = dial_run(dial, until_ns, (const int[2]){cancel_fd, link->conn->fd}, &result);
-    if (st == STATUS_OK) {
-        found = strcmp(result.conn->node_id, link->conn->node_id) != 0;
-        dial_put_back(dial, &result);
+    found = st == STATUS_OK && strcmp(result.conn->node_id, link->conn->node_id) != 0;
+    if (st == STATUS_OK && !found) {
+        remote_conn_destroy(result.conn);
     }
     remote_lock(remote);
     if (found) {
         remote->epoch++; /* behind a load balancer the address stays the same */
         adopt_node(remote, &result);
-        park_dial(remote, &dial); /* and a new connection could reach the old node */
+        (void)add_link(remote, &result, true); /* and a new connection could reach the old node */
     } else if (st != STATUS_OK && st != STATUS_DEADLINE) {
         pause_wide_searches(remote, dial);
     }
     remote_unlock();
     dial_destroy(dial);
     return found;
+}
+
+bool remote_find_replacement(struct remote *remote, struct remote_link *link, uint64_t until_ns,
+                             int cancel_fd)
+{
+    uint64_t began_ns = io_system()->now(NULL);
+    int spare = -1;
+    remote_suspect(remote, link->epoch);
+    enum status st = search(remote, link, until_ns, cancel_fd, &spare);
+    if (st != STATUS_DEADLINE) {
+        link->search_ns = began_ns + search_pause_ns(began_ns - link->silent_ns);
+    }
+    return st == STATUS_OK || st == STATUS_DENIED; /* the caller should hear of a revoked token */
+}
+
+/* Runs a search, or continues the parked one, and returns what dial_run() does. A search on behalf
+ * of a `silent` link ends when that becomes readable, and its result is a spare. */
+static enum status search(struct remote *remote, const struct remote_link *silent,
+                          uint64_t deadline_ns, int cancel_fd, int *out_conn)
+{
+    if (remote->url.node_count > 0 && !client_tls_is_available()) {
+        remote_set_why(remote, WHY_NO_OPENSSL);
+        return STATUS_HINDERED;
+    }
+    uint64_t files_hash = 0;
+    struct dial *dial = unpark_dial(remote);
+    if (dial == NULL && !refresh_login(remote, &files_hash)) {
+        return STATUS_INVALID;
+    }
+    dial = dial != NULL ? dial : create_dial(remote, false);
+    struct dial_result result;
+    int silent_fd = silent != NULL ? silent->conn->fd : 0;
+    enum status st = dial_run(dial, deadline_ns, (const int[2]){cancel_fd, silent_fd}, &result);
+    uint64_t now_ns = io_system()->now(NULL);
+    bool may_continue = st == STATUS_DEADLINE && (silent == NULL || now_ns >= deadline_ns);
+    uint64_t new_hash = 0;
+    if (st == STATUS_DENIED && refresh_login(remote, &new_hash) && new_hash != files_hash) {
+        st = STATUS_NOT_CONNECTED; /* the search may have begun with the old token */
+    }
+    remote_lock(remote);
+    remote->moved_ns = max_u64(remote->moved_ns, dial_dead_node_ns(dial));
+    if (!may_continue) {
+        pause_wide_searches(remote, dial);
+    }
+    if (st == STATUS_OK) {
+        if (remote->epoch == (silent != NULL ? silent->epoch : remote->silent_epoch)) {
+            remote->epoch++; /* behind a load balancer the address stays the same */
+        }
+        adopt_node(remote, &result);
+        *out_conn = add_link(remote, &result, silent != NULL);
+    } else if (st != STATUS_DEADLINE || now_ns >= remote->failed_ns + FAILURE_NS) {
+        dial_explain(dial, remote->why);
+        remote->failed_ns = st != STATUS_DEADLINE ? now_ns : 0;
+    }
+    if (may_continue) {
+        park_dial(remote, &dial);
+    }
+    remote_unlock();
+    dial_destroy(dial);
+    return st;
+}
+
+/* Returns the number of a spare link, which is then the caller's, or -1. */
+static int take_spare(struct remote *remote)
+{
+    int conn = -1;
+    remote_lock(remote);
+    for (unsigned i = 0; i < remote->link_cap && conn < 0; i++) {
+        if (remote->links[i] != NULL && remote->links[i]->is_spare) {
+            remote->links[i]->is_spare = false;
+            conn = (int)i;
+        }
+    }
+    remote_unlock();
+    return conn;
+}
+
+/* Returns the time from the start of one search to the next, when the trouble has lasted so long.
+ */
+static uint64_t search_pause_ns(uint64_t trouble_ns)
+{
+    return jitter_ns(min_u64(max_u64(trouble_ns / 3, SEARCH_PAUSE_NS_MIN), SEARCH_PAUSE_NS_MAX));
+}
+
+/* Draws from the upper half of a pause, so that clients that failed together return apart. */
+static uint64_t jitter_ns(uint64_t pause_ns)
+{
+    uint64_t drawn = 0;
+    CHECK(getrandom(&drawn, sizeof drawn, 0) == (ssize_t)sizeof drawn);
+    return pause_ns - drawn % (pause_ns / 2 + 1);
 }
 
 /* Puts the working directory in front of a relative path, since the program may change it. */
@@ -405,7 +492,7 @@ static void pause_wide_searches(struct remote *remote, const struct dial *dial)
     if (dial_was_wide(dial)) {
         uint64_t pause_ns = max_u64(2 * remote->wide_pause_ns, WIDE_PAUSE_NS_MIN);
         remote->wide_pause_ns = min_u64(pause_ns, WIDE_PAUSE_NS_MAX);
-        remote->wide_ns = io_system()->now(NULL) + remote->wide_pause_ns;
+        remote->wide_ns = io_system()->now(NULL) + jitter_ns(remote->wide_pause_ns);
     }
 }
 
@@ -435,7 +522,7 @@ static void adopt_node(struct remote *remote, const struct dial_result *result)
 
 /* Enters a new connection into the table, and returns its number. The caller holds the lock. A
  * socket's own number would not do: a forked child reuses those of its parent's connections. */
-static int add_link(struct remote *remote, const struct dial_result *result)
+static int add_link(struct remote *remote, const struct dial_result *result, bool is_spare)
 {
     unsigned idx = 0;
     while (idx < remote->link_cap && remote->links[idx] != NULL) {
@@ -460,6 +547,7 @@ static int add_link(struct remote *remote, const struct dial_result *result)
         .files_hash = result->files_hash,
         .round_trip_ns = conn->hello.round_trip_ns,
         .leaderless_ns = conn->has_leader ? 0 : conn->heard_ns,
+        .is_spare = is_spare,
     };
     return (int)idx;
 }
@@ -482,8 +570,6 @@ static bool take_search_turn(struct remote *remote)
     if (now_ns == 0 || now_ns < remote->search_ns) {
         return false;
     }
-    uint64_t pause_ns = (now_ns - remote->leaderless_ns) / 4;
-    remote->search_ns =
-        now_ns + min_u64(max_u64(pause_ns, SEARCH_PAUSE_NS_MIN), SEARCH_PAUSE_NS_MAX);
+    remote->search_ns = now_ns + search_pause_ns(now_ns - remote->leaderless_ns);
     return true;
 }

@@ -1,8 +1,8 @@
-/* What a client needs if it has a URL instead of a socket's path (docs/protocol.md, 3.1 and 3.2).
+/* What a client needs if it has a URL instead of a socket's path (docs/protocol.md, 3.1 to 3.3).
  *
  * It is a struct io whose connections have logged in. While a caller waits on one, it probes the
- * node, and breaks the connection if the node is frozen, or has no leader while another has. The
- * caller then connects again, and gets the next node. Calls and pipelines also pass each request
+ * node. If that is silent or has no leader, it searches, and breaks the connection once it has a
+ * better one, which the caller gets by connecting again. Calls and pipelines also pass each request
  * and its result through the remote_call_*() functions, which look after deadline and channel.
  *
  * All functions are thread-safe, but a connection has one user at a time. */
@@ -40,9 +40,16 @@ NODISCARD enum status remote_connect(struct remote *remote, uint64_t deadline_ns
                                      int *out_conn);
 void remote_explain(struct remote *remote, char out_why[REMOTE_WHY_LEN]);
 
-/* Returns false if an idle connection should not be used again, because the client has moved on
- * from its node or token, or should look for a node that has a leader. */
-bool remote_is_current(struct remote *remote, int conn);
+/* Decides whether an idle connection can carry a call. If its node is in doubt, this waits until
+ * that node or another has answered. Returns OK; DEADLINE if none has, and the connection should be
+ * kept for later; or NOT_CONNECTED if it is broken, or the client has moved on from its node or
+ * token, or should look for a node that has a leader. */
+NODISCARD enum status remote_reuse(struct remote *remote, int conn, uint64_t deadline_ns,
+                                   int cancel_fd);
+
+/* Tells the client that a reply on `conn` is overdue. Unless the node answers its probes, the next
+ * wait on `conn` searches for another node at once. */
+void remote_note_overdue(struct remote *remote, int conn);
 
 /* Tells the client that a request on `conn` was answered with `status`. Returns true if that made
  * it move on, to another node or a new token, with which the request may succeed. */
@@ -71,7 +78,7 @@ bool remote_call_waits_for_close(struct remote *remote, const struct proto_reque
 bool remote_must_close(struct remote *remote);
 
 /* Closes the client's old channel through `conn`, if it has one. After a status other than OK,
- * `conn` must be closed. */
+ * only remote_reuse() can tell whether `conn` still works. */
 NODISCARD enum status remote_close_channel(struct remote *remote, int conn, uint64_t deadline_ns,
                                            int cancel_fd);
 
@@ -83,6 +90,10 @@ void remote_call_encode(struct remote *remote, struct remote_call *call, int con
  * grant that came before the close has then arrived, and none can come later. */
 void remote_call_cancel(struct remote *remote, const struct remote_call *call, int conn,
                         uint64_t deadline_ns);
+
+/* Returns true if the request's connection stays open when the request times out. That of a grant
+ * does not: its end tells the node that nobody awaits the lease. `remote` may be NULL. */
+bool remote_call_keeps_conn(const struct remote *remote, const struct proto_request *request);
 
 /* What became of one step of a call. */
 struct remote_step {

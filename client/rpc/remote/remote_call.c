@@ -53,10 +53,16 @@ enum status remote_close_channel(struct remote *remote, int conn, uint64_t deadl
         st = remote->io.send(remote, conn, buf_slice(&out), deadline_ns, cancel_fd);
         buf_clear(&out);
         if (st == STATUS_OK) {
-            enum io_event event = remote_await(remote, link, true, deadline_ns, cancel_fd);
+            enum io_event event =
+                remote_await(remote, link, REMOTE_AWAITED_CLOSE, deadline_ns, cancel_fd);
             st = close->sent_ns == 0          ? close->status
                  : event == IO_EVENT_READABLE ? STATUS_NOT_CONNECTED
                                               : STATUS_DEADLINE;
+            if (event == IO_EVENT_TIME) {
+                remote_note_overdue(remote, conn);
+            }
+        } else if (link->conn->why_broken == NULL) {
+            link->conn->why_broken = "it does not read"; /* half a request may have been sent */
         }
     }
     buf_deinit(&out);
@@ -110,6 +116,13 @@ void remote_call_cancel(struct remote *remote, const struct remote_call *call, i
     (void)st; /* it also ends when the call's own reply arrives */
 }
 
+bool remote_call_keeps_conn(const struct remote *remote, const struct proto_request *request)
+{
+    return remote != NULL && is_network(remote) &&
+           (proto_method_reads(request->method) || request->method == PROTO_METHOD_RELEASE ||
+            (is_renewal(request) && !request->op.reestablish));
+}
+
 enum retry_action remote_call_step(struct remote *remote, struct remote_call *call,
                                    struct retry *retry, const struct remote_step *step)
 {
@@ -119,7 +132,7 @@ enum retry_action remote_call_step(struct remote *remote, struct remote_call *ca
         spoil_channel(remote, call);
         call->lost = call->channel_id != 0;
         if (now_ns >= retry->deadline_ns && is_network(remote)) {
-            remote_move_on(remote, call->epoch, false); /* a working node answers in time */
+            remote_suspect(remote, call->epoch); /* a working node answers in time */
         }
     } else if (step->event == RETRY_EVENT_ANSWERED) {
         status = review_answer(remote, call, step);

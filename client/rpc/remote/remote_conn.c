@@ -156,6 +156,12 @@ bool remote_conn_deliver(struct remote_conn *conn, struct buf *in)
     return true;
 }
 
+void remote_conn_discard(struct remote_conn *conn)
+{
+    buf_consume(&conn->plain, conn->ready_len);
+    conn->ready_len = 0;
+}
+
 static void decrypt(struct remote_conn *conn, struct slice bytes)
 {
     struct client_tls_failure failure;

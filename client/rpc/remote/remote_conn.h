@@ -74,4 +74,7 @@ bool remote_conn_read(struct remote_conn *conn);
 /* Moves as much of the user's messages to `in` as fits, and returns false if that is nothing. */
 bool remote_conn_deliver(struct remote_conn *conn, struct buf *in);
 
+/* Drops the user's messages that have arrived. */
+void remote_conn_discard(struct remote_conn *conn);
+
 #endif

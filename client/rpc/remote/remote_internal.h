@@ -14,10 +14,13 @@ struct remote_link {
     struct remote_conn *conn;
     uint64_t epoch;         /* remote.epoch when it was opened */
     uint64_t files_hash;    /* of the login with which it was opened */
-    uint64_t round_trip_ns; /* of its first `hello` */
+    uint64_t round_trip_ns; /* of its quickest `hello`, since the login may have met a pause */
     uint64_t sent_ns;       /* when its user last sent something */
     uint64_t leaderless_ns; /* since when its node has had no leader; 0 if it has one */
-    bool has_calls;         /* it serves calls, and not a watch */
+    uint64_t silent_ns;     /* since when its node has counted as silent; 0 if it answers */
+    uint64_t search_ns;     /* when to search for another node, while this one is silent */
+    bool is_spare;  /* it has no user yet, and waits for remote_connect(); the lock guards this */
+    bool has_calls; /* it serves calls, and not a watch */
 };
 
 struct remote {
@@ -36,8 +39,9 @@ struct remote {
     bool target_failed;
     bool has_searched;
     uint64_t epoch;
-    uint64_t moved_ns; /* when the client or its balancer last gave up a node, or 0 */
-    uint64_t calm_ns;  /* see dial_plan.calm_ns */
+    uint64_t silent_epoch; /* equals `epoch` while the client's node is silent */
+    uint64_t moved_ns;     /* when the client or its balancer last saw a node fail, or 0 */
+    uint64_t calm_ns;      /* see dial_plan.calm_ns */
 
     uint64_t leaderless_ns; /* since when the client's node has had no leader; 0 if it has one */
     uint64_t search_ns;     /* when to look for a node that has one */
@@ -68,6 +72,18 @@ struct remote_link *remote_link_of(struct remote *remote, int conn);
  * if the node has ended the connection or is closing. */
 void remote_move_on(struct remote *remote, uint64_t epoch, bool may_restart);
 
+/* Records that the client's node is silent, unless the client has moved on since `epoch`. Searches
+ * then try it last, but its connections stay until another node has answered. */
+void remote_suspect(struct remote *remote, uint64_t epoch);
+
+/* Returns false if the client has moved on from an idle link, or should look for a leader. */
+bool remote_is_current(struct remote *remote, const struct remote_link *link);
+
+/* For a silent link: returns true if a new connection has been answered, which the next
+ * remote_connect() returns. It stops as remote_find_leader() does. */
+bool remote_find_replacement(struct remote *remote, struct remote_link *link, uint64_t until_ns,
+                             int cancel_fd);
+
 /* Records whether the link's node has a leader. */
 void remote_note_leader(struct remote *remote, struct remote_link *link, bool has_leader);
 
@@ -81,8 +97,15 @@ bool remote_find_leader(struct remote *remote, const struct remote_link *link, u
 
 void remote_io_init(struct remote *remote);
 
-/* Like io.await(). With `for_close` it also returns READABLE once `close_channel` is answered. */
-enum io_event remote_await(struct remote *remote, struct remote_link *link, bool for_close,
-                           uint64_t until_ns, int cancel_fd);
+/* What remote_await() waits for, beside a message for the user. */
+enum remote_awaited {
+    REMOTE_AWAITED_MESSAGE,
+    REMOTE_AWAITED_CLOSE, /* the reply to `close_channel` */
+    REMOTE_AWAITED_HELLO, /* the reply to a probe */
+};
+
+/* Like io.await(). It also returns READABLE once `awaited` has come. */
+enum io_event remote_await(struct remote *remote, struct remote_link *link,
+                           enum remote_awaited awaited, uint64_t until_ns, int cancel_fd);
 
 #endif

@@ -18,6 +18,8 @@ static enum status link_receive(void *ctx, int conn, struct buf *in, uint64_t de
 static void link_close(void *ctx, int conn, bool ours);
 static enum io_event link_await(void *ctx, int conn, int cancel_fd, uint64_t until_ns);
 static bool read_link(struct remote *remote, struct remote_link *link);
+static void send_probe(struct remote_link *link);
+static void note_silence(struct remote_link *link);
 static uint64_t probe_due_ns(const struct remote_link *link);
 static void probe_node(struct remote *remote, struct remote_link *link, uint64_t until_ns,
                        int cancel_fd);
@@ -34,14 +36,15 @@ void remote_io_init(struct remote *remote)
     };
 }
 
-enum io_event remote_await(struct remote *remote, struct remote_link *link, bool for_close,
-                           uint64_t until_ns, int cancel_fd)
+enum io_event remote_await(struct remote *remote, struct remote_link *link,
+                           enum remote_awaited awaited, uint64_t until_ns, int cancel_fd)
 {
     const struct io *io = io_system();
     const struct remote_conn *conn = link->conn;
     bool late = false;
     while (conn->ready_len == 0 && conn->why_broken == NULL &&
-           !(for_close && conn->close.sent_ns == 0)) {
+           !(awaited == REMOTE_AWAITED_CLOSE && conn->close.sent_ns == 0) &&
+           !(awaited == REMOTE_AWAITED_HELLO && conn->hello.sent_ns == 0)) {
         if (late) {
             return IO_EVENT_TIME;
         }
@@ -60,6 +63,48 @@ enum io_event remote_await(struct remote *remote, struct remote_link *link, bool
     return IO_EVENT_READABLE;
 }
 
+enum status remote_reuse(struct remote *remote, int conn, uint64_t deadline_ns, int cancel_fd)
+{
+    struct remote_link *link = remote_link_of(remote, conn);
+    struct remote_conn *stream = link->conn;
+    while (read_link(remote, link)) {
+        remote_conn_discard(stream); /* the replies to calls that have timed out */
+    }
+    remote_lock(remote);
+    bool is_chosen = link->epoch == remote->epoch && stream->tls != NULL;
+    bool is_silent = link->silent_ns != 0 || remote->silent_epoch == remote->epoch;
+    bool is_leaderless = remote->leaderless_ns != 0 && io_system()->now(NULL) >= remote->search_ns;
+    remote_unlock();
+    if (is_chosen && (is_silent || is_leaderless)) {
+        send_probe(link); /* the node may have recovered since */
+        if (is_silent) {
+            note_silence(link);
+        }
+        while (stream->hello.sent_ns != 0 && stream->why_broken == NULL) {
+            enum io_event event =
+                remote_await(remote, link, REMOTE_AWAITED_HELLO, deadline_ns, cancel_fd);
+            if (event != IO_EVENT_READABLE) {
+                note_silence(link);
+                return STATUS_DEADLINE;
+            }
+            remote_conn_discard(stream);
+        }
+    }
+    remote_conn_discard(stream);
+    return stream->why_broken == NULL && remote_is_current(remote, link) ? STATUS_OK
+                                                                         : STATUS_NOT_CONNECTED;
+}
+
+void remote_note_overdue(struct remote *remote, int conn)
+{
+    struct remote_link *link = remote_link_of(remote, conn);
+    const struct remote_conn *stream = link->conn;
+    if (stream->tls != NULL && stream->heard_ns < max_u64(link->sent_ns, stream->hello.sent_ns)) {
+        send_probe(link);
+        note_silence(link);
+    }
+}
+
 static enum status link_send(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
                              int cancel_fd)
 {
@@ -73,8 +118,8 @@ static enum status link_receive(void *ctx, int conn, struct buf *in, uint64_t de
 {
     struct remote_link *link = remote_link_of(ctx, conn);
     struct remote_conn *stream = link->conn;
-    bool gives_up =
-        deadline_ns != 0 && remote_await(ctx, link, false, deadline_ns, 0) == IO_EVENT_TIME;
+    bool gives_up = deadline_ns != 0 && remote_await(ctx, link, REMOTE_AWAITED_MESSAGE, deadline_ns,
+                                                     0) == IO_EVENT_TIME;
     if (gives_up && stream->tls == NULL) {
         (void)shutdown(stream->fd, SHUT_RD); /* so that the node settles what it cannot deliver */
     }
@@ -98,7 +143,8 @@ static void link_close(void *ctx, int conn, bool ours)
 static enum io_event link_await(void *ctx, int conn, int cancel_fd, uint64_t until_ns)
 {
     return conn < 0 ? io_system()->await(NULL, -1, cancel_fd, until_ns)
-                    : remote_await(ctx, remote_link_of(ctx, conn), false, until_ns, cancel_fd);
+                    : remote_await(ctx, remote_link_of(ctx, conn), REMOTE_AWAITED_MESSAGE, until_ns,
+                                   cancel_fd);
 }
 
 /* Reads once, and acts on the replies to the library's own requests. */
@@ -106,8 +152,10 @@ static bool read_link(struct remote *remote, struct remote_link *link)
 {
     struct remote_conn *conn = link->conn;
     bool got = remote_conn_read(conn);
+    link->silent_ns = got ? 0 : link->silent_ns;
     if (conn->hello.answered) {
         conn->hello.answered = false;
+        link->round_trip_ns = min_u64(link->round_trip_ns, conn->hello.round_trip_ns);
         remote_note_leader(remote, link, conn->has_leader);
     }
     if (conn->close.answered && conn->close.status == STATUS_OK) {
@@ -120,12 +168,31 @@ static bool read_link(struct remote *remote, struct remote_link *link)
     return got;
 }
 
-/* Returns when to send a probe, or to give up waiting for its reply. */
+/* Sends `hello`, unless one is under way. */
+static void send_probe(struct remote_link *link)
+{
+    if (link->conn->hello.sent_ns == 0) {
+        remote_conn_send_hello(link->conn, (struct slice){0});
+    }
+}
+
+static void note_silence(struct remote_link *link)
+{
+    if (link->silent_ns == 0) {
+        link->silent_ns = io_system()->now(NULL);
+        link->search_ns = link->silent_ns;
+    }
+}
+
+/* Returns when to send a probe, or to search for another node because it has no reply. */
 static uint64_t probe_due_ns(const struct remote_link *link)
 {
     const struct remote_conn *conn = link->conn;
     if (conn->tls == NULL) {
         return UINT64_MAX; /* a unix socket leads to one node only */
+    }
+    if (link->silent_ns != 0) {
+        return link->search_ns;
     }
     if (conn->hello.sent_ns != 0) {
         return max_u64(conn->hello.sent_ns, conn->heard_ns) + PROBE_NS +
@@ -144,13 +211,16 @@ static void probe_node(struct remote *remote, struct remote_link *link, uint64_t
     bool leaderless = link->leaderless_ns != 0 && !conn->has_leader &&
                       io_system()->now(NULL) - link->leaderless_ns >= REMOTE_LEADERLESS_NS;
     if (conn->hello.sent_ns != 0) {
-        conn->why_broken = "it does not answer";
-        conn->is_given_up = true;
+        note_silence(link);
+        if (remote_find_replacement(remote, link, until_ns, cancel_fd)) {
+            conn->why_broken = "it does not answer";
+            conn->is_given_up = true;
+        }
     } else if (leaderless && remote_find_leader(remote, link, until_ns, cancel_fd)) {
         (void)read_link(remote, link); /* a reply that has come meanwhile still counts */
         conn->why_broken = "it has no leader";
         conn->is_given_up = true;
     } else {
-        remote_conn_send_hello(conn, (struct slice){0});
+        send_probe(link);
     }
 }

@@ -17,7 +17,7 @@
 struct gateway {
     struct fixture *fixture;
     struct io io;
-    atomic_bool far;
+    atomic_uint latency_ms;
     struct tenure_client *client;
     struct tenure_keeper *keeper;
     enum tenure_outcome_kind peer; /* what a peer's claim got at the end of a stop */
@@ -26,9 +26,7 @@ struct gateway {
 static enum status send_late(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
                              int cancel_fd)
 {
-    if (atomic_load((atomic_bool *)ctx)) {
-        sleep_ms(LATENCY_MS);
-    }
+    sleep_ms(atomic_load((atomic_uint *)ctx));
     return io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
 }
 
@@ -43,7 +41,7 @@ static void open_gateway(struct gateway *gateway, unsigned kinds, uint64_t ttl_m
     const struct tenure_options options = {.socket = gateway->fixture->socket};
     const struct tenure_item item = {.key = "box"};
     gateway->io = *io_system();
-    gateway->io.ctx = &gateway->far;
+    gateway->io.ctx = &gateway->latency_ms;
     gateway->io.send = send_late;
     assert_int_equal(client_create_with(&gateway->io, &options, &gateway->client, NULL),
                      TENURE_ERROR_NONE);
@@ -59,7 +57,7 @@ static void open_gateway(struct gateway *gateway, unsigned kinds, uint64_t ttl_m
                          TENURE_ERROR_NONE);
         tenure_reply_free(reply);
     }
-    atomic_store(&gateway->far, true);
+    atomic_store(&gateway->latency_ms, LATENCY_MS);
 }
 
 UNIT_WITH(test_keeper_latency__many_kinds_are_held_each_with_its_own_ttl,
@@ -135,4 +133,31 @@ UNIT_WITH(test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refresh,
     uint64_t began_ns = tenure_now_ns();
     assert_int_not_equal(tenure_teardown_end(teardown, 50, NULL), TENURE_ERROR_NONE);
     assert_true(!time_bounds_apply() || tenure_now_ns() - began_ns <= 1300 * NS_PER_MS);
+}
+
+/* Each request takes longer than a call's default timeout, and less than a third of the TTL. */
+UNIT_WITH(test_keeper_latency__a_slow_renewal_may_finish, gateway_set_up, gateway_tear_down)
+{
+    struct gateway gateway = {.fixture = *state};
+    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = NULL;
+    const struct tenure_item item = {.key = "marked"};
+    const struct tenure_call call = {.ttl_ms = 19500, .items = &item, .item_count = 1};
+    open_gateway(&gateway, 1, call.ttl_ms);
+    assert_int_equal(tenure_teardown_begin(gateway.client, &call, &teardown, &reply, NULL),
+                     TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    atomic_store(&gateway.latency_ms, TENURE_DEADLINE_MS_DEFAULT + 200);
+    uint64_t renewed_ns = tenure_now_ns() + ms_to_ns(call.ttl_ms);
+    uint64_t until_ns = 0;
+    do {
+        sleep_ms(50);
+        until_ns = min_u64(tenure_keeper_until_ns(gateway.keeper, NULL, "box"),
+                           tenure_teardown_until_ns(teardown));
+    } while (until_ns > tenure_now_ns() && until_ns < renewed_ns);
+    atomic_store(&gateway.latency_ms, 0);
+    (void)tenure_teardown_end(teardown, WAIT_MS, NULL);
+    tenure_keeper_destroy(gateway.keeper);
+    tenure_client_destroy(gateway.client);
+    assert_true(until_ns >= renewed_ns);
 }
