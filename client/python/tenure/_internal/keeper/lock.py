@@ -29,7 +29,8 @@ from tenure._internal.keeper.renewer import Renewer, Row, held_rows
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.permits import Permits, check_permits
 from tenure._internal.rpc.call import retryable
-from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
+from tenure._internal.rpc.lock_owners import new_lock_owner
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.slots import Lane
 from tenure.duration import Duration, to_ms
 from tenure.errors import (
@@ -40,7 +41,7 @@ from tenure.errors import (
     UnavailableError,
     UnknownError,
 )
-from tenure.results import Kind, Outcome, Permit
+from tenure.results import Outcome, Permit
 
 if TYPE_CHECKING:
     from tenure._internal.rpc.client import BaseClient
@@ -246,7 +247,8 @@ class Lock:
             own.is_chosen = False
 
     async def _leave(self, caller: Caller, error: BaseException | None) -> None:
-        own = None
+        entries = [*self._entered]
+        own = entries[0] if len(entries) == 1 and entries[0].block is not None else None
         while own is None or own not in self._entered:  # Another thread may choose the same one.
             blocks = [one for one in self._entries(caller) if one.block is not None]
             own = blocks[0]
@@ -353,12 +355,13 @@ class Acquisition(Row):
         # Locks of one kind may take over each other's unreleased lease. The metadata counts,
         # because a grant without any would keep that of the earlier lease.
         self._kind = (spec[:2], spec.meta is None, spec.is_fair, spec.permits, spec.quota)
-        earlier = client._lock_owners.take_unreleased(self._kind)
+        stamp = self._stamp = process_stamp()  # It costs a system call, so it is read once.
+        earlier = client._lock_owners.take(stamp, self._kind)
         self._is_inherited = earlier is not None
-        self.owner = earlier or client._lock_owners.take(client.owner_id)
+        self.owner = earlier or client._lock_owners.take(stamp) or new_lock_owner(client.owner_id)
         self.namespace, self.ttl_ms = spec.namespace, spec.ttl_ms
         self.lease_key = self.owner if spec.permits else spec.key
-        self._renewer = Renewer.of(client)
+        self._renewer = Renewer.of(client, stamp)
 
     def is_valid(self) -> bool:
         """True while this very lease keeps others out."""
@@ -376,13 +379,13 @@ class Acquisition(Row):
     async def acquire(self, wait_ms: int | None) -> None:
         """Waits in the caller, so that it can be interrupted. If it raises, nothing is held."""
         end_ns = NEVER_NS if wait_ms is None else now_ns() + wait_ms * NS_PER_MS
-        wait = self._client._pool.waits.of_caller(self._client.runtime)
+        wait = self._client._pool.waits.of_caller(self._client.runtime, self._stamp)
         try:
             wait.depth += 1
             _acquiring.add(id(self))
             while not self._renewer.enter(self):
                 self._renewer.leave(self)
-                self._renewer = Renewer.of(self._client)
+                self._renewer = Renewer.of(self._client, self._stamp)
             # The first claim does not wait, so that an absent node is reported by the deadline.
             outcome = await self._claim(end_ns)
             if not self.token and not (outcome := await self._wait(outcome, end_ns)).ok:
@@ -514,7 +517,7 @@ class Acquisition(Row):
         except BaseException:
             await self.abandon()
             raise
-        if answer is not None and answer.kind is Kind.RELEASED:
+        if answer is not None and answer.ok:
             return  # The node still had our token, so nobody else had the key in between.
         is_refused = answer is not None and not self._is_release_repeated and now_ns() < until_ns
         if is_refused or until_ns <= began_ns:
@@ -572,9 +575,9 @@ class Acquisition(Row):
             raise
         self._is_settled = True
         if answer is None and (may_have_lease or self._is_inherited):
-            self._client._lock_owners.give(self.owner, self._kind)
+            self._client._lock_owners.give(self._stamp, self.owner, self._kind)
         elif (token or self._is_refused) and not self._may_be_granted and not self._may_have_ticket:
-            self._client._lock_owners.give(self.owner)
+            self._client._lock_owners.give(self._stamp, self.owner)
         if answer is None and self._renewer.has(self):
             self.failures = 1
             self._renewer.release_later(self, now_ns() + _CLEANUP_MS * NS_PER_MS)

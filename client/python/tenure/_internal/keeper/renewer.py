@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Iterator
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.call import Call
-from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
 from tenure._internal.rpc.runtime import Mailbox, Work
 from tenure._internal.rpc.threads import start_worker
 from tenure.errors import UnavailableError
@@ -100,11 +100,11 @@ class Renewer:
         self._is_started = self._is_closed = False
 
     @staticmethod
-    def of(client: BaseClient) -> Renewer:
+    def of(client: BaseClient, stamp: object) -> Renewer:
         """The caller's renewer. A greenlet runs only while the hub of its own thread does."""
         is_green = not isinstance(threading.get_ident, BuiltinFunctionType)
         hub = threading.get_native_id() if is_green else None
-        key = (process_stamp(), id(client), id(client.runtime.scheduler()), hub)
+        key = (stamp, id(client), id(client.runtime.scheduler()), hub)
         if (known := _renewers.get(key)) is None or (found := known()) is None or found._is_closed:
             found = Renewer(client)
             _renewers[key] = weakref.ref(found, partial(_renewers.pop, key))

@@ -344,10 +344,13 @@ class Form:
     def parameters(self, item: ItemFields) -> dict[str, object]:
         """Checks the item, and returns the parameters of the request with it."""
         key, if_token, meta, identity = item
-        if if_token is None and meta is None and identity is None:
+        has_token = type(if_token) is int and self._guarded and not if_token >> 64
+        if (has_token or if_token is None) and meta is None and identity is None:
             rules.check_text("key", key, rules.KEY_LEN_MAX, rules.RULE_KEY)
             names = self._names.copy()
             names["key"] = key
+            if has_token:
+                names["if_token"] = if_token
             return names
         _check_item(key, if_token, meta, identity, self._guarded, self._attaching)
         return _add_item(self._names.copy(), key, if_token, meta, identity)

@@ -838,7 +838,7 @@ class BaseClient:
         """Prepares a call of one key without rarer options. A cache saves checking all but the
         item again."""
         length_ms = self._deadline_ms
-        if deadline_ms is not None:
+        if deadline_ms is not None and deadline_ms is not length_ms:
             length_ms = rules.check_deadline_ms(deadline_ms)
         if namespace is None:
             namespace = self._namespace

@@ -92,7 +92,7 @@ class Driver:
         while True:
             if self._check is not None:
                 self._check()
-            if remote and remote.channels.unclosed and (error := await self._wait_for_channels()):
+            if remote and remote.may_hold_back() and (error := await self._wait_for_channels()):
                 call.fail(error)
             elif pool.runtime.is_event_loop and self._should_share():
                 await self._attempt_shared()

@@ -6,7 +6,6 @@ import os
 import queue
 
 from tenure._internal.protocol import rules
-from tenure._internal.rpc.process import process_stamp
 
 _KINDS_MAX = 1024
 
@@ -25,24 +24,25 @@ class LockOwners:
     def __reduce__(self) -> tuple[type[LockOwners], tuple[()]]:
         return LockOwners, ()
 
-    def take(self, client_owner: str) -> str:
-        """One that nobody else uses."""
-        if (owner := self.take_unreleased(None)) is not None:
-            return owner
-        suffix = f"/lock-{os.urandom(8).hex()}"
-        prefix = client_owner.encode()[: rules.OWNER_LEN_MAX - len(suffix)]
-        return prefix.decode(errors="ignore") + suffix
-
-    def take_unreleased(self, kind: object) -> str | None:
-        """One that was given with that kind, if there is any."""
-        unused = self._unused.get((process_stamp(), kind))
+    def take(self, stamp: object, kind: object = None) -> str | None:
+        """One that the process with that stamp has given with that kind, if there is any."""
+        unused = self._unused.get((stamp, kind))
         try:
             return None if unused is None else unused.get_nowait()
         except queue.Empty:
             return None
 
-    def give(self, owner: str, kind: object = None) -> None:
+    def give(self, stamp: object, owner: str, kind: object = None) -> None:
         """No call of its is under way. It has no lease, or perhaps one of a lock of that kind."""
-        if len(self._unused) > _KINDS_MAX:
-            self._unused.clear()
-        self._unused.setdefault((process_stamp(), kind), queue.SimpleQueue()).put(owner)
+        if (unused := self._unused.get((stamp, kind))) is None:
+            if len(self._unused) > _KINDS_MAX:
+                self._unused.clear()
+            unused = self._unused.setdefault((stamp, kind), queue.SimpleQueue())
+        unused.put(owner)
+
+
+def new_lock_owner(client_owner: str) -> str:
+    """An owner that nobody has used."""
+    suffix = f"/lock-{os.urandom(8).hex()}"
+    prefix = client_owner.encode()[: rules.OWNER_LEN_MAX - len(suffix)]
+    return prefix.decode(errors="ignore") + suffix

@@ -149,7 +149,7 @@ async def run_batch(
 async def _advance(pool: Pool, pipeline: Pipeline, until_ns: int, attempted: list[Call]) -> None:
     """Connects if need be, sends, and waits until a reply or that instant has come."""
     queued, remote = pipeline.queue.values(), pool.remote
-    if remote and remote.channels.unclosed and any(map(remote.channels.must_wait, queued)):
+    if remote and remote.may_hold_back() and any(map(remote.channels.must_wait, queued)):
         deadline_ns = min(call.deadline_ns for call in queued)
         if error := await remote.wait_until_closed(pool.runtime, deadline_ns):
             return pipeline.close(None if isinstance(error, UnavailableError) else error)

@@ -97,6 +97,10 @@ class Remote:
             self._channels, self._next_search_ns = Channels(), 0
         return self._channels
 
+    def may_hold_back(self) -> bool:
+        """False if no channel is waiting to be closed. Unlike ``channels``, it costs no getpid."""
+        return bool(self._channels.unclosed)
+
     async def wait_until_closed(self, runtime: Runtime, deadline_ns: int) -> TenureError | None:
         """Waits until each write that has ended UNKNOWN has either happened or never will."""
         return await self.channels.wait_until_closed(runtime, self.connect, deadline_ns)

@@ -43,9 +43,9 @@ class Waits:
     def __init__(self) -> None:
         self._known: dict[tuple[object, object], weakref.ref[Wait]] = {}
 
-    def of_caller(self, runtime: Runtime) -> Wait:
+    def of_caller(self, runtime: Runtime, stamp: object = None) -> Wait:
         """The one that the caller is in, else a new one."""
-        key = (process_stamp(), runtime.current())
+        key = (stamp or process_stamp(), runtime.current())
         if (known := self._known.get(key)) is None or (wait := known()) is None or not wait.depth:
             wait = Wait()
             self._known[key] = weakref.ref(wait, partial(self._known.pop, key))
