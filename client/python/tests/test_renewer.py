@@ -50,6 +50,17 @@ async def test_slow_renewals_of_long_locks_do_not_delay_a_short_one(world):
                 assert lease.holds()
 
 
+async def test_a_retry_goes_before_renewals_that_have_more_time_left(world, monkeypatch):
+    monkeypatch.setattr("tenure._internal.keeper.renewer._BATCH_MAX", 1)
+    client, lost, leases = world.client(), [], []
+    for number in range(5):
+        leases.append(await client.lock(f"{number}", ttl_ms=12_000, on_lost=lost.append).acquire())
+        await world.at(number + 1)
+    world.node.fail_next("renew", Fault.REFUSE, 1000, 1000, 1000, 1000, 1000)
+    await world.at(6500)
+    assert (await client.owner("0")).ms_left > 11_000 and lost == []
+
+
 def test_locks_of_any_ttl_share_one_thread_that_ends_with_the_last(client):
     before = set(threading.enumerate())
     leases = [client.lock(f"{n}", ttl_ms=LONG_MS * (n + 1)).acquire() for n in range(20)]

@@ -33,6 +33,7 @@ _BATCH_MAX = 1024  # A node reads no more from one connection until it has answe
 _SENDERS_MAX = 2  # For locks of similar TTL. A long TTL's slow batch must not delay a short one.
 _RENEWAL_MS_MIN = 5000
 _RETRY_NS_MAX = 2000 * NS_PER_MS
+_RETRY_EARLY_NS = 50 * NS_PER_MS
 _JOIN_NS = 1000 * NS_PER_MS
 
 _renewers: dict[tuple[object, ...], weakref.ref[Renewer]] = {}
@@ -192,8 +193,9 @@ class Renewer:
                 due_classes.add(row.ttl_ms.bit_length())
             elif due_ns < next_ns:
                 next_ns = due_ns
-            # A renewal that is nearly due joins the batch, so that batches are few.
-            early_ns = 0 if row.is_ending or row.failures else row.ttl_ms * NS_PER_MS // 12
+            # A request that is nearly due joins the batch, so that batches are few.
+            is_retry = row.is_ending or row.failures
+            early_ns = _RETRY_EARLY_NS if is_retry else row.ttl_ms * NS_PER_MS // 12
             if due_ns - early_ns <= at_ns:
                 batches.setdefault(row.ttl_ms.bit_length(), []).append(row)
         for ttl_class in due_classes:
@@ -209,8 +211,9 @@ class Renewer:
             self.leave(row)
 
     async def _start_senders(self, ttl_class: int, rows: list[Row]) -> None:
-        """Rows for which there is no sender wait for the scan that follows a sender's end."""
-        rows.sort(key=lambda row: (row.is_ending, row.due_ns))
+        """The held locks that end soonest go first. Rows for which there is no sender wait for
+        the scan that follows a sender's end."""
+        rows.sort(key=lambda row: (row.is_ending or row.is_loss_reported, row.until_ns))
         at_ns = now_ns()
         for row in rows:
             if at_ns < row.until_ns:
@@ -247,7 +250,7 @@ class Renewer:
         """Each request names the token, so it cannot touch a later lease of the same owner."""
         at_ns = now_ns()
         request = Request("release", row.namespace, row.owner, (Item(row.lease_key, row.token),))
-        if row.release_ns > at_ns:
+        if row.release_ns == NEVER_NS:
             if row.is_ending or row.is_orphaned():
                 row.due_ns, row.is_in_flight = NEVER_NS, False
                 return None
