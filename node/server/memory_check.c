@@ -20,6 +20,7 @@ struct memory_check {
     struct context *context;
     struct cgroup *cgroup;
     uint64_t next_ns;
+    uint64_t limit; /* in bytes, at the last check */
     char warning[LOG_VALUE_LEN_MAX];
 };
 
@@ -36,6 +37,12 @@ void memory_check_destroy(struct memory_check *check)
     free(check);
 }
 
+/* Returns how many entries fit `limit` bytes. A limit below BASE_BYTES leaves the table a tenth. */
+static uint64_t capacity_of(uint64_t limit)
+{
+    return (limit > BASE_BYTES ? limit - BASE_BYTES : limit / 10) / ENTRY_BYTES;
+}
+
 /* Writes a warning only if a full table needs more than `limit` bytes. */
 static void describe_excess(const struct fsm *fsm, uint64_t limit,
                             char out_warning[LOG_VALUE_LEN_MAX])
@@ -49,7 +56,7 @@ static void describe_excess(const struct fsm *fsm, uint64_t limit,
     if (limit > BASE_BYTES) {
         (void)snprintf(remedy, sizeof remedy,
                        ", or lower leases_max and tombstones_max to %" PRIu64 " together",
-                       (uint64_t)((limit - BASE_BYTES) / ENTRY_BYTES));
+                       capacity_of(limit));
     }
     (void)snprintf(out_warning, LOG_VALUE_LEN_MAX,
                    "A full table needs about %" PRIu64 " MiB, but this node's memory limit is "
@@ -73,12 +80,18 @@ void memory_check_turn(struct memory_check *check, uint64_t now_ns)
     bool has_table = context->view.role == ROLE_VOTER || context->view.role == ROLE_STANDBY;
     char warning[LOG_VALUE_LEN_MAX] = "";
     if (has_table && fsm != NULL && fsm_bootstrapped(fsm)) {
-        describe_excess(fsm, cgroup_memory_limit(check->cgroup), warning);
+        check->limit = cgroup_memory_limit(check->cgroup);
+        describe_excess(fsm, check->limit, warning);
     }
     if (warning[0] != '\0' && strcmp(warning, check->warning) != 0) {
         LOG_EVENT(context->log, LOG_LEVEL_WARN, "memory_limit", log_text("why", warning));
     }
     memcpy(check->warning, warning, sizeof warning);
+}
+
+uint64_t memory_check_capacity(const struct memory_check *check)
+{
+    return check->warning[0] != '\0' ? capacity_of(check->limit) : 0;
 }
 
 const char *memory_check_warning(const struct memory_check *check)

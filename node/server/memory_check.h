@@ -18,4 +18,8 @@ void memory_check_turn(struct memory_check *check, uint64_t now_ns);
 /* Returns the warning with its way out, or "" if there is none. */
 const char *memory_check_warning(const struct memory_check *check);
 
+/* Returns about how many leases and tombstones together fit the memory limit, if the settings allow
+ * more than that. Otherwise returns 0. */
+uint64_t memory_check_capacity(const struct memory_check *check);
+
 #endif

@@ -12,6 +12,7 @@
 #include "fsm/base/units.h"
 #include "node/dispatch/digest_vote.h"
 #include "node/server/api_port.h"
+#include "node/server/memory_check.h"
 #include "node/server/redis_port.h"
 #include "node/server/web.h"
 
@@ -372,6 +373,7 @@ static void add_table_metrics(const struct status_sources *sources, struct field
         {"tenure_permits", stats.permits},
         {"tenure_tickets", stats.tickets},
         {"tenure_table_bytes", stats.memory_len},
+        {"tenure_table_capacity", memory_check_capacity(sources->memory_check)},
     };
     add_metrics(rows, sizeof rows / sizeof rows[0], out);
 }

@@ -43,6 +43,7 @@ def wait_for_warning(node):
 
 def wait_for_its_end(node):
     wait_until(lambda: metric(node, "warning_memory_limit") == 0, "no warning", pause_s=0.1)
+    check(metric(node, "table_capacity") == 0, "the alert on the table's memory could still fire")
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
@@ -68,6 +69,7 @@ def case_memory_settings_lowered():
             warning = wait_for_warning(node)
             wait_for_problems(cluster, node, ("memory_limit", warning))
             check(metric(node, "warning_memory_limit") == 1, "the metric")
+            check(f" {metric(node, 'table_capacity'):.0f} together" in warning, "the capacity")
             code, _, error = cluster.cli(node, "status", "--ready", "--redundant", "--wait", "20s")
             check(code == 0, f"probes and the preStop hook would fail: {error}")
             wait_until(lambda: node.tail(1000).count(warning) == 1, "one line in the log")

@@ -34,6 +34,7 @@ static const struct help_row rows[] = {
     {"permits", "Permits that leases hold, in the whole cluster."},
     {"tickets", "Waiters that stand in a queue, in the whole cluster."},
     {"table_bytes", "Approximate memory of the lease table."},
+    {"table_capacity", "Leases and tombstones that fit the memory limit; 0 if a full table fits."},
 
     {"request_duration_seconds", "Time to answer a lease call that did not ask to wait."},
     {"wait_duration_seconds", "Time to answer a lease call that asked to wait."},
