@@ -2,7 +2,7 @@
 import time
 
 from api import Api
-from harness import Cluster, check, wait_until
+from harness import Cluster, Node, check, wait_until
 
 LEASE = {"owner": "a", "ttl_ms": 600000}
 
@@ -12,26 +12,32 @@ def send_takes(api: Api, prefix: str, count: int, deadline_ms: int) -> None:
         api.send("take", key=f"{prefix}{number}", deadline_ms=deadline_ms, **LEASE)
 
 
+def lose_writes(cluster: Cluster, follower: Node, api: Api, answered: int, lost: int) -> None:
+    """Sends the follower two bursts. The other nodes answer the first, and die with the second."""
+    leader = cluster.leader()
+    api.take("first", **LEASE)
+    # The pause lets the follower number the whole burst before it confirms any of it.
+    leader.pause()
+    send_takes(api, "answered", answered, 20000)
+    time.sleep(0.1)
+    leader.resume()
+    check(not any(api.receive()[1].error for _ in range(answered)), "all are answered")
+    others = [node for node in cluster.nodes if node is not follower]
+    for node in others:
+        node.pause()
+    send_takes(api, "lost", lost, 250)
+    check(all(api.receive()[1].error for _ in range(lost)), "none is granted")
+    for node in others:
+        node.kill()
+    for node in others:
+        node.start()
+
+
 def check_writes_again(answered: int, lost: int) -> None:
     with Cluster(3) as cluster:
-        leader, follower = cluster.leader(), cluster.followers()[0]
+        follower = cluster.followers()[0]
         with follower.api(30) as api:
-            api.take("first", **LEASE)
-            # The pause lets the follower number the whole burst before it confirms any of it.
-            leader.pause()
-            send_takes(api, "answered", answered, 20000)
-            time.sleep(0.1)
-            leader.resume()
-            check(not any(api.receive()[1].error for _ in range(answered)), "all are answered")
-            others = [node for node in cluster.nodes if node is not follower]
-            for node in others:
-                node.pause()
-            send_takes(api, "lost", lost, 250)
-            check(all(api.receive()[1].error for _ in range(lost)), "none is granted")
-            for node in others:
-                node.kill()
-            for node in others:
-                node.start()
+            lose_writes(cluster, follower, api, answered, lost)
             wait_until(lambda: not api.call("take", key="next", deadline_ms=2000, **LEASE).error,
                        "the owner writes again at that node", 20)
             check(api.result("count")["count"] == answered + 2, "no lost take holds a key")
