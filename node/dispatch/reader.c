@@ -23,6 +23,10 @@
  * next turn. */
 #define READS_TURN_NS (5u * NS_PER_MS)
 
+/* A write needs several turns, so a long scan in each would multiply its delay. After a scan that
+ * overran the budget by itself, scans pause for twice as long as it took, but at most this long. */
+#define SCAN_PAUSE_NS_MAX NS_PER_S
+
 /* On the leader: a peer's pending request for a read point (Raft's read index). */
 struct remote_point {
     struct replica_read read;
@@ -130,6 +134,21 @@ void reader_begin_turn(struct reader *reader)
     read_queue_rest(router_reads(reader->deps.router), false);
 }
 
+static void answer_within_budget(struct reader *reader, const struct read_effect *effect)
+{
+    struct read_queue *reads = router_reads(reader->deps.router);
+    bool is_scan = read_queue_is_scan(effect->request);
+    uint64_t start_ns = view_clock_ns(reader->deps.view);
+    answer_read(reader, effect);
+    uint64_t took_ns = view_clock_ns(reader->deps.view) - start_ns;
+    reader->reading_ns += took_ns;
+    read_queue_rest(reads, reader->reading_ns >= READS_TURN_NS);
+    if (is_scan && took_ns > READS_TURN_NS) {
+        uint64_t end_ns = view_now_ns(reader->deps.view) + reader->reading_ns;
+        read_queue_pause_scans(reads, end_ns + min_u64(2 * took_ns, SCAN_PAUSE_NS_MAX));
+    }
+}
+
 void reader_run_effect(struct reader *reader, const struct read_effect *effect)
 {
     switch (effect->kind) {
@@ -156,13 +175,9 @@ void reader_run_effect(struct reader *reader, const struct read_effect *effect)
     case READ_EFFECT_KIND_QUERY:
         query_peer(reader, effect);
         return;
-    case READ_EFFECT_KIND_ANSWER: {
-        uint64_t start_ns = view_clock_ns(reader->deps.view);
-        answer_read(reader, effect);
-        reader->reading_ns += view_clock_ns(reader->deps.view) - start_ns;
-        read_queue_rest(router_reads(reader->deps.router), reader->reading_ns >= READS_TURN_NS);
+    case READ_EFFECT_KIND_ANSWER:
+        answer_within_budget(reader, effect);
         return;
-    }
     case READ_EFFECT_KIND_FAIL:
         CHECK(false); /* the router makes a reply of it */
         return;

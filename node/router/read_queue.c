@@ -1,5 +1,5 @@
-/* A read is in exactly one list: wanting, due, querying, answering, failing, or that of a round.
- * After a failure it returns to the front of `wanting`, to be tried again. */
+/* A read is in exactly one list: wanting, due, querying, answering, scans, failing, or that of a
+ * round. After a failure it returns to the front of `wanting`, to be tried again. */
 #include "node/router/read_queue.h"
 
 #include "fsm/base/check.h"
@@ -32,6 +32,7 @@ void read_queue_init(struct read_queue *reads, uint64_t seed)
     list_init(&reads->due);
     list_init(&reads->querying);
     list_init(&reads->answering);
+    list_init(&reads->scans);
     list_init(&reads->failing);
     for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
         list_init(&reads->rounds[i].requests);
@@ -128,6 +129,40 @@ void read_queue_rest(struct read_queue *reads, bool resting)
     reads->resting = resting;
 }
 
+bool read_queue_is_scan(const struct request *request)
+{
+    enum proto_method method = request->asked->method;
+    return method == PROTO_METHOD_LIST || method == PROTO_METHOD_COUNT ||
+           method == PROTO_METHOD_QUEUES || method == PROTO_METHOD_NAMESPACES;
+}
+
+void read_queue_pause_scans(struct read_queue *reads, uint64_t until_ns)
+{
+    reads->scans_at_ns = until_ns;
+}
+
+/* Removes and returns the link of the next read to answer, or NULL. Sets paused scans aside. */
+static struct list *pop_answering(struct read_queue *reads)
+{
+    struct list *link;
+    while ((link = list_pop(&reads->answering)) != NULL && reads->scans_at_ns != 0 &&
+           read_queue_is_scan(CONTAINER_OF(link, struct request, link))) {
+        list_append(&reads->scans, link);
+    }
+    return link;
+}
+
+/* Ends the pause of scans. They go ahead of the reads that became ready after them. */
+static void resume_scans(struct read_queue *reads)
+{
+    reads->scans_at_ns = 0;
+    while (!list_empty(&reads->scans)) {
+        struct list *link = reads->scans.prev;
+        list_remove(link);
+        list_prepend(&reads->answering, link);
+    }
+}
+
 bool read_queue_has_waited(const struct read_queue *reads)
 {
     return reads->resting && !list_empty(&reads->answering);
@@ -137,7 +172,7 @@ bool read_queue_next_effect(struct read_queue *reads, uint64_t now_ns,
                             struct read_effect *out_effect)
 {
     *out_effect = (struct read_effect){0};
-    struct list *link = reads->resting ? NULL : list_pop(&reads->answering);
+    struct list *link = reads->resting ? NULL : pop_answering(reads);
     if (link != NULL) {
         struct request *request = CONTAINER_OF(link, struct request, link);
         out_effect->kind = READ_EFFECT_KIND_ANSWER;
@@ -274,6 +309,9 @@ void read_queue_peer_down(struct read_queue *reads, uint64_t peer_id)
 
 void read_queue_tick(struct read_queue *reads, uint64_t now_ns)
 {
+    if (now_ns >= reads->scans_at_ns) {
+        resume_scans(reads);
+    }
     struct list *link;
     struct list *after;
     LIST_FOR_EACH(link, after, &reads->due)
@@ -301,7 +339,7 @@ void read_queue_tick(struct read_queue *reads, uint64_t now_ns)
 
 uint64_t read_queue_next_timer_ns(const struct read_queue *reads)
 {
-    uint64_t next_ns = UINT64_MAX;
+    uint64_t next_ns = list_empty(&reads->scans) ? UINT64_MAX : reads->scans_at_ns;
     for (struct list *link = reads->due.next; link != &reads->due; link = link->next) {
         next_ns = min_u64(next_ns, CONTAINER_OF(link, struct request, link)->due_until_ns);
     }

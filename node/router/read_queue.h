@@ -105,6 +105,9 @@ struct read_queue {
     struct list due;
     struct list querying;
     struct list answering;
+    /* Scans that are ready to be answered, but wait until `scans_at_ns` (0: no pause). */
+    struct list scans;
+    uint64_t scans_at_ns;
     struct list failing;
     struct pending_read_round rounds[READ_QUEUE_ROUNDS_MAX];
     uint32_t query_count;
@@ -135,6 +138,12 @@ void read_queue_want_probe(struct read_queue *reads);
 /* While `resting` is true, the queue hands out no reads to be answered; its other work goes on. The
  * caller sets it when reads have used up their time in this turn of the event loop. */
 void read_queue_rest(struct read_queue *reads, bool resting);
+
+/* Returns true if the time that this read takes can grow with the lease table. */
+bool read_queue_is_scan(const struct request *request);
+
+/* The queue hands out no scan before `until_ns`. Other reads go on. */
+void read_queue_pause_scans(struct read_queue *reads, uint64_t until_ns);
 
 /* Returns true if a read is ready to be answered, but answering is suspended by
  * read_queue_rest(). */

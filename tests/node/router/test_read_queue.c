@@ -115,6 +115,29 @@ UNIT(test_read_queue__resting_keeps_answers_and_nothing_else)
     assert_false(read_queue_has_waited(&bed.reads));
 }
 
+UNIT(test_read_queue__other_reads_pass_scans_that_pause)
+{
+    static struct bed bed;
+    static const struct proto_request lookup = {.method = PROTO_METHOD_OWNER, .stale = true};
+    bed_init(&bed, ROUTE_KIND_SELF, true);
+    bed.asked.stale = true;
+    bed.requests[2].asked = &lookup;
+    read_queue_pause_scans(&bed.reads, 2 * S);
+    for (unsigned i = 0; i < 3; i++) {
+        read_queue_add(&bed.reads, &bed.requests[i]);
+    }
+    ASSERT_NEXT(&bed, S, READ_EFFECT_KIND_ANSWER);
+    assert_ptr_equal(bed.effect.request, &bed.requests[2]);
+    read_queue_tick(&bed.reads, S);
+    assert_false(next(&bed, S));
+    assert_int_equal(read_queue_next_timer_ns(&bed.reads), 2 * S);
+    read_queue_tick(&bed.reads, 2 * S);
+    for (unsigned i = 0; i < 2; i++) {
+        ASSERT_NEXT(&bed, 2 * S, READ_EFFECT_KIND_ANSWER);
+        assert_ptr_equal(bed.effect.request, &bed.requests[i]);
+    }
+}
+
 UNIT(test_read_queue__a_follower_asks_its_leader_for_one_point_at_a_time)
 {
     static struct bed bed;
