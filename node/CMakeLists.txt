@@ -27,6 +27,7 @@ tenure_library(node-router SOURCES
     router/request.c
     router/router.c
     router/router_jobs.c
+    router/router_parking.c
     router/router_waits.c
     router/router_withdrawals.c
     router/waiters.c
@@ -177,6 +178,7 @@ tenure_library(node-api SOURCES
     api/native/api.c
     api/native/api_network.c
     api/native/api_peer.c
+    api/native/api_waits.c
     api/native/policy_text.c
     api/native/service.c
     api/native/service_access.c

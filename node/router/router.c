@@ -50,6 +50,7 @@ struct router *router_create(uint64_t seed, router_withdraw_cb withdraw, void *c
     list_init(&router->queue);
     list_init(&router->queue_large);
     list_init(&router->queue_urgent);
+    list_init(&router->queue_urgent_large);
     barriers_init(&router->unnumbered);
     list_init(&router->held);
     list_init(&router->numbered);
@@ -248,6 +249,7 @@ uint64_t router_next_timer_ns(const struct router *router)
 {
     uint64_t next_ns = read_queue_next_timer_ns(&router->reads);
     next_ns = min_u64(next_ns, waiters_next_timer_ns(router->waiters));
+    next_ns = min_u64(next_ns, parking_next_timer_ns(router));
     const struct request *request = first_deadline(router);
     if (request != NULL) {
         next_ns = min_u64(next_ns, request->deadline_ns);
@@ -267,14 +269,14 @@ bool router_next_effect(struct router *router, uint64_t now_ns, struct router_ef
             release_held(router);
         }
         waits_next(router, now_ns);
-        jobs_pump(router, !list_empty(&router->queue) || !list_empty(&router->queue_large) ||
-                              !list_empty(&router->queue_urgent));
+        jobs_pump(router, router_has_queued(router));
         number_queue(router);
         if (jobs_next_effect(router, now_ns, out_effect) || next_reply(router, out_effect) ||
             next_read(router, now_ns, out_effect)) {
             return true;
         }
-    } while (router->holds_shrunk); /* a withdrawal has ended, which has no effect of its own */
+        /* The end of a withdrawal and a change of the origin have no effect of their own. */
+    } while (router->holds_shrunk || parking_turn(router, now_ns));
     return false;
 }
 
@@ -419,8 +421,8 @@ static void start(struct router *router, struct request *request)
     router->stats.waiting++;
     request->state = REQUEST_STATE_QUEUED;
     if (!request->read) {
-        request->urgent = is_upkeep(request->asked) && !is_large(request) &&
-                          !follows_own_write(router, &request->asked->op);
+        request->urgent =
+            is_upkeep(request->asked) && !follows_own_write(router, &request->asked->op);
         list_append(queue_of(router, request), &request->link);
     } else if (is_held(router, request)) {
         request->state = REQUEST_STATE_HELD;
@@ -493,13 +495,14 @@ static bool is_large(const struct request *request)
 }
 
 /* Returns true if a write that waits for a number, and is not urgent, may be by the same owner and
- * on the same key as `op`. Owners and keys are looked up apart, which errs towards true. */
+ * on the same key as `op`. Namespaces are ignored, which errs towards true. A renew_all follows
+ * none, since a lease that is granted after it has a full TTL anyway. A channel has no owner. */
 static bool follows_own_write(struct router *router, const struct op *op)
 {
     note_queue(router, &router->queue);
     note_queue(router, &router->queue_large);
-    return barriers_block_owner(&router->unnumbered, op->ns, op->owner) &&
-           barriers_block_read(&router->unnumbered, op->ns, op->keys, op->key_count);
+    return op->kind != OP_KIND_RENEW_ALL && op->kind != OP_KIND_CLOSE_CHANNEL &&
+           barriers_block_read(&router->unnumbered, op->owner, op->keys, op->key_count);
 }
 
 /* Adds the writes of `queue` that router->unnumbered lacks. They are all at its end. */
@@ -520,6 +523,7 @@ static void note_unnumbered(struct router *router, struct request *request)
         return;
     }
     struct op op = request->asked->op;
+    op.ns = op.owner; /* so that each key is hashed together with its owner */
     if (is_large(request)) {
         op.key_count = 0; /* stands for any key, which saves hashing thousands */
     }
@@ -540,7 +544,7 @@ static void stop_waiting(struct router *router, struct request *request)
 static struct list *queue_of(struct router *router, const struct request *request)
 {
     if (request->urgent) {
-        return &router->queue_urgent;
+        return is_large(request) ? &router->queue_urgent_large : &router->queue_urgent;
     }
     return is_large(request) ? &router->queue_large : &router->queue;
 }
@@ -554,7 +558,8 @@ static void number_queue(struct router *router)
         list_remove(&request->link);
         request->state = REQUEST_STATE_NUMBERED;
         list_append(&router->numbered, &request->link);
-        router->urgent_run = request->urgent ? router->urgent_run + 1 : 0;
+        uint64_t *run = is_large(request) ? &router->urgent_large_run : &router->urgent_run;
+        *run = request->urgent ? *run + 1 : 0;
         stop_waiting(router, request);
         for (uint32_t i = 0; i < request->part_count; i++) {
             job_number(router, request, i);
@@ -563,35 +568,55 @@ static void number_queue(struct router *router)
     }
 }
 
+/* Returns true if there is a write `a`, and no write `b` that arrived before it. */
+static bool is_older(const struct request *a, const struct request *b)
+{
+    return a != NULL && (b == NULL || a->timer_order < b->timer_order);
+}
+
+/* Returns the large write that goes before the first small writes, `urgent` and `small`, or NULL.
+ * An urgent one waits only for older urgent writes, unless its kind has had its share. */
+static struct request *next_large(struct router *router, const struct request *urgent,
+                                  const struct request *small)
+{
+    struct request *urgent_large = first_free(router, &router->queue_urgent_large);
+    struct request *large = first_free(router, &router->queue_large);
+    bool is_oldest =
+        is_older(large, small) && is_older(large, urgent) && is_older(large, urgent_large);
+    if (is_older(urgent_large, urgent) &&
+        (!is_oldest || router->urgent_large_run < ROUTER_URGENT_RUN_MAX)) {
+        return urgent_large;
+    }
+    return is_oldest ? large : NULL;
+}
+
 /* Returns the queued write that gets sequence numbers next, or NULL if none can now. That is an
- * urgent write, unless those have had their share. Otherwise it is the oldest write or, if the
- * oldest is large and has to wait for room, a small one that may overtake it. */
+ * urgent write, unless those have had their share, and otherwise the oldest write. If that one is
+ * large and has to wait for room, it is a small one that may overtake it. */
 static struct request *next_to_number(struct router *router)
 {
     struct request *urgent = first_free(router, &router->queue_urgent);
     struct request *small = first_free(router, &router->queue);
-    struct request *large = first_free(router, &router->queue_large);
+    struct request *large = next_large(router, urgent, small);
     if (router->origin == 0 || !list_empty(&router->renumber)) {
         return NULL;
     }
-    if (urgent != NULL && router->urgent_run < ROUTER_URGENT_RUN_MAX) {
-        return fits(router, urgent) ? urgent : NULL;
-    }
-    bool keeps_reserve = router->commits_are_slow && urgent == NULL;
-    if (keeps_reserve && !window_fits(&router->window, 1 + ROUTER_WINDOW_RESERVE, 0)) {
-        return NULL;
-    }
-    if (urgent != NULL && (small == NULL || urgent->timer_order < small->timer_order)) {
+    bool is_urgent_turn = urgent != NULL && router->urgent_run < ROUTER_URGENT_RUN_MAX;
+    if (is_urgent_turn || is_older(urgent, small)) {
         small = urgent;
     }
-    bool large_first = large != NULL && (small == NULL || large->timer_order < small->timer_order);
-    if (large_first && fits(router, large)) {
+    bool keeps_reserve = router->commits_are_slow && urgent == NULL &&
+                         !window_fits(&router->window, 1 + ROUTER_WINDOW_RESERVE, 0);
+    if (large != NULL && !large->urgent && (is_urgent_turn || keeps_reserve)) {
+        large = NULL;
+    }
+    if (large != NULL && fits(router, large)) {
         return large;
     }
-    if (small == NULL || !fits(router, small)) {
+    if (small == NULL || keeps_reserve || !fits(router, small)) {
         return NULL;
     }
-    return !large_first || may_pass(router, small, large) ? small : NULL;
+    return large == NULL || may_pass(router, small, large) ? small : NULL;
 }
 
 /* Returns the first write in `queue` whose owner has no earlier command still being settled (voided

@@ -17,9 +17,11 @@
  *     order of arrival. Small requests may overtake a large one that does not fit yet, but only
  *     into room that it will not need: it is numbered as soon as the numbers that were outstanding
  *     when its turn came are confirmed.
- *   - Small renewals and releases are urgent: they are numbered first, but after
- *     ROUTER_URGENT_RUN_MAX in a row the oldest write has its turn. One that may concern the same
- *     lease as a waiting write of its owner is not urgent, so a release stays behind its take.
+ *   - Renewals and releases are urgent: they are numbered first, but after ROUTER_URGENT_RUN_MAX in
+ *     a row the oldest write has its turn. Small and large writes count their turns apart. One that
+ *     may concern the same lease as a waiting write of its owner is not urgent, so a release stays
+ *     behind its take.
+ *   - If only unread replies keep the window full, the router parks the origin and uses another.
  *   - Each attempt to send a part has its own outcome, and a refusal applies to that attempt only.
  *     While any attempt may have been executed, the part counts as possibly executed, until the
  *     state machine answers for its number.
@@ -64,6 +66,12 @@
 
 /* Most urgent writes that are numbered in a row ahead of older writes. */
 #define ROUTER_URGENT_RUN_MAX 7u
+
+/* Most origins that are parked because of unread replies. Writes wait ROUTER_PARK_NS before the
+ * router parks one, and as long again for each that has unread replies already. So the places last
+ * longer than a client may leave its replies unread. */
+#define ROUTER_PARKED_MAX 29u
+#define ROUTER_PARK_NS    (20u * NS_PER_MS)
 
 /* The usual limit on the parts (commands) of one write that are in flight at once, so that a large
  * write does not starve others. */

@@ -1,6 +1,6 @@
 /* State shared by the router's files: router.c handles requests, router_jobs.c sends and settles
- * numbered commands (jobs), router_waits.c lets refused requests wait, and router_withdrawals.c
- * withdraws the tickets that they leave behind. */
+ * numbered commands (jobs), router_parking.c gets past unread replies, router_waits.c lets refused
+ * requests wait, and router_withdrawals.c withdraws the tickets that they leave behind. */
 #ifndef NODE_ROUTER_ROUTER_INTERNAL_H_
 #define NODE_ROUTER_ROUTER_INTERNAL_H_
 
@@ -11,9 +11,9 @@
 #include "node/router/window.h"
 
 /* Most jobs (commands that the router tracks) at once. That is enough for all outstanding commands
- * of the current origin (this node's session for exactly-once commands) and of the previous one,
- * and for the command that opens an origin. */
-#define ROUTER_JOBS_MAX 4096u
+ * of the current origin (this node's session for exactly-once commands), of the previous one and
+ * of the parked ones, and for the command that opens an origin. */
+#define ROUTER_JOBS_MAX 32768u
 #define ROUTER_POOL_MAX 1024u /* most freed requests kept for reuse */
 
 /* A request is large if its results may take more bytes than this, or if it is split into several
@@ -24,7 +24,8 @@
 #define ROUTER_SENDINGS_TRACKED 64u
 
 _Static_assert((ROUTER_JOBS_MAX & (ROUTER_JOBS_MAX - 1)) == 0, "a ticket's slot is a mask");
-_Static_assert(ROUTER_JOBS_MAX > 2 * UNCONFIRMED_MAX, "two windows and an opening fit");
+_Static_assert(ROUTER_JOBS_MAX > (2 + ROUTER_PARKED_MAX) * UNCONFIRMED_MAX,
+               "all windows and an opening fit");
 
 enum job_kind {
     /* Executes a client's write, or one part of its keys if the write was split. */
@@ -95,6 +96,20 @@ struct job {
     struct hold hold;
 };
 
+struct parked_origin {
+    uint64_t origin;    /* 0: this place was never used */
+    uint64_t last;      /* its last sequence number */
+    uint32_t job_count; /* its numbers that are not confirmed yet */
+};
+
+struct parking {
+    struct parked_origin origins[ROUTER_PARKED_MAX];
+    /* Where unread replies last stopped the window, and when they first did so at that mark. */
+    uint64_t blocked_origin;
+    uint64_t blocked_mark;
+    uint64_t blocked_ns;
+};
+
 struct router {
     router_withdraw_cb withdraw;
     void *withdraw_ctx;
@@ -102,9 +117,12 @@ struct router {
     struct list queue;
     /* Large writes that wait for sequence numbers, in order of arrival. */
     struct list queue_large;
-    /* Urgent writes (router.h) that wait for a sequence number, in order of arrival. */
+    /* Small urgent writes (router.h) that wait for a sequence number, in order of arrival. */
     struct list queue_urgent;
-    uint64_t urgent_run; /* how many of them were numbered since the last other write */
+    uint64_t urgent_run; /* how many of them were numbered since the last other small write */
+    /* The same for large urgent writes. */
+    struct list queue_urgent_large;
+    uint64_t urgent_large_run;
     /* The owners and keys of the other writes that wait for numbers. A write is added only when it
      * is held or a renewal or release arrives behind it, so the newest ones may be missing. */
     struct barriers unnumbered;
@@ -146,6 +164,7 @@ struct router {
     uint64_t origin;
     struct job *opening;
     struct window window;
+    struct parking parking;
     struct barriers settling;
     struct list withdrawals;        /* the unanswered withdrawals of tickets, oldest first */
     struct barriers withdrawing;    /* their owners */
@@ -214,6 +233,15 @@ void jobs_set_route(struct router *router);
 void jobs_tick(struct router *router, uint64_t now_ns);
 void jobs_end(struct router *router);
 
+/* --- router_parking.c */
+
+/* Call when no queued write can be numbered. Returns true if it has parked the current origin. */
+bool parking_turn(struct router *router, uint64_t now_ns);
+uint64_t parking_next_timer_ns(const struct router *router);
+
+/* Returns NULL unless `origin`, which must not be 0, is parked. */
+struct parked_origin *parking_find(struct router *router, uint64_t origin);
+
 /* --- router_waits.c */
 
 bool waits_have_room(const struct router *router);
@@ -254,6 +282,12 @@ void withdrawals_see_result(struct router *router, uint64_t job_id, struct slice
 bool withdrawals_block(const struct router *router, const struct request *request);
 
 /* --- router.c */
+
+static inline bool router_has_queued(const struct router *router)
+{
+    return !list_empty(&router->queue) || !list_empty(&router->queue_large) ||
+           !list_empty(&router->queue_urgent) || !list_empty(&router->queue_urgent_large);
+}
 
 /* Submits a write that the router makes for itself. It has no deadline and gets no reply. */
 struct request *router_submit_own(struct router *router, const struct proto_request *asked);

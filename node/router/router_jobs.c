@@ -120,7 +120,8 @@ enum status job_give_up(struct router *router, struct job *job)
 void job_delivered(struct router *router, struct job *job, bool settle)
 {
     CHECK(job->state == JOB_STATE_ANSWERED);
-    if (settle && job->origin == router->origin && !router->ended) {
+    bool is_known = job->origin == router->origin || parking_find(router, job->origin) != NULL;
+    if (settle && is_known && !router->ended) {
         job_settle(router, job);
     } else {
         job_confirm(router, job);
@@ -420,19 +421,25 @@ static void job_timer(struct router *router, struct job *job, uint64_t at_ns)
 }
 
 /* Frees the job and confirms its sequence number, which lets the state machine drop the stored
- * result. A number from an earlier session (origin) needs no confirmation. Call it only when no
+ * result. A number from a forgotten session (origin) needs no confirmation. Call it only when no
  * command with that number can take effect any more. */
 static void job_confirm(struct router *router, struct job *job)
 {
     if (job->origin == router->origin && job->state != JOB_STATE_RENUMBER) {
         window_confirm(&router->window, job->sequence);
+    } else {
+        struct parked_origin *parked = parking_find(router, job->origin);
+        if (parked != NULL) {
+            CHECK(parked->job_count > 0);
+            parked->job_count--;
+        }
     }
     job_put(router, job);
 }
 
 static void job_settle(struct router *router, struct job *job)
 {
-    CHECK(job->hold.made && job->origin == router->origin);
+    CHECK(job->hold.made);
     job->kind = JOB_KIND_SETTLE;
     job->request = NULL;
     job->fed = false;
@@ -553,7 +560,11 @@ static void settle_answered(struct router *router, struct job *job, struct slice
     bool done = st == STATUS_OK && result.kind == OP_KIND_SETTLE &&
                 (result.status == STATUS_OK || result.status == STATUS_FORGOTTEN ||
                  result.status == STATUS_ORIGIN_UNKNOWN);
-    if (done) {
+    /* A parked origin has answered all its numbers. It can lack one, and so need room, only if a
+     * recovery has lost that command. Then there is nothing to take back. */
+    bool is_lost =
+        st == STATUS_OK && job->origin != router->origin && result.status == STATUS_OVERLOADED;
+    if (done || is_lost) {
         settle_done(router, job);
     } else {
         job->needs_room = st == STATUS_OK && result.status == STATUS_OVERLOADED;

@@ -13,6 +13,20 @@ void window_init(struct window *window)
     *window = (struct window){0};
 }
 
+void window_resume(struct window *window, uint64_t last)
+{
+    *window = (struct window){.mark = last, .last = last};
+}
+
+uint32_t window_count_unconfirmed(const struct window *window)
+{
+    uint32_t count = 0;
+    for (uint64_t number = window->mark + 1; number <= window->last; number++) {
+        count += window->numbers[number % UNCONFIRMED_MAX].confirmed ? 0 : 1;
+    }
+    return count;
+}
+
 bool window_fits(const struct window *window, uint64_t count, uint64_t len)
 {
     return count <= LIMIT(UNCONFIRMED_MAX) - (window->last - window->mark) &&

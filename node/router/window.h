@@ -28,6 +28,11 @@ struct window {
 
 void window_init(struct window *window);
 
+/* Initializes the window of an origin whose numbers up to `last` are all used and confirmed. */
+void window_resume(struct window *window, uint64_t last);
+
+uint32_t window_count_unconfirmed(const struct window *window);
+
 /* Returns true if this node may send `count` more commands, whose results take up to `len` bytes in
  * total, without exceeding what the state machine stores for it. */
 bool window_fits(const struct window *window, uint64_t count, uint64_t len);

@@ -29,6 +29,11 @@
 #define OUTPUT_HARD_LEN (32u * 1024u * 1024u)
 #define OUTPUT_ALL_LEN  (256u * 1024u * 1024u)
 
+/* Once a loop turn has taken TURN_MESSAGES, each connection gets only SHARE_MESSAGES, and the rest
+ * waits for the next turn. A write needs several turns, so a flood must not make them long. */
+#define TURN_MESSAGES  1024u
+#define SHARE_MESSAGES 16u
+
 /* The `end` of a reply that waits to be encrypted with the others of its loop turn. */
 #define END_UNSEALED (UINT64_MAX - 1)
 
@@ -51,7 +56,6 @@ static bool may_keep(const struct api *api, size_t len);
 static void forget_call(struct api *api, struct api_call *call);
 static void hold(struct api_conn *conn);
 static void retry_held(struct api *api);
-static void mark_dirty(struct api_conn *conn);
 static void make_room(struct api *api, size_t len);
 static void end_unread(struct api_conn *conn);
 static void prepare_errors(struct api *api);
@@ -81,6 +85,12 @@ enum status api_open(struct loop *loop, const struct api_config *config,
     list_init(&api->direct);
     list_init(&api->dirty);
     list_init(&api->held);
+    list_init(&api->socket_waiters.conns);
+    list_init(&api->socket_waiters.idle);
+    list_init(&api->network_waiters.conns);
+    list_init(&api->network_waiters.idle);
+    api->connections_max =
+        config->connections_max > 0 ? config->connections_max : API_CONNECTIONS_MAX;
     prepare_errors(api);
     api->port = port_open(&(struct port_config){
         .loop = loop,
@@ -89,8 +99,7 @@ enum status api_open(struct loop *loop, const struct api_config *config,
         .ctx = api,
         .client_size = sizeof(struct api_conn),
         .socket = &api->socket,
-        .connections_max =
-            config->connections_max > 0 ? config->connections_max : API_CONNECTIONS_MAX,
+        .connections_max = api->connections_max,
         .full_reply = buf_slice(&api->busy),
         .input_len_max = API_POOL_LEN_MAX,
         .wait_ns = {[PORT_WAIT_MESSAGE] =
@@ -122,25 +131,21 @@ void api_call_keep(struct api *api, struct api_call *call, size_t len)
     call->retained_len = len;
 }
 
-void api_call_wait(struct api_call *call)
-{
-    call->waits = true;
-    call->conn->in_flight--;
-}
-
 void api_call_reply(struct api *api, struct api_call *call, struct slice reply)
 {
     struct api_conn *conn = call->conn;
     CHECK(conn != NULL && conn->api == api && call->end == 0);
     list_remove(&call->link);
     list_append(&conn->replied, &call->link);
-    conn->in_flight += call->waits ? 1 : 0;
+    if (call->waits) {
+        api_waits_end(conn);
+    }
     if (conn->client.conn == NULL) {
         bool delivered = conn->direct.on_reply(conn->direct.ctx, reply);
         call->end = delivered ? 1 : UINT64_MAX;
         conn->api->stats.unread += delivered || conn->refused ? 0 : 1;
         conn->refused = conn->refused || !delivered;
-        mark_dirty(conn);
+        api_conn_mark_dirty(conn);
         return;
     }
     make_room(api, reply.len);
@@ -153,7 +158,7 @@ void api_call_reply(struct api *api, struct api_call *call, struct slice reply)
     }
     port_queue(&conn->client, reply);
     call->end = conn->peer.remote ? END_UNSEALED : conn_position(conn->client.conn);
-    mark_dirty(conn);
+    api_conn_mark_dirty(conn);
 }
 
 void api_conn_refuse(struct api_conn *conn)
@@ -161,7 +166,7 @@ void api_conn_refuse(struct api_conn *conn)
     if (conn->client.conn == NULL) {
         conn->api->stats.refused += conn->refused ? 0 : 1;
         conn->refused = true;
-        mark_dirty(conn);
+        api_conn_mark_dirty(conn);
     } else if (!conn_closing(conn->client.conn)) {
         conn->api->stats.refused++;
         port_client_close(&conn->client);
@@ -201,6 +206,7 @@ void api_direct_close(struct api_conn *conn)
 
 void api_flush(struct api *api)
 {
+    api_waits_turn(api);
     struct list *link;
     while ((link = list_pop(&api->dirty)) != NULL) {
         struct api_conn *conn = CONTAINER_OF(link, struct api_conn, dirty);
@@ -212,9 +218,10 @@ void api_flush(struct api *api)
         port_flush(&conn->client);
         if (conn->login_stage != LOGIN_STAGE_DONE ||
             (conn->peer.refused && list_empty(&conn->calls))) {
-            port_client_close(&conn->client); /* it has its answer, and has not logged in */
+            port_client_close(&conn->client); /* it has its answer, and may not stay */
         }
     }
+    api->turn_messages = 0;
     retry_held(api);
     port_turn(api->port);
     if (api->network != NULL) {
@@ -290,6 +297,8 @@ void api_conn_init(struct api *api, struct api_conn *conn)
     list_init(&conn->link);
     list_init(&conn->dirty);
     list_init(&conn->held);
+    list_init(&conn->waiting);
+    list_init(&conn->idle);
     list_init(&conn->calls);
     list_init(&conn->replied);
 }
@@ -300,7 +309,13 @@ size_t api_conn_on_bytes(struct port_client *client, struct slice bytes)
     struct api *api = conn->api;
     size_t used = 0;
     bool incomplete = false;
+    bool yields = false;
+    uint64_t messages_max = max_u64(TURN_MESSAGES, api->turn_messages + SHARE_MESSAGES);
     while (used < bytes.len && !conn_closing(conn->client.conn) && has_room(conn)) {
+        if (api->turn_messages >= messages_max) {
+            yields = true;
+            break;
+        }
         struct slice rest = slice_from(bytes.base + used, bytes.len - used);
         size_t len = 0;
         enum proto_verdict verdict = proto_scanner_look(&conn->scanner, rest, &len);
@@ -318,6 +333,8 @@ size_t api_conn_on_bytes(struct port_client *client, struct slice bytes)
         }
         conn->waiting_len = 0;
         used += len;
+        api->turn_messages++;
+        list_remove(&conn->idle);
         if (conn->login_stage == LOGIN_STAGE_NEW) {
             conn->login_stage = LOGIN_STAGE_ASKED;
         }
@@ -327,7 +344,7 @@ size_t api_conn_on_bytes(struct port_client *client, struct slice bytes)
     }
     if (!conn_closing(conn->client.conn)) {
         port_note_input(client, used > 0, incomplete);
-        if (!has_room(conn)) {
+        if (yields || !has_room(conn)) {
             hold(conn);
         }
     }
@@ -364,6 +381,8 @@ void api_conn_on_closed(struct port_client *client)
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
     list_remove(&conn->dirty);
     list_remove(&conn->held);
+    list_remove(&conn->idle);
+    api_waits_forget(conn);
     if (conn->peer.remote && conn->login_stage == LOGIN_STAGE_DONE && !conn->revoked) {
         conn->api->login_count--;
     }
@@ -509,7 +528,7 @@ static void retry_held(struct api *api)
     }
 }
 
-static void mark_dirty(struct api_conn *conn)
+void api_conn_mark_dirty(struct api_conn *conn)
 {
     if (!list_linked(&conn->dirty)) {
         list_append(&conn->api->dirty, &conn->dirty);
@@ -569,7 +588,7 @@ static void prepare_errors(struct api *api)
     struct proto_reply reply = {
         .method = PROTO_METHOD_HELLO,
         .status = STATUS_OVERLOADED,
-        .detail = slice_text("busy: too many connections"),
+        .detail = slice_text(API_BUSY_DETAIL),
     };
     proto_encode_reply(&reply, &api->busy);
     reply.status = STATUS_MALFORMED;

@@ -35,6 +35,8 @@
 #define API_MESSAGE_AGE_MS_MAX 30000u
 #define API_UNREAD_MS_MAX      5000u
 
+#define API_BUSY_DETAIL "busy: too many connections"
+
 /* The limits of the network port: on connections that have not logged in, on their time, and on the
  * time for which a peer may acknowledge nothing. */
 #define API_UNAUTHENTICATED_MAX 512u
@@ -62,8 +64,8 @@ struct api_peer {
      * client is remote. */
     struct caller caller;
 
-    /* Set by the service when a login has failed. It then ignores all further messages, and the
-     * connection is closed once its calls are answered. */
+    /* Set when a login has failed or a waiter is evicted. The service then ignores all further
+     * messages, and the connection is closed once its calls are answered. */
     bool refused;
 
     /* How far the client's CLOCK_BOOTTIME is ahead of this node's, used to convert the client's
@@ -110,6 +112,11 @@ struct api_callbacks {
     /* Called when the socket has accepted some of this connection's pending output and more is
      * still queued. It shows that the client is still reading. */
     void (*on_taken)(void *ctx, struct api_conn *conn);
+
+    /* For calls that wait (api_call_wait). If is_undone says that one has had no effect, a crowded
+     * port may call on_evicted, which must cancel the call and answer it with OVERLOADED. */
+    bool (*is_undone)(void *ctx, struct api_call *call);
+    void (*on_evicted)(void *ctx, struct api_call *call);
 };
 
 struct api_config {
@@ -154,9 +161,17 @@ void api_call_begin(struct api_conn *conn, struct api_call *call);
  * Calling this function again replaces the figure. */
 void api_call_keep(struct api *api, struct api_call *call, size_t len);
 
-/* Leaves a call that may wait for long out of API_IN_FLIGHT_MAX until it is answered. The node sees
- * a TCP client hang up only after it has read all that came before, so it must keep reading. */
+/* Marks a call that may wait for a key, so that a crowded port may evict it. A remote one is also
+ * left out of API_IN_FLIGHT_MAX until it is answered: the node sees a TCP client hang up only after
+ * it has read all that came before, so it must keep reading. */
 void api_call_wait(struct api_call *call);
+
+/* Records that a key was refused. Until its next message, a crowded port may close the connection,
+ * unless that has carried a renewal. */
+void api_conn_note_refusal(struct api_conn *conn);
+
+/* Records a renewal. A connection on which holders renew while others wait is never evicted. */
+void api_conn_note_renewal(struct api_conn *conn);
 
 /* Queues a copy of the reply. api_flush() writes all queued replies together, at the end of the
  * event loop's turn; the on_written callback is called afterwards. */

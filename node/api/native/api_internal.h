@@ -1,4 +1,4 @@
-/* The structs and functions that api.c and api_network.c share. */
+/* The structs and functions that api.c, api_network.c and api_waits.c share. */
 #ifndef NODE_API_NATIVE_API_INTERNAL_H_
 #define NODE_API_NATIVE_API_INTERNAL_H_
 
@@ -16,6 +16,15 @@ enum login_stage {
     LOGIN_STAGE_ASKED, /* the service has that message, and nothing more is read */
 };
 
+/* The connections of one port that have a call which waits for a key, and may be evicted. */
+struct api_waiters {
+    struct list conns; /* in the order in which they began to wait */
+    uint32_t count;
+    struct list idle; /* those that have sent nothing since a key was refused, oldest first */
+    uint64_t refused; /* the port's count of refused connections in the last loop turn */
+    uint64_t crowded_until_ns;
+};
+
 struct api {
     struct loop *loop;
     struct api_callbacks callbacks;
@@ -23,6 +32,9 @@ struct api {
     struct port *port;
     struct port *network; /* NULL if there is no network port */
     unsigned port_count;  /* ports that have not finished closing */
+    struct api_waiters socket_waiters;
+    struct api_waiters network_waiters;
+    uint32_t connections_max; /* of the unix socket */
     uint32_t logins_max;
     uint32_t login_count; /* open connections of the network port that have logged in */
     uint64_t drop_log_ns; /* the earliest time of the next log line about a dropped client */
@@ -47,6 +59,8 @@ struct api {
 
     /* Bytes of memory that all calls in progress hold, as reported to api_call_keep(). */
     size_t retained_len;
+
+    uint32_t turn_messages; /* taken from sockets since the last api_flush() */
 
     bool closing;
     void (*on_closed)(void *ctx);
@@ -86,12 +100,19 @@ struct api_conn {
     /* The number of calls that are unanswered, or whose replies are not fully written. */
     uint32_t in_flight;
 
+    uint32_t wait_count; /* unanswered calls that may wait for a key */
+    struct list waiting; /* links the connection into its port's struct api_waiters */
+    struct list idle;    /* the same, for the list `idle` */
+    bool has_renewed;
+    bool is_shared; /* it has carried a renewal during a wait */
+
     /* The size in bytes of a received request that must wait until other calls free enough memory;
      * 0 if no request waits. */
     size_t waiting_len;
 };
 
 void api_conn_init(struct api *api, struct api_conn *conn);
+void api_conn_mark_dirty(struct api_conn *conn);
 
 /* The callbacks of port.h that both ports have in common. */
 size_t api_conn_on_bytes(struct port_client *client, struct slice bytes);
@@ -101,5 +122,15 @@ void api_conn_on_closed(struct port_client *client);
 /* Sends the error for malformed input, as far as the socket accepts it at once, and closes the
  * connection. */
 void api_conn_refuse_bytes(struct api_conn *conn);
+
+/* --- api_waits.c */
+
+/* Call the first when a call that waits is answered, and the second when a connection has closed.
+ */
+void api_waits_end(struct api_conn *conn);
+void api_waits_forget(struct api_conn *conn);
+
+/* Evicts waiters from crowded ports. The flush that follows closes their connections. */
+void api_waits_turn(struct api *api);
 
 #endif

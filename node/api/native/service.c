@@ -41,6 +41,8 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
 static void on_call_lost(void *ctx, struct api_call *api_call);
 static void on_written(void *ctx, struct api_call *api_call, bool wholly);
 static void on_taken(void *ctx, struct api_conn *conn);
+static bool is_undone(void *ctx, struct api_call *api_call);
+static void on_evicted(void *ctx, struct api_call *api_call);
 static void on_policy(struct access_listener *listener);
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply);
 static void submit_again(struct service_call *call);
@@ -78,6 +80,8 @@ struct api_callbacks service_api_callbacks(struct service *service)
         .on_call_lost = on_call_lost,
         .on_written = on_written,
         .on_taken = on_taken,
+        .is_undone = is_undone,
+        .on_evicted = on_evicted,
     };
 }
 
@@ -190,8 +194,11 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
     /* A call that waits for a lease is not counted, since it would hold the memory budget for long.
      * Such calls are small, and there are at most WAITERS_MAX. */
     api_call_keep(service->api, &call->api, call->request.wait_ms > 0 ? 0 : len);
-    if (call->request.wait_ms > 0 && peer->remote) {
+    if (call->request.wait_ms > 0) {
         api_call_wait(&call->api);
+    } else if (op->kind == OP_KIND_RENEW || op->kind == OP_KIND_HEARTBEAT ||
+               op->kind == OP_KIND_RENEW_ALL) {
+        api_conn_note_renewal(conn);
     }
     handle(call);
 }
@@ -252,6 +259,24 @@ static void on_taken(void *ctx, struct api_conn *conn)
         dispatch_watch_written(service->config.dispatch, &subscription->watch, 0,
                                loop_now_ns(service->config.loop));
     }
+}
+
+static bool is_undone(void *ctx, struct api_call *api_call)
+{
+    (void)ctx;
+    const struct service_call *call = CONTAINER_OF(api_call, struct service_call, api);
+    return call->dispatched && dispatch_is_undone(&call->dispatch);
+}
+
+static void on_evicted(void *ctx, struct api_call *api_call)
+{
+    struct service *service = ctx;
+    struct service_call *call = CONTAINER_OF(api_call, struct service_call, api);
+    const struct proto_reply reply = {.status = STATUS_OVERLOADED,
+                                      .detail = slice_text(API_BUSY_DETAIL)};
+    dispatch_refuse(service->config.dispatch, &call->dispatch, loop_now_ns(service->config.loop));
+    call->dispatched = false;
+    call->dispatch.on_done(&call->dispatch, &reply);
 }
 
 static void on_policy(struct access_listener *listener)
@@ -376,6 +401,16 @@ static enum status complete_request(struct dispatch_call *dispatch_call,
                             &out_refusal->detail);
 }
 
+/* Returns true if the reply refuses one key, for which its caller may go on to wait. */
+static bool is_refusal(const struct proto_reply *reply)
+{
+    if (reply->status != STATUS_OK || reply->outcome_count != 1) {
+        return false;
+    }
+    enum outcome_kind kind = reply->outcomes[0].outcome.kind;
+    return kind == OUTCOME_KIND_HELD || kind == OUTCOME_KIND_FULL || kind == OUTCOME_KIND_TEARDOWN;
+}
+
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply)
 {
     struct service_call *call = dispatch_call->ctx;
@@ -385,6 +420,9 @@ static void on_done(struct dispatch_call *dispatch_call, const struct proto_repl
             answer_part(call, reply->position.index);
             return;
         }
+    }
+    if (is_refusal(reply)) {
+        api_conn_note_refusal(call->api.conn);
     }
     struct proto_reply full = *reply;
     full.id = call->request.id;

@@ -417,3 +417,138 @@ UNIT_WITH(test_router__closing_a_channel_goes_first, bed_set_up, bed_tear_down)
     bed_serve(bed, 0);
     assert_int_equal(bed->sendings[UNCONFIRMED_MAX].kind, OP_KIND_CLOSE_CHANNEL);
 }
+
+static void renew_all(struct bed *bed, const char *owner)
+{
+    struct proto_request asked = {
+        .method = PROTO_METHOD_RENEW_ALL,
+        .op = {.kind = OP_KIND_RENEW_ALL,
+               .ns = slice_text(NAMESPACE_DEFAULT),
+               .owner = slice_text(owner),
+               .ttl_ms = 1000},
+    };
+    uint32_t call = 0;
+    assert_int_equal(bed_submit(bed, &asked, 60000, &call), STATUS_OK);
+}
+
+/* Counts the sendings of `kind` that precede the first one of `until`. */
+static uint32_t count_before(const struct bed *bed, enum op_kind kind, enum op_kind until)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < bed->sending_count && bed->sendings[i].kind != until; i++) {
+        count += bed->sendings[i].kind == kind;
+    }
+    return count;
+}
+
+UNIT_WITH(test_router__renew_all_goes_before_its_owners_takes, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = crowd(*state);
+    renew_all(bed, "small");
+    bed_serve(bed, 0);
+    assert_int_equal(bed->sendings[UNCONFIRMED_MAX].kind, OP_KIND_RENEW_ALL);
+}
+
+/* Its owner takes other keys meanwhile, and a rival wants one of its keys. */
+UNIT_WITH(test_router__a_large_renewal_waits_for_one_window_at_most, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = crowd(*state);
+    static char names[5000][8];
+    static struct key_item keys[5000];
+    for (unsigned i = 0; i < 5000; i++) {
+        (void)snprintf(names[i], sizeof names[i], "r%u", i);
+        keys[i] = (struct key_item){.key = slice_text(names[i])};
+        bed_take(bed, "r0", "rival", 60000);
+    }
+    router_cut_finely(bed->router, true);
+    struct proto_request asked = bed_request(bed, PROTO_METHOD_RENEW, "r0", "small");
+    asked.op.keys = keys;
+    asked.op.key_count = 5000;
+    uint32_t call = 0;
+    assert_int_equal(bed_submit(bed, &asked, 60000, &call), STATUS_OK);
+    bed_settle_all(bed);
+    assert_in_range(count_before(bed, OP_KIND_TAKE, OP_KIND_RENEW), 0, 2 * UNCONFIRMED_MAX);
+}
+
+UNIT_WITH(test_router__large_renewals_leave_all_others_a_share, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = crowd(*state);
+    static struct key_item keys[KEYS_MAX];
+    claim_batch(bed, keys, "b", 60000);
+    for (unsigned i = 0; i < 100; i++) {
+        renew_all(bed, "a");
+    }
+    bed_renew(bed, "k", "c", 60000);
+    bed_settle_all(bed);
+    assert_in_range(count_before(bed, OP_KIND_RENEW_ALL, OP_KIND_RENEW), 1, ROUTER_URGENT_RUN_MAX);
+    assert_int_equal(count_before(bed, OP_KIND_RENEW_ALL, OP_KIND_CLAIM), ROUTER_URGENT_RUN_MAX);
+}
+
+UNIT_WITH(test_router__slow_commits_keep_128_numbers_for_renewals, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take(bed, "k", "a", 5000);
+    bed->now_ns += ROUTER_SLOW_NS;
+    bed_serve(bed, 0);
+    assert_int_equal(fill_with_small(bed), UNCONFIRMED_MAX - 128);
+    uint32_t sent = bed->sending_count;
+    bed_renew(bed, "k", "a", 5000);
+    renew_all(bed, "a");
+    assert_int_equal(bed->sending_count, sent + 2);
+    assert_int_equal(bed_stats(bed).waiting, 1);
+    bed_serve(bed, 2); /* a fast commit, which frees no number */
+    assert_int_equal(bed_stats(bed).waiting, 0);
+}
+
+/* --- parked origins */
+
+/* Leaves a grant of `key` unread, and fills the window's bytes behind it. One write waits. */
+static uint32_t block_window(struct bed *bed, const char *key)
+{
+    bed->keep_replies = true;
+    uint32_t unread = bed_claim(bed, key, "deaf", 5000);
+    bed_settle_all(bed);
+    bed->keep_replies = false;
+    while (bed_stats(bed).waiting == 0) {
+        renew_all(bed, "a");
+        bed_settle_all(bed);
+    }
+    return unread;
+}
+
+UNIT_WITH(test_router__an_unread_grant_is_passed_and_still_taken_back, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    for (unsigned round = 0; round < 5; round++) {
+        uint32_t unread = block_window(bed, "deaf");
+        assert_int_equal(router_next_timer_ns(bed->router), bed->now_ns + ROUTER_PARK_NS);
+        bed_run(bed, ROUTER_PARK_NS / BED_MS);
+        bed_settle_all(bed);
+        assert_int_equal(bed->calls[bed->call_count - 1].replies, 1);
+        assert_int_equal(bed->calls[bed->call_count - 1].status, STATUS_OK);
+        assert_non_null(bed_holder(bed, "deaf").base);
+        bed_deliver(bed, unread, false);
+        bed_settle_all(bed);
+        assert_null(bed_holder(bed, "deaf").base);
+    }
+    assert_int_equal(bed_stats(bed).origins, 2);
+    assert_true(router_idle(bed->router));
+}
+
+UNIT_WITH(test_router__parked_origins_are_bounded, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    uint32_t first = bed->call_count;
+    for (unsigned i = 0; i <= ROUTER_PARKED_MAX; i++) {
+        block_window(bed, "deaf");
+        bed_run(bed, 1000);
+        bed_settle_all(bed);
+        assert_int_equal(bed_stats(bed).waiting, i == ROUTER_PARKED_MAX);
+    }
+    bed_deliver(bed, first, true);
+    assert_int_equal(bed_stats(bed).waiting, 0);
+    assert_int_equal(bed_stats(bed).origins, 1 + ROUTER_PARKED_MAX);
+}

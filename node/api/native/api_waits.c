@@ -1,0 +1,129 @@
+/* Keeps callers that wait for a key from taking every connection of a port.
+ *
+ * After a port has turned a client away, the API keeps an eighth of it free for a while. First it
+ * closes connections that are idle since a key was refused on them: a waiting keeper leaves one.
+ * Then it refuses the waits of the connection that began to wait last, and closes it. Its client
+ * dials again, as at a full port, and its ticket keeps its place in the queue. Waiters may always
+ * have a quarter of the port. */
+#include "fsm/base/units.h"
+#include "node/api/native/api_internal.h"
+
+#define CROWDED_NS (10 * NS_PER_S) /* how long a port counts as crowded after a refusal */
+
+static struct api_waiters *waiters_of(const struct api_conn *conn)
+{
+    return conn->peer.remote ? &conn->api->network_waiters : &conn->api->socket_waiters;
+}
+
+void api_call_wait(struct api_call *call)
+{
+    struct api_conn *conn = call->conn;
+    call->waits = true;
+    conn->in_flight -= conn->peer.remote ? 1 : 0;
+    if (conn->wait_count++ == 0 && conn->client.conn != NULL && !conn->is_shared) {
+        list_append(&waiters_of(conn)->conns, &conn->waiting);
+        waiters_of(conn)->count++;
+    }
+}
+
+void api_waits_end(struct api_conn *conn)
+{
+    conn->in_flight += conn->peer.remote ? 1 : 0;
+    if (--conn->wait_count == 0) {
+        api_waits_forget(conn);
+    }
+}
+
+void api_waits_forget(struct api_conn *conn)
+{
+    if (list_linked(&conn->waiting)) {
+        list_remove(&conn->waiting);
+        waiters_of(conn)->count--;
+    }
+}
+
+void api_conn_note_refusal(struct api_conn *conn)
+{
+    if (conn->client.conn != NULL && !conn->has_renewed && !list_linked(&conn->idle)) {
+        list_append(&waiters_of(conn)->idle, &conn->idle);
+    }
+}
+
+void api_conn_note_renewal(struct api_conn *conn)
+{
+    conn->has_renewed = true;
+    if (conn->wait_count > 0) {
+        conn->is_shared = true;
+        api_waits_forget(conn);
+    }
+}
+
+/* Returns true if closing the connection loses nothing but waits that have had no effect. */
+static bool only_waits(struct api_conn *conn)
+{
+    const struct api_callbacks *callbacks = &conn->api->callbacks;
+    for (struct list *link = conn->calls.next; link != &conn->calls; link = link->next) {
+        struct api_call *call = CONTAINER_OF(link, struct api_call, link);
+        if (!call->waits || !callbacks->is_undone(callbacks->ctx, call)) {
+            return false;
+        }
+    }
+    return list_empty(&conn->replied) && !conn->peer.refused && !conn_closing(conn->client.conn);
+}
+
+static void evict(struct api_conn *conn)
+{
+    struct api *api = conn->api;
+    for (struct list *link; (link = list_first(&conn->calls)) != NULL;) {
+        api->callbacks.on_evicted(api->callbacks.ctx, CONTAINER_OF(link, struct api_call, link));
+    }
+    if (!conn_closing(conn->client.conn)) {
+        port_queue(&conn->client, buf_slice(&api->busy)); /* answers any request on its way */
+    }
+    conn->peer.refused = true;
+    api_conn_mark_dirty(conn);
+}
+
+/* Evicts up to `excess` connections of one port, but leaves `waiting_min` that wait. */
+static void make_room(struct api_waiters *waiters, uint64_t excess, uint32_t waiting_min)
+{
+    struct list *link;
+    for (link = waiters->idle.next; link != &waiters->idle && excess > 0; link = link->next) {
+        struct api_conn *conn = CONTAINER_OF(link, struct api_conn, idle);
+        if (list_empty(&conn->calls) && only_waits(conn)) {
+            evict(conn);
+            excess--;
+        }
+    }
+    link = waiters->conns.prev;
+    while (link != &waiters->conns && excess > 0 && waiters->count > waiting_min) {
+        struct api_conn *conn = CONTAINER_OF(link, struct api_conn, waiting);
+        link = link->prev;
+        if (only_waits(conn)) {
+            evict(conn);
+            excess--;
+        }
+    }
+}
+
+static void check_port(struct api_waiters *waiters, const struct port_stats *stats,
+                       uint32_t connections_max, uint64_t now_ns)
+{
+    if (stats->refused != waiters->refused) {
+        waiters->refused = stats->refused;
+        waiters->crowded_until_ns = now_ns + CROWDED_NS;
+    }
+    if (now_ns < waiters->crowded_until_ns) {
+        make_room(waiters, sub_or_zero_u64(stats->connections, connections_max * 7 / 8),
+                  (connections_max + 3) / 4);
+    }
+}
+
+void api_waits_turn(struct api *api)
+{
+    const struct port_stats logins = {.connections = api->login_count,
+                                      .refused = api->network_stats.refused};
+    uint64_t now_ns = loop_now_ns(api->loop);
+    check_port(&api->socket_waiters, port_stats(api->port), api->connections_max, now_ns);
+    check_port(&api->network_waiters, &logins, api->logins_max, now_ns);
+}
