@@ -605,8 +605,8 @@ static struct request *next_to_number(struct router *router)
     if (is_urgent_turn || is_older(urgent, small)) {
         small = urgent;
     }
-    bool keeps_reserve = router->commits_are_slow && urgent == NULL &&
-                         !window_fits(&router->window, 1 + ROUTER_WINDOW_RESERVE, 0);
+    bool keeps_reserve =
+        urgent == NULL && !window_fits(&router->window, 1 + ROUTER_WINDOW_RESERVE, 0);
     if (large != NULL && !large->urgent && (is_urgent_turn || keeps_reserve)) {
         large = NULL;
     }

@@ -60,8 +60,8 @@
 /* Further places for renewals and releases, so that a flood of new work cannot shut them out. */
 #define ROUTER_WAITING_RESERVE 16384u
 
-/* While commits are slow, new work leaves this many sequence numbers free. A renewal would
- * otherwise wait a whole commit for its number. */
+/* New work leaves this many sequence numbers free. A renewal would otherwise wait a whole commit
+ * for its number. */
 #define ROUTER_WINDOW_RESERVE (LIMIT(UNCONFIRMED_MAX) / 8)
 
 /* Most urgent writes that are numbered in a row ahead of older writes. */

@@ -180,8 +180,6 @@ struct router {
     uint64_t forward_timeout_ns;
     /* The last full-size command of a split write was answered within ROUTER_SLOW_NS. */
     bool route_is_fast;
-    /* The last command that was answered took ROUTER_SLOW_NS or more. */
-    bool commits_are_slow;
     struct read_queue reads;
     /* Owned: the requests that wait for a key (waiters.h). */
     struct waiters *waiters;

@@ -482,7 +482,6 @@ static void part_answered(struct router *router, struct job *job, struct router_
         CHECK(job->fed);
         request->parts_sending--;
         request->slow = now_ns >= job->sent_ns + ROUTER_SLOW_NS;
-        router->commits_are_slow = request->slow || job->silence_ns > ROUTER_SILENCE_NS_MIN;
         if (!request->fine && job->part + 1 < request->part_count) {
             router->route_is_fast = !request->slow;
         }

@@ -7,25 +7,22 @@ from harness import Cluster, Node, check, wait_until
 LEASE = {"owner": "a", "ttl_ms": 600000}
 
 
-def send_takes(api: Api, prefix: str, count: int, deadline_ms: int) -> None:
-    for number in range(count):
-        api.send("take", key=f"{prefix}{number}", deadline_ms=deadline_ms, **LEASE)
-
-
 def lose_writes(cluster: Cluster, follower: Node, api: Api, answered: int, lost: int) -> None:
     """Sends the follower two bursts. The other nodes answer the first, and die with the second."""
     leader = cluster.leader()
     api.take("first", **LEASE)
     # The pause lets the follower number the whole burst before it confirms any of it.
     leader.pause()
-    send_takes(api, "answered", answered, 20000)
+    for _ in range(answered):  # only renewals may use every number
+        api.send("renew", key="first", deadline_ms=20000, **LEASE)
     time.sleep(0.1)
     leader.resume()
     check(not any(api.receive()[1].error for _ in range(answered)), "all are answered")
     others = [node for node in cluster.nodes if node is not follower]
     for node in others:
         node.pause()
-    send_takes(api, "lost", lost, 250)
+    for number in range(lost):
+        api.send("take", key=f"lost{number}", deadline_ms=250, **LEASE)
     check(all(api.receive()[1].error for _ in range(lost)), "none is granted")
     for node in others:
         node.kill()
@@ -40,12 +37,12 @@ def check_writes_again(answered: int, lost: int) -> None:
             lose_writes(cluster, follower, api, answered, lost)
             wait_until(lambda: not api.call("take", key="next", deadline_ms=2000, **LEASE).error,
                        "the owner writes again at that node", 20)
-            check(api.result("count")["count"] == answered + 2, "no lost take holds a key")
+            check(api.result("count")["count"] == 2, "no lost take holds a key")
         cluster.digests()
 
 
 def case_full_origin_and_full_window() -> None:
-    """The lost writes hold every number that the node has."""
+    """The lost writes hold every number that the node has for new work."""
     check_writes_again(1024, 1024)
 
 

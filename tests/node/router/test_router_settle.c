@@ -97,14 +97,15 @@ UNIT_WITH(test_router__a_settle_that_was_not_kept_is_sent_again, bed_set_up, bed
  * Then loses takes of "lost" with the leader. Returns the first sending to the next leader. */
 static uint32_t lose_after_burst(struct bed *bed, uint32_t answered, uint32_t lost)
 {
+    const uint64_t takes_max = UNCONFIRMED_MAX - ROUTER_WINDOW_RESERVE; /* renewals fill the rest */
     bed_open(bed);
     bed_follow(bed, 2, 1);
     for (uint32_t i = 0; i < answered; i++) {
-        bed_take(bed, "filler", "filler", 5000);
+        (i < takes_max ? bed_take : bed_renew)(bed, "filler", "filler", 5000);
     }
     bed_settle_all(bed);
     for (uint32_t i = 0; i < lost; i++) {
-        bed_take(bed, "lost", "a", 150);
+        (i < takes_max ? bed_take : bed_renew)(bed, "lost", "a", 150);
     }
     bed_run(bed, 150);
     assert_int_equal(bed_stats(bed).settling, lost);

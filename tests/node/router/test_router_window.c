@@ -8,27 +8,29 @@
 #include "tests/node/router/router_bed.h"
 #include "tests/unit.h"
 
-UNIT_WITH(test_router__1024_are_under_way_and_the_next_waits, bed_set_up, bed_tear_down)
+#define TAKES_MAX (UNCONFIRMED_MAX - 128) /* the other numbers are kept for renewals */
+
+UNIT_WITH(test_router__896_takes_are_under_way_and_the_next_waits, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
     bed->keep_replies = true;
     char key[16];
     uint32_t first = bed->call_count;
-    for (unsigned i = 0; i < UNCONFIRMED_MAX + 3; i++) {
+    for (unsigned i = 0; i < TAKES_MAX + 3; i++) {
         (void)snprintf(key, sizeof key, "k%u", i);
         bed_take(bed, key, "a", 60000);
     }
-    assert_int_equal(bed->sending_count, UNCONFIRMED_MAX);
+    assert_int_equal(bed->sending_count, TAKES_MAX);
     assert_int_equal(bed_stats(bed).waiting, 3);
-    assert_int_equal(bed_stats(bed).unconfirmed, UNCONFIRMED_MAX);
+    assert_int_equal(bed_stats(bed).unconfirmed, TAKES_MAX);
     bed_settle_all(bed);
-    assert_int_equal(bed->sending_count, UNCONFIRMED_MAX); /* answered, not confirmed */
+    assert_int_equal(bed->sending_count, TAKES_MAX); /* answered, not confirmed */
     bed_deliver(bed, first + 1, true);                     /* out of order: the mark cannot move */
-    assert_int_equal(bed->sending_count, UNCONFIRMED_MAX);
+    assert_int_equal(bed->sending_count, TAKES_MAX);
     bed_deliver(bed, first, true);
-    assert_int_equal(bed->sending_count, UNCONFIRMED_MAX + 2);
-    assert_int_equal(bed->sendings[UNCONFIRMED_MAX].confirmed, bed->sendings[0].sequence + 1);
+    assert_int_equal(bed->sending_count, TAKES_MAX + 2);
+    assert_int_equal(bed->sendings[TAKES_MAX].confirmed, bed->sendings[0].sequence + 1);
 }
 
 /* One reply is not read; what others ask is answered until the numbers that the state machine keeps
@@ -46,14 +48,14 @@ static uint32_t one_does_not_read(struct bed *bed, bool grant)
     assert_int_equal(bed->calls[deaf].outcome, grant ? OUTCOME_KIND_GRANTED : OUTCOME_KIND_HELD);
     bed->keep_replies = false;
     char key[16];
-    for (unsigned i = 0; i < UNCONFIRMED_MAX + 3; i++) {
+    for (unsigned i = 0; i < TAKES_MAX + 3; i++) {
         (void)snprintf(key, sizeof key, "k%u", i);
         bed_take(bed, key, "a", 60000);
         bed_settle_all(bed);
     }
-    assert_int_equal(bed->sending_count, before + UNCONFIRMED_MAX);
+    assert_int_equal(bed->sending_count, before + TAKES_MAX);
     assert_int_equal(bed_stats(bed).waiting, 4);
-    assert_int_equal(bed_stats(bed).unconfirmed, UNCONFIRMED_MAX);
+    assert_int_equal(bed_stats(bed).unconfirmed, TAKES_MAX);
     return deaf;
 }
 
@@ -328,7 +330,15 @@ UNIT_WITH(test_router__16384_wait_and_the_next_is_refused, bed_set_up, bed_tear_
 static struct bed *crowd(struct bed *bed)
 {
     bed_open(bed);
-    assert_int_equal(fill_with_small(bed), UNCONFIRMED_MAX);
+    for (unsigned i = 0; i < UNCONFIRMED_MAX - 1; i++) {
+        (i < TAKES_MAX ? bed_take : bed_renew)(bed, "filler", "filler", 60000);
+    }
+    /* The last number goes to a take, as its share, so that a new run of urgent writes begins. */
+    bed_take(bed, "last", "filler", 60000);
+    bed_renew(bed, "filler", "filler", 1);
+    bed_run(bed, 1);
+    assert_int_equal(fill_with_small(bed), 0);
+    assert_int_equal(bed->sending_count, UNCONFIRMED_MAX);
     return bed;
 }
 
@@ -431,11 +441,12 @@ static void renew_all(struct bed *bed, const char *owner)
     assert_int_equal(bed_submit(bed, &asked, 60000, &call), STATUS_OK);
 }
 
-/* Counts the sendings of `kind` that precede the first one of `until`. */
+/* Counts the sendings of `kind` after crowd() that precede the first one of `until`. */
 static uint32_t count_before(const struct bed *bed, enum op_kind kind, enum op_kind until)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < bed->sending_count && bed->sendings[i].kind != until; i++) {
+    for (uint32_t i = UNCONFIRMED_MAX; i < bed->sending_count && bed->sendings[i].kind != until;
+         i++) {
         count += bed->sendings[i].kind == kind;
     }
     return count;
@@ -467,7 +478,7 @@ UNIT_WITH(test_router__a_large_renewal_waits_for_one_window_at_most, bed_set_up,
     uint32_t call = 0;
     assert_int_equal(bed_submit(bed, &asked, 60000, &call), STATUS_OK);
     bed_settle_all(bed);
-    assert_in_range(count_before(bed, OP_KIND_TAKE, OP_KIND_RENEW), 0, 2 * UNCONFIRMED_MAX);
+    assert_in_range(count_before(bed, OP_KIND_TAKE, OP_KIND_RENEW), 0, UNCONFIRMED_MAX);
 }
 
 UNIT_WITH(test_router__large_renewals_leave_all_others_a_share, bed_set_up, bed_tear_down)
@@ -484,21 +495,16 @@ UNIT_WITH(test_router__large_renewals_leave_all_others_a_share, bed_set_up, bed_
     assert_int_equal(count_before(bed, OP_KIND_RENEW_ALL, OP_KIND_CLAIM), ROUTER_URGENT_RUN_MAX);
 }
 
-UNIT_WITH(test_router__slow_commits_keep_128_numbers_for_renewals, bed_set_up, bed_tear_down)
+UNIT_WITH(test_router__new_work_leaves_128_numbers_for_renewals, bed_set_up, bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
-    bed_take(bed, "k", "a", 5000);
-    bed->now_ns += ROUTER_SLOW_NS;
-    bed_serve(bed, 0);
-    assert_int_equal(fill_with_small(bed), UNCONFIRMED_MAX - 128);
+    assert_int_equal(fill_with_small(bed), TAKES_MAX);
     uint32_t sent = bed->sending_count;
     bed_renew(bed, "k", "a", 5000);
     renew_all(bed, "a");
     assert_int_equal(bed->sending_count, sent + 2);
     assert_int_equal(bed_stats(bed).waiting, 1);
-    bed_serve(bed, 2); /* a fast commit, which frees no number */
-    assert_int_equal(bed_stats(bed).waiting, 0);
 }
 
 /* --- parked origins */
