@@ -144,6 +144,25 @@ def case_waits_of_one_owner(round_trip_ms, sync_ms):
         equal_digests(cluster.nodes[:3])
 
 
+def case_waits_that_differ_in_meta():
+    """One grant overtakes the other wait. Repeating that call sets its `meta` on the same lease."""
+    with distant_cluster() as (cluster, token_file), contextlib.ExitStack() as stack:
+        holder, *apis = connect_all(stack, 3 * [cluster.leader()], token_file)
+        waits = dict(zip(("old", "new"), apis))
+        outcome(holder, "claim", key="k", owner="holder", ttl_ms=TTL_MS)
+        for meta, api in waits.items():
+            api.send_post("acquire", ttl_ms=TTL_MS, wait_ms=30000, meta=meta, **LEASE)
+            time.sleep(GIVE_UP_S)
+        outcome(holder, "release", key="k", owner="holder")
+        metas = {end_of(api): meta for meta, api in waits.items()}
+        check(set(metas) == {"200", "OVERTAKEN"}, metas)
+        first, = holder.get("owner", key="k").json["leases"]
+        outcome(holder, "acquire", ttl_ms=TTL_MS, meta=metas["OVERTAKEN"], **LEASE)
+        last, = holder.get("owner", key="k").json["leases"]
+        check((first["meta"], last["meta"], last["token"]) ==
+              (metas["200"], metas["OVERTAKEN"], first["token"]), (first, last))
+
+
 def case_short_wait_beside_a_long_one():
     """The short wait at another node withdraws their common ticket. The long one queues again."""
     with distant_cluster() as (cluster, token_file), contextlib.ExitStack() as stack:

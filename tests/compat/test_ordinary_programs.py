@@ -161,6 +161,9 @@ def case_ordinary_programs(round_trip_ms, sync_ms, seed, rounds):
     # A node that stalls for 250 ms has to take the writes that it holds for late ones.
     check(failures.total() <= THREADS and all(why == "OVERTAKEN" for _, why in failures),
           f"{failures.total()} calls are no longer served: {failures}")
+    # That bound alone would pass a kind that is always refused: one round has THREADS such calls.
+    never = [kind for kind in served if all(today[kind])]
+    check(not never, f"no call of these kinds is served: {never}")
     check_time(not failures, f"no longer served: {failures}")
     return (f"{sum(len(today[kind]) for kind in served)} calls of {len(served)} kinds, "
             f"{failures.total()} refused")
