@@ -15,7 +15,7 @@ LOAD_DEADLINE_S = 60.0
 RETENTION_MS = 600_000  # of tombstones, by default
 # All that is measured or measures; linking every test as well would take minutes.
 PROGRAMS = ("tenured", "tenure", "bench_load", "bench_keeper", "bench_queue", "bench_sync",
-            "virtual_hosts", "disk_trap", "bench_clients", "bench_threads")
+            "virtual_hosts", "disk_trap", "bench_clients", "bench_threads", "bench_slow_syncs")
 
 
 def build(targets=PROGRAMS, setup=()):

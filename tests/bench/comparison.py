@@ -50,6 +50,7 @@ def rows(figures, build):
                                                         each(row, "per_s", REDIS))
            for label, row in PYTHON.items()},
         **{f"Failover, {fault}, ms": each(fault, "outage_ms") for fault in FAULTS},
+        "Longest time without a grant, leader's disk paused, ms": each("paused disk", "gap_ms"),
         f"Longest wait over snapshots, {leases:,} leases, ms": each(f"wait/{leases}", "wait_ms"),
         f"Memory at rest, {leases:,} leases, MB": each(f"memory/{leases}", "rss_mb"),
         f"Peak memory, {leases:,} leases, MB": each(f"memory/{leases}", "peak_mb"),

@@ -21,6 +21,9 @@ from trial import ETCD, TENURE
 
 SETTLE_S = 1.5  # of renewals before the fault: what the start has cost is over
 JUDGED_ROUNDS = 5
+# A node stretches its timeouts after repeated delays, and remembers each for this long
+# (raft/timing/timeouts.c). A fault that follows another sooner may not meet a healthy cluster.
+REST_S = 10
 TUNED = ("--heartbeat-interval", "50", "--election-timeout", "500", "--pre-vote")  # as Tenure is
 # Tenure's bounds in ms, p50 and p99; and after how many ms the clients beside the leader go
 # elsewhere: at once where their connections break, else when a check of its health would say so.
@@ -29,6 +32,8 @@ FAULTS = {"kill -9": (50, 300, 0), "SIGSTOP": (400, 800, 300), "cut off": (400, 
 
 class TenureHosts:
     """Three nodes by the harness of tests/cluster."""
+
+    rest_s, healed_s = REST_S, 0
 
     def __init__(self, trial, programs):
         self.network = trial.enter_context(Network(3))
@@ -51,6 +56,8 @@ class TenureHosts:
 class EtcdHosts:
     """The same of etcd."""
 
+    rest_s, healed_s = 0, 0
+
     def __init__(self, trial, *options):
         self.network = trial.enter_context(Network(4))
         self.etcd = trial.start(Etcd, *options, network=self.network)
@@ -66,6 +73,7 @@ class EtcdHosts:
 
 def play(system, fault):
     """One fault and its healing."""
+    time.sleep(max(0, system.healed_s + system.rest_s - SETTLE_S - time.monotonic()))
     victim = system.leader()
     others = [number for number in range(3) if number != victim]
     send = system.process(victim).send_signal
@@ -91,6 +99,7 @@ def play(system, fault):
             holders.kill()
             heal()
     system.leader()
+    system.healed_s = time.monotonic()
     check(line, "the holders have ended")
     seen = json.loads(line)
     if not seen["recovered"]:
@@ -114,6 +123,7 @@ def case_failover(trial):
                     f"{fault}: p50 <= {p50_max_ms} ms ({p50_ms:.0f}), "
                     f"p99 <= {p99_max_ms} ms ({p99_ms:.0f})", JUDGED_ROUNDS)
         trial.bound(not any(trial.values(fault, TENURE, "lost")), f"{fault}: no lease is lost")
+        trial.keeps_time(fault, "outage_ms")
 
 
 def case_slow_disk(trial):

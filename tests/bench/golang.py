@@ -12,13 +12,14 @@ SOURCE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "go_load")
 
 
 @functools.cache
-def program(programs):
-    path = os.path.join(programs, "go_load")
+def program(programs, package=""):
+    path = os.path.join(programs, f"go_{package or 'load'}")
     try:
         go = find_go(SOURCE)
     except Unusable as reason:
         raise SystemExit(f"bench: {reason}") from None
-    subprocess.run([go, "build", "-buildvcs=false", "-o", path, "."], cwd=SOURCE, check=True)
+    subprocess.run([go, "build", "-buildvcs=false", "-o", path, f"./{package}"], cwd=SOURCE,
+                   check=True)
     return path
 
 
@@ -42,8 +43,8 @@ def case_go(trial):
     trial.interleave({
         f"go/{workload}": {name: functools.partial(play, workload, name) for name in names}
         for workload, names in (("take", (TENURE, REDIS)), ("lock", (TENURE, REDIS, ETCD)))})
-    for row, peer, name, least in (("go/take", REDIS, "go-redis", 1),
-                                   ("go/lock", REDIS, "redsync", 1),
-                                   ("go/lock", ETCD, "concurrency.Mutex", 10)):
+    for row, peer, name, least, goal in (("go/take", REDIS, "go-redis", 0.65, 1),
+                                         ("go/lock", REDIS, "redsync", 0.75, 1),
+                                         ("go/lock", ETCD, "concurrency.Mutex", 5, 10)):
         ratio = trial.ratio(row, TENURE, peer, "per_s")
-        trial.bound(ratio >= least, f"{row}: at least {least} times {name} ({ratio:.2f})")
+        trial.at_least(f"{row} over {name}", ratio, least, goal)

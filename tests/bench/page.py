@@ -1,5 +1,4 @@
 """Writes benchmarks.md and its plots from the published rows. The fixed text is page.txt."""
-import collections
 import os
 import re
 import string
@@ -8,7 +7,8 @@ import textwrap
 import disturbance
 import plots
 import rows
-from figures import table
+from figures import spread, table
+from outlast import AFTER_KILL_S, BEFORE_KILL_S, LADDERS
 from rates import DEPTH
 from trial import ETCD, REDIS, REPLICATED, TENURE
 
@@ -16,15 +16,11 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 NAMES = {TENURE: "Tenure", ETCD: "etcd", REPLICATED: "Replicated Redis", REDIS: "One Redis"}
 # Why Tenure can be behind in a group of rows. The page says so only where it is.
 CAUSES = {
-    "Reads": "A majority must confirm a linearizable read.",
     "Writes": "Three nodes check, encrypt and sync each write, on shared cores.",
-    "Python": "Few threads make small batches, and each lock starts a thread to renew it.",
-    "Go": "",
+    "Reads": "A majority must confirm a linearizable read.",
+    "Large tables": "A lease needs memory for its fencing token and two indexes.",
+    "Python": "A few Python threads make only small batches.",
     "Renewals": "Tenure syncs every renewal on a majority.",
-    "Large tables": "A lease also has a fencing token and two indexes.",
-    "Cost": "",
-    "Failover": "",
-    "Queues": "",
 }
 
 
@@ -36,8 +32,8 @@ def listed(phrases):
     return " and ".join(filter(None, [", ".join(phrases[:-1]), phrases[-1]]))
 
 
-def wrapped(text, indent=""):
-    return textwrap.fill(text, 125, subsequent_indent=indent, break_on_hyphens=False)
+def wrapped(text):
+    return textwrap.fill(text, 125, break_on_hyphens=False)
 
 
 class Page:
@@ -45,6 +41,7 @@ class Page:
 
     def __init__(self, published):
         self.rows, self.facts = published["rows"], published["machine"]
+        self.outlast = published.get("outlast")
 
     def entries(self, lines):
         """(line, entry) of those that were measured."""
@@ -61,28 +58,33 @@ class Page:
         port, socket = (self.rows.get(line.label) for line in (rows.REMOTE, rows.SYNCED))
         if not (port and socket and port["leads"] and socket["leads"]):
             return "Takes at 64 connections have not been measured on all systems."
-        at_port, at_socket = (entry["cells"][TENURE].split()[0] for entry in (port, socket))
         return wrapped(f"On {self.facts['cores']} cores and with 64 connections, three Tenure "
-                       f"nodes commit {at_port} takes a second through their network ports, with "
-                       f"TLS. That is {factor(port['leads'][ETCD])} times as many as three etcd "
-                       f"members without TLS. At their Unix sockets they commit {at_socket}, which "
-                       f"is {factor(socket['leads'][REPLICATED])} times as many as Redis with two "
+                       f"nodes with TLS commit {factor(port['leads'][ETCD])} times as many takes "
+                       "as three etcd members without it. At their Unix sockets they commit "
+                       f"{factor(socket['leads'][REPLICATED])} times as many as Redis with two "
                        "replicas and `WAITAOF`.")
 
     def losses(self):
-        """A paragraph for each group in which a peer is ahead, with every such row."""
-        behind = collections.defaultdict(list)
-        for line, entry in self.entries([*rows.MAIN, rows.SET, *rows.FURTHER]):
-            for peer, ratio in entry["leads"].items():
-                if ratio < 0.995:
-                    behind[line.group, peer].append(f"{factor(1 / ratio)} {line.phrase}")
-        paragraphs = []
-        for group, cause in CAUSES.items():
-            parts = [f"{NAMES[peer]}: {listed(behind[group, peer])}."
-                     for peer in (REDIS, REPLICATED, ETCD) if behind[group, peer]]
-            if parts:
-                paragraphs.append(wrapped(" ".join([f"- **{group}.**", *parts, cause]), "  "))
-        return "\n".join(paragraphs)
+        """A table of the rows in which a peer is ahead, and then the causes."""
+        behind = [(line, peer, ratio)
+                  for line, entry in self.entries([*rows.MAIN, rows.SET, *rows.FURTHER])
+                  for peer, ratio in entry["leads"].items() if ratio < 0.995]
+        groups = {line.group for line, _, _ in behind}
+        return table(["", "Who is better", "By a factor of"], (
+            [line.label, NAMES[peer], factor(1 / ratio)] for line, peer, ratio in behind
+        )) + "\n\n" + "\n".join(f"- {cause}" for group, cause in CAUSES.items() if group in groups)
+
+    def outlasted(self):
+        def cell(name, system):
+            lengths_ms = self.outlast[name][system]
+            return spread(lengths_ms) + " or more" * (min(lengths_ms) == LADDERS[name].steps_ms[-1])
+
+        if not self.outlast:
+            return "No figures are published yet."
+        return table(["In ms: median (range)", NAMES[TENURE], NAMES[ETCD], "Steps tried"], (
+            [ladder.label, cell(name, TENURE), cell(name, ETCD),
+             " ".join(map(str, ladder.steps_ms))] for name, ladder in LADDERS.items()
+        )) + f"\n\nMeasured with {self.outlast['measured']}."
 
     def rounds(self):
         entries = self.rows.values()
@@ -131,6 +133,8 @@ def write(published, folder):
             sidecars=table([rows.SIDECARS_HEAD, ""], page.cells(rows.WITH_SIDECARS)),
             further=page.compared(rows.FURTHER),
             alone=table(["Tenure alone", ""], page.cells(rows.ALONE)), machine=page.machine(),
+            outlasted=page.outlasted(),
+            before_kill=BEFORE_KILL_S, trouble=BEFORE_KILL_S + AFTER_KILL_S,
             depth=DEPTH, others=round(disturbance.OTHERS_MAX * 100),
             sync_factor=disturbance.SYNC_FACTOR_MAX, rounds_min=disturbance.ROUNDS_MIN)
     with open(os.path.join(folder, "benchmarks.md"), "w", encoding="utf-8") as file:

@@ -42,11 +42,11 @@ class Etcd:
 
     BULK_LOAD = ("take", 64)
 
-    def __init__(self, folder, programs, *options, network=None, tuned=True):
-        self.folder, self.network = folder, network
+    def __init__(self, folder, programs, *options, network=None, tuned=True, prefix=()):
+        self.folder, self.network, self.prefix = folder, network, prefix
         self.options = [*options, *(["--backend-batch-limit", "100"] if tuned else [])]
         self.environment = ["GODEBUG=madvdontneed=0"] if tuned else []
-        self.holders = holders_program(programs)
+        self.programs = programs
         hosts = [network.address(number) if network else "127.0.0.1" for number in range(3)]
         self.urls, self.peers = ([f"http://{host}:{free_port()}" for host in hosts] for _ in "cp")
         self.processes = [self.start(number) for number in range(3)]
@@ -56,7 +56,7 @@ class Etcd:
 
     def start(self, number):
         url, peer = self.urls[number], self.peers[number]
-        command = [*self.on(number), *server("etcd"), "--name", f"n{number}",
+        command = [*self.on(number), *self.prefix, *server("etcd"), "--name", f"n{number}",
                    "--data-dir", os.path.join(self.folder, str(number)), "--initial-cluster",
                    ",".join(f"n{i}={each}" for i, each in enumerate(self.peers)),
                    "--initial-advertise-peer-urls", peer, "--listen-peer-urls", peer,
@@ -65,7 +65,8 @@ class Etcd:
             return subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
 
     def client(self, *arguments, urls=None, host=3):
-        return [*self.on(host), self.holders, *map(str, arguments), ",".join(urls or self.urls)]
+        return [*self.on(host), holders_program(self.programs), *map(str, arguments),
+                ",".join(urls or self.urls)]
 
     def leader(self):
         number = int(subprocess.check_output(self.client("etcd-leader")))

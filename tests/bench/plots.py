@@ -1,4 +1,6 @@
 """The plots of the page: SVG without a background, in colours that read on light and on dark."""
+import re
+
 from matplotlib import rcParams
 from matplotlib.figure import Figure
 from matplotlib.ticker import EngFormatter, MaxNLocator
@@ -24,15 +26,23 @@ def save(figure, path):
         file.writelines(lines)
 
 
+def interval(cell):
+    """(median, low, high) of a cell such as "10", "10 ±5%" or "10 (8–40)"."""
+    median, *rest = map(float, re.findall(r"[\d.]+", cell.replace(",", "")))
+    if len(rest) == 2:
+        return median, *rest
+    half = sum(rest) / 100
+    return median, median * (1 - half), median * (1 + half)
+
+
 def bars(path, panels, names):
     """Draws {title: {system: cell of the page}}: medians, with a line for the spread."""
     figure = Figure(figsize=(9, 1.9), layout="constrained")
     for axes, (title, measured) in zip(figure.subplots(1, len(panels)), panels.items()):
         for place, (system, cell) in enumerate(measured.items()):
-            figure_text, _, percent = cell.replace(",", "").rstrip("%").partition(" ±")
-            median, half = float(figure_text), float(percent or 0) / 100
+            median, low, high = interval(cell)
             axes.barh(place, median, 0.65, color=COLOURS[system])
-            axes.hlines(place, median * (1 - half), median * (1 + half), color=INK)
+            axes.hlines(place, low, high, color=INK)
         axes.set(title=title, xlim=(0, None), ylim=(len(names) - 0.5, -0.5))
         axes.set_yticks(range(len(measured)), [names[system] for system in measured])
         axes.tick_params(axis="y", length=0)

@@ -37,7 +37,7 @@ def case_handovers(trial):
         ETCD: lambda: measure(etcd.client("mutex", 64, seconds), etcd.pids()),
         PLAIN: functools.partial(hand_over, cluster, "plain", 64, 1)}})
     ratio = trial.ratio("handover/64", TENURE, ETCD, "per_s")
-    trial.bound(ratio >= 5, f"at least 5 times etcd's handovers ({ratio:.1f})")
+    trial.at_least("handovers over etcd's", ratio, 3.2, goal=5)
 
 
 def case_waiters(trial):

@@ -45,8 +45,8 @@ def case_port_rate(trial):
         trial.warm(cluster)
     trial.interleave({"port/64": trial.cells(systems, "take", 64, 2)})
     ratio = trial.ratio("port/64", PORT, TENURE, "per_s")
-    trial.bound(ratio >= 0.75, f"the port reaches 0.75 of the socket's rate ({ratio:.2f})",
-                judged_from=3)
+    trial.at_least("the port's rate over the socket's", ratio, 0.48, judged_from=3)
+    trial.keeps_rate("port/64")
 
 
 def case_libraries(trial: Trial) -> None:

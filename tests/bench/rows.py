@@ -1,7 +1,8 @@
 """The rows of the page, and published.json, which has them and the machine that measured them.
 
 An entry has the row's `cells` by system, how many times Tenure `leads` each peer, and its `rounds`:
-[raw row, played, disturbed]. All rows come from the same programs.
+[raw row, played, disturbed]. All rows come from the same programs. The part `outlast` is measured
+apart from them, and names its own.
 """
 import collections
 import json
@@ -11,6 +12,7 @@ import statistics
 
 from failover import FAULTS
 from figures import Figures, number, spread
+from outlast import LADDERS
 from paused_disk import PAUSE_S
 from sidecars import SIDECARS, START_S
 from trial import ETCD, PORT, REDIS, REPLICATED, TENURE, WAITAOF
@@ -20,9 +22,9 @@ SYSTEMS = (TENURE, ETCD, REPLICATED, REDIS)
 PLAIN_SET = "Redis SET"
 LEASES = 1_000_000
 
-# `row` and `name` find the figures. `group` and `phrase` make a sentence of a loss. `sources` has
-# the system that fills each column.
-Line = collections.namedtuple("Line", "label row name group phrase sources",
+# `row` and `name` find the figures. `group` finds the cause of a loss. `sources` has the
+# system that fills each column.
+Line = collections.namedtuple("Line", "label row name group sources",
                               defaults=[dict(zip(SYSTEMS, SYSTEMS))])
 # A row of Tenure alone. `text` makes its cell from the figures.
 Single = collections.namedtuple("Single", "label row text")
@@ -30,7 +32,8 @@ Single = collections.namedtuple("Single", "label row text")
 
 def cell(values):
     """The median, and half of its 95 % confidence interval as a share of it. The interval lies
-    between two of the values (sign test); with fewer than nine it is their range."""
+    between two of the values (sign test); with fewer than nine it is their range. An interval that
+    is wider than the median is given by its ends."""
     if not values:
         return ""
     values, count = sorted(values), len(values)
@@ -38,6 +41,8 @@ def cell(values):
               for outer in range(1, count))
     median = statistics.median(values)
     half = (values[-1 - cut] - values[cut]) / 2 / median if median else 0
+    if half > 0.5:
+        return spread(values[cut:count - cut])
     return number(median) + f" ±{half:.0%}" * (half >= 0.005)
 
 
@@ -65,58 +70,50 @@ def lost(figures):
 
 
 REMOTE = Line("Takes per s, 64 connections, network port with TLS", "take/64", "per_s", "Writes",
-              "through the network port", {TENURE: PORT, ETCD: ETCD})
+              {TENURE: PORT, ETCD: ETCD})
 TAKES = Line("Takes per s, 64 connections, Unix socket", "take/64", "per_s", "Writes",
-             "at 64 connections", {system: system for system in (TENURE, REPLICATED, REDIS)})
-SYNCED = Line("The same with `WAITAOF`", "take/64", "per_s", "Writes", "with `WAITAOF`",
+             {system: system for system in (TENURE, REPLICATED, REDIS)})
+SYNCED = Line("The same with `WAITAOF`", "take/64", "per_s", "Writes",
               {TENURE: TENURE, REPLICATED: WAITAOF})
-# It is in no table, only among the losses.
-SET = Line("Plain SET", "take/64", "per_s", "Writes", "with plain `SET`",
+# It is shown only among the losses.
+SET = Line("Takes per s, 64 connections, against plain `SET`", "take/64", "per_s", "Writes",
            {TENURE: TENURE, REDIS: PLAIN_SET})
-APART = Line("Takes per s, 64 connections, nodes 1 ms apart", "apart/64", "per_s", "Writes",
-             "with distant nodes")
-MIXED = Line("Mixed load, 64 connections, p99 in ms", "mixed/64", "p99_ms", "Writes",
-             "in the mixed load's p99")
-READS = Line("Reads per s, 64 connections", "owner/64", "per_s", "Reads", "at 64 connections")
-KILLED = Line("Failover, leader killed, ms", "kill -9", "outage_ms", "Failover", "after a kill")
-CUT = Line("Failover, leader cut off, ms", "cut off", "outage_ms", "Failover", "after a cut")
+APART = Line("Takes per s, 64 connections, nodes 1 ms apart", "apart/64", "per_s", "Writes")
+MIXED = Line("Mixed load, 64 connections, p99 in ms", "mixed/64", "p99_ms", "Writes")
+READS = Line("Reads per s, 64 connections", "owner/64", "per_s", "Reads")
+KILLED = Line("Failover, leader killed, ms", "kill -9", "outage_ms", "Failover")
+CUT = Line("Failover, leader cut off, ms", "cut off", "outage_ms", "Failover")
 MAIN = [
     REMOTE, TAKES, SYNCED,
-    Line("Takes per s, one connection", "take/1", "per_s", "Writes", "at one connection"),
-    Line("Takes per s, pipelined", "take/pipelined", "per_s", "Writes", "with pipelines"),
+    Line("Takes per s, one connection", "take/1", "per_s", "Writes"),
+    Line("Takes per s, pipelined", "take/pipelined", "per_s", "Writes"),
     APART,
-    Line("Takes per s, one connection, nodes 1 ms apart", "apart/1", "per_s", "Writes",
-         "at one connection to distant nodes"),
+    Line("Takes per s, one connection, nodes 1 ms apart", "apart/1", "per_s", "Writes"),
     MIXED, READS,
-    Line("Reads per s, one connection", "owner/1", "per_s", "Reads", "at one connection"),
-    Line("Reads per s, pipelined", "owner/pipelined", "per_s", "Reads", "with pipelines"),
+    Line("Reads per s, one connection", "owner/1", "per_s", "Reads"),
+    Line("Reads per s, pipelined", "owner/pipelined", "per_s", "Reads"),
     KILLED, CUT,
     Line(f"Longest time without a grant, leader's disk paused for {PAUSE_S} s, ms", "paused disk",
-         "gap_ms", "Failover", "with a paused disk"),
+         "gap_ms", "Failover"),
     Line(f"Memory of a node with {LEASES:,} leases, MB", f"memory/{LEASES}", "rss_mb",
-         "Large tables", "in memory"),
+         "Large tables"),
 ]
 FURTHER = [
-    Line("Python, 8 threads, calls per s", "threads", "per_s", "Python", "with 8 threads"),
-    Line("Python, 32 threads, calls per s", "threads/32", "per_s", "Python", "with 32 threads"),
-    Line("Python, 64 asyncio tasks, calls per s", "asyncio", "per_s", "Python", "with asyncio"),
-    Line("Python, 8 threads, locks per s", "python/lock", "per_s", "Python", "in locks"),
-    Line("Python's processor time per blocking take, µs", "python/take", "client_us", "Python",
-         "in processor time"),
-    Line("Go, 64 goroutines, takes per s", "go/take", "per_s", "Go", "in takes"),
-    Line("Go, 64 goroutines, locks per s", "go/lock", "per_s", "Go", "in locks"),
-    Line("Renewing 10,000 keys by name, ms", "renew", "p50_ms", "Renewals", "for named keys"),
-    Line("Renewing all 10,000 keys of an owner, ms", "renew_all", "p50_ms", "Renewals",
-         "for all keys of an owner"),
-    Line("Handovers of one lock among 64 waiters, per s", "handover/64", "per_s", "Queues",
-         "in handovers"),
-    Line("Failover, leader paused, ms", "SIGSTOP", "outage_ms", "Failover", "after a pause"),
-    Line(f"Restart with {LEASES:,} leases, s", f"restart/{LEASES}", "ready_s", "Large tables",
-         "in a restart"),
-    Line("Servers' processor time per take, µs", "take/64", "cpu_us", "Cost", "in processor time"),
-    Line("The same through the network port", "take/64", "cpu_us", "Cost",
-         "in processor time at the network port", REMOTE.sources),
-    Line("Bytes written per take", "take/64", "written", "Cost", "in bytes written"),
+    Line("Python, 8 threads, calls per s", "threads", "per_s", "Python"),
+    Line("Python, 32 threads, calls per s", "threads/32", "per_s", "Python"),
+    Line("Python, 64 asyncio tasks, calls per s", "asyncio", "per_s", "Python"),
+    Line("Python, 8 threads, locks per s", "python/lock", "per_s", "Python"),
+    Line("Python's processor time per blocking take, µs", "python/take", "client_us", "Python"),
+    Line("Go, 64 goroutines, takes per s", "go/take", "per_s", "Go"),
+    Line("Go, 64 goroutines, locks per s", "go/lock", "per_s", "Go"),
+    Line("Renewing 10,000 keys by name, ms", "renew", "p50_ms", "Renewals"),
+    Line("Renewing all 10,000 keys of an owner, ms", "renew_all", "p50_ms", "Renewals"),
+    Line("Handovers of one lock among 64 waiters, per s", "handover/64", "per_s", "Queues"),
+    Line("Failover, leader paused, ms", "SIGSTOP", "outage_ms", "Failover"),
+    Line(f"Restart with {LEASES:,} leases, s", f"restart/{LEASES}", "ready_s", "Large tables"),
+    Line("Servers' processor time per take, µs", "take/64", "cpu_us", "Cost"),
+    Line("The same through the network port", "take/64", "cpu_us", "Cost", REMOTE.sources),
+    Line("Bytes written per take", "take/64", "written", "Cost"),
 ]
 WITH_SIDECARS = [
     single("Cores that all of them use when idle", "sidecars", "cores"),
@@ -184,6 +181,17 @@ def collect(results):
                     "rounds": [line.row, *result["rounds"].get(line.row, (0, 0))],
                     **({"failed": name} if result["failures"] else {})}
     return {"machine": next(iter(results.values()))["machine"], "rows": entries}
+
+
+def collect_outlast(result):
+    """The part `outlast` of published.json: each ladder's figures by system, round by round."""
+    if not result or result["failures"] or result["skipped"]:
+        raise SystemExit("bench: first play the case outlast to its end")
+    figures = Figures({"outlast": result})
+    return {"measured": "Tenure {tenure} ({commit}) and etcd {etcd} on {date}".format(
+                **result["machine"]),
+            **{name: {system: figures.values(f"outlast/{name}", system, "length_ms")
+                      for system in (TENURE, ETCD)} for name in LADDERS}}
 
 
 def save(published):

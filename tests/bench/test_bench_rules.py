@@ -2,7 +2,9 @@
 import pytest
 
 import disturbance
+import outlast
 import rows
+from trial import TENURE, Trial
 
 pytestmark = [pytest.mark.pure, pytest.mark.quick]
 
@@ -30,6 +32,23 @@ def test_all_rounds_count_if_too_few_are_undisturbed():
 @pytest.mark.parametrize("count, text", [(8, "100 ±50%"), (9, "100 ±10%"), (12, "100")])
 def test_the_spread_is_the_range_until_the_rounds_give_a_confidence_interval(count, text):
     assert rows.cell([50, 150, 90, 110] + [100] * (count - 4)) == text
+
+
+def test_a_wide_spread_is_given_by_its_ends():
+    assert rows.cell([8, 10, 40]) == "10 (8–40)"
+
+
+@pytest.mark.parametrize("lost, length_ms", [((0, 0, 0), 3), ((0, 5, 0), 1), ((1, 0, 0), 0)])
+def test_a_ladder_ends_at_its_first_loss(lost, length_ms):
+    assert outlast.outlasted_ms(dict(enumerate(lost, 1))) == length_ms
+
+
+def test_a_regression_fails_and_a_distant_goal_is_only_printed(capsys):
+    trial = Trial({TENURE: "programs"}, "folder", 3, is_short=False)
+    trial.at_least("takes", 0.8, 0.65, goal=1)
+    trial.at_least("reads", 0.3, 0.4, goal=0.7)
+    assert trial.missed == ["reads: 0.3, at least 0.4"]
+    assert "takes: 1, now at 80% of it" in capsys.readouterr().out
 
 
 def takes(checksum):

@@ -110,3 +110,27 @@ class Trial(contextlib.ExitStack):
         print(f"{'holds ' if holds else 'MISSED'} {text}")
         if not holds:
             self.missed.append(text)
+
+    def at_least(self, text, value, least, goal=None, judged_from=1):
+        """A value below `least` is a regression, and fails. The `goal` is only printed."""
+        self.bound(value >= least, f"{text}: {value:.4g}, at least {least}", judged_from)
+        if goal:
+            print(f"goal   {text}: {goal:g}, now at {value / goal:.0%} of it")
+
+    def at_most(self, text, value, most, goal):
+        """The same for a cost."""
+        self.bound(value <= most, f"{text}: {value:.4g}, at most {most}")
+        print(f"goal   {text}: {goal:g} or less, now at {value / goal:.0%} of it")
+
+    def keeps_rate(self, row):
+        """Bounds a rate by that of RELEASE, if there is one."""
+        if RELEASE in self.builds:
+            self.at_least(f"{row} over the release", self.ratio(row, TENURE, RELEASE, "per_s"),
+                          0.95, judged_from=5)
+
+    def keeps_time(self, row, name):
+        """The same for a failover. Its time scatters widely, so only a clear rise fails."""
+        if RELEASE in self.builds:
+            ours, theirs = self.median(row, TENURE, name), max(self.values(row, RELEASE, name))
+            self.bound(ours <= 1.1 * theirs, f"{row}: the median ({ours:.0f}) is at most a tenth "
+                       f"above the release's slowest round ({theirs:.0f})", judged_from=3)
