@@ -114,10 +114,15 @@ class Channels:
                 self._start(runtime, connect)
 
         work = partial(self._close, runtime, connect, now_ns() + _CLOSING_NS)
-        if not try_spawn(runtime, work, "tenure-channels", on_end):
-            return None
-        self._workers[runtime.scheduler()] = ended
-        return ended
+        is_started = False
+        try:
+            # Other callers run while a thread starts, and must not each start a worker too.
+            self._workers[runtime.scheduler()] = ended
+            is_started = try_spawn(runtime, work, "tenure-channels", on_end)
+        finally:
+            if not is_started:
+                ended.open()
+        return ended if is_started else None
 
     async def _close(self, runtime: Runtime, connect: Connect, end_ns: int) -> None:
         """Keeps its connection between attempts, since a handshake costs a busy node much."""

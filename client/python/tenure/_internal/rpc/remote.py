@@ -301,8 +301,7 @@ class RemoteConnection(TokenConnection):
             connecting.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             with contextlib.suppress(BlockingIOError):
                 connecting.connect(self.node.address.place)
-            while not is_ready(connecting, to_write=True):
-                yield connecting, True
+            yield connecting, True
             if number := connecting.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
                 raise OSError(number, os.strerror(number))
             while (data := self._tls.shake_hands()) is not None:
@@ -455,7 +454,7 @@ class RemoteConnection(TokenConnection):
         ):
             remote.nodes.leave(node)
             return at_ns
-        return at_ns + min(5 * NS_PER_MS + (at_ns - since_ns) // 4, _LOOK_NS)
+        return at_ns + min(_LOOK_NS // 4 + at_ns - since_ns, _LOOK_NS)
 
     def abort(self) -> None:
         if self._is_logged_in and self.is_ours:
