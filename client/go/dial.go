@@ -22,6 +22,7 @@ const (
 	loginMax               = 10 * time.Second       // a node waits no longer for a login
 	loginStagger           = 300 * time.Millisecond // how long a login is left alone before the next begins
 	staggerMax             = 4 * time.Second
+	shedMin                = time.Second           // an overloaded node closes a login once it is this old
 	pauseStep              = 10 * time.Millisecond // each failed login adds this to the pause before the next
 	lookupPause, sparesMax = time.Second, 64
 )
@@ -80,6 +81,7 @@ func (d *dialer) lookUp(host string) {
 type finding struct {
 	conn *conn
 	err  *Error
+	took time.Duration
 }
 
 // search returns a connection to a node that has a leader, or to the socket's node. It dials the
@@ -94,9 +96,10 @@ func (d *dialer) search(ctx context.Context, avoid string) (*conn, *Error) {
 	findings, polled := make(chan finding), map[string]*conn{}
 	start := func(find func() (*conn, *Error)) {
 		d.spawn(func() {
+			began := time.Now()
 			n, err := find()
 			select {
-			case findings <- finding{n, err}:
+			case findings <- finding{n, err, time.Since(began)}:
 			case <-ctx.Done():
 				if n != nil {
 					n.close()
@@ -119,7 +122,7 @@ func (d *dialer) search(ctx context.Context, avoid string) (*conn, *Error) {
 			}
 			t := targets[logins%count]
 			logins++
-			next = time.After(stagger(logins-failures, count, began))
+			next = time.After(stagger(logins-failures, count, began, avoid != ""))
 			if failures == 0 && len(polled) == 0 {
 				d.trouble.Store(errorf(ErrUnavailable, "%s has not answered yet", t.address))
 			}
@@ -131,7 +134,9 @@ func (d *dialer) search(ctx context.Context, avoid string) (*conn, *Error) {
 			} else if !isTransient(f.err) {
 				denial = f.err
 			}
-			if f.conn == nil {
+			if f.conn == nil && f.took >= shedMin && isTransient(f.err) {
+				break // It counts as silent, so the pauses go on growing.
+			} else if f.conn == nil {
 				pause := min(time.Duration(failures)*pauseStep, loginStagger)
 				if f.err.Status != "" { // The node has paid for a handshake.
 					pause *= 3
@@ -173,9 +178,14 @@ func inTurn(targets []target, first int, avoid string) []target {
 
 // stagger returns how long a login is left alone, when so many to count addresses were silent or
 // found no leader. A balancer may need many logins to reach a good node, so there it grows slowly.
-func stagger(logins, count int, began time.Time) time.Duration {
+// If a client replaces a node and finds a second one silent too, probably all are busy.
+func stagger(logins, count int, began time.Time, isReplacing bool) time.Duration {
 	if count <= 2 {
 		return max(loginStagger, jitter(min(time.Since(began)/4, staggerMax)))
+	} else if isReplacing && logins < count-1 {
+		return time.Second
+	} else if isReplacing {
+		return jitter(staggerMax)
 	} else if logins < count {
 		return loginStagger
 	}
