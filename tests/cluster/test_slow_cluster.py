@@ -1,21 +1,17 @@
 """Holders keep their leases while nodes pause, sync slowly or are far apart."""
 import contextlib
-import importlib
-import itertools
 import os
 import pathlib
-import sys
 import time
 
 import pytest
 
+from cpu_limit import cpu_limit
 from harness import Cluster, check, wait_until
 from hosts import Network
+from mixed_holders import TTL_S, MixedHolders
 from test_disk_accidents import expect_warning
 
-PACKAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "client", "python")
-HOLDERS = 12
-TTL_S = 10
 TROUBLE_S = 1.5 * TTL_S  # no lease outlasts this without a renewal
 
 
@@ -24,25 +20,17 @@ def term_of(nodes):
 
 
 @contextlib.contextmanager
-def holders_at(nodes):
-    """Holds locks at these nodes during the block, and fails if one is lost. Their renewals are
-    spread evenly, so that a fault meets some holder at its worst moment."""
-    sys.path.insert(0, PACKAGE)
-    tenure = importlib.import_module("tenure")
-    with contextlib.ExitStack() as clients:
-        locks, leases = [], []
-        for number, node in zip(range(HOLDERS), itertools.cycle(nodes)):
-            next_s = time.monotonic() + TTL_S / 3 / HOLDERS
-            client = clients.enter_context(tenure.Client(node.socket_path))
-            locks.append(client.lock(f"job-{number}", ttl_ms=TTL_S * 1000))
-            leases.append(locks[-1].acquire())
-            time.sleep(max(0, next_s - time.monotonic()))
+def holders_at(nodes, crowd=0):
+    """Holds locks during the block, as MixedHolders does, and fails if one is lost."""
+    with MixedHolders() as holders:
+        holders.start(nodes, crowd)
         before = term_of(nodes)
         yield
-        lost = sum(not lease.holds() for lease in leases)
-        result = f"{lost} of {HOLDERS} holders lost, in {term_of(nodes) - before} elections"
+        lost = holders.lost()
+        result = (f"{len(lost)} of {len(holders.holds)} holders lost, "
+                  f"in {term_of(nodes) - before} elections")
         print(f"    {result}")
-        check(lost == 0, result)
+        check(not lost, "\n".join([result, *lost[:20]]))
 
 
 def pause_repeatedly(nodes, pause_s, run_s):
@@ -77,7 +65,7 @@ def slow_disks(*nodes):
 @pytest.mark.parametrize("pause_ms", [500, 750])
 def case_throttled_quorum(pause_ms):
     """One voter is down, and the others run for only 50 ms at a time, as under a CPU limit."""
-    with Cluster() as cluster:
+    with Cluster(with_api=True) as cluster:
         cluster.followers()[0].kill()
         with holders_at(cluster.up()):
             pause_repeatedly(cluster.up(), pause_ms / 1000, 0.05)
@@ -85,9 +73,8 @@ def case_throttled_quorum(pause_ms):
 
 
 def case_throttled_in_turns():
-    """The two voters never run at the same time, in a cluster with an access policy."""
-    with Cluster() as cluster:
-        cluster.token_file()
+    """The two voters never run at the same time."""
+    with Cluster(with_api=True) as cluster:
         cluster.followers()[0].kill()
         nodes = cluster.up()
         with holders_at(nodes):
@@ -102,9 +89,31 @@ def case_throttled_in_turns():
                 node.resume()
 
 
+@pytest.mark.engine  # It makes cgroups, and its clients need a processor to themselves.
+@pytest.mark.timeout(300)
+def case_crowd_after_pause():
+    """Each node has a twentieth of a core, which is enough for the renewals of 1,600 clients, but
+    not for their handshakes. All nodes pause for longer than a client waits for a probe.
+
+    A debug build gets a tenth, since the renewals alone take it nearly a twentieth."""
+    cache = pathlib.Path(os.environ["TENURE_BUILD"], "CMakeCache.txt").read_text(encoding="utf-8")
+    cores = 0.05 if "CMAKE_BUILD_TYPE:STRING=Release" in cache else 0.1
+    with Cluster(with_api=True) as cluster, holders_at(cluster.nodes, crowd=1600), \
+            contextlib.ExitStack() as limits:
+        for node in cluster.nodes:
+            limits.enter_context(cpu_limit(node.process.pid, cores))
+        time.sleep(TTL_S / 2)
+        for node in cluster.nodes:
+            node.pause()
+        time.sleep(3)
+        for node in cluster.nodes:
+            node.resume()
+        time.sleep(TROUBLE_S)
+
+
 def case_long_election_option():
     """With an `election` of 3 s, a leader that pauses for 0.7 s stays the leader."""
-    with Cluster(options=["--election", "3s"]) as cluster, holders_at(cluster.nodes):
+    with Cluster(options=["--election", "3s"], with_api=True) as cluster, holders_at(cluster.nodes):
         before = term_of(cluster.nodes)
         pause_repeatedly([cluster.leader()], 0.7, 2.0)
         check(term_of(cluster.nodes) == before, "the leader was deposed")
@@ -112,7 +121,7 @@ def case_long_election_option():
 
 def case_slow_syncs_failover():
     """The leader dies, and its successor needs the vote of a node with a slow disk."""
-    with Cluster() as cluster:
+    with Cluster(with_api=True) as cluster:
         prepare_disks(cluster)
         leader, followers = cluster.leader(), cluster.followers()
         with holders_at(followers):
@@ -123,7 +132,7 @@ def case_slow_syncs_failover():
 
 def case_slow_syncs_handover():
     """The leader and one follower have slow disks, so a handover needs a slow vote."""
-    with Cluster() as cluster:
+    with Cluster(with_api=True) as cluster:
         prepare_disks(cluster)
         with holders_at(cluster.nodes):
             slow_disks(cluster.leader(), cluster.followers()[0])
@@ -134,7 +143,7 @@ def case_slow_syncs_handover():
                          ids=["default", "tuned"])
 def case_distant_failover(options):
     """The leader dies, with round trips of 300 ms between the nodes. The first vote succeeds."""
-    with Network(3) as network, Cluster(options=options, network=network) as cluster:
+    with Network(4) as network, Cluster(options=options, network=network, with_api=True) as cluster:
         for host in range(3):
             network.ways(host, range(host), delay_ms=150)
         time.sleep(2)  # the sudden distance may cause an election

@@ -5,6 +5,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"log"
 	"os"
@@ -15,12 +16,20 @@ import (
 )
 
 var (
-	client *tenure.Client
-	mu     sync.Mutex // makes each line true when it is printed
-	locks  = map[string]*tenure.Lock{}
+	apart = flag.Bool("apart", false, "each hold has its own client, as if it were a process")
+	mu    sync.Mutex // makes each line true when it is printed
+	locks = map[string]*tenure.Lock{}
 )
 
-func hold(id, kind, key string, limit int, wait time.Duration) {
+func newClient() *tenure.Client {
+	client, err := tenure.New(tenure.Config{Address: flag.Arg(0)})
+	if err != nil {
+		log.Fatal(err)
+	}
+	return client
+}
+
+func hold(client *tenure.Client, id, kind, key string, limit int, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), wait)
 	defer cancel()
 	o := tenure.Options{TTL: 10 * time.Second}
@@ -52,10 +61,8 @@ func hold(id, kind, key string, limit int, wait time.Duration) {
 }
 
 func main() {
-	var err error
-	if client, err = tenure.New(tenure.Config{Address: os.Args[len(os.Args)-1]}); err != nil {
-		log.Fatal(err)
-	}
+	flag.Parse()
+	client := newClient()
 	defer client.Close()
 	for orders := bufio.NewScanner(os.Stdin); orders.Scan(); {
 		var order, id, kind, key string
@@ -64,7 +71,10 @@ func main() {
 		mu.Lock()
 		switch order {
 		case "hold":
-			go hold(id, kind, key, limit, time.Duration(waitMs)*time.Millisecond)
+			if *apart {
+				client = newClient()
+			}
+			go hold(client, id, kind, key, limit, time.Duration(waitMs)*time.Millisecond)
 		case "check":
 			line := []any{"holds"}
 			for id, lock := range locks {
