@@ -86,6 +86,12 @@ def queues_of(clients, waits_ms):
             yield Queue(kind, ring[first:] + ring[:first], waits_ms)
 
 
+def waited_s(pid):
+    """How long the process has been ready to run without getting a processor."""
+    with open(f"/proc/{pid}/schedstat", encoding="ascii") as counters:
+        return int(counters.read().split()[1]) / 1e9
+
+
 class Starvation:
     """The longest that one process of the cell has waited for a processor within one TTL."""
 
@@ -96,24 +102,23 @@ class Starvation:
     def sample(self, pids):
         now_s = time.monotonic()
         for pid in pids:
-            with open(f"/proc/{pid}/schedstat", encoding="ascii") as counters:
-                waited_s = int(counters.read().split()[1]) / 1e9
             samples = self.samples[pid]
-            samples.append((now_s, waited_s))
+            samples.append((now_s, waited_s(pid)))
             while samples[2:] and samples[1][0] < now_s - TTL_S:
                 del samples[0]
-            self.worst_s = max(self.worst_s, waited_s - samples[0][1])
+            self.worst_s = max(self.worst_s, samples[-1][1] - samples[0][1])
 
 
 class Trial:
     """The libraries and the command line share keys. lock.sh and lock.go have their own, because
     they promise less: they have a TTL of 5 s and one URL, and read their token once."""
 
-    def __init__(self, bed, libraries, examples, is_promised):
+    def __init__(self, bed, libraries, examples, is_promised, keeps_places):
         self.bed, self.clients = bed, libraries + examples
         self.library_queues = list(queues_of(libraries, WAITS_MS))
         self.queues = self.library_queues + list(queues_of(examples, WAITS_MS[-1:]))
-        self.promised = self.library_queues if is_promised else []  # keep leases and places
+        self.promised = self.library_queues if is_promised else []  # keep their leases
+        self.ordered = self.promised if keeps_places else []  # and their waiters' places
         self.holds = [hold for queue in self.queues for hold in queue.holds]
         self.findings = {}  # the first of each subject
         self.has_certain_finding = False  # one that no lack of processor time explains
@@ -238,7 +243,7 @@ class Trial:
         end_ms = self.bed.ask("count")["clock_ms"] + TTL_S * 1000
         self.watch_until(lambda: [] if self.bed.ask("count")["clock_ms"] > end_ms else [end_ms],
                          "the cluster's clock advances")
-        for queue in self.promised:
+        for queue in self.ordered:
             tickets = self.tickets(queue)
             for hold in queue.having("waiting"):
                 if hold.ticket and hold.ticket not in tickets and not hold.has_waited_enough():
@@ -267,7 +272,7 @@ class Trial:
         self.watch_until(step, "everybody has had a turn")
 
     def check_order(self):
-        for queue in self.promised:
+        for queue in self.ordered:
             tokens = [hold.token for hold in queue.waiters if hold.ticket and hold.token]
             if tokens != sorted(tokens):
                 self.find(f"{queue.key} is out of order", queue.waiters, is_race=True)

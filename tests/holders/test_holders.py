@@ -7,7 +7,7 @@ import pytest
 
 import clients
 from holders_bed import HANG_S, Bed
-from faults import FAULTS, OUTAGES
+from faults import FAULTS, OUTAGES, SLOWDOWNS
 from paths import PATHS
 from holders_trial import Trial
 
@@ -27,6 +27,8 @@ MORE = [
     # A node whose disk pauses goes on serving, so no client has to move.
     ("socket", "disk_paused"), ("source", "disk_paused"), ("socket", "leading_disk_paused"),
     ("socket", "two_disks_paused"), ("list", "all_disks_paused"),
+    # The nodes are slow, and none has failed.
+    *itertools.product(("socket", "list"), SLOWDOWNS),
     # Elsewhere the victim is a follower.
     *(("list", f"leading_{fault}") for fault in ("killed", "restarted", "frozen", "cut")),
 ]
@@ -56,7 +58,8 @@ def case_holders(path_name, fault_name, pytestconfig):
             is_cut_off = fault == "isolated" or path.is_pinned and fault in OUTAGES
             libraries = list(clients.libraries(bed, path.address(), is_quick))
             libraries += clients.node_library(bed, path.http_hosts()) if path.has_http else []
-            trial = Trial(bed, libraries, examples, is_promised=not is_cut_off)
+            trial = Trial(bed, libraries, examples, is_promised=not is_cut_off,
+                          keeps_places=fault != "heavy_tenant")
             trial.line_up()
         path.disturb(trial.watch)
         if fault == fault_name:
@@ -70,7 +73,7 @@ def case_holders(path_name, fault_name, pytestconfig):
             trial.outlast()
             trial.await_notices()
             told = sum(bool(hold.loss) for hold in trial.holds)
-            trial.hand_over(trial.promised)
+            trial.hand_over([] if fault in SLOWDOWNS else trial.promised)
         path.heal()
         bed.cluster.wait_ready(deadline_s=HANG_S)
         trial.hand_over(trial.queues)
