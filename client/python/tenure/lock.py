@@ -5,15 +5,14 @@ from __future__ import annotations
 import functools
 import inspect
 import threading
-import weakref
 from collections.abc import AsyncGenerator, Generator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from datetime import timedelta
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Callable, Literal, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Callable, Literal, ParamSpec, TypeVar, overload
 
 from tenure._internal.keeper import lock as core
-from tenure._internal.keeper.callers import Caller
+from tenure._internal.keeper.callers import Caller, WatchedExit
 from tenure._internal.protocol import rules
 from tenure._internal.rpc.threads import run
 
@@ -27,8 +26,6 @@ _RULE_FUNCTION = (
 _RULE_ON_LOST = "must not be `async`; for that, use tenure.aio"
 _SUSPENDED = (Generator, AsyncGenerator, AbstractContextManager, AbstractAsyncContextManager)
 
-_statement = threading.local()  # ``exit`` refers to the ``__exit__`` that was looked up last.
-
 
 class LockLease(core.BaseLease):
     """One acquisition of a lock. It is renewed each third of its TTL until it is released."""
@@ -37,24 +34,6 @@ class LockLease(core.BaseLease):
         run(self._core.release())
 
     release.__doc__ = core.LockLease.release.__doc__
-
-
-class _WatchedExit:
-    """Gives each ``with`` statement an ``__exit__`` of its own, which lives as long as the block.
-
-    A signal handler can raise on entry to ``__exit__``, before any ``try``. The death of that
-    object then tells the renewer that the block is over, even if the program keeps the lock.
-    """
-
-    def __init__(self, method: Callable[..., None]) -> None:
-        self._method = method
-
-    def __get__(self, lock: Lock | None, kind: type | None = None) -> Callable[..., None]:
-        if lock is None:
-            return self._method
-        bound = functools.partial(self._method, lock)
-        _statement.exit = weakref.ref(bound)
-        return bound
 
 
 class Lock:
@@ -112,12 +91,7 @@ class Lock:
 
     def __enter__(self) -> LockLease:
         lock, caller = self._core, Caller(threading.current_thread())
-        # A statement looks ``__exit__`` up just before this call. An exit stack does not.
-        block: Any = _statement.__dict__.pop("exit", None)
-        caller.is_statement = block is not None and getattr(block(), "args", ()) == (self,)
-        if not caller.is_statement:
-            block = weakref.ref(lock)
-        return run(lock._acquire(caller, LockLease, lock._wait_ms, block))
+        return run(lock._acquire(caller, LockLease, lock._wait_ms, caller.enter(self)))
 
     def __exit__(
         self,
@@ -128,7 +102,7 @@ class Lock:
         run(self._core._leave(Caller(threading.current_thread()), error))
 
     if not TYPE_CHECKING:
-        __exit__ = _WatchedExit(__exit__)
+        __exit__ = WatchedExit(__exit__)
 
 
 def _runs_later(function: object) -> bool:

@@ -3,13 +3,14 @@
 import asyncio
 import contextlib
 import gc
+import multiprocessing
 import random
 import sys
 import threading
 
 import pytest
 
-from keeper_bed import KEPT_MS, LONG_MS, wait_for
+from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, wait_for
 from tenure import LockLostError
 
 
@@ -57,7 +58,7 @@ async def test_a_late_release_by_an_unknown_task_spares_the_successor(world):
 @contextlib.contextmanager
 def signal_on_entry_to_exit():
     def strike(frame, event, _):
-        if event == "call" and frame.f_code.co_name == "__exit__":
+        if event == "call" and frame.f_code.co_name in ("__exit__", "__aexit__"):
             raise TimeoutError
 
     with pytest.raises(TimeoutError):
@@ -76,15 +77,61 @@ def test_a_block_that_a_signal_ends_without_a_release_expires(client, caplog):
     assert not lock.locked()
 
 
-async def test_a_block_entered_by_hand_lasts_while_its_lease_can_be_reached(world):
+async def test_an_async_block_that_a_signal_ends_without_a_release_expires(world):
+    lock = world.client().lock("box", ttl_ms=300)
+    with signal_on_entry_to_exit() as arm:
+        async with lock as lease:
+            arm()
+    await world.at(400)
+    assert not lease.holds() and not await lock.locked()
+    async with lock:
+        pass
+    assert not await lock.locked()
+
+
+async def test_a_lock_that_is_entered_by_hand_and_dropped_stays_held(world, recwarn):
     client = world.client()
-    lease = await client.lock("box", ttl_ms=300).__aenter__()
-    await world.at(1000)
-    assert lease.holds()
-    del lease
+    await client.lock("a", ttl_ms=300).acquire()
+    await client.lock("b", ttl_ms=300).__aenter__()
+    async with contextlib.AsyncExitStack() as stack:
+        await stack.enter_async_context(client.lock("c", ttl_ms=300))
+        stack.pop_all()
     gc.collect()
-    await world.at(1400)
-    assert await client.owner("box") is None
+    await world.at(1000)
+    assert (await client.count()).count == 3
+    assert sum("stays held" in str(one.message) for one in recwarn) >= 3
+
+
+def use_by_exit_stack(lock):
+    with contextlib.ExitStack() as stack:
+        return stack.enter_context(lock)
+
+
+def use_by_helpers(lock):
+    lease = (lambda: lock.acquire())()
+    (lambda: lock.release())()
+    return lease
+
+
+@pytest.mark.parametrize("use", [use_by_exit_stack, use_by_helpers])
+def test_a_function_inside_a_block_releases_its_own_place(client, use):
+    semaphore = client.semaphore("pool", limit=2, ttl_ms=LONG_MS)
+    with semaphore as outer:
+        inner = use(semaphore)
+        tokens = [lease.token for lease in client.leases()]
+    assert client.count().count == 0 and tokens == [outer.token] and not inner.holds()
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+@pytest.mark.parametrize("use", [use_by_exit_stack, use_by_helpers])
+def test_a_forked_child_releases_its_own_lease_and_not_its_parents(client, use):
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    child = multiprocessing.get_context("fork").Process(target=use, args=(lock,), daemon=True)
+    lease = lock.acquire() if use is use_by_helpers else lock.__enter__()
+    child.start()
+    lease.release()
+    child.join(WAIT_S)
+    assert child.exitcode == 0 and not lock.locked()
 
 
 @pytest.mark.parametrize("outer", [{}, {"fair": True}, {"shared": True}])

@@ -7,13 +7,35 @@ generator in another task, so a generator counts as a caller of its own.
 
 from __future__ import annotations
 
+import functools
 import sys
+import threading
 import weakref
-from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
+from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
 from types import FrameType
-from typing import Protocol, TypeVar
+from typing import Any, Callable, Protocol, TypeVar
 
 _GENERATOR = CO_GENERATOR | CO_ASYNC_GENERATOR
+
+_statement = threading.local()  # ``exit`` refers to the exit method that was looked up last.
+
+
+class WatchedExit:
+    """Gives each ``with`` statement an exit method of its own, which lives as long as the block.
+
+    A signal handler can raise on entry to that method, before any ``try``. The death of the
+    object then tells the renewer that the block is over, even if the program keeps the lock.
+    """
+
+    def __init__(self, method: Callable[..., object]) -> None:
+        self._method = method
+
+    def __get__(self, lock: object, kind: type | None = None) -> Callable[..., object]:
+        if lock is None:
+            return self._method
+        bound = functools.partial(self._method, lock)
+        _statement.exit = weakref.ref(bound)
+        return bound
 
 
 class Caller:
@@ -32,6 +54,22 @@ class Caller:
             frame = frame.f_back
         self.generator = frame and id(frame)
         self.is_statement = False  # True if it is known to be a ``with`` statement.
+
+    def enter(self, lock: object) -> weakref.ref[Any]:
+        """Sets ``is_statement``, and returns the object through which the block will be left.
+        A statement has just looked the exit method up. An exit stack has not."""
+        block: weakref.ref[Any] | None = _statement.__dict__.pop("exit", None)
+        self.is_statement = block is not None and getattr(block(), "args", ()) == (lock,)
+        return block if block and self.is_statement else weakref.ref(lock)
+
+    def may_leave(self, block: Caller) -> bool:
+        """Only the function that has entered a statement's block can leave it."""
+        return not block.is_statement or self.invocation == block.invocation
+
+    def can_suspend(self) -> bool:
+        """True in a generator or coroutine, which still leaves its blocks while it is collected."""
+        flags = self.invocation[1].co_flags if self.invocation else 0
+        return bool(self.generator or flags & CO_COROUTINE)
 
     def is_within(self, block: Caller) -> bool:
         """True if this call comes from inside the block that the other one has entered."""

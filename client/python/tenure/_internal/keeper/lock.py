@@ -22,7 +22,7 @@ from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, ParamSpec, TypeVar, overload
 
-from tenure._internal.keeper.callers import Caller, entries_of
+from tenure._internal.keeper.callers import Caller, WatchedExit, entries_of
 from tenure._internal.keeper.held import PAUSE_NS, left_ms, logger
 from tenure._internal.keeper.lock_errors import lost_error, timeout_error
 from tenure._internal.keeper.renewer import Renewer, Row, held_rows
@@ -182,7 +182,7 @@ class Lock:
 
     async def __aenter__(self) -> LockLease:
         caller = Caller(self._client.runtime.current())
-        return await self._acquire(caller, LockLease, self._wait_ms, weakref.ref(self))
+        return await self._acquire(caller, LockLease, self._wait_ms, caller.enter(self))
 
     async def __aexit__(
         self,
@@ -191,6 +191,9 @@ class Lock:
         traceback: TracebackType | None,
     ) -> None:
         await self._leave(Caller(self._client.runtime.current()), error)
+
+    if not TYPE_CHECKING:
+        __aexit__ = WatchedExit(__aexit__)
 
     # --- for both clients; ``wrap`` makes the lease that the program sees ---
 
@@ -223,7 +226,7 @@ class Lock:
         new = Acquisition(self, vacated.caller if vacated else caller, wrap)
         new.block = vacated.block if vacated else block
         lease = wrap(new)
-        new.lease = weakref.ref(lease, None if new.block else new.warn_unreleased)
+        new.lease = weakref.ref(lease, None if new.caller.is_statement else new.warn_unreleased)
         await new.acquire(wait_ms)
         # Nothing is called after the grant, so no signal handler can make the caller miss it.
         if vacated in self._entered:
@@ -238,8 +241,8 @@ class Lock:
             if not held:
                 key = self._spec.key
                 raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
-            outside_blocks = [one for one in held if one.block is None]
-            own = _choose(entries_of(caller, held) or outside_blocks or held, self._entered)
+            held = entries_of(caller, held) or held
+            own = _choose([one for one in held if one.block is None] or held, self._entered)
         try:
             own.is_chosen, own.is_vacated = True, own.block is not None
             await own.release()
@@ -253,6 +256,7 @@ class Lock:
             blocks = [one for one in self._entries(caller) if one.block is not None]
             own = blocks[0]
             if len(blocks) > 1:
+                blocks = [one for one in blocks if caller.may_leave(one.caller)] or blocks
                 own = _choose(entries_of(caller, blocks) or blocks, self._entered)
         try:
             del self._entered[own]
@@ -269,11 +273,9 @@ class Lock:
     def _entries(self, leaving: Caller | None = None) -> list[Acquisition]:
         """Drops the acquisitions that no release or block can mean any more; returns the rest."""
         for one in list(self._entered):
-            is_over = one.is_ending if one.block is None else not (one.block() or one.holds())
-            if is_over and one.block is not None:
-                # A generator or coroutine that is being collected still leaves its blocks.
-                is_leaving = leaving is not None and leaving.invocation == one.caller.invocation
-                is_over = one.caller.is_statement and not one.caller.generator and not is_leaving
+            is_over = one.is_ending and one.block is None
+            if one.is_orphaned() and not one.holds() and not one.caller.can_suspend():
+                is_over = leaving is None or not leaving.may_leave(one.caller)
             if is_over:
                 self._entered.pop(one, None)
         return list(self._entered)
@@ -287,6 +289,9 @@ def _choose(candidates: list[Acquisition], everyone: Iterable[Acquisition]) -> A
     may still be working, so from now on the others stand in for it. They join the one group that
     ``everyone``, all acquisitions of the lock, may have already.
     """
+    if len(candidates) > 1:  # A forked child also has the entries of its parent.
+        stamp = process_stamp()
+        candidates = [one for one in candidates if one._stamp == stamp] or candidates
     chosen = next((one for one in candidates if not one.is_valid()), candidates[0])
     if len(candidates) > 1 and chosen.is_valid() and chosen.spec.admits_several():
         group: set[Acquisition] = next((one.group for one in list(everyone) if one.group), set())
@@ -607,10 +612,8 @@ class Acquisition(Row):
 
     def is_orphaned(self) -> bool:
         """A signal handler that raises on entry to ``__exit__`` ends a block without a release.
-        Whoever called ``__enter__`` by hand can still release through the lease."""
-        if self.block is None or self.block() is not None:
-            return False
-        return self.caller.is_statement or self.lease is None or self.lease() is None
+        A lock that was entered by hand may be meant to last as long as the process."""
+        return self.caller.is_statement and self.block is not None and self.block() is None
 
     def report_loss(self) -> None:
         """The callback gets a worker of its own, so that it may block or release the lease."""
