@@ -1,11 +1,14 @@
 """One renewer keeps all locks of a client, also when the cluster is slow or a callback blocks."""
 
+import contextlib
+import logging
 import threading
 
 import pytest
 
 from keeper_bed import KEPT_MS, LONG_MS, WAIT_S, outlast
-from tenure import LockLostError, aio
+from tenure import LockLostError, UnavailableError, aio
+from tenure._internal.keeper.renewer import Renewer
 from virtual_time import Fault
 
 
@@ -87,3 +90,48 @@ def test_neither_a_blocked_callback_nor_a_lack_of_threads_costs_a_lock(client, m
         outlast(KEPT_MS)
         is_over.set()
         assert kept.holds()
+
+
+def test_a_log_handler_that_blocks_over_one_loss_costs_no_other_lock(client, monkeypatch):
+    class Blocking(logging.Handler):
+        def emit(self, record):
+            is_called.set()
+            is_over.wait(WAIT_S)
+
+    is_called, is_over = threading.Event(), threading.Event()
+    monkeypatch.setattr(logging.getLogger("tenure"), "handlers", [Blocking()])
+    with client.lock("kept", ttl_ms=KEPT_MS):
+        with pytest.raises(LockLostError), client.lock("lost", ttl_ms=KEPT_MS):
+            client.take("lost", ttl_ms=LONG_MS, owner="you")
+            assert is_called.wait(WAIT_S)
+            outlast(KEPT_MS)
+            is_over.set()
+
+
+async def test_a_short_lock_outlasts_an_outage_that_ends_before_its_deadline(world):
+    client, lost, down = world.client(), [], UnavailableError("x", status="NO_LEADER")
+    world.node.fault = lambda method: down if method == "renew" and world.ms % 2000 < 850 else None
+    for start_ms in range(0, 40_000, 2000):
+        with contextlib.suppress(LockLostError):
+            async with client.lock("box", ttl_ms=1000, on_lost=lost.append):
+                await world.at(start_ms + 1500)
+        await world.at(start_ms + 2000)
+    assert len(lost) == 0
+
+
+@pytest.mark.parametrize("step", ["_scan", "_job_of", "_record"])
+async def test_a_signal_handler_that_raises_in_the_renewer_costs_no_lock(world, monkeypatch, step):
+    def strike(*_):
+        monkeypatch.setattr(Renewer, step, method)
+        raise Signalled
+
+    class Signalled(BaseException):
+        """As KeyboardInterrupt, which would end the test run."""
+
+    client, method = world.client(), getattr(Renewer, step)
+    async with client.lock("earlier", ttl_ms=300) as earlier:
+        monkeypatch.setattr(Renewer, step, strike)
+        await world.at(150)
+        async with client.lock("later", ttl_ms=300) as later:
+            await world.at(1000)
+            assert later.holds() and earlier.holds()

@@ -351,6 +351,7 @@ class Acquisition(Row):
     _may_have_ticket = False
     _is_refused = False  # The wait has run out, and none of its calls is under way.
     _is_release_repeated = False
+    _is_loss_reported = False
     _is_settled = False  # The owner is passed on, so only a request with the token may follow.
 
     def __init__(self, lock: Lock, caller: Caller, wrap: Callable[[Acquisition], object]) -> None:
@@ -634,7 +635,7 @@ class Acquisition(Row):
 
     def _log_loss(self) -> bool:
         """Returns False if the loss was logged before."""
-        was_reported, self.is_loss_reported = self.is_loss_reported, True
+        was_reported, self._is_loss_reported = self._is_loss_reported, True
         if not was_reported:
             is_orphaned = not self.is_ending and self.is_orphaned()
             cause = "its block ended without a release" if is_orphaned else self.deadline_cause

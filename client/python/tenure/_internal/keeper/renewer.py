@@ -53,7 +53,7 @@ class Row:
     release_ns = NEVER_NS  # When the renewer is to send the release in the holder's place.
     release_end_ns = 0  # When it stops repeating that release.
     is_in_flight = False
-    is_loss_reported = False
+    is_loss_noticed = False  # The renewer has begun to report it.
     failures = 0  # Unanswered requests in a row.
     active_ns = 0  # Up to here, the process is known to have been working for the lease.
     deadline_cause: str | None = None
@@ -63,7 +63,7 @@ class Row:
         raise NotImplementedError
 
     def report_loss(self) -> None:
-        """Sets ``is_loss_reported`` and notifies the program, without waiting for it."""
+        """Logs the loss and notifies the program, without waiting for its callback."""
         raise NotImplementedError
 
     def extend(self, outcome: Outcome) -> None:
@@ -93,7 +93,7 @@ class Renewer:
         self.home = client.runtime.latch()  # It tells whose process and event loop this is.
         self._users: set[Row] = set()
         self._rows: dict[Row, None] = {}  # The users that were granted their lease.
-        self._senders: list[int] = []  # The TTL class of each batch in flight.
+        self._senders: dict[int, int] = {}  # The TTL class of each batch in flight, by its id.
         self._threads: set[threading.Thread] = set()
         self._alarms: Mailbox[int] = client.runtime.mailbox()
         self._wake_ns = NEVER_NS
@@ -160,14 +160,33 @@ class Renewer:
 
     def _spawn(self, work: Work, name: str) -> None:
         if self._runtime.is_event_loop:
-            self._runtime.spawn(work, name)
+            self._runtime.spawn(partial(self._guard, work), name)
         else:
             self._threads -= {one for one in self._threads.copy() if not one.is_alive()}
             self._threads.add(start_worker(work, name, None))
 
+    async def _guard(self, work: Work) -> None:
+        """On an event loop a signal handler can raise inside a worker, and the program may go on.
+        The renewer then starts afresh. At worst it sends some requests twice."""
+        try:
+            await work()
+        except BaseException as error:
+            if not isinstance(error, GeneratorExit):  # Otherwise the loop is gone.
+                self._senders.clear()
+                for row in self._rows.copy():
+                    row.is_in_flight = False
+                self._wake_by(0)
+                self._spawn(self._run, "tenure-lock")
+            raise
+
     async def _run(self) -> None:
-        if not self._turn.acquire(blocking=False):
-            return
+        if self._turn.acquire(blocking=False):
+            try:
+                await self._scan_until_closed()
+            finally:
+                self._turn.release()
+
+    async def _scan_until_closed(self) -> None:
         alarm_ns = NEVER_NS
         while self._users or not self._is_closed:
             self._wake_ns = NEVER_NS  # A change that the scan misses sets an alarm.
@@ -180,10 +199,10 @@ class Renewer:
         """Reports losses and starts the batches that are due. Returns when to scan again."""
         at_ns, next_ns = now_ns(), NEVER_NS
         batches: dict[int, list[Row]] = {}  # By TTL class.
-        due_classes = set()
+        due_classes, lost = set(), []
         for row in self._rows.copy():
             if not row.is_ending and row.until_ns <= at_ns:
-                self._lose(row, at_ns)
+                lost.append(row)
             elif not row.is_ending and row.until_ns < next_ns:
                 next_ns = row.until_ns
             if row.is_in_flight:
@@ -198,37 +217,52 @@ class Renewer:
             early_ns = _RETRY_EARLY_NS if is_retry else row.ttl_ms * NS_PER_MS // 12
             if due_ns - early_ns <= at_ns:
                 batches.setdefault(row.ttl_ms.bit_length(), []).append(row)
+        await self._lose(lost, at_ns)
         for ttl_class in due_classes:
             await self._start_senders(ttl_class, batches[ttl_class])
         return next_ns
 
-    def _lose(self, row: Row, at_ns: int) -> None:
+    async def _lose(self, rows: list[Row], at_ns: int) -> None:
         """After the deadline alone the renewals go on, since the node may still have the lease."""
-        if not row.is_loss_reported:
+
+        async def report() -> None:
+            for row in new:
+                row.report_loss()
+
+        new = [row for row in rows if not row.is_loss_noticed]
+        for row in new:
+            row.is_loss_noticed = True
             row.note_deadline(at_ns)
-            row.report_loss()
-        if row.due_ns == NEVER_NS:
-            self.leave(row)
+        if new and self._runtime.is_event_loop:
+            await report()
+        elif new:
+            try:
+                self._spawn(report, "tenure-lock-lost")  # A log handler may block.
+            except UnavailableError:
+                await report()
+        for row in rows:
+            if row.due_ns == NEVER_NS:
+                self.leave(row)
 
     async def _start_senders(self, ttl_class: int, rows: list[Row]) -> None:
         """The held locks that end soonest go first. Rows for which there is no sender wait for
         the scan that follows a sender's end."""
-        rows.sort(key=lambda row: (row.is_ending or row.is_loss_reported, row.until_ns))
+        rows.sort(key=lambda row: (row.is_ending or row.is_loss_noticed, row.until_ns))
         at_ns = now_ns()
         for row in rows:
             if at_ns < row.until_ns:
                 row.active_ns = at_ns + row.ttl_ms * NS_PER_MS // 3
-        while rows and self._senders.count(ttl_class) < _SENDERS_MAX:
+        while rows and [*self._senders.values()].count(ttl_class) < _SENDERS_MAX:
             batch, rows = rows[:_BATCH_MAX], rows[_BATCH_MAX:]
             for row in batch:
                 row.is_in_flight = True
-            self._senders.append(ttl_class)
+            self._senders[id(batch)] = ttl_class
             try:
-                self._spawn(partial(self._send, ttl_class, batch), "tenure-lock-send")
+                self._spawn(partial(self._send, batch), "tenure-lock-send")
             except UnavailableError:  # Held locks must outlast a lack of threads.
-                await self._send(ttl_class, batch)
+                await self._send(batch)
 
-    async def _send(self, ttl_class: int, batch: list[Row]) -> None:
+    async def _send(self, batch: list[Row]) -> None:
         jobs = {job: row for row in batch if (job := self._job_of(row)) is not None}
         jitter = random.uniform(0.5, 1)  # One for the batch, so that its retries share one too.
 
@@ -243,7 +277,7 @@ class Renewer:
             self._runtime.report(error)
             for job, row in jobs.items():
                 self._record(row, job, None, jitter)
-        self._senders.remove(ttl_class)
+        self._senders.pop(id(batch), None)
         self._wake_by(0)
 
     def _job_of(self, row: Row) -> Call | None:
@@ -264,7 +298,9 @@ class Renewer:
             # holds the owner's next one back, so a repeat would only be slower.
             length_ms = max((row.until_ns - at_ns) // NS_PER_MS, _RENEWAL_MS_MIN)
             length_ms = min(length_ms, rules.DEADLINE_MS_MAX)
-        return Call(request, at_ns + length_ms * NS_PER_MS)
+        call = Call(request, at_ns + length_ms * NS_PER_MS)
+        call.limit_pause(row.ttl_ms)
+        return call
 
     def _record(self, row: Row, job: Call, outcome: Outcome | None, jitter: float) -> None:
         at_ns, is_release = now_ns(), job.request.method == "release"
@@ -279,7 +315,7 @@ class Renewer:
         elif is_release:
             self.leave(row)
             return
-        elif not row.is_ending:
+        elif not row.is_ending and row.until_ns:
             row.note_deadline(at_ns)
             if outcome.ok:
                 row.extend(outcome)

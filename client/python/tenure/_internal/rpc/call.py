@@ -57,6 +57,8 @@ class Call:
     beside it, which saves building a ``Request`` for each call.
     """
 
+    _pause_ns_max = PAUSE_NS_MAX
+
     def __init__(
         self,
         request: Request,
@@ -126,6 +128,10 @@ class Call:
         self.error, self._is_expired = no_answer(), True
         self._notify()
 
+    def limit_pause(self, ttl_ms: int) -> None:
+        """For a renewal, which must not sleep through the rest of a short lease."""
+        self._pause_ns_max = min(max(ttl_ms * NS_PER_MS // 12, PAUSE_NS_MIN), PAUSE_NS_MAX)
+
     def plan_retry(self, at_ns: int, may_repeat: bool) -> int | None:
         """After a failed attempt, returns when to make the next, or None if ``error`` is final.
 
@@ -139,7 +145,7 @@ class Call:
         if not can_help or at_ns >= last_ns:
             self.error = self._unknown or self.error  # An earlier attempt may have been done.
             return None
-        pause_ns, self._pause_ns = self._pause_ns, min(2 * self._pause_ns, PAUSE_NS_MAX)
+        pause_ns, self._pause_ns = self._pause_ns, min(2 * self._pause_ns, self._pause_ns_max)
         return min(at_ns + jitter(pause_ns), last_ns)
 
     def has_grant(self) -> bool:
