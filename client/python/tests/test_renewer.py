@@ -135,3 +135,14 @@ async def test_a_signal_handler_that_raises_in_the_renewer_costs_no_lock(world, 
         async with client.lock("later", ttl_ms=300) as later:
             await world.at(1000)
             assert later.holds() and earlier.holds()
+
+
+async def test_a_lock_that_is_released_in_an_outage_is_not_renewed_after_it(world):
+    down = UnavailableError("x", status="NO_LEADER")
+    async with world.client(deadline_ms=500) as client, client.lock("box", ttl_ms=60_000):
+        world.node.fault = lambda _: down
+        await world.at(21_000)
+    await world.at(50_000)
+    world.node.fault = lambda _: None
+    await world.at(61_000)
+    assert await client.owner("box") is None

@@ -548,6 +548,8 @@ class Acquisition(Row):
         renewer, runtime = self._renewer, self._client.runtime
         if self.group is not None:
             self.group.discard(self)
+        if self.call is not None:  # After an outage, a renewal must not prolong a released lock.
+            self.call.is_wanted = False
         if not renewer.home.is_in_reach:  # The interpreter exits, or the event loop is gone.
             with contextlib.suppress(Exception):  # An exiting interpreter may be half torn down.
                 client = self._client._blocking()

@@ -52,6 +52,7 @@ class Row:
     is_ending = False  # The release has begun.
     release_ns = NEVER_NS  # When the renewer is to send the release in the holder's place.
     release_end_ns = 0  # When it stops repeating that release.
+    call: Call | None = None  # The latest that the renewer has made.
     is_in_flight = False
     is_loss_noticed = False  # The renewer has begun to report it.
     failures = 0  # Unanswered requests in a row.
@@ -298,7 +299,7 @@ class Renewer:
             # holds the owner's next one back, so a repeat would only be slower.
             length_ms = max((row.until_ns - at_ns) // NS_PER_MS, _RENEWAL_MS_MIN)
             length_ms = min(length_ms, rules.DEADLINE_MS_MAX)
-        call = Call(request, at_ns + length_ms * NS_PER_MS)
+        call = row.call = Call(request, at_ns + length_ms * NS_PER_MS)
         call.limit_pause(row.ttl_ms)
         return call
 

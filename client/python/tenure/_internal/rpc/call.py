@@ -57,6 +57,7 @@ class Call:
     beside it, which saves building a ``Request`` for each call.
     """
 
+    is_wanted = True  # Once it is False, the next failure is final.
     _pause_ns_max = PAUSE_NS_MAX
 
     def __init__(
@@ -142,7 +143,7 @@ class Call:
             self._unknown, self._pause_ns = self.error, PAUSE_NS_MIN
             can_help = may_repeat and is_repeatable(self.whole_request())
         last_ns = self.deadline_ns - PAUSE_NS_MIN  # The last attempt is made just before the end.
-        if not can_help or at_ns >= last_ns:
+        if not can_help or not self.is_wanted or at_ns >= last_ns:
             self.error = self._unknown or self.error  # An earlier attempt may have been done.
             return None
         pause_ns, self._pause_ns = self._pause_ns, min(2 * self._pause_ns, self._pause_ns_max)
