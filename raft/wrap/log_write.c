@@ -42,10 +42,6 @@
 #define SHORT_LEN_MAX (ZEROS_LEN / 8)
 #define PIECE_LEN     ((size_t)2 * 1024 * 1024)
 
-/* Before Linux 6.12, submitting a write to a frozen file system may block the submitter, so there
- * the write goes to a kernel thread. This is IORING_FEAT_MIN_TIMEOUT, which came with 6.12. */
-#define RING_FEATURE_OF_6_12 (1u << 15)
-
 struct write_context {
     struct io_uring ring;
     bool has_ring;
@@ -160,9 +156,9 @@ static int start_write(struct write_context *context, struct iocb *request)
     const struct iovec *parts = (const struct iovec *)(uintptr_t)request->aio_buf;
     io_uring_prep_writev2(entry, (int)request->aio_fildes, parts, (unsigned)request->aio_nbytes,
                           (uint64_t)request->aio_offset, request->aio_rw_flags);
-    if ((context->ring.features & RING_FEATURE_OF_6_12) == 0) {
-        io_uring_sqe_set_flags(entry, IOSQE_ASYNC);
-    }
+    /* A kernel thread must start the write. Even with RWF_NOWAIT, ext4 first updates the file's
+     * time, and for that may wait for its journal on a paused device. */
+    io_uring_sqe_set_flags(entry, IOSQE_ASYNC);
     io_uring_sqe_set_data(entry, request);
     context->under_way = io_uring_submit(&context->ring) == 1;
     context->asks_ring = context->under_way;
