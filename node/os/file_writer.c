@@ -13,8 +13,13 @@
 #include "fsm/base/units.h"
 
 #define QUEUE_LEN_MAX MIB
-#define WAIT_NS       (100 * NS_PER_MS) /* well below the silence after which peers fail over */
 #define FLUSH_NS      NS_PER_S
+
+/* The caller's waits come out of a budget, which regains one part in BUDGET_PART of the time that
+ * passes. A full budget is well below the silence after which peers fail over. */
+#define BUDGET_NS_MAX (100 * NS_PER_MS)
+#define BUDGET_PART   20u
+#define WAIT_NS_MIN   NS_PER_MS
 
 struct file_writer {
     int fd;
@@ -25,6 +30,7 @@ struct file_writer {
     bool busy; /* the queue has lines, or the thread is writing some */
     bool failed;
     bool closing;
+    uint64_t budget_full_ns; /* when the budget will have regained all that was spent */
 };
 
 static void run(void *ctx)
@@ -56,6 +62,20 @@ static void await(struct file_writer *writer, uint64_t wait_ns)
 {
     while (writer->busy && uv_cond_timedwait(&writer->changed, &writer->mutex, wait_ns) == 0) {
     }
+}
+
+/* Like await(), for as long as the budget lasts. */
+static void await_within_budget(struct file_writer *writer)
+{
+    uint64_t began_ns = uv_hrtime();
+    uint64_t spent_ns = sub_or_zero_u64(writer->budget_full_ns, began_ns) / BUDGET_PART;
+    if (spent_ns + WAIT_NS_MIN > BUDGET_NS_MAX) {
+        return;
+    }
+    await(writer, BUDGET_NS_MAX - spent_ns);
+    uint64_t ended_ns = uv_hrtime();
+    spent_ns = min_u64(spent_ns + (ended_ns - began_ns), BUDGET_NS_MAX);
+    writer->budget_full_ns = ended_ns + spent_ns * BUDGET_PART;
 }
 
 static void release(struct file_writer *writer)
@@ -107,7 +127,7 @@ bool file_writer_write(struct file_writer *writer, struct slice line)
         uv_cond_broadcast(&writer->changed);
     }
     if (caught_up) {
-        await(writer, WAIT_NS);
+        await_within_budget(writer);
     }
     bool written = fits && !writer->failed;
     writer->failed = false;

@@ -1,9 +1,10 @@
 /* Writes lines to a regular file on a thread of its own, so that a paused disk cannot block the
  * loop through the node's log.
  *
- * The caller waits for each line, but only briefly. So on a healthy disk a line is in the file when
- * the call returns. On a paused one the lines queue up, and the caller does not wait again until
- * the thread has caught up. */
+ * The caller waits for a line to reach the file, so that a crash does not lose the lines that
+ * explain it. But all its waits together take at most 100 ms at a stretch, and a twentieth of its
+ * time. Beyond that, as on a slow disk or in a burst, the lines queue up and are written together.
+ */
 #ifndef NODE_OS_FILE_WRITER_H_
 #define NODE_OS_FILE_WRITER_H_
 
