@@ -61,6 +61,8 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit)
         .target_index = replica.leader ? replica.last_index : replica.leader_commit_index,
         .index =
             stores ? min_u64(replica.applied_index, replica.stored_index) : replica.applied_index,
+        .applied_index = replica.applied_index,
+        .disk_slow = replica.disk_slow,
         .leader_silent = replica.leader_silent,
         .append_refused = replica.append_refused,
     };

@@ -2,6 +2,9 @@
  * latest LEADER frame. */
 #include "node/router/leadership.h"
 
+/* This does not stretch like the timeout, because the deadlines of the waiting reads do not. */
+#define TABLE_LAG_NS NS_PER_S
+
 /* The leader and term that this node believes in: from the local replica or from the last LEADER
  * frame (a peer's announcement of the leader), whichever has the higher term. */
 struct belief {
@@ -32,8 +35,27 @@ void leadership_set_replica(struct leadership *leadership, const struct leadersh
     }
     if (replica->leader != leadership->replica.leader) {
         leadership->lag = (struct lag){0};
+        leadership->reads_at_leader = false;
     }
     leadership->replica = *replica;
+}
+
+/* Decides whether a follower's reads go to the leader, and returns true if that has changed. They
+ * stay there while the disk is slow, since each change may make watchers list again. But a
+ * node that needs a probe to become ready must use its table for that. */
+static bool place_reads(struct leadership *leadership, uint64_t now_ns)
+{
+    const struct leadership_replica *replica = &leadership->replica;
+    const struct leadership_progress *progress = &leadership->progress;
+    bool follows = replica->has_table && !replica->leader && replica->leader_id != 0 &&
+                   !progress->leader_silent;
+    lag_update(&leadership->table_lag, follows ? progress->target_index : 0,
+               progress->applied_index, TABLE_LAG_NS, now_ns);
+    bool needs_probe = leadership->paused || leadership->reached_term != replica->term;
+    bool before = leadership->reads_at_leader;
+    leadership->reads_at_leader =
+        leadership->table_lag.behind || (before && follows && progress->disk_slow && !needs_probe);
+    return leadership->reads_at_leader != before;
 }
 
 bool leadership_set_progress(struct leadership *leadership,
@@ -43,10 +65,11 @@ bool leadership_set_progress(struct leadership *leadership,
     lag_update(&leadership->lag, progress->target_index, progress->index, leadership->timeout_ns,
                now_ns);
     const struct leadership_replica *replica = &leadership->replica;
+    bool reads_moved = place_reads(leadership, now_ns);
     bool has_leader = replica->leader || (replica->leader_id != 0 && !progress->leader_silent);
     if (!replica->has_table || !has_leader || leadership->received_term <= replica->term ||
         !frame_is_old(leadership, now_ns)) {
-        return false;
+        return reads_moved;
     }
     forget_frame(leadership);
     return true;
@@ -109,7 +132,8 @@ struct route leadership_route(const struct leadership *leadership)
     struct belief belief = believe(leadership);
     struct route route = {
         .term = belief.term,
-        .has_table = replica->running && replica->has_table && !replica->table_stale,
+        .has_table = replica->running && replica->has_table && !replica->table_stale &&
+                     !leadership->reads_at_leader,
         .node_id = replica->node_id,
     };
     if (belief.leader_id == 0 || !replica->running) {

@@ -13,7 +13,10 @@
  * current leader since it last lost that leader, still receives its heartbeats, and does not lag
  * (lag.h) behind their commit index. While its table is stale, the heartbeats suffice. A leader is
  * ready if it commits what it appends. A node without a log is ready if it has heard from a leader
- * within the timeout. Pure. */
+ * within the timeout.
+ *
+ * A follower whose table trails a live leader for a second sends reads and watches to that leader,
+ * until it has caught up and its disk is not slow. Pure. */
 #ifndef NODE_ROUTER_LEADERSHIP_H_
 #define NODE_ROUTER_LEADERSHIP_H_
 
@@ -46,7 +49,9 @@ struct leadership_progress {
     /* The index to catch up with: on the leader its last log index, elsewhere the leader's commit
      * index. */
     uint64_t target_index;
-    uint64_t index;      /* the last index applied; on a follower, applied and also on disk */
+    uint64_t index; /* the last index applied; on a follower, applied and also on disk */
+    uint64_t applied_index;
+    bool disk_slow;
     bool leader_silent;  /* the leader's heartbeats have stopped, though its link may be up */
     bool append_refused; /* on the leader: too few voters have room for another entry */
 };
@@ -92,6 +97,8 @@ struct leadership {
     uint64_t reached_ns;
     struct leadership_progress progress;
     struct lag lag;
+    struct lag table_lag; /* of a follower's applied index alone */
+    bool reads_at_leader; /* because of that lag */
     /* The process was stalled, and has not caught up with a read index from the leader since. */
     bool paused;
 };
@@ -104,7 +111,8 @@ void leadership_set_timeout(struct leadership *leadership, uint64_t timeout_ns);
 void leadership_set_replica(struct leadership *leadership,
                             const struct leadership_replica *replica);
 
-/* Returns true if a LEADER frame has given way to the replica's leader, which changes the route. */
+/* Returns true if the route changes: a LEADER frame has given way to the replica's leader, or reads
+ * move to or from the leader. */
 bool leadership_set_progress(struct leadership *leadership,
                              const struct leadership_progress *progress, uint64_t now_ns);
 

@@ -39,6 +39,20 @@ void read_queue_init(struct read_queue *reads, uint64_t seed)
     }
 }
 
+/* Takes back the reads that wait for the local table to reach their read index. */
+static void stop_waiting_for_table(struct read_queue *reads)
+{
+    for (uint32_t i = 0; i < READ_QUEUE_ROUNDS_MAX; i++) {
+        struct pending_read_round *round = &reads->rounds[i];
+        if (round->state == READ_ROUND_STATE_POINT_KNOWN) {
+            round_fail(reads, round, STATUS_NOT_LEADER);
+        } else if (round->state == READ_ROUND_STATE_WAITING) {
+            give_back(reads, &round->requests, STATUS_NOT_LEADER);
+            round->state = READ_ROUND_STATE_UNWANTED;
+        }
+    }
+}
+
 void read_queue_set_route(struct read_queue *reads, const struct route *route)
 {
     bool same = reads->route.kind == route->kind && reads->route.peer_id == route->peer_id &&
@@ -59,6 +73,9 @@ void read_queue_set_route(struct read_queue *reads, const struct route *route)
     }
     if (route->kind == ROUTE_KIND_SELF) {
         return;
+    }
+    if (route->kind == ROUTE_KIND_PEER && !route->has_table) {
+        stop_waiting_for_table(reads);
     }
     struct list *link;
     struct list *after;

@@ -87,6 +87,26 @@ UNIT(test_leadership__an_old_frame_gives_way_to_the_replicas_live_leader)
     }
 }
 
+UNIT(test_leadership__a_lagging_table_sends_reads_to_the_leader_while_the_disk_is_slow)
+{
+    struct leadership leadership;
+    leadership_init(&leadership);
+    struct leadership_replica replica = member(3, 2);
+    leadership_set_replica(&leadership, &replica);
+    leadership_reached(&leadership, 3, S);
+    struct leadership_progress progress = {.target_index = 9, .disk_slow = true};
+    assert_false(leadership_set_progress(&leadership, &progress, S));
+    assert_true(leadership_set_progress(&leadership, &progress, 2 * S));
+    progress.index = progress.applied_index = 9;
+    assert_false(leadership_set_progress(&leadership, &progress, 3 * S));
+    assert_false(leadership_route(&leadership).has_table);
+    uint64_t checked_ns = 0;
+    assert_true(leadership_ready(&leadership, 3 * S, &checked_ns));
+    leadership_paused(&leadership, S);
+    assert_true(leadership_set_progress(&leadership, &progress, 4 * S));
+    assert_true(leadership_wants_probe(&leadership));
+}
+
 UNIT(test_leadership__an_old_frame_outlasts_a_silent_leader)
 {
     struct leadership leadership;
