@@ -19,6 +19,12 @@
 #define UNAUTHENTICATED_MAX 64u
 #define NOTSENT_LEN         (128u * 1024u)
 
+/* A node without a link has measured no delay, so its timeouts know nothing of a peer's distance.
+ * After this many failures, a dial therefore also waits through what would be its back-off. And the
+ * handshake gets further time for its round trips, each as long as the connection took. */
+#define SHORT_DIALS_MAX 3u
+#define HANDSHAKE_TRIPS 3u
+
 /* This node checks repeatedly whether another process runs with its node id. The pause between two
  * checks is its uptime divided by this number, kept between PROBE_NS_MIN and PROBE_NS_MAX. */
 #define PROBE_PART   4u
@@ -270,7 +276,9 @@ void links_dial(struct links *links, struct link_target *target, uint64_t now_ns
         channel_claim(link->channel, links->self.identity.id);
     }
     link->address = target->address;
-    link->deadline_ns = now_ns + timeouts_ns(links->timeouts, TIMEOUT_CONNECT);
+    link->dialled_ns = now_ns;
+    link->overtime_ns = target->failures >= SHORT_DIALS_MAX ? ms_to_ns(LINK_RETRY_MS_MAX) : 0;
+    link->deadline_ns = now_ns + timeouts_ns(links->timeouts, TIMEOUT_CONNECT) + link->overtime_ns;
     link->connect.data = link;
     target->dial = link;
     links->stats.dialled++;
@@ -297,9 +305,10 @@ static void on_connect(uv_connect_t *connect, int st)
         return;
     }
     set_socket_options(link);
+    uint64_t trip_ns = loop_now_ns(links->loop) - link->dialled_ns;
+    uint64_t wait_ns = timeouts_ns(links->timeouts, TIMEOUT_WELCOME) + HANDSHAKE_TRIPS * trip_ns;
     link->deadline_ns =
-        loop_now_ns(links->loop) +
-        max_u64(timeouts_ns(links->timeouts, TIMEOUT_WELCOME), links_joining(links) ? HELLO_NS : 0);
+        loop_now_ns(links->loop) + max_u64(wait_ns, links_joining(links) ? HELLO_NS : 0);
     link_move(link, LINK_STATE_HANDSHAKE);
     link_send_hello(link);
     channel_start(link->channel);

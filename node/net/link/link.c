@@ -66,6 +66,8 @@ void link_detach(struct link *link, bool refused)
         target->dial = NULL;
         if (address_equal(&link->address, &target->address)) { /* else the peer has moved */
             link_target_failed(target, refused, &links->rng, now_ns);
+            bool timed_out = link->state == LINK_STATE_DIALLING && now_ns >= link->deadline_ns;
+            target->dial_at_ns -= timed_out ? link->overtime_ns : 0;
         }
     } else if (target->up == link) {
         target->up = NULL;

@@ -76,10 +76,12 @@ struct link {
     uint64_t peer_id;       /* the peer's node id; valid while UP */
     uint64_t peer_instance; /* the random id of the peer's process; valid while UP */
     uint64_t deadline_ns;   /* when the connection is closed, unless it is UP */
-    uint64_t received_ns;   /* when bytes were last received */
-    uint64_t sent_ns;       /* when bytes were sent last */
-    uint64_t needed_ns;     /* when the owner was last seen to need the link; valid while UP */
-    uint64_t written;       /* bytes written so far, for the statistics */
+    uint64_t dialled_ns;
+    uint64_t overtime_ns; /* the part of a dial's timeout that comes out of the back-off after it */
+    uint64_t received_ns; /* when bytes were last received */
+    uint64_t sent_ns;     /* when bytes were sent last */
+    uint64_t needed_ns;   /* when the owner was last seen to need the link; valid while UP */
+    uint64_t written;     /* bytes written so far, for the statistics */
     /* The record of the peer's process, used to detect a second process with the same node id.
      * Valid while the link is up. */
     struct twin_incumbent incumbent;
