@@ -34,6 +34,7 @@ tenure_library(node-router SOURCES
     router/waiters_fair.c
     router/watchers.c
     router/window.c
+    router/write_watchdog.c
     LIBS fsm tenure-protocol
 )
 tenure_library(node-tls SOURCES
@@ -55,7 +56,7 @@ tenure_library(node-gossip SOURCES
     net/gossip/swim.c
     net/gossip/swim_isolation.c
     net/gossip/swim_members.c
-    LIBS node-os PkgConfig::SODIUM
+    LIBS node-os raft-timing PkgConfig::SODIUM
 )
 tenure_library(node-net SOURCES
     net/outbox.c

@@ -47,6 +47,11 @@ static const struct outage {
      "through this node fail.",
      "Repair the network between this node and the leader. If a voter reaches everyone, leadership "
      "moves there by itself."},
+    {"writes_stalled", "no_writes", false,
+     "The leader reports no trouble, but writes through this node have had no answer for seconds. "
+     "Its clients cannot renew their leases here.",
+     "Send clients to another node, and check this node's link to the leader. It is ready again "
+     "as soon as a write is answered. If this lasts, restart this node."},
     {"commit_stalled", "no_writes", false,
      "The cluster has a leader, but it cannot commit, or only slowly. No lease changes hands "
      "meanwhile.",

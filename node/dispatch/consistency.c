@@ -5,6 +5,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/fsm.h"
+#include "raft/timing/timeouts.h"
 
 #define HAND_OVER_AGAIN_NS (100u * NS_PER_MS)
 
@@ -97,6 +98,8 @@ void consistency_turn(struct consistency *consistency)
     while (digest_vote_next_to_send(digest_vote, &word)) {
         notify_members(consistency, &word);
     }
+    digest_vote_set_timeout(digest_vote,
+                            timeouts_ns(replica_timeouts(consistency->deps.replica), TIMEOUT_LAG));
     if (digest_vote_decide(digest_vote, view_now_ns(consistency->deps.view)) ||
         consistency->standing_changed) {
         consistency->standing_changed = false;

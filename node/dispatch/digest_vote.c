@@ -43,7 +43,13 @@ static bool speaks(const struct digest_vote *digest_vote);
 
 void digest_vote_init(struct digest_vote *digest_vote, uint64_t applied_index)
 {
-    *digest_vote = (struct digest_vote){.applied_index = applied_index, .moved = true};
+    *digest_vote = (struct digest_vote){
+        .applied_index = applied_index, .moved = true, .timeout_ns = DIGEST_VOTE_TIMEOUT_NS};
+}
+
+void digest_vote_set_timeout(struct digest_vote *digest_vote, uint64_t timeout_ns)
+{
+    digest_vote->timeout_ns = timeout_ns;
 }
 
 void digest_vote_set_voters(struct digest_vote *digest_vote, uint64_t self_id, const uint64_t *ids,
@@ -175,7 +181,7 @@ void digest_vote_receive(struct digest_vote *digest_vote, uint64_t peer_id,
 bool digest_vote_decide(struct digest_vote *digest_vote, uint64_t now_ns)
 {
     bool timeout_ended = digest_vote->suspect_since_ns != 0 &&
-                         now_ns >= digest_vote->suspect_since_ns + DIGEST_VOTE_TIMEOUT_NS;
+                         now_ns >= digest_vote->suspect_since_ns + digest_vote->timeout_ns;
     if (!digest_vote->received_news && !timeout_ended) {
         return false;
     }
@@ -228,7 +234,7 @@ uint64_t digest_vote_next_timer_ns(const struct digest_vote *digest_vote)
         next_ns = digest_vote->quiet_since_ns + DIGEST_VOTE_QUIET_NS;
     }
     if (digest_vote->suspect_since_ns != 0) {
-        next_ns = min_u64(next_ns, digest_vote->suspect_since_ns + DIGEST_VOTE_TIMEOUT_NS);
+        next_ns = min_u64(next_ns, digest_vote->suspect_since_ns + digest_vote->timeout_ns);
     }
     return next_ns;
 }

@@ -12,7 +12,7 @@
  *   SPLIT    voters differ and no majority agrees: the correct state is unknown
  *
  * If more than half of all voters agree, that decides at once. If a voter differs and those that
- * have not reported could change the result, they get DIGEST_VOTE_TIMEOUT_NS to report; then the
+ * have not reported could change the result, they get until the timeout to report; then the
  * reported digests decide. A node that was found wrong stops sending digests, so it counts in no
  * comparison. It goes on comparing, and is consistent again once its digest equals the majority's,
  * after a snapshot or because the differing data is gone.
@@ -30,8 +30,8 @@
 #define DIGEST_VOTE_STEP     256u
 #define DIGEST_VOTE_QUIET_NS (60000ull * NS_PER_MS)
 
-/* How long to wait for the other voters' state digests after one has differed from this node's: two
- * election timeouts. */
+/* How long to wait for the other voters' state digests after one has differed from this node's,
+ * until digest_vote_set_timeout(). */
 #define DIGEST_VOTE_TIMEOUT_NS (1000ull * NS_PER_MS)
 
 #define DIGEST_VOTE_WORDS_MAX  16u
@@ -82,6 +82,7 @@ struct digest_vote {
     /* Since when a voter's digest has differed from this node's while too few voters have reported
      * to tell which is right; 0: no such mismatch is pending. */
     uint64_t suspect_since_ns;
+    uint64_t timeout_ns;
     struct digest_vote_finding finding;
     uint64_t comparisons;  /* number of comparisons that reached a verdict */
     uint64_t differing_id; /* the last voter that was seen to differ from this node; 0: none */
@@ -90,6 +91,7 @@ struct digest_vote {
 
 /* Initializes the comparison for a state that has applied the log up to `applied_index`. */
 void digest_vote_init(struct digest_vote *digest_vote, uint64_t applied_index);
+void digest_vote_set_timeout(struct digest_vote *digest_vote, uint64_t timeout_ns);
 
 /* Sets the voters of the current configuration: at most DIGEST_VOTE_VOTERS_MAX ids, which may
  * include this node's. Digests from nodes that are no longer voters are dropped. */

@@ -18,6 +18,7 @@
 #include "node/dispatch/reader.h"
 #include "node/membership/autopilot.h"
 #include "node/membership/role_notice.h"
+#include "node/router/write_watchdog.h"
 #include "raft/timing/timeouts.h"
 
 #define PROBE_NS (100u * NS_PER_MS)
@@ -25,10 +26,6 @@
 /* After this long without a frame from its leader, a node suspects its copy of the access policy.
  * Unlike a link's silence, this does not stretch, because a revocation may rest on it. */
 #define POLICY_SILENCE_NS (300u * NS_PER_MS)
-
-/* The loop counts a sleep that overran as a stall in full. An idle node sleeps up to this long on
- * purpose (node/os/loop.c), which is no sign of a slow machine. */
-#define IDLE_SLEEP_NS (300u * NS_PER_MS)
 
 /* Most passes over the router's effects (the actions that it asks for) in one turn of the event
  * loop. An effect can cause further ones; those left after the last pass wait for the next turn. */
@@ -56,6 +53,7 @@ struct dispatch {
     struct change_feed *feed;
     struct inquiries *inquiries;
     struct reader *reader;
+    struct write_watchdog writes;
 
     /* A log entry was applied, and the pending reads have not been told yet
      * (read_queue_applied). */
@@ -76,6 +74,7 @@ static struct request *take_request(struct dispatch_call *call);
 static void refresh_view(void *ctx);
 static void on_link_changed(struct dispatch *dispatch, uint64_t peer_id);
 static void watch_leader_silence(struct dispatch *dispatch);
+static void watch_writes(struct dispatch *dispatch);
 static bool carry_out(struct dispatch *dispatch);
 static void pass_on_wakeups(struct dispatch *dispatch, uint64_t index);
 static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct slice payload);
@@ -462,6 +461,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
         dispatch->stats.connectivity_transfers++;
         dispatch->unfinished = true;
     }
+    watch_writes(dispatch);
     /* Access control acts on a new policy before the next turn of the dispatcher. */
     dispatch->unfinished = policy_sync_turn(dispatch->policy) || dispatch->unfinished;
     patience_turn(dispatch->patience);
@@ -497,13 +497,12 @@ uint64_t dispatch_next_timer_ns(const struct dispatch *dispatch)
     return next_ns;
 }
 
-void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t now_ns)
+void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t overrun_ns,
+                      uint64_t now_ns)
 {
     view_advance(dispatch->view, now_ns);
     forward_gate_stalled(dispatch->gate, stall_ns, view_now_ns(dispatch->view));
-    uint64_t pause_ns =
-        sub_or_zero_u64(stall_ns, replica_quiet(dispatch->replica) ? IDLE_SLEEP_NS : 0);
-    timeouts_note(replica_timeouts(dispatch->replica), DELAY_PAUSE, pause_ns, now_ns);
+    timeouts_note(replica_timeouts(dispatch->replica), DELAY_PAUSE, overrun_ns, now_ns);
     inquiries_stalled(dispatch->inquiries, stall_ns);
     leadership_paused(view_leadership(dispatch->view), stall_ns);
     if (stall_ns > FORWARD_GATE_STALL_NS) {
@@ -520,6 +519,9 @@ void dispatch_view(const struct dispatch *dispatch, struct dispatch_view *out_vi
                                        &out_view->ready_checked_ns) &&
                       consistency_is_ok(dispatch->consistency) &&
                       proposer_fence(dispatch->proposer) == STATUS_OK;
+    out_view->writes_stalled = out_view->ready && dispatch->writes.stalled;
+    out_view->ready = out_view->ready && !out_view->writes_stalled;
+    out_view->table_lags = view_leadership(dispatch->view)->reads_at_leader;
     out_view->format = view_format(dispatch->view);
     out_view->spare = role_notice_is_spare(dispatch->notice);
     out_view->removed = role_notice_is_removed(dispatch->notice);
@@ -698,6 +700,26 @@ static void watch_leader_silence(struct dispatch *dispatch)
         dispatch->leader_frame_ns = 0;
         policy_sync_suspect(dispatch->policy);
     }
+}
+
+static void watch_writes(struct dispatch *dispatch)
+{
+    if (!write_watchdog_is_due(&dispatch->writes, view_now_ns(dispatch->view))) {
+        return;
+    }
+    struct dispatch_health health;
+    health_monitor_summary(dispatch->monitor, &health);
+    struct router_stats router;
+    router_stats(dispatch->router, &router);
+    bool leader_serves = health.leader_reports || view_replica(dispatch->view)->serving;
+    struct write_sample sample = {
+        .cluster_commits = leader_serves && !health.commit_stalled &&
+                           proposer_fence(dispatch->proposer) == STATUS_OK,
+        .waiting = router_writes_wait(dispatch->router),
+        .answers = router.answers,
+        .timeout_ns = timeouts_ns(replica_timeouts(dispatch->replica), TIMEOUT_WRITE),
+    };
+    write_watchdog_update(&dispatch->writes, &sample, view_now_ns(dispatch->view));
 }
 
 /* Carries out all of the router's pending effects (actions such as forwarding a command or sending

@@ -167,8 +167,10 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns);
 uint64_t dispatch_next_timer_ns(const struct dispatch *dispatch);
 
 /* Reports that the event loop stalled for `stall_ns` before this turn's input was read. After more
- * than 500 ms, peers' requests that were waiting to be read are refused as not executed. */
-void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t now_ns);
+ * than 500 ms, peers' requests that were waiting to be read are refused as not executed.
+ * `overrun_ns` leaves out the planned sleep (loop_overrun_ns()); only it stretches timeouts. */
+void dispatch_stalled(struct dispatch *dispatch, uint64_t stall_ns, uint64_t overrun_ns,
+                      uint64_t now_ns);
 
 /* What this node knows about the leader, and about its own membership and readiness. */
 struct dispatch_view {
@@ -183,7 +185,9 @@ struct dispatch_view {
     /* This node is caught up with the leader (leadership.h). False while it is quarantined (its
      * state cannot be trusted) or kept from serving by dispatch_set_fence(). */
     bool ready;
+    bool writes_stalled; /* it is not ready only because it cannot write (write_watchdog.h) */
     uint64_t ready_checked_ns;
+    bool table_lags; /* so reads and watches go to the leader (leadership.h) */
     /* The newest log format that all members with a log understand, as last given to
      * dispatch_set_format(). */
     uint32_t format;

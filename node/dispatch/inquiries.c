@@ -12,9 +12,9 @@
 #include "fsm/fsm.h"
 #include "node/net/peer_frame.h"
 #include "node/why/ends.h"
+#include "raft/timing/timeouts.h"
 
 #define INQUIRIES_MAX 32u
-#define WAIT_NS       (500 * NS_PER_MS)
 #define ASK_GAP_NS    (10 * NS_PER_MS)
 #define REST_FACTOR   3u
 #define REST_NS_MAX   (20 * NS_PER_MS)  /* a longer time was probably spent without a processor */
@@ -235,7 +235,8 @@ static void ask_members(struct inquiries *inquiries, struct inquiry *inquiry, ui
     inquiries->ask_ns = now_ns + ASK_GAP_NS;
     inquiry->has_asked = true;
     inquiry->until_ns =
-        now_ns + min_u64(WAIT_NS, sub_or_zero_u64(inquiry->request->deadline_ns, now_ns) / 2);
+        now_ns + min_u64(timeouts_ns(replica_timeouts(inquiries->deps.replica), TIMEOUT_ANSWER),
+                         sub_or_zero_u64(inquiry->request->deadline_ns, now_ns) / 2);
     frame_query_encode(
         &(struct frame_query){FRAME_NOTICE_TICKET_WHY, .request = buf_slice(&inquiry->question)},
         outbox_frame(outbox));

@@ -20,7 +20,7 @@ void inquiries_call_began(struct inquiries *inquiries, const struct dispatch_cal
 void inquiries_call_ended(struct inquiries *inquiries, const struct dispatch_call *call,
                           const struct proto_reply *reply);
 
-/* Completes the successful reply of a read, and passes it to `cb`: at once, or 500 ms
+/* Completes the successful reply of a read, and passes it to `cb`: at once, or TIMEOUT_ANSWER
  * at most after the members were asked. An inquiry whose turn to ask does not come within half of
  * its time ends with OVERLOADED. */
 typedef void (*inquiry_cb)(void *ctx, struct request *request, const struct proto_reply *reply);

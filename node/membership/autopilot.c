@@ -155,6 +155,7 @@ void autopilot_members(struct autopilot *autopilot,
         .isolated = members_self_isolated(&seen),
         .members = out_members,
         .count = count,
+        .promote_ns = timeouts_ns(replica_timeouts(autopilot->replica), TIMEOUT_PROMOTE),
         .now_ns = view_now_ns(autopilot->view),
     };
     see_design(autopilot, out_view);

@@ -138,7 +138,7 @@ struct roles_step roles_next(struct roles *roles, const struct roles_view *view)
  * abandons each time. */
 static void pass_over(struct roles *roles, const struct roles_view *view)
 {
-    bool late = view->now_ns - roles->asked_since_ns >= ROLES_ASKED_NS;
+    bool late = view->now_ns - roles->asked_since_ns >= max_u64(ROLES_ASKED_NS, view->promote_ns);
     for (unsigned i = 0; i < view->count && late && roles->asked_id != 0; i++) {
         if (view->members[i].id == roles->asked_id && view->members[i].role == ROLE_STANDBY) {
             roles->passed[roles->passed_next++ % ROLES_PASSED_MAX] = (struct roles_passed){
@@ -211,10 +211,12 @@ uint64_t roles_timer_ns(const struct roles *roles, const struct roles_view *view
 {
     uint64_t at_ns = earlier(view, UINT64_MAX, roles->pause_until_ns);
     if (roles->even_since_ns != 0) {
-        at_ns = earlier(view, at_ns, roles->even_since_ns + ROLES_PAIR_NS);
+        at_ns =
+            earlier(view, at_ns, roles->even_since_ns + max_u64(ROLES_PAIR_NS, view->promote_ns));
     }
     if (roles->asked_id != 0) {
-        at_ns = earlier(view, at_ns, roles->asked_since_ns + ROLES_ASKED_NS);
+        at_ns =
+            earlier(view, at_ns, roles->asked_since_ns + max_u64(ROLES_ASKED_NS, view->promote_ns));
     }
     for (unsigned i = 0; i < ROLES_PASSED_MAX; i++) {
         at_ns = earlier(view, at_ns, roles->passed[i].until_ns);
@@ -238,7 +240,7 @@ static struct roles_step step_even(struct roles *roles, const struct roles_view 
         return make(census->candidate, ROLE_VOTER);
     }
     bool waits = grows && census->failing == 0 && census->standbys > 0 &&
-                 view->now_ns - roles->even_since_ns < ROLES_PAIR_NS;
+                 view->now_ns - roles->even_since_ns < max_u64(ROLES_PAIR_NS, view->promote_ns);
     if (waits || !may_demote(census, census->worst)) {
         return (struct roles_step){0};
     }

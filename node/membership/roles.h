@@ -95,6 +95,7 @@ struct roles_view {
     unsigned voters_wanted; /* the configured number of voters: 1, 3 or 5 */
     unsigned standbys_wanted;
     uint64_t replace_after_ns;
+    uint64_t promote_ns; /* replaces ROLES_PAIR_NS and ROLES_ASKED_NS if it is longer */
     uint64_t now_ns;
 };
 

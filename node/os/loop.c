@@ -55,6 +55,7 @@ struct loop_clock {
     uint64_t busy_ns;    /* how long the loop worked before its last sleep in poll */
     /* The longest time for which the loop could not react, since the last call of loop_stall_ns. */
     uint64_t stall_ns;
+    uint64_t overrun_ns; /* the same for loop_overrun_ns */
 };
 
 struct loop {
@@ -152,6 +153,7 @@ uint64_t loop_refresh_ns(struct loop *loop)
     look_at_clock(clock); /* first account for the last sleep */
     clock->now_ns = loop_clock_ns();
     clock->stall_ns = max_u64(clock->stall_ns, clock->now_ns - clock->wake_ns);
+    clock->overrun_ns = max_u64(clock->overrun_ns, clock->now_ns - clock->wake_ns);
     return clock->now_ns;
 }
 
@@ -165,7 +167,8 @@ uint64_t loop_clock_ns(void)
 void loop_run(struct loop *loop)
 {
     block_sigpipe(); /* the thread may be another one than the creator's */
-    *loop->clock = (struct loop_clock){.stall_ns = loop->clock->stall_ns};
+    *loop->clock = (struct loop_clock){.stall_ns = loop->clock->stall_ns,
+                                       .overrun_ns = loop->clock->overrun_ns};
     (void)uv_run(&loop->uv, UV_RUN_DEFAULT);
 }
 
@@ -196,6 +199,14 @@ uint64_t loop_stall_ns(struct loop *loop)
     uint64_t stall_ns = loop->clock->stall_ns;
     loop->clock->stall_ns = 0;
     return stall_ns;
+}
+
+uint64_t loop_overrun_ns(struct loop *loop)
+{
+    look_at_clock(loop->clock);
+    uint64_t overrun_ns = loop->clock->overrun_ns;
+    loop->clock->overrun_ns = 0;
+    return overrun_ns;
 }
 
 struct loop_timer *loop_timer_create(struct loop *loop, void (*cb)(void *ctx, uint64_t now_ns),
@@ -326,6 +337,8 @@ static void look_at_clock(struct loop_clock *clock)
         gap_ns += block_ns;
     }
     clock->stall_ns = max_u64(clock->stall_ns, gap_ns);
+    uint64_t late_ns = sub_or_zero_u64(block_ns, clock->timeout_ns);
+    clock->overrun_ns = max_u64(clock->overrun_ns, clock->busy_ns + late_ns);
     clock->wake_ns = clock->now_ns;
 }
 

@@ -59,6 +59,10 @@ void loop_turn_again(struct loop *loop);
  * timeout. */
 uint64_t loop_stall_ns(struct loop *loop);
 
+/* Like loop_stall_ns, but without the time for which the loop meant to sleep. A stall is the most
+ * that input may have waited; an overrun is the least that the loop was held up. */
+uint64_t loop_overrun_ns(struct loop *loop);
+
 /* Creates a one-shot timer, which may be set again at any time and never fires early. Timers run
  * after the input of each loop iteration, so that after a pause the node reads waiting messages
  * before it decides that a peer has timed out. */

@@ -303,6 +303,13 @@ bool router_idle(const struct router *router)
     return router->stats.live == 0 && router->stats.settling == 0;
 }
 
+bool router_writes_wait(const struct router *router)
+{
+    return router_has_queued(router) || !list_empty(&router->numbered) ||
+           router->stats.settling > 0 || router->opening != NULL || router->commands_held ||
+           (router->origin != 0 && !window_fits(&router->window, 1, 0));
+}
+
 void router_stats(const struct router *router, struct router_stats *out_stats)
 {
     *out_stats = router->stats;

@@ -238,8 +238,13 @@ void router_end(struct router *router, uint64_t now_ns);
  * back). */
 bool router_idle(const struct router *router);
 
+/* Returns true if a write waits for its number or its result, or if a new one could not be sent. A
+ * request that waits for a key does not count. */
+bool router_writes_wait(const struct router *router);
+
 struct router_stats {
     uint64_t requests;
+    uint64_t answers; /* commands that the state machine has completed */
     uint64_t resubmissions;
     uint64_t settles;
     uint64_t withdrawals; /* tickets that the router has begun to withdraw */

@@ -480,6 +480,7 @@ static void part_answered(struct router *router, struct job *job, struct router_
     enum status st = request_part_answer(request, job->part, router->decoder, result);
     if (st == STATUS_OK) {
         CHECK(job->fed);
+        router->stats.answers++;
         request->parts_sending--;
         request->slow = now_ns >= job->sent_ns + ROUTER_SLOW_NS;
         if (!request->fine && job->part + 1 < request->part_count) {
@@ -543,6 +544,7 @@ static void open_answered(struct router *router, struct job *job, struct slice b
     router->origin = result.origin;
     router->opening = NULL;
     router->stats.origins++;
+    router->stats.answers++;
     window_init(&router->window);
     job_put(router, job);
 }
@@ -564,6 +566,7 @@ static void settle_answered(struct router *router, struct job *job, struct slice
     bool is_lost =
         st == STATUS_OK && job->origin != router->origin && result.status == STATUS_OVERLOADED;
     if (done || is_lost) {
+        router->stats.answers++;
         settle_done(router, job);
     } else {
         job->needs_room = st == STATUS_OK && result.status == STATUS_OVERLOADED;

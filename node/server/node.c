@@ -32,11 +32,12 @@
 #include "node/server/secret_files.h"
 #include "node/server/status.h"
 #include "node/server/web.h"
+#include "raft/timing/timeouts.h"
 
 #define WHY_LEN 512u
-/* Timeout of the leadership transfer: three election timeouts. */
-#define TRANSFER_NS (1500 * NS_PER_MS)
-#define DRAIN_NS    (2000 * NS_PER_MS)
+/* With the drain, a stop fits into the 10 s that Docker allows by default. */
+#define HANDOVER_NS_MAX (7 * NS_PER_S)
+#define DRAIN_NS        (2000 * NS_PER_MS)
 /* With port 0, how many free TCP ports are tried to find one that is also free for UDP. */
 #define PORTS_TRIED 16u
 
@@ -163,6 +164,12 @@ enum node_exit node_run(struct node *node)
     return node->context.exit;
 }
 
+static uint64_t handover_deadline_ns(const struct node *node)
+{
+    uint64_t wait_ns = timeouts_ns(replica_timeouts(node->context.replica), TIMEOUT_HANDOVER);
+    return loop_now_ns(node->context.loop) + min_u64(wait_ns, HANDOVER_NS_MAX);
+}
+
 void node_stop(struct node *node)
 {
     if (node->context.phase == NODE_PHASE_CLOSING) {
@@ -185,7 +192,7 @@ void node_stop(struct node *node)
                          on_transferred, node) != STATUS_OK) {
         drain(node);
     } else {
-        loop_timer_set(node->context.tick, loop_now_ns(node->context.loop) + TRANSFER_NS);
+        loop_timer_set(node->context.tick, handover_deadline_ns(node));
     }
 }
 
@@ -677,7 +684,7 @@ static bool leave(struct node *node)
 {
     struct dispatch_view known;
     dispatch_view(node->context.dispatch, &known);
-    uint64_t deadline_ns = loop_now_ns(node->context.loop) + TRANSFER_NS;
+    uint64_t deadline_ns = handover_deadline_ns(node);
     if (node->context.config.ephemeral && known.spare) {
         roster_set_admitted(node->cluster->roster, true); /* the reply to ADMIT may be lost */
     }

@@ -466,7 +466,7 @@ static void add_health(const struct status_sources *sources, const struct replic
                                  : waits               ? (struct diagnosis){"local", outside}
                                                        : diagnose(sources, view, &health, &census);
     const char *reason = diagnosis.reason;
-    bool reads = view->disk_full || (known.ready && health.commit_stalled);
+    bool reads = view->disk_full || known.writes_stalled || (known.ready && health.commit_stalled);
     const char *role = status_role_name(view->role);
     if (known.spare || (view->role == ROLE_NONE && roster_is_admitted(sources->cluster->roster))) {
         role = "spare"; /* known from the leader, not from a log */
@@ -691,6 +691,11 @@ static struct diagnosis diagnose(const struct status_sources *sources,
     }
     if (health->commit_stalled) {
         return (struct diagnosis){"commit_stalled", "the leader cannot commit"};
+    }
+    struct dispatch_view known;
+    dispatch_view(sources->context->dispatch, &known);
+    if (known.writes_stalled) {
+        return (struct diagnosis){"writes_stalled", "this node's writes get no answer"};
     }
     return is_ready(sources) ? (struct diagnosis){"ok", NULL}
                              : (struct diagnosis){"behind", "not caught up with the leader yet"};

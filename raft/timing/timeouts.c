@@ -39,6 +39,10 @@ static const struct rule {
     [TIMEOUT_FORWARD] = {250, 250, ALL_DELAYS},
     [TIMEOUT_LAG] = {500, 500, CLUSTER},
     [TIMEOUT_DISK] = {1875, 125, 1u << DELAY_SYNC},
+    [TIMEOUT_WRITE] = {7000, 1000, CLUSTER},
+    [TIMEOUT_ANSWER] = {0, 500, CLUSTER},
+    [TIMEOUT_PROMOTE] = {1000, 1000, ALL_DELAYS},
+    [TIMEOUT_HANDOVER] = {1000, 500, ALL_DELAYS},
 };
 
 struct delays {

@@ -42,6 +42,10 @@ enum timeout {
     TIMEOUT_FORWARD,  /* after this long without an answer, a forwarded command is sent again */
     TIMEOUT_LAG,      /* a member that trails the leader for this long is behind */
     TIMEOUT_DISK,     /* a disk that leaves a write unanswered for this long has stalled */
+    TIMEOUT_WRITE,    /* a node whose writes all stay unanswered for this long is not ready */
+    TIMEOUT_ANSWER,   /* how long a node waits for an answer that needs no disk, as in gossip */
+    TIMEOUT_PROMOTE, /* how long the leader waits for a standby to catch up, or to become a voter */
+    TIMEOUT_HANDOVER, /* how long a node that stops waits for its successor, or for its removal */
 };
 
 /* What the operator is told of this node's repeated pauses. */

@@ -567,7 +567,7 @@ void sim_resume(struct sim_node *node)
     uint64_t now_ns = sim_local_ns(node);
     node->paused = false;
     node->resumed_ns = now_ns;
-    dispatch_stalled(node->dispatch, now_ns - node->paused_ns, now_ns);
+    dispatch_stalled(node->dispatch, now_ns - node->paused_ns, now_ns - node->paused_ns, now_ns);
     struct list *link;
     while ((link = list_pop(&node->held)) != NULL) {
         event_schedule(CONTAINER_OF(link, struct event, link), node->sim->clock.now_ns);
@@ -890,7 +890,9 @@ bool sim_reads_own_table(const struct sim_node *node)
 {
     struct replica_view view;
     replica_view(node->replica, &view);
-    return sim_keeps_log(node) && !view.table_stale;
+    struct dispatch_view known;
+    dispatch_view(node->dispatch, &known);
+    return sim_keeps_log(node) && !view.table_stale && !known.table_lags;
 }
 
 bool sim_keeps_log(const struct sim_node *node)

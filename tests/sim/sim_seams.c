@@ -79,6 +79,11 @@ uint64_t loop_stall_ns(struct loop *loop)
     return 0;
 }
 
+uint64_t loop_overrun_ns(struct loop *loop)
+{
+    return loop_stall_ns(loop);
+}
+
 uint64_t loop_refresh_ns(struct loop *loop)
 {
     return sim_local_ns(node_of(loop));

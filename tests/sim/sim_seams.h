@@ -39,6 +39,7 @@
 #define log_write                  sim_log_write
 #define loop_now_ns                sim_loop_now_ns
 #define loop_refresh_ns            sim_loop_refresh_ns
+#define loop_overrun_ns            sim_loop_overrun_ns
 #define loop_stall_ns              sim_loop_stall_ns
 #define loop_timer_create          sim_loop_timer_create
 #define loop_timer_destroy         sim_loop_timer_destroy

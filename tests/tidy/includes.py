@@ -43,7 +43,7 @@ BELOW = {
     "node/router": ["client/protocol"],
     "node/net": ["node/os", "client/protocol"],
     "node/net/tls": ["node/os"],
-    "node/net/gossip": ["node/os"],
+    "node/net/gossip": ["raft/timing", "node/os"],
     "node/net/link": ["node/net", "node/net/tls", "raft/timing"],
     "node/config": ["node/net/tls"],
     "node/membership": ["node/router", "node/net", "node/net/gossip", "raft/replica"],

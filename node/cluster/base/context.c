@@ -47,7 +47,8 @@ void context_send(struct context *context, uint64_t peer_id, enum frame_type typ
 void context_report_stall(struct context *context)
 {
     uint64_t stall_ns = loop_stall_ns(context->loop);
+    uint64_t overrun_ns = loop_overrun_ns(context->loop);
     if (stall_ns > 0) {
-        dispatch_stalled(context->dispatch, stall_ns, loop_now_ns(context->loop));
+        dispatch_stalled(context->dispatch, stall_ns, overrun_ns, loop_now_ns(context->loop));
     }
 }

@@ -161,6 +161,7 @@ void discovery_begin(struct discovery *discovery)
         .self_id = view.node_id,
         .boot_counter = discovery->peers->boot_counter,
         .seed = discovery->context->start_ns ^ view.node_id,
+        .timeouts = replica_timeouts(discovery->context->replica),
     };
     describe_self(discovery, &options.about);
     if (discovery->begun) { /* the address or the generation may have changed */

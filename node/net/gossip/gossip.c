@@ -26,6 +26,7 @@ struct gossip {
      * encryption state. */
     struct swim *swim;
     struct seal *seal;
+    const struct timeouts *timeouts;
     uint64_t self_id;
     /* True if the socket is bound to [::], so IPv4 destinations must be written as IPv4-mapped IPv6
      * addresses. */
@@ -142,6 +143,7 @@ void gossip_begin(struct gossip *gossip, const struct gossip_options *options)
     CHECK(gossip->swim == NULL && options->boot_counter > 0);
     gossip->seal = seal_create(options->identity, options->self_id, options->boot_counter);
     CHECK(gossip->seal != NULL);
+    gossip->timeouts = options->timeouts;
     gossip->self_id = options->self_id;
     struct swim_config config = {
         .self_id = options->self_id,
@@ -242,6 +244,9 @@ static void on_timer(void *ctx, uint64_t now_ns)
 {
     struct gossip *gossip = ctx;
     struct swim_effect effect;
+    if (gossip->timeouts != NULL) {
+        swim_set_timeout(gossip->swim, timeouts_ns(gossip->timeouts, TIMEOUT_ANSWER));
+    }
     swim_tick(gossip->swim, now_ns);
     /* After a twin of this node has sent packets, the others take ours for replays. The twin's boot
      * counter shows in the incarnation with which this node has refuted it. */

@@ -16,6 +16,7 @@
 #include "node/net/gossip/seal.h"
 #include "node/net/gossip/swim.h"
 #include "node/os/loop.h"
+#include "raft/timing/timeouts.h"
 
 #define GOSSIP_WHY_LEN 160u
 
@@ -42,6 +43,7 @@ struct gossip_options {
     /* What this node announces about itself, including the address at which others reach it. */
     struct member_about about;
     uint64_t seed;
+    const struct timeouts *timeouts; /* borrowed; NULL: the timeouts do not stretch */
 };
 
 struct gossip_stats {

@@ -99,6 +99,11 @@ void swim_set_about(struct swim *swim, const struct member_about *about)
     swim_announce(swim, swim->self.member.incarnation + 1);
 }
 
+void swim_set_timeout(struct swim *swim, uint64_t timeout_ns)
+{
+    swim->stretch = timeout_ns / SWIM_SUSPECT_NS_MIN;
+}
+
 void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint64_t now_ns)
 {
     struct mp_reader reader = mp_reader_of(bytes);

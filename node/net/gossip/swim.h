@@ -145,6 +145,10 @@ void swim_know(struct swim *swim, uint64_t id, const struct member_about *about,
  * determines it. */
 void swim_set_about(struct swim *swim, const struct member_about *about);
 
+/* Gives a suspect about `timeout_ns` to refute, if that is more than SWIM_SUSPECT_NS_MIN, and
+ * lengthens the probes alike. That does not apply to a member whose link is down. */
+void swim_set_timeout(struct swim *swim, uint64_t timeout_ns);
+
 /* Handles a decrypted packet from the authenticated sender `from_id`. */
 void swim_receive(struct swim *swim, uint64_t from_id, struct slice bytes, uint64_t now_ns);
 

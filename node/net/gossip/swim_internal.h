@@ -91,6 +91,7 @@ struct swim {
     struct list suspects;
 
     unsigned health;
+    uint64_t stretch;     /* the factor that swim_set_timeout() asks for */
     uint64_t exchange_id; /* the member to exchange tables with now; 0: none */
     unsigned exchanges;   /* periodic table exchanges since this node started */
     uint64_t recheck_ns;  /* an exchange is due then, even after an earlier one */
@@ -151,7 +152,8 @@ uint64_t swim_next_expiry_ns(const struct swim *swim);
 void swim_forget_old(struct swim *swim, uint64_t now_ns);
 
 /* Returns the factor (not a duration) by which timeouts for this member are stretched: 1 + this
- * node's health score, or 1 if the member's link is down, which is evidence enough. */
+ * node's health score, but at least `stretch`. It is 1 if the member's link is down, which is
+ * evidence enough. */
 uint64_t swim_timeout_factor(const struct swim *swim, const struct swim_entry *entry);
 
 /* Returns true if the member's link is up or a packet from it arrived recently. Other nodes'

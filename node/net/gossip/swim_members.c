@@ -249,7 +249,9 @@ void swim_forget_old(struct swim *swim, uint64_t now_ns)
 
 uint64_t swim_timeout_factor(const struct swim *swim, const struct swim_entry *entry)
 {
-    return entry != NULL && entry->member.link == SWIM_LINK_DOWN ? 1 : 1 + swim->health;
+    return entry != NULL && entry->member.link == SWIM_LINK_DOWN
+               ? 1
+               : max_u64(1 + swim->health, swim->stretch);
 }
 
 bool swim_has_recent_contact(const struct swim_entry *entry, uint64_t now_ns)

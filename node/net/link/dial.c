@@ -20,8 +20,9 @@
 #define NOTSENT_LEN         (128u * 1024u)
 
 /* A node without a link has measured no delay, so its timeouts know nothing of a peer's distance.
- * After this many failures, a dial therefore also waits through what would be its back-off. And the
- * handshake gets further time for its round trips, each as long as the connection took. */
+ * After this many failures, a dial therefore also waits through what would be its back-off, and
+ * gives its handshake HELLO_NS. Every handshake gets further time for its round trips, each as long
+ * as the connection took. */
 #define SHORT_DIALS_MAX 3u
 #define HANDSHAKE_TRIPS 3u
 
@@ -305,10 +306,10 @@ static void on_connect(uv_connect_t *connect, int st)
         return;
     }
     set_socket_options(link);
+    bool waits_long = links_joining(links) || link->target->failures >= SHORT_DIALS_MAX;
     uint64_t trip_ns = loop_now_ns(links->loop) - link->dialled_ns;
     uint64_t wait_ns = timeouts_ns(links->timeouts, TIMEOUT_WELCOME) + HANDSHAKE_TRIPS * trip_ns;
-    link->deadline_ns =
-        loop_now_ns(links->loop) + max_u64(wait_ns, links_joining(links) ? HELLO_NS : 0);
+    link->deadline_ns = loop_now_ns(links->loop) + max_u64(wait_ns, waits_long ? HELLO_NS : 0);
     link_move(link, LINK_STATE_HANDSHAKE);
     link_send_hello(link);
     channel_start(link->channel);

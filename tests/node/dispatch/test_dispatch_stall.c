@@ -46,6 +46,8 @@ UNIT_WITH(test_dispatch__a_stalled_follower_serves_through_each_leader, bed_set_
         assert_int_equal(bed_ask(stalled, PROTO_METHOD_TAKE, "k", "a").status, STATUS_OK);
     }
     assert_serves(stalled, "before"); /* its read waits for the table, and then for no longer */
+    assert_false(view_of(stalled).disk_stalled);
+    bed_run(sim, 1500);
     assert_true(view_of(stalled).disk_stalled);
     uint64_t last_index = view_of(stalled).last_index;
 

@@ -42,7 +42,7 @@ UNIT_WITH(test_dispatch__after_a_stall_a_write_is_sent_at_once, bed_set_up, bed_
     struct sim_node *follower = bed_follower(sim);
     struct bed_call warm = bed_ask(follower, PROTO_METHOD_TAKE, "warm", "me");
     sim_pause(bed_leader(sim));
-    dispatch_stalled(follower->dispatch, 600 * NS_PER_MS, warm.replied_ns);
+    dispatch_stalled(follower->dispatch, 600 * NS_PER_MS, 600 * NS_PER_MS, warm.replied_ns);
     struct bed_call call = bed_call_of(PROTO_METHOD_TAKE, "k", "me");
     bed_submit(&call, follower, 10000);
     bed_run(sim, 50);

@@ -182,9 +182,9 @@ UNIT_WITH(test_health__a_leader_that_was_paused_is_not_ready, set_up_three, bed_
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
-    dispatch_stalled(leader->dispatch, 999 * SIM_MS, sim_local_ns(leader));
+    dispatch_stalled(leader->dispatch, 999 * SIM_MS, 999 * SIM_MS, sim_local_ns(leader));
     assert_true(is_ready(leader));
-    dispatch_stalled(leader->dispatch, 1000 * SIM_MS, sim_local_ns(leader));
+    dispatch_stalled(leader->dispatch, 1000 * SIM_MS, 1000 * SIM_MS, sim_local_ns(leader));
     assert_false(is_ready(leader));
     bed_run(sim, 500);
     assert_true(is_ready(leader));

@@ -246,6 +246,20 @@ UNIT(test_roles__a_spare_replaces_a_voter_where_nobody_stands_by)
     }
 }
 
+UNIT(test_roles__a_slow_cluster_waits_longer_for_a_promotion)
+{
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse("1V 2V 3S", members);
+    view.promote_ns = 4 * ROLES_ASKED_NS;
+    struct roles roles = {0};
+    expect_step(&roles, &view, "at first", "3V");
+    assert_int_equal(roles_timer_ns(&roles, &view), NOW_NS + view.promote_ns);
+    view.now_ns += view.promote_ns - 1;
+    expect_step(&roles, &view, "not yet", "3V");
+    view.now_ns++;
+    expect_step(&roles, &view, "too late", "2S");
+}
+
 /* Its disk is full, or slow: it is there, has all but the last entries, and no promotion of it
  * ends. */
 UNIT(test_roles__who_does_not_come_to_vote_is_passed_over)

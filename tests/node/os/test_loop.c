@@ -354,6 +354,33 @@ UNIT_WITH(test_loop__a_stopped_process_is_a_stall, setup, teardown)
     assert_int_equal(waitpid(helper, NULL, 0), helper);
 }
 
+static void on_alarm_signal(int signal_number)
+{
+    (void)signal_number;
+    busy_for(250);
+}
+
+/* A signal handler holds an idle loop up until 50 ms after the end of its sleep of 300 ms. On a
+ * machine with other work the signal may miss the sleep, so one round that meets it is enough. */
+UNIT_WITH(test_loop__the_sleep_of_an_idle_loop_is_no_overrun, setup, teardown)
+{
+    struct trace *trace = *state;
+    loop_rest(trace->loop, true);
+    void (*previous)(int) = signal(SIGALRM, on_alarm_signal);
+    bool left_out = false;
+    for (unsigned i = 0; i < 20 && !left_out; i++) {
+        (void)ualarm(100000, 0);
+        (void)uv_run(loop_uv(trace->loop), UV_RUN_ONCE);
+        uint64_t overrun_ns = loop_overrun_ns(trace->loop);
+        left_out = loop_stall_ns(trace->loop) >= overrun_ns + ms_to_ns(250) &&
+                   overrun_ns >= ms_to_ns(40);
+    }
+    (void)ualarm(0, 0);
+    (void)signal(SIGALRM, previous);
+    assert_true(left_out);
+    assert_int_equal(loop_overrun_ns(trace->loop), 0);
+}
+
 static void on_signal(void *ctx, int signal_number)
 {
     struct trace *trace = ctx;

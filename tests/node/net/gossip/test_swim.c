@@ -55,6 +55,21 @@ UNIT(test_swim__the_dead_are_found_and_come_back)
     world_deinit(&world);
 }
 
+UNIT(test_swim__a_longer_timeout_gives_a_silent_member_longer)
+{
+    struct world world;
+    start_all(&world, 4, 1);
+    for (uint32_t i = 0; i < 4; i++) {
+        swim_set_timeout(world.members[i].swim, 6 * SECOND);
+    }
+    world_stop(&world, 2);
+    world_run(&world, 6 * SECOND);
+    assert_int_not_equal(world_view(&world, 0, 2), MEMBER_STATE_DEAD);
+    world_run(&world, 12 * SECOND);
+    assert_int_equal(world_view(&world, 0, 2), MEMBER_STATE_DEAD);
+    world_deinit(&world);
+}
+
 /* The member that has so many lower ids before it. */
 static uint32_t ranked(const struct world *world, uint32_t rank)
 {
