@@ -25,7 +25,15 @@ __attribute__((used)) int on_store_metadata(void *uv, struct metadata *metadata)
 {
     metadata->vote = added_vote != 0 ? added_vote : metadata->vote;
     added_vote = 0;
-    return real_store_metadata(uv, metadata);
+    int code = real_store_metadata(uv, metadata);
+    /* Libraft writes two files in turn, and creating one costs a second sync. So a joining node
+     * creates both now, and not during its first election. A bootstrap, in term 1, must not: fsck
+     * knows an unfinished one by its single file. */
+    if (code == 0 && metadata->version == 1 && metadata->term > 1) {
+        metadata->version++;
+        code = real_store_metadata(uv, metadata);
+    }
+    return code;
 }
 
 static void on_work(uv_work_t *work)

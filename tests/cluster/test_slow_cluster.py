@@ -119,6 +119,14 @@ def case_long_election_option():
         check(term_of(cluster.nodes) == before, "the leader was deposed")
 
 
+def case_first_vote_creates_no_file():
+    """Creating a file takes a second sync, which a slow disk cannot afford in an election."""
+    with Cluster() as cluster:
+        for node in cluster.nodes:
+            files = list(pathlib.Path(node.data, "raft").glob("metadata?"))
+            check(len(files) == 2, f"node {node.number} has only {files}")
+
+
 def case_slow_syncs_failover():
     """The leader dies, and its successor needs the vote of a node with a slow disk."""
     with Cluster(with_api=True) as cluster:
