@@ -92,16 +92,15 @@ def case_throttled_in_turns():
 @pytest.mark.engine  # It makes cgroups, and its clients need a processor to themselves.
 @pytest.mark.timeout(300)
 def case_crowd_after_pause():
-    """Each node has a twentieth of a core, which is enough for the renewals of 1,600 clients, but
+    """Each node has a tenth of a core, which is enough for the renewals of 1,600 clients, but
     not for their handshakes. All nodes pause for longer than a client waits for a probe.
 
-    A debug build gets a tenth, since the renewals alone take it nearly a twentieth."""
-    cache = pathlib.Path(os.environ["TENURE_BUILD"], "CMakeCache.txt").read_text(encoding="utf-8")
-    cores = 0.05 if "CMAKE_BUILD_TYPE:STRING=Release" in cache else 0.1
+    With a twentieth, the renewals alone take most of a node's time. The pause and its backlog can
+    then outlast the 4.9 s after which `hold` stops its command."""
     with Cluster(with_api=True) as cluster, holders_at(cluster.nodes, crowd=1600), \
             contextlib.ExitStack() as limits:
         for node in cluster.nodes:
-            limits.enter_context(cpu_limit(node.process.pid, cores))
+            limits.enter_context(cpu_limit(node.process.pid, cores=0.1))
         time.sleep(TTL_S / 2)
         for node in cluster.nodes:
             node.pause()
