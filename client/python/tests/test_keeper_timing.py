@@ -130,3 +130,17 @@ async def test_closing_neither_waits_for_an_overdue_renewal_nor_repeats_it(world
     assert world.ms <= 25_050
     await world.at(60_000)
     assert world.node.times("renew")[-1] <= 25_050
+
+
+@pytest.mark.parametrize("ttl_ms, claim_ms", [(15_000, 19_000), (600, 21_000)])
+async def test_a_slow_renewal_of_a_long_lease_does_not_block_a_short_one(world, ttl_ms, claim_ms):
+    events = []
+    async with keeping(world, events) as keeper:
+        await keeper.claim("long", ttl_ms=60_000)
+        await world.at(1)
+        world.node.fail_next("renew", 30_000)
+        await world.at(claim_ms)
+        await keeper.claim("short", ttl_ms=ttl_ms)
+        await world.at(70_000)
+        assert keeper.holds("short") and keeper.holds("long")
+    assert "LOST" not in [kind for _, kind in events]

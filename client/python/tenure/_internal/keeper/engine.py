@@ -1,6 +1,6 @@
 """The workers of a keeper. One has the table and decides, and waits for nobody; one renews, and
 waits for the node; one tells, and waits for whoever listens; one watches, and waits for whoever
-takes a lease away."""
+takes a lease away. While a pass of renewals is slow, further passes get short-lived workers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.call import ANSWER_GRACE_NS, Call, no_answer
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
-from tenure._internal.rpc.runtime import Mailbox, Work
+from tenure._internal.rpc.runtime import Mailbox, Work, try_spawn
 from tenure._internal.rpc.schedule import Schedule
 from tenure._internal.rpc.watch import Told
 from tenure.errors import TenureError, UnknownError
@@ -32,6 +32,7 @@ Listener = Callable[[Event], object]
 
 _CALLS_TTL = 3  # A renewal is overdue when the next one is due, or after _CALL_MS_MAX.
 _CALL_MS_MAX = 5000
+_PATIENCE_PARTS = 6  # A lease waits for another pass for at most this part of its TTL.
 _KINDS = {
     Standing.SAFE: EventKind.SAFE,
     Standing.JEOPARDY: EventKind.JEOPARDY,
@@ -57,15 +58,17 @@ class Engine:
             client, self.owner, lambda told: self.desk.do(partial(self._doubt, told))
         )
         self._workers = 0  # that renew and tell, and have not ended
-        self._is_renewing = False
+        self._renewer_passes = 0  # that the renewer was given, and has not ended
+        self._extra_passes = 0  # under way on workers of their own
         self._is_telling = False
         self._is_stopping = False
         self._listener: object = None  # the thread or task that ran ``on_event`` last
         self._has_teller_ended = False
         self._renewer_end = threading.Lock()  # Taken once: by the renewer, or by the desk.
         self._unanswered: Schedule[Batch] = Schedule()  # by when each is to be called overdue
-        self._calls: list[Call] = []  # of the latest pass
-        self._pass_overdue_ns = 0  # when all calls of the pass are overdue
+        self._calls: set[Call] = set()  # under way
+        self._pass_began_ns = 0  # of the latest pass
+        self._pass_overdue_ns = 0  # when the calls of all passes are overdue
 
     @property
     def is_ours(self) -> bool:
@@ -114,7 +117,6 @@ class Engine:
     def _stop(self) -> None:
         if not self._is_stopping:
             self._is_stopping = True
-            self._passes.put(None)
             self._events.put(None)
             self._losses.stop()
         if self._workers == 0:
@@ -129,17 +131,15 @@ class Engine:
         if self._is_stopping:
             if self._is_renewing and at_ns < self._pass_overdue_ns:
                 return self._pass_overdue_ns
+            self._passes.put(None)
             if self._is_renewing:  # Only calls that can grant nothing are still under way.
-                for call in self._calls:
+                for call in self._calls.copy():
                     call.deadline_ns = at_ns  # It is not sent again.
                 self._end_renewer()
             return NEVER_NS
-        if not self._is_renewing and (batches := self.keeping.next_pass(at_ns)):
-            self._is_renewing = True
-            for batch in batches:
-                self._unanswered.move(batch, at_ns + _overdue_ns(batch))
-            self._pass_overdue_ns = at_ns + max(map(_overdue_ns, batches))
-            self._passes.put(batches)
+        may_begin = not self._renewer_passes or self._next_pass_ns(at_ns) <= at_ns
+        if may_begin and (batches := self.keeping.next_pass(at_ns)):
+            self._begin_pass(batches, at_ns)
         while (first := self._unanswered.first()) is not None and first[0] <= at_ns:
             self.keeping.overdue([] if first[1].is_late else first[1].kept, at_ns)
             self._unanswered.move(first[1], at_ns + _overdue_ns(first[1]))
@@ -149,9 +149,35 @@ class Engine:
             self._pass_on(news)
         return min(
             NEVER_NS if first is None else first[0],
-            NEVER_NS if self._is_renewing else self.keeping.next_renewal_ns,
+            self._next_pass_ns(at_ns),
             NEVER_NS if self._is_telling else self.keeping.next_news_ns,
         )
+
+    @property
+    def _is_renewing(self) -> bool:
+        return self._renewer_passes + self._extra_passes > 0
+
+    def _next_pass_ns(self, at_ns: int) -> int:
+        """Due leases wait a while for a busy renewer, since an extra pass needs a connection."""
+        due_ns = self.keeping.next_renewal_ns
+        if not self._renewer_passes or at_ns < due_ns:
+            return due_ns
+        patience_ms = min(self.keeping.shortest_ttl_ms // _PATIENCE_PARTS, _CALL_MS_MAX)
+        return self._pass_began_ns + patience_ms * NS_PER_MS
+
+    def _begin_pass(self, batches: list[Batch], at_ns: int) -> None:
+        """If no thread is left for an extra pass, it queues for the renewer."""
+        for batch in batches:
+            self._unanswered.move(batch, at_ns + _overdue_ns(batch))
+        earlier_ns = self._pass_overdue_ns if self._is_renewing else 0
+        self._pass_overdue_ns = max(earlier_ns, at_ns + max(map(_overdue_ns, batches)))
+        self._pass_began_ns = at_ns
+        work = partial(self._renew_once, batches)
+        if self._renewer_passes and try_spawn(self.runtime, work, "tenure-renewer"):
+            self._extra_passes += 1
+        else:
+            self._renewer_passes += 1
+            self._passes.put(batches)
 
     def _pass_on(self, news: News) -> None:
         kept = news.kept
@@ -187,7 +213,10 @@ class Engine:
         self._is_telling = False
 
     def _end_pass(self) -> None:
-        self._is_renewing = False
+        self._renewer_passes -= 1
+
+    def _end_extra_pass(self) -> None:
+        self._extra_passes -= 1
 
     def _renewed(self, ended: list[tuple[Batch, Outcomes | TenureError]]) -> None:
         for batch, result in ended:
@@ -210,6 +239,14 @@ class Engine:
             await self._run_pass(batches)
             self.desk.do(self._end_pass)
 
+    async def _renew_once(self, batches: list[Batch]) -> None:
+        try:
+            await self._run_pass(batches)
+        except (KeyboardInterrupt, SystemExit):  # The keeper ends, as it does with any worker.
+            self.desk.do(self._stop)
+            raise
+        self.desk.do(self._end_extra_pass)
+
     def _end_renewer(self) -> None:
         if self._renewer_end.acquire(blocking=False):
             self.client._pool.remove_holder(self)
@@ -218,14 +255,15 @@ class Engine:
     async def _run_pass(self, batches: list[Batch]) -> None:
         """Sends all batches at once, and hands each answer to the desk when it comes."""
         unanswered = {self._job_of(batch): batch for batch in batches}
-        self._calls = list(unanswered)
+        self._calls.update(unanswered)
 
         def on_ended(jobs: list[Call]) -> None:
+            self._calls.difference_update(jobs)
             ended = [(unanswered.pop(job), job.error or job.result) for job in jobs]
             self.desk.do(partial(self._renewed, ended))
 
         try:
-            await self.client.run_jobs(self._calls, on_ended)
+            await self.client.run_jobs(list(unanswered), on_ended)
         except Exception as error:  # a bug, for which the leases need not end
             self.runtime.report(error)
             for job in unanswered:

@@ -536,6 +536,11 @@ class Keeping:
         return _first_ns(self._groups)
 
     @property
+    def shortest_ttl_ms(self) -> int:
+        """The shortest TTL of the leases whose next renewal has not begun, or 0 if none has one."""
+        return min((ttl_ms for _, ttl_ms in self._due), default=0)
+
+    @property
     def next_news_ns(self) -> int:
         """When to ask for ``news`` again."""
         return min(_first_ns(self._news), _first_ns(self._ends))
