@@ -332,6 +332,11 @@ class BaseLease:
 class LockLease(BaseLease):
     """One acquisition of a lock. It is renewed each third of its TTL until it is released."""
 
+    @property
+    def outcome(self) -> Outcome:
+        """The node's answer that granted the lock."""
+        return self._core.grant
+
     async def release(self) -> None:
         """Gives the key back; if the node cannot be told within the client's deadline, a worker
         goes on trying. Raises LockLostError if it was lost before. Harmless a second time."""
@@ -341,6 +346,7 @@ class LockLease(BaseLease):
 class Acquisition(Row):
     """One lease of a lock, from the first claim to the release."""
 
+    grant: Outcome
     lease: weakref.ref[Any] | None = None  # The object that the program was given.
     block: weakref.ref[Any] | None = None  # See ``Lock._acquire``.
     is_chosen = False  # A call of ``Lock.release`` is about to end it.
@@ -482,6 +488,7 @@ class Acquisition(Row):
         self.token, self._is_inherited = outcome.token or 0, False  # Only a grant has a token.
         if self.token:
             self._may_have_ticket = False
+            self.grant = outcome
             self.extend(outcome)
         return outcome
 
