@@ -46,8 +46,8 @@ class Channels:
         self.stamp = process_stamp()
         self.clock_ms = 0
         """The cluster's clock in the latest reply."""
-        self.unclosed: dict[Channel, list[Request]] = {}
-        """The retired channels, each with its writes that may still be under way."""
+        self.unclosed: dict[Channel, dict[tuple[str | None, str | None], list[Request]]] = {}
+        """The retired channels, each with its unanswered writes by namespace and owner."""
         self._current: dict[None, Channel] = {}  # Of two threads that draw, ``setdefault`` picks.
         self._error: TenureError | None = None  # of the last attempt to close
         # Each event loop has its own worker, since another loop may have stopped.
@@ -65,13 +65,18 @@ class Channels:
         """True if the call may not be sent before the retired channels are closed."""
         request = call.whole_request()
         if request.method in RENEWALS:
-            retired = list(self.unclosed.values())
-            return any(_may_shorten(write, request) for writes in retired for write in writes)
+            return any(
+                _may_shorten(write, request)
+                for writes in list(self.unclosed.values())
+                for owner in (request.owner, None)  # A write without an owner is about all owners.
+                for write in writes.get((request.namespace, owner), ())
+            )
         return bool(self.unclosed) and not (request.stale or request.method in _ABOUT_THE_NODE)
 
     def retire(self, channel: Channel, write: Request, runtime: Runtime, connect: Connect) -> None:
         """Stops using the channel of a write that may be under way, and starts to close it."""
-        self.unclosed.setdefault(channel, []).append(write)
+        writes = self.unclosed.setdefault(channel, {})
+        writes.setdefault((write.namespace, write.owner), []).append(write)
         if self._current.get(None) == channel:
             self._current.pop(None, None)
         self._start(runtime, connect)
@@ -169,8 +174,6 @@ def _may_shorten(write: Request, renewal: Request) -> bool:
     no TTL, and a teardown ends the lease as well. A request without keys is about all keys."""
     ttl_ms = 0 if write.destroy else write.ttl_ms or 0
     if write.method == "withdraw" or ttl_ms >= (renewal.ttl_ms or 0):
-        return False
-    if write.namespace != renewal.namespace or write.owner not in (None, renewal.owner):
         return False
     keys = {item.key for item in write.items}
     return not keys or not renewal.items or any(item.key in keys for item in renewal.items)
