@@ -138,3 +138,12 @@ async def test_a_silent_node_costs_a_shutdown_its_deadline_and_no_more(world, is
         assert world.ms - began_ms == (200 if is_renewing else 250)  # A call has 50 ms of grace.
     assert keeper.is_closed is not is_renewing  # While a renewal hangs, nothing is let go.
     assert not is_renewing or await client.shutdown(keeper) == 0
+
+
+async def test_refreshes_that_keep_failing_are_repeated_with_jitter(world):
+    world.node.fail_next("heartbeat", *[Fault.REFUSE] * 6)
+    async with world.client().teardown("box", ttl_ms=20_000):
+        await world.at(13_000)
+    times = world.node.times("heartbeat")[2:]
+    pauses = {later - earlier for earlier, later in zip(times, times[1:])}
+    assert len(pauses) == 4 and 500 <= min(pauses) and max(pauses) <= 1000

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from tenure._internal.lease.holding import NOWHERE, Answer, Holding, sent_ns_of
 from tenure._internal.protocol import rules
+from tenure._internal.rpc.call import jitter
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
 from tenure._internal.rpc.runtime import Mailbox
 from tenure.duration import Duration
@@ -30,6 +31,7 @@ _Held = TypeVar("_Held", bound="Held")
 
 _RETRY_PARTS = 20  # of the TTL: as a keeper does, when a refresh was not answered
 _RETRY_NS_MAX = 1000 * NS_PER_MS
+_FIXED_RETRIES = 2  # More failures in a row suggest an outage, so later pauses have jitter.
 _ABANDON_NS = 1000 * NS_PER_MS
 
 PAUSE_NS = 50 * NS_PER_MS
@@ -173,7 +175,7 @@ class Held:
         self._note(self._holding.ask(called_ns, self._ttl_ms), called_ns, outcome)
 
     async def _hold(self) -> None:
-        at_ns = self._holding.renewal_ns(now_ns())
+        at_ns, failures = self._holding.renewal_ns(now_ns()), 0
         while (end_ns := await self._orders.get(min(at_ns, self._loss_ns()))) is None:
             self._note_deadline()
             if now_ns() >= self._loss_ns():
@@ -184,9 +186,11 @@ class Held:
             is_answered = await self._refresh()
             self._is_refreshing = False
             at_ns = self._holding.renewal_ns(max(at_ns, now_ns()))
-            if not is_answered:
-                pause_ns = self._ttl_ms * NS_PER_MS // _RETRY_PARTS
-                at_ns = min(at_ns, now_ns() + min(pause_ns, _RETRY_NS_MAX))
+            failures = 0 if is_answered else failures + 1
+            if failures:
+                pause_ns = min(self._ttl_ms * NS_PER_MS // _RETRY_PARTS, _RETRY_NS_MAX)
+                pause_ns = jitter(pause_ns) if failures > _FIXED_RETRIES else pause_ns
+                at_ns = min(at_ns, now_ns() + pause_ns)
         await self._release(self._renewer, end_ns, self.outcome.token)
 
     def _note_deadline(self) -> None:
