@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Callable, Literal, ParamSpec, TypeVar, overload
 
 from tenure._internal.keeper import lock as core
-from tenure._internal.keeper.callers import Caller, WatchedExit
+from tenure._internal.keeper.callers import Caller, WatchedExit, current_job
 from tenure._internal.protocol import rules
 from tenure._internal.rpc.threads import run
 
@@ -58,10 +58,13 @@ class Lock:
         self, blocking: bool = True, timeout: float | timedelta | None = None
     ) -> LockLease | Literal[False]:
         caller = Caller(threading.current_thread())
+        caller.job = current_job()
         return run(self._core._try(caller, LockLease, blocking, timeout))
 
     def release(self) -> None:
-        run(self._core._release(Caller(threading.current_thread())))
+        caller = Caller(threading.current_thread())
+        caller.job = current_job()
+        run(self._core._release(caller))
 
     def locked(self) -> bool:
         """Asks the node whether anybody has the key, or whether a semaphore is full."""

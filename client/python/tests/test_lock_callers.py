@@ -7,6 +7,7 @@ import multiprocessing
 import random
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -153,3 +154,31 @@ def test_a_caller_that_waits_for_itself_is_warned_and_still_waits(client, caplog
         with inner:
             other.join()
     assert caplog.text.count("not reentrant") == 1
+
+
+def test_tasks_that_use_a_semaphore_through_a_thread_pool_see_no_loss(client):
+    semaphore, rng, held = client.semaphore("pool", limit=4, ttl_ms=LONG_MS), random.Random(1), []
+
+    async def work():
+        for _ in range(10):
+            lease = await asyncio.to_thread(semaphore.acquire)
+            await asyncio.sleep(rng.random() / 20)
+            held.append(lease.holds())
+            await asyncio.to_thread(semaphore.release)
+
+    async def main():
+        await asyncio.gather(*(work() for _ in range(4)))
+
+    asyncio.run(main())
+    assert (held.count(False), client.count().count) == (0, 0)
+
+
+def test_a_late_release_on_the_pool_thread_of_the_successor_spares_it(client):
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    with ThreadPoolExecutor(1) as pool:
+        client.release("box", owner=pool.submit(lock.acquire).result().owner)
+        successor = pool.submit(lock.acquire).result()
+        with pytest.raises(LockLostError):
+            pool.submit(lock.release).result()
+    assert successor.holds()
+    successor.release()

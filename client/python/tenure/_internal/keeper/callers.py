@@ -16,6 +16,7 @@ from types import FrameType
 from typing import Any, Callable, Protocol, TypeVar
 
 _GENERATOR = CO_GENERATOR | CO_ASYNC_GENERATOR
+_EXECUTOR = "concurrent.futures.thread"
 
 _statement = threading.local()  # ``exit`` refers to the exit method that was looked up last.
 
@@ -44,7 +45,7 @@ class Caller:
     It keeps nothing alive: an abandoned generator or task must be collected to leave its blocks.
     """
 
-    __slots__ = ("runner", "generator", "invocation", "is_statement")
+    __slots__ = ("runner", "generator", "invocation", "is_statement", "job")
 
     def __init__(self, thread_or_task: object) -> None:
         frame: FrameType | None = sys._getframe(1).f_back
@@ -54,6 +55,7 @@ class Caller:
             frame = frame.f_back
         self.generator = frame and id(frame)
         self.is_statement = False  # True if it is known to be a ``with`` statement.
+        self.job: object = None  # ``current_job`` of an ``acquire`` or ``release``.
 
     def enter(self, lock: object) -> weakref.ref[Any]:
         """Sets ``is_statement``, and returns the object through which the block will be left.
@@ -79,6 +81,18 @@ class Caller:
         return frame is not None if block.generator else self.runner == block.runner
 
 
+def current_job() -> object:
+    """Identifies the running job of a ``ThreadPoolExecutor``, or returns None outside one.
+    The jobs of one thread work for different holders, as with ``asyncio.to_thread``."""
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None:
+        if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == _EXECUTOR:
+            if (future := getattr(frame.f_locals.get("self"), "future", None)) is not None:
+                return weakref.ref(future)
+        frame = frame.f_back
+    return None
+
+
 class _Entry(Protocol):
     caller: Caller
 
@@ -91,6 +105,8 @@ def entries_of(caller: Caller, entries: list[_E]) -> list[_E]:
 
     If the running function has made some itself, only the last of those: its blocks are nested.
     """
+    if caller.job is not None and caller.generator is None:
+        entries = [one for one in entries if one.caller.job in (None, caller.job)]
     by_generator = [one for one in entries if one.caller.generator == caller.generator]
     own = [one for one in by_generator if one.caller.runner == caller.runner]
     if not own and caller.generator:
