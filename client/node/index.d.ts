@@ -68,7 +68,10 @@ export class Tenure {
    */
   hold<T>(key: string, work: (held: Held) => T | PromiseLike<T>, options?: HoldOptions): Promise<T>;
 
-  /** Reports the key's lease at once and after each change. Throws when the signal is aborted. */
+  /**
+   * Reports the key's lease at once and after each change. Throws when the signal is aborted,
+   * `report` throws, the key is invalid, or access has been denied for a TTL.
+   */
   observe(
     key: string, report: (lease: Lease | null) => void, options?: { signal?: AbortSignal },
   ): Promise<never>;
@@ -77,7 +80,7 @@ export class Tenure {
 /** The lease ended before the work did. */
 export class LeaseLost extends Error {
   name: "LeaseLost";
-  /** "paused", "unreachable", "ended", or how the cluster says that it ended, such as "taken". */
+  /** "paused", "unreachable", "denied", "ended", or the cluster's reason, such as "taken". */
   cause: string;
   /** The owner that took the key. */
   taker?: string;
@@ -86,6 +89,10 @@ export class LeaseLost extends Error {
 /** The key was still held, or a permit had no room, after `waitMs`. The work has not run. */
 export class KeyBusy extends Error {
   name: "KeyBusy";
+  /** The key that was in the way: that of the hold, or of a permit. */
+  key: string;
+  /** The owner that holds it; absent if a permit had no room, or others were ahead in the queue. */
+  holder?: string;
 }
 
 /** No node had granted or refused the key 5 s after `waitMs`. The work has not run. */

@@ -12,12 +12,13 @@
 //
 // From the top down: Tenure acquires and releases, the Renewer keeps leases alive in batches, Rpc
 // repeats a call until a node decides it, and the Pool finds connections to ready nodes.
-import { randomUUID } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import { lookup } from "node:dns/promises";
 import { readFileSync, realpathSync } from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";
 import { hostname } from "node:os";
+import { basename } from "node:path";
 import { performance } from "node:perf_hooks";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
@@ -31,22 +32,26 @@ import { fileURLToPath } from "node:url";
  * @typedef {(error: Error) => void} OnError
  * @typedef {{ url: URL, address: string }} Target
  * @typedef {{ wait_ms?: number, [name: string]: unknown }} Params
+ * @typedef {{ outcome: string, token: string, holder?: { owner: string },
+ *   blocked?: { key: string } }} Outcome
  *
  * @typedef {object} Reply The body of a reply, with two more members.
- * @property {number} status 0 if no answer came: the request may then have been done.
+ * @property {number} status 0 if no node answered: the request may then have been done.
  * @property {number} sent When the request was sent, which is when its lease begins to count.
  * @property {string} [index]
  * @property {number} [waited_ms]
- * @property {{ outcome: string, token: string }[]} outcomes
+ * @property {Outcome[]} outcomes
  * @property {{ cause: string, taker?: string }[]} [ended]
  * @property {{ message: string, code?: string, status?: string, index?: string }} [error]
  */
 
 const ANSWER_MS = 5000; // for a release, and for the call that is under way when a wait ends
 const ATTEMPT_MS = 10000; // for a node to finish a request or a handshake
+const LATE_MS = 50000; // after that, for a frozen node to wake up and report a grant
 const IDLE_MS = 30000; // below the idle timeouts of common load balancers
 const CONNECTIONS_MAX = 256; // the slots of Tenure, and room to repeat calls at another node
 const BATCH_KEYS_MAX = 200; // so many of the longest keys fit into a request
+const ERROR_CODES = ["INVALID", "UNAVAILABLE", "UNKNOWN", "DENIED", "INCOMPATIBLE", "INTERNAL"];
 
 export class LeaseLost extends Error { name = "LeaseLost"; }
 export class KeyBusy extends Error { name = "KeyBusy"; }
@@ -117,6 +122,17 @@ export class Tenure {
   async observe(key, report, options = {}) {
     const { signal = new AbortController().signal, ...unknown } = options;
     warnOfOptions("observe", unknown);
+    for await (const lease of this.#follow(key, signal)) report(lease);
+    throw signal.reason;
+  }
+
+  /**
+   * Yields the key's lease after each change. Like a holder, it outlasts a denial of up to a TTL,
+   * in which the token can be replaced.
+   * @param {string} key @param {AbortSignal} signal
+   */
+  async *#follow(key, signal) {
+    let deniedSince = Infinity;
     const path = `/v1/observe?${new URLSearchParams({ ns: this.#namespace, key })}`;
     for (let failures = 0; ; await sleep(backoff(1000, failures++, 4000), null, { signal })) {
       const connection = await this.#pool.take(signal);
@@ -126,19 +142,26 @@ export class Tenure {
       try {
         signal.throwIfAborted();
         const response = await connection.send(path, this.#rpc.secret());
-        if (response.statusCode !== 200) throw new Error(await text(response));
+        if (response.statusCode !== 200) throw errorOf("observe", await readReply(response));
         failures = 0;
-        for await (const line of createInterface({ input: response })) {
+        deniedSince = Infinity;
+        // Closing the connection emits an error, even after the loop has stopped listening.
+        for await (const line of createInterface({ input: response }).on("error", () => {})) {
           silence.refresh();
           const event = line.startsWith("data: ") ? JSON.parse(line.slice(6)) : {};
-          if (event.leases) report(event.leases[0]);
+          if (event.leases) yield event.leases[0];
         }
       } catch (error) {
+        const { code } = Object(error), now = performance.now();
+        if (code === "DENIED") deniedSince = Math.min(deniedSince, now);
+        if (code === "DENIED" && now - deniedSince > this.#ttlMs) throw error;
+        if (code === "INVALID") throw error;
         if (!signal.aborted) this.#onError(asError(error));
+      } finally {
+        signal.removeEventListener("abort", connection.close);
+        clearTimeout(silence);
+        connection.close();
       }
-      signal.removeEventListener("abort", connection.close);
-      clearTimeout(silence);
-      connection.close();
       if (!signal.aborted) this.#pool.suspect(connection.target);
     }
   }
@@ -163,7 +186,7 @@ export class Tenure {
       let reply = await limit.run(() => ask(1));
       while (reply.status !== 200) {
         session.hasTicket = waitMs > 0;
-        if (performance.now() >= until) throw new KeyBusy(`${session.names.key} is busy`);
+        if (performance.now() >= until) throw busyError(session, reply.outcomes[0]);
         // A key that is being torn down is refused at once.
         if (slot?.isGranted && performance.now() - reply.sent < 100) await sleep(100);
         slot ??= wait.request();
@@ -222,6 +245,11 @@ export class Tenure {
   async #leave(session) {
     const { token, hasTicket, unanswered } = session;
     if (!token && !hasTicket && !unanswered) return true;
+    // The cluster forgets a released lease, so it grants an acquire that arrives after that.
+    session.onLateReply = ({ outcomes: [late], index }) => {
+      if (late?.outcome !== "GRANTED" || late.token === token) return;
+      this.#leave(Object.assign(new Session(session.names), { token: late.token, index }));
+    };
     const { signal, run, clear } =
       this.#limit(session, this.#slots.release, Math.min(this.#ttlMs, ANSWER_MS));
     const call = (/** @type {string} */ verb) =>
@@ -231,7 +259,7 @@ export class Tenure {
       await run(async () => {
         await call(token ? "release" : "withdraw");
         // Hanging up during a commit makes the node hold back the owner's renewals for one more.
-        // So the acquires that are still open end only now, when a later write has been committed.
+        // So the waits that are still open end only now, when a later write has been committed.
         for (const attempt of acquiring) if (session.attempts.has(attempt)) attempt.hangUp();
         if (token || !unanswered) return;
         await call("withdraw");
@@ -281,6 +309,13 @@ class Owners {
     return { names: /** @type {string[]} */ ([]), borrowed: new Set(), retiredCount: 0 };
   }
 
+  // Over HTTP only the owner's text can tell an operator which process holds a key.
+  // With a UUID in it, `describe` and the dashboard would cut out its middle.
+  static #newName() {
+    const program = basename(process.argv[1] ?? "node").replace(/[^\w.-]/g, "_").slice(0, 40);
+    return `${hostname()}:${process.pid}:${program}:${randomBytes(12).toString("hex")}`;
+  }
+
   /** @param {string} key */
   borrow(key) {
     const generation = this.#generation;
@@ -293,7 +328,7 @@ class Owners {
       if (isReusable) generation.borrowed.delete(`${number} ${key}`);
       else if (++generation.retiredCount === 1000) this.#generation = Owners.#newGeneration();
     };
-    return { owner: (generation.names[number] ??= `${hostname()}:${randomUUID()}`), giveBack };
+    return { owner: (generation.names[number] ??= Owners.#newName()), giveBack };
   }
 }
 
@@ -307,6 +342,8 @@ class Session {
   attempts = new Set();
   /** @type {Error | undefined} the last one that was retried */
   failure;
+  /** @type {((reply: Reply) => void) | undefined} gets the replies to calls that have ended */
+  onLateReply;
 
   /** @param {{ ns: string, owner?: string, key?: string }} names */
   constructor(names) {
@@ -323,6 +360,7 @@ class Lease {
   ended = this.#controller.signal;
   renewedAt = 0; // when the last successful request was sent
   renewingSince = Infinity; // when the first renewal after that began
+  isDenied = false; // a node has rejected the access token since then
 
   /** @param {Session} session @param {number} sent @param {number} ttlMs */
   constructor(session, sent, ttlMs) {
@@ -341,6 +379,7 @@ class Lease {
   extend(sent) {
     this.renewedAt = sent;
     this.renewingSince = Infinity;
+    this.isDenied = false;
     clearTimeout(this.#expiry);
     this.#expiry = after(this.#deadline - performance.now(), () => this.#expire());
   }
@@ -358,6 +397,7 @@ class Lease {
 
   // If no renewal began in time, this process is at fault, and not the network.
   #expire() {
+    if (this.isDenied) return this.end("denied");
     this.end(this.renewingSince < this.#deadline - this.#ttlMs / 4 ? "unreachable" : "paused");
   }
 }
@@ -425,6 +465,7 @@ class Renewer {
       });
     } catch (error) {
       if (allEnded.signal.aborted) return;
+      for (const lease of batch) lease.isDenied = Object(error).code === "DENIED";
       this.#onError(asError(error));
       await sleep(jitter(this.#ttlMs / 5), null, { ref: false });
     }
@@ -481,13 +522,14 @@ class Rpc {
         const connection = await this.#pool.take(done.signal,
           { isUrgent: verb === "renew", needsReady: session.attempts.size + failures > 0 });
         if (done.signal.aborted) return this.#pool.put(connection);
-        timer = after((params.wait_ms ?? 0) + backoff(1500, silences, this.#pauseMsMax), () => {
+        const dueMs = (params.wait_ms ?? 0) + Math.min(this.#pool.roundTripMs, this.#pauseMsMax);
+        timer = after(dueMs + backoff(1500, silences, this.#pauseMsMax), () => {
           silences++;
           this.#pool.suspect(connection.target);
           attempt().catch(fail);
         });
         const reply = await this.#post(session, connection, verb, secret, params);
-        if (done.signal.aborted) return;
+        if (done.signal.aborted) return session.onLateReply?.(reply);
         // On a slow link every answer is that of an earlier attempt, and the next needs its index.
         session.index = reply.index ?? reply.error?.index ?? session.index;
         if (reply.status === 200 || reply.status === 409) {
@@ -500,8 +542,7 @@ class Rpc {
         const pauseMs = isOvertaken ? 0 : backoff(100, failures++, this.#pauseMsMax / 2);
         timer = after(reply.sent + pauseMs - performance.now(), () => attempt().catch(fail));
         if (isOvertaken) return;
-        const message = `${verb}: ${reply.status} ${JSON.stringify(reply.error ?? reply.outcomes)}`;
-        session.failure = Object.assign(new Error(message), { code: reply.error?.code });
+        session.failure = errorOf(verb, reply);
         const isRotated = [401, 403].includes(reply.status) && secret !== this.secret();
         if (isDefinite(reply) && !isRotated) throw session.failure;
         this.#onError(session.failure);
@@ -518,16 +559,22 @@ class Rpc {
    */
   async #post(session, connection, verb, secret, params) {
     const timeout_ms = (params.wait_ms ?? 0) + ATTEMPT_MS;
-    const limit = setTimeout(connection.close, timeout_ms + 1000).unref();
+    // A node drops a wait whose client has hung up, but not a single try. That stays open, so that
+    // the client hears of a late grant and can release it.
+    const isTry = verb === "acquire" && !params.wait_ms;
+    const limit = setTimeout(() => {
+      this.#pool.detach(connection);
+      connection.closeAfter(isTry ? LATE_MS : 0);
+    }, timeout_ms + 1000).unref();
     const body = JSON.stringify({ ...session.names, index: session.index, timeout_ms, ...params });
     /** @type {Reply} */
     const reply = { status: 0, sent: performance.now(), outcomes: [] };
     session.unanswered++;
-    const attempt = { hangUp: connection.close };
+    const attempt = { hangUp: isTry ? () => {} : connection.close };
     session.attempts.add(attempt);
     try {
       const response = await connection.send(`/v1/${verb}`, secret, body);
-      Object.assign(reply, JSON.parse(await text(response)), { status: response.statusCode });
+      Object.assign(reply, await readReply(response));
     } catch (error) {
       reply.error = { message: asError(error).message };
     }
@@ -535,6 +582,7 @@ class Rpc {
     session.attempts.delete(attempt);
     if (isDefinite(reply)) {
       session.unanswered--;
+      this.#pool.noteAnswer(reply.sent);
       this.#pool.put(connection);
     } else if (!connection.isClosed) {
       connection.close();
@@ -562,6 +610,7 @@ class Pool {
   #suspectedAt = -Infinity;
   #servedAt = -Infinity; // when a connection was last put back
   #turn = 0;
+  #quickestMs = Infinity;
   /** @type {Error | undefined} why the search has found no node yet */
   failure;
 
@@ -571,6 +620,16 @@ class Pool {
       ({ url, targets: /** @type {Target[]} */ ([]), isLookingUp: false }));
     this.#secureContext = createSecureContext({ ca: /** @type {Buffer} */ (ca) });
     this.#onError = (/** @type {Error} */ error) => onError((this.failure = error));
+  }
+
+  // The quickest answer so far. Silence for that long is distance, and no sign of a failure.
+  get roundTripMs() {
+    return this.#quickestMs < Infinity ? this.#quickestMs : 0;
+  }
+
+  /** @param {number} sent when the request was sent */
+  noteAnswer(sent) {
+    this.#quickestMs = Math.min(this.#quickestMs, performance.now() - sent);
   }
 
   /**
@@ -609,7 +668,7 @@ class Pool {
 
   /** @param {Connection} connection one on which a node has just answered */
   put(connection) {
-    if (connection.isClosed) return;
+    if (!this.#open.has(connection)) return connection.close();
     this.#servedAt = performance.now();
     connection.closeAfter(this.#callers.length ? Infinity : IDLE_MS);
     if (this.#callers.length) this.#callers[0].resolve(connection);
@@ -709,7 +768,9 @@ class Pool {
   /** @param {Connection} candidate */
   #probe(candidate) {
     this.#candidates.set(candidate, "probing");
+    const sent = performance.now();
     candidate.probe().then(() => {
+      this.noteAnswer(sent);
       this.failure = undefined;
       this.#candidates.delete(candidate);
       this.put(candidate);
@@ -770,8 +831,8 @@ class Connection {
   // Throws unless the node is ready.
   async probe() {
     const response = await this.send("/readyz");
-    const said = await text(response);
-    if (response.statusCode !== 200) throw new Error(`a node is not ready: ${said.trim()}`);
+    const said = quote(response, await text(response));
+    if (response.statusCode !== 200) throw new Error(`a node is not ready: ${said}`);
   }
 
   /** @param {number} ms replaces the earlier time */
@@ -851,6 +912,41 @@ class Slots {
       slot.release();
     }
   }
+}
+
+/**
+ * What a proxy says in a node's place counts as no answer, unless it is a final refusal in JSON.
+ * @param {http.IncomingMessage} response @returns {Promise<Omit<Reply, "sent">>}
+ */
+async function readReply(response) {
+  const said = await text(response), status = response.statusCode ?? 0;
+  let body;
+  try {
+    body = JSON.parse(said);
+  } catch { /* a proxy's page */ }
+  if (body?.index || body?.outcomes || ERROR_CODES.includes(body?.error?.code)) {
+    return { outcomes: [], ...body, status };
+  }
+  const isFinal = body && status >= 400 && status < 500 && ![408, 409, 429].includes(status);
+  return { outcomes: [], error: { message: quote(response, said) }, status: isFinal ? status : 0 };
+}
+
+/** @param {http.IncomingMessage} response @param {string} body */
+function quote({ statusCode }, body) {
+  return `HTTP ${statusCode} ${body.replace(/\s+/g, " ").trim().slice(0, 200)}`;
+}
+
+/** @param {string} verb @param {Omit<Reply, "sent">} reply */
+function errorOf(verb, { status, error, outcomes }) {
+  const said = status ? `${status} ${JSON.stringify(error ?? outcomes)}` : error?.message;
+  return Object.assign(new Error(`${verb}: ${said}`), { code: error?.code });
+}
+
+/** @param {Session} session @param {Outcome} refusal */
+function busyError(session, { holder, blocked }) {
+  const key = blocked?.key ?? session.names.key;
+  const why = holder ? `: held by ${holder.owner}` : blocked ? ": full, or others wait for it" : "";
+  return Object.assign(new KeyBusy(`${key} is busy${why}`), { key, holder: holder?.owner });
 }
 
 /**

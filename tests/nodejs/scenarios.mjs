@@ -2,7 +2,9 @@
 // Arguments: the client's path, the scenario, the token file, and the URLs.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
+import http from "node:http";
+import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import tls from "node:tls";
 
@@ -37,7 +39,86 @@ async function holding(tenure, count, work, options) {
   }, options));
 }
 
+// Returns the URLs of a proxy to the first node. `intercept` may delay a request, or answer it.
+async function proxy(intercept) {
+  const server = http.createServer(async (request, response) => {
+    const { url, method, headers } = request, body = await text(request);
+    const forward = () => new Promise((resolve) => http.request(
+      { host: "127.0.0.1", port: new URL(urls[0]).port, path: url, method, headers },
+      async (reply) => resolve([reply.statusCode, await text(reply)])).end(body));
+    const [status, said] = await intercept(url, forward) ?? await forward();
+    response.writeHead(status).end(said);
+  }).on("connection", (socket) => socket.unref());
+  server.keepAliveTimeout = 0;
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return [`http://127.0.0.1:${server.unref().address().port}`];
+}
+
 await {
+  async observer_throws() {
+    await assert.rejects(connect().observe("free", (lease) => lease.meta), TypeError);
+    await sleep(200); // the closed connection emits its error
+  },
+
+  async denied() {
+    const copy = `${tokenFile}.copy`, soon = { signal: AbortSignal.timeout(20000) };
+    writeFileSync(copy, readFileSync(tokenFile));
+    const tenure = connect({ tokenFile: copy, ttlMs: 4000 });
+    await assert.rejects(tenure.hold("job", ({ signal }) => {
+      writeFileSync(copy, "wrong");
+      return once(signal, "abort");
+    }), { cause: "denied" });
+    await assert.rejects(tenure.observe("job", assert.fail, soon), { code: "DENIED" });
+    const onError = () => writeFileSync(copy, readFileSync(tokenFile));
+    await assert.rejects(
+      connect({ tokenFile: copy, onError }).observe("job", () => assert.fail("seen")), /seen/);
+    await assert.rejects(tenure.observe("x".repeat(2000), assert.fail, soon), { code: "INVALID" });
+  },
+
+  async who() {
+    const tenure = connect(), options = { waitMs: 0, permits: [{ key: "user", limit: 1 }] };
+    const holder = new RegExp(`:${process.pid}:scenarios.mjs:`);
+    await tenure.hold("job", async () => {
+      await assert.rejects(tenure.hold("job", assert.fail, options), { holder, message: holder });
+      await assert.rejects(tenure.hold("free", assert.fail, options), { ...busy, key: "user" });
+    }, options);
+  },
+
+  // The gateway answers the first acquire and the first release itself.
+  async gateway() {
+    const answers = [[429, '{"error":{"code":429}}'], [504, "<html>"], [409, "{}"], [200, "null"]];
+    for (const answer of answers) {
+      const paths = new Set(["/v1/acquire", "/v1/release"]), errors = [];
+      await connect({ urls: await proxy((path) => paths.delete(path) ? answer : null),
+        onError: (error) => errors.push(error.message) }).hold("job", () => {}, { waitMs: 0 });
+      assert.ok(errors.includes(`release: HTTP ${answer.join(" ")}`), errors.join());
+    }
+    await assert.rejects(connect({ urls: await proxy((path) => path === "/readyz" ? null :
+      [404, "{}"]) }).hold("job", assert.fail), /404/);
+  },
+
+  // The first acquire reaches the node after its hold has ended.
+  async late_grant() {
+    let deliver;
+    const tenure = connect({ ttlMs: 60000, urls: await proxy((path, forward) =>
+      path !== "/v1/acquire" || deliver ? null : new Promise((answer) => {
+        deliver = () => forward().then((reply) => (answer(reply), reply[1]));
+      })) });
+    await tenure.hold("job", () => {}, { waitMs: 0 });
+    assert.match(await deliver(), /GRANTED/);
+    await connect().hold("job", () => {}, { waitMs: 5000 });
+  },
+
+  async distant() {
+    let probes = 0;
+    const tenure = connect({ urls: await proxy((path) => {
+      if (path === "/readyz") probes++;
+      return sleep(1500);
+    }) });
+    await tenure.hold("job", () => sleep(8000));
+    assert.ok(probes <= 48, `${probes} probes`);
+  },
+
   async burst() {
     const tenure = connect();
     await tenure.hold("long", () => holding(tenure, 500, () => sleep(3000)));

@@ -55,6 +55,13 @@ def case_nodejs_options(name):
             scenario.finish()
 
 
+@pytest.mark.parametrize(
+    "name", ["observer_throws", "denied", "who", "gateway", "late_grant", "distant"])
+def case_nodejs_failures(name):
+    with cluster_with_http_ports(1) as (cluster, urls), Scenario(cluster, urls, name) as scenario:
+        scenario.finish()
+
+
 def case_nodejs_burst():
     """500 holds begin at once, in a process that runs for a third of the time."""
     with cluster_with_http_ports() as (cluster, urls), Scenario(cluster, urls, "burst") as scenario:
