@@ -501,14 +501,26 @@ static bool is_large(const struct request *request)
     return request->part_count > 1 || request->result_len_max > ROUTER_LARGE_LEN;
 }
 
+/* Returns true if a write at the end of the queues may have to wait long for its number. */
+static bool has_backlog(const struct router *router)
+{
+    bool has_several_large = router->queue_large.next != router->queue_large.prev;
+    return has_several_large ||
+           !window_fits(&router->window, router->stats.waiting + ROUTER_WINDOW_RESERVE, 0);
+}
+
 /* Returns true if a write that waits for a number, and is not urgent, may be by the same owner and
- * on the same key as `op`. Namespaces are ignored, which errs towards true. A renew_all follows
- * none, since a lease that is granted after it has a full TTL anyway. A channel has no owner. */
+ * on the same key as `op`. Namespaces are ignored, which errs towards true. In a backlog a
+ * renew_all follows none, or one take would put all leases of its owner at risk. A channel has no
+ * owner. */
 static bool follows_own_write(struct router *router, const struct op *op)
 {
     note_queue(router, &router->queue);
     note_queue(router, &router->queue_large);
-    return op->kind != OP_KIND_RENEW_ALL && op->kind != OP_KIND_CLOSE_CHANNEL &&
+    if (op->kind == OP_KIND_RENEW_ALL && has_backlog(router)) {
+        return false;
+    }
+    return op->kind != OP_KIND_CLOSE_CHANNEL &&
            barriers_block_read(&router->unnumbered, op->owner, op->keys, op->key_count);
 }
 

@@ -114,6 +114,37 @@ def case_waiters_leave_room(port: str) -> None:
             waiter.result()
 
 
+def case_full_port_spares_holders() -> None:
+    """Holders that want a second key keep their connections. One that has released does not."""
+    with Cluster(1, with_api=True, options=["--connections-max", "8"]) as cluster, \
+            contextlib.ExitStack() as stack:
+        node, token_file = cluster.nodes[0], cluster.token_file()
+        apis = [stack.enter_context(node.remote(token_file)) for _ in range(8)]
+        for number, api in enumerate(apis):
+            api.take(str(number), owner=str(number), ttl_ms=600_000)
+        apis[4].one("release", "4", owner="4")
+        apis[1].claim("0", owner="1", ttl_ms=TTL_MS)
+        for api in apis[2:]:
+            api.send("claim", key="0", owner="next", ttl_ms=TTL_MS, wait_ms=50_000,
+                     deadline_ms=60_000)
+            api.one("release", "absent", owner="next")  # by now the claim waits
+        with node.remote(token_file, login=False) as api:
+            api.send("hello")
+            check(api.receive()[1].error is not None, "the port is not full")
+        check("too many connections" in apis[4].receive()[1].error.text, "the waiter stayed")
+        for api in apis[:4] + apis[5:]:
+            api.result("hello")
+
+
+def case_renew_all_follows_take() -> None:
+    """At an idle node, renew_all covers a take that was sent just ahead of it."""
+    with Cluster(1) as cluster, cluster.nodes[0].api() as api:
+        api.socket.sendall(msgpack.packb([0, 1, "take", {"key": "k", **JOB}])
+                           + msgpack.packb([0, 2, "renew_all", JOB]))
+        results = {message[1]: message[3] for message in (api.message(), api.message())}
+        check(results[2]["count"] == 1, f"renew_all went first: {results}")
+
+
 def send_claims(api: Api, prefix: str) -> None:
     with contextlib.suppress(OSError):  # the test hangs up first
         api.socket.sendall(b"".join(

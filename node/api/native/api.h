@@ -173,6 +173,11 @@ void api_conn_note_refusal(struct api_conn *conn);
 /* Records a renewal. A connection on which holders renew while others wait is never evicted. */
 void api_conn_note_renewal(struct api_conn *conn);
 
+/* Record that a lease was granted or renewed, and that leases were released. A connection is not
+ * evicted while it has a lease, since its holder might not get another connection in time. */
+void api_conn_note_lease(struct api_conn *conn, bool is_new, uint64_t ttl_ms);
+void api_conn_note_release(struct api_conn *conn, uint64_t count);
+
 /* Queues a copy of the reply. api_flush() writes all queued replies together, at the end of the
  * event loop's turn; the on_written callback is called afterwards. */
 void api_call_reply(struct api *api, struct api_call *call, struct slice reply);

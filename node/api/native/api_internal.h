@@ -106,6 +106,10 @@ struct api_conn {
     bool has_renewed;
     bool is_shared; /* it has carried a renewal during a wait */
 
+    /* An estimate of the leases that its client holds, and when the last of them expires. */
+    uint64_t lease_count;
+    uint64_t leases_end_ns;
+
     /* The size in bytes of a received request that must wait until other calls free enough memory;
      * 0 if no request waits. */
     size_t waiting_len;

@@ -4,7 +4,7 @@
  * closes connections that are idle since a key was refused on them: a waiting keeper leaves one.
  * Then it refuses the waits of the connection that began to wait last, and closes it. Its client
  * dials again, as at a full port, and its ticket keeps its place in the queue. Waiters may always
- * have a quarter of the port. */
+ * have a quarter of the port, and a holder keeps its connection. */
 #include "fsm/base/units.h"
 #include "node/api/native/api_internal.h"
 
@@ -58,6 +58,24 @@ void api_conn_note_renewal(struct api_conn *conn)
     }
 }
 
+static uint64_t count_leases(const struct api_conn *conn)
+{
+    return loop_now_ns(conn->api->loop) < conn->leases_end_ns ? conn->lease_count : 0;
+}
+
+void api_conn_note_lease(struct api_conn *conn, bool is_new, uint64_t ttl_ms)
+{
+    uint64_t count = count_leases(conn);
+    conn->lease_count = is_new || count == 0 ? count + 1 : count;
+    conn->leases_end_ns = max_u64(count > 0 ? conn->leases_end_ns : 0,
+                                  loop_now_ns(conn->api->loop) + ms_to_ns(ttl_ms));
+}
+
+void api_conn_note_release(struct api_conn *conn, uint64_t count)
+{
+    conn->lease_count = sub_or_zero_u64(conn->lease_count, count);
+}
+
 /* Returns true if closing the connection loses nothing but waits that have had no effect. */
 static bool only_waits(struct api_conn *conn)
 {
@@ -68,7 +86,8 @@ static bool only_waits(struct api_conn *conn)
             return false;
         }
     }
-    return list_empty(&conn->replied) && !conn->peer.refused && !conn_closing(conn->client.conn);
+    return count_leases(conn) == 0 && list_empty(&conn->replied) && !conn->peer.refused &&
+           !conn_closing(conn->client.conn);
 }
 
 static void evict(struct api_conn *conn)

@@ -411,6 +411,27 @@ static bool is_refusal(const struct proto_reply *reply)
     return kind == OUTCOME_KIND_HELD || kind == OUTCOME_KIND_FULL || kind == OUTCOME_KIND_TEARDOWN;
 }
 
+/* Tells the connection which leases a successful call has gained, kept or released. */
+static void note_leases(struct api_conn *conn, const struct op *op, const struct proto_reply *reply)
+{
+    if (op->kind == OP_KIND_RENEW_ALL && reply->count > 0) {
+        api_conn_note_lease(conn, false, op->ttl_ms);
+    } else if (op->kind == OP_KIND_RELEASE_ALL) {
+        api_conn_note_release(conn, reply->count);
+    }
+    for (uint32_t i = 0; i < reply->outcome_count; i++) {
+        const struct outcome *outcome = &reply->outcomes[i].outcome;
+        if (outcome->kind == OUTCOME_KIND_GRANTED) {
+            api_conn_note_lease(conn, !outcome->held_before, op->ttl_ms);
+        } else if (outcome->kind == OUTCOME_KIND_RENEWED ||
+                   outcome->kind == OUTCOME_KIND_REESTABLISHED) {
+            api_conn_note_lease(conn, false, op->ttl_ms);
+        } else if (outcome->kind == OUTCOME_KIND_RELEASED) {
+            api_conn_note_release(conn, 1);
+        }
+    }
+}
+
 static void on_done(struct dispatch_call *dispatch_call, const struct proto_reply *reply)
 {
     struct service_call *call = dispatch_call->ctx;
@@ -423,6 +444,8 @@ static void on_done(struct dispatch_call *dispatch_call, const struct proto_repl
     }
     if (is_refusal(reply)) {
         api_conn_note_refusal(call->api.conn);
+    } else if (reply->status == STATUS_OK) {
+        note_leases(call->api.conn, &call->request.op, reply);
     }
     struct proto_reply full = *reply;
     full.id = call->request.id;
