@@ -136,6 +136,22 @@ def case_full_port_spares_holders() -> None:
             api.result("hello")
 
 
+def case_hold_backs_off_at_full_port() -> None:
+    """Each refusal costs a handshake, so a waiter dials less and less often."""
+    with Cluster(1, with_api=True, options=["--connections-max", "8"]) as cluster, \
+            contextlib.ExitStack() as stack:
+        node, token_file = cluster.nodes[0], cluster.token_file()
+        for _ in range(8):
+            stack.enter_context(node.remote(token_file))
+        hold = subprocess.run([cluster.program("tenure"), "hold", "k", "--wait", "14s", "--socket",
+                               cluster.url(token_file=token_file), "--", "true"],
+                              capture_output=True, text=True, check=False)
+        refused = metric(node, "network_connections_refused_total")
+        print(f"    {refused} refusals")
+        check("too many connections" in hold.stderr, f"the reason is missing: {hold.stderr}")
+        check(0 < refused <= 28, f"{refused} refusals")
+
+
 def case_renew_all_follows_take() -> None:
     """At an idle node, renew_all covers a take that was sent just ahead of it."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:

@@ -25,6 +25,9 @@
 #define SEARCH_PAUSE_NS_MIN (330 * NS_PER_MS)
 #define SEARCH_PAUSE_NS_MAX (4 * NS_PER_S)
 
+/* After this long without a refusal, the pauses of claims are short again. */
+#define CROWDED_NS (10 * NS_PER_S)
+
 /* The pauses after a wide search has failed, which double. */
 #define WIDE_PAUSE_NS_MIN (500 * NS_PER_MS)
 #define WIDE_PAUSE_NS_MAX (30 * NS_PER_S)
@@ -192,6 +195,18 @@ void remote_unlock(void)
     fork_lock_release(FORK_LOCK_REMOTE);
 }
 
+uint64_t remote_note_crowd(struct remote *remote, uint64_t now_ns)
+{
+    remote_lock(remote);
+    if (remote->crowded_ns == 0 || now_ns > remote->crowded_ns + CROWDED_NS) {
+        remote->crowded_since_ns = now_ns;
+    }
+    remote->crowded_ns = now_ns;
+    uint64_t trouble_ns = sub_or_zero_u64(now_ns, remote->crowded_since_ns);
+    remote_unlock();
+    return min_u64(trouble_ns, SEARCH_PAUSE_NS_MAX);
+}
+
 void remote_set_why(struct remote *remote, const char *why)
 {
     remote_lock(remote);
@@ -321,13 +336,14 @@ static enum status search(struct remote *remote, const struct remote_link *silen
     if (!may_continue) {
         pause_wide_searches(remote, dial);
     }
+    uint64_t pause_ns = remote->crowded_ns > remote->failed_ns ? SEARCH_PAUSE_NS_MAX : 0;
     if (st == STATUS_OK) {
         if (remote->epoch == (silent != NULL ? silent->epoch : remote->silent_epoch)) {
             remote->epoch++; /* behind a load balancer the address stays the same */
         }
         adopt_node(remote, &result);
         *out_conn = add_link(remote, &result, silent != NULL);
-    } else if (st != STATUS_DEADLINE || now_ns >= remote->failed_ns + FAILURE_NS) {
+    } else if (st != STATUS_DEADLINE || now_ns >= remote->failed_ns + FAILURE_NS + pause_ns) {
         dial_explain(dial, remote->why);
         remote->failed_ns = st != STATUS_DEADLINE ? now_ns : 0;
     }

@@ -137,6 +137,11 @@ enum retry_action remote_call_step(struct remote *remote, struct remote_call *ca
     } else if (step->event == RETRY_EVENT_ANSWERED) {
         status = review_answer(remote, call, step);
     }
+    /* An acquire does not pause so, since its ticket may hold up a queue meanwhile. */
+    if (status == STATUS_OVERLOADED && is_network(remote) &&
+        call->request->method == PROTO_METHOD_CLAIM) {
+        retry->pause_ns = max_u64(retry->pause_ns, remote_note_crowd(remote, now_ns));
+    }
     retry->connected = false; /* after a pause, see whether the client has moved on */
     enum retry_action action = retry_step(retry, step->event, status, now_ns);
     if (action == RETRY_ACTION_FINISH && step->event == RETRY_EVENT_ANSWERED) {

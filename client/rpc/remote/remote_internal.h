@@ -48,6 +48,10 @@ struct remote {
     uint64_t wide_ns;       /* before this, no search is wide (dial_plan.is_wide) */
     uint64_t wide_pause_ns; /* the last pause of that kind; 0 after a leader was found */
 
+    /* When claims began to be refused as OVERLOADED, and when the last one was. */
+    uint64_t crowded_since_ns;
+    uint64_t crowded_ns;
+
     struct dial *parked; /* a search for the next remote_connect() to continue, or NULL */
     uint64_t parked_ns;
 
@@ -62,6 +66,10 @@ struct remote {
 /* Take and release FORK_LOCK_REMOTE. A forked child's first lock drops its parent's channels. */
 void remote_lock(struct remote *remote);
 void remote_unlock(void);
+
+/* Records that a claim was refused as OVERLOADED, and returns the least pause before the next one.
+ * It grows across calls, since each refusal costs a full port a handshake. */
+uint64_t remote_note_crowd(struct remote *remote, uint64_t now_ns);
 
 /* Sets what remote_explain() says. */
 void remote_set_why(struct remote *remote, const char *why);
