@@ -69,7 +69,8 @@ static uint64_t call_ms(uint64_t ttl_ms)
     return min_u64(max_u64(ttl_ms / CALLS_TTL, DEADLINE_MS_MIN), TENURE_DEADLINE_MS_DEFAULT);
 }
 
-/* Puts the call's leases in jeopardy. Returns true if the keeper still needs the reply. */
+/* Puts the call's leases in jeopardy. Returns true if the keeper still needs the reply. No other
+ * pass begins meanwhile, so the call gives way to a shorter lease that cannot wait. */
 static bool on_call_overdue(void *ctx, size_t idx)
 {
     const struct pass *pass = ctx;
@@ -81,7 +82,9 @@ static bool on_call_overdue(void *ctx, size_t idx)
     for (size_t i = 0; i < call->item_count; i++) {
         is_needed |= lease_set_overdue(&keeper->lease_set, leases[i]);
     }
-    is_needed = is_needed && !keeper->stopping;
+    uint64_t next_review_ns = tenure_now_ns() + ms_to_ns(call->deadline_ms);
+    is_needed = is_needed && !keeper->stopping &&
+                !lease_set_has_urgent(&keeper->lease_set, call->ttl_ms, next_review_ns);
     keeper_unlock(keeper);
     sleeper_wake(&keeper->notifier_sleeper);
     return is_needed;

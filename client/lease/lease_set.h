@@ -328,6 +328,10 @@ void lease_set_regranted(struct lease_set *lease_set, struct slice ns, struct sl
 /* Returns when the next renewal is due, or UINT64_MAX if none is scheduled. */
 uint64_t lease_set_due_ns(const struct lease_set *lease_set);
 
+/* Returns true if a held lease with a TTL below `ttl_ms` needs its renewal to begin before `at_ns`.
+ * It looks at the lease that ends first, and at the one that is due first. */
+bool lease_set_has_urgent(const struct lease_set *lease_set, uint64_t ttl_ms, uint64_t at_ns);
+
 /* --- Releasing leftovers: leases that the cluster gave us after this process had stopped relying
  * on them. Unreleased, such a lease would block other owners for its whole TTL. */
 

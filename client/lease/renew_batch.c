@@ -6,6 +6,9 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
 
+/* A renewal is urgent when its lease has less than the TTL divided by this left. */
+#define URGENT_PARTS 6u
+
 static bool due_before(const struct heap_node *a, const struct heap_node *b)
 {
     return CONTAINER_OF_CONST(a, struct lease_set_entry, due)->due_ns <
@@ -143,6 +146,21 @@ uint64_t lease_set_due_ns(const struct lease_set *lease_set)
 {
     const struct renew_group *group = next_group(lease_set);
     return group != NULL ? first_of(group)->due_ns : UINT64_MAX;
+}
+
+static bool is_urgent(const struct lease_set_entry *entry, uint64_t ttl_ms, uint64_t at_ns)
+{
+    return entry->group != NULL && entry->group->ttl_ms < ttl_ms && entry->due_ns < at_ns &&
+           entry->end_ns < at_ns + ms_to_ns(entry->group->ttl_ms) / URGENT_PARTS;
+}
+
+bool lease_set_has_urgent(const struct lease_set *lease_set, uint64_t ttl_ms, uint64_t at_ns)
+{
+    const struct renew_group *group = next_group(lease_set);
+    const struct heap_node *ending = heap_min(&lease_set->ends);
+    return group != NULL && ending != NULL &&
+           (is_urgent(first_of(group), ttl_ms, at_ns) ||
+            is_urgent(CONTAINER_OF_CONST(ending, struct lease_set_entry, end), ttl_ms, at_ns));
 }
 
 /* Picks leases to release because the cluster granted them after this process had stopped relying

@@ -4,6 +4,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "client/rpc/client.h"
 #include "fsm/base/units.h"
@@ -160,4 +161,46 @@ UNIT_WITH(test_keeper_latency__a_slow_renewal_may_finish, gateway_set_up, gatewa
     tenure_keeper_destroy(gateway.keeper);
     tenure_client_destroy(gateway.client);
     assert_true(until_ns >= renewed_ns);
+}
+
+static enum status drop_one(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
+                            int cancel_fd)
+{
+    bool is_dropped = memmem(bytes.base, bytes.len, "long", 4) != NULL &&
+                      atomic_exchange((atomic_bool *)ctx, false);
+    return is_dropped ? STATUS_OK : io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
+}
+
+/* The long lease's renewal is overdue after 4 s, and could go on for 8 s. */
+UNIT_WITH(test_keeper_latency__an_unanswered_renewal_gives_way_to_a_shorter_lease,
+          gateway_set_up, gateway_tear_down)
+{
+    const struct fixture *fixture = *state;
+    const struct tenure_options options = {.socket = fixture->socket};
+    struct tenure_item item = {.key = "long"};
+    struct tenure_call call = {.ttl_ms = 12000, .items = &item, .item_count = 1};
+    struct tenure_client *client = NULL;
+    struct tenure_keeper *keeper = NULL;
+    struct tenure_reply *reply = NULL;
+    atomic_bool drops = false;
+    struct io io = *io_system();
+    io.ctx = &drops;
+    io.send = drop_one;
+    assert_int_equal(client_create_with(&io, &options, &client, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    atomic_store(&drops, true);
+    while (atomic_load(&drops) && tenure_keeper_holds(keeper, NULL, "long")) {
+        sleep_ms(10);
+    }
+    item.key = "short";
+    call.ttl_ms = 7000;
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    outlast(tenure_keeper_until_ns(keeper, NULL, "short"), 10);
+    bool holds = tenure_keeper_holds(keeper, NULL, "short");
+    tenure_keeper_destroy(keeper);
+    tenure_client_destroy(client);
+    assert_true(holds && !atomic_load(&drops));
 }
