@@ -17,6 +17,7 @@ import pytest
 from harness import Cluster
 from keeper_bed import WAIT_S, wait_for
 from tenure import Client, UnavailableError, aio
+from tenure._internal.rpc.dial import Dial
 from tenure._internal.rpc.process import process_stamp
 from tenure._internal.rpc.tls import TlsStream
 
@@ -252,3 +253,11 @@ def test_the_first_connection_may_be_made_at_exit(served, environment, when):
     done = subprocess.run([sys.executable, "-c", AT_EXIT, url, when], env=environment, text=True,
                           capture_output=True, timeout=60)
     assert (done.stdout, done.stderr) == ("NOT_OWNER False", "")
+
+
+def test_a_caller_that_is_held_up_until_its_deadline_still_sees_the_refusal(served, monkeypatch):
+    start = Dial._start
+    monkeypatch.setattr(Dial, "_start", lambda *given: time.sleep(0.5) or start(*given))
+    with socket.socket() as closed, pytest.raises(UnavailableError, match="Connection refused"):
+        closed.bind(("127.0.0.1", 0))
+        Client(url_of(served, f"127.0.0.1:{closed.getsockname()[1]}"), deadline_ms=500).hello()

@@ -92,6 +92,10 @@ class Dial:
                 await runtime.ready(newest[0], until_ns, newest[1])
             else:
                 await runtime.sleep_until(until_ns)
+        # A caller that was held up must not report a refusal as silence. One step connects, and
+        # the next one sees the result.
+        if now_ns() >= end_ns and (found := self._step(None) or self._step(None)) is not None:
+            return found
         if needs_leader or not self._leaderless:
             return self._summary()
         login = self._leaderless.pop(next(iter(self._leaderless)))
