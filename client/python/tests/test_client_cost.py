@@ -11,7 +11,7 @@ import pytest
 
 from tenure import Client, aio
 
-FUNCTIONS_MAX = 50
+FUNCTIONS_MAX = 38
 
 
 def profile(call):

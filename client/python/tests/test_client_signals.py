@@ -129,7 +129,7 @@ def test_an_error_of_a_handler_is_not_taken_for_the_kernels(
 
 @pytest.mark.parametrize("error", [ValueError("mine"), UnicodeDecodeError("x", b"", 0, 1, "mine")],
                          ids=lambda error: type(error).__name__)
-@pytest.mark.parametrize("step", ["_map_of", "_number"])
+@pytest.mark.parametrize("step", ["_map_of", "_position"])
 def test_an_error_of_a_handler_while_a_reply_is_read_releases_its_grant(
     fake: FakeNode, handler: Any, monkeypatch: pytest.MonkeyPatch, step: str, error: Exception
 ) -> None:
@@ -182,13 +182,13 @@ def test_the_release_of_a_grant_that_nobody_will_see_ends_with_the_call(
     """The clock stands still, but for a jump past the deadline while the grant is decoded."""
 
     def strike(*_: object) -> None:
-        monkeypatch.setattr(protocol, "_number", number)
+        monkeypatch.setattr(protocol, "_position", decode)
         clock_ns[0] += 1040 * NS_PER_MS
         raise Signalled
 
-    clock_ns, number = [now_ns()], protocol._number
+    clock_ns, decode = [now_ns()], protocol._position
     thread, read = threading.get_ident(), time.clock_gettime_ns
-    monkeypatch.setattr(protocol, "_number", strike)
+    monkeypatch.setattr(protocol, "_position", strike)
     monkeypatch.setattr(time, "clock_gettime_ns", lambda which: (
         clock_ns[0] if threading.get_ident() == thread else read(which)))
     with Client(fake.path, deadline_ms=1000) as client, pytest.raises(Signalled):

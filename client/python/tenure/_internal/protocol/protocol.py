@@ -8,7 +8,6 @@ is no reply raises ``BrokenReply``: the connection it came on is of no use any m
 from __future__ import annotations
 
 import contextlib
-import itertools
 from dataclasses import dataclass, replace
 from typing import Any, Iterable, TypeVar, Union
 
@@ -17,7 +16,7 @@ import msgpack  # type: ignore
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.origin import is_raised_in
 from tenure._internal.protocol.permits import Permits, check_permits, encode_permit
-from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, BrokenReply, Reader
+from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, BrokenReply
 from tenure.errors import (
     ERRORS_BY_CODE,
     IncompatibleError,
@@ -53,6 +52,8 @@ from tenure.results import (
 )
 
 PROTOCOL_VERSION = 1
+
+_TRUSTED_NS_PER_MS = 990_000  # A holder relies on 99 % of its TTL, since clocks drift.
 
 Wire = dict[Any, Any]  # a map of a message; names and texts are bytes
 Members = tuple[dict[str, Value], ...]
@@ -120,7 +121,7 @@ Result = Union[
 
 _KEYED = frozenset(("take", "claim", "acquire", "renew", "heartbeat", "release"))
 _BY_KEY = _KEYED | {"owner", "withdraw", "describe"}  # the methods that have items
-_OTHER_WRITES = frozenset(("renew_all", "release_all", "withdraw", "purge"))
+LEASE_WRITES = _KEYED | {"renew_all", "release_all", "withdraw", "purge"}  # These have a channel.
 _READS = frozenset(
     (
         "hello",
@@ -225,18 +226,11 @@ class Request:
     snapshot: int | None = None
     offset: int | None = None
     version: int | None = None
-    clock_offset_ns: int = 0
-    """Of the sender's time namespace, in which its deadline is given."""
 
     @property
     def read_only(self) -> bool:
         """It changes nothing and may be asked again."""
         return self.method in _READS
-
-    @property
-    def has_channel(self) -> bool:
-        """A remote client names a channel in it: it is a write about leases or tickets."""
-        return self.method in _KEYED or self.method in _OTHER_WRITES
 
     def with_wait(self, wait_ms: int | None, is_last: bool) -> Request:
         """One of several calls that make up this request's wait. An ``acquire`` keeps its ticket
@@ -344,14 +338,12 @@ class Form:
     def parameters(self, item: ItemFields) -> dict[str, object]:
         """Checks the item, and returns the parameters of the request with it."""
         key, if_token, meta, identity = item
-        has_token = type(if_token) is int and self._guarded and not if_token >> 64
-        if (has_token or if_token is None) and meta is None and identity is None:
-            rules.check_text("key", key, rules.KEY_LEN_MAX, rules.RULE_KEY)
-            names = self._names.copy()
-            names["key"] = key
-            if has_token:
-                names["if_token"] = if_token
-            return names
+        is_plain = type(key) is str and key.isascii() and key.isprintable()
+        if is_plain and 0 < len(key) <= rules.KEY_LEN_MAX and meta is None and identity is None:
+            if if_token is None:
+                return {**self._names, "key": key}
+            if type(if_token) is int and self._guarded and not if_token >> 64:
+                return {**self._names, "key": key, "if_token": if_token}
         _check_item(key, if_token, meta, identity, self._guarded, self._attaching)
         return _add_item(self._names.copy(), key, if_token, meta, identity)
 
@@ -403,7 +395,7 @@ def encode_request(request: Request, number: int, deadline_ns: int | None = None
     """The message for a unix socket; see ``pack_request``."""
     names = parameters_of(request)
     if deadline_ns is not None:
-        add_deadline(names, deadline_ns, request.clock_offset_ns)
+        names["deadline_ns"] = deadline_ns
     return pack_request(number, request.method, names)
 
 
@@ -420,13 +412,6 @@ def pack_request(number: int, method: str, names: dict[str, object]) -> bytes:
             status="TOO_LARGE",
         )
     return data
-
-
-def add_deadline(names: dict[str, object], deadline_ns: int, clock_offset_ns: int) -> None:
-    """Adds the parameters that give a node on this host the deadline."""
-    names["deadline_ns"] = deadline_ns
-    if clock_offset_ns:
-        names["host_deadline_ns"] = deadline_ns - clock_offset_ns
 
 
 def parameters_of(request: Request) -> dict[str, object]:
@@ -589,16 +574,6 @@ def parse_reply(message: bytes) -> Reply:
     return Reply(number, None if error is None else _error_of(error), result)
 
 
-def read_replies(reader: Reader, expects_one: bool) -> Iterable[Reply]:
-    """The whole replies that the reader has not handed out. Iterating may raise BrokenReply."""
-    if expects_one and (piece := reader.only_piece()):
-        try:
-            return (parse_reply(piece),)
-        except BrokenReply:
-            pass  # The piece may be a part of a reply, or several replies.
-    return map(parse_reply, itertools.chain(reader.split(), iter(reader.next, None)))
-
-
 def _notification(parts: list[object]) -> Reply:
     kind, name, value = parts
     if type(kind) is not int or kind != 2 or name != b"changes":
@@ -639,17 +614,37 @@ def decode_result(request: Request, result: object, sent_ns: int, key: str = "")
     ``key``: for the request of a ``Form``, which has no items.
     """
     names = result if type(result) is dict else _wire_map(result)
-    if request.method in _KEYED:
-        return _outcomes(request, key, names, _position(names), sent_ns)
     if request.method == "watch":
         return _changes(names)
     position = _position(names)
+    deadline_ns = sent_ns + (request.ttl_ms or 0) * _TRUSTED_NS_PER_MS
+    count = 1 if key else len(request.items)
+    if request.method not in _KEYED:
+        return _other_result(request, names, position, deadline_ns, count)
+    values, waited_ms = names.get(b"outcomes"), 0
+    if type(values) is not list or len(values) != count:
+        raise BrokenReply(f"{len(_array(names, b'outcomes'))} outcomes for {count} keys")
+    if b"waited_ms" in names:
+        waited_ms = _number(names, b"waited_ms", rules.DEADLINE_MS_MAX)
+        deadline_ns += waited_ms * 1_000_000
+    if key:
+        return (_outcome(key, values[0], position, deadline_ns, waited_ms),)
+    outcomes = []
+    for item, value in zip(request.items, values):
+        outcomes.append(_outcome(item.key, value, position, deadline_ns, waited_ms))
+    return tuple(outcomes)
+
+
+def _other_result(
+    request: Request, names: Wire, position: Position, deadline_ns: int, key_count: int
+) -> Result:
+    """Decodes a result that has no outcomes."""
     if request.method == "renew_all":
-        return _renew_all(names, position, _local_deadline_ns(request, sent_ns))
+        return _renew_all(names, position, deadline_ns)
     if request.method in _COUNTS:
         return Count(_number(names, b"count"), _flag(names, b"stale"), position)
     if request.method == "owner":
-        return _leases(names, position, 1 if key else len(request.items))
+        return _leases(names, position, key_count)
     if request.method == "list":
         return _page(names, position)
     if request.method == "namespaces":
@@ -673,32 +668,11 @@ def _position(names: Wire) -> Position:
     """Every reply has one, so it is checked in one expression, and built as in ``_outcome``."""
     index, place, clock_ms = names.get(b"index"), names.get(b"place"), names.get(b"clock_ms")
     if type(index) is int and type(place) is int and type(clock_ms) is int:
-        if not (index | clock_ms) >> 64 and not place >> 32:
+        if index >= 0 and clock_ms >= 0 and not place >> 32:  # MessagePack ends at 64 bits.
             position = _new(Position)
             _set(position, "__dict__", {"index": index, "place": place, "clock_ms": clock_ms})
             return position
     raise BrokenReply("index, place or clock_ms is no number")
-
-
-def _local_deadline_ns(request: Request, sent_ns: int) -> int:
-    ttl_ns = (request.ttl_ms or 0) * 1_000_000
-    return sent_ns + ttl_ns - ttl_ns // 100
-
-
-def _outcomes(
-    request: Request, key: str, names: Wire, position: Position, sent_ns: int
-) -> tuple[Outcome, ...]:
-    values, count = names.get(b"outcomes"), 1 if key else len(request.items)
-    if type(values) is not list or len(values) != count:
-        raise BrokenReply(f"{len(_array(names, b'outcomes'))} outcomes for {count} keys")
-    waited_ms = _number(names, b"waited_ms", rules.DEADLINE_MS_MAX) if b"waited_ms" in names else 0
-    deadline_ns = _local_deadline_ns(request, sent_ns + waited_ms * 1_000_000)
-    if key:
-        return (_outcome(key, values[0], position, deadline_ns, waited_ms),)
-    outcomes = []
-    for item, value in zip(request.items, values):
-        outcomes.append(_outcome(item.key, value, position, deadline_ns, waited_ms))
-    return tuple(outcomes)
 
 
 _KINDS = {kind.value.encode(): kind for kind in Kind}
@@ -724,7 +698,7 @@ def decodable_outcomes(request: Request, result: object, sent_ns: int) -> tuple[
     values = result.get(b"outcomes") if isinstance(result, dict) else None
     if request.method not in _KEYED or not isinstance(values, list):
         return ()
-    deadline_ns = _local_deadline_ns(request, sent_ns)
+    deadline_ns = sent_ns + (request.ttl_ms or 0) * _TRUSTED_NS_PER_MS
     outcomes = []
     for item, value in zip(request.items, values):
         with contextlib.suppress(BrokenReply):
@@ -749,8 +723,10 @@ def _outcome(
     fields["key"], fields["kind"] = key, kind
     fields["position"], fields["waited_ms"] = position, waited_ms
     if word in _LEASED:
-        fields["token"], fields["ms_left"] = _number(names, b"token"), _number(names, b"ms_left")
-        fields["deadline_ns"] = deadline_ns
+        token, ms_left = names.get(b"token"), names.get(b"ms_left")
+        if type(token) is not int or type(ms_left) is not int or token < 0 or ms_left < 0:
+            raise BrokenReply("token or ms_left is no number")
+        fields["token"], fields["ms_left"], fields["deadline_ns"] = token, ms_left, deadline_ns
     elif word == b"GRACE":
         fields["grace_ms_left"] = _number(names, b"grace_ms_left")
     elif word == b"FULL":

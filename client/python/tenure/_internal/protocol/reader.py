@@ -6,6 +6,9 @@ depth or number of objects raises ``BrokenReply``, and the connection is of no u
 
 from __future__ import annotations
 
+import itertools
+from typing import Callable, Iterable, TypeVar
+
 import msgpack  # type: ignore
 
 from tenure._internal.protocol import rules
@@ -19,6 +22,8 @@ REPLY_ITEMS_MAX = rules.KEYS_MAX * 32 + 65536  # objects in one reply
 _SHORT_LEN = 2048  # A reply about one key is shorter.
 _SPLIT_LEN_MAX = 64 * 1024  # So many bytes cannot hold too many objects.
 _SPLITTING = frozenset((__name__, "msgpack._unpacker", "msgpack._cmsgpack", "msgpack.fallback"))
+
+_T = TypeVar("_T")
 
 
 class BrokenReply(Exception):
@@ -92,12 +97,19 @@ class Reader:
             self.pieces = []
             self._joined = self._joined_len = 0
 
-    def only_piece(self) -> bytes | None:
-        """Returns all that has come, if that is one new piece which is too short to exceed a limit.
-        Its depth is left to msgpack, as in ``split``."""
+    def messages(self, parse: Callable[[bytes], _T], expects_one: bool) -> Iterable[_T]:
+        """Parses the whole messages that were not handed out. Iterating may raise BrokenReply.
+
+        One short piece can exceed no limit, so ``parse`` gets it unscanned. Its depth is left to
+        msgpack, as in ``split``.
+        """
         pieces = self.pieces
-        is_short = len(pieces) == 1 and not self._joined and len(pieces[0]) <= _SHORT_LEN
-        return pieces[0] if is_short else None
+        if expects_one and len(pieces) == 1 and not self._joined and len(pieces[0]) <= _SHORT_LEN:
+            try:
+                return (parse(pieces[0]),)
+            except BrokenReply:
+                pass  # The piece may be a part of a message, or several.
+        return map(parse, itertools.chain(self.split(), iter(self.next, None)))
 
     def split(self) -> list[bytes]:
         """Takes the whole messages of a short first piece, which is faster than ``next`` for many.

@@ -58,6 +58,8 @@ class Call:
     """
 
     is_wanted = True  # Once it is False, the next failure is final.
+    _unknown: UnknownError | None = None
+    _pause_ns = PAUSE_NS_MIN
     _pause_ns_max = PAUSE_NS_MAX
 
     def __init__(
@@ -81,8 +83,6 @@ class Call:
         self.wait_end_ns = 0  # Of a request with ``wait_ms``. A repeat waits only for the rest.
         self._item = item
         self._is_expired = False
-        self._unknown: UnknownError | None = None
-        self._pause_ns = PAUSE_NS_MIN
 
     def whole_request(self) -> Request:
         """Returns the request with its items."""

@@ -75,10 +75,7 @@ _WITHDRAW_MS_MAX = 1000  # An interrupted caller waits no longer for the end of 
 _LARGE_KEYS = 4096  # Fewer keys always fit into one message.
 _RULE_TEXT = "must be 1..255 bytes of UTF-8 without control characters"
 
-# The types of namespace, owner, TTL and ``reestablish`` whose equal values mean the same.
-_CACHED_TYPES = frozenset(
-    itertools.product([str], [str, type(None)], [int, float, timedelta, type(None)], [bool])
-)
+_CACHED_TYPES = (int, type(None), float, timedelta)  # of a TTL: equal values mean the same
 
 # `list` is a verb of the class below.
 Keys = Iterable[Union[str, Item]]
@@ -845,7 +842,8 @@ class BaseClient:
         stamp = process_stamp()
         if owner is None and method != "owner":
             owner = self._owner or self._generated.by_stamp.get(stamp) or self._generated.get()
-        if (type(namespace), type(owner), type(ttl_ms), type(reestablish)) in _CACHED_TYPES:
+        has_plain_names = type(namespace) is str and (type(owner) is str or owner is None)
+        if has_plain_names and type(ttl_ms) in _CACHED_TYPES and type(reestablish) is bool:
             form = _form_of(method, namespace, owner, ttl_ms, reestablish)
         else:
             form = _form_of.__wrapped__(method, namespace, owner, ttl_ms, reestablish)

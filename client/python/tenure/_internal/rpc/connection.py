@@ -16,10 +16,9 @@ from collections import deque
 from tenure._internal.protocol.protocol import (
     Reply,
     Request,
-    add_deadline,
     encode_request,
     pack_request,
-    read_replies,
+    parse_reply,
 )
 from tenure._internal.protocol.reader import MESSAGE_LEN_MAX, BrokenReply, Reader
 from tenure._internal.rpc import sockets
@@ -45,13 +44,11 @@ _NO_SIGNAL: int = getattr(socket, "MSG_NOSIGNAL", 0)  # Where it is missing, Pyt
 class Connection:
     """Owns a connected socket. It belongs to one borrower at a time, and to one process."""
 
-    is_remote = False
-    """True if the node takes no grant back when the connection closes."""
-
     def __init__(self, connected: socket.socket, runtime: Runtime) -> None:
         sockets.register(connected)
         self.socket = connected
         self.runtime = runtime
+        self.is_remote = False  # If True, the node takes no grant back when the connection closes.
         self.stamp = process_stamp()
         self.calls: dict[int, Call] = {}  # Those that have no reply yet, by their ids.
         self.output = b""  # What the socket has not taken yet.
@@ -126,13 +123,14 @@ class Connection:
             if not is_full:
                 self.abort()
 
-    async def wait(self, until_ns: int) -> bool:
+    async def wait(self, until_ns: int, at_ns: int = 0) -> bool:
         """Waits for the socket, for one slice at most, then writes and reads what it can. Returns
-        False, with nothing done, if that instant has passed or the connection is broken."""
-        if (at_ns := now_ns()) >= until_ns:
+        False, with nothing done, if that instant has passed or the connection is broken.
+        ``at_ns`` is the time, if the caller has just read it."""
+        if (at_ns := at_ns or now_ns()) >= until_ns:
             return False
-        if self.is_remote:
-            until_ns = min(until_ns, self.check_node(at_ns))
+        if self.is_remote and (check_ns := self.check_node(at_ns)) < until_ns:
+            until_ns = check_ns
         if self.is_broken:
             return False
         if self.output:
@@ -206,7 +204,7 @@ class Connection:
         if not reader.pieces:
             return True
         try:
-            for reply in read_replies(reader, len(calls) == 1):
+            for reply in reader.messages(parse_reply, len(calls) == 1):
                 if self.is_remote or reply.error is not None:
                     self.note(reply)
                 if (call := calls.get(reply.number)) is None:
@@ -252,7 +250,9 @@ class Connection:
 
     def _encode(self, call: Call) -> bytes:
         if call.deadline_ns < NEVER_NS:
-            add_deadline(call.parameters, call.deadline_ns, self._clock_offset_ns)
+            call.parameters["deadline_ns"] = call.deadline_ns
+            if self._clock_offset_ns:  # The node may be in another time namespace.
+                call.parameters["host_deadline_ns"] = call.deadline_ns - self._clock_offset_ns
         return pack_request(call.number, call.request.method, call.parameters)
 
     def _read(self) -> int:

@@ -57,7 +57,8 @@ class Driver:
         self._pool = pool
         self._call = call
         self._stamp = stamp = stamp or process_stamp()
-        self._lane = pool.lanes(stamp)[lane or _LANES.get(call.request.method) or _CALL]
+        lanes = pool.thread_lanes.get(stamp) or pool.lanes(stamp)
+        self._lane = lanes[lane or _LANES.get(call.request.method) or _CALL]
         self._is_background = lane is _BACKGROUND
         self._slot: weakref.ref[object] | None = None
         self._connection: Connection | None = None
@@ -99,12 +100,14 @@ class Driver:
             elif connection := self._borrow_idle() or await self._borrow():
                 connection.submit(call)
                 connection.flush()
+                at_ns = call.sent_ns
                 while call.is_pending:
                     if self._check is not None:
                         self._check()
                     until_ns = call.deadline_ns if connection.output else call.expiry_ns
-                    if not await connection.wait(until_ns):
+                    if not await connection.wait(until_ns, at_ns):
                         connection.abort()
+                    at_ns = 0
             if call.error is None or not await self._wait_for_retry():
                 break
         self._give_back()
@@ -147,7 +150,7 @@ class Driver:
         """Returns a connection if that takes no waiting."""
         if self._connection is None:
             lane = self._lane
-            is_hurried = len(lane.in_use) > 0 and self._call.error is None
+            is_hurried = self._call.error is None if lane.in_use else False
             if not (self._slot or self._has_own_slot):
                 self._slot = lane.try_occupy(self)
                 if self._slot is None:
@@ -176,7 +179,9 @@ class Driver:
             is_spare = (self._is_background or self._call.has_grant()) if pool.holders else False
             pool.give(connection, is_spare)
         if self._slot is not None:
-            self._lane.vacate(self._slot)
+            self._lane.in_use.discard(self._slot)
+            if self._lane.waiting:
+                self._lane.admit_waiting()
             self._slot = None
 
     # --- a connection that the calls of an event loop share ---

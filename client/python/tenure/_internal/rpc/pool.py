@@ -56,7 +56,7 @@ class Pool:
         self.runtime = runtime
         self._path = path
         self._lane_path = path  # ``connect`` may replace the path, and the lanes must stay.
-        self._thread_lanes: dict[object, Lanes] = {}  # by the stamp of the process
+        self.thread_lanes: dict[object, Lanes] = {}  # What ``lanes`` has returned, by stamp.
         self._idle_max = idle_max
         self._idle: deque[Connection] = deque()
         self._spare: deque[Connection] = deque()  # Only renewals take from here.
@@ -78,14 +78,18 @@ class Pool:
         """Lends an idle connection of the process with that stamp, if there is one. Background work
         gets the spare first. See ``Connection.is_fit`` for ``is_hurried``."""
         while connections := (is_background and self._spare) or self._idle:
-            if (connection := _pop(connections.pop)) is not None:
-                try:
-                    if connection.stamp == stamp and connection.is_fit(is_hurried):
-                        return connection
-                except BaseException:
+            connection = None
+            try:
+                connection = connections.pop()
+                if connection.stamp == stamp and connection.is_fit(is_hurried):
+                    return connection
+            except BaseException as error:
+                if connection is not None:
                     connection.close()
-                    raise
-                connection.close()
+                elif isinstance(error, IndexError) and is_raised_in(error, _OURS):
+                    continue  # Another thread has taken the last one.
+                raise
+            connection.close()
         return None
 
     def lacks_spare(self) -> bool:
@@ -143,10 +147,9 @@ class Pool:
 
     def lanes(self, stamp: object) -> Lanes:
         """The lanes to this node for the caller, whose process has that stamp."""
-        if (lanes := self._thread_lanes.get(stamp)) is None:
-            lanes = lanes_of(self.runtime, stamp, self._lane_path)
-            if not self.runtime.is_event_loop:
-                self._thread_lanes[stamp] = lanes
+        lanes = lanes_of(self.runtime, stamp, self._lane_path)
+        if not self.runtime.is_event_loop:
+            self.thread_lanes[stamp] = lanes
         return lanes
 
     def slot(self, lane: Lane) -> Slot:

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Callable, Generator, Iterator
 
 from tenure._internal.protocol import rules
-from tenure._internal.protocol.protocol import Reply, has_unknown_outcome, pack_request
+from tenure._internal.protocol.protocol import LEASE_WRITES, Reply, has_unknown_outcome, pack_request
 from tenure._internal.protocol.reader import BrokenReply
 from tenure._internal.rpc.call import PROBE_NUMBER, Call, jitter, not_connected, retryable
 from tenure._internal.rpc.channels import Channel, Channels
@@ -270,8 +270,6 @@ class RemoteConnection(TokenConnection):
     """A TLS connection to one node. It retires the channel of each write whose outcome it cannot
     deliver."""
 
-    is_remote = True
-
     def __init__(
         self,
         connecting: socket.socket,
@@ -282,6 +280,7 @@ class RemoteConnection(TokenConnection):
         used: Credentials,
     ) -> None:
         super().__init__(connecting, runtime, remote.token_file, used)
+        self.is_remote = True
         self.node = node
         self._remote = remote
         self._channels = remote.channels
@@ -347,7 +346,7 @@ class RemoteConnection(TokenConnection):
             parameters["timeout_ms"] = timeout_ms
             if request.wait_ms:
                 parameters["wait_ms"] = min(parameters["wait_ms"], timeout_ms)
-        if request.has_channel:
+        if request.method in LEASE_WRITES:
             channel = self._channels.draw() if request.wait_ms else self._channels.current()
             parameters["!channel"], parameters["channel_ms"] = channel
         message = pack_request(call.number, request.method, parameters)

@@ -21,9 +21,10 @@ class TlsStream:
         # A name as bytes needs no import of the codec ``idna``, which fails at exit.
         host = cast(str, name.encode())
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
-        # ``SSLObject.read`` is Python code around this function. A signal handler that raised
+        # ``SSLObject.read`` is Python code around the inner one. A signal handler that raised
         # there would drop a decrypted reply, and the client could not release its grant.
-        self._read = getattr(self._tls, "_sslobj", self._tls).read
+        inner = getattr(self._tls, "_sslobj", self._tls)
+        self._read, self._write = inner.read, inner.write
 
     def shake_hands(self) -> bytes | None:
         """Continues the handshake. Returns what to send before more can come, or None when the
@@ -36,9 +37,9 @@ class TlsStream:
 
     def encrypt(self, message: bytes) -> bytes:
         """Returns whole records, so the peer has the message only once it has their last byte."""
-        written = self._tls.write(message)
+        written = self._write(message)
         while written < len(message):
-            written += self._tls.write(message[written:written + _RECORD_LEN])
+            written += self._write(message[written:written + _RECORD_LEN])
         return self._outgoing.read()
 
     def decrypt(self, pieces: list[bytes]) -> None:
