@@ -7,6 +7,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Callable, Collection, Iterable
 
 from tenure._internal.keeper.full_client import FullClient
+from tenure._internal.keeper.lock import Lock as _CoreLock
 from tenure._internal.keeper.shutdown import Stop
 from tenure._internal.protocol import rules
 from tenure._internal.rpc.blocking import blocking, blocking_iterator
@@ -121,16 +122,8 @@ class Client:
         namespace: str | None = None,
         on_lost: Callable[[LockLease], object] | None = None,
     ) -> Lock:
-        lock = self._core.lock(
-            key,
-            ttl_ms=ttl_ms,
-            wait_ms=wait_ms,
-            fair=fair,
-            shared=shared,
-            permits=permits,
-            meta=meta,
-            namespace=namespace,
-            on_lost=on_lost,
+        lock = _CoreLock(
+            self._core, namespace, key, ttl_ms, meta, wait_ms, on_lost, fair, shared, permits
         )
         return Lock(lock)
 

@@ -7,12 +7,11 @@ from typing import Any, Callable, Collection, Iterable
 
 from tenure._internal.keeper.election import Election
 from tenure._internal.keeper.keeper import Keeper
-from tenure._internal.keeper.lock import Lock, lock_permits
+from tenure._internal.keeper.lock import Lock
 from tenure._internal.keeper.shutdown import Stop
 from tenure._internal.keeper.starting import Starting
 from tenure._internal.keeper.teardown import Teardown
 from tenure._internal.protocol import rules
-from tenure._internal.protocol.permits import Permits, permits_of
 from tenure._internal.rpc.client import BaseClient
 from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure._internal.rpc.waits import until_over
@@ -48,14 +47,7 @@ class FullClient(BaseClient):
         ``permits`` are nested quotas that are held with the lock: name the narrowest first.
         Those three kinds are always fair.
         """
-        rules.check_flag("fair", fair)
-        own: Permits = ()
-        space, quota = self._space(namespace), permits_of(permits)
-        if rules.check_flag("shared", shared) or not isinstance(key, str):
-            own = lock_permits(key, shared)
-            key = own[0].key
-        is_fair = fair or bool(own) or permits is not None
-        return Lock(self, space, key, ttl_ms, meta, wait_ms, on_lost, is_fair, own, quota)
+        return Lock(self, namespace, key, ttl_ms, meta, wait_ms, on_lost, fair, shared, permits)
 
     def semaphore(
         self,
@@ -76,7 +68,7 @@ class FullClient(BaseClient):
         """
         rules.check_number("limit", limit, 1, rules.U32_MAX, rules.RULE_WEIGHT)
         own = (Permit(key, limit=limit, weight=weight),)
-        return Lock(self, self._space(namespace), key, ttl_ms, meta, wait_ms, on_lost, permits=own)
+        return Lock(self, namespace, key, ttl_ms, meta, wait_ms, on_lost, own=own)
 
     def election(self, key: str, *, namespace: str | None = None) -> Election:
         """A leader election on that key: ``campaign`` to lead, ``leader`` and ``observe`` to see

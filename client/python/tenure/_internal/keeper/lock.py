@@ -17,17 +17,18 @@ import inspect
 import math
 import warnings
 import weakref
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Collection, Coroutine, Iterable
+from dataclasses import dataclass
 from datetime import timedelta
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, overload
 
 from tenure._internal.keeper.callers import Caller, WatchedExit, entries_of
 from tenure._internal.keeper.held import PAUSE_NS, left_ms, logger
 from tenure._internal.keeper.lock_errors import lost_error, timeout_error
 from tenure._internal.keeper.renewer import Renewer, Row, held_rows
 from tenure._internal.protocol import rules
-from tenure._internal.protocol.permits import Permits, check_permits
+from tenure._internal.protocol.permits import Permits, check_permits, permits_of
 from tenure._internal.rpc.call import retryable
 from tenure._internal.rpc.lock_owners import new_lock_owner
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
@@ -60,7 +61,8 @@ _P = ParamSpec("_P")
 _T = TypeVar("_T")
 
 
-class Spec(NamedTuple):
+@dataclass
+class Spec:
     """What a lock asks the node for."""
 
     namespace: str
@@ -90,31 +92,39 @@ class Lock:
     def __init__(
         self,
         client: BaseClient,
-        namespace: str,
-        key: str,
+        namespace: str | None,
+        key: str | Collection[str],
         ttl_ms: Duration,
         meta: bytes | None,
         wait_ms: Duration | None,
         on_lost: Callable[[Any], object] | None,
-        is_fair: bool = True,
-        permits: Permits = (),
-        quota: Permits = (),
+        fair: bool = True,
+        shared: bool = False,
+        permits: Iterable[Permit] | None = None,
+        own: Permits = (),
     ) -> None:
-        """For the client."""
-        if namespace is not client._namespace:
-            namespace = rules.check_namespace(namespace)
+        """Checks the arguments of ``Client.lock``. ``own`` is a semaphore's permit on its key."""
+        if fair is not False:
+            rules.check_flag("fair", fair)
+        quota = () if permits is None else permits_of(permits)
+        if not own and (shared is not False or not isinstance(key, str)):
+            own = _lock_permits(key, rules.check_flag("shared", shared))
+            key = own[0].key
+        namespace = client._namespace if namespace is None else rules.check_namespace(namespace)
         ttl_ms = rules.check_ttl_ms(ttl_ms)
         rules.check_text("key", key, rules.KEY_LEN_MAX, rules.RULE_KEY)
+        assert isinstance(key, str)
         if meta is not None:
             rules.check_bytes("meta", meta, rules.META_LEN_MAX, rules.RULE_META)
         if wait_ms is not None:
             wait_ms = rules.check_duration("wait_ms", wait_ms, 0, rules.U64_MAX, _RULE_WAIT_MS)
         if on_lost is not None and not callable(on_lost):
             raise rules.wrong_type("on_lost", on_lost, "a callable")
-        if permits or quota:
-            check_permits(permits + quota, None if permits else key)
+        if own or quota:
+            check_permits(own + quota, None if own else key)
+        is_fair = fair or own != () or permits is not None
         self._client = client
-        self._spec = Spec(namespace, key, ttl_ms, meta, is_fair, permits, quota)
+        self._spec = Spec(namespace, key, ttl_ms, meta, is_fair, own, quota)
         self._wait_ms = wait_ms
         self._on_lost = on_lost
         # The acquisitions, oldest first, each with the lease that the program was given for it.
@@ -366,7 +376,9 @@ class Acquisition(Row):
         self._context = contextvars.copy_context()
         # Locks of one kind may take over each other's unreleased lease. The metadata counts,
         # because a grant without any would keep that of the earlier lease.
-        self._kind = (spec[:2], spec.meta is None, spec.is_fair, spec.permits, spec.quota)
+        self._kind = (
+            spec.namespace, spec.key, spec.meta is None, spec.is_fair, spec.permits, spec.quota
+        )
         stamp = self._stamp = process_stamp()  # It costs a system call, so it is read once.
         earlier = client._lock_owners.take(stamp, self._kind)
         self._is_inherited = earlier is not None
@@ -453,7 +465,7 @@ class Acquisition(Row):
     async def _claim_until_answered(self) -> Outcome:
         """Asks again where the answer was lost, or came after the TTL, as it may in an election: no
         block begins without its lease. Nobody else has this owner, so that harms nobody."""
-        end_ns, length_ms = now_ns() + self._client.deadline_ms * NS_PER_MS, None
+        end_ns, length_ms = now_ns() + self._client._deadline_ms * NS_PER_MS, None
         while True:
             try:
                 outcome = await self._call(None, length_ms)
@@ -664,7 +676,7 @@ class Acquisition(Row):
             warnings.warn(message, ResourceWarning, stacklevel=2)
 
 
-def lock_permits(keys: object, is_shared: bool) -> Permits:
+def _lock_permits(keys: object, is_shared: bool) -> Permits:
     """One permit for each key of a lock. A key that is named twice is locked once."""
     if isinstance(keys, str):
         keys = [keys]

@@ -146,8 +146,8 @@ class Threads:
     def is_in_worker(self) -> bool:
         return getattr(_thread, "is_worker", False)
 
-    async def finish(self, work: Coroutine[Any, Any, _T]) -> _T:
-        return await work
+    def finish(self, work: Coroutine[Any, Any, _T]) -> Coroutine[Any, Any, _T]:
+        return work
 
     async def call(self, function: Callable[[], object]) -> object:
         was_worker, _thread.is_worker = self.is_in_worker(), False
