@@ -732,7 +732,7 @@ def _outcome(
     elif word == b"FULL":
         fields["blocked"] = _blocked(names.get(b"blocked"))
     if b"held_before" in names:
-        fields["held_before"] = _flag(names, b"held_before")
+        fields["held_before"] = names[b"held_before"] is True or _flag(names, b"held_before")
     if b"holder" in names:
         fields["holder"] = _holder(names[b"holder"])
     if b"limit" in names:

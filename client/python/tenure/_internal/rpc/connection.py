@@ -123,11 +123,10 @@ class Connection:
             if not is_full:
                 self.abort()
 
-    async def wait(self, until_ns: int, at_ns: int = 0) -> bool:
+    async def wait(self, until_ns: int) -> bool:
         """Waits for the socket, for one slice at most, then writes and reads what it can. Returns
-        False, with nothing done, if that instant has passed or the connection is broken.
-        ``at_ns`` is the time, if the caller has just read it."""
-        if (at_ns := at_ns or now_ns()) >= until_ns:
+        False, with nothing done, if that instant has passed or the connection is broken."""
+        if (at_ns := now_ns()) >= until_ns:
             return False
         if self.is_remote and (check_ns := self.check_node(at_ns)) < until_ns:
             until_ns = check_ns

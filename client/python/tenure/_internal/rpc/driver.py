@@ -27,7 +27,7 @@ from tenure._internal.rpc.pipeline import SharedPipeline
 from tenure._internal.rpc.pool import Pool
 from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.runtime import Work
-from tenure._internal.rpc.slots import Lane
+from tenure._internal.rpc.slots import Lane, Slot
 from tenure.errors import TenureError, UnavailableError, UnknownError
 from tenure.results import Item
 
@@ -100,14 +100,12 @@ class Driver:
             elif connection := self._borrow_idle() or await self._borrow():
                 connection.submit(call)
                 connection.flush()
-                at_ns = call.sent_ns
                 while call.is_pending:
                     if self._check is not None:
                         self._check()
                     until_ns = call.deadline_ns if connection.output else call.expiry_ns
-                    if not await connection.wait(until_ns, at_ns):
+                    if not await connection.wait(until_ns):
                         connection.abort()
-                    at_ns = 0
             if call.error is None or not await self._wait_for_retry():
                 break
         self._give_back()
@@ -152,9 +150,10 @@ class Driver:
             lane = self._lane
             is_hurried = self._call.error is None if lane.in_use else False
             if not (self._slot or self._has_own_slot):
-                self._slot = lane.try_occupy(self)
-                if self._slot is None:
+                if lane.waiting or (len(lane.in_use) >= lane.size and not lane.has_room()):
                     return None
+                self._slot = weakref.ref(self, lane.free)  # As ``occupy``, without its call.
+                lane.in_use.add(self._slot)
             self._connection = self._pool.take(self._stamp, is_hurried, self._is_background)
         return self._connection
 
@@ -162,10 +161,11 @@ class Driver:
         """Waits for a slot, and connects if need be. None: the attempt has failed."""
         call, pool = self._call, self._pool
         if not (self._slot or self._has_own_slot):
-            self._slot = await self._lane.wait_to_occupy(self, pool.runtime, call.deadline_ns)
-            if self._slot is None:
-                call.fail(not_submitted())
-                return None
+            with Slot(pool.runtime, self._lane) as turn:
+                if not await turn.wait(call.deadline_ns):
+                    call.fail(not_submitted())
+                    return None
+                self._slot = self._lane.occupy(self)
         made = self._borrow_idle() or await pool.connect(call.deadline_ns)
         if isinstance(made, TenureError):
             call.fail(made)
@@ -179,7 +179,7 @@ class Driver:
             is_spare = (self._is_background or self._call.has_grant()) if pool.holders else False
             pool.give(connection, is_spare)
         if self._slot is not None:
-            self._lane.in_use.discard(self._slot)
+            self._lane.free(self._slot)
             if self._lane.waiting:
                 self._lane.admit_waiting()
             self._slot = None

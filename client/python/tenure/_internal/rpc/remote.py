@@ -16,7 +16,12 @@ from functools import partial
 from typing import Callable, Generator, Iterator
 
 from tenure._internal.protocol import rules
-from tenure._internal.protocol.protocol import LEASE_WRITES, Reply, has_unknown_outcome, pack_request
+from tenure._internal.protocol.protocol import (
+    LEASE_WRITES,
+    Reply,
+    has_unknown_outcome,
+    pack_request,
+)
 from tenure._internal.protocol.reader import BrokenReply
 from tenure._internal.rpc.call import PROBE_NUMBER, Call, jitter, not_connected, retryable
 from tenure._internal.rpc.channels import Channel, Channels

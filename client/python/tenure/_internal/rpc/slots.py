@@ -74,7 +74,7 @@ class LaneSlots:
         self.lane = lane
         # The references are weak so that an interrupt on the way out cannot leak a slot.
         self.in_use: set[weakref.ref[object]] = set()
-        self._free = self.in_use.discard
+        self.free = self.in_use.discard
         self.waiting: OrderedDict[Slot, Latch] = OrderedDict()
         self.size = 1  # as ``has_room`` has last found it
 
@@ -84,23 +84,9 @@ class LaneSlots:
 
     def occupy(self, user: object) -> weakref.ref[object]:
         """Uses a slot until ``vacate``, or until the user is collected."""
-        place = weakref.ref(user, self._free)
+        place = weakref.ref(user, self.free)
         self.in_use.add(place)
         return place
-
-    def try_occupy(self, user: object) -> weakref.ref[object] | None:
-        """As ``occupy``, but returns None if the user has to wait."""
-        if self.waiting or (len(self.in_use) >= self.size and not self.has_room()):
-            return None
-        self.in_use.add(place := weakref.ref(user, self._free))
-        return place
-
-    async def wait_to_occupy(
-        self, user: object, runtime: Runtime, until_ns: int
-    ) -> weakref.ref[object] | None:
-        """As ``occupy``, after the earlier callers. Returns None if that instant comes first."""
-        with Slot(runtime, self) as slot:
-            return self.occupy(user) if await slot.wait(until_ns) else None
 
     def vacate(self, place: weakref.ref[object]) -> None:
         """Harmless a second time."""
