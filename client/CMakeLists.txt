@@ -34,6 +34,7 @@ tenure_library(tenure-rpc SOURCES
     rpc/client.c
     rpc/permit_call.c
     rpc/pipeline.c
+    rpc/socket_probe.c
     rpc/pooled_conn.c
     rpc/watch.c
     rpc/base/io.c

@@ -39,6 +39,7 @@ struct tenure_teardown {
     struct sleeper sleeper;
     pthread_mutex_t lock; /* protects all the fields below */
     struct held_lease lease;
+    uint64_t refresh_ns; /* when the latest heartbeat began */
     bool ending;
     /* The deadline for releasing the teardown marker. */
     uint64_t end_ns;
@@ -81,7 +82,8 @@ static uint64_t refresh(struct tenure_teardown *teardown, uint64_t at_ns)
     uint64_t length_ms = min_u64(teardown->ttl_ms / 3, DEADLINE_MS_MAX);
     call.ttl_ms = teardown->ttl_ms;
     call.deadline_ms = max_u64(length_ms, DEADLINE_MS_MIN);
-    call.cancel_fd = teardown->sleeper.timer_fd; /* tenure_teardown_end sets it to its deadline */
+    call.cancel_fd = teardown->sleeper.timer_fd; /* tenure_teardown_end() sets it */
+    teardown->refresh_ns = called_ns;
     sleeper_alarm(&teardown->sleeper, UINT64_MAX);
     pthread_mutex_unlock(&teardown->lock);
     enum tenure_error error = tenure_heartbeat(&teardown->view, &call, &reply, NULL);
@@ -296,7 +298,9 @@ enum tenure_error tenure_teardown_end(struct tenure_teardown *teardown, uint64_t
     pthread_mutex_lock(&teardown->lock);
     teardown->end_ns = tenure_now_ns() + ms_to_ns(min_u64(length_ms, DEADLINE_MS_MAX));
     teardown->ending = true;
-    sleeper_alarm(&teardown->sleeper, teardown->end_ns);
+    /* A heartbeat may last a minute. Cancel an overdue one, so that the release has time left. */
+    uint64_t overdue_ns = teardown->refresh_ns + ms_to_ns(TENURE_DEADLINE_MS_DEFAULT);
+    sleeper_alarm(&teardown->sleeper, min_u64(overdue_ns, teardown->end_ns));
     pthread_mutex_unlock(&teardown->lock);
     sleeper_wake(&teardown->sleeper);
     CHECK(pthread_join(teardown->thread, NULL) == 0);

@@ -11,6 +11,7 @@
 #include "client/rpc/client.h"
 #include "client/rpc/pooled_conn.h"
 #include "client/rpc/remote/remote.h"
+#include "client/rpc/socket_probe.h"
 #include "fsm/base/alloc.h"
 
 #define WINDOW_CALLS 1024u
@@ -48,6 +49,7 @@ struct pipeline {
     size_t window_calls;
     size_t window_keys;
     bool must_close; /* true if a call has timed out whose late reply must not be delivered */
+    bool must_probe; /* true if a call at a unix socket has just been given more time */
     struct proto_scanner scanner;
     struct proto_reply reply; /* the reply that is being handled */
 };
@@ -231,6 +233,7 @@ static void review_overdue(struct pipeline *pipeline, size_t idx, uint64_t now_n
     uint64_t end_ns = flight->request.deadline_ns + CLIENT_ANSWER_GRACE_NS;
     if (now_ns < end_ns && call->on_overdue(call->ctx, idx)) {
         flight->overdue_ns = min_u64(now_ns + ms_to_ns(call->call.deadline_ms), end_ns);
+        pipeline->must_probe = !remote_call_keeps_conn(remote, &flight->request);
         return;
     }
     pipeline->must_close |= !remote_call_keeps_conn(remote, &flight->request);
@@ -262,11 +265,17 @@ static void exchange_calls(struct pipeline *pipeline)
     pipeline->oldest = 0;
     pipeline->next = 0;
     pipeline->must_close = false;
+    pipeline->must_probe = false;
     proto_scanner_init(&pipeline->scanner);
     buf_clear(&pooled->in);
     while (pooled->conn >= 0 && (pipeline->next < pipeline->count || pipeline->window_calls > 0)) {
         fill_window(pipeline);
         uint64_t until_ns = expire_flights(pipeline, 0);
+        if (pipeline->must_probe && pipeline->window_calls > 0 &&
+            socket_probe_is_stuck(pipeline->client, pooled->conn, until_ns)) {
+            drop_connection(pipeline, RETRY_EVENT_TIMED_OUT, STATUS_OK);
+        }
+        pipeline->must_probe = false;
         if (pipeline->window_calls > 0 &&
             io->await(io->ctx, pooled->conn, 0, until_ns) == IO_EVENT_READABLE) {
             read_replies(pipeline);

@@ -27,7 +27,8 @@ struct gateway {
 static enum status send_late(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
                              int cancel_fd)
 {
-    sleep_ms(atomic_load((atomic_uint *)ctx));
+    bool is_probe = memmem(bytes.base, bytes.len, "hello", 5) != NULL;
+    sleep_ms(is_probe ? 0 : atomic_load((atomic_uint *)ctx));
     return io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
 }
 
@@ -134,6 +135,92 @@ UNIT_WITH(test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refresh,
     uint64_t began_ns = tenure_now_ns();
     assert_int_not_equal(tenure_teardown_end(teardown, 50, NULL), TENURE_ERROR_NONE);
     assert_true(!time_bounds_apply() || tenure_now_ns() - began_ns <= 1300 * NS_PER_MS);
+}
+
+/* Like a relay that hangs, this passes on nothing more from the first connection that renews. */
+struct relay {
+    struct io io;
+    uint64_t from_ns; /* spares the early renewal that a keeper sends when its watch begins */
+    atomic_bool has_hung;
+    atomic_int conn;
+};
+
+static enum status relay_send(void *ctx, int conn, struct slice bytes, uint64_t deadline_ns,
+                              int cancel_fd)
+{
+    struct relay *relay = ctx;
+    bool renews = memmem(bytes.base, bytes.len, "renew", 5) != NULL ||
+                  memmem(bytes.base, bytes.len, "heartbeat", 9) != NULL;
+    if (renews && tenure_now_ns() >= relay->from_ns && !atomic_exchange(&relay->has_hung, true)) {
+        atomic_store(&relay->conn, conn);
+    }
+    return conn == atomic_load(&relay->conn)
+               ? STATUS_OK
+               : io_system()->send(NULL, conn, bytes, deadline_ns, cancel_fd);
+}
+
+static void relay_close(void *ctx, int conn, bool ours)
+{
+    int hung = conn;
+    (void)atomic_compare_exchange_strong(&((struct relay *)ctx)->conn, &hung, -1);
+    io_system()->close(NULL, conn, ours);
+}
+
+static struct tenure_client *relay_client(struct relay *relay, const struct fixture *fixture)
+{
+    const struct tenure_options options = {.socket = fixture->socket};
+    struct tenure_client *client = NULL;
+    *relay = (struct relay){.io = *io_system(), .conn = -1};
+    relay->from_ns = tenure_now_ns() + ms_to_ns(1500);
+    relay->io.ctx = relay;
+    relay->io.send = relay_send;
+    relay->io.close = relay_close;
+    assert_int_equal(client_create_with(&relay->io, &options, &client, NULL), TENURE_ERROR_NONE);
+    return client;
+}
+
+UNIT_WITH(test_keeper_latency__a_renewal_leaves_a_silent_connection,
+          gateway_set_up, gateway_tear_down)
+{
+    struct relay relay;
+    struct tenure_client *client = relay_client(&relay, *state);
+    struct tenure_keeper *keeper = NULL;
+    struct tenure_reply *reply = NULL;
+    const struct tenure_item item = {.key = "box"};
+    const struct tenure_call call = {.ttl_ms = 6000, .items = &item, .item_count = 1};
+    assert_int_equal(tenure_keeper_create(client, NULL, &keeper, NULL), TENURE_ERROR_NONE);
+    assert_int_equal(tenure_keeper_claim(keeper, &call, &reply, NULL), TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    while (!atomic_load(&relay.has_hung) && tenure_keeper_holds(keeper, NULL, "box")) {
+        sleep_ms(10);
+    }
+    outlast(tenure_keeper_until_ns(keeper, NULL, "box"), 0);
+    bool holds = tenure_keeper_holds(keeper, NULL, "box");
+    tenure_keeper_destroy(keeper);
+    tenure_client_destroy(client);
+    assert_true(holds && atomic_load(&relay.has_hung));
+}
+
+/* The heartbeat could go on for 8 s, which would leave the release no time. */
+UNIT_WITH(test_keeper_latency__the_end_of_a_teardown_leaves_a_silent_connection,
+          gateway_set_up, gateway_tear_down)
+{
+    struct relay relay;
+    struct tenure_client *client = relay_client(&relay, *state);
+    struct tenure_teardown *teardown = NULL;
+    struct tenure_reply *reply = NULL;
+    const struct tenure_item item = {.key = "box"};
+    const struct tenure_call call = {.ttl_ms = 24000, .items = &item, .item_count = 1};
+    assert_int_equal(tenure_teardown_begin(client, &call, &teardown, &reply, NULL),
+                     TENURE_ERROR_NONE);
+    tenure_reply_free(reply);
+    while (!atomic_load(&relay.has_hung) && tenure_teardown_holds(teardown)) {
+        sleep_ms(10);
+    }
+    uint64_t end_ns = tenure_now_ns() + ms_to_ns(7500);
+    assert_int_equal(tenure_teardown_end(teardown, 7500, NULL), TENURE_ERROR_NONE);
+    tenure_client_destroy(client);
+    assert_true(tenure_now_ns() < end_ns && atomic_load(&relay.has_hung));
 }
 
 /* Each request takes longer than a call's default timeout, and less than a third of the TTL. */
