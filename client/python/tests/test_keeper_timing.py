@@ -105,7 +105,7 @@ async def test_a_slow_renewal_warns_and_may_take_all_the_time_that_the_lease_has
     async with keeping(world, events) as keeper:
         await keeper.claim("box", ttl_ms=30_000)
         await world.at(1)
-        world.node.fail_next("renew", 19_000)
+        world.node.fail_next("renew", 19_000, 19_000)  # The second is its hedge.
         await world.at(29_000)
         assert events == [(0, "SAFE"), (15_050, "JEOPARDY"), (29_000, "SAFE")]
 

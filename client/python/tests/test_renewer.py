@@ -32,6 +32,25 @@ async def test_slow_renewals_keep_a_keepers_lease_and_a_marker_with_a_long_ttl(w
         assert keeper.holds("kept") and teardown.holds()
 
 
+@pytest.mark.parametrize("kind", ["lock", "keeper", "teardown"])
+async def test_a_lease_outlasts_connections_that_go_silent(world, monkeypatch, kind):
+    client, handle = world.client(), world.node._handle
+    async with contextlib.AsyncExitStack() as stack:
+        if kind == "keeper":
+            await (await stack.enter_async_context(aio.Keeper(client))).claim("a", ttl_ms=9000)
+        else:
+            await stack.enter_async_context(getattr(client, kind)("a", ttl_ms=9000))
+        token = (await client.owner("a")).token
+        await world.at(4000)
+        silent = list(world.node._connections)
+        monkeypatch.setattr(
+            world.node, "_handle", lambda one, sent: one in silent or handle(one, sent))
+        await world.at(17_000)
+        assert (await world.client().owner("a")).token == token
+        times = world.node.times("heartbeat" if kind == "teardown" else "renew")
+        assert min(ms for ms in times if ms > 4000) == 9000
+
+
 async def test_retries_back_off_with_jitter(world):
     async with world.client().lock("box", ttl_ms=12_000):
         world.node.fail_next("renew", *[Fault.REFUSE] * 6)

@@ -42,14 +42,14 @@ async def test_a_node_that_breaks_each_connection_is_not_flooded(world):
 
 async def test_a_refresh_that_fails_by_a_bug_is_not_the_last(world, monkeypatch):
     client, failure = world.client(), RuntimeError("a bug")
-    heartbeat = client.heartbeat
+    run_jobs = client.run_jobs
 
     def fail_once(*given, **names):
         if not world.reported:
             raise failure
-        return heartbeat(*given, **names)
+        return run_jobs(*given, **names)
 
-    monkeypatch.setattr(client, "heartbeat", fail_once)
+    monkeypatch.setattr(client, "run_jobs", fail_once)
     async with client.teardown("box", ttl_ms=TTL_MS) as teardown:
         await world.at(4000)
         assert world.node.times("heartbeat") == [1150, 2000, 3000, 4000] and teardown.holds()

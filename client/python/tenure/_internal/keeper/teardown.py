@@ -14,11 +14,13 @@ from tenure._internal.keeper.held import PAUSE_NS, Held, left_ms
 from tenure._internal.lease.holding import NOWHERE
 from tenure._internal.lease.marker_claim import MarkerClaim
 from tenure._internal.protocol import rules
-from tenure._internal.rpc.call import link_lost, not_submitted
-from tenure._internal.rpc.process import NS_PER_MS, now_ns
+from tenure._internal.protocol.protocol import Request
+from tenure._internal.rpc.call import Call, link_lost, not_submitted
+from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
+from tenure._internal.rpc.slots import Lane
 from tenure.duration import Duration
 from tenure.errors import TenureError, UnknownError
-from tenure.results import Kind, Outcome
+from tenure.results import Item, Kind, Outcome
 
 if TYPE_CHECKING:
     from tenure._internal.rpc.client import BaseClient
@@ -154,6 +156,21 @@ class Teardown(Held):
         await self.on_claimed(self.outcome)
 
     async def _extend(self, deadline_ms: int) -> Outcome:
+        """At a unix socket the heartbeat is a batch of one, which is hedged. That takes up to two
+        connections, so a crowd of teardowns makes plain calls, which can share one."""
+        pool = self._client._pool
+        lane = pool.lanes(process_stamp())[Lane.BACKGROUND]
+        if pool.remote is None and lane.has_room() and len(lane.in_use) < lane.size // 4:
+            items = (Item(self._key, self._holding.token),)
+            request = Request("heartbeat", self._namespace, self._owner, items, ttl_ms=self._ttl_ms)
+            call = Call(request, now_ns() + deadline_ms * NS_PER_MS)
+            call.limit_pause(self._ttl_ms)
+            with pool.slot(Lane.BACKGROUND):
+                await self._client.run_jobs([call], lambda _: None)
+            if call.error is not None:
+                raise call.error
+            outcome: Outcome = call.result[0]
+            return outcome
         return await self._renewer.heartbeat(
             self._key,
             ttl_ms=self._ttl_ms,

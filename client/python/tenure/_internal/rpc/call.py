@@ -108,6 +108,11 @@ class Call:
             self._notify()
         return True
 
+    def succeed(self, result: object) -> None:
+        """Ends the attempt with the result of a copy of this call."""
+        self.result, self.error, self.is_pending = result, None, False
+        self._notify()
+
     def fail(self, error: TenureError) -> None:
         """Ends the attempt without a reply. If it has only run out of time before it was sent,
         the error of the previous attempt stays, because that tells the caller more."""

@@ -7,14 +7,15 @@
 from __future__ import annotations
 
 import weakref
-from collections import OrderedDict
+from collections import OrderedDict, deque
+from functools import partial
 from typing import TYPE_CHECKING, Callable, Sequence, cast
 
 from tenure._internal.rpc.call import Call, not_connected, not_submitted
 from tenure._internal.rpc.connection import Connection
 from tenure._internal.rpc.pool import Pool
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
-from tenure._internal.rpc.runtime import SLICE_S
+from tenure._internal.rpc.runtime import SLICE_S, try_spawn
 from tenure._internal.rpc.slots import Lane, LaneSlots
 from tenure.errors import TenureError, UnavailableError
 
@@ -33,6 +34,7 @@ works on them while the loop prepares the next ones."""
 
 _OUTPUT_LEN_MAX = 16 * 1024  # Further calls stay in the queue until the socket has taken this.
 _TICK_NS_MIN = 5 * NS_PER_MS  # Each tick looks at every call.
+_HEDGE_POLL_NS = 20 * NS_PER_MS  # A batch waits on its own socket, and polls for hedged replies.
 _FIRST_CHECK_NS = 100 * NS_PER_MS  # until a remote connection has calls, and can say when to check
 
 
@@ -95,6 +97,18 @@ class Pipeline:
                 self._abandoned.add(call.number)
                 call.expire()
 
+    def unanswered(self) -> list[Call]:
+        """The calls that are sent or queued, and still awaited."""
+        sent = self.connection.calls.values() if self.connection else ()
+        return [call for call in (*sent, *self.queue.values()) if call.on_end is not None]
+
+    def resolve(self, call: Call, result: object) -> None:
+        """Ends an awaited call with a result that has come on another connection."""
+        if call.on_end is not None:
+            self.queue.pop(call.number, None)
+            self._abandoned.add(call.number)
+            call.succeed(result)
+
     def close(self, error: TenureError | None = None) -> None:
         """Ends all attempts and gives the connection back. ``error`` is why there is none."""
         connection, self.connection = self.connection, None
@@ -112,12 +126,63 @@ class Pipeline:
             self.queue.popitem(last=False)[1].fail(error)
 
 
+class _Hedge:
+    """Sends a batch's renewals again on a new connection, if they are unanswered after a third of
+    the TTL: a relay before a unix socket may have gone silent. The first result counts.
+
+    The originals go on, because a cancelled write makes a slow node hold the owner's next one back.
+    A remote connection needs no hedge, since it probes its node.
+    """
+
+    def __init__(self, pool: Pool, pipeline: Pipeline, calls: Sequence[Call]) -> None:
+        self._pool, self._pipeline = pool, pipeline
+        ttl_ms = 0 if pool.remote else min(filter(None, map(_hedged_ttl_ms, calls)), default=0)
+        self.due_ns = now_ns() + ttl_ms * NS_PER_MS // 3 if ttl_ms else NEVER_NS
+        self._originals: dict[Call, Call] = {}  # By their copies.
+        self._ended: deque[Call] = deque()  # The worker hands the copies back here.
+
+    def step(self) -> None:
+        """Starts the worker if it is due, and passes its results on."""
+        if (at_ns := now_ns()) < self.due_ns:
+            return
+        self.due_ns = at_ns + _HEDGE_POLL_NS
+        if not self._originals:
+            for call in filter(_hedged_ttl_ms, self._pipeline.unanswered()):
+                self._originals[Call(call.request, call.deadline_ns)] = call
+            if copies := list(self._originals):
+                try_spawn(self._pool.runtime, partial(self._send, copies), "tenure-hedge")
+        while self._ended:
+            if (copy := self._ended.popleft()).error is None:
+                self._pipeline.resolve(self._originals[copy], copy.result)
+
+    async def _send(self, copies: list[Call]) -> None:
+        made = await self._pool.connect(max(copy.deadline_ns for copy in copies))
+        if isinstance(made, TenureError):
+            return
+        pipeline = Pipeline(self._pool, NODE_IN_FLIGHT_MAX, is_spare=True)
+        pipeline.connection = made
+        try:
+            for copy in copies:
+                copy.on_end = self._ended.append
+                pipeline.add(copy)
+            while pipeline.connection is not None:
+                await _advance(self._pool, pipeline, NEVER_NS, [])
+        finally:
+            pipeline.close()
+
+
+def _hedged_ttl_ms(call: Call) -> int | None:
+    """Returns None for a release, and for a renewal that could grant the lease again."""
+    return call.request.ttl_ms if call.is_wanted and not call.request.reestablish else None
+
+
 async def run_batch(
     pool: Pool, calls: Sequence[Call], on_ended: Callable[[list[Call]], object]
 ) -> None:
     """Makes renewals and releases, which leave nothing to undo if their caller is interrupted.
     ``on_ended`` gets each call once, as soon as it has a result or a final error."""
     pipeline = Pipeline(pool, NODE_IN_FLIGHT_MAX, is_spare=True)
+    hedge = _Hedge(pool, pipeline, calls)
     attempted: list[Call] = []
     # The failed calls share one pause, so that a node that is down sees one connect for all.
     paused, resume_ns, left = list(calls), 0, len(calls)
@@ -128,7 +193,8 @@ async def run_batch(
                     call.on_end = attempted.append
                     pipeline.add(call)
                 paused, resume_ns = [], NEVER_NS
-            await _advance(pool, pipeline, resume_ns, attempted)
+            await _advance(pool, pipeline, min(resume_ns, hedge.due_ns), attempted)
+            hedge.step()
             ended = []
             for call in attempted:
                 # A keeper has to know if a lease may have been granted again.
