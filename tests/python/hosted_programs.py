@@ -137,5 +137,76 @@ def eventlet_with_name(address: str) -> None:
     check_renewal(client)
 
 
+def fork_on_top_of_waiter(address: str) -> None:
+    import tenure
+
+    def fork(*_: object) -> None:
+        if child := os.fork():
+            client.release("a")
+            os._exit(os.waitpid(child, 0)[1] != 0)
+
+    client = tenure.Client(address)
+    client.take("a", ttl_ms=LONG_MS)
+    signal.signal(signal.SIGALRM, fork)
+    signal.alarm(1)
+    try:
+        with client.lock("a", ttl_ms=TTL_MS):
+            sys.exit("the child runs its parent's block")
+    except tenure.InvalidError as error:
+        assert "before a fork" in str(error)
+
+
+def fork_beside_waiter(address: str) -> None:
+    import threading
+    import tenure
+
+    def wait() -> None:
+        with client.lock("a", ttl_ms=LONG_MS):
+            entered.set()
+
+    client, entered = tenure.Client(address), threading.Event()
+    client.take("a", ttl_ms=LONG_MS)
+    threading.Thread(target=wait).start()
+    time.sleep(0.5)
+    if (child := os.fork()) == 0:
+        signal.alarm(HANG_S)
+        assert not entered.wait(3), "the child runs its parent's block"
+        check_renewal(client)
+        return
+    client.release("a")
+    assert entered.wait(HANG_S)
+    assert os.waitpid(child, 0)[1] == 0, "the child has failed or hung"
+
+
+def fork_beside_holders(address: str) -> None:
+    """The parent blocks its hub, so only the child could renew."""
+    import tenure
+
+    client = tenure.Client(address)
+    keeper = tenure.Keeper(client)
+    assert keeper.claim("kept", ttl_ms=TTL_MS).ok
+    with client.lock("lock", ttl_ms=TTL_MS), client.teardown("marker", ttl_ms=TTL_MS):
+        if child := os.fork():
+            status = ctypes.c_int(1)
+            ctypes.CDLL(None).waitpid(child, ctypes.byref(status), 0)
+            os._exit(status.value != 0)
+        time.sleep(TTL_MS / 1000 + 2)
+        held = [key for key in ("kept", "lock", "marker") if client.owner(key)]
+        assert not held, f"the child renews {held}"
+
+
+def run(name: str, address: str) -> None:
+    """The prefix `gevent_` or `eventlet_` runs any of the programs under that library."""
+    if name not in globals():
+        host, name = name.split("_", 1)
+        if host == "gevent":
+            import gevent.monkey
+            gevent.monkey.patch_all()
+        else:
+            import eventlet
+            eventlet.monkey_patch()
+    globals()[name](address)
+
+
 if __name__ == "__main__":
-    globals()[sys.argv[1]](sys.argv[2])
+    run(*sys.argv[1:])

@@ -19,6 +19,9 @@ PROGRAMS = pathlib.Path(__file__).with_name("hosted_programs.py")
     ("fork_during_lookup", True), ("fork_during_handshake", True),
     ("gevent_after_lock_in_pool", False), ("eventlet_after_lock_in_pool", False),
     ("gevent_with_one_client_in_two_hubs", False), ("gevent_with_one_client_in_two_hubs", True),
+    ("gevent_fork_beside_waiter", False), ("gevent_fork_beside_waiter", True),
+    ("eventlet_fork_beside_waiter", False), ("fork_on_top_of_waiter", False),
+    ("gevent_fork_beside_holders", False), ("eventlet_fork_beside_holders", False),
     ("eventlet_with_name", True)])
 def case_hosted(program: str, is_remote: bool) -> None:
     host = program.split("_")[0]

@@ -33,6 +33,7 @@ from tenure._internal.rpc.call import retryable
 from tenure._internal.rpc.lock_owners import new_lock_owner
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.slots import Lane
+from tenure._internal.rpc.waits import check_process
 from tenure.duration import Duration, to_ms
 from tenure.errors import (
     LockLostError,
@@ -443,6 +444,7 @@ class Acquisition(Row):
             except TenureError as error:
                 if not retryable(error) and not isinstance(error, UnknownError):
                     raise
+            check_process(self._stamp)
             outcome = await self._claim(end_ns)
         return outcome
 
@@ -456,6 +458,7 @@ class Acquisition(Row):
                     return await self._claim_until_answered()
                 with self._client._pool.slot(Lane.LOCK) as slot:
                     await slot.wait(min(wait_end_ns, now_ns() + rules.WAIT_MS_MAX * NS_PER_MS))
+                    check_process(self._stamp)
                     return await self._claim_until_answered()
             except UnavailableError as error:
                 if error.status not in _LEADERLESS or not now_ns() < wait_end_ns < NEVER_NS:
@@ -481,6 +484,7 @@ class Acquisition(Row):
             if now_ns() + PAUSE_NS >= end_ns:
                 raise error
             await self._client.runtime.sleep_until(now_ns() + PAUSE_NS)
+            check_process(self._stamp)
             length_ms = left_ms(end_ns)
 
     async def _call(self, wait_ms: int | None, length_ms: int | None) -> Outcome:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Iterator
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.call import Call
+from tenure._internal.rpc.greenlets import wait_in_process
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
 from tenure._internal.rpc.runtime import Mailbox, Work
 from tenure._internal.rpc.threads import start_worker
@@ -151,7 +152,7 @@ class Renewer:
             joined = {threading.current_thread()}
             while threads := self._threads - joined:  # The worker may just be starting a sender.
                 joined.add(thread := threads.pop())
-                thread.join(max(end_ns - now_ns(), 0) / 1e9)
+                wait_in_process(thread.join, max(end_ns - now_ns(), 0) / 1e9)
         self._client._pool.remove_holder(self)
 
     def _wake_by(self, at_ns: int) -> None:

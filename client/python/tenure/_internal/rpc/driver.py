@@ -19,6 +19,7 @@ from tenure._internal.rpc.call import (
     ANSWER_GRACE_NS,
     RENEWALS,
     Call,
+    link_lost,
     not_connected,
     not_submitted,
 )
@@ -119,6 +120,9 @@ class Driver:
         if (retry_ns := call.plan_retry(now_ns(), self._pool.remote is not None)) is None:
             return False
         await self._pool.runtime.sleep_until(retry_ns)
+        if self._stamp != process_stamp():  # A signal handler has forked, and the parent goes on.
+            call.fail(link_lost())
+            return False
         connection = self._connection
         if connection is not None and not (connection.is_reusable() and connection.is_fit(False)):
             connection.close()

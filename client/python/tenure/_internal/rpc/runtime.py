@@ -16,6 +16,7 @@ import sys
 from types import BuiltinFunctionType
 from typing import Any, Callable, Coroutine, Protocol, TypeVar, cast
 
+from tenure._internal.rpc.greenlets import wait_in_process
 from tenure._internal.rpc.process import NEVER_NS, process_stamp
 from tenure.errors import UnavailableError
 
@@ -34,10 +35,12 @@ def is_ready(connected: socket.socket, to_write: bool, within_s: float = 0) -> b
         return True
     if not hasattr(select, "poll"):  # Windows and eventlet, whose select takes any number
         reading, writing = [] if to_write else [number], [number] if to_write else []
-        return any(select.select(reading, writing, writing, within_s))
+        return any(wait_in_process(select.select, reading, writing, writing, within_s))
     poll = select.poll()
     poll.register(number, select.POLLOUT if to_write else select.POLLIN)
-    return bool(poll.poll(within_s * 1000))
+    if isinstance(poll.poll, BuiltinFunctionType):
+        return bool(poll.poll(within_s * 1000))
+    return bool(wait_in_process(poll.poll, within_s * 1000))
 
 
 class _PlainSocket(_socket.socket):

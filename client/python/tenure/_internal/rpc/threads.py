@@ -13,9 +13,11 @@ import sys
 import threading
 import time
 import traceback
+from types import BuiltinFunctionType
 from typing import Any, Callable, Coroutine, Generic, TypeVar
 
-from tenure._internal.rpc.process import NEVER_NS, now_ns
+from tenure._internal.rpc.greenlets import wait_in_process
+from tenure._internal.rpc.process import NEVER_NS, now_ns, process_stamp
 from tenure._internal.rpc.runtime import SLICE_S, Latch, Work, is_ready
 from tenure.errors import UnavailableError
 
@@ -46,7 +48,7 @@ def start_thread(thread: threading.Thread) -> None:
     if sys.is_finalizing():  # Thread.start would wait for ever.
         raise UnavailableError(f"{failure}: the interpreter is exiting")
     try:
-        thread.start()
+        wait_in_process(thread.start)
     except RuntimeError as error:
         if error.__context__ is not None and error.__context__ is not handled:
             raise error.__context__ from None
@@ -56,8 +58,11 @@ def start_thread(thread: threading.Thread) -> None:
 
 def start_worker(work: Work, name: str, on_end: Callable[[], None] | None) -> threading.Thread:
     """As ``Threads.spawn``, and returns the thread."""
+    stamp = None if isinstance(time.sleep, BuiltinFunctionType) else process_stamp()
 
     def run_work() -> None:
+        if stamp and stamp != process_stamp():  # A fork has copied a greenlet that had not begun.
+            return
         _thread.is_worker = True
         try:
             run(work())
@@ -88,7 +93,7 @@ class _Latch(Latch):
             left_ns = until_ns - now_ns()
             if left_ns <= 0 or not self.is_ours or self.is_stranded:
                 return False
-            waiter.acquire(timeout=min(left_ns / 1e9, SLICE_S))
+            wait_in_process(waiter.acquire, True, min(left_ns / 1e9, SLICE_S))
         return True
 
 
@@ -107,7 +112,7 @@ class _Mailbox(Generic[_T]):
             left_ns = until_ns - now_ns()
             timeout_s = None if until_ns >= NEVER_NS else min(max(left_ns, 0) / 1e9, SLICE_S)
             try:
-                return self._messages.get(timeout=timeout_s)
+                return wait_in_process(self._messages.get, True, timeout_s)
             except queue.Empty:
                 if now_ns() >= until_ns:
                     return None
@@ -123,7 +128,7 @@ class Threads:
 
     async def sleep_until(self, until_ns: int) -> None:
         while (left_ns := until_ns - now_ns()) > 0:
-            time.sleep(min(left_ns / 1e9, SLICE_S))
+            wait_in_process(time.sleep, min(left_ns / 1e9, SLICE_S))
 
     def latch(self) -> Latch:
         return _Latch()
@@ -152,7 +157,7 @@ class Threads:
     async def call(self, function: Callable[[], object]) -> object:
         was_worker, _thread.is_worker = self.is_in_worker(), False
         try:
-            return function()
+            return wait_in_process(function)
         finally:
             _thread.is_worker = was_worker
 

@@ -12,9 +12,9 @@ from tenure._internal.protocol.rules import DEADLINE_MS_MAX, WAIT_MS_MAX
 from tenure._internal.rpc.call import Call, is_repeatable, retryable
 from tenure._internal.rpc.driver import Driver
 from tenure._internal.rpc.pool import Pool
-from tenure._internal.rpc.process import NS_PER_MS, now_ns
+from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.slots import Lane
-from tenure._internal.rpc.waits import is_shutdown
+from tenure._internal.rpc.waits import check_process, is_shutdown
 from tenure.errors import TenureError, UnknownError
 from tenure.results import Outcome
 
@@ -44,7 +44,8 @@ async def wait_for_key(
     must_stay = request.method == "acquire" and not request.stay
     stay_ns = min(end_ns, limit_ns - _LAST_CALL_NS) if must_stay else 0
     unknown: UnknownError | None = None
-    misses, wait = 0, pool.waits.of_caller(pool.runtime)
+    stamp = process_stamp()
+    misses, wait = 0, pool.waits.of_caller(pool.runtime, stamp)
     try:
         wait.depth += 1
         while True:
@@ -68,6 +69,7 @@ async def wait_for_key(
                 if not goes_on or misses == _MISSES_MAX or again_ns >= limit_ns:
                     raise unknown or error from None  # An earlier call may have been granted.
                 await pool.runtime.sleep_until(again_ns)
+                check_process(stamp)
                 continue
             # The node does not wait out every refusal, and says so by answering early.
             if outcome.token is not None or is_last or now_ns() < at_ns + part_ms * NS_PER_MS // 2:
@@ -100,6 +102,7 @@ class _Waiter(Driver):
                             return
                 pause_ns = max(_POLL_NS_MIN, slot.queue_length * _POLL_NS_PER_WAITER)
                 await slot.wait(min(now_ns() + pause_ns, end_ns))
+                check_process(self._stamp)
             rest_ms = max((end_ns - now_ns()) // NS_PER_MS, 0)
             await self._ask(request.with_wait(rest_ms, is_last=True), slot.is_granted)
 

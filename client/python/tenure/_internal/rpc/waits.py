@@ -16,6 +16,7 @@ from tenure._internal.rpc.runtime import Runtime
 from tenure.errors import TenureError
 
 _RULE = "was shut down during the wait"
+_RULE_FORK = "began this wait before a fork, so it goes on only in the parent"
 _LEAVE_NS = 3000 * NS_PER_MS  # a second each to notice, to release a grant, and to withdraw
 
 
@@ -30,6 +31,12 @@ class Wait:
         if self.is_cancelled:
             self.is_cancelled = False
             raise rules.misused("client", "", _RULE, f"the client {_RULE}")
+
+
+def check_process(stamp: object) -> None:
+    """Raises InvalidError in a child that a signal handler has forked on top of a wait."""
+    if stamp != process_stamp():
+        raise rules.misused("client", "", _RULE_FORK, f"the client {_RULE_FORK}")
 
 
 def is_shutdown(error: BaseException) -> bool:
