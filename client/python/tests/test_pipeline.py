@@ -17,7 +17,7 @@ S = 1_000_000_000
 
 
 def renewal(key, seconds=10):
-    return Call(Request("renew", "default", "me", (Item(key),), 1000), now_ns() + seconds * S)
+    return Call(Request("renew", "default", "me", (Item(key),), 100_000), now_ns() + seconds * S)
 
 
 async def ends_of(world, calls):
@@ -33,7 +33,7 @@ async def test_replies_are_matched_in_any_order_and_dated_from_their_sending(wor
     a, b, sent_ns = renewal("a"), renewal("b"), now_ns()
     assert await ends_of(world, [a, b]) == [(b, 100), (a, 200)]
     assert a.result[0].token < b.result[0].token
-    assert a.result[0].deadline_ns == b.result[0].deadline_ns == sent_ns + 990_000_000
+    assert a.result[0].deadline_ns == b.result[0].deadline_ns == sent_ns + 99 * S
 
 
 async def test_no_more_are_in_flight_than_a_node_reads(world):
