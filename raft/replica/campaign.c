@@ -40,7 +40,11 @@ struct campaign {
     struct raft_message answers[REPLICA_MEMBERS_MAX];
     unsigned answer_count;
     unsigned delivered_count;
+    uint64_t
+        grace_end_ns; /* until when a node that has won waits for its followers' first answers */
 };
+
+static bool awaits_votes(const struct campaign *campaign);
 
 struct campaign *campaign_create(struct replica *replica)
 {
@@ -79,7 +83,7 @@ static bool is_running(const struct campaign *campaign)
 static bool admits_pre_vote(struct campaign *campaign, const struct raft_request_vote *asked)
 {
     struct replica *replica = campaign->replica;
-    if (campaign_awaits_votes(campaign) && asked->candidate_id != replica->raft.voted_for) {
+    if (awaits_votes(campaign) && asked->candidate_id != replica->raft.voted_for) {
         return false;
     }
     if (!is_running(campaign)) {
@@ -150,7 +154,7 @@ static bool has_answered(const struct campaign *campaign, raft_id id)
     return false;
 }
 
-bool campaign_awaits_votes(const struct campaign *campaign)
+static bool awaits_votes(const struct campaign *campaign)
 {
     const struct replica *replica = campaign->replica;
     const struct raft *raft = &replica->raft;
@@ -169,6 +173,11 @@ bool campaign_awaits_votes(const struct campaign *campaign)
         }
     }
     return campaign->delivered_count < campaign->answer_count;
+}
+
+bool campaign_holds_timer(const struct campaign *campaign)
+{
+    return awaits_votes(campaign) || campaign->replica->now_ns < campaign->grace_end_ns;
 }
 
 /* Asking early is safe, because the candidate counts no vote until its own is on disk. If it
@@ -231,6 +240,12 @@ static void count_vote(struct campaign *campaign)
     raft_set_max_inflight_entries(raft, UINT_MAX);
     replica_links_deliver(campaign->replica, &campaign->answers[campaign->delivered_count++]);
     raft_set_max_inflight_entries(raft, usual_count);
+    if (raft->state == RAFT_LEADER && campaign->ballot_ns != 0) {
+        uint64_t now_ns = campaign->replica->now_ns;
+        campaign->grace_end_ns =
+            now_ns + min_u64(now_ns - campaign->ballot_ns,
+                             timeouts_ns(campaign->replica->timeouts, TIMEOUT_VOTE));
+    }
 }
 
 static void answer_early_request(struct campaign *campaign)

@@ -32,8 +32,10 @@ bool campaign_admits(struct campaign *campaign, const struct raft_message *messa
 /* Returns true if this request may leave before the term and the vote are on disk. */
 bool campaign_sends_early(const struct campaign *campaign, const struct raft_request_vote *request);
 
-/* Returns true while the election in which this node has voted may still succeed. */
-bool campaign_awaits_votes(const struct campaign *campaign);
+/* Returns true while the election timer must not run. That is so while the election in which this
+ * node has voted may still succeed. A winner then gets as long again as the votes took, since its
+ * followers cannot answer sooner. */
+bool campaign_holds_timer(const struct campaign *campaign);
 
 void campaign_turn(struct campaign *campaign);
 uint64_t campaign_timer_ns(const struct campaign *campaign);

@@ -89,5 +89,5 @@ void replica_timing_tick(struct replica *replica, uint64_t period_ns)
         raft, (unsigned)ns_to_ms_floor(timeouts_ns(replica->timeouts, TIMEOUT_CATCH_UP)));
     guard_set_stall_timeout(replica->guard, timeouts_ns(replica->timeouts, TIMEOUT_DISK));
     uint64_t step_ms = max_u64(ns_to_ms_floor(period_ns), election_ms / PAUSE_PART);
-    guard_advance_timer(replica->guard, campaign_awaits_votes(replica->campaign) ? 0 : step_ms);
+    guard_advance_timer(replica->guard, campaign_holds_timer(replica->campaign) ? 0 : step_ms);
 }

@@ -2,6 +2,7 @@
 import contextlib
 import os
 import pathlib
+import re
 import time
 
 import pytest
@@ -161,3 +162,17 @@ def case_distant_failover(options):
             leader.kill()
             time.sleep(TROUBLE_S)
         check(term_of(followers) == before + 1, "the first vote failed")
+
+
+def case_sudden_distance():
+    """Round trips jump to 800 ms, above `election`, and the leader dies. The next one stays."""
+    with Network(4) as network, Cluster(network=network, with_api=True) as cluster:
+        before, leader = term_of(cluster.nodes), cluster.leader()
+        for host in range(3):
+            network.ways(host, range(host), delay_ms=400)
+        leader.kill()
+        time.sleep(TTL_S)
+        cluster.leader()
+        logs = "".join(pathlib.Path(node.log_path).read_text("utf-8") for node in cluster.nodes)
+        won = sum(int(term) > before for term in set(re.findall(r"term=(\d+) .*leads=yes", logs)))
+        check(won == 1, f"{won} leaders were elected")

@@ -39,10 +39,10 @@ static void shrink(struct op *op, const char *name, uint64_t *setting)
     }
 }
 
-/* `removal_slice` stays, because the oracles expect a lease to be removed as soon as it is due. */
+/* `removal_slice` and `tombstones_max` stay. The oracles expect a lease to be removed as soon as it
+ * is due, and its tombstone to last. */
 void sim_limits_configure(struct op *op)
 {
     shrink(op, "departures_max", &op->settings.departures_max);
-    shrink(op, "tombstones_max", &op->settings.tombstones_max);
     shrink(op, "origins_max", &op->settings.origins_max);
 }
