@@ -146,7 +146,7 @@ void guard_advance_timer(struct guard *guard, uint64_t step_ms)
     struct raft *raft = guard_raft(guard);
     raft_time now = guard->backend->time(guard->backend);
     raft_time since = max_u64(guard->advanced_ms, raft->election_timer_start);
-    raft->election_timer_start += sub_or_zero_u64(sub_or_zero_u64(now, since), step_ms);
+    guard_delay_timer(guard, sub_or_zero_u64(sub_or_zero_u64(now, since), step_ms));
     guard->advanced_ms = now;
 }
 

@@ -259,6 +259,10 @@ bool guard_votes_alone(const struct raft *raft);
 void guard_note_regression(struct guard *guard, raft_id peer_id,
                            const struct raft_append_entries_result *result);
 
+/* Makes the election timer end later. A leader steps down unless a majority has answered since the
+ * timer began, so the answers that it already has move along. */
+void guard_delay_timer(struct guard *guard, raft_time delay_ms);
+
 /* --- guard_receive.c */
 
 /* Returns the term of this node's entry at `index`, or 0 if it is not in the log. */

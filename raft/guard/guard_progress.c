@@ -1,4 +1,5 @@
-/* The "regression" workaround, for a follower whose log has shrunk.
+/* Corrects what a leader knows of its followers. The "regression" workaround is for a follower
+ * whose log has shrunk.
  *
  * Libraft never lowers a match index, since in Raft a follower keeps what it has acknowledged. A
  * follower that was rolled back to an older copy, or has truncated a damaged log, rejects
@@ -84,5 +85,18 @@ void guard_note_regression(struct guard *guard, raft_id peer_id,
     peer->suspected_tick = 0;
     if (guard->options.on_regression != NULL) {
         guard->options.on_regression(guard->options.ctx, peer_id, match, has);
+    }
+}
+
+void guard_delay_timer(struct guard *guard, raft_time delay_ms)
+{
+    struct raft *raft = guard_raft(guard);
+    raft_time start = raft->election_timer_start;
+    raft->election_timer_start += delay_ms;
+    for (unsigned idx = 0; raft->state == RAFT_LEADER && idx < raft->configuration.n; idx++) {
+        raft_time *answered = &raft->leader_state.progress[idx].last_recv;
+        if (*answered >= start) {
+            *answered = max_u64(*answered, raft->election_timer_start);
+        }
     }
 }

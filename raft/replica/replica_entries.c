@@ -134,6 +134,11 @@ void replica_entries_role(struct replica *replica, uint64_t now_ns)
     const struct raft *raft = &replica->raft;
     bool leads = raft->state == RAFT_LEADER;
     if (replica->lead.term != 0 && (!leads || replica->lead.term != raft->current_term)) {
+        /* In the same term this node has stepped down by itself, perhaps only because the answers
+         * were late. The others still follow it, and their timers may be stretched. */
+        if (replica->lead.term == raft->current_term) {
+            campaign_begin(replica->campaign, 0, 0);
+        }
         leadership_lost(replica);
     }
     if (leads && replica->lead.term == 0) {

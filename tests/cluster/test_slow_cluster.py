@@ -63,7 +63,7 @@ def slow_disks(*nodes):
                "a slow sync has ended")
 
 
-@pytest.mark.parametrize("pause_ms", [500, 750])
+@pytest.mark.parametrize("pause_ms", [500, 750, 1500])
 def case_throttled_quorum(pause_ms):
     """One voter is down, and the others run for only 50 ms at a time, as under a CPU limit."""
     with Cluster(with_api=True) as cluster:
