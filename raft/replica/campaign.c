@@ -177,7 +177,9 @@ static bool awaits_votes(const struct campaign *campaign)
 
 bool campaign_holds_timer(const struct campaign *campaign)
 {
-    return awaits_votes(campaign) || campaign->replica->now_ns < campaign->grace_end_ns;
+    const struct replica *replica = campaign->replica;
+    return awaits_votes(campaign) ||
+           (replica->raft.state == RAFT_LEADER && replica->now_ns < campaign->grace_end_ns);
 }
 
 /* Asking early is safe, because the candidate counts no vote until its own is on disk. If it
@@ -212,7 +214,8 @@ bool campaign_admits(struct campaign *campaign, const struct raft_message *messa
     follow_ballot(campaign);
     if (message->type == RAFT_REQUEST_VOTE && message->request_vote.pre_vote) {
         const struct raft *raft = &campaign->replica->raft;
-        if (raft->state == RAFT_FOLLOWER && raft->follower_state.current_leader.id != 0) {
+        if (raft->state == RAFT_FOLLOWER && raft->follower_state.current_leader.id != 0 &&
+            raft->follower_state.current_leader.id != message->server_id) {
             campaign->early_request = *message;
             campaign->early_ns = campaign->replica->now_ns;
         }

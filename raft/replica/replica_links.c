@@ -550,11 +550,17 @@ static void end_snapshot(struct replica *replica, struct replica_peer *peer)
 
 static void leader_link_lost(struct replica *replica, uint64_t peer_id, uint64_t now_ns)
 {
-    if (replica->heartbeat.leader_id == peer_id) {
+    bool has_led = peer_id != 0 && replica->heartbeat.leader_id == peer_id;
+    if (has_led) {
         replica->heartbeat.leader_id = 0;
     }
-    uint64_t delay_ns = 0;
-    if (replica_running(replica) && guard_leader_link_lost(replica->guard, peer_id, &delay_ns)) {
+    if (!replica_running(replica)) {
+        return;
+    }
+    /* Libraft has already forgotten a leader that stepped down and asked for pre-votes. */
+    uint64_t delay_ns = guard_campaign_delay_ns(replica->guard, peer_id);
+    if (guard_leader_link_lost(replica->guard, peer_id, &delay_ns) ||
+        (has_led && replica->heartbeat.term == replica->raft.current_term)) {
         replica->now_ns = max_u64(replica->now_ns, now_ns);
         campaign_begin(replica->campaign, delay_ns, 0);
     }
