@@ -109,6 +109,16 @@ await {
     await connect().hold("job", () => {}, { waitMs: 5000 });
   },
 
+  // An outage of more than a TTL holds up the first acquire, and swallows its repeats.
+  async stale_grant() {
+    let outage, isOver = false;
+    const tenure = connect({ ttlMs: 3000, urls: await proxy((path) => {
+      if (path !== "/v1/acquire" || isOver) return null;
+      return outage ? new Promise(() => {}) : (outage = sleep(3500).then(() => { isOver = true; }));
+    }) });
+    assert.ok(await tenure.hold("job", ({ isHeld }) => isHeld()));
+  },
+
   async distant() {
     let probes = 0;
     const tenure = connect({ urls: await proxy((path) => {

@@ -175,9 +175,19 @@ export class Tenure {
     const until = performance.now() + waitMs;
     const { acquire, wait, poll } = this.#slots;
     const limit = this.#limit(session, acquire, waitMs + ANSWER_MS, signal);
-    const ask = (/** @type {number} */ ms) => this.#rpc.call(session, "acquire", {
+    const askOnce = (/** @type {number} */ ms) => this.#rpc.call(session, "acquire", {
       meta, permits, ttl_ms: this.#ttlMs, ...(waitMs > 0 && { wait_ms: ms, stay: true }),
     }, limit.signal);
+    // A lease counts from its request. One that an outage has held up has too little time left.
+    const ask = async (/** @type {number} */ ms) => {
+      const reply = await askOnce(ms);
+      const ageMs = performance.now() - reply.sent - (reply.waited_ms ?? 0);
+      if (reply.status !== 200 || ageMs < this.#ttlMs * 2 / 3) return reply;
+      session.unanswered++; // so that #leave releases the first grant if the repeat fails
+      const repeated = await askOnce(1);
+      session.unanswered--;
+      return repeated;
+    };
     // The waits are short, so that a silent node is noticed while the ticket still lives.
     const nextWaitMs = () =>
       Math.ceil(Math.max(1, Math.min(this.#ttlMs / 4, 2500, until - performance.now())));
