@@ -332,8 +332,13 @@ UNIT(test_log_write__the_next_start_waits_for_what_a_killed_node_was_writing)
         bool begun = write_and_die(fd, number);
         assert_int_not_equal(fsck(dir, &options, &found, &detail), STATUS_OK);
         assert_int_equal(pread(fd, last, PART_LEN, LONG_LEN - PART_LEN), PART_LEN);
-        stale_count += begun && last[0] != number ? 1 : 0;
-        begun_count += begun ? 1 : 0;
+        /* The kill may cancel a write that has not started. Only one that lands later does harm. */
+        uint8_t checked = last[0];
+        assert_int_equal(posix_fallocate(fd, 0, LONG_LEN), 0); /* waits for direct writes */
+        (void)poll(NULL, 0, checked != number ? 100 : 0);
+        assert_int_equal(pread(fd, last, PART_LEN, LONG_LEN - PART_LEN), PART_LEN);
+        stale_count += last[0] != checked ? 1 : 0;
+        begun_count += begun && last[0] == number ? 1 : 0;
     }
     for (unsigned i = 0; i < 4; i++) {
         (void)kill(busy[i], SIGKILL);
