@@ -318,6 +318,7 @@ UNIT(test_log_write__the_next_start_waits_for_what_a_killed_node_was_writing)
     assert_int_equal(posix_fallocate(fd, 0, LONG_LEN), 0);
     unsigned begun_count = 0;
     unsigned stale_count = 0;
+    memset(last, 0xff, sizeof last); /* the check would accept a log of zeros */
     for (unsigned at = 0; at < LONG_LEN; at += PART_LEN) { /* or the kernel would have to wait */
         assert_int_equal(pwrite(fd, last, PART_LEN, at), PART_LEN);
     }
