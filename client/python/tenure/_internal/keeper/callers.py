@@ -17,6 +17,7 @@ from typing import Any, Callable, Protocol, TypeVar
 
 _GENERATOR = CO_GENERATOR | CO_ASYNC_GENERATOR
 _EXECUTOR = "concurrent.futures.thread"
+_EXIT_STACKS = ("enter_context", "enter_async_context", "_enter_context", "enterAsyncContext")
 
 _statement = threading.local()  # ``exit`` refers to the exit method that was looked up last.
 
@@ -59,8 +60,11 @@ class Caller:
 
     def enter(self, lock: object) -> weakref.ref[Any]:
         """Sets ``is_statement``, and returns the object through which the block will be left.
-        A statement has just looked the exit method up. An exit stack has not."""
+        A statement has just looked the exit method up. From Python 3.15 an exit stack does that
+        too, so it is known by its function's name."""
         block: weakref.ref[Any] | None = _statement.__dict__.pop("exit", None)
+        if self.invocation and self.invocation[1].co_name in _EXIT_STACKS:
+            block = None
         self.is_statement = block is not None and getattr(block(), "args", ()) == (lock,)
         return block if block and self.is_statement else weakref.ref(lock)
 
