@@ -138,15 +138,17 @@ spec:
                     # A slow voter does not count as redundancy, but may stop itself if the others are well.
                     is_dispensable() {
                         tenure status --ready --redundant && return
-                        facts=$(tenure status --all | grep -E '^(voters:|names_)' | grep -v _others_down | sort | xargs)
+                        facts=$(tenure status --all | grep -E '^(voters:|names_)' |
+                            grep -Ev '_(others_down|format_held|wall_clocks):' | sort | xargs)
                         [[ $facts =~ ^names_(disk_slow|behind):\ $POD_NAME\ voters:\ [35]$ ]]
                     }
 
                     # Two waiting voters may see the same redundancy, so only the holder of a lease may use it. The
                     # lease lasts until the others have noticed the stop. If the cluster cannot grant it, as with a
-                    # full table, the voters go in the order of their numbers.
+                    # full table, each voter waits for its own time on the wall clock, 5 s from those of the others.
                     has_turn() {
-                        tenure claim turn --ttl 20s || { [ $? != 1 ] && sleep $((${POD_NAME: -1} * 5)); }
+                        tenure claim turn --ttl 20s ||
+                            { [ $? != 1 ] && sleep $((25 - (EPOCHSECONDS - ${POD_NAME: -1} * 5) % 25)); }
                     }
 
                     # A node that is no ready voter for much longer than an election is not part of a working quorum.

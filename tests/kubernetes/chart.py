@@ -73,14 +73,18 @@ def decode(decoder, *paths):
             for item in json.loads(subprocess.check_output([decoder, *paths]))}
 
 
-def render(decoder, values, release="tenure", chart=CHART, server=None):
+def run_helm(decoder, values, release="tenure", chart=CHART, server=None):
     done = subprocess.run([decoder, "--chart", chart, release, *filter(None, [server])], text=True,
                           input=json.dumps({"image": f"tenure:{VERSION}", **values}),
                           capture_output=True)
     if done.returncode != 0:
         raise Refused(done.stderr)
+    return done
+
+
+def render(decoder, *arguments, **keywords):
     path = decoder.with_name("rendered.yaml")
-    path.write_text(done.stdout)
+    path.write_text(run_helm(decoder, *arguments, **keywords).stdout)
     objects = decode(decoder, path)
     for name, item in objects.items():
         assert item["metadata"].pop("namespace", None) == NAMESPACE, f"{name} has no namespace"
@@ -195,6 +199,17 @@ def check_usual_values(decoder):
     assert "set only one" in refusal(decoder, {**EVERYTHING, **USUAL})
 
 
+def check_own_anti_affinity(decoder):
+    """The Job may run beside a voter, since there may be no other host."""
+    for selector in ({"matchLabels": {"app": "locks"}},
+                     {"matchExpressions": [{"key": "app", "operator": "Exists"}]}):
+        terms = [{"topologyKey": "kubernetes.io/hostname", "labelSelector": selector}]
+        objects = render(decoder, {"podLabels": {"app": "locks", "team": "core"}, "affinity": {
+            "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}})
+        assert objects["Job/tenure-check"]["spec"]["template"]["metadata"]["labels"] == {
+            "app.kubernetes.io/name": "tenure.check", "team": "core"}
+
+
 def check_older_values(decoder):
     """Values for the chart of 0.5.0 still give pods that Kubernetes and tenured accept."""
     for limit, request in ("512Mi", "512Mi"), ("1G", "1G"), (2e8, "200M"), ("1.5Gi", "1Gi"):
@@ -208,6 +223,10 @@ def check_older_values(decoder):
     missing = dict.fromkeys([*USUAL, "upgradeCheck", "ipv6", "nameOverride", "fullnameOverride"])
     values = {"existingSecret": "ours"}
     assert render(decoder, values | missing) == render(decoder, values)
+    empty = {"placement": dict.fromkeys(["nodeSelector", "tolerations", "priorityClassName"])}
+    assert render(decoder, values | empty) == render(decoder, values)
+    assert "Set it to 120" in run_helm(decoder, {"terminationGracePeriodSeconds": 3600}).stderr
+    assert "Warning" not in run_helm(decoder, {}).stderr
 
 
 def check_network_policy(decoder):
@@ -249,11 +268,14 @@ def check_bad_values(decoder):
 def api_server(objects):
     """Yields the URL of as much of Kubernetes' API as `lookup` needs to find the objects."""
     pages = {}
-    for path, kind in ("/api/v1", "Secret"), ("/apis/apps/v1", "StatefulSet"):
-        plural = f"{kind.lower()}s"
+    for path, kind, plural in (("/api/v1", "Secret", "secrets"),
+                               ("/apis/apps/v1", "StatefulSet", "statefulsets"),
+                               ("/apis/networking.k8s.io/v1", "NetworkPolicy", "networkpolicies")):
         pages[path] = {"resources": [{"name": plural, "kind": kind, "namespaced": True}]}
-        pages |= {f"{path}/namespaces/{NAMESPACE}/{plural}/{item['metadata']['name']}": item
-                  for item in objects.values() if item["kind"] == kind}
+        items = [item for item in objects.values() if item["kind"] == kind]
+        listing = f"{path}/namespaces/{NAMESPACE}/{plural}"
+        pages[listing] = {"kind": f"{kind}List", "items": items}
+        pages |= {f"{listing}/{item['metadata']['name']}": item for item in items}
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
@@ -281,6 +303,39 @@ def check_upgrade(decoder):
     with api_server(installed) as url:
         assert render(decoder, values, server=url) == installed
         assert "voters: tenure was not" in refusal(decoder, {"voters": 5}, server=url)
+
+
+def check_upgrade_of_running_voters(decoder):
+    """The Job learns how many are ready, and they keep their name."""
+    installed = render(decoder, {})
+    voters = installed["StatefulSet/tenure"]
+    voters["status"]["readyReplicas"] = 2
+    voters["metadata"]["annotations"] = {"meta.helm.sh/release-name": "tenure"}
+    renamed = {"fullnameOverride": "locks"}
+    with api_server(installed) as url:
+        assert "a new, empty cluster" in refusal(decoder, renamed, server=url)
+        render(decoder, renamed | {"upgradeCheck": False}, server=url)
+        render(decoder, renamed, "other", server=url)
+        pod = render(decoder, {}, server=url)["Job/tenure-check"]["spec"]["template"]["spec"]
+        assert pod["containers"][0]["env"] == [{"name": "READY_PODS", "value": "2"}]
+
+
+def check_upgrade_of_older_policy(decoder):
+    """A second policy admits the Job, but never exists without the first."""
+    values = {"networkPolicy": {"enabled": True, "monitors": []}}
+    installed = render(decoder, values)
+    for present in {}, installed:
+        with api_server(present) as url:
+            assert render(decoder, values, server=url).keys() == installed.keys()
+    older = installed["NetworkPolicy/tenure"]
+    older["metadata"]["uid"] = "1234"
+    rule = older["spec"]["ingress"].pop(1)
+    with api_server(installed) as url:
+        added = render(decoder, values, server=url)["NetworkPolicy/tenure.check"]
+    assert added["spec"] == {"podSelector": older["spec"]["podSelector"], "ingress": [rule]}
+    assert added["metadata"]["ownerReferences"][0]["uid"] == "1234"
+    assert added["metadata"]["annotations"].items() > {
+        ("helm.sh/hook", "pre-upgrade"), ("helm.sh/hook-weight", "-1")}
 
 
 def check_package(decoder, alerts):

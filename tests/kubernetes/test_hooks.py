@@ -1,8 +1,13 @@
 """The chart's two scripts beside real nodes. tests/cluster/test_safe_stop.py tests the wait."""
 import contextlib
+import os
 import pathlib
 import signal
+import socket
 import subprocess
+import time
+
+import pytest
 
 from harness import check, wait_until
 from test_formation import take, voters, wait_formed
@@ -10,10 +15,10 @@ from test_safe_stop import HOOK, await_waiting, hook_of
 
 
 @contextlib.contextmanager
-def formed(count=3):
+def formed(count=3, options=()):
     with voters(count) as cluster:
         for node in cluster.nodes:
-            node.options.append("--http=127.0.0.1:0")
+            node.options += ["--http=127.0.0.1:0", *options]
             node.start()
         wait_formed(cluster.nodes)
         await_redundancy(cluster.nodes, count // 2)
@@ -40,21 +45,28 @@ def case_all_hosts_drained():
             take(first, "box")
 
 
+@pytest.mark.timeout(240)
 def case_drain_with_full_table():
-    """No lease is granted for the turn. One voter stops all the same, and the next one waits."""
+    """No lease is granted for the turn. One voter stops all the same, and the other one waits,
+    although its hook began as much earlier as its turn is later."""
     with formed() as cluster:
-        first, _, third = cluster.nodes
+        first, second, _ = cluster.nodes
         take(first, "box")
         check(cluster.cli(first, "cluster", "set", "leases_max", "1")[0] == 0, "the table is full")
-        with hook_of(first) as earlier, hook_of(third) as later:
-            earlier.wait(30)
-            first.stop()
-            await_waiting(later)
+        with hook_of(second) as earlier:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                earlier.wait(5)
+            with hook_of(first) as later:
+                wait_until(lambda: 0 in (earlier.poll(), later.poll()), "one hook ends", 40)
+                node, waiting = (second, later) if earlier.poll() == 0 else (first, earlier)
+                time.sleep(1)  # the kubelet's delay
+                node.stop()
+                await_waiting(waiting)
 
 
 def case_drain_of_slow_voter():
     """The voter with the slow disk may stop, but only while both others are up."""
-    with formed() as cluster:
+    with formed(options=["--format-max=6"]) as cluster:  # the status names voters for that too
         slow, second, third = cluster.nodes
         switch = pathlib.Path(slow.folder, "slow")
         slow.stop()
@@ -80,8 +92,9 @@ def ports_of(cluster):
     return [node.status()["http_address"] for node in cluster.nodes]
 
 
-def expect_verdict(verdict, ports, strategy="RollingUpdate"):
+def expect_verdict(verdict, ports, strategy="RollingUpdate", ready_pods=0):
     done = subprocess.run(["bash", HOOK.with_name("pre-upgrade.sh"), strategy, *ports],
+                          env={**os.environ, "READY_PODS": str(ready_pods)},
                           capture_output=True, text=True, timeout=90)
     check(verdict in done.stdout and done.returncode == verdict.startswith("Refused") and
           not done.stderr, f"expected {verdict}: {done}")
@@ -109,8 +122,17 @@ def case_upgrade_beside_dead_host():
         cluster.nodes[2].process.send_signal(signal.SIGSTOP)
         await_redundancy(cluster.nodes[:2], 0)
         expect_verdict("Refused: the cluster cannot lose a voter", ports)
-        expect_verdict("Refused: no voter is reachable", ports[2:])
+        expect_verdict("Refused: no ready voter is reachable", ports[2:])
         cluster.nodes[2].kill()
+
+
+def case_upgrade_behind_rejecting_policy():
+    """Such a policy refuses connections as crashed voters do, but Kubernetes counts ready pods."""
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        ports = [f"127.0.0.1:{closed.getsockname()[1]}"] * 3
+        expect_verdict("Refused: no ready voter is reachable", ports, ready_pods=2)
+        expect_verdict("Allowed: no voter is ready", ports)
 
 
 def case_upgrade_to_fewer_voters():

@@ -2,6 +2,8 @@
 # Fails, with the reason, if an upgrade would cost the quorum or change the number of voters.
 #
 #   pre-upgrade.sh STRATEGY HOST:PORT...    the HTTP ports of the new values' voters, in order
+#
+# READY_PODS is the number of voters that Kubernetes counts as ready, if Helm could look it up.
 strategy=$1
 shift
 
@@ -43,8 +45,8 @@ examine() {
 
     if [[ $voters -ge 3 && $voters -ne $# ]]; then # a cluster has fewer only while it is rebuilt
         verdict="Refused: the cluster has $voters voters, and that number cannot change to $#."
-    elif [[ $unreachable -eq $# ]]; then
-        verdict="Refused: no voter is reachable. Does a network policy block this Job?"
+    elif [[ $unreachable -eq $# || (-z $ready && ${READY_PODS:-0} -gt 0) ]]; then
+        verdict="Refused: no ready voter is reachable. Does a network policy or mesh block this Job?"
     elif [[ -z $ready ]]; then
         verdict="Allowed: no voter is ready, so there is no quorum to lose."
     elif [[ $strategy == OnDelete || $(metric redundancy_left) -gt 0 ]]; then
@@ -62,4 +64,6 @@ examine() {
 # The first look may meet an election, or a network policy that does not know this pod yet.
 examine "$@" || { sleep 5 && examine "$@"; }
 echo "$verdict"
-[[ $verdict == Allowed* ]] || { echo "upgradeCheck=false skips this check." && exit 1; }
+[[ $verdict == Allowed* ]] && exit
+echo "Helm's --no-hooks skips this check once, and upgradeCheck=false turns it off."
+exit 1

@@ -21,12 +21,16 @@ ipv6: false # true if a pod's first address is IPv6
 resources:
   requests: {cpu: 100m, memory: 1Gi}
 
+# The pod of the upgrade check gets these too, except labels that a required podAntiAffinity names.
 podLabels: {}
 podAnnotations: {}
 
 placement:
   separateHosts: true # false lets voters share a host, for a test cluster
-# These three may also stand under `placement`.
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+# These three mean the same as under `placement`.
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""

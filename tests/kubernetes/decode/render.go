@@ -15,7 +15,8 @@ import (
 )
 
 // render prints the manifests of a release, with the values from standard input. Its arguments are
-// the chart, the release's name, and optionally the URL of an API server that answers "lookup".
+// the chart, the release's name, and optionally the URL of an API server that answers "lookup",
+// which makes it an upgrade. The notes go to standard error.
 func render(arguments []string) error {
 	if len(arguments) < 2 || len(arguments) > 3 {
 		return errors.New(usage)
@@ -32,7 +33,7 @@ func render(arguments []string) error {
 	if err != nil {
 		return err
 	}
-	release := chartutil.ReleaseOptions{Name: arguments[1], Namespace: "leases"}
+	release := chartutil.ReleaseOptions{Name: arguments[1], Namespace: "leases", IsUpgrade: len(arguments) == 3}
 	values, err := chartutil.ToRenderValues(chart, given, release, nil) // checks the schema
 	if err != nil {
 		return err
@@ -45,6 +46,7 @@ func render(arguments []string) error {
 	if err != nil {
 		return err
 	}
+	fmt.Fprint(os.Stderr, files[chart.Name()+"/templates/NOTES.txt"])
 	var manifests []string
 	for name, text := range files {
 		if text = strings.TrimSpace(text); text != "" && strings.HasSuffix(name, ".yaml") {

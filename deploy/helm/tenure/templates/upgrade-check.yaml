@@ -1,6 +1,20 @@
 {{- $name := include "tenure.name" . -}}
 {{- /* After --reuse-values from a chart without this value, it is missing, which means true. */ -}}
 {{- if ne (toString .Values.upgradeCheck) "false" -}}
+{{- $voters := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- if and .Release.IsUpgrade (not $voters) -}}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items -}}
+{{- if and (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name) (contains "/var/lib/tenure/node" (toJson .spec)) -}}
+{{- fail (printf "nameOverride or fullnameOverride: this release's voters are named %s, so %s would be a new, empty cluster; upgradeCheck=false allows that" .metadata.name $name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- /* With a label that the voters' anti-affinity names, the Job might find no host. */ -}}
+{{- $repelled := toJson ((.Values.affinity).podAntiAffinity).requiredDuringSchedulingIgnoredDuringExecution -}}
+{{- $labels := dict "app.kubernetes.io/name" (print $name ".check") -}}
+{{- range $key, $value := .Values.podLabels -}}
+{{- if not (contains (quote $key) $repelled) }}{{ $_ := set $labels $key $value }}{{ end -}}
+{{- end -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -18,7 +32,7 @@ spec:
   template:
     metadata:
       # No release has a dot in its name, so no Service or budget takes this pod for a voter.
-      labels: {{ include "tenure.overlay" (list .Values.podLabels (dict "app.kubernetes.io/name" (print $name ".check"))) }}
+      labels: {{ toJson $labels }}
       {{- with .Values.podAnnotations }}
       annotations: {{ toJson . }}
       {{- end }}
@@ -42,9 +56,35 @@ spec:
             {{- range until (int .Values.voters) }}
             - {{ $name }}-{{ . }}.{{ $name }}.{{ $.Release.Namespace }}.svc:7421
             {{- end }}
+          env:
+            - {name: READY_PODS, value: {{ dig "status" "readyReplicas" 0 $voters | quote }}}
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             limits: {cpu: 100m, memory: 64Mi}
             requests: {cpu: 100m, memory: 64Mi}
           securityContext: {{ include "tenure.securityContext" . }}
+{{- $policy := and .Values.networkPolicy.enabled (lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace $name) }}
+{{- if and $policy (not (contains (print $name ".check") (toJson $policy.spec))) }}
+---
+# The policy of chart 0.5.0 has no rule for the Job, and Helm changes it only after the check.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}.check
+  namespace: {{ quote .Release.Namespace }}
+  annotations:
+    helm.sh/hook: pre-upgrade
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  ownerReferences: # a refusal may leave this policy behind, and alone it would isolate the voters
+    - {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, name: {{ $name }}, uid: {{ quote $policy.metadata.uid }}}
+spec:
+  podSelector: {{ toJson $policy.spec.podSelector }}
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: {{ $name }}.check}
+      ports:
+        - {port: 7421}
+{{- end }}
 {{- end }}
