@@ -15,10 +15,10 @@ from test_safe_stop import HOOK, await_waiting, hook_of
 
 
 @contextlib.contextmanager
-def formed(count=3, options=()):
+def formed(count=3):
     with voters(count) as cluster:
         for node in cluster.nodes:
-            node.options += ["--http=127.0.0.1:0", *options]
+            node.options.append("--http=127.0.0.1:0")
             node.start()
         wait_formed(cluster.nodes)
         await_redundancy(cluster.nodes, count // 2)
@@ -66,7 +66,7 @@ def case_drain_with_full_table():
 
 def case_drain_of_slow_voter():
     """The voter with the slow disk may stop, but only while both others are up."""
-    with formed(options=["--format-max=6"]) as cluster:  # the status names voters for that too
+    with formed() as cluster:
         slow, second, third = cluster.nodes
         switch = pathlib.Path(slow.folder, "slow")
         slow.stop()
@@ -86,6 +86,20 @@ def case_drain_of_slow_voter():
         wait_until(lambda: "names_voters_down" in slow.status(), "the loss is noticed")
         with hook_of(slow) as hook:
             await_waiting(hook)
+
+
+def case_slow_voter_that_stays_ready():
+    """Only another voter's trouble holds it up. A real slow voter is ready only now and then, so
+    a function stands in for `tenure`."""
+    script = """
+        tenure() { printf '%s\\n' 'voters: 3' 'names_disk_slow: n1' "$ALSO"; [[ $* != *--redundant ]]; }
+        sleep() { exit 9; }
+        POD_NAME=n1 ALSO="names_$1: n2" source "$0"
+    """
+    for field, code in (("format_held", 0), ("wall_clocks", 0), ("others_down", 0),
+                        ("voters_down", 9), ("behind", 9)):
+        done = subprocess.run(["bash", "-c", script, HOOK, field], timeout=30)
+        check(done.returncode == code, f"{field}: {done.returncode}")
 
 
 def ports_of(cluster):
