@@ -191,6 +191,8 @@ def check_usual_values(decoder):
     assert node["env"][-2:] == [{"name": "TZ", "value": "UTC"},
                                 {"name": "ZONE", **USUAL["env"]["ZONE"]}]
     assert voters["updateStrategy"] == USUAL["updateStrategy"]
+    # With `rollingUpdate: null`, server-side apply keeps the partition, which OnDelete forbids.
+    assert "rollingUpdate" not in run_helm(decoder, USUAL).stdout
     assert job["template"]["spec"]["containers"][0]["args"][0] == "OnDelete"
     for key, name in ("nameOverride", "jobs-locks"), ("fullnameOverride", "locks"):
         renamed = render(decoder, {**EVERYTHING, key: "locks"}, "jobs")

@@ -52,7 +52,7 @@ spec:
   replicas: {{ $voters }}
   podManagementPolicy: Parallel # the first cannot become ready alone
   {{- if eq (toString (.Values.updateStrategy).type) "OnDelete" }}
-  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  updateStrategy: {type: OnDelete}
   {{- else }}
   # Without the partition, a pod that is deleted for repair could return unchanged.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
