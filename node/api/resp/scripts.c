@@ -129,9 +129,15 @@ bool resp_digest_read(struct slice text, char out_digest[RESP_DIGEST_LEN + 1])
 const char *resp_row_parse(const struct resp_row *row, const struct resp_command *command,
                            struct resp_action *action)
 {
+    static const char *const usages[] = {
+        "INVALID this script takes one key and the lock's value",
+        "INVALID this script takes one key, the lock's value and one more argument",
+        "INVALID this script takes one key, the lock's value and two more arguments",
+    };
     size_t more_count = strlen(row->args);
+    CHECK(more_count < sizeof usages / sizeof usages[0]);
     if (!resp_is(command->args[2], "1") || command->count != 5 + more_count) {
-        return "INVALID this script takes one key, and the arguments of its row in redis.md";
+        return usages[more_count];
     }
     action->verb = row->verb;
     action->style = row->style;

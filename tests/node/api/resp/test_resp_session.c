@@ -184,6 +184,12 @@ UNIT_WITH(test_resp_session__what_is_not_offered_is_invalid, set_up, tear_down)
         say(bed, commands[i]);
         expect_reply(bed, "-INVALID ");
     }
+    say(bed, RELEASE " more");
+    expect_reply(bed, "-INVALID this script takes one key and the lock's value");
+    say(bed, TAKE " more");
+    expect_reply(bed, "-INVALID this script takes one key, the lock's value and one more");
+    say(bed, EXTEND);
+    expect_reply(bed, "-INVALID this script takes one key, the lock's value and two more");
     say(bed, "EVAL abc 0");
     expect_reply(bed, "-INVALID unknown script a9993e364706816aba3e25717850c26c9cd0d89d");
     say(bed, "CLIENT MAINT_NOTIFICATIONS ON");
