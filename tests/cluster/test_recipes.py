@@ -23,8 +23,9 @@ FENCING = "Fence writes to a database"
 FASTAPI = "A FastAPI handler with a limit for each user"
 CELERY = "A Celery task that runs once"
 STREAM = "A streamed response"
+DJANGO_STREAM = "A streamed response in Django"
 DJANGO = "A transaction under a lock"
-OWN_CASES = (ELECTION, FENCING, FASTAPI, CELERY, STREAM, DJANGO)
+OWN_CASES = (ELECTION, FENCING, FASTAPI, CELERY, STREAM, DJANGO_STREAM, DJANGO)
 SERVERS = f"{ROOT}/build/servers"
 
 
@@ -100,6 +101,15 @@ def case_recipes_fastapi(section):
     require_modules("fastapi", "uvicorn", "httpx")
     with Network(2) as network, checkout("build/recipes", network.on(0)) as shell:
         count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", section))
+    return f"{count} commands"
+
+
+@pytest.mark.timeout(180)
+def case_recipes_django_stream():
+    """The last reader waits for less than the TTL, so only a release can let it in."""
+    require_modules("django", "gunicorn")
+    with Network(2) as network, checkout("build/recipes", network.on(0)) as shell:
+        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", DJANGO_STREAM))
     return f"{count} commands"
 
 
