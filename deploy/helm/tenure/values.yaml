@@ -43,13 +43,14 @@ securityContext: {}
 assignedUser: false # true leaves the user and group ids to the platform, as OpenShift requires
 
 # Before an upgrade, a Job checks that the cluster can lose a voter, and has as many as `voters`.
+# Its pod takes 100m and 64Mi. If a quota or LimitRange refuses it, `kubectl describe job` says so.
 upgradeCheck: true
 updateStrategy:
   type: RollingUpdate # with OnDelete, no change stops a voter until you delete or evict its pod
 
 # The longest time for which a voter puts off its stop because the quorum needs it. Karpenter
 # passes the disruption budget at once if this is longer than its own limit for a drain.
-terminationGracePeriodSeconds: 120
+terminationGracePeriodSeconds: 120 # at least 60
 
 extraArgs: [] # further options of tenured, such as [--format-max=5]
 env: {} # such as {TZ: UTC, ZONE: {valueFrom: ...}}; extraArgs can refer to $(ZONE)
