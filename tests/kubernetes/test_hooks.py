@@ -92,7 +92,7 @@ def case_slow_voter_that_stays_ready():
     """Only another voter's trouble holds it up. A real slow voter is ready only now and then, so
     a function stands in for `tenure`."""
     script = """
-        tenure() { printf '%s\\n' 'voters: 3' 'names_disk_slow: n1' "$ALSO"; [[ $* != *--redundant ]]; }
+        tenure() { echo voters: 3; echo names_disk_slow: n1; echo $ALSO; [[ $* != *--redundant ]]; }
         sleep() { exit 9; }
         POD_NAME=n1 ALSO="names_$1: n2" source "$0"
     """
