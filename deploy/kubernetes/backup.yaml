@@ -65,6 +65,8 @@ spec:
           initContainers:
             - name: fetch
               image: KUBECTL_IMAGE
+              resources: # add limits if a quota requires them
+                requests: {cpu: 100m, memory: 128Mi}
               command:
                 - sh
                 - -c
@@ -81,6 +83,8 @@ spec:
           containers:
             - name: keep # only a snapshot with the right checksum displaces an older one
               image: tenure:0.6.0
+              resources: # add limits if a quota requires them
+                requests: {cpu: 100m, memory: 128Mi}
               command:
                 - sh
                 - -ec

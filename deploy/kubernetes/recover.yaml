@@ -24,6 +24,8 @@ spec:
       containers:
         - name: recover
           image: tenure:0.6.0
+          resources: # add limits if a quota requires them
+            requests: {cpu: 100m, memory: 128Mi}
           command: [tenure, cluster, recover, --data=/var/lib/tenure/node, --yes-i-know]
           securityContext:
             allowPrivilegeEscalation: false

@@ -34,6 +34,8 @@ spec:
       containers:
         - name: restore
           image: tenure:0.6.0
+          resources: # add limits if a quota requires them
+            requests: {cpu: 100m, memory: 128Mi}
           command:
             - sh
             - -ec
