@@ -49,6 +49,11 @@ def rows(figures, build):
         **{f"Python, {label}, over redis-py": quotients(each(row, "per_s"),
                                                         each(row, "per_s", REDIS))
            for label, row in PYTHON.items()},
+        "Go, takes per s": each("go/take", "per_s"),
+        "Go, locks per s": each("go/lock", "per_s"),
+        "Go, the client's processor time per lock, µs": each("go/lock", "client_us"),
+        "Handovers of one lock, per s": each("handover/64", "per_s"),
+        "The same: the nodes' processor time per handover, µs": each("handover/64", "cpu_us"),
         **{f"Failover, {fault}, ms": each(fault, "outage_ms") for fault in FAULTS},
         "Longest time without a grant, leader's disk paused, ms": each("paused disk", "gap_ms"),
         f"Longest wait over snapshots, {leases:,} leases, ms": each(f"wait/{leases}", "wait_ms"),

@@ -18,7 +18,7 @@ SILENT_S = 20
 
 def hand_over(cluster, how, waiters, seconds):
     cluster.clean()
-    figures = measure([os.path.join(cluster.programs, "bench_queue"), how, str(waiters),
+    figures = measure([os.path.join(os.environ["TENURE_BUILD"], "bench_queue"), how, str(waiters),
                        str(seconds), ",".join(cluster.sockets())], cluster.pids())
     wait_until(lambda: not run_json(cluster.tenure, "--socket", cluster.leader_socket(), "--json",
                                     "--namespace", "bench", "describe")["queues"],
@@ -28,14 +28,16 @@ def hand_over(cluster, how, waiters, seconds):
 
 def case_handovers(trial):
     """One lock among 64 waiters on three nodes, beside etcd's concurrency.Mutex."""
-    cluster, etcd, seconds = trial.cluster(), trial.start(Etcd), trial.seconds(2)
+    clusters, etcd, seconds = trial.clusters(), trial.start(Etcd), trial.seconds(2)
     etcd.leader()
     if not trial.is_short:
-        trial.warm(cluster, etcd)
+        trial.warm(*clusters.values(), etcd)
     trial.interleave({"handover/64": {
-        TENURE: functools.partial(hand_over, cluster, "fair", 64, seconds),
+        **{name: functools.partial(hand_over, cluster, "fair", 64, seconds)
+           for name, cluster in clusters.items()},
         ETCD: lambda: measure(etcd.client("mutex", 64, seconds), etcd.pids()),
-        PLAIN: functools.partial(hand_over, cluster, "plain", 64, 1)}})
+        PLAIN: functools.partial(hand_over, clusters[TENURE], "plain", 64, 1)}})
+    trial.keeps_rate("handover/64")
     ratio = trial.ratio("handover/64", TENURE, ETCD, "per_s")
     trial.at_least("handovers over etcd's", ratio, 3.2, goal=5)
 
