@@ -67,6 +67,9 @@ def case_wait_for_redundancy():
             code, status = cluster.cli_json(first, "status", "--ready", "--redundant", "--wait=1s")
             check(code == 1 and status["redundancy_left"] == 0, f"{code}: {status}")
             check(time.monotonic() - began >= 1, "it gave up early")
+            first.process.send_signal(signal.SIGSTOP)
+            time.sleep(2)  # A call stays without an answer.
+            first.process.send_signal(signal.SIGCONT)
             check(running.poll() is None and starting.poll() is None, "a wait has ended")
             third.start()
             for process in running, starting:

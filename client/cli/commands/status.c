@@ -60,7 +60,8 @@ enum exit_code command_metrics(struct cli *cli)
 }
 
 /* Asks for the status until the node is ready as required or --wait has passed, and returns the
- * result of the last call. A node that does not answer may be starting, so it is asked again. */
+ * result of the last call. A node that does not answer may be starting or paused, so it is asked
+ * again. */
 static enum tenure_error await_status(const struct cli *cli, struct tenure_reply **out_reply,
                                       struct tenure_failure *out_failure)
 {
@@ -69,8 +70,8 @@ static enum tenure_error await_status(const struct cli *cli, struct tenure_reply
         struct tenure_call call = {0};
         struct tenure_reply *reply = NULL;
         enum tenure_error error = tenure_status(cli->client, &call, &reply, out_failure);
-        bool is_final = error == TENURE_ERROR_NONE ? is_ready_as_required(cli, reply)
-                                                   : error != TENURE_ERROR_UNAVAILABLE;
+        bool is_silent = error == TENURE_ERROR_UNAVAILABLE || error == TENURE_ERROR_UNKNOWN;
+        bool is_final = error == TENURE_ERROR_NONE ? is_ready_as_required(cli, reply) : !is_silent;
         if (is_final || (tenure_now_ns() - start_ns) / NS_PER_MS >= cli->options.wait_ms) {
             *out_reply = reply;
             return error;
