@@ -215,7 +215,13 @@ func (g *Grant) end(cause error) bool {
 	return !g.isOver.Swap(true) // only now, or Lock.Err would blame the renewals
 }
 
-func (g *Grant) lost(how string) error { return fmt.Errorf("%w: %q %s", ErrLost, g.name, how) }
+func (g *Grant) lost(how string) error { return &loss{g.name, how} }
+
+// A loss matches ErrLost. Every release makes one and few are read, so it formats its text late.
+type loss struct{ key, how string }
+
+func (l *loss) Error() string { return fmt.Sprintf("%v: %q %s", ErrLost, l.key, l.how) }
+func (l *loss) Unwrap() error { return ErrLost }
 
 // Token returns the fencing token, which is larger than that of every earlier grant of the key.
 func (g *Grant) Token() uint64 { return g.token }

@@ -218,9 +218,14 @@ func (d *decoder) entries(read func(name []byte)) {
 
 // text reads a str or a bin.
 func (d *decoder) text() string {
-	size := d.length(d.unpack.DecodeBytesLen)
+	size := max(d.length(d.unpack.DecodeBytesLen), 0)
 	return decode(d, func() (string, error) {
-		text := make([]byte, max(size, 0))
+		if size <= d.in.Size() { // One copy is enough for a text that fits into the buffer.
+			text, err := d.in.Peek(size)
+			d.in.Discard(len(text))
+			return string(text), err
+		}
+		text := make([]byte, size)
 		_, err := io.ReadFull(d.in, text)
 		return string(text), err
 	})
@@ -233,7 +238,8 @@ func (d *decoder) skip() {
 	case msgpcode.IsFixedMap(code) || code == msgpcode.Map16 || code == msgpcode.Map32:
 		d.entries(func([]byte) { d.skip() })
 	case msgpcode.IsString(code) || msgpcode.IsBin(code):
-		d.text()
+		size := d.length(d.unpack.DecodeBytesLen)
+		decode(d, func() (int, error) { return d.in.Discard(size) })
 	default:
 		d.require(!msgpcode.IsExt(code))
 		decode(d, func() (any, error) { return nil, d.unpack.Skip() })

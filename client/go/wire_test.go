@@ -74,6 +74,14 @@ func TestGoldenValues(t *testing.T) {
 	}
 }
 
+func TestDecoderAllocatesOnlyWhatItKeeps(t *testing.T) {
+	const grant = "\x94\x01\x01\xc0\x82\xa7outcome\xa7GRANTED\xa6holder\x81\xa5owner\xa5other"
+	d, r := newDecoder(strings.NewReader(strings.Repeat(grant, 101))), new(reply)
+	if count := testing.AllocsPerRun(100, func() { d.message(r) }); count != 1 || d.err != nil {
+		t.Errorf("%v allocations for one outcome, error %v", count, d.err)
+	}
+}
+
 // badMessages break a limit of the protocol, at each place where the decoder reads a value.
 func badMessages() (messages []string) {
 	const result = "\x94\x01\x01\xc0"
