@@ -40,8 +40,8 @@ struct campaign {
     struct raft_message answers[REPLICA_MEMBERS_MAX];
     unsigned answer_count;
     unsigned delivered_count;
-    uint64_t
-        grace_end_ns; /* until when a node that has won waits for its followers' first answers */
+    /* A node that has won waits until then for its followers' first answers. */
+    uint64_t grace_end_ns;
 };
 
 static bool awaits_votes(const struct campaign *campaign);
