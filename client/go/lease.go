@@ -118,9 +118,10 @@ func (g *Grant) ask(ctx context.Context, k *call) error {
 		return err
 	} else if err := g.accept(k, "GRANTED"); err != nil {
 		return err
-	} else if g.token = k.last.token; g.Left() < g.ttl/10 {
-		g.renew(ctx, 0) // The request may have waited for a leader, which Left cannot know.
+	} else if g.token = k.last.token; g.Left() >= g.ttl/10 {
+		return nil
 	}
+	g.renew(ctx, 0) // The request may have waited for a leader, which Left cannot know.
 	if g.Left() < g.ttl/10 {
 		k.isUnknown = true
 		return errorf(ErrUnknown, "the grant of %q came too late for its TTL of %v", g.name, g.ttl)

@@ -86,8 +86,9 @@ func (g *Grant) Keep() *Lock {
 	g.mu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.tickDue.Store(int64(now() + g.ttl/3))
-	l.timer = time.AfterFunc(min(g.Left()-g.ttl*2/3, clockCheckMax), l.tick)
+	began := now() // once, since it is a system call
+	l.tickDue.Store(int64(began + g.ttl/3))
+	l.timer = time.AfterFunc(min(time.Duration(g.deadline.Load())-began-g.ttl*2/3, clockCheckMax), l.tick)
 	return l
 }
 
