@@ -29,12 +29,12 @@ uint32_t limit_of(const char *name, uint32_t value)
     return places > PLACES_MAX ? value : (uint32_t)min_u64(small, value);
 }
 
-static void shrink(struct op *op, const char *name, uint64_t *setting)
+static void shrink(struct op *op, const char *name, uint64_t *setting, uint64_t base)
 {
     unsigned idx = 0;
     CHECK(settings_find(slice_text(name), &idx));
     if (limit_of(name, UINT32_MAX) != UINT32_MAX) {
-        *setting = limit_of(name, UINT32_MAX);
+        *setting = base + limit_of(name, UINT32_MAX);
         op->settings_given |= 1u << idx;
     }
 }
@@ -43,6 +43,8 @@ static void shrink(struct op *op, const char *name, uint64_t *setting)
  * is due, and its tombstone to last. */
 void sim_limits_configure(struct op *op)
 {
-    shrink(op, "departures_max", &op->settings.departures_max);
-    shrink(op, "origins_max", &op->settings.origins_max);
+    shrink(op, "departures_max", &op->settings.departures_max, 0);
+    /* Each node keeps a place, as under the least value that a cluster accepts. Nodes that evict
+     * each other's origins could not settle their calls. */
+    shrink(op, "origins_max", &op->settings.origins_max, SIM_NODES_MAX);
 }
