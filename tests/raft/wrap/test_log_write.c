@@ -269,8 +269,7 @@ static bool write_and_die(int fd, uint8_t number)
         struct pollfd told = {.fd = fixture.event_fd, .events = POLLIN};
         make_context(&fixture, LONG_LEN);
         bool begun = begin(&fixture) == 0;
-        /* A kernel thread starts the write, and needs a moment for that. */
-        if (begun && poll(&told, 1, number % 3) == 1) { /* refused, unless the disk is very fast */
+        if (begun && poll(&told, 1, 0) == 1) { /* refused, unless the disk is very fast */
             (void)io_fetch(fixture.id, 1, 1, &event, NULL);
         }
         begun = begun && event.res > 0;
