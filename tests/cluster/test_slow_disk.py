@@ -90,3 +90,19 @@ def case_slow_log_file() -> str:
         check(0 < count < 50, f"the lines took {count} writes")
         check(node.stop() == 0 and "event=stopped" in node.tail(), "the last line is written")
     return f"the lines took {count} writes"
+
+
+def case_dev_on_slow_disks():
+    """`cluster dev` forms a cluster although each write of the first node's log takes 1.2 s."""
+    with Cluster(1, ready=False) as cluster:
+        folder = os.path.join(cluster.folder, "dev")
+        command = [cluster.program("tenure"), "cluster", "dev", "--dir", folder]
+        traps = {"LD_PRELOAD": cluster.preload("disk_trap.so"), "TRAP_FOLDER": f"{folder}/1/data",
+                 "TRAP_FAULT": "stall/log@1+", "TRAP_STALL_MS": "1200",
+                 "ASAN_OPTIONS": "verify_asan_link_order=0"}
+        try:
+            done = subprocess.run([*command, "2"], env=os.environ | traps, capture_output=True,
+                                  text=True, check=False)
+            check(done.returncode == 0, f"exit code {done.returncode}: {done.stderr[-500:]}")
+        finally:
+            subprocess.run([*command, "--stop"], capture_output=True, check=False)

@@ -32,6 +32,7 @@
 #define START_NS_MAX   60000000000ull /* timeout of the whole start; generous, for slow disks */
 #define HINT_DIR       "Give --stop the --dir that the cluster was started with."
 #define STOP_NS_MAX    10000000000ull /* how long --stop waits before it sends SIGKILL */
+#define WRITE_MS_MAX   30000u         /* a write that times out ends the start */
 #define STEP_MS        50
 #define VOTERS_WANTED  3u
 #define ENDING_MS_MAX  1000u
@@ -82,6 +83,9 @@ struct dev {
     unsigned count;
     uint64_t until_ns;
 };
+
+/* A poll gives up early, so that the start soon notices a node that has exited. */
+static const struct tenure_call poll_call = {.deadline_ms = 1000};
 
 static enum exit_code start(struct cli *cli, struct dev *dev);
 static enum exit_code stop(struct cli *cli, struct dev *dev);
@@ -375,7 +379,7 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
     }
     node->number = number;
     node->joins = number > 1 && access(node->identity, F_OK) != 0;
-    struct tenure_options options = {.socket = node->socket, .deadline_ms = 1000};
+    struct tenure_options options = {.socket = node->socket, .deadline_ms = WRITE_MS_MAX};
     struct tenure_failure failure;
     if (tenure_client_create(&options, &node->client, &failure) != TENURE_ERROR_NONE) {
         complain(node->socket, failure.message);
@@ -576,7 +580,7 @@ static unsigned voters_of(struct dev *dev)
 {
     struct tenure_reply *reply = NULL;
     unsigned voters = 0;
-    if (tenure_members(dev->nodes[0].client, NULL, &reply, NULL) != TENURE_ERROR_NONE) {
+    if (tenure_members(dev->nodes[0].client, &poll_call, &reply, NULL) != TENURE_ERROR_NONE) {
         return 0;
     }
     for (size_t i = 0; i < reply->field_count; i++) {
@@ -596,7 +600,7 @@ static bool status_field(struct dev_node *node, const char *name, char *out_text
 {
     struct tenure_reply *reply = NULL;
     bool found = false;
-    if (tenure_status(node->client, NULL, &reply, NULL) != TENURE_ERROR_NONE) {
+    if (tenure_status(node->client, &poll_call, &reply, NULL) != TENURE_ERROR_NONE) {
         return false;
     }
     for (size_t i = 0; i < reply->field_count && !found; i++) {
