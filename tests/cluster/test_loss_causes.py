@@ -1,4 +1,5 @@
 """C, Python and `hold` name their process to the node, and tell a holder why it lost its lease."""
+import asyncio
 import contextlib
 import os
 import pathlib
@@ -13,6 +14,7 @@ import time
 import pytest
 
 import tenure
+import tenure.aio
 from access_bed import metric
 from harness import Cluster, check, wait_until
 
@@ -139,6 +141,19 @@ def case_cause_paused():
             wait_until(lambda: not keys_of(api), "the expiry")
             api.result("claim", keys=keys, owner="next", ttl_ms=LONG_MS)
         expect(holders, "paused")
+
+
+def case_cause_blocked_loop():
+    """The block ends before the renewer gets a turn, so the release has to find the cause."""
+    async def block_loop(node):
+        async with tenure.aio.Client(node.socket_path).lock("k", ttl_ms=1000):
+            with node.api() as api:
+                time.sleep(1)
+                wait_until(lambda: not keys_of(api), "the expiry")
+
+    with Cluster(1) as cluster, pytest.raises(tenure.LockLostError) as lost:
+        asyncio.run(block_loop(cluster.nodes[0]))
+    check(lost.value.cause == "paused", str(lost.value))
 
 
 def case_cause_late_renewal():

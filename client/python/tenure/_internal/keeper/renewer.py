@@ -78,7 +78,10 @@ class Row:
 
     def note_deadline(self, at_ns: int) -> None:
         """If the holder's deadline has passed, records why."""
-        if 0 < self.until_ns <= at_ns and self.deadline_cause is None and not self.is_orphaned():
+        if 0 < self.until_ns <= at_ns and self.deadline_cause is None:
+            # An ``async with`` drops its exit method before the release runs, and is no orphan.
+            if self.is_orphaned() and not self.is_ending:
+                return
             if at_ns - self.active_ns > self.ttl_ms * NS_PER_MS // 2:
                 self.deadline_cause = "paused"
             elif self.failures or self.is_in_flight:
