@@ -208,6 +208,7 @@ func (d *decoder) each(header func() (int, error), read func()) {
 
 // entries reads a map. The function gets each name, which is valid until it reads the value.
 func (d *decoder) entries(read func(name []byte)) {
+	d.require(!msgpcode.IsExt(decode(d, d.unpack.PeekCode))) // msgpack would skip its header.
 	d.each(d.unpack.DecodeMapLen, func() {
 		size := d.length(d.unpack.DecodeBytesLen)
 		name := decode(d, func() ([]byte, error) { return d.in.Peek(size) })

@@ -95,7 +95,7 @@ func badMessages() (messages []string) {
 		}
 		messages = append(messages, place+strings.Repeat("\x91", 20), place+strings.Repeat("\x81\xa1x", 20))
 	}
-	return append(messages, result+strings.Repeat("\x81\xa6fields", 20))
+	return append(messages, result+strings.Repeat("\x81\xa6fields", 20), result+"\xc8000\xc0")
 }
 
 // A silentPeer keeps its connection open, and records that the decoder has waited for it.
