@@ -118,10 +118,11 @@ add_library(Tenure::raft INTERFACE IMPORTED)
 # its log is written by raft/wrap/log_write.c; raft/wrap/file_calls.c sees to files that it does not
 # expect, and raft/disk/disk_truncate.c to failures that it keeps for itself;
 # raft/disk/disk_snapshot.c writes its snapshots and raft/disk/disk_term.c its term, and
-# raft/wrap/log_memory.c keeps its entries.
+# raft/wrap/log_memory.c keeps its entries, and raft/wrap/log_buffer.c makes room for a long write.
 foreach(function byteCrc32 UvOsIoSetup UvOsIoDestroy UvOsIoSubmit UvOsIoGetevents
         UvOsUnlink UvFsFileIsEmpty UvFsAllocateFile uvSegmentTruncate uv_fs_scandir
-        UvOsSetDirectIo UvFsCreateTempFile UvFsFinalizeTempFile entryCopy uvMetadataStore)
+        UvOsSetDirectIo UvFsCreateTempFile UvFsFinalizeTempFile entryCopy uvMetadataStore
+        uvSegmentBufferAppend)
     target_link_options(Tenure::raft
         INTERFACE -Wl,--wrap=${function},--undefined=__wrap_${function})
 endforeach()

@@ -4,6 +4,7 @@ tenure_library(raft-wrap SOURCES
     wrap/crc32.c
     wrap/file_calls.c
     wrap/last_error.c
+    wrap/log_buffer.c
     wrap/log_memory.c
     wrap/log_write.c
     LIBS fsm-base Tenure::raft
