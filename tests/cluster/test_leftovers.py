@@ -27,9 +27,9 @@ def case_memory_returns() -> str:
         grown_kib = memory_kib(node, "VmRSS:") - before_kib
         check(cluster.cli(node, "cluster", "set", "tombstone_retention", "1s")[0] == 0, "set")
         wait_until(lambda: node.status()["tombstones"] == 0, "all are forgotten", 120, 0.2)
-        try:
+        try:  # a node keeps the memory of its compacted log for up to a minute
             wait_until(lambda: memory_kib(node, "VmRSS:") - before_kib < grown_kib / 4,
-                       "three quarters are back", 20, 0.2)
+                       "three quarters are back", 80, 0.2)
         except TestFailure:
             judge_memory(node, memory_kib(node, "VmRSS:") - before_kib, grown_kib // 4, "no leases")
         left_kib = memory_kib(node, "VmRSS:") - before_kib
