@@ -217,7 +217,7 @@ static enum members_reach reach_of(const struct members_view *view,
     bool isolated = known != NULL && known->about.isolated;
     if (link_up) {
         bool one_way = configured_member != NULL && configured_member->one_way;
-        bool half = known != NULL && !known->answers && known->id != view->self_id;
+        bool half = known != NULL && swim_is_tcp_only(known, view->now_ns);
         return isolated  ? MEMBERS_REACH_ISOLATED
                : one_way ? MEMBERS_REACH_ONE_WAY
                : half    ? MEMBERS_REACH_TCP_ONLY

@@ -8,7 +8,7 @@ from hosts import Network
 
 def case_distant_restart() -> None:
     """With default options and round trips of 600 ms, nodes that have just started form a cluster
-    again. Then gossip does not take the distance for a loss of its packets."""
+    again. At no time does gossip take the distance for a loss of its packets."""
     with Network(3) as network, Cluster(network=network) as cluster:
         for node in cluster.nodes:
             node.kill()
@@ -17,12 +17,18 @@ def case_distant_restart() -> None:
         nodes = cluster.nodes[:2]
         for node in nodes:
             node.start()
-        cluster.wait_ready(nodes, 40)
+
+        def is_ready() -> bool:
+            statuses = [node.status() or {} for node in nodes]
+            check(all("names_tcp_only" not in status for status in statuses), "UDP is blamed")
+            return all(status.get("ready") for status in statuses)
+
+        wait_until(is_ready, "both are ready", 40, 0.05)
         with nodes[0].api() as api:
             for _ in range(5):
                 api.retry(lambda: api.take("box", owner="a", ttl_ms=600_000))
         for _ in range(100):
-            check(all("names_tcp_only" not in node.status() for node in nodes), "UDP is blamed")
+            is_ready()
             time.sleep(0.05)
 
 

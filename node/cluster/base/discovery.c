@@ -535,7 +535,7 @@ static void log_udp_lost(struct discovery *discovery)
     unsigned count = 0;
     for (uint32_t i = 0; i < swim_count(swim); i++) {
         const struct swim_member *member = swim_at(swim, i);
-        if (member->link == SWIM_LINK_UP && !member->answers) {
+        if (swim_is_tcp_only(member, loop_now_ns(discovery->context->loop))) {
             lost = member;
             count++;
         }

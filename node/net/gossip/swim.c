@@ -19,6 +19,10 @@
 /* The interval between probes while all members have working links. */
 #define REST_NS NS_PER_S
 
+/* UDP counts as blocked once probes have gone unanswered for this long. A link does not survive a
+ * longer round trip with the default timeouts. */
+#define TCP_ONLY_NS (2 * NS_PER_S)
+
 /* A longer gap between two ticks means that this node stalled, so missing replies prove nothing. */
 #define STALL_NS          (500 * NS_PER_MS)
 #define EXCHANGES_EARLY   10u
@@ -149,6 +153,7 @@ void swim_link(struct swim *swim, uint64_t id, enum swim_link link)
         return;
     }
     entry->member.link = link;
+    entry->member.probed_ns = 0;
     entry->member.answers = entry->member.answers && link != SWIM_LINK_DOWN;
     if (link == SWIM_LINK_DOWN && entry->member.state == MEMBER_STATE_ALIVE) {
         swim->urgent_id = id;
@@ -302,6 +307,12 @@ const struct swim_member *swim_find(const struct swim *swim, uint64_t id)
     return entry == NULL ? NULL : &entry->member;
 }
 
+bool swim_is_tcp_only(const struct swim_member *member, uint64_t now_ns)
+{
+    return member->link == SWIM_LINK_UP && !member->answers && member->probed_ns != 0 &&
+           now_ns >= member->probed_ns + TCP_ONLY_NS;
+}
+
 void swim_stats(const struct swim *swim, struct swim_stats *out_stats)
 {
     *out_stats = swim->stats;
@@ -315,6 +326,7 @@ static void take_ack(struct swim *swim, uint64_t from_id, const struct packet *p
     struct swim_entry *subject = swim_entry(swim, packet->subject_id);
     if (from_id == packet->subject_id && subject != NULL) {
         subject->member.answers = true;
+        subject->member.probed_ns = 0;
         subject->misses = 0;
         subject->knows_us = true;
     } else if (subject != NULL) {
@@ -373,6 +385,10 @@ static struct probe *probe_begin(struct swim *swim, uint64_t subject_id, uint64_
             .subject_id = subject_id,
             .start_ns = now_ns,
         };
+        struct swim_entry *subject = swim_entry(swim, subject_id);
+        if (subject != NULL && subject->member.probed_ns == 0) {
+            subject->member.probed_ns = now_ns;
+        }
         swim_send(swim, subject_id, PACKET_TYPE_PING, probe->number, subject_id);
         return probe;
     }
@@ -486,9 +502,9 @@ static void ask_next(struct swim *swim, uint64_t now_ns)
     }
 }
 
-/* Returns a member whose link is up again but which has not answered a probe since, or NULL. It
- * shows as reachable only by TCP until it answers, and its next regular probe may be two rounds
- * away. The member with the fewest missed probes comes first. */
+/* Returns a member whose link is up again but which has not answered a probe since, or NULL. Only a
+ * probe shows whether UDP reaches it, and its next regular probe may be two rounds away. The member
+ * with the fewest missed probes comes first. */
 static struct swim_entry *relinked(const struct swim *swim)
 {
     struct swim_entry *found = NULL;

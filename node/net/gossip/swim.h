@@ -87,6 +87,9 @@ struct swim_member {
     /* True if the member answers UDP probes. It becomes false after several missed probes or when
      * the member's link breaks, until the member answers again. */
     bool answers;
+    /* When this node sent its first probe since the member last answered or its link changed; 0: it
+     * has sent none. */
+    uint64_t probed_ns;
     /* The member has answered a probe from this process, or has SWIM_LINK_INDIRECT and a table
      * showed it alive. A replayed packet can fake neither. */
     bool confirmed;
@@ -180,6 +183,10 @@ const struct swim_member *swim_at(const struct swim *swim, uint32_t idx);
 
 /* Returns the member with this id, or NULL if it is unknown. */
 const struct swim_member *swim_find(const struct swim *swim, uint64_t id);
+
+/* Returns true if the member's link is up but UDP does not reach it. A missed probe alone does not
+ * show that, because a distant member answers every probe late. */
+bool swim_is_tcp_only(const struct swim_member *member, uint64_t now_ns);
 
 void swim_stats(const struct swim *swim, struct swim_stats *out_stats);
 

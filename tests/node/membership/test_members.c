@@ -385,7 +385,12 @@ UNIT(test_members__says_which_way_is_broken)
     swim_link(bench.swim, 2, SWIM_LINK_UP);
     assert_int_equal(reach(&bench, 1), MEMBERS_REACH_UP);
     uint64_t now_ns = SECOND_NS;
-    wait_in_vain(&bench, &now_ns, 30);
+    wait_in_vain(&bench, &now_ns, 19); /* the answer of a distant member may still come */
+    bench.view.now_ns = now_ns;
+    assert_false(swim_find(bench.swim, 2)->answers);
+    assert_int_equal(reach(&bench, 1), MEMBERS_REACH_UP);
+    wait_in_vain(&bench, &now_ns, 11);
+    bench.view.now_ns = now_ns;
     assert_int_equal(reach(&bench, 1), MEMBERS_REACH_TCP_ONLY);
     swim_link(bench.swim, 2, SWIM_LINK_DOWN);
     assert_int_equal(reach(&bench, 1), MEMBERS_REACH_SUSPECT);
