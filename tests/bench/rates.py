@@ -177,8 +177,8 @@ def case_python(trial):
                              ("asyncio", 0.9, 1.2)):
         ratio = trial.ratio(row, TENURE, REDIS, "per_s")
         trial.at_least(f"Python's {row} over redis-py", ratio, least, goal)
-    cost_us = trial.median("python/take", TENURE, "client_us")
-    trial.at_most("Python's µs for a blocking take", cost_us, 70, goal=60)
+    cost = trial.ratio("python/take", TENURE, REDIS, "client_us")
+    trial.at_most("Python's processor time for a blocking take over redis-py", cost, 2.2, goal=1.5)
 
 
 def case_embedded(trial):
