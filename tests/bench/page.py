@@ -72,7 +72,8 @@ class Page:
         groups = {line.group for line, _, _ in behind}
         return table(["", "Who is better", "By a factor of"], (
             [line.label, NAMES[peer], factor(1 / ratio)] for line, peer, ratio in behind
-        )) + "\n\n" + "\n".join(f"- {cause}" for group, cause in CAUSES.items() if group in groups)
+        )) + "\n\nThese are the reasons:\n\n" + "\n".join(
+            f"- {cause}" for group, cause in CAUSES.items() if group in groups)
 
     def outlasted(self):
         def cell(name, system):
