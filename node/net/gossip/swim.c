@@ -152,8 +152,11 @@ void swim_link(struct swim *swim, uint64_t id, enum swim_link link)
     if (entry == NULL || entry->member.link == link) {
         return;
     }
+    /* An outage explains the latest missed probes, but not those from long before it. */
+    if (entry->member.link == SWIM_LINK_UP && !swim_is_tcp_only(&entry->member, swim->tick_ns)) {
+        entry->member.probed_ns = 0;
+    }
     entry->member.link = link;
-    entry->member.probed_ns = 0;
     entry->member.answers = entry->member.answers && link != SWIM_LINK_DOWN;
     if (link == SWIM_LINK_DOWN && entry->member.state == MEMBER_STATE_ALIVE) {
         swim->urgent_id = id;
@@ -386,7 +389,8 @@ static struct probe *probe_begin(struct swim *swim, uint64_t subject_id, uint64_
             .start_ns = now_ns,
         };
         struct swim_entry *subject = swim_entry(swim, subject_id);
-        if (subject != NULL && subject->member.probed_ns == 0) {
+        if (subject != NULL && subject->member.link == SWIM_LINK_UP &&
+            subject->member.probed_ns == 0) {
             subject->member.probed_ns = now_ns;
         }
         swim_send(swim, subject_id, PACKET_TYPE_PING, probe->number, subject_id);

@@ -87,8 +87,8 @@ struct swim_member {
     /* True if the member answers UDP probes. It becomes false after several missed probes or when
      * the member's link breaks, until the member answers again. */
     bool answers;
-    /* When this node sent its first probe since the member last answered or its link changed; 0: it
-     * has sent none. */
+    /* When this node sent the oldest unanswered probe while the member's link was up; 0: there is
+     * none. */
     uint64_t probed_ns;
     /* The member has answered a probe from this process, or has SWIM_LINK_INDIRECT and a table
      * showed it alive. A replayed packet can fake neither. */

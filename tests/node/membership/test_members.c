@@ -369,6 +369,20 @@ static enum members_reach reach(const struct bench *bench, unsigned idx)
     return rows[idx].reach;
 }
 
+UNIT(test_members__blames_udp_for_no_probe_of_an_outage)
+{
+    struct bench bench;
+    set_up(&bench);
+    hear(&bench, 2, "", MEMBER_PREFERENCE_ANY, 3);
+    swim_link(bench.swim, 2, SWIM_LINK_UP);
+    wait_in_vain(&bench, &bench.view.now_ns, 10);
+    swim_link(bench.swim, 2, SWIM_LINK_DOWN);
+    wait_in_vain(&bench, &bench.view.now_ns, 50);
+    swim_link(bench.swim, 2, SWIM_LINK_UP);
+    assert_int_equal(reach(&bench, 1), MEMBERS_REACH_UP);
+    swim_destroy(bench.swim);
+}
+
 /* G4, G5: half a way is shown as what it is. */
 UNIT(test_members__says_which_way_is_broken)
 {
@@ -391,6 +405,9 @@ UNIT(test_members__says_which_way_is_broken)
     assert_int_equal(reach(&bench, 1), MEMBERS_REACH_UP);
     wait_in_vain(&bench, &now_ns, 11);
     bench.view.now_ns = now_ns;
+    assert_int_equal(reach(&bench, 1), MEMBERS_REACH_TCP_ONLY);
+    swim_link(bench.swim, 2, SWIM_LINK_DOWN);
+    swim_link(bench.swim, 2, SWIM_LINK_UP); /* a short silence says nothing new of UDP */
     assert_int_equal(reach(&bench, 1), MEMBERS_REACH_TCP_ONLY);
     swim_link(bench.swim, 2, SWIM_LINK_DOWN);
     assert_int_equal(reach(&bench, 1), MEMBERS_REACH_SUSPECT);
