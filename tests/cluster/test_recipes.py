@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import subprocess
 
@@ -27,6 +28,22 @@ DJANGO_STREAM = "A streamed response in Django"
 DJANGO = "A transaction under a lock"
 OWN_CASES = (ELECTION, FENCING, FASTAPI, CELERY, STREAM, DJANGO_STREAM, DJANGO)
 SERVERS = f"{ROOT}/build/servers"
+# A reader that leaves while a write waits for it, so that the generator stands at its `yield`.
+STALLED_READER = """
+import asyncio, stream
+async def main():
+    stalled, content = asyncio.Event(), stream.ticks()
+    async def send(message):
+        if message["type"] == "http.response.body":
+            stalled.set()
+            await asyncio.Future()
+    async def receive():
+        await stalled.wait()
+        return {"type": "http.disconnect"}
+    await stream.LimitedStream("stalled", content)({"type": "http"}, receive, send)
+    print("closed" if content.ag_frame is None else "open")
+asyncio.run(main())
+"""
 
 
 @pytest.mark.timeout(180)
@@ -101,6 +118,9 @@ def case_recipes_fastapi(section):
     require_modules("fastapi", "uvicorn", "httpx")
     with Network(2) as network, checkout("build/recipes", network.on(0)) as shell:
         count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", section))
+        if section == STREAM:
+            said = shell.run(f"python3 -c {shlex.quote(STALLED_READER)}")
+            check(said == (0, ["closed"]), f"the generator stays open: {said}")
     return f"{count} commands"
 
 
@@ -110,6 +130,9 @@ def case_recipes_django_stream():
     require_modules("django", "gunicorn")
     with Network(2) as network, checkout("build/recipes", network.on(0)) as shell:
         count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", DJANGO_STREAM))
+        said = shell.run("python3 -c 'import feed, django.test as test; "
+                         "print(feed.feed(test.RequestFactory().head(\"/\"), \"eve\"))'")
+        check("status_code=405" in str(said), f"HEAD takes a place: {said}")
     return f"{count} commands"
 
 
