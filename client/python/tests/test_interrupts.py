@@ -74,6 +74,34 @@ def test_a_lease_that_the_caller_had_before_stays(gateway):
         assert keeper.release(key).ok, key
 
 
+@pytest.mark.parametrize("is_renewed_again", [False, True])
+def test_an_interrupted_claim_may_reach_the_node_after_the_next_renewal(
+    gateway, monkeypatch, is_renewed_again
+):
+    """A node may read the claim's closed connection after the connection of the renewal."""
+    async def strike(*_):
+        raise KeyboardInterrupt
+
+    def left_ms():
+        return gateway.other.owner("a").ms_left
+
+    def await_renewal():
+        wait_for(lambda: left_ms() < ttl_ms - 200, "the lease has aged")
+        wait_for(lambda: left_ms() >= ttl_ms - 200, "it is renewed")
+
+    keeper, ttl_ms = gateway.keeper, 3000
+    gateway.claim("a", ttl_ms)
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+        patch.setattr("tenure._internal.rpc.client.BaseClient.run", strike)
+        keeper.claim("a", ttl_ms=ttl_ms, deadline_ms=LONG_MS)
+    await_renewal()
+    assert gateway.client.claim("a", ttl_ms=ttl_ms).ok  # in place of the claim that came late
+    if is_renewed_again:
+        await_renewal()
+    assert keeper.holds("a") and keeper.release("a").ok
+    assert gateway.other.owner("a") is None
+
+
 def test_an_interrupted_teardown_leaves_no_marker(gateway):
     given = []
     for key in sweep(lambda key: given.append(gateway.client.teardown(key, ttl_ms=LONG_MS))):

@@ -92,6 +92,7 @@ class Kept:
     epoch: int = 0
     token: int = 0  # to ask with
     unsettled: int = 0  # writes asked until one ended that may have drawn another one; 0: none
+    overtaken_until_ns: int = 0  # writes sent before this may overtake an interrupted acquire
     renewal: int = 0  # number of the renewal under way; 0: none
     leftover: int = 0  # token of a lease that came too late to be believed; 0: none
     is_restoring: bool = False  # it is to be established again by that
@@ -740,8 +741,9 @@ def _note_absent(kept: Kept, outcome: Outcome) -> None:
 
 
 def _note_settled(kept: Kept, answer: Answer) -> None:
-    """A definite answer to a later write has seen what an earlier one did."""
-    if answer.number > kept.unsettled:
+    """A definite answer to a later write has seen what an earlier one did, unless the later write
+    may have overtaken it."""
+    if answer.number > kept.unsettled and answer.sent_ns >= kept.overtaken_until_ns:
         kept.unsettled = 0
 
 
