@@ -114,7 +114,11 @@ UNIT_WITH(test_disk__a_log_that_is_not_cut_ends_the_node, bed_make_dir, bed_remo
     struct disk_bed *node = bed_create(*state);
     assert_true(one_node_survives(cut_what_can_not_be_read, node));
     bed_destroy(node);
-    node = bed_create(*state);
+}
+
+UNIT_WITH(test_disk__a_cut_without_descriptors_ends_the_node, bed_make_dir, bed_remove_dir)
+{
+    struct disk_bed *node = bed_create(*state);
     assert_true(one_node_survives(cut_without_descriptors, node));
     bed_destroy(node);
 }
