@@ -1,6 +1,7 @@
 """KeyboardInterrupt at each point of a call where CPython can run a signal handler: what the caller
 was not given is released, and what it had before stays."""
 
+import functools
 import itertools
 import sys
 import threading
@@ -10,6 +11,7 @@ import pytest
 from harness import free_port
 from keeper_bed import LONG_MS, wait_for
 from tenure import Client, Kind, UnavailableError
+from tenure._internal.lease.keeping import Keeping
 
 STEPS_MIN = 10
 
@@ -74,32 +76,41 @@ def test_a_lease_that_the_caller_had_before_stays(gateway):
         assert keeper.release(key).ok, key
 
 
-@pytest.mark.parametrize("is_renewed_again", [False, True])
-def test_an_interrupted_claim_may_reach_the_node_after_the_next_renewal(
-    gateway, monkeypatch, is_renewed_again
-):
-    """A node may read the claim's closed connection after the connection of the renewal."""
+def interrupt_a_second_claim(gateway, monkeypatch, after_first_renewal):
+    """Returns when the keeper has entered the answers to two renewals that followed the claim."""
     async def strike(*_):
         raise KeyboardInterrupt
 
-    def left_ms():
-        return gateway.other.owner("a").ms_left
+    def renewed(keeping, kept, answer, now_ns):
+        is_later = 0 < kept.unsettled < answer.number
+        if is_later and not entered:
+            after_first_renewal()
+        enter(keeping, kept, answer, now_ns)
+        if is_later:
+            entered.append(answer)
 
-    def await_renewal():
-        wait_for(lambda: left_ms() < ttl_ms - 200, "the lease has aged")
-        wait_for(lambda: left_ms() >= ttl_ms - 200, "it is renewed")
+    entered, enter = [], Keeping.renewed
+    gateway.claim("a")
+    monkeypatch.setattr(Keeping, "renewed", renewed)
+    monkeypatch.setattr("tenure._internal.rpc.client.BaseClient.run", strike)
+    with pytest.raises(KeyboardInterrupt):
+        gateway.keeper.claim("a", ttl_ms=LONG_MS)
+    wait_for(lambda: len(entered) >= 2, "two renewals are answered")
 
-    keeper, ttl_ms = gateway.keeper, 3000
-    gateway.claim("a", ttl_ms)
-    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr("tenure._internal.rpc.client.BaseClient.run", strike)
-        keeper.claim("a", ttl_ms=ttl_ms, deadline_ms=LONG_MS)
-    await_renewal()
-    assert gateway.client.claim("a", ttl_ms=ttl_ms).ok  # in place of the claim that came late
-    if is_renewed_again:
-        await_renewal()
-    assert keeper.holds("a") and keeper.release("a").ok
+
+def test_an_interrupted_claim_may_reach_the_node_after_the_next_renewal(gateway, monkeypatch):
+    """A node may read the claim's closed connection after the connection of the renewal."""
+    late_claim = functools.partial(gateway.client.claim, "a", ttl_ms=LONG_MS)
+    interrupt_a_second_claim(gateway, monkeypatch, late_claim)
+    assert gateway.keeper.holds("a") and gateway.keeper.release("a").ok
     assert gateway.other.owner("a") is None
+
+
+def test_a_namesakes_later_take_is_not_mistaken_for_an_interrupted_claim(gateway, monkeypatch):
+    interrupt_a_second_claim(gateway, monkeypatch, lambda: None)
+    token = gateway.client.take("a", ttl_ms=LONG_MS).token
+    assert gateway.keeper.release("a").kind is Kind.NOT_OWNER
+    assert gateway.other.owner("a").token == token
 
 
 def test_an_interrupted_teardown_leaves_no_marker(gateway):

@@ -58,15 +58,11 @@ class Acquiring:
             answer = Answer(number, sent_ns, self._ttl_ms, self._engine.owner, outcome)
             self._engine.keeping.acquired(kept, answer, item, now_ns(), self._permits)
 
-    def fail(self, is_unknown: bool, pending_until_ns: int) -> None:
-        """The caller gets no outcomes, whether they are in the table already or not.
-
-        An interrupted caller may have closed its connection before the node read the request. The
-        node may then serve other connections first, until the deadline ``pending_until_ns``.
-        """
+    def fail(self, is_unknown: bool, is_interrupted: bool) -> None:
+        """The caller gets no outcomes, whether they are in the table already or not."""
         parts, self._parts = self._parts, []
         for _, kept, number, _ in parts:
-            kept.overtaken_until_ns = max(kept.overtaken_until_ns, pending_until_ns)
+            kept.may_be_overtaken |= is_interrupted and not self.outcomes
             self._engine.keeping.not_acquired(kept, number, is_unknown, now_ns())
         for kept, number in self._answered:
             self._engine.keeping.disown(kept, number)

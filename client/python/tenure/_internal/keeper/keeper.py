@@ -346,10 +346,9 @@ class Keeper:
 
         async def undo(error: BaseException) -> None:
             is_not_done = isinstance(error, TenureError) and not isinstance(error, UnknownError)
-            is_answered = len(acquiring.outcomes) > 0
-            pending_until_ns = 0 if is_answered or isinstance(error, TenureError) else until_ns
-            is_unknown = is_answered or not is_not_done
-            await desk.tell(lambda: acquiring.fail(is_unknown, pending_until_ns))
+            is_unknown = len(acquiring.outcomes) > 0 or not is_not_done
+            is_interrupted = not isinstance(error, TenureError)
+            await desk.tell(lambda: acquiring.fail(is_unknown, is_interrupted))
             await self._release_unseen(space, acquiring.outcomes, until_ns)
 
         try:

@@ -92,7 +92,7 @@ class Kept:
     epoch: int = 0
     token: int = 0  # to ask with
     unsettled: int = 0  # writes asked until one ended that may have drawn another one; 0: none
-    overtaken_until_ns: int = 0  # writes sent before this may overtake an interrupted acquire
+    may_be_overtaken: bool = False  # the next write may overtake an interrupted acquire
     renewal: int = 0  # number of the renewal under way; 0: none
     leftover: int = 0  # token of a lease that came too late to be believed; 0: none
     is_restoring: bool = False  # it is to be established again by that
@@ -741,10 +741,18 @@ def _note_absent(kept: Kept, outcome: Outcome) -> None:
 
 
 def _note_settled(kept: Kept, answer: Answer) -> None:
-    """A definite answer to a later write has seen what an earlier one did, unless the later write
-    may have overtaken it."""
-    if answer.number > kept.unsettled and answer.sent_ns >= kept.overtaken_until_ns:
+    """A definite answer to a later write has seen what an earlier one did.
+
+    A node may serve that later write first if it finds an interrupted caller's closed connection in
+    the same poll. Then only a write that is sent after this answer is sure to come later.
+    """
+    if answer.number <= kept.unsettled:
+        return
+    if kept.may_be_overtaken and kept.unsettled != 0 and kept.holding.is_held:
+        kept.unsettled, kept.retry_ns = kept.holding.asked, _AT_ONCE_NS
+    else:
         kept.unsettled = 0
+    kept.may_be_overtaken = False
 
 
 def _is_ours_anew(kept: Kept, outcome: Outcome) -> bool:
