@@ -5,6 +5,7 @@ are made as a power cut at some moment would have left them (power_cut.py), and 
 them: it must start, and have whatever it had acknowledged before that moment.
 """
 import os
+import pathlib
 import random
 import shutil
 
@@ -296,11 +297,12 @@ def play_truncation(cluster):
     leader, others = cluster.leader(), cluster.followers()
     take_boxes(leader, 50)
     with leader.api() as api:
-        before = leader.status()["last_index"]
         for node in others:
             node.kill()
-        api.send("take", key="lost", owner="a", ttl_ms=TTL_MS)
-        wait_until(lambda: leader.status()["last_index"] > before, "it writes", pause_s=0.001)
+        api.send("take", key="lost-entry", owner="a", ttl_ms=TTL_MS)
+        # The status counts an entry before it is written, and a kill cancels a pending write.
+        wait_until(lambda: any(b"lost-entry" in segment.read_bytes() for segment in
+                               pathlib.Path(leader.data).glob("raft/open-*")), "it is written")
         leader.kill()
     for node in others:
         node.start()
