@@ -16,6 +16,7 @@
 #include "node/cluster/cluster.h"
 #include "tests/sim/sim_glue.h"
 #include "tests/sim/sim_inquiry.h"
+#include "tests/sim/sim_tls.h"
 #include "tests/sim/sim_trust.h"
 #include "tests/sim/sim_twin.h"
 
@@ -273,6 +274,17 @@ void links_add_seed(struct links *links, const char *address)
 bool links_peer_uses_tls(const struct links *links, uint64_t peer_id)
 {
     return node_of(links)->sim->config.sealed && links_peer_up(links, peer_id);
+}
+
+bool links_verify_peer(struct links *links, uint64_t peer_id)
+{
+    const struct sim_node *node = node_of(links);
+    const struct sim_node *peer = linked(links, peer_id);
+    if (peer != NULL && !sim_tls_still_trusts(node, peer)) {
+        sim_network_reset(node->sim, node->idx, peer->idx);
+        return false;
+    }
+    return peer != NULL;
 }
 
 void links_set_tls(struct links *links, struct tls *tls)

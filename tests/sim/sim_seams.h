@@ -36,6 +36,7 @@
 #define links_set_self             sim_links_set_self
 #define links_set_tls              sim_links_set_tls
 #define links_transport            sim_links_transport
+#define links_verify_peer          sim_links_verify_peer
 #define log_write                  sim_log_write
 #define loop_now_ns                sim_loop_now_ns
 #define loop_refresh_ns            sim_loop_refresh_ns

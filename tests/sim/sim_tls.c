@@ -125,6 +125,12 @@ bool sim_tls_admits(const struct sim_node *node, struct tls *stranger)
     return admitted;
 }
 
+bool sim_tls_still_trusts(const struct sim_node *node, const struct sim_node *peer)
+{
+    const struct tls_session *end = connection_of(node, peer)->ends[node->idx > peer->idx];
+    return !node->sim->config.sealed || tls_session_is_trusted(end, node->tls);
+}
+
 bool sim_tls_carry(const struct sim_node *to, struct sim_arrival *arrival)
 {
     const struct sim *sim = to->sim;

@@ -30,6 +30,9 @@ bool sim_tls_greet(struct sim_node *dialled, struct sim_node *by, unsigned link)
 /* Whether a stranger that shows this, and believes everybody, is taken for a member. */
 bool sim_tls_admits(const struct sim_node *node, struct tls *stranger);
 
+/* Whether the node's present CAs vouch for the certificate with which the peer linked. */
+bool sim_tls_still_trusts(const struct sim_node *node, const struct sim_node *peer);
+
 /* What has arrived goes through the connection. False: that is another one by now. */
 bool sim_tls_carry(const struct sim_node *to, struct sim_arrival *arrival);
 

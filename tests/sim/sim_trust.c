@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/check.h"
+#include "fsm/tables/invites.h"
 #include "node/cluster/cluster.h"
 #include "node/net/tls/session.h"
 #include "node/os/wall_clock.h"
@@ -177,6 +178,21 @@ void sim_trust_doubt(struct sim_node *newcomer)
     sim_faults_stopped(newcomer);
 }
 
+/* Returns true if a join token that the node has used is still valid. A CA rotation waits for a
+ * joining node only then. */
+static bool is_invited(const struct sim_node *node, const struct sim_node *leader)
+{
+    const struct invites *invites = fsm_invites(replica_fsm(leader->replica));
+    for (unsigned i = 0; i < invites->count; i++) {
+        for (uint32_t k = 0; k < invites->items[i].node_count; k++) {
+            if (invites->items[i].nodes[k] == node->node_id) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 void sim_trust_refused(struct sim_node *node, const struct sim_node *by)
 {
     struct sim *sim = node->sim;
@@ -192,7 +208,8 @@ void sim_trust_refused(struct sim_node *node, const struct sim_node *by)
         !slice_equal(buf_slice(&own->ca_certs), buf_slice(&theirs->ca_certs));
     bool outside = !roster_is_member(by->self->roster, node->node_id) &&
                    (removed || !sim_glue_is_member(node));
-    if ((removed && missed_rotation) || (outside && !is_in_date(own, by))) {
+    bool unawaited = removed || (outside && !is_invited(node, by));
+    if ((unawaited && missed_rotation) || (outside && !is_in_date(own, by))) {
         sim_note(sim, "shut_out", node->idx, node->node_id);
         sim_kill(node);
         sim_lose_disk(node);

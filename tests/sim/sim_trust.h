@@ -28,7 +28,8 @@ void sim_trust_doubt(struct sim_node *newcomer);
 /* A handshake of the two has failed. A node that was removed before the authority changed can't be
  * told so, since it believes nobody: people do what its log says, and empty its directory. For a
  * member, or a newcomer that never was one, they do nothing: to shut those out is a fault. The
- * exception is a node that is no member and whose certificate is out of date. */
+ * exception is a node that is no member and whose certificate is out of date, or whose join token
+ * ended before the CA changed. */
 void sim_trust_refused(struct sim_node *node, const struct sim_node *by);
 
 /* Somebody there wants another gossip key, or another authority. False: it can't be asked. */

@@ -310,6 +310,11 @@ uint64_t channel_peer_id(const struct channel *channel)
     return channel->session != NULL ? tls_session_peer_id(channel->session) : 0;
 }
 
+bool channel_is_trusted(const struct channel *channel, const struct tls *tls)
+{
+    return !channel_uses_tls(channel) || tls_session_is_trusted(channel->session, tls);
+}
+
 const char *channel_why(const struct channel *channel)
 {
     return channel->session != NULL ? tls_session_why(channel->session) : "";

@@ -88,6 +88,9 @@ bool channel_writing(const struct channel *channel);
  * since. Returns 0 in plaintext, or if the other end has no certificate. */
 uint64_t channel_peer_id(const struct channel *channel);
 
+/* See tls_session_is_trusted(). Returns true in plaintext. */
+bool channel_is_trusted(const struct channel *channel, const struct tls *tls);
+
 /* Returns the reason why the TLS session failed, or "" if it has not failed. */
 const char *channel_why(const struct channel *channel);
 

@@ -304,6 +304,17 @@ bool links_peer_uses_tls(const struct links *links, uint64_t peer_id)
     return target != NULL && target->up != NULL && channel_uses_tls(target->up->channel);
 }
 
+bool links_verify_peer(struct links *links, uint64_t peer_id)
+{
+    const struct link_target *target = link_targets_find(&links->targets, peer_id);
+    struct link *up = target != NULL ? target->up : NULL;
+    if (up != NULL && !channel_is_trusted(up->channel, links->tls)) {
+        link_close(up, true);
+        return false;
+    }
+    return up != NULL;
+}
+
 unsigned links_peers(const struct links *links, uint64_t *out_ids, unsigned count_max)
 {
     unsigned count = links->targets.peer_count < count_max ? links->targets.peer_count : count_max;

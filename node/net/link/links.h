@@ -231,6 +231,10 @@ bool links_peer_one_way(const struct links *links, uint64_t peer_id);
 /* Returns true if the link to the peer is up and uses TLS, so it is authenticated and encrypted. */
 bool links_peer_uses_tls(const struct links *links, uint64_t peer_id);
 
+/* Closes the link to the peer if the CA of the certificate that it linked with has been dropped
+ * since. Returns true if the link is still up. */
+NODISCARD bool links_verify_peer(struct links *links, uint64_t peer_id);
+
 /* Writes the ids of up to `count_max` known peers, linked or not, and returns how many it wrote. */
 unsigned links_peers(const struct links *links, uint64_t *out_ids, unsigned count_max);
 

@@ -434,13 +434,13 @@ static STACK_OF(X509) * take_all(struct slice text)
     return all;
 }
 
-/* Verifies this node's own chain against its trusted CAs, ignoring dates. Returns NULL if it
+/* Verifies a node's chain against the CAs of `context`, ignoring dates. Returns NULL if it
  * passes, or the reason why peers would reject it. */
-static const char *verify_own(SSL_CTX *context, STACK_OF(X509) * own)
+static const char *verify_chain(SSL_CTX *context, STACK_OF(X509) * chain)
 {
     X509_STORE_CTX *store = X509_STORE_CTX_new();
     CHECK(store != NULL && X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(context),
-                                               sk_X509_value(own, 0), own) == 1);
+                                               sk_X509_value(chain, 0), chain) == 1);
     X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN | X509_V_FLAG_NO_CHECK_TIME);
     bool good = X509_verify_cert(store) == 1;
     int error = X509_STORE_CTX_get_error(store);
@@ -482,7 +482,7 @@ static const char *add_ca_certs(SSL_CTX *context, STACK_OF(X509) * ca_certs, STA
     if (ca_certs == NULL) {
         return "the CA certificates can't be read";
     }
-    const char *why = own != NULL ? verify_own(context, own) : NULL;
+    const char *why = own != NULL ? verify_chain(context, own) : NULL;
     if (why != NULL) {
         return why;
     }
@@ -877,6 +877,14 @@ void tls_session_send(struct tls_session *session, struct slice plain, struct bu
 bool tls_session_ready(const struct tls_session *session)
 {
     return session->ready && session->status == STATUS_OK;
+}
+
+bool tls_session_is_trusted(const struct tls_session *session, const struct tls *tls)
+{
+    bool trusted = session->tls == tls ||
+                   verify_chain(tls->context, SSL_get0_verified_chain(session->ssl)) == NULL;
+    ERR_clear_error();
+    return trusted;
 }
 
 uint64_t tls_session_peer_id(const struct tls_session *session)

@@ -149,6 +149,10 @@ bool tls_session_ready(const struct tls_session *session);
  * handshake is not complete. */
 uint64_t tls_session_peer_id(const struct tls_session *session);
 
+/* Returns true if the CAs of `tls`, which may be newer than the session, vouch for the certificate
+ * that the peer presented in the completed handshake. Dates are ignored. */
+bool tls_session_is_trusted(const struct tls_session *session, const struct tls *tls);
+
 const char *tls_session_why(const struct tls_session *session);
 
 #endif

@@ -1,5 +1,5 @@
 /* Members of whom the cluster decided while they were away: one that lost its role, and whose log
- * ends before that; one that was removed. */
+ * ends before that; one that was removed; one that was still joining. */
 #include "tests/sim/sim_seams.h" /* first: node/ is called as the simulator has it */
 
 #include "node/cluster/cluster.h"
@@ -115,4 +115,49 @@ UNIT_WITH(test_node_absent__who_was_removed_before_another_authority_joins_anew,
     }
     assert_int_not_equal(node->node_id, old_id);
     assert_true(roster_is_member(leader->self->roster, node->node_id));
+}
+
+/* A new node gets its certificate and a link to the leader, but its frames are lost for `mute_ms`,
+ * while the CA rotates. Returns that node once it has had the time to ask for admission. */
+static struct sim_node *join_during_rotation(struct sim *sim, uint64_t mute_ms)
+{
+    struct sim_node *leader = bed_leader(sim);
+    struct sim_node *node = &sim->nodes[sim->config.nodes - 1];
+    sim_kill(node);
+    bed_run(sim, SETTLE_MS);
+    sim_members_remove(leader, node->node_id);
+    bed_run(sim, SETTLE_MS);
+    sim_lose_disk(node);
+    sim_start(node);
+    for (unsigned ms = 0; ms < SETTLE_MS && node->node_id == 0; ms++) {
+        bed_run(sim, 1);
+    }
+    struct sim_way *way = &sim->network.ways[node->idx][leader->idx];
+    way->refuses = 1000;
+    const char *detail = "";
+    assert_int_equal(
+        rotation_request(leader->self->rotation, ROTATION_KIND_CA, &detail, on_rotated, NULL),
+        STATUS_OK);
+    bed_run(sim, mute_ms);
+    assert_int_not_equal(leader->link[node->idx], 0);
+    assert_false(roster_is_member(leader->self->roster, node->node_id));
+    way->refuses = 0;
+    bed_run(sim, 2 * SETTLE_MS);
+    assert_true(rotation_is_idle(leader->self->rotation));
+    return node;
+}
+
+UNIT_WITH(test_node_absent__a_slow_joiner_is_admitted_while_its_ca_is_trusted,
+          set_up, bed_tear_down)
+{
+    const struct sim_node *node = join_during_rotation(*state, 3000);
+    assert_true(roster_is_member(bed_leader(*state)->self->roster, node->node_id));
+    assert_true(sim_trust_settled(*state));
+}
+
+UNIT_WITH(test_node_absent__nobody_is_admitted_by_a_ca_that_is_gone, set_up, bed_tear_down)
+{
+    const struct sim_node *node = join_during_rotation(*state, 3 * SETTLE_MS);
+    assert_false(roster_is_member(bed_leader(*state)->self->roster, node->node_id));
+    assert_int_equal(bed_leader(*state)->link[node->idx], 0);
 }

@@ -111,6 +111,23 @@ UNIT_WITH(test_link__x6_certificates_change_under_load_and_no_link_breaks,
     assert_true(bed_linked(c, a));
 }
 
+UNIT_WITH(test_link__verifying_a_peer_closes_its_link_only_if_its_ca_is_gone,
+          bed_set_up_sealed, bed_tear_down)
+{
+    struct link_bed *bed = *state;
+    struct bed_node *a = bed_start_pair(bed);
+    struct bed_node *b = &bed->nodes[1];
+    links_set_tls(a->links, bed_tls(&bed->authority, 1, people_now_s()));
+    links_set_tls(b->links, bed_tls(&bed->authority, 2, people_now_s()));
+    assert_true(links_verify_peer(a->links, 2) && links_verify_peer(b->links, 1));
+    struct papers next = people_found(bed_identity.id);
+    links_set_tls(a->links, bed_tls(&next, 1, people_now_s()));
+    people_free(&next);
+    assert_false(links_verify_peer(a->links, 2));
+    assert_int_equal(a->down[2], 1);
+    assert_true(drive(bed->loop, bed_was_refused, b));
+}
+
 UNIT_WITH(test_link__a_node_that_has_no_certificate_yet_is_linked_once_it_has,
           bed_set_up_sealed, bed_tear_down)
 {
