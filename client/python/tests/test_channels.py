@@ -13,7 +13,7 @@ pytestmark = pytest.mark.pure
 
 
 def test_a_renewal_is_compared_only_with_lost_writes_about_its_owner(monkeypatch):
-    monkeypatch.setattr(channels, "_may_shorten", compare := Mock(wraps=channels._may_shorten))
+    monkeypatch.setattr(channels, "may_shorten", compare := Mock(wraps=channels.may_shorten))
     monkeypatch.setattr(channels.Channels, "_start", Mock())
     table = channels.Channels()
     channel = table.current()

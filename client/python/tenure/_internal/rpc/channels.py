@@ -66,7 +66,7 @@ class Channels:
         request = call.whole_request()
         if request.method in RENEWALS:
             return any(
-                _may_shorten(write, request)
+                may_shorten(write, request)
                 for writes in list(self.unclosed.values())
                 for owner in (request.owner, None)  # A write without an owner is about all owners.
                 for write in writes.get((request.namespace, owner), ())
@@ -169,7 +169,7 @@ class Channels:
         return not_connected() if isinstance(error, UnknownError) else error
 
 
-def _may_shorten(write: Request, renewal: Request) -> bool:
+def may_shorten(write: Request, renewal: Request) -> bool:
     """True if the write, done after the renewal, could end one of its leases sooner. A release has
     no TTL, and a teardown ends the lease as well. A request without keys is about all keys."""
     ttl_ms = 0 if write.destroy else write.ttl_ms or 0

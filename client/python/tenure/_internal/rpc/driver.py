@@ -29,6 +29,7 @@ from tenure._internal.rpc.pool import Pool
 from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.runtime import Work
 from tenure._internal.rpc.slots import Lane, Slot
+from tenure._internal.rpc.undoing import Abandoned
 from tenure.errors import TenureError, UnavailableError, UnknownError
 from tenure.results import Item
 
@@ -234,7 +235,7 @@ class Driver:
             if connection is not None and connection.is_remote and is_ours and call.is_pending:
                 if call.request.method in ACQUIRING and connection.was_sent(call):
                     followed, connection = connection, None
-                    if await self._undo_in_worker(partial(self._follow_remote, followed)):
+                    if await self._undo_in_worker(partial(self._follow_remote, followed), followed):
                         return
                     connection = followed
         finally:
@@ -243,19 +244,20 @@ class Driver:
         if shared is not None:
             shared.abandon(call)
             if is_ours and not call.request.read_only and (call.is_pending or call.has_grant()):
-                await self._undo_in_worker(partial(self._follow_shared, shared))
+                await self._undo_in_worker(partial(self._follow_shared, shared), shared.connection)
         elif is_ours and call.undo_request() is not None:
             at_ns = now_ns()
             length_ns = min(max(call.deadline_ns - at_ns, _RELEASE_NS_MIN), _RELEASE_NS_MAX)
             limit_ns = call.deadline_ns + _OVERRUN_NS_MAX - ANSWER_GRACE_NS
             await self._pool.runtime.finish(self._release(min(at_ns + length_ns, limit_ns)))
 
-    async def _undo_in_worker(self, work: Work) -> bool:
+    async def _undo_in_worker(self, work: Work, connection: Connection | None) -> bool:
         """Returns False if no worker can start. A caller that may have been granted a lease waits
         a second for the worker, within its deadline, since the program may be about to end."""
         call, runtime = self._call, self._pool.runtime
         until_ns = min(now_ns() + _RELEASE_NS_MAX, call.expiry_ns)
-        ended = self._pool.undoing.start(runtime, call.whole_request(), work)
+        retire = partial(connection.give_up, call) if connection and connection.is_remote else None
+        ended = self._pool.undoing.start(runtime, Abandoned(call.whole_request(), retire), work)
         if ended is not None and call.request.method in ACQUIRING and now_ns() < until_ns:
             await runtime.finish(ended.wait(until_ns))
         return ended is not None

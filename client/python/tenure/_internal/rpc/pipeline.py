@@ -182,6 +182,8 @@ async def run_batch(
     """Makes renewals and releases, which leave nothing to undo if their caller is interrupted.
     ``on_ended`` gets each call once, as soon as it has a result or a final error."""
     pipeline = Pipeline(pool, NODE_IN_FLIGHT_MAX, is_spare=True)
+    if pool.undoing.writes:
+        await pool.undoing.clear_way(calls)
     hedge = _Hedge(pool, pipeline, calls)
     attempted: list[Call] = []
     # The failed calls share one pause, so that a node that is down sees one connect for all.

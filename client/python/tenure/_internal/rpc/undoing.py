@@ -3,21 +3,36 @@
 A node holds an owner's next requests back until a closed connection is settled. A shared or remote
 connection gets no such help. So a worker follows the write to its end and releases what it was
 granted, and the client's next calls about those keys wait for that worker.
+
+A call from another event loop cannot wait for it, and a renewal must not wait for a node that may
+hang. At the network port they retire the write's channel instead, and wait until that is closed.
+Only they do, because a close holds up all calls of the client.
 """
 
 from __future__ import annotations
 
+from typing import Callable, Iterable, NamedTuple
+
 from tenure._internal.protocol.protocol import Request
+from tenure._internal.rpc.call import RENEWALS, Call
+from tenure._internal.rpc.channels import may_shorten
 from tenure._internal.rpc.runtime import Latch, Runtime, Work, try_spawn
+
+
+class Abandoned(NamedTuple):
+    """A write. At the network port, ``retire`` retires its channel unless it has been answered."""
+
+    request: Request
+    retire: Callable[[], None] | None = None
 
 
 class Undoing:
     """The abandoned writes of one client."""
 
     def __init__(self) -> None:
-        self.writes: dict[Latch, Request] = {}
+        self.writes: dict[Latch, Abandoned] = {}
 
-    def start(self, runtime: Runtime, request: Request, work: Work) -> Latch | None:
+    def start(self, runtime: Runtime, write: Abandoned, work: Work) -> Latch | None:
         """Returns a latch that opens when the work has ended, or None if no worker can start."""
         ended = runtime.latch()
 
@@ -25,7 +40,7 @@ class Undoing:
             self.writes.pop(ended, None)
             ended.open()
 
-        self.writes[ended] = request
+        self.writes[ended] = write
         if try_spawn(runtime, work, "tenure-undo", on_end):
             return ended
         self.writes.pop(ended, None)
@@ -33,14 +48,34 @@ class Undoing:
 
     async def wait(self, request: Request | None, until_ns: int) -> bool:
         """Waits for the writes that could touch the request's keys, or with None for all. Returns
-        False if one of them lasts longer. Those of another event loop cannot be waited for."""
-        for ended, write in list(self.writes.items()):
-            if ended.is_stranded or not ended.is_ours:
-                self.writes.pop(ended, None)
-            elif ended.is_in_reach and (request is None or _overlap(write, request)):
-                if not await ended.wait(until_ns):
+        False if one of them lasts longer."""
+        for ended, (write, retire) in list(self.writes.items()):
+            is_over = ended.is_stranded or not ended.is_ours
+            if is_over or request is None or _overlap(write, request):
+                if is_over or not ended.is_in_reach:
+                    if retire is not None:
+                        retire()
+                elif not await ended.wait(until_ns):
                     return False
+            if is_over:
+                self.writes.pop(ended, None)
         return True
+
+    async def clear_way(self, calls: Iterable[Call]) -> None:
+        """Keeps the renewals among the calls from overtaking a write that could shorten their
+        leases. It returns at their last deadline at the latest, after which none is sent."""
+        renewals: dict[object, list[Call]] = {}
+        for call in calls:
+            if call.request.method in RENEWALS:
+                renewals.setdefault((call.request.namespace, call.request.owner), []).append(call)
+        for ended, (write, retire) in list(self.writes.items()):
+            for call in renewals.get((write.namespace, write.owner), ()):
+                if not may_shorten(write, call.request):
+                    continue
+                if retire is not None:
+                    retire()
+                else:
+                    await ended.wait(call.deadline_ns)
 
 
 def _overlap(write: Request, request: Request) -> bool:
