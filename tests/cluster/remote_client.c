@@ -4,6 +4,7 @@
  *     cancel KEY TTL_MS DEADLINE_MS [WAIT_MS]    the same, for a claim that is cancelled at once
  *     acquire KEY TTL_MS DEADLINE_MS WAIT_MS     the same; further input cancels it
  *     keep KEY TTL_MS DEADLINE_MS       the same, for a claim through the keeper
+ *     cancel-keep KEY TTL_MS DEADLINE_MS    the same, cancelled at once
  *     holds KEY                         1 or 0, and the number of losses that the keeper reported
  *     node                              the id of its node
  *     crowd COUNT                       the failures among COUNT takes in each of four threads and
@@ -260,9 +261,9 @@ static void obey(struct program *program, char *line)
     } else if (strcmp(verb, "holds") == 0) {
         (void)printf("%d %u\n", tenure_keeper_holds(program->keeper, NULL, item.key),
                      (unsigned)program->losses);
-    } else if (strcmp(verb, "cancel") == 0) {
+    } else if (strcmp(verb, "cancel") == 0 || strcmp(verb, "cancel-keep") == 0) {
         call.cancel_fd = eventfd(1, EFD_CLOEXEC);
-        run_call(program, "claim", &call);
+        run_call(program, strcmp(verb, "cancel") == 0 ? "claim" : "keep", &call);
         (void)close(call.cancel_fd);
     } else if (strcmp(verb, "acquire") == 0) {
         call.cancel_fd = dup(STDIN_FILENO);
@@ -283,7 +284,7 @@ int main(int argc, char **argv)
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
     CHECK(tenure_client_create(&options, &program.client, NULL) == TENURE_ERROR_NONE);
     CHECK(chdir("/") == 0); /* a relative token file must still be found */
-    char line[256];
+    char line[1024];
     while (fgets(line, sizeof line, stdin) != NULL) {
         obey(&program, line);
     }

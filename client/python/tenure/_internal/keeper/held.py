@@ -15,12 +15,13 @@ from typing import TYPE_CHECKING, TypeVar
 
 from tenure._internal.lease.holding import NOWHERE, Answer, Holding, sent_ns_of
 from tenure._internal.protocol import rules
+from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.call import jitter
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
 from tenure._internal.rpc.runtime import Mailbox
 from tenure.duration import Duration
 from tenure.errors import TenureError, UnknownError
-from tenure.results import Kind, Outcome
+from tenure.results import Item, Kind, Outcome
 
 if TYPE_CHECKING:
     from tenure._internal.rpc.client import BaseClient
@@ -94,8 +95,14 @@ class Held:
             self._on_worker_end()
             await self._cancel_start(self._abandon_ns)
         elif self._ended.is_in_reach and not self._ended.is_open:
-            if not self._runtime.is_in_worker():
-                await self._runtime.finish(self._ended.wait(self._abandon_ns))
+            try:
+                if not self._runtime.is_in_worker():
+                    await self._runtime.finish(self._ended.wait(self._abandon_ns))
+            finally:
+                # The worker could still claim and release a later lease of this owner. The request
+                # names no owner, so that no renewal waits for the worker.
+                request = Request("release", self._namespace, None, (Item(self._key),))
+                self._client._pool.undoing.add(self._ended, request)
         else:
             await self._release_without_worker()
 

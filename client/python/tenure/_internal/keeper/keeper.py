@@ -20,6 +20,8 @@ from tenure._internal.rpc import answers
 from tenure._internal.rpc.call import not_submitted
 from tenure._internal.rpc.client import BaseClient, Keys, items_of
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
+from tenure._internal.rpc.runtime import Latch
+from tenure._internal.rpc.undoing import Undoing
 from tenure.duration import Duration, to_ms
 from tenure.errors import InvalidError, TenureError, UnknownError
 from tenure.events import Verdict
@@ -40,6 +42,7 @@ class Keeper:
             raise rules.wrong_type("client", client, "tenure.aio.Client")
         self._client = client
         self._engine = Engine(client, on_event)
+        self._releases = Undoing()  # Cancelled ones, which would end a later grant of their key.
         self._engine.start()
 
     async def __aenter__(self) -> Keeper:
@@ -177,10 +180,17 @@ class Keeper:
         self._engine.check_process()
         request = self._request("release", namespace, (Item(key, if_token),))
         place, until_ns = (request.namespace or "", key), self._until_ns(deadline_ms)
-        return await self._engine.runtime.finish(self._release(place, if_token, until_ns))
+        runtime = self._engine.runtime
+        ended = runtime.latch()
+        try:
+            return await runtime.finish(self._release(place, if_token, until_ns, ended))
+        except BaseException:
+            if runtime.is_event_loop:  # There the release outlasts its caller.
+                self._releases.add(ended, request)
+            raise
 
     async def _release(
-        self, place: tuple[str, str], if_token: int | None, until_ns: int
+        self, place: tuple[str, str], if_token: int | None, until_ns: int, ended: Latch
     ) -> Outcome:
         desk, (space, key) = self._engine.desk, place
         release = Release(self._engine.keeping, self._engine.owner, place, if_token)
@@ -200,6 +210,8 @@ class Keeper:
                 release.cancel()
             await desk.tell(lambda: release.end(now_ns()))
             raise
+        finally:
+            ended.open()
         return outcome
 
     # --- asking ---
@@ -352,6 +364,8 @@ class Keeper:
             await self._release_unseen(space, acquiring.outcomes, until_ns)
 
         try:
+            if self._releases.writes and not await self._releases.wait(request, until_ns):
+                raise not_submitted()
             keys = tuple(item.key for item in request.items)
             if not await desk.ask(acquiring.begin, until_ns, ("acquire", space, keys)):
                 raise not_submitted()

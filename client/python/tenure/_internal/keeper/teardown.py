@@ -127,9 +127,11 @@ class Teardown(Held):
     async def _claim(self, claim: MarkerClaim, end_ns: int) -> Outcome:
         while True:
             called_ns = now_ns()
+            # After ``abandon`` the client's calls wait for this worker, but not the renewer's.
+            client = self._renewer if self._is_ending else self._client
             try:
                 outcome = claim.answered(
-                    await self._client.claim(
+                    await client.claim(
                         self._key,
                         ttl_ms=self._ttl_ms,
                         destroy=True,

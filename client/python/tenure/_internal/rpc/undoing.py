@@ -46,11 +46,16 @@ class Undoing:
         self.writes.pop(ended, None)
         return None
 
+    def add(self, ended: Latch, request: Request) -> None:
+        """For a write that already has a worker, which opens the latch when it ends."""
+        if not ended.is_open:
+            self.writes[ended] = Abandoned(request)
+
     async def wait(self, request: Request | None, until_ns: int) -> bool:
         """Waits for the writes that could touch the request's keys, or with None for all. Returns
         False if one of them lasts longer."""
         for ended, (write, retire) in list(self.writes.items()):
-            is_over = ended.is_stranded or not ended.is_ours
+            is_over = ended.is_open or ended.is_stranded or not ended.is_ours
             if is_over or request is None or _overlap(write, request):
                 if is_over or not ended.is_in_reach:
                     if retire is not None:
@@ -63,7 +68,7 @@ class Undoing:
 
     async def clear_way(self, calls: Iterable[Call]) -> None:
         """Keeps the renewals among the calls from overtaking a write that could shorten their
-        leases. It returns at their last deadline at the latest, after which none is sent."""
+        leases. If that takes until a renewal's deadline, the renewal is never sent."""
         renewals: dict[object, list[Call]] = {}
         for call in calls:
             if call.request.method in RENEWALS:

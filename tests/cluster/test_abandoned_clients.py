@@ -1,0 +1,240 @@
+"""A call that a program has given up takes effect before its next answered request, or never.
+
+In each scene a client gives up a write that is still on its way, and then gets a long lease on the
+same key. That lease must be intact after the write has arrived.
+"""
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import sys
+import threading
+import time
+from typing import Any, Awaitable, Iterator
+
+import pytest
+
+from harness import Cluster, Node, check, wait_until
+from test_remote_client import Client
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../client/python"))
+
+import tenure.aio  # noqa: E402 the path comes first
+
+KEY = "k" * 500  # Its length shows a relay which encrypted message is about it.
+SHORT_MS, LONG_MS, DEADLINE_MS = 20_000, 600_000, 30_000
+STEP_S = 0.3  # for a request to be sent, or carried out
+TLS_HANDSHAKE = (0x14, 0x16)
+
+
+class Relay:
+    """Stands before a node's socket or network port, and delays one request and all that follows
+    it on the same connection. A client's hang-up arrives a step late."""
+
+    def __init__(self, node: Node, is_remote: bool) -> None:
+        self.node = node
+        self.is_armed = False  # The next request about KEY is to be delayed.
+        self.caught, self.freed = threading.Event(), threading.Event()
+        self._target = (node.host, node.api_port) if is_remote else node.socket_path
+        if is_remote:
+            self.listener = socket.create_server(("127.0.0.1", 0))
+            port, token_file = self.listener.getsockname()[1], node.cluster.token_file()
+            self.address = f"tenure://127.0.0.1:{port}?token_file={token_file}"
+        else:
+            self.address = os.path.join(node.folder, "relay.sock")
+            self.listener = socket.create_server(self.address, family=socket.AF_UNIX)
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def _accept(self) -> None:
+        with contextlib.suppress(OSError), self.listener:
+            while True:
+                near, far = self.listener.accept()[0], socket.socket(self.listener.family)
+                far.connect(self._target)
+                for ends in (near, far, True), (far, near, False):
+                    threading.Thread(target=self._copy, args=ends, daemon=True).start()
+
+    def _copy(self, source: socket.socket, target: socket.socket, is_request: bool) -> None:
+        with contextlib.suppress(OSError), source:
+            while data := source.recv(1 << 16):
+                is_about_key = is_request and len(data) > len(KEY) and data[0] not in TLS_HANDSHAKE
+                if self.is_armed and is_about_key:
+                    self.is_armed = False
+                    self.caught.set()
+                    self.freed.wait()
+                target.sendall(data)
+            time.sleep(STEP_S)
+            target.shutdown(socket.SHUT_RDWR)
+
+    async def catch(self, call: Awaitable[Any]) -> "asyncio.Future[Any]":
+        """Starts the call, and returns when its request is being delayed."""
+        self.is_armed = True
+        task = asyncio.ensure_future(call)
+        await asyncio.to_thread(wait_until, self.caught.is_set, "the relay has the request")
+        return task
+
+    def free_soon(self) -> None:
+        """Lets the request go after a second, in which the client's next one could overtake it."""
+        threading.Timer(1, self.freed.set).start()
+
+    def check_intact(self) -> None:
+        wait_until(self.freed.is_set, "the relay lets the request go")
+        check_intact(self.node, KEY)
+
+
+@contextlib.contextmanager
+def relayed(is_remote: bool) -> Iterator[Relay]:
+    with Cluster(1, with_api=is_remote) as cluster:
+        relay = Relay(cluster.nodes[0], is_remote)
+        try:
+            yield relay
+        finally:
+            relay.freed.set()
+            relay.listener.shutdown(socket.SHUT_RDWR)
+
+
+def check_intact(node: Node, key: str) -> None:
+    """A keeper may need a moment to renew a lease that was shortened before its renewal."""
+    time.sleep(STEP_S)
+    with tenure.Client(node.socket_path) as witness:
+        wait_until(lambda: (lease := witness.owner(key)) and lease.ttl_ms == LONG_MS,
+                   "the long lease is neither ended nor shortened", 5)
+
+
+async def cancel(task: "asyncio.Future[Any]") -> None:
+    check(task.cancel(), "the call has ended before it was cancelled")
+    await asyncio.wait([task])
+
+
+@contextlib.contextmanager
+def interrupted(relay: Relay) -> Iterator[None]:
+    """Sends SIGINT to the block once its request is being delayed."""
+    def strike() -> None:
+        relay.caught.wait()
+        signal.pthread_kill(thread, signal.SIGINT)
+
+    relay.is_armed, thread = True, threading.get_ident()
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    threading.Thread(target=strike, daemon=True).start()
+    with pytest.raises(KeyboardInterrupt):
+        yield
+
+
+async def crowd(client: tenure.aio.Client, count: int = 2) -> None:
+    """Reads until it is cancelled, so that the client's other calls share a connection."""
+    async def read() -> None:
+        while True:
+            await client.count()
+
+    await asyncio.gather(*(read() for _ in range(count)))
+
+
+async def cancel_shorter_claim(relay: Relay, is_shared: bool) -> None:
+    client = tenure.aio.Client(relay.address, deadline_ms=DEADLINE_MS)
+    async with client, tenure.aio.Keeper(client) as keeper:
+        check(await keeper.claim(KEY, ttl_ms=LONG_MS), "the first claim")
+        others = asyncio.ensure_future(crowd(client, 2 if is_shared else 0))
+        await cancel(await relay.catch(keeper.claim(KEY, ttl_ms=SHORT_MS)))
+        relay.free_soon()
+        await asyncio.to_thread(relay.check_intact)
+        check(keeper.holds(KEY), "the keeper has lost its lease")
+        others.cancel()
+
+
+@pytest.mark.quick
+def case_abandoned_keeper_claim() -> None:
+    """Python's keeper renews at once after a cancelled claim of a key that it holds."""
+    with relayed(is_remote=True) as relay:
+        asyncio.run(cancel_shorter_claim(relay, is_shared=False))
+
+
+def case_abandoned_keeper_claim_shared() -> None:
+    with relayed(is_remote=True) as relay:
+        asyncio.run(cancel_shorter_claim(relay, is_shared=True))
+
+
+def case_abandoned_keeper_claim_shared_socket() -> None:
+    """The connection stays open for the other calls, so the node sees no hang-up."""
+    with relayed(is_remote=False) as relay:
+        asyncio.run(cancel_shorter_claim(relay, is_shared=True))
+
+
+def case_abandoned_keeper_claim_blocking() -> None:
+    with relayed(is_remote=True) as relay:
+        client = tenure.Client(relay.address, deadline_ms=DEADLINE_MS)
+        with client, tenure.Keeper(client) as keeper:
+            check(keeper.claim(KEY, ttl_ms=LONG_MS), "the first claim")
+            with interrupted(relay):
+                keeper.claim(KEY, ttl_ms=SHORT_MS)
+            relay.free_soon()
+            relay.check_intact()
+            check(keeper.holds(KEY), "the keeper has lost its lease")
+
+
+def case_abandoned_in_earlier_loop() -> None:
+    """The event loop in which the client was to follow the claim has ended."""
+    async def give_up() -> None:
+        await cancel(await relay.catch(client.claim(KEY, ttl_ms=SHORT_MS)))
+
+    with relayed(is_remote=True) as relay:
+        client = tenure.aio.Client(relay.address, deadline_ms=DEADLINE_MS)
+        asyncio.run(give_up())
+        relay.free_soon()
+        check(asyncio.run(client.claim(KEY, ttl_ms=LONG_MS)), "the next claim")
+        relay.check_intact()
+
+
+def case_abandoned_teardown() -> None:
+    """A teardown's worker would turn the later lease into a marker, and release that."""
+    async def play(relay: Relay) -> None:
+        async with tenure.aio.Client(relay.address, deadline_ms=DEADLINE_MS) as client:
+            await cancel(await relay.catch(client.teardown(KEY, ttl_ms=SHORT_MS)))
+            relay.free_soon()
+            check(await client.claim(KEY, ttl_ms=LONG_MS), "the next claim")
+            await asyncio.to_thread(relay.check_intact)
+
+    with relayed(is_remote=True) as relay:
+        asyncio.run(play(relay))
+
+
+def case_abandoned_teardown_blocking() -> None:
+    with relayed(is_remote=False) as relay:
+        with tenure.Client(relay.address, deadline_ms=DEADLINE_MS) as client:
+            with interrupted(relay):
+                client.teardown(KEY, ttl_ms=SHORT_MS)
+            relay.free_soon()
+            check(client.claim(KEY, ttl_ms=LONG_MS), "the next claim")
+            relay.check_intact()
+
+
+def case_abandoned_keeper_release() -> None:
+    """The cancelled release still waits in the keeper, behind another task's slow claim."""
+    async def play(relay: Relay) -> None:
+        client = tenure.aio.Client(relay.address, deadline_ms=DEADLINE_MS)
+        async with client, tenure.aio.Keeper(client) as keeper:
+            slow = await relay.catch(keeper.claim(KEY, ttl_ms=LONG_MS))
+            release = asyncio.ensure_future(keeper.release(KEY))
+            await asyncio.sleep(0)
+            await cancel(release)
+            relay.free_soon()
+            check(await keeper.claim(KEY, ttl_ms=LONG_MS) and await slow, "both claims")
+            await asyncio.to_thread(relay.check_intact)
+            check(keeper.holds(KEY), "the keeper has lost its lease")
+
+    with relayed(is_remote=False) as relay:
+        asyncio.run(play(relay))
+
+
+def case_abandoned_c_calls() -> None:
+    """C closes the channel of a write that has timed out or was cancelled."""
+    for order in ("release", KEY, 0, 1000), ("cancel-keep", KEY, SHORT_MS, DEADLINE_MS):
+        with relayed(is_remote=True) as relay, Client(relay.node.cluster, relay.address) as client:
+            client.expect("GRANTED", "keep", KEY, LONG_MS, DEADLINE_MS)
+            client.ask("node")  # opens the connection, which a cancelled call would not
+            relay.is_armed = True
+            client.expect("UNKNOWN", *order)
+            relay.free_soon()
+            if order[0] == "release":
+                client.expect("GRANTED", "keep", KEY, LONG_MS, DEADLINE_MS)
+            relay.check_intact()
+            client.expect("1 0", "holds", KEY)
