@@ -4,7 +4,9 @@ import fcntl
 import http.client
 import json
 import os
+import pathlib
 import re
+import runpy
 import shutil
 import socket
 import subprocess
@@ -19,8 +21,9 @@ from http_api import HTTP, port_of
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.join(HERE, "..", "..")
 BUILDS = os.path.realpath(os.path.join(ROOT, "build", "releases"))  # shared by all presets
+NODE_TOOLS = os.path.realpath(os.path.join(ROOT, "build", "node-tools"))
 LIBRARIES = ("tenure-shared", "tenure-node")
-FORMATS = (6,)  # of the next record; the earlier ones have not changed since theirs
+FORMATS = (7,)  # of the next record; the earlier ones have not changed since theirs
 GO_PACKAGES = ("client/go", "client/go/kubelock", "client/go/tenuretest")
 NAMESPACES = ("default", "jobs")
 REDIS_NAMESPACE = "redis:0"
@@ -103,6 +106,17 @@ def go_api(source):
                           cwd=program, capture_output=True, text=True, check=False)
     check(done.returncode == 0, done.stderr)
     return sorted(set(done.stdout.splitlines()))
+
+
+def pack_node_client(source, folder):
+    """Packs the Node.js package as a release of that source does; returns the file's path."""
+    if not os.path.exists(NODE_TOOLS):
+        raise Skip("no build/node-tools; `scripts/setup --node` unpacks them")
+    with contextlib.suppress(FileExistsError):
+        os.symlink(NODE_TOOLS, os.path.join(source, "build", "node-tools"))
+    folder = pathlib.Path(folder)
+    runpy.run_path(os.path.join(source, "scripts", "release.py"))["pack_node_client"](folder)
+    return next(folder.glob("tenure-client-*.tgz"))
 
 
 def declared(source):
@@ -229,13 +243,16 @@ def write_format_4(cluster, node, prefix):
 
 def use_http(node, token_file, key="web", index=None):
     """Calls on one's own lease, which the releases turn into different entries. From 0.4.0 on they
-    need format 5. Given a first `index`, each later call sends that of the reply before it."""
+    need format 5. Given a first `index`, each later call sends that of the reply before it,
+    and the calls begin with a wait, whose second attempt may share a ticket in format 7."""
     with open(token_file, encoding="ascii") as file:
         headers = {"Authorization": f"Bearer {file.readline().strip()}",
                    "Content-Type": "application/json"}
     lease, one = {"key": key, "owner": "a"}, {"key": "readers"}
+    wait = [("take", {"owner": "b", "ttl_ms": 200}),
+            ("acquire", {"ttl_ms": DAY_MS, "wait_ms": 10_000})] if index else []
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port_of(node))) as port:
-        for method, more in (("acquire", {"ttl_ms": DAY_MS}), ("release", {}),
+        for method, more in (*wait, ("acquire", {"ttl_ms": DAY_MS}), ("release", {}),
                              ("acquire", {"ttl_ms": DAY_MS}), ("claim", {"ttl_ms": 300_000}),
                              ("acquire", {"ttl_ms": 200_000, "permits": [one]}),
                              ("renew", {"ttl_ms": 100_000})):
@@ -327,6 +344,7 @@ def record(commit):
         file.write(python_api(source, "record", os.path.join(source, "docs")))
     with open(os.path.join(folder, "go.txt"), "w", encoding="ascii") as file:
         print(*go_api(source), sep="\n", file=file)
+    pack_node_client(source, folder)
     os.environ["TENURE_BUILD"] = binaries
     for version in FORMATS:
         record_format(folder, version)

@@ -113,6 +113,23 @@ def output_of(*command, **environment):
     return done.stdout
 
 
+def case_node_package(tmp_path):
+    paths = glob.glob(os.path.join(release.HERE, "*", "tenure-client-*.tgz"))
+    check(paths, "there are no records")
+    present = release.pack_node_client(release.ROOT, tmp_path)
+    for path in paths:
+        project = tmp_path / os.path.basename(os.path.dirname(path))
+        for name, archive in (("released", path), ("tenure-client", present)):
+            folder = project / "node_modules" / name
+            folder.mkdir(parents=True)
+            output_of("tar", "-xf", archive, "-C", folder, "--strip-components=1")
+        shutil.copy(f"{release.ROOT}/client/examples/http/lock.mjs", project)  # as users copy it
+        broken = output_of("node", shutil.copy(f"{release.HERE}/node_api.mjs", project),
+                           f"{release.NODE_TOOLS}/usr/share/nodejs")
+        check(not broken, f"against {path}:\n{broken}")
+    return "every released export exists, and every released declaration fits"
+
+
 def check_found_by_cmake(folder, version):
     """A project that asks for that version is content with this build."""
     for component in ("libtenure", "libtenure-node"):
@@ -210,7 +227,7 @@ def use_format_4(cluster, node, binaries, token_file):
         output_of(f"{binaries}/tenure", *words, TENURE_SOCKET=cluster.url([node], token_file))
 
 
-def check_mixed(cluster, builds, token_file):
+def check_mixed(cluster, builds, token_file, version):
     """Each node leads in turn while every release's command line uses every node."""
     for leader in cluster.nodes:
         def leads():
@@ -231,6 +248,9 @@ def check_mixed(cluster, builds, token_file):
                     use_format_4(cluster, node, binaries, token_file)
             if token_file:
                 release.use_http(node, token_file)
+            if version > 6:
+                release.use_http(node, token_file, "ordered", index="0")
+                check(leader.status()["format"] == version, f"the format of {leader.status()}")
     for node in cluster.nodes:
         seen = node.status()["digest_compared_index"]
         wait_until(lambda: node.status()["digest_compared_index"] > seen, "a comparison")
@@ -267,7 +287,7 @@ def case_mixed(commit, rounds):
                 node.program = os.path.join(binaries, "tenured")
                 cluster.restart(node)
                 if node is not cluster.nodes[-1]:  # with the last one, none is of the other
-                    check_mixed(cluster, (old, new), token_file)
+                    check_mixed(cluster, (old, new), token_file, version)
                 exchanged += 1
         for load in loads:
             load.end()
