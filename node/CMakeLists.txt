@@ -177,6 +177,7 @@ tenure_library(node-api SOURCES
     api/throttle.c
     api/validate.c
     api/native/api.c
+    api/native/api_hang_up.c
     api/native/api_network.c
     api/native/api_peer.c
     api/native/api_waits.c

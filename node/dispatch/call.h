@@ -46,6 +46,8 @@ struct dispatch_call {
      * Each command that has not is then sent no more, and ends with CHANNEL_CLOSED. */
     bool is_revoked;
 
+    bool has_hung_up; /* set by dispatch_hung_up(), or by the caller before it submits the call */
+
     const struct caller_process *process; /* for `describe` and the log; may be NULL */
 
     /* Private to front_end_submit(), which puts itself in front of `on_done`. */

@@ -165,6 +165,9 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
         if (call->request->wait_ms > 0) {
             router_await(dispatch->router, request, view_now_ns(dispatch->view));
         }
+        if (call->has_hung_up) {
+            router_hung_up(dispatch->router, request);
+        }
         call->internal = request;
         inquiries_call_began(dispatch->inquiries, call);
     }
@@ -179,6 +182,14 @@ void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, b
     if (request != NULL) {
         router_delivered(dispatch->router, request, wholly, view_now_ns(dispatch->view));
     }
+}
+
+void dispatch_hung_up(struct dispatch *dispatch, struct dispatch_call *call)
+{
+    if (!call->has_hung_up && call->internal != NULL) {
+        router_hung_up(dispatch->router, call->internal);
+    }
+    call->has_hung_up = true;
 }
 
 void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns)

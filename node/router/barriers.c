@@ -90,7 +90,10 @@ void barriers_remove(struct barriers *barriers, const struct hold *hold)
 
 bool barriers_block_owner(const struct barriers *barriers, struct slice ns, struct slice owner)
 {
-    return barriers->active > 0 && set_has(&barriers->set, name_hash(NAME_KIND_OWNER, ns, owner));
+    static const struct slice all = {0}; /* a purge names no owner */
+    return barriers->active > 0 &&
+           (set_has(&barriers->set, name_hash(NAME_KIND_OWNER, ns, owner)) ||
+            set_has(&barriers->set, name_hash(NAME_KIND_OWNER, ns, all)));
 }
 
 bool barriers_block_read(const struct barriers *barriers, struct slice ns,

@@ -60,7 +60,7 @@ void barriers_add(struct barriers *barriers, const struct hold *hold);
 void barriers_remove(struct barriers *barriers, const struct hold *hold);
 
 /* Returns true if a write by this owner in this namespace has to wait, because an earlier command
- * of that owner is still being settled (voided or taken back). */
+ * of that owner, or a purge, is still being settled (voided or taken back). */
 bool barriers_block_owner(const struct barriers *barriers, struct slice ns, struct slice owner);
 
 /* Returns true if a read of these keys has to wait, because a command that affects them is still

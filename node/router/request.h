@@ -90,8 +90,9 @@ struct request {
     bool fine;
     /* The last of this request's commands to be answered took ROUTER_SLOW_NS or longer. */
     bool slow;
-    bool urgent;      /* the write may be numbered ahead of older ones (router.h) */
-    struct hold hold; /* its names, while they are in router.unnumbered */
+    bool urgent;              /* the write may be numbered ahead of older ones (router.h) */
+    struct hold hold;         /* its names, while they are in router.unnumbered */
+    struct hold hang_up_hold; /* its names in router.hung_up, once its client has hung up */
 
     /* The distinct keys to submit to the state machine: the client's own array if no key repeats,
      * otherwise the copy without duplicates in `joined`. */

@@ -164,6 +164,11 @@ void router_await(struct router *router, struct request *request, uint64_t now_n
  * router takes back the leases that the request newly granted. Frees the request. */
 void router_delivered(struct router *router, struct request *request, bool wholly, uint64_t now_ns);
 
+/* Reports that the request's client has hung up, and may have sent its next request already. The
+ * request goes on. Until it is delivered or abandoned, the router holds back its owner's writes and
+ * all requests for its keys, unless they are under way or their clients have hung up too. */
+void router_hung_up(struct router *router, struct request *request);
+
 /* Cancels a request whose client is gone, before router_next_effect() has returned its reply. Frees
  * the request. */
 void router_abandon(struct router *router, struct request *request, uint64_t now_ns);

@@ -5,7 +5,7 @@
  *   caller                                      loop
  *   send: `out`, into `rung`, wake ──────────►  take `out`, api_direct_message()
  *   receive: wait for `in`          ◄────────── on_reply: `in`, signal
- *   close: `left`, into `rung`, wake ────────►  api_direct_close(), free
+ *   close: into `left`, wake ────────────────►  api_direct_close(), free
  *
  * Sleeping and being woken costs several times as much as a stale read. So a client whose last
  * reply came promptly, and from another core, spins before it sleeps, for about as long as sleeping
@@ -74,9 +74,8 @@ struct inproc {
 
     pthread_mutex_t mutex;
 
-    /* Connections that the event loop must attend to: their clients have sent requests or have
-     * closed them. */
-    struct list rung;
+    struct list rung; /* connections whose clients have sent requests */
+    struct list left; /* connections that their clients have closed */
 
     /* Connections whose next request must wait until other calls free enough memory. */
     struct list waiting;
@@ -100,7 +99,7 @@ struct direct_conn {
     struct api_conn *api;
 
     /* Links the connection into a queue of `struct inproc` while it waits for the event loop
-     * (`rung`) or for memory (`waiting`). */
+     * (`rung`, `left`) or for memory (`waiting`). */
     struct list link;
 
     /* Posted to wake the client when a reply arrives or the connection ends. A semaphore is cheaper
@@ -146,7 +145,7 @@ static void wait_for_answer(struct direct_conn *conn, uint64_t deadline_ns);
 static bool spin(struct direct_conn *conn, uint64_t until_ns);
 static bool wait_for_both(struct direct_conn *conn, int cancel_fd, uint64_t until_ns);
 static bool has_news(const struct direct_conn *conn);
-static void ring(struct direct_conn *conn);
+static void ring(struct direct_conn *conn, struct list *queue);
 static void wake(struct direct_conn *conn, int reply_fd);
 static void on_bell(uv_async_t *bell);
 static void on_turn_end(void *ctx, uint64_t now_ns);
@@ -177,6 +176,7 @@ struct inproc *inproc_create(struct loop *loop, struct api *api)
     buf_init(&direct->taken, MESSAGE_LEN_MAX);
     CHECK(pthread_mutex_init(&direct->mutex, NULL) == 0);
     list_init(&direct->rung);
+    list_init(&direct->left);
     list_init(&direct->waiting);
     CHECK(uv_async_init(loop_uv(loop), &direct->bell, on_bell) == 0);
     direct->bell.data = direct;
@@ -196,7 +196,7 @@ void inproc_end(struct inproc *direct, enum status why)
         }
     }
     struct list *link;
-    while ((link = list_pop(&direct->rung)) != NULL ||
+    while ((link = list_pop(&direct->rung)) != NULL || (link = list_pop(&direct->left)) != NULL ||
            (link = list_pop(&direct->waiting)) != NULL) {
         struct direct_conn *conn = CONTAINER_OF(link, struct direct_conn, link);
         if (conn->left && !conn->bound) {
@@ -263,7 +263,7 @@ static enum status direct_send(void *ctx, int number, struct slice bytes, uint64
         buf_append(&conn->out, bytes.base, bytes.len);
         conn->eager =
             loop_clock_ns() - conn->answered_ns <= EAGER_NS && conn->loop_core != sched_getcpu();
-        ring(conn);
+        ring(conn, &direct->rung);
         conn->asked_ns = loop_clock_ns();
     }
     (void)pthread_mutex_unlock(&direct->mutex);
@@ -312,7 +312,8 @@ static void direct_close(void *ctx, int number, bool ours)
     direct->conns[number - CONN_BASE] = NULL;
     conn->left = true;
     if (direct->end == STATUS_OK) {
-        ring(conn);
+        list_remove(&conn->link);
+        ring(conn, &direct->left);
     } else if (!conn->bound) {
         conn_destroy(conn);
     }
@@ -420,11 +421,11 @@ static bool spin(struct direct_conn *conn, uint64_t until_ns)
 
 /* Tells the node's event loop that the client has sent a request or closed the connection: queues
  * the connection, and wakes the loop unless it is awake. The caller holds the mutex. */
-static void ring(struct direct_conn *conn)
+static void ring(struct direct_conn *conn, struct list *queue)
 {
     struct inproc *direct = conn->direct;
     if (!list_linked(&conn->link)) {
-        list_append(&direct->rung, &conn->link);
+        list_append(queue, &conn->link);
     }
     if (!direct->awake) {
         direct->awake = true;
@@ -482,6 +483,12 @@ static bool look_at(struct inproc *direct, struct list *conns)
     bool any = !list_empty(&now) || loop_now_ns(direct->loop) < direct->awake_until_ns;
     while ((link = list_pop(&now)) != NULL) {
         serve(CONTAINER_OF(link, struct direct_conn, link));
+    }
+    /* A caller closes before it asks again. So closing last, and under the same lock, gives up
+     * every call that one of these requests follows, before any of them is dispatched. */
+    while ((link = list_pop(&direct->left)) != NULL) {
+        serve(CONTAINER_OF(link, struct direct_conn, link));
+        any = true;
     }
     direct->awake = any;
     (void)pthread_mutex_unlock(&direct->mutex);

@@ -1,0 +1,57 @@
+/* Keeps the calls of a connection that has hung up ahead of its caller's next request.
+ *
+ * A caller hangs up before it asks again on another connection. So a search for hang-ups after
+ * reading a request finds every connection that its caller has given up, whatever the order in
+ * which the sockets were read. The calls of those connections get the rest of this loop turn, in
+ * which the dispatcher starts them first. That serves a program that sends a release and exits. */
+#include "node/api/native/api_internal.h"
+
+static void end_conn(struct api_conn *conn);
+
+void api_find_hang_ups(struct api *api)
+{
+    if (api->has_new_messages) {
+        api->has_new_messages = false;
+        port_find_hang_ups(api->port);
+    }
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &api->hung_up)
+    {
+        struct api_conn *conn = CONTAINER_OF(link, struct api_conn, hung_up);
+        if (port_client_was_overlooked(&conn->client)) {
+            end_conn(conn); /* its caller's next request may be under way already */
+        } else if (conn_closing(conn->client.conn) || conn_writing(conn->client.conn)) {
+            /* An unwritten grant must be taken back before its caller can read the key. */
+            port_client_close(&conn->client);
+            api_conn_give_up_replies(conn);
+        }
+        for (struct list *call = conn->calls.next; call != &conn->calls; call = call->next) {
+            api->callbacks.on_hang_up(api->callbacks.ctx,
+                                      CONTAINER_OF(call, struct api_call, link));
+        }
+    }
+}
+
+void api_conn_on_hang_up(struct port_client *client)
+{
+    struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
+    if (!list_linked(&conn->hung_up)) {
+        list_append(&conn->api->hung_up, &conn->hung_up);
+    }
+}
+
+void api_end_hung_up(struct api *api)
+{
+    for (struct list *link; (link = list_first(&api->hung_up)) != NULL;) {
+        end_conn(CONTAINER_OF(link, struct api_conn, hung_up));
+        loop_turn_again(api->loop); /* so that the dispatcher settles the calls */
+    }
+}
+
+static void end_conn(struct api_conn *conn)
+{
+    port_client_close(&conn->client);
+    list_remove(&conn->hung_up);
+    api_conn_give_up_calls(conn);
+}
