@@ -119,6 +119,7 @@ tenure_library(node-dispatch SOURCES
     dispatch/inquiries.c
     dispatch/patience.c
     dispatch/policy_sync.c
+    dispatch/predecessors.c
     dispatch/proposer.c
     dispatch/queue_reply.c
     dispatch/read_reply.c

@@ -370,13 +370,13 @@ static void on_link_resumed(void *ctx, uint64_t peer_id)
 }
 
 /* Returns true if an ephemeral peer may send this frame type. Such a peer only makes requests: it
- * answers none, and reports nothing about the log or the leader. Each handler of these frames
- * refuses requests that only an administrator may make. */
+ * answers only the leader's probes, and reports nothing about the log or the leader. Each handler
+ * of these frames refuses requests that only an administrator may make. */
 static bool is_for_ephemeral_peers(enum frame_type type)
 {
     return type == FRAME_TYPE_FORWARD || type == FRAME_TYPE_READ_POINT ||
-           type == FRAME_TYPE_QUERY || type == FRAME_TYPE_ADMIT || type == FRAME_TYPE_GOSSIP ||
-           type == FRAME_TYPE_TRUST_ASK || type == FRAME_TYPE_RECONFIG;
+           type == FRAME_TYPE_QUERY || type == FRAME_TYPE_QUERY_REPLY || type == FRAME_TYPE_ADMIT ||
+           type == FRAME_TYPE_GOSSIP || type == FRAME_TYPE_TRUST_ASK || type == FRAME_TYPE_RECONFIG;
 }
 
 static void on_frame(void *ctx, uint64_t peer_id, enum frame_type type, struct slice payload)

@@ -5,6 +5,7 @@
 
 #include "node/dispatch/call.h"
 #include "node/dispatch/forward_gate.h"
+#include "node/dispatch/predecessors.h"
 #include "node/membership/view.h"
 #include "node/router/router.h"
 
@@ -14,6 +15,7 @@ struct dispatch_deps {
     struct view *view;
     struct router *router;
     struct forward_gate *gate;
+    struct predecessors *predecessors;
     /* The decoder for protocol messages, shared by all modules of the dispatcher. A decoded message
      * is valid only until any of them decodes another. */
     struct proto_decoder *decoder;

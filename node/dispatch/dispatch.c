@@ -45,6 +45,7 @@ struct dispatch {
     struct autopilot *autopilot;
     struct health_monitor *monitor;
     struct reconfig *reconfig;
+    struct predecessors *predecessors;
     struct consistency *consistency;
     struct policy_sync *policy;
     struct patience *patience;
@@ -77,6 +78,7 @@ static void watch_leader_silence(struct dispatch *dispatch);
 static void watch_writes(struct dispatch *dispatch);
 static bool carry_out(struct dispatch *dispatch);
 static void pass_on_wakeups(struct dispatch *dispatch, uint64_t index);
+static void receive_query_reply(struct dispatch *dispatch, uint64_t peer_id, struct slice payload);
 static void receive_leader(struct dispatch *dispatch, uint64_t peer_id, struct slice payload);
 static bool wants_probe(const struct dispatch *dispatch);
 static void probe(struct dispatch *dispatch);
@@ -93,19 +95,22 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
     dispatch->decoder = proto_decoder_create();
     dispatch->outbox = outbox_create(&config->transport);
     create_membership(dispatch, config);
+    /* Start in the lower half of the range: the number only grows, and must not wrap. */
+    uint64_t number = rng_next(&rng) / 2;
+    dispatch->predecessors =
+        predecessors_create(dispatch->replica, dispatch->outbox, dispatch->view, number);
     const struct dispatch_deps deps = {
         .replica = dispatch->replica,
         .outbox = dispatch->outbox,
         .view = dispatch->view,
         .router = dispatch->router,
         .gate = dispatch->gate,
+        .predecessors = dispatch->predecessors,
         .decoder = dispatch->decoder,
         .stats = &dispatch->stats,
     };
     dispatch->consistency = consistency_create(&deps);
     dispatch->policy = policy_sync_create(&deps);
-    /* Start in the lower half of the range: the number only grows, and must not wrap. */
-    uint64_t number = rng_next(&rng) / 2;
     dispatch->patience = patience_create(&deps, dispatch->policy, number);
     dispatch->proposer = proposer_create(&deps, dispatch->policy, dispatch->patience, number);
     dispatch->hub = watch_hub_create(&deps, dispatch->consistency);
@@ -292,10 +297,7 @@ void dispatch_receive(struct dispatch *dispatch, uint64_t peer_id, enum frame_ty
         }
         return;
     case FRAME_TYPE_QUERY_REPLY:
-        if (!policy_sync_receive(dispatch->policy, payload) &&
-            !patience_receive(dispatch->patience, peer_id, payload)) {
-            reader_receive_query_reply(dispatch->reader, peer_id, payload);
-        }
+        receive_query_reply(dispatch, peer_id, payload);
         return;
     case FRAME_TYPE_LEADER:
         receive_leader(dispatch, peer_id, payload);
@@ -336,6 +338,8 @@ void dispatch_peer_up(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_
 {
     view_advance(dispatch->view, now_ns);
     outbox_peer_up(dispatch->outbox, peer_id);
+    predecessors_peer_up(dispatch->predecessors, peer_id,
+                         !forward_gate_knows(dispatch->gate, peer_id));
     forward_gate_peer_up(dispatch->gate, peer_id);
     health_peer_up(health_monitor_reports(dispatch->monitor));
     replica_link_up(dispatch->replica, peer_id);
@@ -351,6 +355,7 @@ void dispatch_peer_down(struct dispatch *dispatch, uint64_t peer_id, uint64_t no
     view_advance(dispatch->view, now_ns);
     outbox_peer_down(dispatch->outbox, peer_id);
     forward_gate_peer_down(dispatch->gate, peer_id);
+    predecessors_peer_down(dispatch->predecessors, peer_id);
     replica_link_down(dispatch->replica, peer_id, view_now_ns(dispatch->view));
     leadership_peer_down(view_leadership(dispatch->view), peer_id);
     health_peer_down(health_monitor_reports(dispatch->monitor), peer_id);
@@ -475,6 +480,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
     watch_writes(dispatch);
     /* Access control acts on a new policy before the next turn of the dispatcher. */
     dispatch->unfinished = policy_sync_turn(dispatch->policy) || dispatch->unfinished;
+    predecessors_turn(dispatch->predecessors);
     patience_turn(dispatch->patience);
     change_feed_turn(dispatch->feed);
     if (watch_hub_turn(dispatch->hub)) {
@@ -490,6 +496,7 @@ uint64_t dispatch_next_timer_ns(const struct dispatch *dispatch)
     next_ns = min_u64(next_ns, role_notice_next_timer_ns(dispatch->notice));
     next_ns = min_u64(next_ns, dispatch->drain_deadline_ns);
     next_ns = min_u64(next_ns, policy_sync_next_timer_ns(dispatch->policy));
+    next_ns = min_u64(next_ns, predecessors_next_timer_ns(dispatch->predecessors));
     next_ns = min_u64(next_ns, patience_next_timer_ns(dispatch->patience));
     next_ns = min_u64(next_ns, consistency_next_timer_ns(dispatch->consistency));
     next_ns = min_u64(next_ns, autopilot_next_timer_ns(dispatch->autopilot));
@@ -612,6 +619,7 @@ void dispatch_destroy(struct dispatch *dispatch)
     patience_destroy(dispatch->patience);
     policy_sync_destroy(dispatch->policy);
     consistency_destroy(dispatch->consistency);
+    predecessors_destroy(dispatch->predecessors);
     reconfig_destroy(dispatch->reconfig);
     health_monitor_destroy(dispatch->monitor);
     autopilot_destroy(dispatch->autopilot);
@@ -775,6 +783,18 @@ static void pass_on_wakeups(struct dispatch *dispatch, uint64_t index)
     }
     if (count > 0) {
         change_feed_send_wakeups(dispatch->feed, fsm);
+    }
+}
+
+static void receive_query_reply(struct dispatch *dispatch, uint64_t peer_id, struct slice payload)
+{
+    if (predecessors_receive(dispatch->predecessors, peer_id, payload) ||
+        node_id_is_ephemeral(peer_id)) {
+        return; /* an ephemeral node may show that it is alive, and answer nothing else */
+    }
+    if (!policy_sync_receive(dispatch->policy, payload) &&
+        !patience_receive(dispatch->patience, peer_id, payload)) {
+        reader_receive_query_reply(dispatch->reader, peer_id, payload);
     }
 }
 

@@ -46,6 +46,11 @@ void forward_gate_destroy(struct forward_gate *gate)
     }
 }
 
+bool forward_gate_knows(struct forward_gate *gate, uint64_t peer_id)
+{
+    return find(gate, peer_id) != NULL;
+}
+
 void forward_gate_peer_up(struct forward_gate *gate, uint64_t peer_id)
 {
     struct gate_peer *peer = find_or_add(gate, peer_id);

@@ -71,6 +71,9 @@ static inline enum status format_refusal(uint32_t needed, bool redis, bool unrep
 struct forward_gate *forward_gate_create(void);
 void forward_gate_destroy(struct forward_gate *gate);
 
+/* Returns true if the gate remembers a link to that peer. */
+bool forward_gate_knows(struct forward_gate *gate, uint64_t peer_id);
+
 void forward_gate_peer_up(struct forward_gate *gate, uint64_t peer_id);
 void forward_gate_peer_down(struct forward_gate *gate, uint64_t peer_id);
 

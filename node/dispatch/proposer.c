@@ -18,6 +18,7 @@ struct proposal {
     struct proposer *proposer;
     struct router_ticket ticket;
     uint64_t peer_id; /* the peer that forwarded the command; 0: it is this node's own */
+    struct pending_forward forward;
 };
 
 struct proposer {
@@ -174,7 +175,9 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
         .term = view_replica(proposer->deps.view)->term,
         .format = view_command_format(proposer->deps.view),
         .unreported = view_format(proposer->deps.view) == 0,
-        .lease_refusal = policy_sync_admits(&proposer->deps, peer_id),
+        .lease_refusal = predecessors_block_write(proposer->deps.predecessors, peer_id)
+                             ? STATUS_BUSY
+                             : policy_sync_admits(&proposer->deps, peer_id),
         .caller_outdated = policy_sync_is_outdated(proposer->policy, &frame.caller),
     };
     enum status st = STATUS_OK;
@@ -201,6 +204,7 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
                            proposal);
         if (st == STATUS_OK) {
             patience_count(proposer->patience, command);
+            predecessors_note_forward(proposer->deps.predecessors, &proposal->forward);
             return;
         }
         forward_gate_done(proposer->deps.gate, peer_id);
@@ -328,6 +332,7 @@ static void on_proposal(struct replica_proposal *replica, enum status status, st
     struct proposer *proposer = proposal->proposer;
     struct router_ticket ticket = proposal->ticket;
     uint64_t peer_id = proposal->peer_id;
+    list_remove(&proposal->forward.link);
     proposal_put(proposer, proposal);
     proposer->proposals--;
     if (peer_id == 0) {
@@ -364,6 +369,7 @@ static struct proposal *proposal_take(struct proposer *proposer)
     } else {
         proposal = xcalloc(1, sizeof *proposal);
         list_init(&proposal->link);
+        list_init(&proposal->forward.link);
         proposal->replica.cb = on_proposal;
     }
     proposal->proposer = proposer;

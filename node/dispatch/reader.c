@@ -86,7 +86,7 @@ static void on_query_done(struct dispatch_call *call, const struct proto_reply *
 static enum status query_start(struct reader *reader, uint64_t peer_id,
                                const struct frame_query *frame);
 static enum status validate_query(const struct reader *reader, const struct proto_request *request);
-static enum status leads(const struct reader *reader, uint64_t term);
+static enum status may_serve(const struct reader *reader, uint64_t peer_id, uint64_t term);
 static void send_point_reply(struct reader *reader, uint64_t peer_id,
                              const struct frame_read_point_reply *frame);
 static void send_query_reply(struct reader *reader, uint64_t peer_id,
@@ -214,7 +214,7 @@ void reader_receive_point(struct reader *reader, uint64_t peer_id, struct slice 
     if (frame_read_point_decode(payload, &frame) != STATUS_OK) {
         return;
     }
-    enum status st = leads(reader, frame.term);
+    enum status st = may_serve(reader, peer_id, frame.term);
     if (st == STATUS_OK && reader->point_count >= LIMIT(POINTS_MAX)) {
         st = STATUS_OVERLOADED;
     }
@@ -443,7 +443,7 @@ static void on_query_done(struct dispatch_call *call, const struct proto_reply *
 static enum status query_start(struct reader *reader, uint64_t peer_id,
                                const struct frame_query *frame)
 {
-    enum status st = leads(reader, frame->term);
+    enum status st = may_serve(reader, peer_id, frame->term);
     st = st == STATUS_OK ? policy_sync_admits(&reader->deps, peer_id) : st;
     if (st != STATUS_OK) {
         return st;
@@ -519,7 +519,7 @@ static enum status validate_query(const struct reader *reader, const struct prot
 
 /* Returns OK if this node may now serve a peer's read that is meant for the leader of `term`;
  * otherwise the status to refuse it with. */
-static enum status leads(const struct reader *reader, uint64_t term)
+static enum status may_serve(const struct reader *reader, uint64_t peer_id, uint64_t term)
 {
     const struct replica_view *view = view_replica(reader->deps.view);
     if (!view->leader) {
@@ -528,7 +528,10 @@ static enum status leads(const struct reader *reader, uint64_t term)
     if (view->term != term) {
         return STATUS_WRONG_TERM;
     }
-    return view->serving ? STATUS_OK : STATUS_NOT_SERVING;
+    if (!view->serving) {
+        return STATUS_NOT_SERVING;
+    }
+    return predecessors_block_read(reader->deps.predecessors, peer_id) ? STATUS_BUSY : STATUS_OK;
 }
 
 static void send_point_reply(struct reader *reader, uint64_t peer_id,

@@ -104,7 +104,7 @@ enum frame_notice_ticket {
     FRAME_NOTICE_TICKET_FORMAT = 3,         /* the format of the leader's state */
     FRAME_NOTICE_TICKET_TOKEN_USE = 4,      /* a token's id; to the leader as a QUERY */
     FRAME_NOTICE_TICKET_WHY = 5, /* a QUERY of node/dispatch/inquiries.h, or its refusal */
-    /* The answer to that. It is a QUERY too, since an ephemeral node may send no QUERY_REPLY. */
+    /* The answer to that. It is a QUERY too, since an ephemeral node may answer no read. */
     FRAME_NOTICE_TICKET_WHY_ANSWER = 6,
     FRAME_NOTICE_TICKET_COUNT = 7, /* the leader's count of commands; also of the QUERY for it */
 };

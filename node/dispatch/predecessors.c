@@ -1,0 +1,274 @@
+/* A probe is a QUERY whose ticket is the number of its round. Every release refuses it with that
+ * ticket, which is all the answer that the leader needs. One round runs at a time. */
+#include "node/dispatch/predecessors.h"
+
+#include <stdlib.h>
+
+#include "fsm/base/alloc.h"
+#include "node/net/peer_frame.h"
+#include "raft/timing/timeouts.h"
+
+/* A linked peer that waits for something, or owes an answer. Other peers have no record. */
+struct peer {
+    struct list link;
+    uint64_t id;
+    uint64_t answered_round;
+    uint64_t awaited_round;   /* it is served when this round has ended */
+    uint64_t awaited_forward; /* it may read when the forwards up to this number are complete */
+};
+
+struct predecessors {
+    struct replica *replica;
+    struct outbox *outbox;
+    struct view *view;
+    uint64_t term; /* in which this node leads, or 0 */
+    struct list peers;
+    struct list forwards; /* of struct pending_forward, oldest first */
+    uint64_t forward_count;
+
+    uint64_t first_round;
+    uint64_t wanted_round;
+    uint64_t begun_round;
+    uint64_t ended_round;
+    uint64_t due_ns; /* when the round ends at the latest, and silent peers are asked again */
+    uint64_t recent_until_ns; /* a handshake that ends before this may be older than a round */
+};
+
+static bool follow_term(struct predecessors *predecessors);
+static bool all_have_answered(const struct predecessors *predecessors);
+static void end_round(struct predecessors *predecessors);
+static void begin_round(struct predecessors *predecessors);
+static void send_probe(struct predecessors *predecessors, const struct peer *peer);
+static bool must_wait_to_read(const struct predecessors *predecessors, const struct peer *peer);
+static uint64_t after_timeout_ns(const struct predecessors *predecessors, enum timeout timeout);
+static struct peer *find_peer(const struct predecessors *predecessors, uint64_t id);
+static struct peer *find_or_add_peer(struct predecessors *predecessors, uint64_t id);
+static void forget_peer(struct peer *peer);
+static void forget_peers(struct predecessors *predecessors);
+
+struct predecessors *predecessors_create(struct replica *replica, struct outbox *outbox,
+                                         struct view *view, uint64_t random)
+{
+    struct predecessors *predecessors = xmalloc(sizeof *predecessors);
+    *predecessors = (struct predecessors){
+        .replica = replica,
+        .outbox = outbox,
+        .view = view,
+        .first_round = random + 1,
+        .wanted_round = random,
+        .begun_round = random,
+        .ended_round = random,
+    };
+    list_init(&predecessors->peers);
+    list_init(&predecessors->forwards);
+    return predecessors;
+}
+
+void predecessors_destroy(struct predecessors *predecessors)
+{
+    forget_peers(predecessors);
+    free(predecessors);
+}
+
+void predecessors_peer_up(struct predecessors *predecessors, uint64_t peer_id, bool is_new)
+{
+    if (!follow_term(predecessors)) {
+        return;
+    }
+    if (is_new) {
+        predecessors->wanted_round = predecessors->begun_round + 1;
+    }
+    struct peer *peer = find_or_add_peer(predecessors, peer_id);
+    peer->awaited_round = predecessors->wanted_round; /* a newcomer may be on its second link */
+    peer->awaited_forward = predecessors->forward_count;
+    if (view_now_ns(predecessors->view) < predecessors->recent_until_ns) {
+        peer->answered_round = 0;
+        send_probe(predecessors, peer);
+    }
+}
+
+void predecessors_peer_down(struct predecessors *predecessors, uint64_t peer_id)
+{
+    struct peer *peer = find_peer(predecessors, peer_id);
+    if (peer != NULL) {
+        forget_peer(peer);
+    }
+}
+
+void predecessors_note_forward(struct predecessors *predecessors, struct pending_forward *forward)
+{
+    forward->number = ++predecessors->forward_count;
+    list_append(&predecessors->forwards, &forward->link);
+}
+
+bool predecessors_block_write(const struct predecessors *predecessors, uint64_t peer_id)
+{
+    const struct peer *peer = find_peer(predecessors, peer_id);
+    return peer != NULL && (peer->awaited_round > predecessors->ended_round ||
+                            peer->answered_round < predecessors->ended_round);
+}
+
+bool predecessors_block_read(const struct predecessors *predecessors, uint64_t peer_id)
+{
+    const struct peer *peer = find_peer(predecessors, peer_id);
+    return peer != NULL && must_wait_to_read(predecessors, peer);
+}
+
+bool predecessors_receive(struct predecessors *predecessors, uint64_t peer_id, struct slice payload)
+{
+    struct frame_query_reply frame;
+    if (frame_query_reply_decode(payload, &frame) != STATUS_OK ||
+        frame.ticket < predecessors->first_round || frame.ticket > predecessors->begun_round) {
+        return false;
+    }
+    struct peer *peer = find_peer(predecessors, peer_id);
+    if (peer != NULL) {
+        peer->answered_round = max_u64(peer->answered_round, frame.ticket);
+    }
+    return true;
+}
+
+void predecessors_turn(struct predecessors *predecessors)
+{
+    if (list_empty(&predecessors->peers) || !follow_term(predecessors)) {
+        return;
+    }
+    bool is_due = view_now_ns(predecessors->view) >= predecessors->due_ns;
+    if (predecessors->ended_round < predecessors->begun_round &&
+        (is_due || all_have_answered(predecessors))) {
+        end_round(predecessors);
+    }
+    if (predecessors->ended_round == predecessors->begun_round &&
+        predecessors->wanted_round > predecessors->begun_round) {
+        begin_round(predecessors);
+        is_due = true;
+    }
+    if (is_due) {
+        predecessors->due_ns = after_timeout_ns(predecessors, TIMEOUT_ANSWER);
+    }
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &predecessors->peers)
+    {
+        struct peer *peer = CONTAINER_OF(link, struct peer, link);
+        bool has_answered = peer->answered_round == predecessors->begun_round;
+        if (!has_answered && is_due) {
+            send_probe(predecessors, peer);
+        } else if (has_answered && !must_wait_to_read(predecessors, peer)) {
+            forget_peer(peer);
+        }
+    }
+}
+
+uint64_t predecessors_next_timer_ns(const struct predecessors *predecessors)
+{
+    return list_empty(&predecessors->peers) ? UINT64_MAX : predecessors->due_ns;
+}
+
+/* Drops the state of a term that is over. Returns true if this node leads. */
+static bool follow_term(struct predecessors *predecessors)
+{
+    view_sync(predecessors->view);
+    const struct replica_view *replica = view_replica(predecessors->view);
+    uint64_t term = replica->leader ? replica->term : 0;
+    if (term != predecessors->term) {
+        predecessors->term = term;
+        predecessors->wanted_round = predecessors->ended_round = predecessors->begun_round;
+        predecessors->recent_until_ns = 0;
+        forget_peers(predecessors);
+    }
+    return replica->leader;
+}
+
+static bool all_have_answered(const struct predecessors *predecessors)
+{
+    const struct list *peers = &predecessors->peers;
+    for (struct list *link = peers->next; link != peers; link = link->next) {
+        if (CONTAINER_OF(link, struct peer, link)->answered_round < predecessors->begun_round) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A predecessor's forwards were accepted until now, so its successor's reads wait for them all. */
+static void end_round(struct predecessors *predecessors)
+{
+    predecessors->ended_round = predecessors->begun_round;
+    predecessors->recent_until_ns = after_timeout_ns(predecessors, TIMEOUT_DEAD);
+    const struct list *peers = &predecessors->peers;
+    for (struct list *link = peers->next; link != peers; link = link->next) {
+        struct peer *peer = CONTAINER_OF(link, struct peer, link);
+        if (peer->awaited_round == predecessors->ended_round) {
+            peer->awaited_forward = predecessors->forward_count;
+        }
+    }
+}
+
+static void begin_round(struct predecessors *predecessors)
+{
+    for (uint32_t i = 0; i < outbox_peer_count(predecessors->outbox); i++) {
+        (void)find_or_add_peer(predecessors, outbox_peer(predecessors->outbox, i));
+    }
+    predecessors->begun_round++;
+    predecessors->recent_until_ns = UINT64_MAX;
+}
+
+static void send_probe(struct predecessors *predecessors, const struct peer *peer)
+{
+    const struct frame_query probe = {.ticket = predecessors->begun_round,
+                                      .term = predecessors->term,
+                                      .request = slice_text("?")};
+    frame_query_encode(&probe, outbox_frame(predecessors->outbox));
+    (void)outbox_send(predecessors->outbox, peer->id, FRAME_TYPE_QUERY, false);
+}
+
+static bool must_wait_to_read(const struct predecessors *predecessors, const struct peer *peer)
+{
+    struct list *oldest = list_first(&predecessors->forwards);
+    return peer->awaited_round > predecessors->ended_round ||
+           (oldest != NULL &&
+            CONTAINER_OF(oldest, struct pending_forward, link)->number <= peer->awaited_forward);
+}
+
+static uint64_t after_timeout_ns(const struct predecessors *predecessors, enum timeout timeout)
+{
+    return view_now_ns(predecessors->view) +
+           timeouts_ns(replica_timeouts(predecessors->replica), timeout);
+}
+
+static struct peer *find_peer(const struct predecessors *predecessors, uint64_t id)
+{
+    const struct list *peers = &predecessors->peers;
+    for (struct list *link = peers->next; link != peers; link = link->next) {
+        if (CONTAINER_OF(link, struct peer, link)->id == id) {
+            return CONTAINER_OF(link, struct peer, link);
+        }
+    }
+    return NULL;
+}
+
+static struct peer *find_or_add_peer(struct predecessors *predecessors, uint64_t id)
+{
+    struct peer *peer = find_peer(predecessors, id);
+    if (peer == NULL) {
+        peer = xmalloc(sizeof *peer);
+        *peer = (struct peer){.id = id, .answered_round = predecessors->begun_round};
+        list_init(&peer->link);
+        list_append(&predecessors->peers, &peer->link);
+    }
+    return peer;
+}
+
+static void forget_peer(struct peer *peer)
+{
+    list_remove(&peer->link);
+    free(peer);
+}
+
+static void forget_peers(struct predecessors *predecessors)
+{
+    for (struct list *link; (link = list_pop(&predecessors->peers)) != NULL;) {
+        free(CONTAINER_OF(link, struct peer, link));
+    }
+}
