@@ -124,6 +124,7 @@ tenure_library(node-dispatch SOURCES
     dispatch/queue_reply.c
     dispatch/read_reply.c
     dispatch/reader.c
+    dispatch/redis_order.c
     dispatch/revocations.c
     dispatch/watch_hub.c
     LIBS node-membership node-why
@@ -216,6 +217,7 @@ tenure_library(node-resp SOURCES
     api/resp/connection.c
     api/resp/draft.c
     api/resp/eval.c
+    api/resp/hang_up.c
     api/resp/lua_pool.c
     api/resp/resp.c
     api/resp/scan.c

@@ -13,6 +13,12 @@ struct caller;
 struct caller_process;
 struct histogram;
 
+/* The writes of the Redis port that this node has sent, and that the leader has queued. */
+struct redis_counts {
+    uint64_t node;
+    uint64_t leader;
+};
+
 /* One request of a client, as submitted to the dispatcher. Embedded in the caller's own struct,
  * which must live until dispatch_delivered() has returned. */
 struct dispatch_call {
@@ -46,7 +52,13 @@ struct dispatch_call {
      * Each command that has not is then sent no more, and ends with CHANNEL_CLOSED. */
     bool is_revoked;
 
-    bool has_hung_up; /* set by dispatch_hung_up(), or by the caller before it submits the call */
+    bool has_hung_up; /* set by dispatch_hung_up() */
+
+    /* For a write of the Redis port (redis_order.h): the id of its connection, and the counts from
+     * a moment when that was still open. The counts are read at each attempt; NULL means no check.
+     */
+    uint64_t redis_connection;
+    const struct redis_counts *redis_counts;
 
     const struct caller_process *process; /* for `describe` and the log; may be NULL */
 

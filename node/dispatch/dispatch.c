@@ -49,6 +49,7 @@ struct dispatch {
     struct consistency *consistency;
     struct policy_sync *policy;
     struct patience *patience;
+    struct redis_order *redis_order;
     struct proposer *proposer;
     struct watch_hub *hub;
     struct change_feed *feed;
@@ -112,7 +113,9 @@ struct dispatch *dispatch_create(const struct dispatch_config *config)
     dispatch->consistency = consistency_create(&deps);
     dispatch->policy = policy_sync_create(&deps);
     dispatch->patience = patience_create(&deps, dispatch->policy, number);
-    dispatch->proposer = proposer_create(&deps, dispatch->policy, dispatch->patience, number);
+    dispatch->redis_order = redis_order_create(&deps);
+    dispatch->proposer =
+        proposer_create(&deps, dispatch->policy, dispatch->patience, dispatch->redis_order, number);
     dispatch->hub = watch_hub_create(&deps, dispatch->consistency);
     dispatch->feed = change_feed_create(&deps, dispatch->hub, rng_next(&rng) / 2);
     dispatch->inquiries = inquiries_create(&deps, config->log, config->log_leases, rng_next(&rng));
@@ -195,6 +198,12 @@ void dispatch_hung_up(struct dispatch *dispatch, struct dispatch_call *call)
         router_hung_up(dispatch->router, call->internal);
     }
     call->has_hung_up = true;
+}
+
+struct redis_counts dispatch_redis_counts(struct dispatch *dispatch)
+{
+    view_sync(dispatch->view);
+    return redis_order_counts(dispatch->redis_order);
 }
 
 void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns)
@@ -345,6 +354,7 @@ void dispatch_peer_up(struct dispatch *dispatch, uint64_t peer_id, uint64_t now_
     replica_link_up(dispatch->replica, peer_id);
     autopilot_wake(dispatch->autopilot);
     consistency_peer_up(dispatch->consistency, peer_id);
+    redis_order_peer_up(dispatch->redis_order);
     policy_sync_peer_up(dispatch->policy, peer_id);
     on_link_changed(dispatch, peer_id);
     role_notice_peer_up(dispatch->notice, peer_id);
@@ -482,6 +492,7 @@ void dispatch_turn(struct dispatch *dispatch, uint64_t now_ns)
     dispatch->unfinished = policy_sync_turn(dispatch->policy) || dispatch->unfinished;
     predecessors_turn(dispatch->predecessors);
     patience_turn(dispatch->patience);
+    redis_order_turn(dispatch->redis_order);
     change_feed_turn(dispatch->feed);
     if (watch_hub_turn(dispatch->hub)) {
         dispatch->unfinished = true;
@@ -616,6 +627,7 @@ void dispatch_destroy(struct dispatch *dispatch)
     change_feed_destroy(dispatch->feed);
     watch_hub_destroy(dispatch->hub);
     proposer_destroy(dispatch->proposer);
+    redis_order_destroy(dispatch->redis_order);
     patience_destroy(dispatch->patience);
     policy_sync_destroy(dispatch->policy);
     consistency_destroy(dispatch->consistency);
@@ -792,7 +804,8 @@ static void receive_query_reply(struct dispatch *dispatch, uint64_t peer_id, str
         node_id_is_ephemeral(peer_id)) {
         return; /* an ephemeral node may show that it is alive, and answer nothing else */
     }
-    if (!policy_sync_receive(dispatch->policy, payload) &&
+    if (!redis_order_receive(dispatch->redis_order, peer_id, payload) &&
+        !policy_sync_receive(dispatch->policy, payload) &&
         !patience_receive(dispatch->patience, peer_id, payload)) {
         reader_receive_query_reply(dispatch->reader, peer_id, payload);
     }

@@ -74,9 +74,13 @@ NODISCARD enum status dispatch_submit(struct dispatch *dispatch, struct dispatch
 void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, bool wholly,
                         uint64_t now_ns);
 
-/* Reports that the client of an unanswered call has hung up. The call goes on, and requests that
- * its client may have sent since wait for it: see router_hung_up(). */
+/* Reports that the client of an unanswered call has hung up, before or after its submission. The
+ * call goes on, and requests that its client may have sent since wait for it: see router_hung_up().
+ */
 void dispatch_hung_up(struct dispatch *dispatch, struct dispatch_call *call);
+
+/* Returns the counts that this node knows now, for dispatch_call.redis_counts. */
+struct redis_counts dispatch_redis_counts(struct dispatch *dispatch);
 
 /* Cancels a call whose client is gone, before its on_done, which is then never called. If the call
  * may have been granted a lease, the router takes that grant back, unless the owner held the key

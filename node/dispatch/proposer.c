@@ -25,6 +25,7 @@ struct proposer {
     struct dispatch_deps deps;
     const struct policy_sync *policy;
     struct patience *patience;
+    struct redis_order *redis_order;
     struct list free_proposals;
     uint32_t free_proposal_count;
     uint32_t proposals; /* number of proposals that the replica has not completed */
@@ -33,6 +34,10 @@ struct proposer {
     enum status fence;
 };
 
+static bool passes_redis_order(struct proposer *proposer, const struct router_effect *effect,
+                               uint64_t *out_count);
+static enum status propose_forward(struct proposer *proposer, uint64_t peer_id,
+                                   const struct frame_forward *frame, uint32_t format);
 static const struct dispatch_call *call_of(const struct router_effect *effect);
 static struct frame_caller caller_of(const struct proposer *proposer,
                                      const struct dispatch_call *call);
@@ -51,12 +56,14 @@ static struct proposal *proposal_take(struct proposer *proposer);
 static void proposal_put(struct proposer *proposer, struct proposal *proposal);
 
 struct proposer *proposer_create(const struct dispatch_deps *deps, const struct policy_sync *policy,
-                                 struct patience *patience, uint64_t forward_number)
+                                 struct patience *patience, struct redis_order *redis_order,
+                                 uint64_t forward_number)
 {
     struct proposer *proposer = xcalloc(1, sizeof *proposer);
     proposer->deps = *deps;
     proposer->policy = policy;
     proposer->patience = patience;
+    proposer->redis_order = redis_order;
     proposer->forward_number = forward_number;
     list_init(&proposer->free_proposals);
     buf_init(&proposer->command, ENTRY_LEN_MAX);
@@ -87,6 +94,10 @@ enum status proposer_fence(const struct proposer *proposer)
 
 void proposer_propose(struct proposer *proposer, const struct router_effect *effect)
 {
+    uint64_t redis_count = 0;
+    if (!passes_redis_order(proposer, effect, &redis_count)) {
+        return;
+    }
     struct slice command =
         encode_effect(proposer, effect, view_command_format(proposer->deps.view));
     struct proposal *proposal = proposal_take(proposer);
@@ -104,6 +115,10 @@ void proposer_propose(struct proposer *proposer, const struct router_effect *eff
 
 void proposer_forward(struct proposer *proposer, const struct router_effect *effect)
 {
+    uint64_t redis_count = 0;
+    if (!passes_redis_order(proposer, effect, &redis_count)) {
+        return;
+    }
     uint32_t left = proposer_left_ms(effect->deadline_ns, view_now_ns(proposer->deps.view));
     enum status st = STATUS_DEADLINE;
     if (left > 0) {
@@ -123,6 +138,9 @@ void proposer_forward(struct proposer *proposer, const struct router_effect *eff
             .caller = caller_of(proposer, call_of(effect)),
             .command = encode_effect(proposer, effect, format),
         };
+        if (effect->command.op.redis) {
+            frame.caller.prompt_count = redis_count;
+        }
         frame_forward_encode(&frame, outbox_frame(proposer->deps.outbox));
         proposer->deps.stats->forwards_sent++;
         st = outbox_send(proposer->deps.outbox, effect->peer_id, FRAME_TYPE_FORWARD, false)
@@ -189,27 +207,13 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
     case FORWARD_VERDICT_REFUSE:
         st = forward_gate_why(proposer->deps.gate);
         break;
-    case FORWARD_VERDICT_ACCEPT: {
-        struct proposal *proposal = proposal_take(proposer);
-        proposal->ticket = (struct router_ticket){.id = frame.ticket, .attempt = frame.attempt};
-        proposal->peer_id = peer_id;
-        uint64_t now_ns = view_now_ns(proposer->deps.view);
-        proposal->replica.deadline_ns = deadline_ns_of(
-            frame.left_ms, now_ns - forward_gate_waited_ns(proposer->deps.gate, now_ns));
-        const struct command *command = forward_gate_command(proposer->deps.gate);
-        uint64_t count = frame.caller.prompt_count;
-        bool fits = op_format(&command->op) <= self.format && count == 0;
-        st = propose_bytes(proposer,
-                           fits ? frame.command : encode_for(proposer, command, self.format, count),
-                           proposal);
+    case FORWARD_VERDICT_ACCEPT:
+        st = propose_forward(proposer, peer_id, &frame, self.format);
         if (st == STATUS_OK) {
-            patience_count(proposer->patience, command);
-            predecessors_note_forward(proposer->deps.predecessors, &proposal->forward);
             return;
         }
         forward_gate_done(proposer->deps.gate, peer_id);
         break;
-    }
     }
     proposer->deps.stats->forwards_refused++;
     struct frame_forward_reply refused = {
@@ -231,6 +235,53 @@ void proposer_receive_reply(struct proposer *proposer, struct slice payload)
         router_answered(proposer->deps.router, ticket, frame.status, frame.result,
                         view_now_ns(proposer->deps.view));
     }
+}
+
+/* Returns false, and tells the router, if the effect's command is a Redis write that comes too
+ * late. For one that may be sent, stores the count that the leader needs. */
+static bool passes_redis_order(struct proposer *proposer, const struct router_effect *effect,
+                               uint64_t *out_count)
+{
+    if (!effect->command.op.redis) {
+        return true;
+    }
+    enum status st = redis_order_send(proposer->redis_order, effect, out_count);
+    if (st == STATUS_OK && effect->kind == ROUTER_EFFECT_KIND_PROPOSE) {
+        st = redis_order_queue(proposer->redis_order, &effect->command.op, 0, *out_count);
+    }
+    if (st != STATUS_OK) {
+        router_answered(proposer->deps.router, effect->ticket, st, (struct slice){0},
+                        view_now_ns(proposer->deps.view));
+    }
+    return st == STATUS_OK;
+}
+
+/* Proposes the command that the forward gate has just accepted. */
+static enum status propose_forward(struct proposer *proposer, uint64_t peer_id,
+                                   const struct frame_forward *frame, uint32_t format)
+{
+    const struct command *command = forward_gate_command(proposer->deps.gate);
+    uint64_t count = frame->caller.prompt_count;
+    enum status st = command->op.redis
+                         ? redis_order_queue(proposer->redis_order, &command->op, peer_id, count)
+                         : STATUS_OK;
+    if (st != STATUS_OK) {
+        return st;
+    }
+    struct proposal *proposal = proposal_take(proposer);
+    proposal->ticket = (struct router_ticket){.id = frame->ticket, .attempt = frame->attempt};
+    proposal->peer_id = peer_id;
+    uint64_t now_ns = view_now_ns(proposer->deps.view);
+    proposal->replica.deadline_ns = deadline_ns_of(
+        frame->left_ms, now_ns - forward_gate_waited_ns(proposer->deps.gate, now_ns));
+    bool fits = op_format(&command->op) <= format && (count == 0 || command->op.redis);
+    st = propose_bytes(
+        proposer, fits ? frame->command : encode_for(proposer, command, format, count), proposal);
+    if (st == STATUS_OK) {
+        patience_count(proposer->patience, command);
+        predecessors_note_forward(proposer->deps.predecessors, &proposal->forward);
+    }
+    return st;
 }
 
 /* Returns the call that the effect's command belongs to, or NULL if it is the router's own. */

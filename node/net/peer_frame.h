@@ -38,7 +38,9 @@
 struct frame_caller {
     uint16_t group;          /* see node/dispatch/revocations.h; 0 leaves this struct out */
     uint64_t policy_version; /* of the policy under which the sender has allowed the call */
-    uint64_t prompt_count;   /* 0 unless the client still waits; see node/dispatch/patience.h */
+    /* A count of the leader from when the client still waited, or 0. See node/dispatch/patience.h,
+     * or for a write of the Redis port redis_order.h. */
+    uint64_t prompt_count;
 };
 
 /* FORWARD: a node passes one command to the leader of a given term. */
@@ -107,6 +109,7 @@ enum frame_notice_ticket {
     /* The answer to that. It is a QUERY too, since an ephemeral node may answer no read. */
     FRAME_NOTICE_TICKET_WHY_ANSWER = 6,
     FRAME_NOTICE_TICKET_COUNT = 7, /* the leader's count of commands; also of the QUERY for it */
+    FRAME_NOTICE_TICKET_REDIS_COUNT = 8, /* its count of Redis writes (redis_order.h) */
 };
 
 struct frame_query_reply {

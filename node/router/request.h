@@ -93,6 +93,8 @@ struct request {
     bool urgent;              /* the write may be numbered ahead of older ones (router.h) */
     struct hold hold;         /* its names, while they are in router.unnumbered */
     struct hold hang_up_hold; /* its names in router.hung_up, once its client has hung up */
+    uint32_t
+        overtaken_count; /* attempts that were refused as OVERTAKEN before they were proposed */
 
     /* The distinct keys to submit to the state machine: the client's own array if no key repeats,
      * otherwise the copy without duplicates in `joined`. */

@@ -4,13 +4,15 @@
  * kernel does not accept is copied.
  *
  * As in Redis, every whole command that was read is run, even if the client has finished sending or
- * is gone. The connection closes when these commands are answered. */
+ * is gone. The connection closes when these commands are answered. But such a command must not undo
+ * what its client has done since: see hang_up.h. */
 #include "node/api/resp/client.h"
 
 #include <stdio.h>
 #include <uv.h>
 
 #include "node/api/front_end.h"
+#include "node/api/resp/hang_up.h"
 #include "node/api/resp/session.h"
 #include "node/api/resp/turns.h"
 #include "node/net/tls/server_tls.h"
@@ -26,6 +28,7 @@ struct client {
     struct dispatch_call call;
     struct lua_job job;
     struct resp_turn turn;
+    struct resp_hang_up hang_up;
 
     /* The digest of the client's last script if that exceeded even the large budget. The same
      * script then skips the small one, where it would hold up others or crash the process again. */
@@ -70,6 +73,8 @@ static void flush_client(struct client *client);
 static void write_replies(struct client *client);
 static void on_written(struct port_client *base, uint64_t position);
 static void on_input_end(struct port_client *base);
+static void on_hang_up(struct port_client *base);
+static void order_call(struct client *client);
 static void mark_dirty(struct client *client);
 static void on_drop(struct port_client *base, enum port_wait cause, const char *why);
 static void on_closing(struct port_client *base);
@@ -82,6 +87,7 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
         .on_bytes = on_bytes,
         .on_written = on_written,
         .on_input_end = on_input_end,
+        .on_hang_up = on_hang_up,
         .on_drop = on_drop,
         .on_closing = on_closing,
         .on_closed = on_closed,
@@ -120,6 +126,16 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
     });
     clients->listener.on_change = on_policy_change;
     access_listen(clients->config->node.access, &clients->listener);
+}
+
+void resp_clients_find_hang_ups(struct resp_clients *clients)
+{
+    struct redis_counts counts = dispatch_redis_counts(clients->config->dispatch);
+    if (clients->has_new_input || memcmp(&counts, &clients->counts, sizeof counts) != 0) {
+        port_find_hang_ups(clients->port);
+        clients->counts = counts;
+        clients->has_new_input = false;
+    }
 }
 
 void resp_clients_flush(struct resp_clients *clients)
@@ -210,6 +226,7 @@ static void on_listening(void *ctx)
 static size_t on_bytes(struct port_client *base, struct slice bytes)
 {
     struct client *client = CONTAINER_OF(base, struct client, base);
+    client->clients->has_new_input = true;
     resp_session_feed(&client->session, bytes);
     if (client->next == RESP_NEXT_READ) {
         advance(client);
@@ -362,7 +379,9 @@ static enum status submit_request(struct client *client, uint64_t now_ns, const 
         .on_done = on_done,
         .ctx = client,
         .role = resp_task_role(&client->session.task),
+        .redis_connection = client->session.caller.id,
     };
+    order_call(client);
     const struct front_end front_end = {.dispatch = client->clients->config->dispatch,
                                         .access = client->clients->config->node.access,
                                         .durations = &client->clients->shared->stats.durations};
@@ -379,6 +398,8 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     struct client *client = call->ctx;
     const struct resp_config *config = client->clients->config;
     uint64_t now_ns = loop_now_ns(config->loop);
+    resp_hang_up_note_reply(&client->hang_up, &client->session.task, reply,
+                            &client->clients->counts);
     resp_session_answer(&client->session, reply);
     dispatch_delivered(config->dispatch, call, true, now_ns);
     advance(client);
@@ -499,8 +520,24 @@ static void on_written(struct port_client *base, uint64_t position)
 static void on_input_end(struct port_client *base)
 {
     struct client *client = CONTAINER_OF(base, struct client, base);
+    on_hang_up(base); /* TLS may end long before its socket does */
     mark_dirty(client);
     loop_turn_again(client->clients->config->loop); /* this may come after the turn's flush */
+}
+
+static void on_hang_up(struct port_client *base)
+{
+    struct client *client = CONTAINER_OF(base, struct client, base);
+    resp_hang_up_note(&client->hang_up, base, &client->clients->counts);
+    if (client->next == RESP_NEXT_ASK) {
+        order_call(client);
+    }
+}
+
+static void order_call(struct client *client)
+{
+    resp_hang_up_order(&client->hang_up, &client->session.task, &client->clients->counts,
+                       client->clients->config->dispatch, &client->call);
 }
 
 static void mark_dirty(struct client *client)

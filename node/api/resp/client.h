@@ -30,12 +30,16 @@ struct resp_clients {
 
     struct list turns; /* the head of each contended key's queue (turns.h) */
 
+    struct redis_counts counts; /* what the node knew just before its last search for hang-ups */
+    bool has_new_input;         /* since that search */
+
     size_t input_cap; /* bytes that all sessions keep for their input and transactions */
 };
 
 /* Starts to accept connections on the unix socket `socket` or, if that is NULL, on `tcp_fd`. */
 void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, int tcp_fd);
 
+void resp_clients_find_hang_ups(struct resp_clients *clients);
 void resp_clients_flush(struct resp_clients *clients);
 
 /* Tells the Sentinel clients that listen for it to use this node (sentinel.h). */

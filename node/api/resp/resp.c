@@ -127,6 +127,11 @@ enum status resp_open(const struct resp_config *config, char out_why[RESP_WHY_LE
     return STATUS_OK;
 }
 
+void resp_find_hang_ups(struct resp *resp)
+{
+    resp_clients_find_hang_ups(&resp->clients);
+}
+
 void resp_flush(struct resp *resp)
 {
     if (resp->shared.sentinel.in_use) {

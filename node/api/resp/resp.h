@@ -69,6 +69,9 @@ NODISCARD enum status resp_check(const struct config *options, char out_why[RESP
 NODISCARD enum status resp_open(const struct resp_config *config, char out_why[RESP_WHY_LEN],
                                 struct resp **out_resp);
 
+/* Finds the clients that have hung up. Call it in every loop turn, before dispatch_turn(). */
+void resp_find_hang_ups(struct resp *resp);
+
 /* Writes pending replies, with one write for each connection. Call it at the end of every loop
  * turn, after dispatch_turn(). */
 void resp_flush(struct resp *resp);

@@ -433,6 +433,9 @@ static void put_failure(const struct proto_reply *reply, struct resp_writer *wri
                                "and standby, and their other writes 0.3.0; one is older");
     } else if (reply->status == STATUS_HINDERED) {
         resp_put_error(writer, "TRYAGAIN a member has not reported its version yet");
+    } else if (reply->status == STATUS_OVERTAKEN) {
+        resp_put_error(writer, "TRYAGAIN the lock may have been written since this client hung up; "
+                               "keep the connection open until the reply");
     } else if (reply->status == STATUS_INVALID) {
         resp_put_error(writer, "INVALID an extension must leave the lock at most 24 h");
     } else if (reply->status == STATUS_DENIED) {

@@ -1,0 +1,42 @@
+/* Refuses a write of the Redis port that its client may have given up, and followed by another.
+ *
+ * A Redis client has no channel and sends no index. After a timeout it hangs up, and goes on with a
+ * new connection, perhaps at another node. So each node counts the Redis writes that it sends, and
+ * the leader counts those that it queues, and tells its peers. A call carries the counts that its
+ * node knew while the client was certainly still connected. Whatever the client sent after hanging
+ * up has higher counts.
+ *
+ * A write is OVERTAKEN if the same lock, a key with a value, was written at a higher count: through
+ * another connection of its node, or through another node. If its client has hung up, that ends it.
+ * Otherwise the node sends it again with the new count. */
+#ifndef NODE_DISPATCH_REDIS_ORDER_H_
+#define NODE_DISPATCH_REDIS_ORDER_H_
+
+#include "node/dispatch/deps.h"
+
+struct redis_order;
+
+struct redis_order *redis_order_create(const struct dispatch_deps *deps);
+void redis_order_destroy(struct redis_order *order);
+
+struct redis_counts redis_order_counts(const struct redis_order *order);
+
+/* Call it before each attempt to send a write of the Redis port. Returns OVERTAKEN, or counts the
+ * write and stores the leader's count that it must carry. That is 0 if it needs no check. */
+NODISCARD enum status redis_order_send(struct redis_order *order,
+                                       const struct router_effect *effect, uint64_t *out_count);
+
+/* Call it on the leader before queuing such a write. `peer_id` is 0 for its own. Returns OVERTAKEN,
+ * or counts the write. */
+NODISCARD enum status redis_order_queue(struct redis_order *order, const struct op *op,
+                                        uint64_t peer_id, uint64_t count);
+
+/* Returns true if the payload of this QUERY_REPLY frame was the count, and is dealt with. */
+bool redis_order_receive(struct redis_order *order, uint64_t peer_id, struct slice payload);
+
+void redis_order_peer_up(struct redis_order *order);
+
+/* Call it at the end of each loop turn, after the replica's. */
+void redis_order_turn(struct redis_order *order);
+
+#endif
