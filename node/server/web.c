@@ -101,6 +101,7 @@ void web_turn(struct web *web, uint64_t now_ns)
     if (web == NULL) {
         return;
     }
+    json_api_turn(web->json_api);
     /* Until it is first ready, a node applies old entries, which would look like recent ones. */
     if (!web->was_ready) {
         struct dispatch_view known;

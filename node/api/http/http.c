@@ -158,6 +158,15 @@ const char *http_address(const struct http *http)
     return http->address;
 }
 
+bool http_is_caught_up(const struct http *http)
+{
+    MHD_UNSIGNED_LONG_LONG wait_ms = 0;
+    struct epoll_event event;
+    return list_empty(&http->queue) && http->listener.events != 0 && !http->has_work &&
+           MHD_get_timeout(http->daemon, &wait_ms) == MHD_NO &&
+           epoll_wait(http->epoll_fd, &event, 1, 0) == 0;
+}
+
 void http_stats(const struct http *http, struct http_stats *out_stats)
 {
     *out_stats = http->stats;

@@ -160,6 +160,12 @@ struct slice http_body(const struct http_request *request);
 /* Returns the client's TCP socket, from which to take its address. */
 int http_client_fd(const struct http_request *request);
 
+/* Returns true if the client has ended TLS, which it may do long before it closes its socket. */
+bool http_tls_has_ended(const struct http_request *request);
+
+/* Returns true if every request that has fully arrived by now was passed to its handler. */
+bool http_is_caught_up(const struct http *http);
+
 /* Returns a number that the API may keep with the request's connection. It is 0 at first. */
 uint64_t *http_connection_note(struct http_request *request);
 

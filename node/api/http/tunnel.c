@@ -79,6 +79,11 @@ void tunnel_pump(void *ctx)
     }
 }
 
+bool http_tls_has_ended(const struct http_request *request)
+{
+    return request->tunnel != NULL && request->tunnel->client.has_ended;
+}
+
 void tunnel_close(struct http_request *request)
 {
     struct tunnel *tunnel = request->tunnel;

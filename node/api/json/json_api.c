@@ -51,6 +51,7 @@ struct json_api *json_api_create(struct http *http, const struct json_api_config
 {
     struct json_api *api = xcalloc(1, sizeof *api);
     api->config = *config;
+    api->http = http;
     buf_init(&api->openapi, HTTP_BODY_LEN_MAX);
     api->commit_ns = UINT64_MAX;
     api->listener.on_change = on_policy;
@@ -167,8 +168,10 @@ void json_call_free(void *ctx)
 /* Without a token nobody can write here, as at a port that serves only probes and metrics. */
 static void on_policy(struct access_listener *listener)
 {
-    struct dispatch *dispatch = CONTAINER_OF(listener, struct json_api, listener)->config.dispatch;
-    if (policy_has_tokens(dispatch_policy(dispatch))) {
+    struct json_api *api = CONTAINER_OF(listener, struct json_api, listener);
+    struct dispatch *dispatch = api->config.dispatch;
+    api->has_tokens = policy_has_tokens(dispatch_policy(dispatch));
+    if (api->has_tokens) {
         dispatch_expect_ordered_writes(dispatch);
     }
 }

@@ -19,6 +19,9 @@ struct json_api_config {
 /* Adds the API to the server. */
 struct json_api *json_api_create(struct http *http, const struct json_api_config *config);
 
+/* Call it at the end of every loop turn. */
+void json_api_turn(struct json_api *api);
+
 /* Call it after http_close(), which ends all calls. */
 void json_api_destroy(struct json_api *api);
 

@@ -9,10 +9,13 @@
 
 struct json_api {
     struct json_api_config config;
-    struct buf openapi;  /* the OpenAPI file; empty until it is first asked for */
-    size_t retained_len; /* the sum of the calls' retained_len */
-    uint64_t index;      /* the newest log index in a reply from the dispatcher */
-    uint64_t commit_ns;  /* how long the last write without a wait took; at first UINT64_MAX */
+    const struct http *http;
+    bool has_tokens;
+    struct buf openapi;       /* the OpenAPI file; empty until it is first asked for */
+    size_t retained_len;      /* the sum of the calls' retained_len */
+    uint64_t index;           /* the newest log index in a reply from the dispatcher */
+    uint64_t commit_ns;       /* how long the last write without a wait took; at first UINT64_MAX */
+    uint64_t caught_up_index; /* the node knew it before any request that is still unread came */
     struct access_listener listener;
 };
 

@@ -3,10 +3,13 @@
  * given the request up and gone on at another node.
  *
  * A client that sends `index` names that position itself, which is exact. For the others the node
- * assumes that no client gives up within PATIENCE_MS of sending, as long as the node lives and has
- * not answered. It takes the newest index that it learns within that time. Its own may be behind,
- * so it also asks for the leader's, and tries again with that after OVERTAKEN. The leader drops the
- * order of a write that it can prove to be prompt (node/dispatch/patience.h).
+ * assumes that no client gives up within PATIENCE_MS of sending, unless it hangs up, or the node
+ * dies or answers. It takes the newest index that it learns within that time. Its own may be
+ * behind, so it also asks for the leader's, and tries again with that after OVERTAKEN. The leader
+ * drops the order of a write that it can prove to be prompt (node/dispatch/patience.h).
+ *
+ * A client that has hung up may have gone on at once. Its write keeps an index from before the
+ * hang-up, and so is still served if its owner has written nothing since.
  *
  * On an idle connection a request may be much older than its arrival, as a retransmission. The node
  * trusts the arrival only after it has waited for a hang-up. Until then the write has just the
@@ -37,6 +40,15 @@ static struct tcp_info note_index(struct json_call *call);
 static uint64_t known_index(const struct json_api *api);
 static struct tcp_info tcp_info_of(const struct json_call *call);
 static bool is_recent(const struct tcp_info *info);
+static bool is_connected(const struct tcp_info *info);
+
+void json_api_turn(struct json_api *api)
+{
+    uint64_t index = known_index(api);
+    if (api->has_tokens && index != api->caught_up_index && http_is_caught_up(api->http)) {
+        api->caught_up_index = index;
+    }
+}
 
 void json_order_submit(struct json_call *call)
 {
@@ -54,6 +66,9 @@ void json_order_submit(struct json_call *call)
     call->order.query.on_index = on_leader_index;
     list_init(&call->order.query.link);
     struct tcp_info info = note_index(call);
+    if (is_recent(&info) && !is_connected(&info)) {
+        call->order.index = max_u64(call->order.index, call->api->caught_up_index);
+    }
     /* Many keys may become several commands, which cannot be tried again once some are done. */
     bool has_one_try = request->op.key_count > 1;
     if (has_one_try && ask_leader(call)) {
@@ -93,15 +108,15 @@ bool json_order_answered(struct json_call *call, const struct proto_reply *reply
 void json_order_replying(struct json_call *call)
 {
     *http_connection_note(call->http) = known_index(call->api);
+    json_api_turn(call->api); /* the client may be back before this turn ends */
 }
 
 bool json_order_client_waits(const struct dispatch_call *dispatch_call)
 {
     const struct json_call *call = dispatch_call->ctx;
     struct tcp_info info = tcp_info_of(call);
-    return is_recent(&info) ||
-           (call->order.awaited_hang_up && info.tcpi_state == STATE_ESTABLISHED &&
-            info.tcpi_last_data_recv < PATIENCE_MS);
+    return is_connected(&info) && (is_recent(&info) || (call->order.awaited_hang_up &&
+                                                        info.tcpi_last_data_recv < PATIENCE_MS));
 }
 
 void json_order_deinit(struct json_call *call)
@@ -172,7 +187,7 @@ static void on_awaited(void *ctx, uint64_t now_ns)
         return;
     }
     struct tcp_info info = tcp_info_of(call);
-    bool is_awaited = is_recent(&info) || info.tcpi_state == STATE_ESTABLISHED;
+    bool is_awaited = is_recent(&info) || is_connected(&info);
     struct op *op = &call->request.op;
     bool knows_more = call->order.index != op->seen.index;
     if (op->kind == OP_KIND_ACQUIRE && call->order.reached_leader && !op->may_share_ticket) {
@@ -215,12 +230,13 @@ static void submit_after(struct json_call *call, uint64_t index)
     json_call_submit(call);
 }
 
-/* Keeps the present index for the call if its request has only just arrived. Returns the ages. */
+/* Keeps the present index for the call if its request has only just arrived, and its client is
+ * still there. Returns the ages. */
 static struct tcp_info note_index(struct json_call *call)
 {
     uint64_t index = known_index(call->api);
     struct tcp_info info = tcp_info_of(call);
-    if (info.tcpi_last_data_recv < PATIENCE_MS) {
+    if (info.tcpi_last_data_recv < PATIENCE_MS && is_connected(&info)) {
         call->order.index = index;
     }
     return info;
@@ -238,6 +254,9 @@ static struct tcp_info tcp_info_of(const struct json_call *call)
     struct tcp_info info = {.tcpi_last_data_sent = UINT32_MAX, .tcpi_last_data_recv = UINT32_MAX};
     socklen_t len = sizeof info;
     (void)getsockopt(http_client_fd(call->http), IPPROTO_TCP, TCP_INFO, &info, &len);
+    if (http_tls_has_ended(call->http)) {
+        info.tcpi_state = 0;
+    }
     return info;
 }
 
@@ -246,4 +265,9 @@ static struct tcp_info tcp_info_of(const struct json_call *call)
 static bool is_recent(const struct tcp_info *info)
 {
     return info->tcpi_last_data_sent < PATIENCE_MS && info->tcpi_last_data_recv < PATIENCE_MS;
+}
+
+static bool is_connected(const struct tcp_info *info)
+{
+    return info->tcpi_state == STATE_ESTABLISHED;
 }
