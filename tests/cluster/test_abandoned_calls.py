@@ -118,6 +118,23 @@ def case_release_and_exit():
                 wait_until(lambda: api.owner_of(key) is None, "the lease is released", 5)
 
 
+def case_abandoned_by_a_killed_remote_client():
+    """A killed client closes no channel. Its successor has the same owner, and asks elsewhere."""
+    with Cluster(3, with_api=True) as cluster:
+        token_file, (slow, good) = cluster.token_file(), cluster.followers()
+        wait_reported(cluster)
+        with slow.remote(token_file) as killed, good.remote(token_file) as api:
+            channel = {"!channel": 7, "channel_ms": killed.hello["clock_ms"]}
+            killed.result("claim", **NEXT["claim"], **channel)
+            with paused(slow):
+                killed.send("release", **ABANDONED["release"], **channel, **PATIENT)
+                killed.close()
+                api.result("claim", **NEXT["claim"])
+        with slow.api() as api:
+            api.take("later", owner="b", ttl_ms=TTL_MS)
+            check(is_long(api.owner_of("k")), "the late release has ended the lease")
+
+
 @contextlib.contextmanager
 def held_up(way, cluster, node):
     if way == "peer_link":

@@ -6,29 +6,29 @@
  * which the dispatcher starts them first. That serves a program that sends a release and exits. */
 #include "node/api/native/api_internal.h"
 
+static bool report_hang_up(struct api_conn *conn);
 static void end_conn(struct api_conn *conn);
 
 void api_find_hang_ups(struct api *api)
 {
-    if (api->has_new_messages) {
-        api->has_new_messages = false;
+    if (api->has_socket_input) {
         port_find_hang_ups(api->port);
     }
+    if (api->has_network_input) {
+        port_find_hang_ups(api->network);
+    }
+    api->has_socket_input = api->has_network_input = false;
     struct list *link;
     struct list *after;
     LIST_FOR_EACH(link, after, &api->hung_up)
     {
         struct api_conn *conn = CONTAINER_OF(link, struct api_conn, hung_up);
-        if (port_client_was_overlooked(&conn->client)) {
-            end_conn(conn); /* its caller's next request may be under way already */
+        if (!report_hang_up(conn)) {
+            end_conn(conn);
         } else if (conn_closing(conn->client.conn) || conn_writing(conn->client.conn)) {
             /* An unwritten grant must be taken back before its caller can read the key. */
             port_client_close(&conn->client);
             api_conn_give_up_replies(conn);
-        }
-        for (struct list *call = conn->calls.next; call != &conn->calls; call = call->next) {
-            api->callbacks.on_hang_up(api->callbacks.ctx,
-                                      CONTAINER_OF(call, struct api_call, link));
         }
     }
 }
@@ -47,6 +47,20 @@ void api_end_hung_up(struct api *api)
         end_conn(CONTAINER_OF(link, struct api_conn, hung_up));
         loop_turn_again(api->loop); /* so that the dispatcher settles the calls */
     }
+}
+
+/* Tells the owner of each unanswered call. Returns false if the calls must not go on, because their
+ * caller's next request may be under way already. */
+static bool report_hang_up(struct api_conn *conn)
+{
+    const struct api_callbacks *callbacks = &conn->api->callbacks;
+    for (struct list *link = conn->calls.next; link != &conn->calls; link = link->next) {
+        if (port_client_was_overlooked(&conn->client) ||
+            !callbacks->on_hang_up(callbacks->ctx, CONTAINER_OF(link, struct api_call, link))) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static void end_conn(struct api_conn *conn)
