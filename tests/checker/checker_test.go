@@ -78,7 +78,7 @@ func TestEachFlawIsRefused(t *testing.T) {
 			for seed := 0; seed < 5+rounds()/15; seed++ {
 				m := newReference(int64(seed), f)
 				lost := 10
-				if f == settleForgotten || f == lateAfterSettle {
+				if f == settleForgotten || f == lateAfterSettle || f == lateAfterHangUp {
 					lost = 100
 				}
 				h := m.play(1500, 6, 2, lost)
@@ -246,5 +246,41 @@ func TestARemoteWriteCannotLandAfterItsClientWentOn(t *testing.T) {
 	}
 	if found := judgeLines(t, fresh, claimA, lostTake, read(7), renewA); len(found.complaints) == 0 {
 		t.Error("a take that landed after its client's next read is accepted")
+	}
+}
+
+// Client 1 gives a call up and asks again. Then the key is free, which only a late effect of that call
+// explains. That is allowed only if the second request was another caller's.
+func TestACallThatWasGivenUpCannotLandAfterItsCallerWentOn(t *testing.T) {
+	const (
+		claim = `"op":"claim","ttl_ms":100,"outcome":"GRANTED","held_before":true,"token":7,"ms_left":100`
+		renew = `"op":"renew","ttl_ms":100,"outcome":"RENEWED","token":5,"ms_left":100`
+		read  = `"op":"owner","outcome":"LEASE","place":4294967295,` +
+			`"holder":{"owner":"a","state":"own","token":5,"ms_left":90}`
+		free = `{"kind":"op","client":9,"key":"k","op":"owner","call_ns":50000000,` +
+			`"return_ns":51000000,"outcome":"NONE","index":9,"place":4294967295,"clock_ms":60}`
+	)
+	callers := map[string]bool{`"client":1,"node":"n.1"`: false, `"client":1,"node":"n.2"`: false,
+		`"client":2,"node":"m.1"`: true}
+	for _, c := range []struct{ name, before, lost, next string }{
+		{"release_then_claim", claimA, `"op":"release"`, claim},
+		{"release_then_read", claimA, `"op":"release"`, read},
+		{"release_that_timed_out", claimA, `"op":"release","by_node":true`, claim},
+		{"short_claim_then_renewal", claimA, `"op":"claim","ttl_ms":10`, renew},
+		{"short_renewal_then_renewal", claimA, `"op":"renew","ttl_ms":10`, renew},
+		{"grant_taken_back_after_a_read", "", `"op":"claim","ttl_ms":100`, read},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			for caller, good := range callers {
+				found := judgeLines(t, fresh, c.before, free,
+					`{"kind":"op","client":1,"node":"n.1","key":"k","owner":"a","call_ns":3000000,`+
+						`"return_ns":4000000,"error":"UNKNOWN",`+c.lost+`}`,
+					`{"kind":"op","key":"k","owner":"a","call_ns":5000000,"return_ns":6000000,`+
+						`"index":2,"clock_ms":20,`+caller+`,`+c.next+`}`)
+				if (len(found.complaints) == 0) != good {
+					t.Errorf("%s: good: %v, found: %s", caller, good, complaintsOf(found))
+				}
+			}
+		})
 	}
 }

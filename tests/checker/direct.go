@@ -217,46 +217,44 @@ func (log *logOrder) clockAfter(r *record) int64 {
 	return log.commands[at].Clock
 }
 
-// settledBy finds for each operation that its node ended as UNKNOWN the first answer in the log that
-// the node gives only after settling it: whatever its owner asked next on it, and any read of the
-// key (section 6). A node that was started again has another name. For a remote client's
-// operation it is the first answer to what that client asked next through any node, renewals aside.
+// settledBy finds for each UNKNOWN operation the first answer in the log after which it may have no
+// effect: a call that was given up takes effect before its caller's next answered request, or never.
 func settledBy(h *history) map[*record]*record {
 	if !hasPositions(h) {
 		return nil
 	}
-	type caller struct{ node, owner, ns string }
-	type looked struct{ node, key string }
-	byOwner := map[caller][]*record{}
-	reads := map[looked][]*record{}
-	byClient := map[int][]*record{}
-	for _, r := range h.answered {
-		if !r.Stale && r.Op != "renew" && r.Op != "renew_all" && r.Op != "heartbeat" {
-			byClient[r.Client] = append(byClient[r.Client], r)
-		}
-		if r.Op != "owner" {
-			at := caller{r.Node, r.Owner, r.Ns}
-			byOwner[at] = append(byOwner[at], r)
-		} else if !r.Stale {
-			at := looked{r.Node, nameOf(r)}
-			reads[at] = append(reads[at], r)
-		}
-	}
+	asked := append([]*record{}, h.answered...)
+	sort.SliceStable(asked, func(a, b int) bool { return asked[a].Call < asked[b].Call })
 	first := map[*record]*record{}
 	for _, u := range h.unknown {
-		var later [][]*record
-		if u.Remote {
-			later = append(later, byClient[u.Client])
-		} else if u.ByNode && u.Node != "" {
-			later = append(later, byOwner[caller{u.Node, u.Owner, u.Ns}], reads[looked{u.Node, nameOf(u)}])
+		if u.Return < u.Call {
+			continue // its caller died in the call
 		}
-		for _, list := range later {
-			for _, r := range list {
-				if r.Call > u.Return && (first[u] == nil || isBefore(r, first[u])) {
-					first[u] = r
-				}
+		next := sort.Search(len(asked), func(i int) bool { return asked[i].Call > u.Return })
+		var found *record
+		for _, r := range asked[next:] {
+			if found != nil && r.Call > found.Return {
+				break // checkRealTime demands that the rest stand later in the log
+			}
+			if mustFollow(r, u) && (found == nil || isBefore(r, found)) {
+				found, first[u] = r, r
 			}
 		}
 	}
 	return first
+}
+
+// mustFollow says whether the contract orders r after the UNKNOWN operation u, given that r was sent
+// after u was given up. The client stays the same when its node restarts.
+func mustFollow(r, u *record) bool {
+	sameClient := r.Client == u.Client
+	switch {
+	case r.Stale:
+		return false
+	case u.Remote:
+		return sameClient && r.Op != "renew" && r.Op != "renew_all" && r.Op != "heartbeat"
+	case r.Op == "owner":
+		return r.Key == u.Key && r.Ns == u.Ns && (sameClient || u.isSettledAt(r.Node))
+	}
+	return r.Owner == u.Owner && r.Ns == u.Ns && (sameClient || r.Node == u.Node)
 }

@@ -28,6 +28,7 @@ const (
 	staleReadAsNew
 	settleForgotten
 	lateAfterSettle
+	lateAfterHangUp
 	settlesHeld
 	positionsSwapped
 	clockBack
@@ -44,7 +45,8 @@ var flawNames = [...]string{"none", "a lease expires early", "a lease expires la
 	"a renewal is forgotten", "a release ends a peer's lease", "a release is lost",
 	"a grant is lost", "a retry has a second effect", "an effect after UNAVAILABLE",
 	"a time-out is reported as HELD", "a stale read", "a stale read with a new position",
-	"a settling is forgotten", "an effect after the settling", "a settling ends what was held before",
+	"a settling is forgotten", "an effect after the settling", "an effect after a hang-up",
+	"a settling ends what was held before",
 	"positions are exchanged", "the clock goes back", "ms_left is wrong", "held_before is wrong",
 	"the previous owner is not named"}
 

@@ -228,6 +228,10 @@ func isBefore(a, b *record) bool {
 // isRevocable says whether settling may end a lease that this operation was granted.
 func (r *record) isRevocable() bool { return !r.Redis && !r.Remote }
 
+// isSettledAt says whether that process of a node answered UNKNOWN itself, and so has to take a grant
+// back. After a hang-up it may have written the whole reply, and after a restart it knows of none.
+func (r *record) isSettledAt(node string) bool { return r.ByNode && node != "" && node == r.Node }
+
 // grants says whether the answer gave the lease with a token of its own.
 func (r *record) grants() bool {
 	switch r.Outcome {

@@ -186,7 +186,7 @@ func (k *keyHistory) boundVoids(voidAt map[*record]*record) {
 		if !ok {
 			continue
 		}
-		u.clockMax = after.Clock
+		u.bound, u.clockMax = after, after.Clock
 		at := sort.Search(len(k.inputs), func(j int) bool {
 			return !isBefore(k.inputs[j].record, after)
 		})
@@ -257,7 +257,7 @@ func (k *keyHistory) hangUnknowns(order ordering, windows [][2]int64) {
 			if u.mayChange() && i <= voided[j] {
 				in.pending = append(in.pending, j)
 			}
-			if u.mayProlong() {
+			if u.mayProlong() && i <= voided[j] {
 				in.lateness = append(in.lateness, j)
 			}
 		}
@@ -457,7 +457,7 @@ func (k *keyHistory) step(set *stateSet, in *input) *stateSet {
 			continue
 		}
 		for _, i := range in.voids {
-			s.use(i)
+			s.void(in, i)
 		}
 		for _, n := range s.answer(in) {
 			n.forgetUnlooked(in.looked)
@@ -470,11 +470,11 @@ func (k *keyHistory) step(set *stateSet, in *input) *stateSet {
 // isOverdue says whether the lease should have been settled before the answer came.
 func (k *keyHistory) isOverdue(s *state, in *input) bool {
 	for _, i := range in.voids {
-		if s.settles != i+1 {
+		if u := k.unknowns[i]; s.settles != i+1 || !u.isSettledAt(u.bound.Node) {
 			continue
 		}
-		for _, j := range in.lateness {
-			if k.unknowns[j].mayRenew(s) {
+		for _, u := range k.unknowns {
+			if u.Call <= in.Return && u.mayRenew(s) {
 				return false // that may have written the lease, which keeps it
 			}
 		}

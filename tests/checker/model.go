@@ -90,8 +90,9 @@ type input struct {
 // unknown is an operation whose fate its caller does not know.
 type unknown struct {
 	*record
-	clockMax int64 // no effect after this clock
-	twin     int   // 1 + the last one before it that can do the same whenever this one can; 0: none
+	bound    *record // no effect after this answer; nil: there is none
+	clockMax int64   // nor after this clock
+	twin     int     // 1 + the last one before it that can do the same whenever this one can; 0: none
 }
 
 // isTwin says whether all that b can do a can do as well: the same was asked, and earlier.
@@ -99,7 +100,8 @@ func isTwin(a, b *unknown) bool {
 	same := *a.record
 	same.Client, same.Node, same.Call, same.Return = b.Client, b.Node, b.Call, b.Return
 	same.ByNode, same.IfToken, same.line = b.ByNode, b.IfToken, b.line
-	return same == *b.record && a.clockMax == b.clockMax && (a.IfToken == b.IfToken ||
+	return same == *b.record && a.bound == b.bound && (a.bound == nil ||
+		a.isSettledAt(a.bound.Node) == b.isSettledAt(a.bound.Node)) && (a.IfToken == b.IfToken ||
 		a.IfToken != nil && b.IfToken != nil && *a.IfToken == *b.IfToken)
 }
 
@@ -130,6 +132,19 @@ func (s *state) ends(in *input, clock int64) (int64, int64) {
 		most = max(most, min(clock, u.clockMax)+u.TTL)
 	}
 	return least, most
+}
+
+// void ends what an unknown operation can do. The expiry that it may have set stays possible until an
+// answer shows or sets another, and a grant that was not taken back by now never will be.
+func (s *state) void(in *input, i int) {
+	s.use(i)
+	if u := in.unknowns[i]; u.mayRenew(s) {
+		s.endsMin = min(s.endsMin, s.grantedMin+u.TTL)
+		s.endsMax = max(s.endsMax, u.clockMax+u.TTL)
+	}
+	if s.settles == i+1 {
+		s.settles = settledByNone
+	}
 }
 
 // showsEnd narrows the expiry to what an answer shows, or says that it cannot be.

@@ -38,11 +38,13 @@ type reference struct {
 	lines  []*record
 	flaw   flaw
 	hits   int // how often the flaw has come up
+
+	lingering map[int]func() // by client: see linger
 }
 
 func newReference(seed int64, f flaw) *reference {
 	return &reference{index: 1, rng: rand.New(rand.NewSource(seed)), token: 1 << 40, flaw: f,
-		leases: map[string]*lease{}, tombs: map[string]tombstone{}}
+		leases: map[string]*lease{}, tombs: map[string]tombstone{}, lingering: map[int]func(){}}
 }
 
 func (m *reference) hitIf(yes bool) {
@@ -394,7 +396,7 @@ func (m *reference) fate(id int, r *record, at int64, lost int, who *client) []e
 			Reestablish: r.Reestablish, IfToken: r.IfToken, Identity: r.Identity, Call: r.Call,
 			Return: r.Return, Error: "UNKNOWN", line: r.line}
 	}
-	run := event{at, func() { m.execute(id, r) }}
+	run := event{at, func() { m.finish(r.Client); m.execute(id, r) }}
 	if m.rng.Intn(1000) >= lost {
 		return append([]event{choose, run, learn}, m.misfortune(id, r)...)
 	}
@@ -404,24 +406,49 @@ func (m *reference) fate(id int, r *record, at int64, lost int, who *client) []e
 	if byNode {
 		return m.fateByNode(id, r, choose, run, end)
 	}
+	if m.flaw == lateAfterHangUp {
+		return []event{choose, {r.Return, func() { m.hideUndone(r) }}, m.tooLate(id, r)}
+	}
 	switch m.rng.Intn(5) {
 	case 0:
 		return []event{choose, {r.Return, func() { m.hideUndone(r) }}}
 	case 1:
 		return []event{choose, run, end}
 	case 2:
-		settled := r.Return + m.rng.Int63n(50*nsPerMs)
-		return []event{choose, run, end, {settled, func() { m.settle(id) }}}
+		return append([]event{choose, run, end}, m.linger(r, func() { m.settle(id) })...)
 	}
 	if m.rng.Intn(2) == 0 {
 		return m.fateByNode(id, r, choose, run, end)
 	}
-	late := r.Return + m.rng.Int63n(50*nsPerMs)
-	return []event{choose, {r.Return, func() { m.hideUndone(r) }}, {late, func() {
+	return append([]event{choose, {r.Return, func() { m.hideUndone(r) }}}, m.linger(r, func() {
 		copied := *r
 		copied.Error = ""
 		m.execute(id, &copied)
-	}}}
+	})...)
+}
+
+// linger does something for an operation that was given up: within 50 ms, but before the next command
+// of its client.
+func (m *reference) linger(r *record, what func()) []event {
+	return []event{{r.Return, func() { m.finish(r.Client); m.lingering[r.Client] = what }},
+		{r.Return + m.rng.Int63n(50*nsPerMs), func() { m.finish(r.Client) }}}
+}
+
+func (m *reference) finish(client int) {
+	if what := m.lingering[client]; what != nil {
+		delete(m.lingering, client)
+		what()
+	}
+}
+
+// tooLate executes an operation long after its client has gone on.
+func (m *reference) tooLate(id int, r *record) event {
+	return event{r.Return + 40*nsPerMs, func() {
+		copied := *r
+		copied.Error = ""
+		m.execute(id, &copied)
+		m.hitIf(copied.grants())
+	}}
 }
 
 // fateByNode: the node itself says UNKNOWN, and has settled before it serves that owner again.
@@ -439,13 +466,7 @@ func (m *reference) fateByNode(id int, r *record, choose, run, end event) []even
 	if m.flaw != lateAfterSettle {
 		return []event{choose, run, end, settle}
 	}
-	return []event{choose, {r.Return, func() { m.hideUndone(r); r.ByNode = true }},
-		{r.Return + 40*nsPerMs, func() {
-			copied := *r
-			copied.Error = ""
-			m.execute(id, &copied)
-			m.hitIf(copied.grants())
-		}}}
+	return []event{choose, {r.Return, func() { m.hideUndone(r); r.ByNode = true }}, m.tooLate(id, r)}
 }
 
 func (m *reference) hideUndone(r *record) { r.Error = "UNKNOWN" }
