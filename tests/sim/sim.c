@@ -18,6 +18,7 @@
 #include "tests/sim/sim_limits.h"
 #include "tests/sim/sim_machine.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_socket.h"
 #include "tests/sim/sim_split_check.h"
 #include "tests/sim/sim_tls.h"
 #include "tests/sim/sim_trouble.h"
@@ -222,6 +223,7 @@ static void turn(struct sim_node *node)
 {
     node->turn_scheduled = false;
     uint64_t now_ns = sim_local_ns(node);
+    sim_socket_turn(node);
     dispatch_turn(node->dispatch, now_ns);
     replica_view(node->replica, &node->view);
     if (node->sim->split_check == NULL) {
@@ -427,6 +429,7 @@ static void boot(struct sim_node *node)
     node->stopped = false;
     node->disk_trouble = false;
     node->seeks = false;
+    list_init(&node->socket_calls);
     memset(node->link, 0, sizeof node->link);
     struct replica_config config = {
         .backend = fake_disk_boot(node->disk),
@@ -546,6 +549,7 @@ static void forget(struct sim_node *node)
     node->replica = NULL;
     node->stopped = false;
     node->incarnation++;
+    sim_socket_node_died(node);
     sim_clients_node_died(sim, node->idx);
     struct list *link;
     while ((link = list_pop(&node->held)) != NULL) {

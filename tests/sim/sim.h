@@ -27,6 +27,7 @@
  *   sim_trust.c    who lets newcomers in, and wants other keys
  *   sim_members.c  what people ask of members, and who ends by it
  *   sim_clients.c  gateways that fight for keys, and what they believe (client/lease/held_lease)
+ *   sim_socket.c   their calls, and hang-ups that reach the node late
  *   sim_redis.c    users of Redis locks, who may look through another node
  *   sim_remote.c   clients on other hosts, whose requests may arrive late
  *   sim_queues.c   users of permits and tickets
@@ -119,6 +120,7 @@ struct sim_node {
     uint64_t paused_ns;               /* of its own clock */
     uint64_t resumed_ns;
     struct list held; /* events of a paused node */
+    struct list socket_calls; /* owned: see sim_socket.h */
     bool turn_scheduled;
     uint64_t timer_ns;
     uint64_t level_ns;     /* when it was as far as the leader last, or something was wrong */

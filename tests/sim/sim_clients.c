@@ -13,11 +13,12 @@
 #include "tests/sim/sim_queues.h"
 #include "tests/sim/sim_redis.h"
 #include "tests/sim/sim_remote.h"
+#include "tests/sim/sim_socket.h"
 #include "tests/sim/sim_waits.h"
 
 #define OWNERS_OF_CLIENT 2u /* one client speaks for several gateways */
 #define OWNER_TEXT_LEN   32u
-#define KEYS_OF_CALL_MAX 4u
+#define KEYS_OF_CALL_MAX SIM_SOCKET_KEYS_MAX
 #define SHORT_MS_MIN     50u /* short ones end UNKNOWN in a fail-over, and are settled */
 #define LONG_MS          3000u
 #define LATE_MS          100u
@@ -26,6 +27,7 @@
 #define LEASE_MS_MIN     50u
 #define LEASE_MS_SPREAD  1000u
 #define LEAVES_PER_MILLE 10u
+#define UNREAD_PER_MILLE 5u /* leave before the node has read the call */
 #define LEAVES_NS_MAX    3000000u
 #define DIES_PER_MILLE   300u /* of those that leave */
 
@@ -63,9 +65,11 @@ struct sim_client {
     unsigned owner;         /* of the present call */
     bool asked;             /* dispatch has the call */
     bool answered;          /* and its on_done came */
+    bool in_doubt;          /* its last write ended UNKNOWN: it uses that key again at once */
     bool busy;
     bool served;
     unsigned node_incarnation;
+    struct sim_socket_call *sent; /* borrowed while `asked` */
     struct dispatch_call call;
     struct proto_request request;
     struct key_item items[KEYS_OF_CALL_MAX];
@@ -254,8 +258,8 @@ static void again(struct sim_client *client)
     unsigned think_ms = sim->config.think_ms != 0 ? sim->config.think_ms : THINK_MS_DEFAULT;
     think_ms *= client->waits ? WAIT_THINKS : 1;
     think_ms = client->only_reads ? 1 + think_ms / READER_HASTE : think_ms;
-    sim_at(client->node, sim->clock.now_ns + SOCKET_NS + rng_below(&sim->rng, think_ms * SIM_MS),
-           next_call, client);
+    uint64_t think_ns = rng_below(&sim->rng, client->in_doubt ? SOCKET_NS : think_ms * SIM_MS);
+    sim_at(client->node, sim->clock.now_ns + SOCKET_NS + think_ns, next_call, client);
 }
 
 static void next_call(void *arg)
@@ -267,6 +271,7 @@ static void next_call(void *arg)
         return;
     }
     choose(client);
+    client->in_doubt = false;
     client->called_ns = sim->clock.now_ns;
     client->sent_ns = sim_local_ns(client->node);
     client->floor = sim_check_floor(sim);
@@ -288,7 +293,13 @@ static void next_call(void *arg)
     };
     client->answered = false;
     client->seen.calls++;
-    enum status st = dispatch_submit(client->node->dispatch, &client->call, client->sent_ns);
+    client->sent = sim_socket_write(client->node, &client->call);
+    if (rng_chance(&sim->rng, UNREAD_PER_MILLE)) {
+        client->asked = true;
+        leave(client);
+        return;
+    }
+    enum status st = sim_socket_read(client->sent);
     client->asked = st == STATUS_OK;
     if (st != STATUS_OK) {
         sim_waits_end(sim, client->idx);
@@ -307,7 +318,7 @@ static void next_call(void *arg)
 static void choose(struct sim_client *client)
 {
     struct rng *rng = &client->sim->rng;
-    client->owner = (unsigned)rng_below(rng, OWNERS_OF_CLIENT);
+    client->owner = client->in_doubt ? client->owner : (unsigned)rng_below(rng, OWNERS_OF_CLIENT);
     client->request = (struct proto_request){
         .op = {.ns = slice_text(NAMESPACE_DEFAULT), .keys = client->items},
     };
@@ -316,7 +327,8 @@ static void choose(struct sim_client *client)
         choose_wait(client);
         return;
     }
-    uint64_t dice = client->only_reads ? 0 : rng_below(rng, 100);
+    bool reads = client->only_reads || (client->in_doubt && rng_chance(rng, 300));
+    uint64_t dice = reads ? 0 : rng_below(rng, 100);
     if (dice >= 97) {
         choose_set(client, dice);
         return;
@@ -387,7 +399,7 @@ static void choose_wait(struct sim_client *client)
     unsigned key = (unsigned)((first + rng_below(rng, WAIT_KEYS)) % client->sim->config.keys);
     add_key(client, key);
     op->owner = slice_text(client->owners[client->owner]);
-    const struct held_lease *holding = &belief_of(client, client->owner, key)->holding;
+    const struct held_lease *holding = &belief_of(client, client->owner, client->keys[0])->holding;
     if (held_lease_believes(holding, sim_local_ns(client->node))) {
         client->request.method = PROTO_METHOD_RELEASE;
         op->kind = OP_KIND_RELEASE;
@@ -445,6 +457,7 @@ static void choose_guard(struct sim_client *client)
 static void add_key(struct sim_client *client, unsigned key)
 {
     unsigned at = client->request.op.key_count++;
+    key = at == 0 && client->in_doubt ? client->keys[0] : key;
     client->keys[at] = key;
     (void)snprintf(client->names[at], sizeof client->names[at], "k%u", key);
     client->items[at] = (struct key_item){.key = slice_text(client->names[at])};
@@ -483,7 +496,7 @@ static void leave(void *arg)
     }
     client->asked = false;
     sim_waits_end(client->sim, client->idx);
-    dispatch_abandon(client->node->dispatch, &client->call, sim_local_ns(client->node));
+    sim_socket_hang_up(client->sent);
     sim_note(client->sim, "left", client->idx, client->called_ns);
     learn_nothing(client, API_ERROR_UNKNOWN, false);
     if (rng_chance(&client->sim->rng, DIES_PER_MILLE)) {
@@ -630,6 +643,7 @@ static void learn_nothing(struct sim_client *client, enum api_error error, bool 
     if (client->request.method == PROTO_METHOD_OWNER) {
         return;
     }
+    client->in_doubt = error == API_ERROR_UNKNOWN;
     unsigned count = op->key_count > 0 ? op->key_count : 1;
     for (unsigned i = 0; i < count; i++) {
         struct sim_said said = {
@@ -663,7 +677,7 @@ static void deliver(void *arg)
     struct sim_client *client = arg;
     bool wholly = client->call.ctx != NULL;
     client->asked = false;
-    dispatch_delivered(client->node->dispatch, &client->call, wholly, sim_local_ns(client->node));
+    sim_socket_delivered(client->sent, wholly);
     again(client);
 }
 
