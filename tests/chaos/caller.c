@@ -11,8 +11,7 @@
 static bool connect_node(struct caller *caller);
 static void disconnect(struct caller *caller);
 static void tell_holding(struct caller *caller, struct call *call);
-static enum status exchange(struct caller *caller, struct call *call, bool leaves,
-                            struct proto_reply *reply);
+static enum status exchange(struct caller *caller, struct call *call, struct proto_reply *reply);
 static void encode(struct caller *caller, const struct call *call, uint64_t deadline_ns);
 static enum status receive(struct caller *caller, const struct call *call,
                            struct proto_reply *reply);
@@ -66,7 +65,7 @@ void call_add_key(struct call *call, struct held *held)
     call->count++;
 }
 
-bool caller_ask(struct caller *caller, struct call *call, bool leaves)
+bool caller_ask(struct caller *caller, struct call *call)
 {
     if (caller->conn < 0 && !connect_node(caller)) {
         return false;
@@ -74,7 +73,7 @@ bool caller_ask(struct caller *caller, struct call *call, bool leaves)
     call->sent_ns = caller_now();
     tell_holding(caller, call);
     struct proto_reply reply = {0};
-    enum status st = exchange(caller, call, leaves, &reply);
+    enum status st = exchange(caller, call, &reply);
     call->returned_ns = caller_now();
     for (uint32_t i = 0; i < call->count; i++) {
         write_asked(caller, call, i);
@@ -140,15 +139,14 @@ static void tell_holding(struct caller *caller, struct call *call)
 
 /* OK: *reply has what the node said. NOT_CONNECTED: it was never wholly sent. LINK_LOST: nothing
  * was heard, and it may have been done. */
-static enum status exchange(struct caller *caller, struct call *call, bool leaves,
-                            struct proto_reply *reply)
+static enum status exchange(struct caller *caller, struct call *call, struct proto_reply *reply)
 {
     uint64_t deadline_ns = call->sent_ns + ms_to_ns(call->deadline_ms);
     encode(caller, call, deadline_ns);
     enum status st = STATUS_NOT_CONNECTED;
     if (io_system()->send(NULL, caller->conn, buf_slice(&caller->out), deadline_ns, 0) ==
         STATUS_OK) {
-        st = leaves ? STATUS_LINK_LOST : receive(caller, call, reply);
+        st = receive(caller, call, reply);
     }
     if (st != STATUS_OK) {
         disconnect(caller);
@@ -186,7 +184,8 @@ static void encode(struct caller *caller, const struct call *call, uint64_t dead
 static enum status receive(struct caller *caller, const struct call *call,
                            struct proto_reply *reply)
 {
-    uint64_t give_up_ns = call->sent_ns + ms_to_ns(call->deadline_ms) + GIVE_UP_NS;
+    uint64_t waits_ns = ms_to_ns(call->deadline_ms) + GIVE_UP_NS;
+    uint64_t give_up_ns = call->sent_ns + (call->cancel_ns != 0 ? call->cancel_ns : waits_ns);
     struct proto_scanner scanner;
     proto_scanner_init(&scanner);
     size_t len = 0;

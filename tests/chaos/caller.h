@@ -36,6 +36,7 @@ struct call {
     struct op op;
     bool stale;
     uint64_t deadline_ms;
+    uint64_t cancel_ns; /* the caller hangs up so long after sending; 0: after the deadline */
     uint32_t count;
     struct key_item items[CALL_KEYS_MAX];
     struct held *held[CALL_KEYS_MAX];
@@ -71,9 +72,8 @@ void caller_follow_key(struct caller *caller, struct held *held, const char *key
 
 void call_add_key(struct call *call, struct held *held);
 
-/* Asks, waits for the answer and writes all of it down. False: no node was there to be asked. With
- * `leaves` it hangs up instead of waiting. */
-bool caller_ask(struct caller *caller, struct call *call, bool leaves);
+/* Asks, waits for the answer and writes all of it down. False: no node was there to be asked. */
+bool caller_ask(struct caller *caller, struct call *call);
 
 /* The clock of all times in here: CLOCK_BOOTTIME. */
 uint64_t caller_now(void);

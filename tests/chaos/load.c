@@ -24,6 +24,9 @@
 #define SLOTS_CALM 4u                  /* the first ones */
 #define EPOCH_NS   (10000 * NS_PER_MS) /* a few hundred operations a key: see tests/checker */
 
+/* A call is cancelled after a power of two of nanoseconds: at once, or after up to 4 ms. */
+#define CANCEL_BITS 23u
+
 struct host_caller {
     struct caller caller;
     pthread_t thread;
@@ -41,6 +44,7 @@ struct life {
 };
 
 static void *fight(void *argument);
+static void use_again(struct host_caller *host, struct held *held);
 static void *hold(void *argument);
 static void life_begin(struct host_caller *host, struct life *life);
 static void life_go_on(struct host_caller *host, const struct life *life);
@@ -100,11 +104,25 @@ static void *fight(void *argument)
     while (!atomic_load(host->stopping)) {
         struct call call = {0};
         draw_call(host, &call);
-        /* Some leave before the answer comes: what was granted to them is settled. */
-        (void)caller_ask(&host->caller, &call, rng_chance(&host->rng, 5));
+        bool cancels = rng_chance(&host->rng, 50);
+        call.cancel_ns = cancels ? 1ull << rng_below(&host->rng, CANCEL_BITS) : 0;
+        if (caller_ask(&host->caller, &call) && cancels) {
+            use_again(host, call.held[0]);
+        }
         caller_pause(between(&host->rng, 0, 10) * NS_PER_MS);
     }
     return NULL;
+}
+
+/* Follows a cancelled call at once with another about its key, which a late effect would spoil. */
+static void use_again(struct host_caller *host, struct held *held)
+{
+    static const enum proto_method methods[] = {PROTO_METHOD_CLAIM, PROTO_METHOD_RENEW,
+                                                PROTO_METHOD_OWNER};
+    struct call call = {.method = methods[rng_below(&host->rng, sizeof methods / sizeof *methods)]};
+    draw_options(&host->rng, &call);
+    call_add_key(&call, held);
+    (void)caller_ask(&host->caller, &call);
 }
 
 static void *hold(void *argument)
@@ -134,7 +152,7 @@ static void life_begin(struct host_caller *host, struct life *life)
     struct call call = {.method = PROTO_METHOD_CLAIM, .deadline_ms = 1000};
     call.op.ttl_ms = between(&host->rng, 1000, 4000);
     call_add_key(&call, life->held);
-    (void)caller_ask(&host->caller, &call, false);
+    (void)caller_ask(&host->caller, &call);
 }
 
 /* Waits until a renewal is due, in jeopardy not for long, and renews. */
@@ -152,7 +170,7 @@ static void life_go_on(struct host_caller *host, const struct life *life)
     }
     call.op.ttl_ms = holding->ttl_ms;
     call_add_key(&call, life->held);
-    (void)caller_ask(&host->caller, &call, false);
+    (void)caller_ask(&host->caller, &call);
 }
 
 /* Half of them are torn down first, which takes a while and is kept alive by heartbeats. */
@@ -169,7 +187,7 @@ static void life_end(struct host_caller *host, struct life *life)
     call_add_key(&call, life->held);
     call.items[0].has_if_token = true;
     call.items[0].if_token = life->held->holding.token;
-    (void)caller_ask(&host->caller, &call, false);
+    (void)caller_ask(&host->caller, &call);
 }
 
 static void draw_call(struct host_caller *host, struct call *call)

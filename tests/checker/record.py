@@ -80,6 +80,7 @@ class Client(threading.Thread):
         self.beliefs = {}  # (owner, key) -> Belief
         self.tokens = {}  # key -> the last token seen of it
         self.api = None
+        self.given_up = None  # the line of an unanswered call, whose key is used again at once
         self.process_name = ""
         self.should_stop = False
         self.failure = None
@@ -91,7 +92,8 @@ class Client(threading.Thread):
                     time.sleep(0.01)
                     continue
                 self.one_call()
-                time.sleep(self.rng.uniform(0, 0.004))
+                if not self.given_up:
+                    time.sleep(self.rng.uniform(0, 0.004))
             for owner, key in list(self.beliefs):
                 self.stop_believing(owner, key, boot_ns())
         except Exception as error:  # a dead client would make the run look quiet
@@ -123,6 +125,10 @@ class Client(threading.Thread):
         else:
             keys = self.keys.some(self.rng, 3 if method in ("claim", "renew", "release", "owner")
                                   and self.rng.random() < 0.2 else 1)
+        if self.given_up:
+            owner, key = self.given_up["owner"], self.given_up["key"]
+            keys = keys if "*" in (key, *keys) else [key]
+            self.given_up = None
         lines = [self.asked(method, owner, key) for key in keys]
         parameters = self.parameters(method, owner, lines)
         self.ask(method, lines, parameters)
@@ -201,13 +207,15 @@ class Client(threading.Thread):
         result, error = None, None
         try:
             wanted = self.api.send(method, deadline_ms=deadline_ms, **parameters)
-            if self.rng.random() < 0.005:
+            if self.rng.random() < 0.03:
+                time.sleep(self.rng.choice((0, self.rng.uniform(0, 0.002))))
                 raise ApiError("CONNECTION", "the client leaves")
             number, reply = self.api.receive()
             check(number == wanted, f"answer {number} to request {wanted}")
             result, error = reply.result, reply.error
         except ApiError as broken:
             error = broken
+            self.disconnect()  # before the time is read: a call is given up by its hang-up
         returned_ns = boot_ns()
         for number, line in enumerate(lines):
             line["return_ns"] = returned_ns
@@ -222,7 +230,7 @@ class Client(threading.Thread):
             self.after_answer(line)
             self.lines.append(line)
         if error is not None and error.code in ("CONNECTION", "TIMEOUT"):
-            self.disconnect()
+            self.given_up = lines[0]
 
     def answered(self, method, line, result, number):
         """Copies the outcome of one key into its line."""
