@@ -77,6 +77,7 @@ tenure_program(tenure SOURCES
     cli/default_ttl.c
     cli/help.c
     cli/help_files.c
+    cli/interrupt.c
     cli/key_input.c
     cli/options.c
     cli/output.c

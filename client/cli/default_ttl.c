@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/cli/interrupt.h"
+
 #define BATCH_MAX 1000u /* the most keys in one request; fits a message even with long keys */
 
 struct ttl_entry {
@@ -15,7 +17,7 @@ struct ttl_entry {
 };
 
 struct renewal {
-    struct tenure_client *client;
+    const struct cli *cli;
     uint64_t end_ns;
     struct tenure_permit_call ask; /* for its permits */
     struct ttl_entry *entries;
@@ -103,7 +105,9 @@ enum tenure_error renew_all_by_own_ttls(const struct cli *cli, const struct tenu
         }
     }
     renewal->entry_count = shorter;
-    enum tenure_error error = tenure_renew_all(cli->client, &all, out_reply, out_failure);
+    const struct tenure_permit_call ask = {.call = all};
+    enum tenure_error error =
+        call_interruptibly(cli, tenure_renew_all, ask, out_reply, out_failure);
     if (error == TENURE_ERROR_NONE && shorter > 0 &&
         renew_entries(renewal, tenure_renew, (struct tenure_call){0}, out_failure) < shorter) {
         tenure_reply_free(*out_reply);
@@ -122,7 +126,7 @@ static struct renewal *renewal_create(const struct cli *cli)
 {
     struct renewal *renewal = resize(NULL, 1, sizeof *renewal);
     *renewal = (struct renewal){
-        .client = cli->client,
+        .cli = cli,
         .end_ns = tenure_now_ns() + deadline_of_command_ms(&cli->options) * NS_PER_MS,
     };
     return renewal;
@@ -143,11 +147,8 @@ static const struct tenure_reply *renewal_call(struct renewal *renewal, lease_ve
     }
     call.deadline_ms = deadline_left_ms(renewal->end_ns);
     renewal->ask.call = call;
-    enum tenure_error error =
-        verb == tenure_renew
-            ? tenure_renew_permits(renewal->client, &renewal->ask, &reply, out_failure)
-            : verb(renewal->client, &call, &reply, out_failure);
-    if (error != TENURE_ERROR_NONE) {
+    if (call_interruptibly(renewal->cli, verb, renewal->ask, &reply, out_failure) !=
+        TENURE_ERROR_NONE) {
         return NULL;
     }
     renewal->replies =
@@ -182,7 +183,7 @@ static bool read_named_leases(struct renewal *renewal, const struct tenure_call 
  * token, so that its renewal cannot shorten a later grant of the key. */
 static bool list_own_leases(struct renewal *renewal, struct tenure_failure *out_failure)
 {
-    struct tenure_call list = {.owner = tenure_client_owner(renewal->client),
+    struct tenure_call list = {.owner = tenure_client_owner(renewal->cli->client),
                                .state = TENURE_STATE_OWN};
     for (bool more = true; more;) {
         const struct tenure_reply *page = renewal_call(renewal, tenure_list, list, out_failure);
@@ -245,8 +246,8 @@ static size_t renew_entries(struct renewal *renewal, lease_verb verb, struct ten
 
 static uint64_t ttl_of(const struct renewal *renewal, const struct tenure_lease *lease)
 {
-    bool own =
-        lease->owner != NULL && strcmp(lease->owner, tenure_client_owner(renewal->client)) == 0;
+    bool own = lease->owner != NULL &&
+               strcmp(lease->owner, tenure_client_owner(renewal->cli->client)) == 0;
     return own && lease->ttl_ms > TTL_MS_DEFAULT ? lease->ttl_ms : TTL_MS_DEFAULT;
 }
 

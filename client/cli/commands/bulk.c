@@ -2,6 +2,7 @@
 #include "client/cli/cli.h"
 
 #include "client/cli/default_ttl.h"
+#include "client/cli/interrupt.h"
 #include "client/cli/screen.h"
 
 static enum exit_code preview_purge(const struct cli *cli);
@@ -17,13 +18,14 @@ enum exit_code command_renew_all(struct cli *cli)
         .has_set_version = options->has_set_version,
         .set_version = options->set_version,
     };
+    const struct tenure_permit_call ask = {.call = call};
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
     }
     enum tenure_error error = options->has_ttl
-                                  ? tenure_renew_all(cli->client, &call, &reply, &failure)
+                                  ? call_interruptibly(cli, tenure_renew_all, ask, &reply, &failure)
                                   : renew_all_by_own_ttls(cli, &call, &reply, &failure);
     if (error != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
@@ -60,13 +62,13 @@ enum exit_code command_renew_all(struct cli *cli)
 
 enum exit_code command_release_all(struct cli *cli)
 {
-    struct tenure_call call = {0};
+    const struct tenure_permit_call ask = {0};
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (!no_args(cli)) {
         return EXIT_CODE_USAGE;
     }
-    if (tenure_release_all(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+    if (call_interruptibly(cli, tenure_release_all, ask, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     return show_count(cli, "ended", reply);
@@ -74,7 +76,7 @@ enum exit_code command_release_all(struct cli *cli)
 
 enum exit_code command_purge(struct cli *cli)
 {
-    struct tenure_call call = {0};
+    const struct tenure_permit_call ask = {0};
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
     if (!no_args(cli)) {
@@ -86,7 +88,7 @@ enum exit_code command_purge(struct cli *cli)
             return code;
         }
     }
-    if (tenure_purge(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+    if (call_interruptibly(cli, tenure_purge, ask, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     return show_count(cli, "ended", reply);

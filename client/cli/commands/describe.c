@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "client/cli/interrupt.h"
 #include "client/cli/permit_options.h"
 #include "client/cli/screen.h"
 #include "client/cli/why.h"
@@ -63,10 +64,10 @@ enum exit_code command_withdraw(struct cli *cli)
         return usage_error(cli, "expected one key", NULL);
     }
     const struct tenure_item item = {.key = cli->options.args[0]};
-    const struct tenure_call call = {.items = &item, .item_count = 1};
+    const struct tenure_permit_call ask = {.call = {.items = &item, .item_count = 1}};
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
-    if (tenure_withdraw(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
+    if (call_interruptibly(cli, tenure_withdraw, ask, &reply, &failure) != TENURE_ERROR_NONE) {
         return report_failure(cli, &failure);
     }
     show_reply_count(cli, reply);

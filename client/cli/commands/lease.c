@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "client/cli/default_ttl.h"
+#include "client/cli/interrupt.h"
 #include "client/cli/permit_options.h"
 
 /* Pause between attempts while --wait finds the node unavailable. */
@@ -58,7 +59,7 @@ enum exit_code command_acquire(struct cli *cli)
     };
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
-    enum exit_code code = tenure_acquire(cli->client, &ask, &reply, &failure) == TENURE_ERROR_NONE
+    enum exit_code code = call_interruptibly(cli, NULL, ask, &reply, &failure) == TENURE_ERROR_NONE
                               ? show(cli, reply)
                               : report_failure(cli, &failure);
     tenure_reply_free(reply);
@@ -233,12 +234,7 @@ static enum tenure_error call_until_served(const struct cli *cli, lease_verb ver
     uint64_t wait_end_ns = began_ns + ask.call.wait_ms * NS_PER_MS;
     uint64_t end_ns = began_ns + ask.call.deadline_ms * NS_PER_MS;
     for (;;) {
-        enum tenure_error error =
-            ask.permit_count == 0 ? verb(cli->client, &ask.call, out_reply, out_failure)
-            : verb == tenure_take ? tenure_take_permits(cli->client, &ask, out_reply, out_failure)
-            : verb == tenure_renew
-                ? tenure_renew_permits(cli->client, &ask, out_reply, out_failure)
-                : tenure_claim_permits(cli->client, &ask, out_reply, out_failure);
+        enum tenure_error error = call_interruptibly(cli, verb, ask, out_reply, out_failure);
         if (error != TENURE_ERROR_UNAVAILABLE || ms_until(wait_end_ns) < RETRY_MS) {
             return error;
         }

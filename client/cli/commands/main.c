@@ -16,6 +16,7 @@
 
 #include "client/cli/help.h"
 #include "client/cli/hold/run_child.h"
+#include "client/cli/interrupt.h"
 #include "client/cli/wait_notice.h"
 
 #define OWN_CODE 120

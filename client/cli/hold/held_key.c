@@ -16,6 +16,7 @@
 
 #include "client/cli/hold/acquire_lock.h"
 #include "client/cli/hold/run_child.h"
+#include "client/cli/interrupt.h"
 #include "client/cli/permit_options.h"
 #include "client/cli/socket_url.h"
 #include "client/cli/wait_notice.h"

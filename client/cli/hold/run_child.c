@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "client/cli/hold/watchdog.h"
+#include "client/cli/interrupt.h"
 #include "client/cli/terminal.h"
 
 #define AHEAD_MS_MAX 5000u
@@ -75,18 +76,6 @@ static bool stop_ourselves(void);
 static void resume(struct child_run *run);
 static int look_interval_ms(const struct run_plan *plan);
 static void look_at_lease(struct child_run *run);
-
-void ending_signals(sigset_t *out_signals)
-{
-    static const int numbers[] = {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGALRM, SIGABRT};
-    (void)sigemptyset(out_signals);
-    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
-        struct sigaction action;
-        if (sigaction(numbers[i], NULL, &action) == 0 && action.sa_handler != SIG_IGN) {
-            (void)sigaddset(out_signals, numbers[i]);
-        }
-    }
-}
 
 void block_passed_signals(void)
 {

@@ -28,10 +28,6 @@ struct run_plan {
     bool *out_asked_to_end;
 };
 
-/* Fills *out_signals with the signals that ask a program to end, such as SIGTERM and SIGINT, except
- * those that this process ignores. */
-void ending_signals(sigset_t *out_signals);
-
 /* Blocks the signals that run_child() passes on to the command, except the job control signals, so
  * that none of them kills this process while it waits for its lease. */
 void block_passed_signals(void);
