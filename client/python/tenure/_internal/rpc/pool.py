@@ -178,6 +178,9 @@ class Pool:
 
     async def finish(self, until_ns: int) -> None:
         """Waits for the workers that clean up after calls, since the program may end next."""
+        for write in list(self.undoing.writes.values()):
+            if write.retire is not None:  # The owner's next call may come from another client.
+                write.retire()
         await self.undoing.wait(None, until_ns)
         if self.remote is not None and self.remote.channels.unclosed:
             await self.remote.wait_until_closed(self.runtime, until_ns)
