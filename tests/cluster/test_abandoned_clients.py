@@ -8,10 +8,12 @@ import contextlib
 import os
 import signal
 import socket
+import subprocess
 import sys
 import threading
 import time
 from typing import Any, Awaitable, Iterator
+from unittest import mock
 
 import pytest
 
@@ -21,6 +23,8 @@ from test_remote_client import Client
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../client/python"))
 
 import tenure.aio  # noqa: E402 the path comes first
+from tenure._internal.keeper.lock import Acquisition  # noqa: E402 likewise
+from tenure._internal.lease.keeping import Keeping  # noqa: E402 likewise
 
 KEY = "k" * 500  # Its length shows a relay which encrypted message is about it.
 SHORT_MS, LONG_MS, DEADLINE_MS = 20_000, 600_000, 30_000
@@ -184,6 +188,16 @@ def case_abandoned_in_earlier_loop() -> None:
         relay.check_intact()
 
 
+def case_abandoned_by_closed_client() -> None:
+    with relayed(is_remote=True) as relay:
+        with tenure.Client(relay.address, owner="me") as client, interrupted(relay):
+            client.claim(KEY, ttl_ms=SHORT_MS, deadline_ms=DEADLINE_MS)
+        with tenure.Client(relay.address, owner="me") as successor:
+            check(successor.claim(KEY, ttl_ms=LONG_MS), "the next claim")
+        relay.freed.set()
+        relay.check_intact()
+
+
 def case_abandoned_teardown() -> None:
     """A teardown's worker would turn the later lease into a marker, and release that."""
     async def play(relay: Relay) -> None:
@@ -238,3 +252,85 @@ def case_abandoned_c_calls() -> None:
                 client.expect("GRANTED", "keep", KEY, LONG_MS, DEADLINE_MS)
             relay.check_intact()
             client.expect("1 0", "holds", KEY)
+
+
+def case_abandoned_command() -> None:
+    """A script ends a command as `timeout` does, and goes on under the same owner."""
+    for words in ["release"], ["acquire", "--ttl", "20s"]:
+        with relayed(is_remote=True) as relay, tenure.Client(relay.address, owner="me") as client:
+            relay.is_armed = True
+            with subprocess.Popen([relay.node.cluster.program("tenure"), *words, KEY,
+                                   "--owner", "me", "--socket", relay.address]) as command:
+                wait_until(relay.caught.is_set, "the relay has the request")
+                command.terminate()
+            check(command.returncode == -signal.SIGTERM, f"exit code {command.returncode}")
+            check(client.claim(KEY, ttl_ms=LONG_MS), "the next claim")
+            relay.freed.set()
+            relay.check_intact()
+
+
+def case_abandoned_at_paused_node_c_keeper() -> None:
+    """The claim has a new connection, which the node reads after that of the keeper's renewal."""
+    with (Cluster() as cluster,
+          Client(cluster, (node := cluster.followers()[0]).socket_path) as client):
+        client.expect("GRANTED", "keep", KEY, LONG_MS, DEADLINE_MS)
+        node.pause()
+        client.expect("UNKNOWN", "cancel-keep", KEY, SHORT_MS, DEADLINE_MS)
+        time.sleep(STEP_S)
+        node.resume()
+        check_intact(node, KEY)
+        client.expect("1 0", "holds", KEY)
+
+
+async def started(call: Awaitable[Any]) -> "asyncio.Future[Any]":
+    task = asyncio.ensure_future(call)
+    await asyncio.sleep(STEP_S)
+    return task
+
+
+def case_abandoned_at_paused_node_python_keeper() -> None:
+    """The keeper believes its first renewal, so the second must not find the claim's token."""
+    async def play(node: Node) -> None:
+        client = tenure.aio.Client(node.socket_path, deadline_ms=DEADLINE_MS)
+        async with client, tenure.aio.Keeper(client) as keeper:
+            check(await keeper.claim(KEY, ttl_ms=LONG_MS), "the first claim")
+            node.pause()
+            await cancel(await started(keeper.claim(KEY, ttl_ms=SHORT_MS)))
+            await asyncio.sleep(STEP_S)
+            node.resume()
+            await asyncio.to_thread(check_intact, node, KEY)
+            check(keeper.holds(KEY), "the keeper has lost its lease")
+
+    spy = mock.patch.object(Keeping, "renewed", autospec=True, side_effect=Keeping.renewed)
+    with Cluster() as cluster, spy as renewed:
+        asyncio.run(play(cluster.followers()[0]))
+    answers = [call.args[2].outcome.ok for call in renewed.call_args_list]
+    check(answers and answers == sorted(answers), f"the claim followed a renewal: {answers}")
+
+
+def case_abandoned_at_paused_node_lock() -> None:
+    """The node pauses between a lock's refusal and its wait. The second lock inherits the owner,
+    and shares a connection that the node reads before that of the cancelled wait."""
+    async def wait_when_paused(*arguments: Any) -> Any:
+        check(rival.release(KEY), "the rival's release")
+        node.pause()
+        others.append(await started(crowd(client)))
+        return await wait(*arguments)
+
+    async def play() -> None:
+        with mock.patch.object(Acquisition, "_wait", wait_when_paused):
+            waiting = await started(client.lock(KEY, ttl_ms=SHORT_MS).acquire())
+            await asyncio.to_thread(wait_until, lambda: others, "the lock waits")
+        await cancel(waiting)
+        locking = await started(client.lock(KEY, ttl_ms=LONG_MS).acquire())
+        node.resume()
+        lease = await locking
+        await cancel(others[0])
+        await asyncio.to_thread(check_intact, node, KEY)
+        await lease.release()
+
+    wait, others = Acquisition._wait, list[Any]()
+    with Cluster() as cluster, tenure.Client((node := cluster.followers()[0]).socket_path) as rival:
+        client = tenure.aio.Client(node.socket_path, deadline_ms=DEADLINE_MS)
+        check(rival.claim(KEY, ttl_ms=SHORT_MS), "the rival's claim")
+        asyncio.run(play())
