@@ -223,8 +223,9 @@ static void turn(struct sim_node *node)
 {
     node->turn_scheduled = false;
     uint64_t now_ns = sim_local_ns(node);
-    sim_socket_turn(node);
+    sim_socket_before_turn(node);
     dispatch_turn(node->dispatch, now_ns);
+    sim_socket_after_turn(node);
     replica_view(node->replica, &node->view);
     if (node->sim->split_check == NULL) {
         sim_check_view(node->sim, node->idx, &node->view);

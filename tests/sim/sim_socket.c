@@ -117,7 +117,17 @@ void sim_socket_delivered(struct sim_socket_call *sent, bool wholly)
     forget(sent);
 }
 
-void sim_socket_turn(struct sim_node *node)
+static void cancel(struct sim_socket_call *lost)
+{
+    if (lost->answered) {
+        sim_socket_delivered(lost, false);
+    } else {
+        dispatch_abandon(lost->node->dispatch, &lost->call, sim_local_ns(lost->node));
+        forget(lost);
+    }
+}
+
+void sim_socket_before_turn(struct sim_node *node)
 {
     struct list *link;
     struct list *after;
@@ -128,11 +138,24 @@ void sim_socket_turn(struct sim_node *node)
             (!lost->submitted && submit(lost) != STATUS_OK)) {
             continue;
         }
-        if (lost->answered) {
-            sim_socket_delivered(lost, false);
+        if (lost->answered || rng_chance(&node->sim->rng, 300)) {
+            cancel(lost);
         } else {
-            dispatch_abandon(node->dispatch, &lost->call, sim_local_ns(node));
-            forget(lost);
+            dispatch_hung_up(node->dispatch, &lost->call);
+        }
+    }
+}
+
+void sim_socket_after_turn(struct sim_node *node)
+{
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &node->socket_calls)
+    {
+        struct sim_socket_call *lost = CONTAINER_OF(link, struct sim_socket_call, link);
+        if (lost->call.has_hung_up) {
+            cancel(lost);
+            sim_turn_soon(node);
         }
     }
 }

@@ -2,7 +2,8 @@
  *
  * A hang-up reaches the node after a drawn delay. Meanwhile the call goes on, and the node may read
  * the caller's next request, even before it reads the call that was given up. But a node looks for
- * hang-ups before each dispatch_turn(), so it cancels that call before it dispatches the next. */
+ * hang-ups before each dispatch_turn(), so it knows of this one before it dispatches that request.
+ * It then lets the call go first for one turn, or cancels it at once as an in-process one. */
 #ifndef TESTS_SIM_SIM_SOCKET_H_
 #define TESTS_SIM_SIM_SOCKET_H_
 
@@ -23,8 +24,10 @@ enum status sim_socket_read(struct sim_socket_call *sent);
 void sim_socket_hang_up(struct sim_socket_call *sent);
 void sim_socket_delivered(struct sim_socket_call *sent, bool wholly);
 
-/* Cancels the calls whose hang-up has reached the node. Call it before each dispatch_turn(). */
-void sim_socket_turn(struct sim_node *node);
+/* Act on the hang-ups that have reached the node, before and after each dispatch_turn(). */
+void sim_socket_before_turn(struct sim_node *node);
+void sim_socket_after_turn(struct sim_node *node);
+
 void sim_socket_node_died(struct sim_node *node);
 
 #endif
