@@ -3,3 +3,9 @@ add_executable(holder_driver driver.c)
 target_include_directories(holder_driver PRIVATE ${PROJECT_SOURCE_DIR}/client)
 target_link_libraries(holder_driver PRIVATE tenure-shared Threads::Threads)
 set_target_properties(holder_driver PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+
+# libtenure-node contains the client, so one program serves with and without an embedded node.
+add_executable(caller_driver caller_driver.c)
+target_include_directories(caller_driver PRIVATE ${PROJECT_SOURCE_DIR}/client)
+target_link_libraries(caller_driver PRIVATE tenure-node Threads::Threads)
+set_target_properties(caller_driver PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})

@@ -1,4 +1,4 @@
-"""Tries the planted bugs of `client_list`. Each is put into a copy of the tree, in which one quick
+"""Tries the planted bugs of `client_list`. Each is put into a copy of the tree, in which one
 cell of tests/holders then has to fail with the finding that the list names."""
 import os
 import re
@@ -10,7 +10,7 @@ from plant import Change, place_of, read_list, read_tree, write_tree
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 TREE = os.path.join(ROOT, "build", "client_mutants")
-TARGETS = ("tenured", "tenure", "holder_driver", "virtual_hosts")
+TARGETS = ("tenured", "tenure", "holder_driver", "caller_driver", "virtual_hosts")
 
 
 def read_mutants() -> dict[str, Change]:
@@ -37,8 +37,11 @@ def by_holders(change: Change) -> str | None:
     build_with(change)
     cell, pattern = change.finding.split(maxsplit=1)
     environment = dict(os.environ, TENURE_BUILD=os.path.join(TREE, "build", "dev"))
-    done = subprocess.run([sys.executable, "-m", "pytest", "-q", "--rounds", "quick",
-                           f"tests/holders/test_holders.py::case_holders[{cell}]"],
+    # The callers that give up meet a fault by chance, so they get their long count.
+    case, rounds = (("given_up", "long") if cell.endswith(("-calm", "-pauses")) else
+                    ("holders", "quick"))
+    done = subprocess.run([sys.executable, "-m", "pytest", "-q", "--rounds", rounds,
+                           f"tests/holders/test_{case}.py::case_{case}[{cell}]"],
                           cwd=TREE, env=environment, capture_output=True, text=True, check=False)
     said = re.search(rf"(?m)^E +({pattern})", done.stdout)
     if done.returncode == 0 or not said:
