@@ -243,6 +243,30 @@ def case_abandoned_over_http(way):
             check(not leases[1] or not is_prompt, f"the other release was not served: {ends}")
 
 
+@pytest.mark.parametrize("size", [1, 3])
+def case_read_after_a_hang_up_over_http(size):
+    """A read at the same node shows a release that was given up, or else that never happens."""
+    with Cluster(size, options=HTTP) as cluster, contextlib.ExitStack() as stack:
+        token_file, node = cluster.token_file(), cluster.nodes[-1]
+        wait_reported(cluster)
+        api = connect(stack, node, token_file, False)
+        for key in map(str, range(20)):
+            index = api.post("claim", key=key, owner="a", ttl_ms=TTL_MS).json["index"]
+            crowd = [stack.enter_context(HttpApi(node, token_file, False))
+                     for _ in range(1 + int(key) % 2 * 40)]
+            with paused(node):
+                for other in crowd[1:]:  # so that the release is not parsed in the first turn
+                    other.send_post("count")
+                crowd[0].send_post("release", key=key, owner="a", index=index)
+                half_close(crowd[0])
+                api.send_post("owner", key=key)
+            seen = api.receive().json["leases"][0]
+            for other in crowd:
+                end_of(other)
+                other.close()
+            check(bool(seen) == bool(api.post("owner", key=key).json["leases"][0]), "it came late")
+
+
 @pytest.mark.parametrize("verb", ["claim", "owner"])
 @pytest.mark.parametrize("address", ["same", "new"])
 def case_abandoned_by_a_sidecar(address, verb):

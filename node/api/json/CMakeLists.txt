@@ -3,6 +3,7 @@ tenure_library(node-json SOURCES
     json_api.c
     json_order.c
     json_params.c
+    json_read_order.c
     json_reply.c
     json_request.c
     json_stream.c

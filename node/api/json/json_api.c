@@ -52,6 +52,7 @@ struct json_api *json_api_create(struct http *http, const struct json_api_config
     struct json_api *api = xcalloc(1, sizeof *api);
     api->config = *config;
     api->http = http;
+    list_init(&api->writes);
     buf_init(&api->openapi, HTTP_BODY_LEN_MAX);
     api->commit_ns = UINT64_MAX;
     api->listener.on_change = on_policy;
@@ -157,6 +158,7 @@ void json_call_free(void *ctx)
     access_login_cancel(&call->login);
     json_stream_deinit(call);
     json_order_deinit(call);
+    json_read_order_deinit(call);
     call->api->retained_len -= call->retained_len;
     if (call->decoder != NULL) {
         proto_decoder_destroy(call->decoder);
@@ -199,6 +201,7 @@ static void on_request(void *ctx, struct http_request *request)
     call->api = api;
     call->http = request;
     call->login.on_done = on_login;
+    json_read_order_init(call);
     buf_init(&call->message, MESSAGE_LEN_MAX);
     caller_init(&call->caller, CALLER_HTTP_TOKEN, http_client_fd(request));
     if (!access_login(api->config.access, &call->login, &call->caller, (struct slice){0}, token)) {
@@ -424,7 +427,7 @@ static void on_done(struct dispatch_call *dispatch_call, const struct proto_repl
 {
     struct json_call *call = dispatch_call->ctx;
     call->state = JSON_CALL_STATE_ANSWERED;
-    if (json_order_answered(call, reply)) {
+    if (json_read_order_repeat(call, reply) || json_order_answered(call, reply)) {
         return;
     }
     if (!call->observes || reply->status != STATUS_OK) {

@@ -17,6 +17,12 @@ struct json_api {
     uint64_t commit_ns;       /* how long the last write without a wait took; at first UINT64_MAX */
     uint64_t caught_up_index; /* the node knew it before any request that is still unread came */
     struct access_listener listener;
+
+    /* For json_read_order.c. */
+    struct list writes; /* the calls under way that a read may have to wait for */
+    uint64_t write_count;
+    uint64_t hung_up_index; /* the newest in a reply to a write whose client had hung up */
+    uint64_t read_key_mask; /* the keys that were read since the server was last caught up */
 };
 
 /* The part of a call that only `watch` and `observe` use. */
@@ -45,6 +51,15 @@ struct json_order {
     bool was_overtaken;
 };
 
+/* The part of a call that json_read_order.c uses. */
+struct json_read_order {
+    uint64_t key_mask;
+    uint64_t write_number; /* a write's own number; for a read, the last that it waits for */
+    struct list link;      /* of a write in api->writes, or of a read in that write's `reads` */
+    struct list reads;
+    struct loop_timer *timer; /* owned; NULL until a read has to be done again */
+};
+
 /* What the dispatcher knows of a call's request. */
 enum json_call_state {
     JSON_CALL_STATE_IDLE,
@@ -70,6 +85,7 @@ struct json_call {
     enum json_call_state state;
     struct json_stream stream;
     struct json_order order;
+    struct json_read_order read_order;
 };
 
 /* --- json_api.c */
@@ -102,7 +118,20 @@ void json_order_replying(struct json_call *call);
 /* Serves as dispatch_call.client_waits. */
 bool json_order_client_waits(const struct dispatch_call *dispatch_call);
 
+bool json_order_has_hung_up(const struct json_call *call);
+
 void json_order_deinit(struct json_call *call);
+
+/* --- json_read_order.c */
+
+void json_read_order_init(struct json_call *call);
+void json_read_order_deinit(struct json_call *call);
+
+/* Takes each new call. Returns false for a write that a read has overtaken. */
+bool json_read_order_admit(struct json_call *call);
+
+/* Takes each reply from the dispatcher. Returns true if the call is a read that is done again. */
+bool json_read_order_repeat(struct json_call *call, const struct proto_reply *reply);
 
 /* --- json_stream.c */
 

@@ -45,7 +45,9 @@ static bool is_connected(const struct tcp_info *info);
 void json_api_turn(struct json_api *api)
 {
     uint64_t index = known_index(api);
-    if (api->has_tokens && index != api->caught_up_index && http_is_caught_up(api->http)) {
+    bool has_news = index != api->caught_up_index || api->read_key_mask != 0;
+    if (api->has_tokens && has_news && http_is_caught_up(api->http)) {
+        api->read_key_mask = 0;
         api->caught_up_index = index;
     }
 }
@@ -53,6 +55,10 @@ void json_api_turn(struct json_api *api)
 void json_order_submit(struct json_call *call)
 {
     struct proto_request *request = &call->request;
+    if (!json_read_order_admit(call)) {
+        end_overtaken(call);
+        return;
+    }
     request->op.ordered = op_kind_can_be_ordered(request->op.kind);
     if (!request->op.ordered) {
         json_call_submit(call);
@@ -117,6 +123,12 @@ bool json_order_client_waits(const struct dispatch_call *dispatch_call)
     struct tcp_info info = tcp_info_of(call);
     return is_connected(&info) && (is_recent(&info) || (call->order.awaited_hang_up &&
                                                         info.tcpi_last_data_recv < PATIENCE_MS));
+}
+
+bool json_order_has_hung_up(const struct json_call *call)
+{
+    struct tcp_info info = tcp_info_of(call);
+    return !is_connected(&info);
 }
 
 void json_order_deinit(struct json_call *call)

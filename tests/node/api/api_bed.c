@@ -38,6 +38,10 @@ static void on_message(void *ctx, struct api_conn *conn, struct api_peer *peer,
     struct api_bed *bed = ctx;
     bed->messages++;
     bed->peer = *peer;
+    if (bed->on_next_message != NULL) {
+        bed->on_next_message();
+        bed->on_next_message = NULL;
+    }
     if (bed->refuse) {
         bed->refuse = false;
         api_conn_refuse(conn);
@@ -86,6 +90,7 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
 {
     (void)now_ns;
     struct api_bed *bed = ctx;
+    bed->held_most = bed->held_count > bed->held_most ? bed->held_count : bed->held_most;
     if (bed->api != NULL) {
         api_flush(bed->api);
     }

@@ -26,11 +26,13 @@ struct api_bed {
     size_t keep_len;  /* say that so many bytes are kept for each call */
     struct list held;
     unsigned held_count;
+    unsigned held_most; /* at the end of a turn, when a node would dispatch them */
     unsigned messages;
     unsigned lost;
     unsigned written;
     unsigned unwritten;
     unsigned taken;
+    void (*on_next_message)(void); /* called once, from inside the next message */
     struct api_peer peer;
     bool closed;
 };

@@ -253,3 +253,27 @@ UNIT_WITH(test_inproc__who_waits_hears_that_the_node_has_ended, setup, teardown)
     assert_int_equal(io->connect(io->ctx, bed.path, &other), STATUS_NODE_FAILED);
     io->close(io->ctx, conn, true); /* the API still has it */
 }
+
+static int given_up;
+static int next;
+
+/* What a client's thread may do while the loop hands a request over. */
+static void give_up_and_ask_again(void)
+{
+    io->close(io->ctx, given_up, true);
+    assert_int_equal(say(next, "claim"), STATUS_OK);
+}
+
+UNIT_WITH(test_inproc__a_call_is_given_up_before_the_next_is_dispatched, setup, teardown)
+{
+    bed.hold = true;
+    bed.on_next_message = give_up_and_ask_again;
+    given_up = join();
+    next = join();
+    assert_int_equal(say(given_up, "release"), STATUS_OK);
+    assert_int_equal(say(next, "hello"), STATUS_OK);
+    assert_true(drive(bed.loop, is_over, NULL));
+    assert_int_equal(bed.messages, 2);
+    assert_int_equal(bed.held_most, 1);
+    io->close(io->ctx, next, true);
+}

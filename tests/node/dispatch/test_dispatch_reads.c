@@ -172,3 +172,30 @@ UNIT_WITH(test_dispatch__a_voter_without_a_leader_is_not_without_a_cluster,
     bed_run(sim, 2000);
     assert_int_equal(try_to_watch(voter), STATUS_OK);
 }
+
+UNIT_WITH(test_dispatch__a_read_after_a_restart_follows_the_last_process_s_writes, bed_set_up,
+          bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *node = &sim->nodes[BED_SPARE];
+    assert_int_equal(bed_ask(node, PROTO_METHOD_CLAIM, "k", "a").outcome, OUTCOME_KIND_GRANTED);
+    for (unsigned i = 0; i < BED_SPARE; i++) {
+        fake_disk_stall(sim->nodes[i].disk, true);
+    }
+    struct bed_call release = bed_call_of(PROTO_METHOD_RELEASE, "k", "a");
+    bed_submit(&release, node, 5000);
+    bed_run(sim, 5);
+    sim_kill(node);
+    sim_start(node);
+    struct bed_call read = bed_call_of(PROTO_METHOD_OWNER, "k", NULL);
+    bed_submit(&read, node, 5000);
+    bed_run(sim, 400);
+    for (unsigned i = 0; i < BED_SPARE; i++) {
+        fake_disk_stall(sim->nodes[i].disk, false);
+    }
+    bed_finish(&read);
+    assert_int_equal(read.status, STATUS_OK);
+    bed_run(sim, 1000);
+    struct bed_call later = bed_ask(node, PROTO_METHOD_OWNER, "k", NULL);
+    assert_string_equal(read.shown[0].owner, later.shown[0].owner);
+}
