@@ -41,6 +41,8 @@ static void on_daemon_ready(void *ctx);
 static void pump_tunnels(struct list *requests);
 static void run_daemon(struct http *http);
 static void run_routes(struct http *http);
+static void note_progress(struct http *http);
+static bool has_read_all(const struct http *http);
 static struct http_request *first_of(const struct list *requests);
 static uint64_t first_deadline_ns(const struct list *requests);
 static void on_poll_closed(uv_handle_t *handle);
@@ -160,11 +162,12 @@ const char *http_address(const struct http *http)
 
 bool http_is_caught_up(const struct http *http)
 {
-    MHD_UNSIGNED_LONG_LONG wait_ms = 0;
-    struct epoll_event event;
-    return list_empty(&http->queue) && http->listener.events != 0 && !http->has_work &&
-           MHD_get_timeout(http->daemon, &wait_ms) == MHD_NO &&
-           epoll_wait(http->epoll_fd, &event, 1, 0) == 0;
+    return list_empty(&http->queue) && http->listener.events != 0 && has_read_all(http);
+}
+
+bool http_has_routed_earlier(const struct http_request *request)
+{
+    return request->number <= request->http->routed_number;
 }
 
 void http_stats(const struct http *http, struct http_stats *out_stats)
@@ -280,6 +283,7 @@ static void on_timer(void *ctx, uint64_t now_ns)
     if (http->has_work) {
         run_daemon(http);
     }
+    note_progress(http);
     MHD_UNSIGNED_LONG_LONG wait_ms = 0;
     bool goes_on = http->has_work || !list_empty(&http->queue) ||
                    MHD_get_timeout(http->daemon, &wait_ms) == MHD_YES;
@@ -341,6 +345,31 @@ static void run_routes(struct http *http)
             return;
         }
     }
+}
+
+/* Requests are not queued in the order of their arrival. But once no input is left, all that
+ * arrived before a queued request is queued too. When those are routed, routed_number moves on. */
+static void note_progress(struct http *http)
+{
+    const struct list *link = list_first(&http->queue);
+    uint64_t next = link != NULL ? CONTAINER_OF_CONST(link, struct http_request, queue_link)->number
+                                 : UINT64_MAX;
+    if (next <= http->read_number) {
+        return;
+    }
+    http->routed_number = http->read_number;
+    if (http->read_number < http->queued_number && has_read_all(http)) {
+        http->read_number = http->queued_number;
+        http->routed_number = link == NULL ? http->read_number : http->routed_number;
+    }
+}
+
+static bool has_read_all(const struct http *http)
+{
+    MHD_UNSIGNED_LONG_LONG wait_ms = 0;
+    struct epoll_event event;
+    return !http->has_work && MHD_get_timeout(http->daemon, &wait_ms) == MHD_NO &&
+           epoll_wait(http->epoll_fd, &event, 1, 0) == 0;
 }
 
 static struct http_request *first_of(const struct list *requests)

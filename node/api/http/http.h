@@ -166,6 +166,10 @@ bool http_tls_has_ended(const struct http_request *request);
 /* Returns true if every request that has fully arrived by now was passed to its handler. */
 bool http_is_caught_up(const struct http *http);
 
+/* The same for the requests that arrived before this one. A busy server may say so a little late.
+ */
+bool http_has_routed_earlier(const struct http_request *request);
+
 /* Returns a number that the API may keep with the request's connection. It is 0 at first. */
 uint64_t *http_connection_note(struct http_request *request);
 

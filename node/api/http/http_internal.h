@@ -66,6 +66,7 @@ struct http_request {
 
     /* Links the request into the server's queue while it waits to be passed to its handler. */
     struct list queue_link;
+    uint64_t number; /* counts the requests as they enter that queue */
 
     /* When the request's current state times out. For an event stream, when its next keep-alive
      * ping is due. */
@@ -146,6 +147,9 @@ struct http {
     struct list held;
     struct list dropped;
     struct list queue;
+    uint64_t queued_number; /* of the last request that has entered it */
+    uint64_t read_number;   /* queued_number, at a moment when no input was left */
+    uint64_t routed_number; /* such a number, up to which all requests are routed */
     size_t bodies_len;      /* total bytes of unsent replies to requests that were not held */
     size_t held_bodies_len; /* the same for the replies to held requests */
     size_t uploads_len;     /* total bytes in the bodies of requests not yet routed */

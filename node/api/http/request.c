@@ -179,6 +179,7 @@ enum MHD_Result request_on_access(void *ctx, struct MHD_Connection *connection, 
     } else if (request->state == REQUEST_STATE_READING) {
         request->was_read = true;
         request_enter(request, REQUEST_STATE_QUEUED);
+        request->number = ++http->queued_number;
         list_append(&http->queue, &request->queue_link);
         request_suspend(request);
     }

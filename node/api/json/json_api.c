@@ -403,7 +403,9 @@ static void start_call(struct json_call *call)
     bool fits = call->retained_len == 0 || (api->retained_len <= RETAINED_LEN_MAX &&
                                             http_unread_len(call->http) <= UNREAD_LEN_MAX);
     if (fits && http_hold(call->http, &callbacks, waits)) {
-        json_order_submit(call);
+        if (!json_read_order_defer(call)) {
+            json_order_submit(call);
+        }
         return;
     }
     count_refusal(call, STATUS_OVERLOADED);
@@ -427,7 +429,7 @@ static void on_done(struct dispatch_call *dispatch_call, const struct proto_repl
 {
     struct json_call *call = dispatch_call->ctx;
     call->state = JSON_CALL_STATE_ANSWERED;
-    if (json_read_order_repeat(call, reply) || json_order_answered(call, reply)) {
+    if (json_order_answered(call, reply)) {
         return;
     }
     if (!call->observes || reply->status != STATUS_OK) {

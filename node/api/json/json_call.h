@@ -21,8 +21,6 @@ struct json_api {
     /* For json_read_order.c. */
     struct list writes; /* the calls under way that a read may have to wait for */
     uint64_t write_count;
-    uint64_t hung_up_index; /* the newest in a reply to a write whose client had hung up */
-    uint64_t read_key_mask; /* the keys that were read since the server was last caught up */
 };
 
 /* The part of a call that only `watch` and `observe` use. */
@@ -54,10 +52,12 @@ struct json_order {
 /* The part of a call that json_read_order.c uses. */
 struct json_read_order {
     uint64_t key_mask;
-    uint64_t write_number; /* a write's own number; for a read, the last that it waits for */
+    uint64_t write_number; /* a read waits only for writes with a lower one */
     struct list link;      /* of a write in api->writes, or of a read in that write's `reads` */
     struct list reads;
-    struct loop_timer *timer; /* owned; NULL until a read has to be done again */
+    struct loop_timer *timer; /* owned; NULL unless the call is a read that may have to wait */
+    uint64_t deadline_ns;
+    uint32_t turn_count;
 };
 
 /* What the dispatcher knows of a call's request. */
@@ -127,11 +127,8 @@ void json_order_deinit(struct json_call *call);
 void json_read_order_init(struct json_call *call);
 void json_read_order_deinit(struct json_call *call);
 
-/* Takes each new call. Returns false for a write that a read has overtaken. */
-bool json_read_order_admit(struct json_call *call);
-
-/* Takes each reply from the dispatcher. Returns true if the call is a read that is done again. */
-bool json_read_order_repeat(struct json_call *call, const struct proto_reply *reply);
+/* Takes each new call. Returns true for a read that this module submits later. */
+bool json_read_order_defer(struct json_call *call);
 
 /* --- json_stream.c */
 

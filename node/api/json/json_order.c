@@ -45,9 +45,7 @@ static bool is_connected(const struct tcp_info *info);
 void json_api_turn(struct json_api *api)
 {
     uint64_t index = known_index(api);
-    bool has_news = index != api->caught_up_index || api->read_key_mask != 0;
-    if (api->has_tokens && has_news && http_is_caught_up(api->http)) {
-        api->read_key_mask = 0;
+    if (api->has_tokens && index != api->caught_up_index && http_is_caught_up(api->http)) {
         api->caught_up_index = index;
     }
 }
@@ -55,10 +53,6 @@ void json_api_turn(struct json_api *api)
 void json_order_submit(struct json_call *call)
 {
     struct proto_request *request = &call->request;
-    if (!json_read_order_admit(call)) {
-        end_overtaken(call);
-        return;
-    }
     request->op.ordered = op_kind_can_be_ordered(request->op.kind);
     if (!request->op.ordered) {
         json_call_submit(call);
