@@ -102,6 +102,9 @@ uint64_t fsm_digest(const struct fsm *fsm);
 bool fsm_query_owner(const struct fsm *fsm, struct slice ns, struct slice key, uint64_t now_ms,
                      struct lease_view *out_view);
 
+/* Returns the log index at which the key's live lease was last written, or 0 if it has none. */
+uint64_t fsm_query_written_index(const struct fsm *fsm, struct slice ns, struct slice key);
+
 /* Returns true if a read covers a lease that has expired at `now_ms` but that no log entry has
  * removed yet. Such a read has to wait. With `exact`, the read is of the one key `key_or_prefix`;
  * otherwise it is of all keys with that prefix. */

@@ -70,6 +70,13 @@ bool fsm_query_owner(const struct fsm *fsm, struct slice ns_name, struct slice k
     return true;
 }
 
+uint64_t fsm_query_written_index(const struct fsm *fsm, struct slice ns_name, struct slice key)
+{
+    const struct lease_namespace *ns = namespace_of(fsm, ns_name);
+    const struct lease *lease = ns == NULL ? NULL : lease_find(ns, key);
+    return lease == NULL || fsm_lease_dead(lease, fsm->clock_ms) ? 0 : lease->written_index;
+}
+
 bool fsm_query_shows_due(const struct fsm *fsm, struct slice ns_name, struct slice key_or_prefix,
                          bool exact, uint64_t now_ms)
 {

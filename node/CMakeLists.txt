@@ -124,6 +124,7 @@ tenure_library(node-dispatch SOURCES
     dispatch/queue_reply.c
     dispatch/read_reply.c
     dispatch/reader.c
+    dispatch/recent_writes.c
     dispatch/redis_order.c
     dispatch/revocations.c
     dispatch/watch_hub.c

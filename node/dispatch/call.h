@@ -5,6 +5,7 @@
 #include "client/protocol/protocol.h"
 #include "fsm/base/list.h"
 #include "fsm/codec/command.h"
+#include "node/router/barriers.h"
 #include "node/router/waiters.h"
 #include "node/router/watchers.h"
 
@@ -13,10 +14,21 @@ struct caller;
 struct caller_process;
 struct histogram;
 
-/* The writes of the Redis port that this node has sent, and that the leader has queued. */
+/* What a node knows of the Redis port's writes at one moment (redis_order.h). Zeros mean nothing.
+ */
 struct redis_counts {
-    uint64_t node;
-    uint64_t leader;
+    uint64_t node;   /* how many it has sent */
+    uint64_t leader; /* how many the leader has queued */
+    uint64_t index;  /* a log index that is committed */
+};
+
+/* The part of a call that only writes of the Redis port use. */
+struct redis_call {
+    uint64_t connection;
+    /* From a moment when the connection was still open. It is read at each attempt to send the
+     * write. NULL means that the write needs no check. */
+    const struct redis_counts *known;
+    struct redis_counts when_sent; /* set by the dispatcher at the first attempt */
 };
 
 /* One request of a client, as submitted to the dispatcher. Embedded in the caller's own struct,
@@ -52,13 +64,8 @@ struct dispatch_call {
      * Each command that has not is then sent no more, and ends with CHANNEL_CLOSED. */
     bool is_revoked;
 
-    bool has_hung_up; /* set by dispatch_hung_up() */
-
-    /* For a write of the Redis port (redis_order.h): the id of its connection, and the counts from
-     * a moment when that was still open. The counts are read at each attempt; NULL means no check.
-     */
-    uint64_t redis_connection;
-    const struct redis_counts *redis_counts;
+    enum hang_up hang_up; /* set by dispatch_hung_up() */
+    struct redis_call redis;
 
     const struct caller_process *process; /* for `describe` and the log; may be NULL */
 

@@ -173,9 +173,7 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
         if (call->request->wait_ms > 0) {
             router_await(dispatch->router, request, view_now_ns(dispatch->view));
         }
-        if (call->has_hung_up) {
-            router_hung_up(dispatch->router, request);
-        }
+        router_hung_up(dispatch->router, request, call->hang_up);
         call->internal = request;
         inquiries_call_began(dispatch->inquiries, call);
     }
@@ -192,18 +190,23 @@ void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, b
     }
 }
 
-void dispatch_hung_up(struct dispatch *dispatch, struct dispatch_call *call)
+void dispatch_hung_up(struct dispatch *dispatch, struct dispatch_call *call, enum hang_up hang_up)
 {
-    if (!call->has_hung_up && call->internal != NULL) {
-        router_hung_up(dispatch->router, call->internal);
+    if (call->hang_up != HANG_UP_NONE) {
+        return;
     }
-    call->has_hung_up = true;
+    call->hang_up = hang_up;
+    if (call->internal != NULL) {
+        router_hung_up(dispatch->router, call->internal, hang_up);
+    }
 }
 
 struct redis_counts dispatch_redis_counts(struct dispatch *dispatch)
 {
     view_sync(dispatch->view);
-    return redis_order_counts(dispatch->redis_order);
+    struct redis_counts counts = redis_order_counts(dispatch->redis_order);
+    counts.index = dispatch_applied_index(dispatch);
+    return counts;
 }
 
 void dispatch_abandon(struct dispatch *dispatch, struct dispatch_call *call, uint64_t now_ns)

@@ -75,11 +75,10 @@ void dispatch_delivered(struct dispatch *dispatch, struct dispatch_call *call, b
                         uint64_t now_ns);
 
 /* Reports that the client of an unanswered call has hung up, before or after its submission. The
- * call goes on, and requests that its client may have sent since wait for it: see router_hung_up().
- */
-void dispatch_hung_up(struct dispatch *dispatch, struct dispatch_call *call);
+ * call goes on: see router_hung_up(). Only the first report counts. */
+void dispatch_hung_up(struct dispatch *dispatch, struct dispatch_call *call, enum hang_up hang_up);
 
-/* Returns the counts that this node knows now, for dispatch_call.redis_counts. */
+/* Returns the counts that this node knows now, for redis_call.known. */
 struct redis_counts dispatch_redis_counts(struct dispatch *dispatch);
 
 /* Cancels a call whose client is gone, before its on_done, which is then never called. If the call

@@ -19,6 +19,7 @@ struct proposal {
     struct router_ticket ticket;
     uint64_t peer_id; /* the peer that forwarded the command; 0: it is this node's own */
     struct pending_forward forward;
+    uint64_t redis_count; /* from redis_order_queue(), or 0 */
 };
 
 struct proposer {
@@ -34,8 +35,6 @@ struct proposer {
     enum status fence;
 };
 
-static bool passes_redis_order(struct proposer *proposer, const struct router_effect *effect,
-                               uint64_t *out_count);
 static enum status propose_forward(struct proposer *proposer, uint64_t peer_id,
                                    const struct frame_forward *frame, uint32_t format);
 static const struct dispatch_call *call_of(const struct router_effect *effect);
@@ -46,8 +45,8 @@ static struct slice encode_effect(struct proposer *proposer, const struct router
                                   uint32_t format);
 static struct slice encode_for(struct proposer *proposer, const struct command *command,
                                uint32_t format, uint64_t prompt_count);
-static enum status propose_bytes(struct proposer *proposer, struct slice command,
-                                 struct proposal *proposal);
+static enum status propose_bytes(struct proposer *proposer, const struct op *op, uint64_t count,
+                                 struct slice command, struct proposal *proposal);
 static uint64_t deadline_ns_of(uint32_t left_ms, uint64_t now_ns);
 static void on_proposal(struct replica_proposal *replica, enum status status, struct slice result);
 static void send_forward_reply(struct proposer *proposer, uint64_t peer_id,
@@ -94,16 +93,14 @@ enum status proposer_fence(const struct proposer *proposer)
 
 void proposer_propose(struct proposer *proposer, const struct router_effect *effect)
 {
-    uint64_t redis_count = 0;
-    if (!passes_redis_order(proposer, effect, &redis_count)) {
-        return;
-    }
     struct slice command =
         encode_effect(proposer, effect, view_command_format(proposer->deps.view));
     struct proposal *proposal = proposal_take(proposer);
     proposal->ticket = effect->ticket;
     proposal->replica.deadline_ns = effect->deadline_ns;
-    enum status st = propose_bytes(proposer, command, proposal);
+    const struct op *op = &effect->command.op;
+    uint64_t count = op->redis ? redis_order_send(proposer->redis_order, effect) : 0;
+    enum status st = propose_bytes(proposer, op, count, command, proposal);
     if (st == STATUS_OK) {
         patience_count(proposer->patience, &effect->command);
         router_proposed(proposer->deps.router, effect->ticket, proposal);
@@ -115,10 +112,6 @@ void proposer_propose(struct proposer *proposer, const struct router_effect *eff
 
 void proposer_forward(struct proposer *proposer, const struct router_effect *effect)
 {
-    uint64_t redis_count = 0;
-    if (!passes_redis_order(proposer, effect, &redis_count)) {
-        return;
-    }
     uint32_t left = proposer_left_ms(effect->deadline_ns, view_now_ns(proposer->deps.view));
     enum status st = STATUS_DEADLINE;
     if (left > 0) {
@@ -139,7 +132,7 @@ void proposer_forward(struct proposer *proposer, const struct router_effect *eff
             .command = encode_effect(proposer, effect, format),
         };
         if (effect->command.op.redis) {
-            frame.caller.prompt_count = redis_count;
+            frame.caller.prompt_count = redis_order_send(proposer->redis_order, effect);
         }
         frame_forward_encode(&frame, outbox_frame(proposer->deps.outbox));
         proposer->deps.stats->forwards_sent++;
@@ -237,37 +230,12 @@ void proposer_receive_reply(struct proposer *proposer, struct slice payload)
     }
 }
 
-/* Returns false, and tells the router, if the effect's command is a Redis write that comes too
- * late. For one that may be sent, stores the count that the leader needs. */
-static bool passes_redis_order(struct proposer *proposer, const struct router_effect *effect,
-                               uint64_t *out_count)
-{
-    if (!effect->command.op.redis) {
-        return true;
-    }
-    enum status st = redis_order_send(proposer->redis_order, effect, out_count);
-    if (st == STATUS_OK && effect->kind == ROUTER_EFFECT_KIND_PROPOSE) {
-        st = redis_order_queue(proposer->redis_order, &effect->command.op, 0, *out_count);
-    }
-    if (st != STATUS_OK) {
-        router_answered(proposer->deps.router, effect->ticket, st, (struct slice){0},
-                        view_now_ns(proposer->deps.view));
-    }
-    return st == STATUS_OK;
-}
-
 /* Proposes the command that the forward gate has just accepted. */
 static enum status propose_forward(struct proposer *proposer, uint64_t peer_id,
                                    const struct frame_forward *frame, uint32_t format)
 {
     const struct command *command = forward_gate_command(proposer->deps.gate);
     uint64_t count = frame->caller.prompt_count;
-    enum status st = command->op.redis
-                         ? redis_order_queue(proposer->redis_order, &command->op, peer_id, count)
-                         : STATUS_OK;
-    if (st != STATUS_OK) {
-        return st;
-    }
     struct proposal *proposal = proposal_take(proposer);
     proposal->ticket = (struct router_ticket){.id = frame->ticket, .attempt = frame->attempt};
     proposal->peer_id = peer_id;
@@ -275,8 +243,8 @@ static enum status propose_forward(struct proposer *proposer, uint64_t peer_id,
     proposal->replica.deadline_ns = deadline_ns_of(
         frame->left_ms, now_ns - forward_gate_waited_ns(proposer->deps.gate, now_ns));
     bool fits = op_format(&command->op) <= format && (count == 0 || command->op.redis);
-    st = propose_bytes(
-        proposer, fits ? frame->command : encode_for(proposer, command, format, count), proposal);
+    struct slice bytes = fits ? frame->command : encode_for(proposer, command, format, count);
+    enum status st = propose_bytes(proposer, &command->op, count, bytes, proposal);
     if (st == STATUS_OK) {
         patience_count(proposer->patience, command);
         predecessors_note_forward(proposer->deps.predecessors, &proposal->forward);
@@ -354,12 +322,18 @@ static struct slice encode_for(struct proposer *proposer, const struct command *
     return buf_slice(&proposer->command);
 }
 
-/* Proposes an encoded command to the local replica, unless dispatch_set_fence() forbids proposals.
- * On any status but OK, `proposal` is returned to the pool. */
-static enum status propose_bytes(struct proposer *proposer, struct slice command,
-                                 struct proposal *proposal)
+/* Proposes an encoded command to the local replica, unless dispatch_set_fence() forbids proposals,
+ * or it is a Redis write that is late by its `count`. On any status but OK, `proposal` is returned
+ * to the pool. */
+static enum status propose_bytes(struct proposer *proposer, const struct op *op, uint64_t count,
+                                 struct slice command, struct proposal *proposal)
 {
     enum status st = proposer->fence;
+    if (st == STATUS_OK && op->redis) {
+        proposal->redis_count =
+            redis_order_queue(proposer->redis_order, op, proposal->peer_id, count);
+        st = proposal->redis_count != 0 ? STATUS_OK : STATUS_OVERTAKEN;
+    }
     if (st == STATUS_OK) {
         st = replica_propose(proposer->deps.replica, command, &proposal->replica);
     }
@@ -384,6 +358,9 @@ static void on_proposal(struct replica_proposal *replica, enum status status, st
     struct router_ticket ticket = proposal->ticket;
     uint64_t peer_id = proposal->peer_id;
     list_remove(&proposal->forward.link);
+    if (status == STATUS_OK && proposal->redis_count != 0) {
+        redis_order_applied(proposer->redis_order, proposal->redis_count);
+    }
     proposal_put(proposer, proposal);
     proposer->proposals--;
     if (peer_id == 0) {
@@ -425,6 +402,7 @@ static struct proposal *proposal_take(struct proposer *proposer)
     }
     proposal->proposer = proposer;
     proposal->peer_id = 0;
+    proposal->redis_count = 0;
     return proposal;
 }
 

@@ -1,16 +1,17 @@
 /* The leader's count has the term in its upper bits. So a node knows a count of a new leader
- * without asking, and the leader recognizes one from before its term, of whose writes it knows
- * nothing. */
+ * without asking, and the leader recognizes one from before its term. Where those bits are 0, a
+ * forward carries a log index in place of the count. */
 #include "node/dispatch/redis_order.h"
 
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/bytes.h"
-#include "fsm/base/hash.h"
+#include "fsm/fsm.h"
+#include "node/dispatch/recent_writes.h"
 
 #define TERM_SHIFT 40u
-#define SLOT_COUNT 16384u
+#define INDEX_MAX  ((UINT64_C(1) << TERM_SHIFT) - 1)
 
 /* Voters and standbys get the count with each entry. Other peers get it this often, and when one of
  * their forwards is refused or is LAG_MAX behind. */
@@ -21,20 +22,12 @@
  * many refusals, the write of a client that is still connected is sent unchecked. */
 #define REFUSALS_MAX 2u
 
-/* The last writes of the locks that hash to one slot. A collision can only refuse a write. */
-struct slot {
-    uint64_t lock;          /* the hash of the lock that was written last */
-    uint64_t source;        /* the connection or peer that wrote it */
-    uint64_t count;         /* of that write */
-    uint64_t earlier_count; /* of the last write of any other lock */
-    uint64_t other_count;   /* of the last write from any other source */
-};
-
 struct redis_order {
     struct dispatch_deps deps;
     struct redis_counts counts;
-    struct slot *sent;   /* owned, or NULL: this node's writes, by connection */
-    struct slot *queued; /* owned, or NULL: the leader's writes, by peer */
+    struct recent_writes sent;   /* this node's writes, by connection */
+    struct recent_writes queued; /* the leader's writes, by peer */
+    uint64_t applied_count;      /* of the leader's last write that was applied */
 
     /* The count that the leader has last sent to all peers, and when. */
     uint64_t all_count;
@@ -47,8 +40,9 @@ struct redis_order {
     uint64_t entries_appended;
 };
 
-static bool add_write(struct slot **table, const struct op *op, uint64_t source,
-                      uint64_t known_count, uint64_t *count);
+static uint64_t count_for(const struct redis_order *order, const struct router_effect *effect);
+static bool is_in_order(const struct redis_order *order, const struct op *op, uint64_t peer_id,
+                        uint64_t count);
 static void notify_all(struct redis_order *order);
 static void notify_followers(struct redis_order *order);
 static void send_count(struct redis_order *order, uint64_t peer_id);
@@ -62,48 +56,51 @@ struct redis_order *redis_order_create(const struct dispatch_deps *deps)
 
 void redis_order_destroy(struct redis_order *order)
 {
-    free(order->sent);
-    free(order->queued);
+    recent_writes_deinit(&order->sent);
+    recent_writes_deinit(&order->queued);
     free(order);
 }
 
 struct redis_counts redis_order_counts(const struct redis_order *order)
 {
     struct redis_counts counts = order->counts;
-    uint64_t first = view_route(order->deps.view)->term << TERM_SHIFT | 1;
-    if (counts.leader >> TERM_SHIFT != first >> TERM_SHIFT || counts.leader == 0) {
-        counts.leader = first;
+    uint64_t term = view_route(order->deps.view)->term % (UINT64_MAX >> TERM_SHIFT) + 1;
+    if (counts.leader >> TERM_SHIFT != term) {
+        counts.leader = term << TERM_SHIFT;
     }
     return counts;
 }
 
-enum status redis_order_send(struct redis_order *order, const struct router_effect *effect,
-                             uint64_t *out_count)
+uint64_t redis_order_send(struct redis_order *order, const struct router_effect *effect)
 {
-    const struct dispatch_call *call = effect->request->owner;
-    const struct redis_counts *known = call->redis_counts;
-    /* A client that was connected at the start of this turn has sent nothing since to this node. */
-    bool checks_here = known != NULL && call->has_hung_up;
-    bool checks_there = known != NULL && effect->kind == ROUTER_EFFECT_KIND_FORWARD &&
-                        effect->request->overtaken_count < REFUSALS_MAX;
-    *out_count = checks_here || checks_there ? known->leader : 0;
-    return add_write(&order->sent, &effect->command.op, call->redis_connection,
-                     checks_here ? known->node : UINT64_MAX, &order->counts.node)
-               ? STATUS_OK
-               : STATUS_OVERTAKEN;
+    struct dispatch_call *call = effect->request->owner;
+    uint64_t count = call->redis.known != NULL ? count_for(order, effect) : 0;
+    recent_writes_add(&order->sent, &effect->command.op, call->redis.connection,
+                      ++order->counts.node);
+    if (effect->ticket.attempt == 0) {
+        call->redis.when_sent = redis_order_counts(order);
+    }
+    return count;
 }
 
-enum status redis_order_queue(struct redis_order *order, const struct op *op, uint64_t peer_id,
-                              uint64_t count)
+uint64_t redis_order_queue(struct redis_order *order, const struct op *op, uint64_t peer_id,
+                           uint64_t count)
 {
     order->counts = redis_order_counts(order);
     count = count != 0 ? count : order->counts.leader;
-    bool is_in_order = count >> TERM_SHIFT == order->counts.leader >> TERM_SHIFT &&
-                       add_write(&order->queued, op, peer_id, count, &order->counts.leader);
-    if (peer_id != 0 && (!is_in_order || order->counts.leader - count > LAG_MAX)) {
+    bool passes = is_in_order(order, op, peer_id, count);
+    if (passes) {
+        recent_writes_add(&order->queued, op, peer_id, ++order->counts.leader);
+    }
+    if (peer_id != 0 && (!passes || order->counts.leader - count > LAG_MAX)) {
         send_count(order, peer_id);
     }
-    return is_in_order ? STATUS_OK : STATUS_OVERTAKEN;
+    return passes ? order->counts.leader : 0;
+}
+
+void redis_order_applied(struct redis_order *order, uint64_t count)
+{
+    order->applied_count = max_u64(order->applied_count, count);
 }
 
 bool redis_order_receive(struct redis_order *order, uint64_t peer_id, struct slice payload)
@@ -129,7 +126,7 @@ void redis_order_peer_up(struct redis_order *order)
 
 void redis_order_turn(struct redis_order *order)
 {
-    if (order->queued == NULL || view_route(order->deps.view)->kind != ROUTE_KIND_SELF) {
+    if (order->queued.slots == NULL || view_route(order->deps.view)->kind != ROUTE_KIND_SELF) {
         return;
     }
     if (order->all_count != order->counts.leader &&
@@ -140,30 +137,38 @@ void redis_order_turn(struct redis_order *order)
     }
 }
 
-/* Returns false if another source may have written the operation's lock after `known_count`.
- * Otherwise records the write under the next value of *count. */
-static bool add_write(struct slot **table, const struct op *op, uint64_t source,
-                      uint64_t known_count, uint64_t *count)
+static uint64_t count_for(const struct redis_order *order, const struct router_effect *effect)
 {
-    if (*table == NULL) {
-        *table = xcalloc(SLOT_COUNT, sizeof **table);
+    const struct dispatch_call *call = effect->request->owner;
+    const struct redis_counts *known = call->redis.known;
+    uint32_t refusals = effect->request->overtaken_count;
+    if (call->hang_up == HANG_UP_NONE) {
+        /* The client was connected when this turn began, so only a forward can become late. */
+        return effect->kind == ROUTER_EFFECT_KIND_FORWARD && refusals < REFUSALS_MAX ? known->leader
+                                                                                     : 0;
     }
-    uint64_t lock = hash64(hash64(0, op->ns.base, op->ns.len), op->owner.base, op->owner.len);
-    lock = op->key_count > 0 ? hash64(lock, op->keys[0].key.base, op->keys[0].key.len) : lock;
-    struct slot *slot = &(*table)[lock % SLOT_COUNT];
-    uint64_t of_lock = slot->lock == lock ? slot->count : slot->earlier_count;
-    uint64_t of_others = slot->source == source ? slot->other_count : slot->count;
-    if (min_u64(of_lock, of_others) > known_count) {
-        return false;
+    bool is_in_doubt =
+        refusals > 0 || known->leader == 0 ||
+        recent_writes_last(&order->sent, &effect->command.op, call->redis.connection) > known->node;
+    return is_in_doubt ? min_u64(max_u64(known->index, 1), INDEX_MAX) : known->leader;
+}
+
+static bool is_in_order(const struct redis_order *order, const struct op *op, uint64_t peer_id,
+                        uint64_t count)
+{
+    uint64_t first_count = order->counts.leader & ~INDEX_MAX;
+    if (count > INDEX_MAX) {
+        return count >= first_count && recent_writes_last(&order->queued, op, peer_id) <= count;
     }
-    *slot = (struct slot){
-        .lock = lock,
-        .source = source,
-        .count = ++*count,
-        .earlier_count = slot->lock == lock ? slot->earlier_count : slot->count,
-        .other_count = of_others,
-    };
-    return true;
+    const struct fsm *fsm = replica_fsm(order->deps.replica);
+    if (fsm == NULL || op->key_count != 1 ||
+        recent_writes_last(&order->queued, op, RECENT_WRITES_NOBODY) >
+            max_u64(order->applied_count, first_count)) {
+        return false; /* the table does not show a write that is still under way */
+    }
+    /* An absent key may have been locked and released since, which only a release can ignore. */
+    uint64_t index = fsm_query_written_index(fsm, op->ns, op->keys[0].key);
+    return index != 0 ? index <= count : op->kind == OP_KIND_RELEASE;
 }
 
 static void notify_all(struct redis_order *order)

@@ -6,9 +6,13 @@
  * node knew while the client was certainly still connected. Whatever the client sent after hanging
  * up has higher counts.
  *
- * A write is OVERTAKEN if the same lock, a key with a value, was written at a higher count: through
- * another connection of its node, or through another node. If its client has hung up, that ends it.
- * Otherwise the node sends it again with the new count. */
+ * A write is in order if no other connection or node has written its lock at a higher count.
+ * Otherwise it is OVERTAKEN, and if its client is still there, the node sends it again with the new
+ * count.
+ *
+ * Counts are known a commit earlier than log indexes, but they also cover failed writes, and end
+ * with the leader's term. So where they leave a doubt and the client has hung up, the node sends
+ * the last index that it knew before. The leader then looks up when the lock was really written. */
 #ifndef NODE_DISPATCH_REDIS_ORDER_H_
 #define NODE_DISPATCH_REDIS_ORDER_H_
 
@@ -21,15 +25,15 @@ void redis_order_destroy(struct redis_order *order);
 
 struct redis_counts redis_order_counts(const struct redis_order *order);
 
-/* Call it before each attempt to send a write of the Redis port. Returns OVERTAKEN, or counts the
- * write and stores the leader's count that it must carry. That is 0 if it needs no check. */
-NODISCARD enum status redis_order_send(struct redis_order *order,
-                                       const struct router_effect *effect, uint64_t *out_count);
+/* Call it before each attempt to send a write of the Redis port. Returns the count that the leader
+ * needs with it, which is 0 if it needs no check. */
+uint64_t redis_order_send(struct redis_order *order, const struct router_effect *effect);
 
-/* Call it on the leader before queuing such a write. `peer_id` is 0 for its own. Returns OVERTAKEN,
- * or counts the write. */
-NODISCARD enum status redis_order_queue(struct redis_order *order, const struct op *op,
-                                        uint64_t peer_id, uint64_t count);
+/* Call it on the leader before queuing such a write. `peer_id` is 0 for its own. Returns 0 if the
+ * write is OVERTAKEN, and otherwise its count. Pass that on once the write is applied. */
+uint64_t redis_order_queue(struct redis_order *order, const struct op *op, uint64_t peer_id,
+                           uint64_t count);
+void redis_order_applied(struct redis_order *order, uint64_t count);
 
 /* Returns true if the payload of this QUERY_REPLY frame was the count, and is dealt with. */
 bool redis_order_receive(struct redis_order *order, uint64_t peer_id, struct slice payload);

@@ -9,6 +9,13 @@
 
 #include "fsm/codec/types.h"
 
+/* What follows for a request when its client has hung up. */
+enum hang_up {
+    HANG_UP_NONE,
+    HANG_UP_GOES_FIRST, /* the requests that its client may have sent since wait for it */
+    HANG_UP_GOES_ON,    /* they do not, since a long pipeline would starve them */
+};
+
 /* A multiset of hashed names (owners, namespaces, keys). Requests that use one of these names must
  * wait, because an earlier command with an unknown outcome may still take effect. */
 struct hold_set {

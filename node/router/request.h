@@ -90,9 +90,10 @@ struct request {
     bool fine;
     /* The last of this request's commands to be answered took ROUTER_SLOW_NS or longer. */
     bool slow;
-    bool urgent;              /* the write may be numbered ahead of older ones (router.h) */
-    struct hold hold;         /* its names, while they are in router.unnumbered */
-    struct hold hang_up_hold; /* its names in router.hung_up, once its client has hung up */
+    bool urgent;      /* the write may be numbered ahead of older ones (router.h) */
+    struct hold hold; /* its names, while they are in router.unnumbered */
+    enum hang_up hang_up;
+    struct hold hang_up_hold; /* its names in router.hung_up, with HANG_UP_GOES_FIRST */
     uint32_t
         overtaken_count; /* attempts that were refused as OVERTAKEN before they were proposed */
 

@@ -98,6 +98,10 @@
 #define ROUTER_SILENCE_NS_MIN (500u * NS_PER_MS)
 #define ROUTER_SILENCE_NS_MAX (4000u * NS_PER_MS)
 
+/* How often a command whose client has hung up may be refused as OVERTAKEN. A rival's write that is
+ * under way can cause a refusal, although it then fails. */
+#define ROUTER_OVERTAKEN_MAX 5u
+
 struct router;
 
 /* Identifies one attempt to send a command. The caller passes it back to router_answered(). */
@@ -165,9 +169,10 @@ void router_await(struct router *router, struct request *request, uint64_t now_n
 void router_delivered(struct router *router, struct request *request, bool wholly, uint64_t now_ns);
 
 /* Reports that the request's client has hung up, and may have sent its next request already. The
- * request goes on. Until it is delivered or abandoned, the router holds back its owner's writes and
- * all requests for its keys, unless they are under way or their clients have hung up too. */
-void router_hung_up(struct router *router, struct request *request);
+ * request goes on. With GOES_FIRST, until it is delivered or abandoned, the router holds back its
+ * owner's writes and all requests for its keys, unless they are under way or their clients have
+ * hung up too. */
+void router_hung_up(struct router *router, struct request *request, enum hang_up hang_up);
 
 /* Cancels a request whose client is gone, before router_next_effect() has returned its reply. Frees
  * the request. */

@@ -156,6 +156,7 @@ def case_abandoned_redis_commands(way):
         "reacquire": [(*REACQUIRE, "reacquire", "v", SHORT_MS)],
         "pexpire": [("PEXPIRE", "pexpire", SHORT_MS)],
         "script": [("EVAL", "return redis.call('del', KEYS[1])", 1, "script")],
+        "replace": [("SET", "replace", "done", "IFEQ", "v", "PX", SHORT_MS), ("PING",)],
         "pipeline": [*20 * [("PEXPIRE", "other", TTL_MS)], ("DEL", "pipeline")],
     }
     with redis_cluster(3, with_proxies=way == "peer_link") as cluster:
@@ -185,8 +186,8 @@ def case_abandoned_redis_commands(way):
         held = held or believers()
         for wire in stuck.values():
             wire.rest()
-        check(len(held) == len(late), f"only {held} are locked again")
-        harmed = [key for key, wire in again.items() if wire.ask("PTTL", key) <= SHORT_MS]
+        check({*held, "replace"} == set(late), f"only {held} are locked again")
+        harmed = [key for key in held if again[key].ask("PTTL", key) <= SHORT_MS]
         check(not harmed, f"a command that was given up undid the next: {harmed}")
 
 
@@ -202,16 +203,59 @@ def case_redis_commands_and_exit():
                 check(wire.ask("SET", key, "v", "NX", "PX", TTL_MS) == "OK", "a lock")
             wire.ask("GET", keys[0])
             with paused(node):
-                exiting = Wire(node.redis_port, timeout_s=60)
                 lock = ("SET", "repeated", "v", "NX", "PX", TTL_MS)
-                exiting.socket.sendall(b"".join(encode("DEL", key) for key in keys) + encode(*lock))
-                exiting.socket.shutdown(socket.SHUT_WR)
+                exiting = send_and_finish(node, *[("DEL", key) for key in keys], lock)
                 wire.socket.sendall(encode("GET", keys[0]))
                 check([elsewhere.ask(*lock), elsewhere.ask("DEL", "repeated")] == ["OK", 1], "lock")
                 time.sleep(0.15)
             check(wire.reply() is None, "the read has overtaken the DEL")
             check([exiting.reply() for _ in keys] == len(keys) * [1], "a DEL was not served")
             check(exiting.reply().startswith("TRYAGAIN"), "the late SET NX is refused")
+
+
+def send_and_finish(node, *commands):
+    wire = Wire(node.redis_port, timeout_s=60)
+    wire.socket.sendall(b"".join(encode(*command) for command in commands))
+    wire.socket.shutdown(socket.SHUT_WR)
+    return wire
+
+
+def case_redis_release_that_only_seems_late():
+    """Neither a new leader nor a rival's failed write keeps a release from being served."""
+    with redis_cluster(3) as cluster:
+        leader, (node, other) = cluster.leader(), cluster.followers()
+        await_port(node.redis_port)
+        with Wire(node.redis_port) as wire, Wire(other.redis_port) as rival:
+            for key in "ab":
+                check(wire.ask("SET", key, "v", "NX", "PX", TTL_MS) == "OK", "a lock")
+            with paused(node):
+                script = "return redis.call('del', KEYS[1])"
+                exiting = send_and_finish(node, ("EVAL", script, 1, "a"))
+                check(rival.ask(*RELEASE, "a", "other value") == 0, "the rival's write fails")
+            check(exiting.reply() == 1, "the release is served after the rival's write")
+            with paused(node):
+                exiting = send_and_finish(node, (*RELEASE, "b", "v"))
+                leader.kill()
+            check(exiting.reply() == 1, "the release is served by the next leader")
+
+
+def case_abandoned_redis_pipeline():
+    """A pipeline behind a hang-up ends no lock that was extended since, even one that it has set
+    itself. Nor does it hold up reads until its end."""
+    with redis_cluster(1) as cluster, Wire(cluster.nodes[0].redis_port) as wire:
+        node = cluster.nodes[0]
+        await_port(node.redis_port)
+        for key in map(str, range(20)):
+            given_up = send_and_finish(node, ("SET", key, "v", "NX", "PX", SHORT_MS), ("DEL", key))
+            time.sleep(int(key) / 50_000)
+            believes = wire.ask(*REACQUIRE, key, "v", TTL_MS) == 1
+            given_up.rest()
+            check(not believes or wire.ask("EXISTS", key), "the DEL has ended the extended lock")
+        wire.ask("SET", "k", "v", "NX", "PX", TTL_MS)
+        with paused(node):
+            given_up = send_and_finish(node, *500 * [(*REACQUIRE, "k", "v", TTL_MS)], ("DEL", "k"))
+            wire.socket.sendall(encode("GET", "k"))
+        check(wire.reply() == b"v", "the read has waited for the whole pipeline")
 
 
 @pytest.mark.parametrize("way", ["same_node", "other_node"])

@@ -141,7 +141,7 @@ void sim_socket_before_turn(struct sim_node *node)
         if (lost->answered || rng_chance(&node->sim->rng, 300)) {
             cancel(lost);
         } else {
-            dispatch_hung_up(node->dispatch, &lost->call);
+            dispatch_hung_up(node->dispatch, &lost->call, HANG_UP_GOES_FIRST);
         }
     }
 }
@@ -153,7 +153,7 @@ void sim_socket_after_turn(struct sim_node *node)
     LIST_FOR_EACH(link, after, &node->socket_calls)
     {
         struct sim_socket_call *lost = CONTAINER_OF(link, struct sim_socket_call, link);
-        if (lost->call.has_hung_up) {
+        if (lost->call.hang_up != HANG_UP_NONE) {
             cancel(lost);
             sim_turn_soon(node);
         }

@@ -131,6 +131,7 @@ void resp_clients_open(struct resp_clients *clients, struct api_socket *socket, 
 void resp_clients_find_hang_ups(struct resp_clients *clients)
 {
     struct redis_counts counts = dispatch_redis_counts(clients->config->dispatch);
+    counts.index = max_u64(counts.index, clients->reply_index);
     if (clients->has_new_input || memcmp(&counts, &clients->counts, sizeof counts) != 0) {
         port_find_hang_ups(clients->port);
         clients->counts = counts;
@@ -140,6 +141,7 @@ void resp_clients_find_hang_ups(struct resp_clients *clients)
 
 void resp_clients_flush(struct resp_clients *clients)
 {
+    resp_clients_find_hang_ups(clients); /* a client may act on its reply before the next turn */
     for (struct list *link; (link = list_pop(&clients->dirty)) != NULL;) {
         flush_client(CONTAINER_OF(link, struct client, dirty_link));
     }
@@ -379,7 +381,7 @@ static enum status submit_request(struct client *client, uint64_t now_ns, const 
         .on_done = on_done,
         .ctx = client,
         .role = resp_task_role(&client->session.task),
-        .redis_connection = client->session.caller.id,
+        .redis.connection = client->session.caller.id,
     };
     order_call(client);
     const struct front_end front_end = {.dispatch = client->clients->config->dispatch,
@@ -398,8 +400,10 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     struct client *client = call->ctx;
     const struct resp_config *config = client->clients->config;
     uint64_t now_ns = loop_now_ns(config->loop);
-    resp_hang_up_note_reply(&client->hang_up, &client->session.task, reply,
-                            &client->clients->counts);
+    resp_hang_up_note_reply(&client->hang_up, &client->session.task, call, reply);
+    if (reply->status == STATUS_OK) {
+        client->clients->reply_index = reply->position.index;
+    }
     resp_session_answer(&client->session, reply);
     dispatch_delivered(config->dispatch, call, true, now_ns);
     advance(client);
@@ -528,7 +532,7 @@ static void on_input_end(struct port_client *base)
 static void on_hang_up(struct port_client *base)
 {
     struct client *client = CONTAINER_OF(base, struct client, base);
-    resp_hang_up_note(&client->hang_up, base, &client->clients->counts);
+    resp_hang_up_note(&client->hang_up, &client->session, base, &client->clients->counts);
     if (client->next == RESP_NEXT_ASK) {
         order_call(client);
     }
@@ -536,7 +540,7 @@ static void on_hang_up(struct port_client *base)
 
 static void order_call(struct client *client)
 {
-    resp_hang_up_order(&client->hang_up, &client->session.task, &client->clients->counts,
+    resp_hang_up_order(&client->hang_up, &client->session, &client->clients->counts,
                        client->clients->config->dispatch, &client->call);
 }
 

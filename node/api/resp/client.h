@@ -32,6 +32,7 @@ struct resp_clients {
 
     struct redis_counts counts; /* what the node knew just before its last search for hang-ups */
     bool has_new_input;         /* since that search */
+    uint64_t reply_index;       /* of the last reply, which may be ahead of this node's table */
 
     size_t input_cap; /* bytes that all sessions keep for their input and transactions */
 };

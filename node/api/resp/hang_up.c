@@ -8,10 +8,9 @@
 
 #define OLD_MS 100u
 
-void resp_hang_up_note(struct resp_hang_up *hang_up, const struct port_client *client,
-                       const struct redis_counts *counts)
+void resp_hang_up_note(struct resp_hang_up *hang_up, const struct resp_session *session,
+                       const struct port_client *client, const struct redis_counts *counts)
 {
-    static const struct redis_counts oldest = {.leader = 1};
     if (hang_up->is_seen) {
         return;
     }
@@ -23,32 +22,36 @@ void resp_hang_up_note(struct resp_hang_up *hang_up, const struct port_client *c
     (void)getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len);
     hang_up->is_seen = true;
     hang_up->is_old = info.tcpi_last_data_recv >= OLD_MS;
-    hang_up->counts = port_client_was_overlooked(client) ? oldest : *counts;
+    hang_up->counts = port_client_was_overlooked(client) ? (struct redis_counts){0} : *counts;
+    hang_up->command_count = session->command_count;
 }
 
 void resp_hang_up_note_reply(struct resp_hang_up *hang_up, const struct resp_task *task,
-                             const struct proto_reply *reply, const struct redis_counts *counts)
+                             const struct dispatch_call *call, const struct proto_reply *reply)
 {
     if (hang_up->is_seen && task->action.verb == RESP_VERB_SET_NX && reply->outcome_count == 1 &&
         reply->outcomes[0].outcome.kind == OUTCOME_KIND_GRANTED) {
         hang_up->granted_key_hash = resp_task_key_hash(task);
-        hang_up->granted_counts = *counts;
+        hang_up->granted_counts = call->redis.when_sent;
     }
 }
 
-void resp_hang_up_order(const struct resp_hang_up *hang_up, const struct resp_task *task,
+void resp_hang_up_order(const struct resp_hang_up *hang_up, const struct resp_session *session,
                         const struct redis_counts *counts, struct dispatch *dispatch,
                         struct dispatch_call *call)
 {
+    const struct resp_task *task = &session->task;
     enum resp_verb verb = task->action.verb;
     bool writes = task->request.op.kind != 0 || verb == RESP_VERB_DEL; /* which reads first */
     if (!writes || (verb == RESP_VERB_SET_NX && !hang_up->is_old)) {
         return;
     }
-    call->redis_counts = counts;
     if (hang_up->is_seen) {
         bool was_granted = hang_up->granted_key_hash == resp_task_key_hash(task);
-        call->redis_counts = was_granted ? &hang_up->granted_counts : &hang_up->counts;
-        dispatch_hung_up(dispatch, call);
+        call->redis.known = was_granted ? &hang_up->granted_counts : &hang_up->counts;
+        bool is_first = session->command_count == hang_up->command_count;
+        dispatch_hung_up(dispatch, call, is_first ? HANG_UP_GOES_FIRST : HANG_UP_GOES_ON);
+    } else if (task->request.op.kind != OP_KIND_SWAP) {
+        call->redis.known = counts; /* a swap fails anyway if the lock has changed since its read */
     }
 }
