@@ -264,14 +264,24 @@ static void give_up_and_ask_again(void)
     assert_int_equal(say(next, "claim"), STATUS_OK);
 }
 
+/* Runs just before the loop polls, so that it takes both requests in the middle of a turn. */
+static void ask_on_both(void *ctx, uint64_t now_ns)
+{
+    (void)ctx;
+    (void)now_ns;
+    if (bed.messages == 0) {
+        assert_int_equal(say(given_up, "release"), STATUS_OK);
+        assert_int_equal(say(next, "hello"), STATUS_OK);
+    }
+}
+
 UNIT_WITH(test_inproc__a_call_is_given_up_before_the_next_is_dispatched, setup, teardown)
 {
     bed.hold = true;
     bed.on_next_message = give_up_and_ask_again;
     given_up = join();
     next = join();
-    assert_int_equal(say(given_up, "release"), STATUS_OK);
-    assert_int_equal(say(next, "hello"), STATUS_OK);
+    loop_add_turn_end(bed.loop, ask_on_both, NULL);
     assert_true(drive(bed.loop, is_over, NULL));
     assert_int_equal(bed.messages, 2);
     assert_int_equal(bed.held_most, 1);

@@ -171,11 +171,13 @@ UNIT(test_node_membership__who_has_just_died_keeps_its_place)
     fill(sim);
     bed_run(sim, 2000);
     sim_kill(spare);
+    bed_run(sim, 510); /* a node believes no rumour about a member that it has just heard from */
     struct sim_node *leader = bed_leader(sim);
     while (known_to(leader, id)->state == MEMBER_STATE_ALIVE ||
            dispatch_time_ns(leader) >= sim_local_ns(leader)) {
         bed_run(sim, 1);
     }
+    assert_int_equal(known_to(leader, id)->state, MEMBER_STATE_SUSPECT);
     hear_of_death(leader, bed_follower(sim), id);
     leader->peer_ids[spare->idx] = 999; /* a newcomer, on its machine */
     struct buf payload = {.len_max = 1024};
