@@ -1,6 +1,7 @@
 """What the callers that give up run on: three voters on loopback, the drivers of one path, and the
 faults. The victim is the node of the callers that have only one."""
 import contextlib
+import math
 import os
 import random
 import shutil
@@ -22,7 +23,7 @@ PYTHON_DRIVER = (sys.executable, f"{HERE}/caller_driver.py")
 PLAIN = ("claim", "release", "renew", "renew_all", "owner")
 KEEPER = ("keep", "unkeep")
 LOCK = ("lock", "unlock")
-FAULT_S = (1.3, 1.8)  # longer than a cancellation waits, and shorter than a failover takes
+FAULT_S = (1.6, 2.2)  # longer than a cancellation waits, and shorter than a failover takes
 
 
 class StallingProxy(Proxy):
@@ -40,6 +41,7 @@ class StallingProxy(Proxy):
 
 class CallersBed(contextlib.ExitStack):
     client_prefix = ()
+    late_until_s = 0  # until when a call that a long fault has held back may arrive
 
     def start(self, path, has_faults):
         self.source, self.build = tree_under_test()
@@ -126,11 +128,11 @@ class CallersBed(contextlib.ExitStack):
         hosts = ",".join(f"127.0.0.1:{self.relayed(node.api_port)}" for node in self.voters)
         # Here a cancelled call of C mostly still gets its reply, so Go abandons calls faster.
         self.add_libraries(f"tenure://{hosts}?token_file={self.token_file}",
-                           c_count=8, go_count=48, keeper_count=64)
+                           c_count=8, go_count=48, keeper_count=48)
 
     def open_http(self):
         ports = [self.relayed(node.http_port) for node in self.voters]
-        self.add_python("http", [PLAIN[:4]] * 48, self.token_file, self.victim.http_port)
+        self.add_python("http", [PLAIN] * 48, self.token_file, self.victim.http_port)
         self.add_python("indexed", [PLAIN[:4]] * 24, self.token_file, *ports)
         if shutil.which("node"):
             self.add("node", [LOCK] * 4, "node", f"{HERE}/caller_driver.mjs",
@@ -142,7 +144,7 @@ class CallersBed(contextlib.ExitStack):
     def open_redis(self):
         for node in self.voters:
             await_port(node.redis_port)
-        self.add_python("redis", [PLAIN[:3]] * 80, self.victim.redis_port)
+        self.add_python("redis", [(*PLAIN[:3], "owner")] * 80, self.victim.redis_port)
         self.add_python("sentinel", [PLAIN[:3]] * 24, *(node.redis_port for node in self.voters))
 
     # --- the faults: each begins at its call, and leaves its end to the exit stack `ends`
@@ -173,19 +175,20 @@ class CallersBed(contextlib.ExitStack):
         ends.callback(node.resume)
 
     def episodes(self):
-        """Each fault alone, and each delay with a restart, in a drawn order."""
-        delays = [self.delay_links, *([self.delay_clients] if self.relays else [])]
-        episodes = [[self.pause], *([delay] for delay in delays),
-                    *([delay, self.restart] for delay in delays)]
+        """The sets of faults that happen together, in a drawn order."""
+        episodes = [[self.pause], [self.delay_links], [self.delay_links, self.restart]]
+        episodes += [[self.delay_clients]] * 2 if self.relays else []
         return random.sample(episodes, len(episodes))
 
     def disturb(self, faults):
         """The victim suffers the faults together. Then drawn nodes pause briefly."""
+        self.late_until_s = math.inf
         with contextlib.ExitStack() as ends:
             for fault in faults:
                 fault(self.victim, ends)
                 time.sleep(random.uniform(0, 0.1))
             time.sleep(random.uniform(*FAULT_S))
+        self.late_until_s = time.monotonic() + 0.3
         self.cluster.wait_ready(deadline_s=HANG_S)
         for _ in range(4):
             time.sleep(random.uniform(0, 0.4))

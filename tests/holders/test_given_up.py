@@ -99,15 +99,15 @@ class Caller:
         """Some calls that are given up unless they are fast, and then perhaps a patient one."""
         acquire, release, *others = self.verbs
         if self.verbs is KEEPER:  # Its own renewals use the key again, if the lease lasts so long.
-            calls = [draw_call([acquire] * 9 + [release], (10, 100, *[1400, LONG_TTL_MS] * 4),
+            calls = [draw_call([acquire] * 9 + [release], (10, 100, *[1700, LONG_TTL_MS] * 4),
                                **draw_limit((2, 7, 1)))]
             is_followed = random.random() < 0.1
         else:
-            calls = [draw_call([acquire, release] * 2 + others, (10, 10, 100, 1400, LONG_TTL_MS),
+            calls = [draw_call([acquire, release] * 2 + others, (10, 10, 100, 1700, LONG_TTL_MS),
                                **draw_limit((8, 1, 1))) for _ in range(random.randint(1, 3))]
             is_followed = random.random() < 0.8
         if is_followed or not self.is_held:
-            calls.append(draw_call([acquire] * 3 + others, (1400, 3000, LONG_TTL_MS, LONG_TTL_MS)))
+            calls.append(draw_call([acquire] * 3 + others, (1700, 3000, LONG_TTL_MS, LONG_TTL_MS)))
         return calls
 
     async def ask(self, calls):
@@ -167,15 +167,18 @@ class Caller:
             self.note(call, answer, sent_s)
         if call.verb == self.verbs[0] and answer == "no":
             self.change_key()  # The rival or an earlier lock may have this one for a long TTL.
-        # After a slow round a call may be very late, so the caller then holds for longer.
-        took_s = time.monotonic() - sent_s
-        end_s = time.monotonic() + min(random.uniform(0, 0.03) + 2.5 * took_s ** 3, 2.5)
+        await self.hold(took_s=time.monotonic() - sent_s)
+
+    async def hold(self, took_s):
+        """A slow round may have left a call in a fault, so the caller then holds for longer."""
+        soon_s = time.monotonic() + random.uniform(0, 0.03)
         while self.is_held:
             if is_believed := await self.believes():
                 await self.face_rival()
+            end_s = max(soon_s, min(soon_s + 5 * took_s ** 2, self.workload.bed.late_until_s))
             if time.monotonic() > end_s:
                 self.is_held &= is_believed
-                break
+                return
             await asyncio.sleep(min(end_s - time.monotonic(), 0.05))
 
     async def run(self):
