@@ -19,6 +19,7 @@ QUICK = [("socket", "calm"), ("embedded", "calm")]
 WITHOUT_TTL = ("release", "owner", "unkeep", "unlock")
 ANSWERS = ("yes", "no", "unknown", "cancelled", "failed")
 DEADLINE_MS, LONG_TTL_MS = 5000, 30_000
+MIDDLE_TTL_MS = 1700  # outlasts a cancellation, but not a fault
 POLL_S = 0.005
 
 Call = collections.namedtuple("Call", "verb ttl_ms deadline_ms cancel_us",
@@ -92,22 +93,21 @@ class Caller:
     def change_key(self):
         self.key = f"{self.name}-{next(self.numbers)}"
         self.is_held = False  # by the last answer, if no release has been sent since
+        self.ttl_ms = 0  # of the last write that succeeded
         self.until_s = 0  # the earliest expiry of the lease, whichever writes took effect
         self.history = collections.deque(maxlen=10)
 
     def draw_round(self):
         """Some calls that are given up unless they are fast, and then perhaps a patient one."""
         acquire, release, *others = self.verbs
-        if self.verbs is KEEPER:  # Its own renewals use the key again, if the lease lasts so long.
-            calls = [draw_call([acquire] * 9 + [release], (10, 100, *[1700, LONG_TTL_MS] * 4),
-                               **draw_limit((2, 7, 1)))]
-            is_followed = random.random() < 0.1
-        else:
-            calls = [draw_call([acquire, release] * 2 + others, (10, 10, 100, 1700, LONG_TTL_MS),
-                               **draw_limit((8, 1, 1))) for _ in range(random.randint(1, 3))]
-            is_followed = random.random() < 0.8
-        if is_followed or not self.is_held:
-            calls.append(draw_call([acquire] * 3 + others, (1700, 3000, LONG_TTL_MS, LONG_TTL_MS)))
+        if self.verbs is KEEPER and self.is_held and self.ttl_ms > MIDDLE_TTL_MS:
+            # Here the keeper's own renewal uses the key again, if the lease lasts that long.
+            return [draw_call([acquire], (10, *[MIDDLE_TTL_MS] * 9), **draw_limit((2, 7, 1)))]
+        calls = [draw_call([acquire, release] * 2 + others,
+                           (10, 10, 100, MIDDLE_TTL_MS, LONG_TTL_MS), **draw_limit((8, 1, 1)))
+                 for _ in range(1 if self.verbs is KEEPER else random.randint(1, 3))]
+        if random.random() < 0.8 or not self.is_held:
+            calls.append(draw_call([acquire] * 3 + others, (1000, 3000, *[LONG_TTL_MS] * 4)))
         return calls
 
     async def ask(self, calls):
@@ -141,7 +141,7 @@ class Caller:
         if call.verb == self.verbs[1] or answer == "no":
             self.is_held = False
         elif answer == "yes":
-            self.is_held = True
+            self.is_held, self.ttl_ms = True, call.ttl_ms or self.ttl_ms
 
     async def believes(self):
         if self.verbs in (KEEPER, LOCK):
