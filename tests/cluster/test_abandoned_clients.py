@@ -211,6 +211,27 @@ def case_abandoned_teardown() -> None:
         asyncio.run(play(relay))
 
 
+@pytest.mark.parametrize("ending", ["loop", "client"])
+def case_abandoned_teardown_outlived(ending: str) -> None:
+    """The next claim cannot wait for the teardown's worker, whose loop or client has ended."""
+    async def claim(client: tenure.aio.Client) -> None:
+        check(await client.claim(KEY, ttl_ms=LONG_MS), "the next claim")
+        relay.freed.set()
+        await asyncio.to_thread(relay.check_intact)
+
+    async def give_up() -> None:
+        await cancel(await relay.catch(client.teardown(KEY, ttl_ms=SHORT_MS)))
+        if ending == "client":
+            await client.close()
+            await claim(tenure.aio.Client(relay.address, owner="me"))
+
+    with relayed(is_remote=True) as relay:
+        client = tenure.aio.Client(relay.address, owner="me", deadline_ms=DEADLINE_MS)
+        asyncio.run(give_up())
+        if ending == "loop":
+            asyncio.run(claim(client))
+
+
 def case_abandoned_teardown_blocking() -> None:
     with relayed(is_remote=False) as relay:
         with tenure.Client(relay.address, deadline_ms=DEADLINE_MS) as client:
@@ -236,6 +257,28 @@ def case_abandoned_keeper_release() -> None:
             check(keeper.holds(KEY), "the keeper has lost its lease")
 
     with relayed(is_remote=False) as relay:
+        asyncio.run(play(relay))
+
+
+def case_abandoned_keeper_release_after_unknown() -> None:
+    """The release would take the next claim's token for that of a claim which ended UNKNOWN."""
+    async def play(relay: Relay) -> None:
+        client = tenure.aio.Client(relay.address, deadline_ms=DEADLINE_MS)
+        async with client, tenure.aio.Keeper(client) as keeper:
+            check(await keeper.claim(KEY, ttl_ms=LONG_MS), "the first claim")
+            await asyncio.gather(*(client.count() for _ in range(3)))  # opens connections
+            always = property(lambda _: True, lambda *_: None)
+            with mock.patch.object(Relay, "is_armed", always, create=True):
+                with pytest.raises(tenure.UnknownError):
+                    await keeper.claim(KEY, ttl_ms=LONG_MS, deadline_ms=1000)
+                with pytest.raises(TimeoutError):
+                    async with asyncio.timeout(STEP_S):  # no new task, which a renewal would pass
+                        await keeper.release(KEY)
+            relay.free_soon()
+            check(await client.claim(KEY, ttl_ms=LONG_MS), "the next claim")
+            await asyncio.to_thread(relay.check_intact)
+
+    with relayed(is_remote=True) as relay:
         asyncio.run(play(relay))
 
 

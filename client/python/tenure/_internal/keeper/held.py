@@ -19,6 +19,7 @@ from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.call import jitter
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
 from tenure._internal.rpc.runtime import Mailbox
+from tenure._internal.rpc.undoing import Abandoned
 from tenure.duration import Duration
 from tenure.errors import TenureError, UnknownError
 from tenure.results import Item, Kind, Outcome
@@ -102,7 +103,7 @@ class Held:
                 # The worker could still claim and release a later lease of this owner. The request
                 # names no owner, so that no renewal waits for the worker.
                 request = Request("release", self._namespace, None, (Item(self._key),))
-                self._client._pool.undoing.add(self._ended, request)
+                self._client._pool.undoing.add(self._ended, Abandoned(request, self._recall))
         else:
             await self._release_without_worker()
 
@@ -139,6 +140,9 @@ class Held:
             self._noun, self._key, self._namespace, self.outcome.token,
             f" (cause: {self._deadline_cause})" if self._deadline_cause else "",
         )
+
+    def _recall(self) -> None:
+        """Stops a claim that the worker is making, for a caller that cannot wait for it."""
 
     async def _cancel_start(self, end_ns: int) -> None:
         """In place of the worker, which will do nothing."""

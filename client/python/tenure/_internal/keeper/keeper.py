@@ -21,7 +21,7 @@ from tenure._internal.rpc.call import not_submitted
 from tenure._internal.rpc.client import BaseClient, Keys, items_of
 from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
 from tenure._internal.rpc.runtime import Latch
-from tenure._internal.rpc.undoing import Undoing
+from tenure._internal.rpc.undoing import Abandoned, Undoing
 from tenure.duration import Duration, to_ms
 from tenure.errors import InvalidError, TenureError, UnknownError
 from tenure.events import Verdict
@@ -182,18 +182,19 @@ class Keeper:
         place, until_ns = (request.namespace or "", key), self._until_ns(deadline_ms)
         runtime = self._engine.runtime
         ended = runtime.latch()
+        release = Release(self._engine.keeping, self._engine.owner, place, if_token)
         try:
-            return await runtime.finish(self._release(place, if_token, until_ns, ended))
+            return await runtime.finish(self._release(release, place, until_ns, ended))
         except BaseException:
             if runtime.is_event_loop:  # There the release outlasts its caller.
-                self._releases.add(ended, request)
+                release.is_abandoned = True
+                self._releases.add(ended, Abandoned(request))
             raise
 
     async def _release(
-        self, place: tuple[str, str], if_token: int | None, until_ns: int, ended: Latch
+        self, release: Release, place: tuple[str, str], until_ns: int, ended: Latch
     ) -> Outcome:
         desk, (space, key) = self._engine.desk, place
-        release = Release(self._engine.keeping, self._engine.owner, place, if_token)
         try:
             if not await desk.ask(release.begin, until_ns, ("release", place)):
                 release.cancel()

@@ -15,7 +15,9 @@ from tenure._internal.lease.holding import NOWHERE
 from tenure._internal.lease.marker_claim import MarkerClaim
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
+from tenure._internal.rpc import answers
 from tenure._internal.rpc.call import Call, link_lost, not_submitted
+from tenure._internal.rpc.driver import Driver
 from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.slots import Lane
 from tenure.duration import Duration
@@ -52,6 +54,8 @@ class Teardown(Held):
         self.on_end: Callable[[], Awaitable[None]] = _do_nothing
         self._error: Exception | None = None
         self._claimed = self._runtime.latch()
+        self._claiming: Driver | None = None
+        self._is_recalled = False
 
     @property
     def ok(self) -> bool:
@@ -127,21 +131,11 @@ class Teardown(Held):
     async def _claim(self, claim: MarkerClaim, end_ns: int) -> Outcome:
         while True:
             called_ns = now_ns()
-            # After ``abandon`` the client's calls wait for this worker, but not the renewer's.
-            client = self._renewer if self._is_ending else self._client
+            if self._is_recalled:
+                raise claim.unknown or not_submitted()
             try:
-                outcome = claim.answered(
-                    await client.claim(
-                        self._key,
-                        ttl_ms=self._ttl_ms,
-                        destroy=True,
-                        if_token=claim.if_token,
-                        identity=claim.identity,
-                        namespace=self._namespace,
-                        owner=self._owner,
-                        deadline_ms=left_ms(end_ns),
-                    )
-                )
+                self._claiming = self._driver_of(claim, end_ns)
+                outcome = claim.answered(await self._claiming.run(answers.outcome))
             except UnknownError as unknown:
                 claim.unknown = unknown
                 await self._runtime.sleep_until(min(now_ns() + PAUSE_NS, end_ns))
@@ -153,6 +147,22 @@ class Teardown(Held):
                     return outcome
             if claim.is_undecidable or end_ns - now_ns() < rules.DEADLINE_MS_MIN * NS_PER_MS:
                 raise claim.unknown or not_submitted()
+
+    def _driver_of(self, claim: MarkerClaim, end_ns: int) -> Driver:
+        items = (Item(self._key, claim.if_token, None, claim.identity),)
+        request = Request(
+            "claim", self._namespace, self._owner, items, ttl_ms=self._ttl_ms, destroy=True
+        )
+        request.check()
+        # After ``abandon`` the client's calls wait for this worker, but not the renewer's.
+        client = self._renewer if self._is_ending else self._client
+        call = Call(request, now_ns() + left_ms(end_ns) * NS_PER_MS)
+        return Driver(client._pool, call, client._lane)
+
+    def _recall(self) -> None:
+        self._is_recalled = True
+        if self._claiming is not None:
+            self._claiming.recall()
 
     async def _cancel_start(self, end_ns: int) -> None:
         await self.on_claimed(self.outcome)

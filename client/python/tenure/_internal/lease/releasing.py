@@ -29,6 +29,7 @@ class Release:
         self._closed: Kept | None = None
         self._may_retry = False  # an acquire that ended UNKNOWN may have drawn a later token
         self._keeps_lease = False
+        self.is_abandoned = False  # its caller has gone on, and may have drawn that token itself
         self.token = 0
         self.outcome: Outcome | None = None
 
@@ -56,7 +57,7 @@ class Release:
 
     def answered(self, outcome: Outcome) -> None:
         """Sets ``outcome``, or the ``token`` to ask with once more."""
-        holder = outcome.holder
+        holder = None if self.is_abandoned else outcome.holder
         if outcome.kind is not Kind.STALE:
             self.outcome = outcome
         elif self._if_token is not None:

@@ -89,6 +89,14 @@ class Driver:
             raise
         return answer
 
+    def recall(self) -> None:
+        """From outside the call: allows no further attempt, and retires the channel of this one."""
+        call, shared = self._call, self._shared
+        call.is_wanted, call.deadline_ns = False, now_ns()
+        connection = self._connection or (shared.connection if shared is not None else None)
+        if connection is not None:
+            connection.give_up(call)
+
     async def _perform(self) -> None:
         """Makes attempts until the call has a result or a final error."""
         call, pool, remote = self._call, self._pool, self._pool.remote

@@ -46,10 +46,10 @@ class Undoing:
         self.writes.pop(ended, None)
         return None
 
-    def add(self, ended: Latch, request: Request) -> None:
+    def add(self, ended: Latch, write: Abandoned) -> None:
         """For a write that already has a worker, which opens the latch when it ends."""
         if not ended.is_open:
-            self.writes[ended] = Abandoned(request)
+            self.writes[ended] = write
 
     async def wait(self, request: Request | None, until_ns: int) -> bool:
         """Waits for the writes that could touch the request's keys, or with None for all. Returns
