@@ -243,6 +243,26 @@ def case_redis_rate(trial):
                 judged_from=5)
 
 
+def case_front_ends(trial):
+    """Takes at the socket and locks at the Redis port, with 1 and 64 connections."""
+    clusters = {name: trial.start(Cluster, 3, "--redis", build=name) for name in trial.builds}
+    trial.warm(*clusters.values())
+
+    def lock(cluster, count):
+        leader = f"redis://{cluster.status(cluster.leader_socket())['redis_address']}"
+        ports = sorted(redis_ports(cluster), key=leader.__eq__)  # one connection asks a follower
+        return cluster.load("lock", count, trial.seconds(1), ports)
+
+    rows = {}
+    for count in (1, 64):
+        rows[f"socket/{count}"] = trial.cells(clusters, "take", count)
+        rows[f"redis/{count}"] = {name: functools.partial(lock, cluster, count)
+                                  for name, cluster in clusters.items()}
+    trial.interleave(rows)
+    for row in rows:
+        trial.keeps_rate(row)
+
+
 def case_redis_memory(trial):
     """Growth of a node over COUNT locks through the Redis port, each with a new key and value."""
     cluster = trial.cluster("--redis")
