@@ -526,7 +526,7 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
              hash64(reply->position.index, &reply->clock_ms, sizeof reply->clock_ms));
     count_status(client, reply->status);
     client->seen.waited += reply->waited_ms > 0 ? 1 : 0;
-    sim_waits_answered(sim, client->idx, reply);
+    sim_waits_answered(sim, client->idx, reply, sim_socket_was_refused(client->sent));
     bool read = !rng_chance(&sim->rng, LEAVES_PER_MILLE);
     if (!read) {
         learn_nothing(client, API_ERROR_UNKNOWN, false);

@@ -6,6 +6,7 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/check.h"
+#include "node/router/request.h"
 
 #define TEXT_LEN      32u
 #define NOTICE_NS_MAX (5 * SIM_MS)
@@ -97,6 +98,12 @@ enum status sim_socket_read(struct sim_socket_call *sent)
         }
     }
     return submit(sent);
+}
+
+bool sim_socket_was_refused(const struct sim_socket_call *sent)
+{
+    const struct request *request = sent->call.internal;
+    return request->refusal != NULL;
 }
 
 static void wake(void *node)

@@ -30,4 +30,7 @@ void sim_socket_after_turn(struct sim_node *node);
 
 void sim_socket_node_died(struct sim_node *node);
 
+/* True if the call has waited out a refusal. Only such calls take turns for their key. */
+bool sim_socket_was_refused(const struct sim_socket_call *sent);
+
 #endif

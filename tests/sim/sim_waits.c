@@ -60,7 +60,8 @@ void sim_waits_end(struct sim *sim, unsigned client)
     sim->waits[client].node = NULL;
 }
 
-void sim_waits_answered(struct sim *sim, unsigned client, const struct proto_reply *reply)
+void sim_waits_answered(struct sim *sim, unsigned client, const struct proto_reply *reply,
+                        bool was_refused)
 {
     struct sim_wait wait = sim->waits[client];
     sim_waits_end(sim, client);
@@ -76,7 +77,7 @@ void sim_waits_answered(struct sim *sim, unsigned client, const struct proto_rep
     enum outcome_kind kind = reply->outcomes[0].outcome.kind;
     if (is_refusal(kind)) {
         check_refused(sim, client, &wait);
-    } else if (kind == OUTCOME_KIND_GRANTED && wait.plain && waited_ns > 0) {
+    } else if (kind == OUTCOME_KIND_GRANTED && wait.plain && was_refused) {
         check_turn(sim, client, &wait, waited_ns);
     }
 }

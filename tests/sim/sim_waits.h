@@ -18,7 +18,8 @@ void sim_waits_ask(struct sim *sim, unsigned client, const struct sim_node *node
                    const struct proto_request *request);
 
 /* It is answered; it will never be. */
-void sim_waits_answered(struct sim *sim, unsigned client, const struct proto_reply *reply);
+void sim_waits_answered(struct sim *sim, unsigned client, const struct proto_reply *reply,
+                        bool was_refused);
 void sim_waits_end(struct sim *sim, unsigned client);
 
 #endif
