@@ -22,7 +22,7 @@ from test_ephemeral import PREFIX, Sidecar, invite, seats
 
 JOIN, REPLICA, FORWARD, QUERY, LEADER, GOSSIP = 5, 16, 17, 21, 23, 28
 TRUST_ASK, ORDER, ROLE = 29, 31, 33
-OK, DENIED = 0, 18
+OK, NOT_LEADER, BUSY, DENIED = 0, 2, 11, 18
 TRANSFER, REMOVE, REPLACE = 1, 2, 3
 HASH = bytes(range(32))
 ADMINISTRATIVE = {  # kind, then origin, sequence and confirmed, then the fields
@@ -70,15 +70,20 @@ class Guest:
         self.link.sendall(peer.hello(self.cluster_id, self.node_id, generation or self.generation,
                                      self.random))
         check(peer.next_frame(self.link)[0] == peer.WELCOME, "WELCOME")
+        if generation is None:
+            term = node.status()["term"]
+            wait_until(lambda: self.query(term, "count") != BUSY, "the leader serves a newcomer")
 
     def tell(self, kind, payload):
         self.link.sendall(peer.frame(kind, payload))
 
-    def ask(self, kind, payload):
-        """Each reply has the type behind that of its request."""
+    def ask(self, kind, payload, ticket=b""):
+        """Each reply has the type behind that of its request. A notice has another ticket."""
         self.tell(kind, payload)
-        while (frame := peer.next_frame(self.link))[0] != kind + 1:
-            pass
+        while ((frame := peer.next_frame(self.link))[0] != kind + 1
+               or not frame[1].startswith(ticket)):
+            if frame[0] == QUERY:  # the leader's probe, which a real node refuses too
+                self.tell(QUERY + 1, frame[1][:8] + struct.pack("<H", NOT_LEADER))
         return frame[1]
 
     def admit(self, trust_version=0):
@@ -96,7 +101,7 @@ class Guest:
 
     def query(self, term, method):
         head = struct.pack("<QQI", 1, term, 5000)
-        return self.ask(QUERY, head + msgpack.packb([0, 1, method, {}]))[8]
+        return self.ask(QUERY, head + msgpack.packb([0, 1, method, {}]), head[:8])[8]
 
     def order(self, kind, node_id):
         """A dry run."""
