@@ -39,6 +39,8 @@ def rows(figures, build):
         "The same, over one Redis": quotients(each("take/64", "per_s"),
                                               each("take/64", "per_s", REDIS)),
         "The same: the nodes' processor time per take, µs": each("take/64", "cpu_us"),
+        **{f"Calls at `{row}`, per s": each(row, "per_s")
+           for row in ("socket/1", "socket/64", "redis/1", "redis/64")},
         "Takes through the network port, per s": each("port/64", "per_s", port),
         "Takes at the socket in the same rounds, per s": each("port/64", "per_s"),
         "The port over the socket": quotients(each("port/64", "per_s", port),
