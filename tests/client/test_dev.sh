@@ -6,7 +6,7 @@ set -eu
 tenure=$1/tenure
 [ -x "$1/tenured" ] || { echo "test_dev: skipped, there is no $1/tenured"; exit 77; }
 folder=$(mktemp -d "${TMPDIR:-/var/tmp}/tenure-dev-XXXXXX")
-dir=$folder/nodes
+dir=$folder/missing/parents//nodes/
 trap '"$tenure" cluster dev --stop --dir "$dir" >/dev/null 2>&1 || true; rm -rf "$folder"' EXIT
 
 fail() { echo "test_dev: $*" >&2; exit 1; }
@@ -37,6 +37,7 @@ done
 took=$(($(ms) - began))
 [ $took -lt 10000 ] || fail "three voters with TLS after $took ms"
 started=$(grep -c "^node [1-3]: socket .*/api.sock address 127.0.0.1:[0-9]* pid" "$folder/out")
+expect "the directory's mode" 700 "$(stat -c %a "$dir")"
 expect "lines" 3 "$started"
 expect "other lines" 3 "$(wc -l <"$folder/out")"
 expect "dashboard" "dashboard: http://$(http_of 1)/" "$(cat "$folder/err")"
@@ -92,6 +93,9 @@ kill -9 "$(pid_of 1)"
 grep -q "\"redis_url\": \"redis://$redis/0\"" "$folder/out" || fail "$(cat "$folder/out")"
 "$tenure" owner box --socket "$dir/1/api.sock" | grep -q 'owner=gateway-a' ||
     fail "the lease did not survive"
+
+"$tenure" cluster dev 1 --dir "$folder/out/a/b" 2>"$folder/err" && fail "a file as a parent"
+grep -q 'Not a directory' "$folder/err" || fail "a file as a parent: $(cat "$folder/err")"
 
 # A path that no socket can have is told before anything is made.
 long=$folder/$(printf '%0110d' 0)

@@ -90,6 +90,7 @@ static const struct tenure_call poll_call = {.deadline_ms = 1000};
 static enum exit_code start(struct cli *cli, struct dev *dev);
 static enum exit_code stop(struct cli *cli, struct dev *dev);
 static bool dev_open(struct dev *dev, const char *dir, bool create);
+static bool make_directories(const char *dir);
 static bool node_open(struct dev *dev, unsigned number, bool create);
 static bool path_of(char *out, const char *directory, const char *name);
 static bool warn_of_stopped_members(struct dev *dev);
@@ -330,11 +331,7 @@ static enum exit_code stop(struct cli *cli, struct dev *dev)
 
 static bool dev_open(struct dev *dev, const char *dir, bool create)
 {
-    if (create && mkdir(dir, 0700) != 0 && errno != EEXIST) {
-        complain(dir, strerror(errno));
-        return false;
-    }
-    if (realpath(dir, dev->dir) == NULL) {
+    if ((create && !make_directories(dir)) || realpath(dir, dev->dir) == NULL) {
         complain(dir, strerror(errno));
         return false;
     }
@@ -345,6 +342,26 @@ static bool dev_open(struct dev *dev, const char *dir, bool create)
         }
     }
     return path_of(dev->client_token, dev->dir, CLIENT_TOKEN);
+}
+
+/* Creates `dir` and its missing parents, like `mkdir -p -m 700`: the umask decides the mode of the
+ * parents, since other programs may use them too. Returns false with errno set. */
+static bool make_directories(const char *dir)
+{
+    char path[PATH_MAX];
+    if (strlen(dir) >= sizeof path) {
+        errno = ENAMETOOLONG;
+        return false;
+    }
+    for (size_t len = strspn(dir, "/"); dir[len] != '\0';) {
+        len += strcspn(dir + len, "/");
+        len += strspn(dir + len, "/");
+        (void)snprintf(path, sizeof path, "%.*s", (int)len, dir);
+        if (mkdir(path, dir[len] == '\0' ? 0700 : 0777) != 0 && errno != EEXIST) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static bool node_open(struct dev *dev, unsigned number, bool create)
