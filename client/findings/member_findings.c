@@ -136,6 +136,7 @@ static void report_outage(struct findings_report *report, const struct outage *o
 static bool is_election_blocked(const struct tenure_reply *status);
 static void report_blocked_election(struct findings_report *report);
 static void report_degraded(struct findings_report *report);
+static void report_single_voter(struct findings_report *report);
 static const char *names_of(const struct tenure_reply *status, const struct cause *cause);
 static bool is_own_warning(const struct tenure_reply *status, const struct cause *cause);
 static const char *own_warning(const struct tenure_reply *status, const struct cause *cause);
@@ -178,6 +179,7 @@ void member_findings_report(struct findings_report *report)
         }
     }
     report_own_address(report);
+    report_single_voter(report);
 }
 
 bool member_findings_replace_warning(const struct tenure_reply *status, const char *name)
@@ -342,6 +344,25 @@ static void report_degraded(struct findings_report *report)
     }
     findings_add(report, &(struct finding){"degraded", true, what.text, advice.text,
                                            findings_field(status, "redundancy_left")});
+}
+
+/* Reports that several nodes depend on one voter. It is a note and not a problem, because the
+ * cluster is as its operator has configured it. The warning `voters_fewer` gives the same advice.
+ */
+static void report_single_voter(struct findings_report *report)
+{
+    const struct tenure_reply *status = report->status;
+    if (findings_number(status, "voters_designed") != 1 || findings_number(status, "members") < 2 ||
+        has_text(status, "warning_voters_fewer")) {
+        return;
+    }
+    findings_add(report, &(struct finding){
+                             "single_voter", false,
+                             "The cluster is set to have one voter, so one failure stops all its "
+                             "nodes: no other node can take over when that voter fails.",
+                             "Run `tenure cluster set voters 3`. The cluster then survives one "
+                             "failure, once it has three nodes that may vote.",
+                             findings_field(status, "members")});
 }
 
 /* Returns the names of the members that have this problem, or NULL if none has. */

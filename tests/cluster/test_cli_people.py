@@ -72,6 +72,30 @@ def case_cli_terminal():
 
 
 @pytest.mark.quick
+def case_cli_single_voter():
+    """`doctor` says on every node that they depend on one voter, and its advice works."""
+    with Cluster(3, ready=False) as cluster:
+        first, *others = cluster.nodes
+        cluster.found("--voters", "1")
+        cluster.wait_ready([first])
+        expect(cluster.cli(first, "doctor"), 0, r"\ANothing is wrong\.\n\Z")
+        for node in others:
+            node.start(cluster.entrance(first))
+
+        def await_doctor(start):
+            def agrees(node):
+                code, said, _ = cluster.cli(node, "doctor")
+                return code == 0 and said.startswith(start)
+            wait_until(lambda: all(map(agrees, cluster.nodes)), f"doctor says {start}")
+
+        await_doctor("note single_voter (members: 3)")
+        expect(cluster.cli(first, "doctor"), 0, r"one failure stops.*\n.*cluster set voters 3`")
+        expect(at_terminal(cluster, first, "doctor"), 0, r"^Nothing has failed, but see above")
+        expect(cluster.cli(first, "cluster", "set", "voters", "3"), 0, "")
+        await_doctor("Nothing is wrong.")
+
+
+@pytest.mark.quick
 def case_cli_members():
     """The verdict on a new cluster and on one without a voter; members by name and by prefix."""
     with Cluster(3, ready=False) as cluster:

@@ -23,9 +23,12 @@ enum exit_code command_doctor(struct cli *cli)
         return report_failure(cli, &failure);
     }
     json_t *findings = json_array();
-    unsigned problems = cli->options.json ? findings_examine(reply, on_finding_json, findings)
-                                          : findings_examine(reply, on_finding_text, cli);
+    unsigned problems = findings_examine(reply, on_finding_json, findings);
     bool healthy = problems == 0;
+    bool has_findings = json_array_size(findings) > 0;
+    if (!cli->options.json) {
+        (void)findings_examine(reply, on_finding_text, cli);
+    }
     tenure_reply_free(reply);
     json_t *object = json_object();
     json_set(object, "healthy", json_boolean(healthy));
@@ -34,8 +37,10 @@ enum exit_code command_doctor(struct cli *cli)
         json_print(object);
     } else {
         json_decref(object);
-        if (healthy || !screen_is_used(cli)) {
+        if (!has_findings || !screen_is_used(cli)) { /* scripts rely on these two lines */
             puts(healthy ? "Nothing is wrong." : "See above.");
+        } else if (healthy) {
+            puts("Nothing has failed, but see above.");
         } else {
             printf("Found %u problem%s.\n", problems, problems == 1 ? "" : "s");
         }
