@@ -7,10 +7,41 @@ build=$1
 cc=$2
 shift 2
 folder=$(mktemp -d "${TMPDIR:-/var/tmp}/tenure-embedding-XXXXXX")
-trap 'rm -rf "$folder"' EXIT
+pids=
+trap 'kill -9 $pids 2>/dev/null || true; wait; rm -rf "$folder"' EXIT
 
 fail() { echo "test_embedding: $*" >&2; exit 1; }
 expect() { [ "$2" = "$3" ] || fail "$1: expected '$2', got '$3'"; }
+
+# usage: start PROGRAM DIRECTORY SANDBOX [NODE OPTIONS]
+start() {
+    mkdir -p "$2"
+    : >"$2/out"
+    "$@" >>"$2/out" 2>&1 &
+    pids="$pids $!"
+}
+
+# usage: await DIRECTORY PATTERN
+await() {
+    for _ in $(seq 300); do
+        grep "$2" "$1/out" && return
+        sleep 0.1
+    done
+    fail "$1 does not print '$2': $(cat "$1/out")"
+}
+
+# usage: stop_all EXIT_CODE
+stop_all() {
+    for pid in $pids; do kill "$pid"; done
+    for pid in $pids; do
+        wait "$pid" && code=0 || code=$?
+        expect "the exit code after SIGTERM" "$1" "$code"
+    done
+    pids=
+}
+
+addresses=$(cd "${0%/*}/../cluster" && /usr/bin/python3 -Bc \
+    'import harness; print(",".join(f"127.0.0.1:{harness.free_port()}" for _ in range(3)))')
 
 for component in libtenure libtenure-node; do
     cmake --install "$build" --prefix "$folder/prefix" --component "$component" >/dev/null
@@ -27,9 +58,25 @@ cd "$folder"
 # shellcheck disable=SC2046 # words are wanted
 "$cc" "$@" -std=c11 -Wall -Wextra -Wpedantic -Werror "$example" -o embed \
     $(pkg-config --cflags --libs tenure-node)
-mkdir gateway
-expect "the first start" "box-1: GRANTED" "$(./embed gateway box-1)"
-expect "another gateway" "box-1: HELD" "$(./embed gateway box-1)"
+
+# Without bootstrap options it makes no cluster.
+start ./embed alone box-1 --listen 127.0.0.1:0
+await alone '^waiting for a cluster' >/dev/null
+"$build/tenure" doctor --socket alone/tenure.sock | grep -q no_cluster || fail "it has a cluster"
+stop_all 1
+./embed alone box-1 --no-such-option 2>log && fail "a bad option was accepted"
+grep -q no-such-option log || fail "a bad option: $(cat log)"
+
+"$build/tenure" cluster secret secret >/dev/null 2>&1
+for n in 1 2 3; do
+    start ./embed gateway-$n box-1 --advertise "$(echo "$addresses" | cut -d, -f$n)" \
+        --join "$addresses" --bootstrap-expect 3 --bootstrap-secret-file secret
+done
+expect "three copies" "box-1: GRANTED box-1: HELD box-1: HELD" \
+    "$(for n in 1 2 3; do await gateway-$n '^box-1'; done | sort | xargs)"
+"$build/tenure" take box-1 --socket gateway-1/tenure.sock >/dev/null
+await "$(dirname "$(grep -l GRANTED gateway-*/out)")" '^box-1: LOST' >/dev/null
+stop_all 0
 
 cat > CMakeLists.txt <<END
 cmake_minimum_required(VERSION 3.13)
@@ -42,5 +89,10 @@ END
     cmake -S . -B build -DCMAKE_PREFIX_PATH="$folder/prefix" -DCMAKE_C_COMPILER="$cc" \
         -DCMAKE_C_FLAGS="$*" && cmake --build build
 } >log 2>&1 || fail "find_package(tenure-node): $(cat log)"
-expect "linked by CMake" "box-2: GRANTED" "$(build/with-cmake gateway box-2)"
+for outcome in GRANTED HELD; do # the second process finds the lease of the first
+    start build/with-cmake alone box-2 --advertise "${addresses%%,*}" --join "${addresses%%,*}" \
+        --bootstrap-expect 1 --bootstrap-secret-file secret
+    expect "a cluster of one, linked by CMake" "box-2: $outcome" "$(await alone '^box-2')"
+    stop_all 0
+done
 echo "libtenure-node: library, header and example work"
