@@ -163,6 +163,7 @@ tenure_library(node-cluster SOURCES
     cluster/cluster.c
     cluster/dns.c
     cluster/generation.c
+    cluster/handover.c
     cluster/join.c
     cluster/mesh.c
     cluster/rejoin.c

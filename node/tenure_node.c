@@ -292,16 +292,13 @@ static void on_turn_end(void *ctx, uint64_t now_ns)
 {
     (void)now_ns;
     struct tenure_node *node = ctx;
-    bool closing = node_context(node->core)->phase == NODE_PHASE_CLOSING;
-    struct dispatch_view view = {0};
-    if (closing) {
+    if (node_context(node->core)->phase == NODE_PHASE_CLOSING) {
         inproc_end(node->direct, STATUS_NODE_ENDED); /* the API is still there */
-    } else {
-        dispatch_view(node_context(node->core)->dispatch, &view);
     }
-    if (view.ready != node->ready) { /* only this thread writes it, so no lock is needed */
+    bool ready = node_is_ready(node->core);
+    if (ready != node->ready) { /* only this thread writes it, so no lock is needed */
         (void)pthread_mutex_lock(&node->mutex);
-        node->ready = view.ready;
+        node->ready = ready;
         (void)pthread_cond_broadcast(&node->changed);
         (void)pthread_mutex_unlock(&node->mutex);
     }

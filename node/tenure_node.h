@@ -89,7 +89,7 @@ TENURE_NODE_API struct tenure_node *tenure_node_start(const struct tenure_node_o
 
 /* Waits up to `wait_ms` for the node to be ready, and returns true if it is. A node is ready when
  * it knows a leader and has caught up with that leader. A node that belongs to no cluster is not
- * ready. */
+ * ready, nor is one that replaces a voter of --bootstrap-expect and does not vote yet. */
 TENURE_NODE_API bool tenure_node_ready(struct tenure_node *node, uint64_t wait_ms);
 
 /* Creates a client like tenure_client_create(), but its calls reach the node without a socket.
@@ -103,9 +103,9 @@ TENURE_NODE_API struct tenure_client *tenure_node_client(struct tenure_node *nod
                                                          const struct tenure_options *options,
                                                          struct tenure_failure *out_failure);
 
-/* Stops the node: transfers leadership, answers pending calls, and frees the node. With a working
- * disk this takes a few seconds at most. Afterwards nothing writes to the data directory, and a
- * node may be started there again.
+/* Stops the node: hands over its vote and leadership, answers pending calls, and frees the node.
+ * With a working disk this takes a few seconds at most. Afterwards nothing writes to the data
+ * directory, and a node may be started there again.
  *
  * Returns false if the node has failed, before or during this call, or if its disk does not answer.
  * It is then not freed (see TENURE_NODE_END_FAILED), and writes that it had begun may still finish,

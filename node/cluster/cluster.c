@@ -63,12 +63,14 @@ struct cluster *cluster_create(struct context *context)
     cluster->succession = succession_create(context, cluster->roster, cluster->discovery);
     cluster->generation = generation_create(context, cluster->roster, cluster->seeds);
     cluster->twin_guard = twin_guard_create(context, cluster->book, cluster->keyring);
+    cluster->handover = handover_create(context, cluster->roster);
     return cluster;
 }
 
 void cluster_destroy(struct cluster *cluster)
 {
     CHECK(cluster->parts_open == 0);
+    handover_destroy(cluster->handover);
     twin_guard_destroy(cluster->twin_guard);
     generation_destroy(cluster->generation);
     succession_destroy(cluster->succession);
@@ -133,6 +135,16 @@ void cluster_start(struct cluster *cluster)
     seeds_announce_self(cluster->seeds);
     address_book_start(cluster->book);
     loop_timer_set(cluster->context->tick, loop_now_ns(cluster->context->loop));
+}
+
+bool cluster_is_ready(const struct cluster *cluster)
+{
+    if (cluster->context->phase != NODE_PHASE_RUNNING) {
+        return false;
+    }
+    struct dispatch_view known;
+    dispatch_view(cluster->context->dispatch, &known);
+    return known.ready && !succession_is_pending(cluster->succession);
 }
 
 const char *cluster_conflict(const struct cluster *cluster)

@@ -14,6 +14,7 @@
 #include "node/cluster/formation/rival_check.h"
 #include "node/cluster/formation/succession.h"
 #include "node/cluster/generation.h"
+#include "node/cluster/handover.h"
 #include "node/cluster/mesh.h"
 #include "node/cluster/rejoin.h"
 #include "node/cluster/trust/trust_sync.h"
@@ -44,6 +45,7 @@ struct cluster {
     struct succession *succession;
     struct generation *generation;
     struct twin_guard *twin_guard;
+    struct handover *handover;
     /* The number of asynchronous closes (gossip, files) that cluster_close() still waits for. */
     unsigned parts_open;
     void (*on_closed)(void *ctx);
@@ -54,6 +56,10 @@ struct cluster {
  * and `stop` callback. */
 struct cluster *cluster_create(struct context *context);
 void cluster_destroy(struct cluster *cluster);
+
+/* Returns true if the node is ready: it can serve requests, is not shutting down, and has replaced
+ * the voter that it is there to replace. */
+bool cluster_is_ready(const struct cluster *cluster);
 
 /* Returns the callbacks to pass to links_open(), which route link events to the modules. */
 struct link_callbacks cluster_link_callbacks(struct cluster *cluster);

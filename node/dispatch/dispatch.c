@@ -372,6 +372,7 @@ void dispatch_peer_down(struct dispatch *dispatch, uint64_t peer_id, uint64_t no
     replica_link_down(dispatch->replica, peer_id, view_now_ns(dispatch->view));
     leadership_peer_down(view_leadership(dispatch->view), peer_id);
     health_peer_down(health_monitor_reports(dispatch->monitor), peer_id);
+    autopilot_peer_down(dispatch->autopilot, peer_id);
     role_notice_peer_down(dispatch->notice, peer_id);
     change_feed_peer_down(dispatch->feed, peer_id);
     on_link_changed(dispatch, peer_id);

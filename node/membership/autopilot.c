@@ -43,6 +43,12 @@ struct relief {
     uint64_t until_ns;
 };
 
+/* A member that has announced its stop. */
+struct stopping_member {
+    uint64_t id; /* 0: the slot is free */
+    bool is_dismissed;
+};
+
 struct autopilot {
     struct replica *replica;
     struct outbox *outbox;
@@ -56,8 +62,11 @@ struct autopilot {
     uint32_t transfer_attempts; /* transfers begun so far; rotates the choice of the target */
     uint64_t transfer_at_ns;    /* earliest time for the next leadership transfer */
     struct relief reliefs[REPLICA_MEMBERS_MAX];
+    struct stopping_member stopping[REPLICA_MEMBERS_MAX];
+    bool is_promoting;
 };
 
+static struct stopping_member *find_stopping(struct autopilot *autopilot, uint64_t id);
 static void look(struct autopilot *autopilot);
 static bool is_relieved(const struct autopilot *autopilot, uint64_t id);
 static void see_design(const struct autopilot *autopilot, struct roles_view *out_view);
@@ -96,7 +105,8 @@ void autopilot_wake(struct autopilot *autopilot)
 void autopilot_turn(struct autopilot *autopilot)
 {
     const struct replica_view *view = view_replica(autopilot->view);
-    if (!view->serving || view->transferring) {
+    const struct stopping_member *self = find_stopping(autopilot, view->node_id);
+    if (!view->serving || view->transferring || (self != NULL && self->is_dismissed)) {
         autopilot->look_at_ns = UINT64_MAX;
         return;
     }
@@ -149,6 +159,11 @@ void autopilot_members(struct autopilot *autopilot,
     for (unsigned i = 0; i < count; i++) {
         bool relieved = is_relieved(autopilot, out_members[i].id);
         out_members[i].may_vote = out_members[i].may_vote && !relieved;
+        const struct stopping_member *stopping = find_stopping(autopilot, out_members[i].id);
+        out_members[i].stopping = stopping != NULL;
+        if (stopping != NULL && stopping->is_dismissed && stopping->id != replica.node_id) {
+            out_members[i].reachable = false;
+        }
     }
     *out_view = (struct roles_view){
         .self_id = replica.node_id,
@@ -174,6 +189,46 @@ void autopilot_demote(struct autopilot *autopilot, uint64_t id)
     }
     *found = (struct relief){.id = id, .until_ns = view_now_ns(autopilot->view) + RELIEF_NS};
     autopilot->look_at_ns = 0;
+}
+
+void autopilot_expect_stop(struct autopilot *autopilot, uint64_t id)
+{
+    struct stopping_member *slot = find_stopping(autopilot, 0);
+    if (slot != NULL && find_stopping(autopilot, id) == NULL) {
+        slot->id = id;
+    }
+    autopilot->look_at_ns = 0;
+}
+
+void autopilot_dismiss(struct autopilot *autopilot, uint64_t id)
+{
+    struct stopping_member *member = find_stopping(autopilot, id);
+    if (member != NULL) {
+        member->is_dismissed = true;
+    }
+}
+
+void autopilot_peer_down(struct autopilot *autopilot, uint64_t peer_id)
+{
+    struct stopping_member *member = find_stopping(autopilot, peer_id);
+    if (member != NULL) {
+        *member = (struct stopping_member){0};
+    }
+}
+
+bool autopilot_is_promoting(const struct autopilot *autopilot)
+{
+    return autopilot->is_promoting;
+}
+
+static struct stopping_member *find_stopping(struct autopilot *autopilot, uint64_t id)
+{
+    for (unsigned i = 0; i < REPLICA_MEMBERS_MAX; i++) {
+        if (autopilot->stopping[i].id == id) {
+            return &autopilot->stopping[i];
+        }
+    }
+    return NULL;
 }
 
 /* Checks the members, starts a leadership transfer or a role change if one is due, and schedules
@@ -249,7 +304,11 @@ static bool take_step(struct autopilot *autopilot, const struct roles_view *view
             role = ROLE_STANDBY;
         }
     }
-    return replica_assign(autopilot->replica, step->id, role, on_changed, autopilot) == STATUS_OK;
+    if (replica_assign(autopilot->replica, step->id, role, on_changed, autopilot) != STATUS_OK) {
+        return false;
+    }
+    autopilot->is_promoting = role == ROLE_VOTER;
+    return true;
 }
 
 /* Called when a role change has ended; schedules a check at once. The status is ignored, since that
@@ -258,5 +317,6 @@ static void on_changed(void *ctx, enum status status)
 {
     struct autopilot *autopilot = ctx;
     (void)status;
+    autopilot->is_promoting = false;
     autopilot->look_at_ns = 0;
 }

@@ -35,4 +35,17 @@ void autopilot_members(struct autopilot *autopilot,
 /* Treats the member as unfit to vote for one second. Repeat it until the member is demoted. */
 void autopilot_demote(struct autopilot *autopilot, uint64_t id);
 
+/* Records that the member is about to stop, until its link ends. It gets no vote from then on, and
+ * a standby takes over the one that it has (roles.h). */
+void autopilot_expect_stop(struct autopilot *autopilot, uint64_t id);
+
+/* Records that such a member is told to go. It counts as down from then on, so that no change of
+ * voters begins that would need it. */
+void autopilot_dismiss(struct autopilot *autopilot, uint64_t id);
+void autopilot_peer_down(struct autopilot *autopilot, uint64_t peer_id);
+
+/* Returns true from the start of a promotion to voter until its end. The configuration shows the
+ * promotion only once the standby has caught up. */
+bool autopilot_is_promoting(const struct autopilot *autopilot);
+
 #endif

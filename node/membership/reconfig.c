@@ -60,6 +60,12 @@ void reconfig_destroy(struct reconfig *reconfig)
     free(reconfig);
 }
 
+/* Returns true if only the member concerned may make the request. */
+static bool is_about_sender(const struct reconfig_request *request)
+{
+    return request->kind == RECONFIG_KIND_LEAVE || request->kind == RECONFIG_KIND_STOP;
+}
+
 /* --- the node that takes the request */
 
 enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *call)
@@ -73,7 +79,7 @@ enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *cal
     if (reconfig->call_count >= RECONFIGS_MAX) {
         return STATUS_OVERLOADED;
     }
-    if (call->request.kind == RECONFIG_KIND_LEAVE) {
+    if (is_about_sender(&call->request)) {
         call->request.id = view_replica(reconfig->deps.view)->node_id;
     }
     call->ticket = ++reconfig->last_ticket;
@@ -281,7 +287,7 @@ void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struc
 {
     struct frame_reconfig frame;
     if (frame_reconfig_decode(payload, &frame) != STATUS_OK ||
-        (frame.request.kind == RECONFIG_KIND_LEAVE && frame.request.id != peer_id)) {
+        (is_about_sender(&frame.request) && frame.request.id != peer_id)) {
         return;
     }
     struct reconfig_verdict verdict = {.status = STATUS_DENIED};
@@ -312,6 +318,10 @@ uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t joiner_
 static void validate_request(struct reconfig *reconfig, const struct reconfig_request *request,
                              struct reconfig_verdict *out_verdict)
 {
+    bool stops = request->kind == RECONFIG_KIND_STOP;
+    if (stops) {
+        autopilot_expect_stop(reconfig->deps.autopilot, request->id);
+    }
     view_sync(reconfig->deps.view);
     if (!view_replica(reconfig->deps.view)->serving ||
         view_replica(reconfig->deps.view)->transferring) {
@@ -326,19 +336,24 @@ static void validate_request(struct reconfig *reconfig, const struct reconfig_re
         request->kind != RECONFIG_KIND_TRANSFER) {
         await_majority(reconfig, request, out_verdict);
     }
+    if (stops && out_verdict->state == RECONFIG_STATE_DONE) {
+        autopilot_dismiss(reconfig->deps.autopilot, request->id);
+    }
     if (out_verdict->status == STATUS_OK) {
         take_step(reconfig, request, out_verdict);
     }
 }
 
 /* Turns the verdict DONE into UNDER_WAY while a configuration change is uncommitted. The list of
- * members already includes that change, but the next leader may never learn of it. */
+ * members already includes that change, but the next leader may never learn of it. A stop also
+ * waits for a promotion that is not in the log yet, since that may need the stopping member. */
 static void await_majority(const struct reconfig *reconfig, const struct reconfig_request *request,
                            struct reconfig_verdict *verdict)
 {
     struct replica_view replica;
     replica_view(reconfig->deps.replica, &replica);
-    if (replica.changing) {
+    if (replica.changing ||
+        (request->kind == RECONFIG_KIND_STOP && autopilot_is_promoting(reconfig->deps.autopilot))) {
         verdict->state = RECONFIG_STATE_UNDER_WAY;
         (void)snprintf(verdict->text, sizeof verdict->text,
                        "the change of %016" PRIx64 " waits for a majority", request->id);

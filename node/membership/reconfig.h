@@ -1,4 +1,4 @@
-/* Reconfigurations that an administrator requests: transfer, remove, replace, leave. Both ends.
+/* Requested reconfigurations: transfer, remove, replace, leave, stop. Both ends.
  *
  * The node that takes a request resends it to the current leader, which may be itself, until it is
  * done, refused or past its deadline. So a request survives a change of leader. The leader keeps no

@@ -38,6 +38,8 @@ static void validate_replace(const struct reconfig_request *request, const struc
                              struct reconfig_verdict *out);
 static void validate_leave(const struct reconfig_request *request, const struct roles_view *view,
                            struct reconfig_verdict *out);
+static void validate_stop(const struct reconfig_request *request, const struct roles_view *view,
+                          struct reconfig_verdict *out);
 static void let_go(const struct reconfig_request *request, const struct roles_view *view,
                    struct reconfig_verdict *out);
 static const struct roles_member *find(const struct roles_view *view, uint64_t id);
@@ -64,6 +66,9 @@ void reconfig_validate(const struct reconfig_request *request, const struct role
         break;
     case RECONFIG_KIND_LEAVE:
         validate_leave(request, view, out_verdict);
+        break;
+    case RECONFIG_KIND_STOP:
+        validate_stop(request, view, out_verdict);
         break;
     }
     if (request->dry_run && out_verdict->status == STATUS_OK &&
@@ -231,6 +236,37 @@ static void validate_leave(const struct reconfig_request *request, const struct 
     }
 }
 
+/* Decides whether a member may stop now. A voter waits while roles.h can give its vote to another
+ * member. It also waits while the number of voters is even, since the quorum is then larger than
+ * usual. A leader first transfers leadership, because it cannot demote itself. */
+static void validate_stop(const struct reconfig_request *request, const struct roles_view *view,
+                          struct reconfig_verdict *out)
+{
+    const struct roles_member *member = find(view, request->id);
+    if (member == NULL || member->role != ROLE_VOTER) {
+        say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " has no vote", request->id);
+        return;
+    }
+    unsigned voters = 0;
+    bool has_successor = false;
+    bool can_transfer = false;
+    for (unsigned i = 0; i < view->count; i++) {
+        const struct roles_member *other = &view->members[i];
+        voters += other->role == ROLE_VOTER ? 1 : 0;
+        has_successor |= other->reachable && roles_may_come(view, other);
+        can_transfer |= roles_may_lead(view, other);
+    }
+    if (voters % 2 != 0 && !(roles_hands_over(member) && has_successor)) {
+        say(out, RECONFIG_STATE_DONE, "%016" PRIx64 " keeps its vote: %s", member->id,
+            member->listed ? "bootstrap_expect lists it" : "no other member can take it");
+        return;
+    }
+    if (member->id == view->self_id && can_transfer && roles_hands_over(member)) {
+        out->step = RECONFIG_STEP_TRANSFER;
+    }
+    say(out, RECONFIG_STATE_UNDER_WAY, "%016" PRIx64 " waits for a change of voters", member->id);
+}
+
 /* Chooses the next step for a member that is being removed, replaced or is leaving: demote it if it
  * votes, otherwise remove it. Refuses with HINDERED if too few voters would remain. */
 static void let_go(const struct reconfig_request *request, const struct roles_view *view,
@@ -302,7 +338,8 @@ static void see_rest(const struct roles_view *view, uint64_t without_id, struct 
             out->voters++;
             out->healthy += roles_healthy(member) ? 1 : 0;
             out->lost = roles_healthy(member) ? out->lost : member;
-        } else if (member->role == ROLE_STANDBY && roles_healthy(member) && member->may_vote) {
+        } else if (member->role == ROLE_STANDBY && roles_healthy(member) &&
+                   roles_may_come(view, member)) {
             out->replacement = member;
         } else if (roles_may_come(view, member)) {
             out->next = member;

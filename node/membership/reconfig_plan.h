@@ -1,10 +1,11 @@
-/* Validates an administrator's reconfiguration request on the leader, and chooses its next step.
+/* Validates a reconfiguration request on the leader, and chooses its next step.
  * The verdict has a sentence for the user that says what is or would be done, or what prevents it.
  *
  *     transfer   another voter leads
  *     remove     a member that is down is removed permanently
  *     replace    a standby replaces a voter that is down, without further waiting
  *     leave      a member gives up its vote and is removed, at its own request
+ *     stop       a member that is about to stop waits until the quorum can best do without it
  *
  * A request is resent until it is done, so it survives a change of leader. The leader keeps no list
  * of requests: each time it derives the next step from the current members. It only remembers,

@@ -11,6 +11,8 @@
 struct role_census {
     /* The leader itself may not vote, and has to transfer leadership. */
     bool leaves;
+    bool leader_hands_over;
+    bool any_hands_over; /* see roles_hands_over() */
     /* A member listed in --bootstrap-expect has no vote, and could have one soon. */
     bool listed_may_come;
     unsigned voters;
@@ -69,6 +71,11 @@ bool roles_healthy(const struct roles_member *member)
     return roles_keeps_up(member) && !member->isolated && !is_undialable(member);
 }
 
+bool roles_hands_over(const struct roles_member *member)
+{
+    return member->role == ROLE_VOTER && member->stopping && member->reachable && !member->listed;
+}
+
 /* Returns true if the member's recent unhealthy time adds up to the time after which a voter is
  * replaced (view->replace_after_ns). It may be healthy right now, between two crashes. */
 static bool sickly(const struct roles_view *view, const struct roles_member *member)
@@ -83,21 +90,26 @@ static bool unhealthy(const struct roles_view *view, const struct roles_member *
 
 static bool failing(const struct roles_view *view, const struct roles_member *member)
 {
-    return !member->may_vote || unhealthy(view, member);
+    return !member->may_vote || roles_hands_over(member) || unhealthy(view, member);
 }
 
 bool roles_may_come(const struct roles_view *view, const struct roles_member *member)
 {
     bool standby = member->role == ROLE_STANDBY && !unhealthy(view, member);
     bool spare = member->role == ROLE_SPARE && member->reachable && !member->isolated;
-    return (standby || spare) && member->may_vote && !is_undialable(member);
+    return (standby || spare) && member->may_vote && !member->stopping && !is_undialable(member);
 }
 
 /* Returns true if the voter `member` may be demoted: the remaining healthy voters must be a
- * majority. While the leader itself is leaving, it demotes no voter that is willing to stay. */
+ * majority. While the leader itself is leaving or stopping, it demotes no voter that could
+ * succeed it. */
 static bool may_demote(const struct role_census *census, const struct roles_member *member)
 {
     if (member == NULL || (census->leaves && member->may_vote)) {
+        return false;
+    }
+    if (census->leader_hands_over && member->may_vote && roles_healthy(member) &&
+        !roles_hands_over(member)) {
         return false;
     }
     unsigned remaining_healthy = census->voters_healthy - (roles_healthy(member) ? 1 : 0);
@@ -160,7 +172,7 @@ static bool passed(const struct roles *roles, const struct roles_view *view, uin
 bool roles_may_lead(const struct roles_view *view, const struct roles_member *member)
 {
     return member->id != view->self_id && member->role == ROLE_VOTER && member->may_vote &&
-           roles_healthy(member);
+           !member->stopping && roles_healthy(member);
 }
 
 bool roles_leader_makes_way(const struct roles_view *view)
@@ -288,11 +300,11 @@ static struct roles_step step_odd(const struct roles *roles, const struct roles_
     bool improves =
         spreads(view, census, census->candidate) ||
         (takes_vote_back(census, census->candidate) && census->voters == view->voters_wanted);
-    bool replaces = census->failing > 0 || census->leaves ||
+    bool replaces = census->failing > 0 || census->leaves || census->leader_hands_over ||
                     (improves && !census->candidate->recently_recovered);
     bool wanted = replaces || census->voters < view->voters_wanted;
     if (wanted && may_promote(census) && census->candidates >= (replaces ? 1u : 2u) &&
-        view->now_ns >= roles->pause_until_ns) {
+        (view->now_ns >= roles->pause_until_ns || census->any_hands_over)) {
         return make(census->candidate, ROLE_VOTER);
     }
     /* A voter that may not vote is demoted without a replacement if none is in sight. */
@@ -307,7 +319,7 @@ static struct roles_step step_odd(const struct roles *roles, const struct roles_
  * become a standby first, which also counts. */
 static unsigned standbys_needed(const struct roles_view *view, const struct role_census *census)
 {
-    unsigned voting = census->voters - census->failing;
+    unsigned voting = census->voters - census->failing - (census->leader_hands_over ? 1 : 0);
     unsigned missing = voting < view->voters_wanted ? view->voters_wanted - voting : 0;
     bool returning = census->listed_may_come && census->voters_unlisted > 0;
     missing = missing == 0 && returning ? 1 : missing;
@@ -393,6 +405,7 @@ static void count_voter(const struct roles_view *view, const struct roles_member
     out->voters_up += roles_keeps_up(member) ? 1 : 0;
     if (member->id == view->self_id) {
         out->leaves = !member->may_vote;
+        out->leader_hands_over = roles_hands_over(member);
         return; /* the leader is never demoted; it transfers leadership first */
     }
     out->failing += failing(view, member) ? 1 : 0;
@@ -425,11 +438,14 @@ static void count_standby(const struct roles *roles, const struct roles_view *vi
         out->undialable += is_undialable(member) ? 1 : 0;
         return; /* it may still catch up, but the leader does not wait for it */
     }
+    if (out->any_hands_over && (member->stopping || !member->reachable)) {
+        return; /* a stopping voter cannot wait for it, so a spare has to step in */
+    }
     out->standbys++;
     if (out->surplus == NULL || is_needed_less(view, member, out->surplus)) {
         out->surplus = member;
     }
-    if (roles_healthy(member) && !passed(roles, view, member->id)) {
+    if (roles_healthy(member) && !member->stopping && !passed(roles, view, member->id)) {
         out->candidates++;
         take_better(view, member, &out->candidate);
     }
@@ -440,13 +456,17 @@ static void take_census(const struct roles *roles, const struct roles_view *view
 {
     *out = (struct role_census){0};
     for (unsigned i = 0; i < view->count; i++) {
+        out->any_hands_over |= roles_hands_over(&view->members[i]);
+    }
+    for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *member = &view->members[i];
         out->listed_may_come |= member->listed && roles_may_come(view, member);
         if (member->role == ROLE_VOTER) {
             count_voter(view, member, out);
         } else if (member->role == ROLE_STANDBY) {
             count_standby(roles, view, member, out);
-        } else if (member->reachable && !member->isolated && member->may_vote) {
+        } else if (member->reachable && !member->isolated && member->may_vote &&
+                   !member->stopping) {
             take_better(view, member, &out->spare);
         }
     }

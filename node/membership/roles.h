@@ -30,6 +30,9 @@
  *     one that is down. Without a replacement it is demoted anyway, if the other voters have a
  *     majority. If it is the leader, it makes sure that there is another voter and transfers
  *     leadership to it.
+ *   - A voter that is stopping gracefully is replaced at once, while it can still help to commit
+ *     that. It keeps its vote if there is no replacement, or if --bootstrap-expect lists it, so
+ * that the listed members are enough to start the cluster again.
  *
  * Pure. */
 #ifndef NODE_MEMBERSHIP_ROLES_H_
@@ -67,6 +70,7 @@ struct roles_member {
     /* False if the member must not be a voter: its settings forbid that, or it is leaving. */
     bool may_vote;
     bool listed;    /* the member is named in the list given to --bootstrap-expect */
+    bool stopping;  /* the member has announced that it is about to stop */
     bool reachable; /* the leader has a working link to the member */
     bool isolated;  /* most other members cannot reach the member */
     bool one_way;   /* the member has a link, but the leader cannot dial its advertised address */
@@ -86,6 +90,9 @@ bool roles_keeps_up(const struct roles_member *member);
  * it, and it is a voter or the leader can dial it. Such a member could lead, or follow another
  * leader. */
 bool roles_healthy(const struct roles_member *member);
+
+/* Returns true if the member is a stopping voter whose vote should go to another member. */
+bool roles_hands_over(const struct roles_member *member);
 
 struct roles_view {
     uint64_t self_id; /* the leader's own id; it always counts as reachable */
@@ -127,7 +134,7 @@ struct roles {
 struct roles_step roles_next(struct roles *roles, const struct roles_view *view);
 
 /* Returns true if the leader could transfer leadership to the member now: it is another voter, is
- * healthy, and may keep its vote. */
+ * healthy, may keep its vote, and is not stopping. */
 bool roles_may_lead(const struct roles_view *view, const struct roles_member *member);
 
 /* Returns true if the leader is the last voter that --bootstrap-expect does not list, and a listed

@@ -602,7 +602,7 @@ enum status frame_reconfig_decode(struct slice payload, struct frame_reconfig *o
     };
     frame.request.id = read_u64(&cursor);
     frame.request.term = read_u64(&cursor);
-    if (kind < RECONFIG_KIND_TRANSFER || kind > RECONFIG_KIND_LEAVE ||
+    if (kind < RECONFIG_KIND_TRANSFER || kind > RECONFIG_KIND_STOP ||
         flags > (RECONFIG_FORCE | RECONFIG_DRY_RUN | RECONFIG_BEGUN)) {
         cursor.failed = true;
     }

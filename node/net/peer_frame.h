@@ -258,6 +258,7 @@ enum reconfig_kind {
     RECONFIG_KIND_REMOVE = 2,
     RECONFIG_KIND_REPLACE = 3,
     RECONFIG_KIND_LEAVE = 4,
+    RECONFIG_KIND_STOP = 5, /* a node before 0.7.0 drops the frame */
 };
 
 struct reconfig_request {
@@ -279,7 +280,7 @@ enum reconfig_state {
 };
 
 /* RECONFIG: a node asks the leader to transfer the leadership, or to remove or replace a member. A
- * member may also ask to leave, but only for itself. */
+ * member may also ask to leave or to stop, but only for itself. */
 struct frame_reconfig {
     uint64_t ticket;
     struct reconfig_request request;

@@ -46,11 +46,14 @@ enum node_exit node_create(const struct config *config, const struct node_callba
 enum node_exit node_run(struct node *node);
 
 /* Begins a graceful shutdown. Call it on the loop's thread. A second call closes the node without
- * waiting for the leadership transfer or for pending calls. */
+ * waiting for the handover or for pending calls. */
 void node_stop(struct node *node);
 
 /* Frees the node. Call it after node_run() has returned. */
 void node_destroy(struct node *node);
+
+/* Returns true if the node is ready, as its status reports it. Call it on the loop's thread. */
+bool node_is_ready(const struct node *node);
 
 /* Returns the state that the node's modules share, for a program that embeds the node; the next
  * function returns its local API. Call both on the event loop's thread. */

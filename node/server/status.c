@@ -59,7 +59,6 @@ static void add_identity(const struct status_sources *sources, const struct repl
 static void add_health(const struct status_sources *sources, const struct replica_view *view,
                        struct fields *out);
 static void add_health_metrics(const struct status_sources *sources, struct fields *out);
-static bool is_ready(const struct status_sources *sources);
 static unsigned redundancy_left(const struct census *census);
 static bool is_degraded(const struct census *census);
 static uint64_t voters_designed(const struct status_sources *sources);
@@ -480,10 +479,10 @@ static void add_health(const struct status_sources *sources, const struct replic
         fields_add_id(out, "leader_id", known.leader_id);
     }
     fields_add_bool(out, "live", true);
-    fields_add_bool(out, "ready", is_ready(sources));
+    fields_add_bool(out, "ready", cluster_is_ready(sources->cluster));
     bool is_current = !view->disk_stalled && (!view->table_stale || known.spare);
     fields_add_bool(out, "ready_voter",
-                    is_ready(sources) && is_current &&
+                    cluster_is_ready(sources->cluster) && is_current &&
                         succession_is_complete(sources->cluster->succession));
     fields_add_bool(out, "read", reason == NULL || (reads && inconsistency == NULL));
     fields_add_bool(out, "write", reason == NULL);
@@ -513,7 +512,7 @@ static void add_health_metrics(const struct status_sources *sources, struct fiel
     struct census census;
     take_census(sources, &view, &census);
     const struct metric_row rows[] = {
-        {"tenure_ready", is_ready(sources) ? 1 : 0},
+        {"tenure_ready", cluster_is_ready(sources->cluster) ? 1 : 0},
         {"tenure_has_leader", health.leader_id != 0 ? 1 : 0},
         {"tenure_lag_entries", health.lag_entries},
         {"tenure_lag_ms", health.lag_ms},
@@ -528,15 +527,6 @@ static void add_health_metrics(const struct status_sources *sources, struct fiel
         fields_add_u64(out, "tenure_voters_up", census.voters_up);
         fields_add_u64(out, "tenure_redundancy_left", redundancy_left(&census));
     }
-}
-
-/* Returns true if this node can serve client requests: its dispatcher (which routes them) is ready,
- * and the node is not shutting down, in which case it would soon refuse them. */
-static bool is_ready(const struct status_sources *sources)
-{
-    struct dispatch_view known;
-    dispatch_view(sources->context->dispatch, &known);
-    return known.ready && sources->context->phase == NODE_PHASE_RUNNING;
 }
 
 /* How many more voters may fail before no majority is left. */
@@ -697,8 +687,11 @@ static struct diagnosis diagnose(const struct status_sources *sources,
     if (known.writes_stalled) {
         return (struct diagnosis){"writes_stalled", "this node's writes get no answer"};
     }
-    return is_ready(sources) ? (struct diagnosis){"ok", NULL}
-                             : (struct diagnosis){"behind", "not caught up with the leader yet"};
+    if (known.ready && succession_is_pending(sources->cluster->succession)) {
+        return (struct diagnosis){"behind", "this node is new, and waits for its role"};
+    }
+    return known.ready ? (struct diagnosis){"ok", NULL}
+                       : (struct diagnosis){"behind", "not caught up with the leader yet"};
 }
 
 /* Diagnoses why this node knows no leader. Silence proves nothing, since the voters that this node

@@ -20,7 +20,7 @@
 enum node_phase {
     NODE_PHASE_OPENING,
     NODE_PHASE_RUNNING,
-    NODE_PHASE_TRANSFERRING, /* the node is shutting down, and first transfers leadership */
+    NODE_PHASE_TRANSFERRING, /* the node is shutting down, and first hands over (handover.h) */
     NODE_PHASE_DRAINING,     /* the node is shutting down, and finishes pending calls */
     NODE_PHASE_CLOSING,
 };
@@ -36,8 +36,8 @@ struct context {
     struct replica *replica;
     struct dispatch *dispatch;
     struct links *links;
-    /* The timer that runs cluster_tick(), the periodic work. While a stopping node hands over its
-     * leadership, the timer limits the wait for that transfer instead. */
+    /* The timer that runs cluster_tick(), the periodic work. While the node stops, the timer
+     * limits its handover instead. */
     struct loop_timer *tick;
     uint64_t start_ns;
     /* A copy of the replica's term, leader and role, as of the last cluster_on_view(). */

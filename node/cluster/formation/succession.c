@@ -16,8 +16,11 @@ struct succession {
     struct discovery *discovery;
     uint64_t removing_id; /* the member whose removal is pending; 0: none */
     bool complete;
+    bool began_empty; /* this process started with an empty data directory */
+    bool was_ready;
 };
 
+static bool awaits_role(const struct succession *succession);
 static uint64_t find_predecessor(const struct succession *succession, enum role role_min);
 static bool is_predecessor(const struct context *context, const struct member_about *about);
 static void on_done(void *call, enum status status, const char *text);
@@ -57,6 +60,8 @@ void succession_turn(struct succession *succession)
     const struct context *context = succession->context;
     struct dispatch_view known;
     dispatch_view(context->dispatch, &known);
+    succession->began_empty |= context->view.state == REPLICA_STATE_EMPTY;
+    succession->was_ready |= known.ready && !succession_is_pending(succession);
     /* The log of a spare may end before the entry that took its vote. */
     if (succession->complete && context->view.role == ROLE_VOTER && !known.spare) {
         return;
@@ -81,6 +86,44 @@ void succession_turn(struct succession *succession)
 bool succession_is_complete(const struct succession *succession)
 {
     return succession->complete;
+}
+
+bool succession_is_pending(const struct succession *succession)
+{
+    const struct config *config = &succession->context->config;
+    if (succession->was_ready || succession->complete || config->ephemeral || config->no_vote ||
+        discovery_gossip(succession->discovery) == NULL) {
+        return false;
+    }
+    return (config->bootstrap_expect > 0 && find_predecessor(succession, ROLE_VOTER) != 0) ||
+           (succession->began_empty && awaits_role(succession));
+}
+
+static bool is_listed(const struct members_view *view, uint64_t id)
+{
+    const struct swim_member *member = swim_find(view->swim, id);
+    return member != NULL && member->about.listed;
+}
+
+/* Returns true if the leader has yet to admit this node, or to complete its promotion. A listed
+ * node is due the vote of a voter that is down or unlisted. If there is none, the cluster has fewer
+ * voters than the list has nodes, and this node would wait for ever. */
+static bool awaits_role(const struct succession *succession)
+{
+    struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
+    struct members_view view;
+    discovery_members(succession->discovery, configuration, &view);
+    bool is_member = false;
+    bool is_vote_due = false;
+    for (unsigned i = 0; i < view.configuration_count; i++) {
+        const struct configured_member *member = &configuration[i];
+        bool is_self = member->id == view.self_id;
+        is_member |= is_self;
+        is_vote_due |= member->role == ROLE_VOTER &&
+                       (is_self || !member->link_up || !is_listed(&view, member->id));
+    }
+    return is_member ? is_vote_due && is_listed(&view, view.self_id)
+                     : !roster_is_excluded(succession->roster);
 }
 
 /* Returns the id of a predecessor (a member that this node was before it lost its data) whose role
