@@ -253,7 +253,10 @@ static void validate_stop(const struct reconfig_request *request, const struct r
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *other = &view->members[i];
         voters += other->role == ROLE_VOTER ? 1 : 0;
-        has_successor |= other->reachable && roles_may_come(view, other);
+        /* A newcomer counts as undialable until the leader's first dial has ended. */
+        struct roles_member dialled = *other;
+        dialled.one_way = false;
+        has_successor |= other->reachable && roles_may_come(view, &dialled);
         can_transfer |= roles_may_lead(view, other);
     }
     if (voters % 2 != 0 && !(roles_hands_over(member) && has_successor)) {
