@@ -72,6 +72,7 @@ tenure_library(tenure-findings
     SOURCES findings/findings.c findings/member_findings.c findings/report.c
     LIBS fsm-base)
 tenure_program(tenure SOURCES
+    cli/child.c
     cli/command_table.c
     cli/deadline.c
     cli/default_ttl.c
@@ -104,6 +105,7 @@ tenure_program(tenure SOURCES
     cli/commands/namespaces.c
     cli/commands/offline.c
     cli/commands/read.c
+    cli/commands/run.c
     cli/commands/secret.c
     cli/commands/settings.c
     cli/commands/snapshot.c
@@ -115,6 +117,9 @@ tenure_program(tenure SOURCES
     cli/hold/loss_watch.c
     cli/hold/run_child.c
     cli/hold/watchdog.c
+    cli/run/joint_stop.c
+    cli/run/node_process.c
+    cli/run/supervisor.c
     LIBS tenure-client tenure-derive tenure-findings PkgConfig::JANSSON
 )
 

@@ -12,7 +12,7 @@ _tenure_words()
             heartbeat release hold elect teardown renew-all \
             release-all purge owner describe leader list \
             count namespaces watch status doctor members \
-            metrics cluster access snapshot help --version ;;
+            metrics run cluster access snapshot help --version ;;
         'take') echo --owner= --ttl= --wait= --permit= --meta= \
             --identity= --namespace= ;;
         'claim') echo --owner= --ttl= --wait= --permit= --destroy \
@@ -47,6 +47,7 @@ _tenure_words()
         'doctor') echo ;;
         'members') echo ;;
         'metrics') echo ;;
+        'run') echo ;;
         'cluster' | 'help cluster') echo init secret members invite invites \
             revoke transfer remove replace leave settings \
             set rotate-keys rotate-authority recover dev ;;
@@ -105,13 +106,16 @@ _tenure_next()
         elif deeper=$(_tenure_words "$command$word"); then
             command="$command$word "
             next="$deeper$common"
-            case $word in hold | elect | teardown) next=${next/ --json/} ;; esac
+            case $word in
+                hold | elect | teardown) next=${next/ --json/} ;;
+                run) next=' --help ' ;;
+            esac
         else
             case " $next" in *" $word="*) option=$word ;; esac
         fi
     done
     if [ -n "$behind" ]; then
-        case $command in 'hold ' | 'elect ' | 'teardown ') echo "$behind" ;; esac
+        case $command in 'hold ' | 'elect ' | 'teardown ' | 'run ') echo "$behind" ;; esac
         return
     fi
     if [ -n "$option" ]; then

@@ -190,6 +190,9 @@ typedef enum tenure_error (*lease_verb)(struct tenure_client *client,
 #define OPTION_GROUP_TOKEN   (1ull << 42)
 #define OPTION_GROUP_QUOTA   (1ull << 43)
 #define OPTION_GROUP_RESTORE (1ull << 44)
+/* The command runs a program beside a node and exits with the program's code. Its options are
+ * those of tenured, and are left unparsed in options.args. */
+#define OPTION_GROUP_NODE (1ull << 45)
 
 /* Parses `argv`, without the command's name, into cli->options. On a usage error, prints it and
  * returns false. */
@@ -338,6 +341,7 @@ enum exit_code command_heartbeat(struct cli *cli);
 enum exit_code command_release(struct cli *cli);
 enum exit_code command_hold(struct cli *cli);
 enum exit_code command_teardown(struct cli *cli);
+enum exit_code command_run(struct cli *cli);
 enum exit_code command_renew_all(struct cli *cli);
 enum exit_code command_release_all(struct cli *cli);
 enum exit_code command_purge(struct cli *cli);

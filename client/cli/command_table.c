@@ -270,8 +270,22 @@ const struct cli_command command_table[] = {
         .example = "tenure metrics --json",
     },
     {
-        .name = "cluster",
+        .name = "run",
         .section = "Administration",
+        .arguments = "-- CMD [ARG...]",
+        .groups = OPTION_GROUP_NODE,
+        .run = command_run,
+        .summary = "Run a command with its own node of the cluster",
+        .description = "OPTIONS are those of the node: see `tenured --help`. Starts the node, and "
+                       "once it is ready, CMD with TENURE_SOCKET in its environment. A node that "
+                       "crashes is restarted. Signals go to CMD, and the node stops after it. A "
+                       "voter stays for up to 20s while the commands of other nodes shut down.",
+        .example = "tenure run --config tenured.conf -- gunicorn app:app",
+        .exit_codes = "That of CMD; 128+N after signal N, 126 cannot be run, 127 not found\n"
+                      "122 invalid usage, 123 the node cannot start or has ended permanently",
+    },
+    {
+        .name = "cluster",
         .summary = "Create a cluster; manage members, settings and keys",
         .example = "tenure cluster init\ntenure cluster invite --uses 2\ntenure cluster members",
     },
@@ -589,6 +603,9 @@ bool command_shows_option(const struct cli_command *command, const struct cli_op
 {
     if (option->groups != 0) {
         return (option->groups & command->groups) != 0;
+    }
+    if ((command->groups & OPTION_GROUP_NODE) != 0) {
+        return strcmp(option->name, "--help") == 0;
     }
     if (strcmp(option->name, "--json") == 0) {
         return (command->groups & OPTION_GROUP_RUN) == 0;

@@ -174,6 +174,7 @@ struct option_reader {
     bool seen[sizeof option_table / sizeof option_table[0]];
 };
 
+static void split_node_options(struct options *options, int argc, char **argv);
 static bool read_option(struct option_reader *reader);
 static bool refuse_unknown(const struct option_reader *reader, const char *text);
 static const struct cli_option *find(const char *text, uint64_t groups, const char **out_value);
@@ -191,6 +192,10 @@ bool options_parse(struct cli *cli, uint64_t groups, int argc, char **argv)
     if (options->args == NULL) {
         complain("out of memory", NULL);
         return false;
+    }
+    if ((groups & OPTION_GROUP_NODE) != 0) {
+        split_node_options(options, argc, argv);
+        return true;
     }
     struct option_reader reader = {.cli = cli, .groups = groups, .argv = argv, .argc = argc};
     bool only_args = false;
@@ -210,6 +215,19 @@ bool options_parse(struct cli *cli, uint64_t groups, int argc, char **argv)
     }
     defaults(options);
     return ranges(cli);
+}
+
+/* Puts the words before `--` into options->args, for tenured to parse. */
+static void split_node_options(struct options *options, int argc, char **argv)
+{
+    int at = 0;
+    for (; at < argc && strcmp(argv[at], "--") != 0; at++) {
+        options->args[options->arg_count++] = argv[at];
+        options->help =
+            options->help || strcmp(argv[at], "--help") == 0 || strcmp(argv[at], "-h") == 0;
+    }
+    options->behind = at < argc ? &argv[at + 1] : NULL;
+    options->json = false;
 }
 
 int options_leading(int argc, char **argv)

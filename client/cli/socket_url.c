@@ -1,10 +1,12 @@
 /* Every parameter of a valid URL is a percent-encoded path. */
 #include "client/cli/socket_url.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 bool is_url(const char *socket)
@@ -61,4 +63,20 @@ const char *url_advice_for(const struct tenure_failure *failure)
         return "Administration is local: run this on a node's host, without the URL.\n";
     }
     return failure->error == TENURE_ERROR_DENIED ? "" : NULL;
+}
+
+bool export_socket(const char *path)
+{
+    if (is_url(path)) {
+        char *url = url_with_absolute_paths(path);
+        bool done = url != NULL && setenv("TENURE_SOCKET", url, 1) == 0;
+        free(url);
+        return done;
+    }
+    char directory[PATH_MAX];
+    struct sockaddr_un address;
+    bool joins = path[0] != '/' && getcwd(directory, sizeof directory) != NULL &&
+                 (size_t)snprintf(address.sun_path, sizeof address.sun_path, "%s/%s", directory,
+                                  path) < sizeof address.sun_path;
+    return setenv("TENURE_SOCKET", joins ? address.sun_path : path, 1) == 0;
 }

@@ -16,4 +16,8 @@ char *url_with_absolute_paths(const char *url);
  * Returns NULL if the advice is the same as for a socket. */
 const char *url_advice_for(const struct tenure_failure *failure);
 
+/* Sets TENURE_SOCKET. The command may change its directory, so the path is made absolute if that
+ * still fits a socket address. Returns false on failure. */
+bool export_socket(const char *path);
+
 #endif

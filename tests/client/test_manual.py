@@ -102,7 +102,9 @@ def page(name):
 
 def answer(tenure, words, option):
     """What the program says of an option: "refused", "value" or "flag"."""
-    said = subprocess.run([tenure, *words.split(), option + "=", option + "="],
+    # Either ending makes the line invalid, so that nothing runs.
+    ending = ["--voters=0", "--", "true"] if words == "run" else [option + "="]
+    said = subprocess.run([tenure, *words.split(), option + "=", *ending],
                           capture_output=True, text=True, check=False).stderr
     if "not an option" in said or "unknown" in said:
         return "refused"

@@ -37,7 +37,8 @@ BELOW = {
     "client/findings": ["client"],
     "client/cli": ["client/findings", "fsm/base"],
     "client/cli/hold": ["client/cli"],
-    "client/cli/commands": ["client/cli/hold"],
+    "client/cli/run": ["client/cli"],
+    "client/cli/commands": ["client/cli/hold", "client/cli/run"],
 
     "node/os": ["fsm/codec"],
     "node/router": ["client/protocol"],

@@ -3,11 +3,8 @@
  * Standard output belongs to the command, so all messages go to standard error. */
 #include "client/cli/cli.h"
 
-#include <limits.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <sys/un.h>
-#include <unistd.h>
 
 #include "client/cli/hold/held_key.h"
 #include "client/cli/hold/run_child.h"
@@ -29,7 +26,6 @@ static void end_by_interrupt(void);
 static enum exit_code check(const struct cli *cli);
 static enum exit_code run_under(struct cli *cli, struct held_key *held, struct term *term);
 static bool export_lease(const struct cli *cli, const struct held_key_grant *grant);
-static bool export_socket(const char *path);
 
 enum exit_code command_hold(struct cli *cli)
 {
@@ -138,22 +134,4 @@ static bool export_lease(const struct cli *cli, const struct held_key_grant *gra
            setenv("TENURE_OWNER", tenure_client_owner(cli->client), 1) == 0 &&
            (options->ns == NULL || setenv("TENURE_NAMESPACE", options->ns, 1) == 0) &&
            (options->socket == NULL || export_socket(options->socket));
-}
-
-/* Sets TENURE_SOCKET. The command may change its directory, so the path is made absolute if that
- * still fits a socket address. */
-static bool export_socket(const char *path)
-{
-    if (is_url(path)) {
-        char *url = url_with_absolute_paths(path);
-        bool done = url != NULL && setenv("TENURE_SOCKET", url, 1) == 0;
-        free(url);
-        return done;
-    }
-    char directory[PATH_MAX];
-    struct sockaddr_un address;
-    bool joins = path[0] != '/' && getcwd(directory, sizeof directory) != NULL &&
-                 (size_t)snprintf(address.sun_path, sizeof address.sun_path, "%s/%s", directory,
-                                  path) < sizeof address.sun_path;
-    return setenv("TENURE_SOCKET", joins ? address.sun_path : path, 1) == 0;
 }

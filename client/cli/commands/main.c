@@ -1,7 +1,7 @@
 /* The entry point of `tenure`: finds the command, runs it, and computes the exit code.
  *
- * `hold`, `elect` and `teardown` exit with the code of the program that they run. If they fail
- * themselves, they exit with OWN_CODE plus the usual code.
+ * `hold`, `elect`, `teardown` and `run` exit with the code of the program that they run. If they
+ * fail themselves, they exit with OWN_CODE plus the usual code.
  *
  * A run that could not print its result has not succeeded. If standard output is closed, its disk
  * is full or its reader has gone, the exit code is EXIT_CODE_INTERNAL. */
@@ -19,7 +19,8 @@
 #include "client/cli/interrupt.h"
 #include "client/cli/wait_notice.h"
 
-#define OWN_CODE 120
+#define OWN_CODE     120
+#define RUNS_PROGRAM (OPTION_GROUP_RUN | OPTION_GROUP_NODE)
 
 static bool open_standard_files(void);
 static void reset_signals(void);
@@ -128,14 +129,14 @@ static bool asks_for_help(int argc, char **argv)
     return false;
 }
 
-/* Returns true if `argv` names `hold`, `elect` or `teardown`. They print nothing to standard
+/* Returns true if `argv` names `hold`, `elect`, `teardown` or `run`. They print nothing to standard
  * output, so they work even if it is closed. */
 static bool runs_command(int argc, char **argv)
 {
     int leading = options_leading(argc, argv);
     int words = 0;
     const struct cli_command *command = command_find(argc - leading, argv + leading, &words);
-    return command != NULL && (command->groups & OPTION_GROUP_RUN) != 0;
+    return command != NULL && (command->groups & RUNS_PROGRAM) != 0;
 }
 
 /* Finds and runs the command, and returns the exit code. As in other tools, options may precede the
@@ -160,7 +161,7 @@ static int dispatch(int argc, char **argv)
     memmove(argv + words, argv, (size_t)leading * sizeof *argv);
     struct cli cli = {.command = command->name};
     enum exit_code code = run(command, &cli, argc - words, argv + words);
-    if ((command->groups & OPTION_GROUP_RUN) == 0) {
+    if ((command->groups & RUNS_PROGRAM) == 0) {
         return (int)code;
     }
     return code == EXIT_CODE_DONE ? cli.own_code : OWN_CODE + (int)code;
@@ -173,6 +174,8 @@ static enum exit_code run(const struct cli_command *command, struct cli *cli, in
         code = EXIT_CODE_USAGE;
     } else if (cli->options.help) {
         help_print(stdout, command);
+    } else if ((command->groups & OPTION_GROUP_NODE) != 0) {
+        code = command->run(cli);
     } else {
         if (cli->options.from_stdin && isatty(STDIN_FILENO)) {
             wait_notice_print("keys, one on each line; Ctrl-D ends the list");

@@ -14,6 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/cli/child.h"
 #include "client/cli/hold/acquire_lock.h"
 #include "client/cli/hold/run_child.h"
 #include "client/cli/interrupt.h"

@@ -28,10 +28,6 @@ struct run_plan {
     bool *out_asked_to_end;
 };
 
-/* Blocks the signals that run_child() passes on to the command, except the job control signals, so
- * that none of them kills this process while it waits for its lease. */
-void block_passed_signals(void);
-
 /* Returns how long before its lease expires a command is sent SIGTERM: a sixth of the TTL, but at
  * most 5 s. */
 uint64_t ahead_ns_of(uint64_t ttl_ms);

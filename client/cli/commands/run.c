@@ -1,0 +1,74 @@
+/* run: checks the command and the node's options, and then hands over to the supervisor.
+ *
+ * Standard output belongs to the command, so all messages go to standard error. */
+#include "client/cli/cli.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/cli/child.h"
+#include "client/cli/run/node_process.h"
+#include "client/cli/run/supervisor.h"
+#include "client/cli/socket_url.h"
+
+/* Returns true if an option makes tenured print something and exit, instead of running a node. */
+static bool only_prints(const struct options *options)
+{
+    for (size_t i = 0; i < options->arg_count; i++) {
+        const char *word = options->args[i];
+        if (strcmp(word, "--check-config") == 0 || strcmp(word, "--version") == 0 ||
+            strncmp(word, "--help=", strlen("--help=")) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum exit_code run_at_socket(struct cli *cli, struct node_process *node, const char *socket)
+{
+    const char *exported = export_socket(socket) ? getenv("TENURE_SOCKET") : NULL;
+    if (exported == NULL) {
+        complain("INTERNAL: out of memory", NULL);
+        return EXIT_CODE_INTERNAL;
+    }
+    if (exported[0] != '/') {
+        complain("the socket's absolute path is too long, so TENURE_SOCKET is relative", socket);
+    }
+    struct tenure_failure failure;
+    const struct tenure_options options = {.socket = socket};
+    if (tenure_client_create(&options, &cli->client, &failure) != TENURE_ERROR_NONE) {
+        return report_failure(cli, &failure);
+    }
+    enum exit_code code = supervisor_run(node, cli->client, cli->options.behind, &cli->own_code);
+    tenure_client_destroy(cli->client);
+    return code;
+}
+
+static enum exit_code check_and_run(struct cli *cli, struct node_process *node)
+{
+    char *const *command = cli->options.behind;
+    if (command == NULL || command[0] == NULL) {
+        return usage_error(cli, "expected the node's options, then -- and a command", NULL);
+    }
+    cli->own_code = child_check_program(command[0]);
+    if (cli->own_code != 0) {
+        return EXIT_CODE_DONE;
+    }
+    supervisor_block_signals();
+    char socket[NODE_SOCKET_LEN];
+    enum exit_code code = node_process_check(node, socket);
+    return code == EXIT_CODE_DONE ? run_at_socket(cli, node, socket) : code;
+}
+
+enum exit_code command_run(struct cli *cli)
+{
+    struct node_process *node = node_process_create(cli->options.args, cli->options.arg_count);
+    if (node == NULL) {
+        complain("INTERNAL: out of memory", NULL);
+        return EXIT_CODE_INTERNAL;
+    }
+    enum exit_code code =
+        only_prints(&cli->options) ? node_process_print(node) : check_and_run(cli, node);
+    node_process_destroy(node);
+    return code;
+}

@@ -1,0 +1,281 @@
+/* One thread goes through the phases in order, and each phase waits in await_event(). While the
+ * command runs, any signal cancels a call to the node, so a node without a quorum delays none. */
+#include "client/cli/run/supervisor.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "client/cli/child.h"
+#include "client/cli/interrupt.h"
+#include "client/cli/run/joint_stop.h"
+
+#define NEVER     UINT64_MAX
+#define POLL_NS   (25 * NS_PER_MS) /* the pause between two questions to the node */
+#define STATUS_MS 1000u
+/* The least time before each notice of what the start waits for. */
+#define NOTICE_NS NS_PER_S
+/* The time from a SIGTERM that this process decided to send until SIGKILL. */
+#define COMMAND_STOP_NS (20 * NS_PER_S)
+#define NODE_STOP_NS    (8 * NS_PER_S)
+/* How long to wait for a killed node, which cannot exit while it hangs in disk I/O. */
+#define NODE_KILL_NS NS_PER_S
+
+struct supervisor {
+    struct node_process *node;
+    struct tenure_client *client;
+    struct child child;
+    struct joint_stop stop;
+    enum exit_code code;
+    int stop_signal;  /* the last signal that asked for a stop; 0 if none has */
+    bool node_ended;  /* true if the node has ended permanently */
+    bool hurried;     /* true if SIGINT arrived after the command's end */
+    uint64_t kill_ns; /* when to kill the command's group, or NEVER */
+};
+
+static uint64_t earlier(uint64_t a_ns, uint64_t b_ns)
+{
+    return a_ns < b_ns ? a_ns : b_ns;
+}
+
+/* --- events ----------------------------------------------------------------------------------- */
+
+static void stop_signals(sigset_t *out_signals)
+{
+    (void)sigemptyset(out_signals);
+    (void)sigaddset(out_signals, SIGTERM);
+    (void)sigaddset(out_signals, SIGINT);
+    (void)sigaddset(out_signals, SIGQUIT);
+}
+
+void supervisor_block_signals(void)
+{
+    sigset_t signals;
+    stop_signals(&signals);
+    block_passed_signals();
+    (void)sigprocmask(SIG_UNBLOCK, &signals, NULL);
+}
+
+/* Servers reload on SIGHUP, so it is a stop only if the terminal has hung up, without `nohup`. */
+static bool asks_for_stop(const struct child *child, int number)
+{
+    sigset_t signals;
+    if (number == SIGHUP && child->terminal.fd >= 0 && !isatty(child->terminal.fd)) {
+        ending_signals(&signals);
+    } else {
+        stop_signals(&signals);
+    }
+    return sigismember(&signals, number) == 1;
+}
+
+/* Passes a signal to the processes that would get it without `tenure run`. A terminal signals the
+ * whole group. Any other sender means the command alone, which manages its own workers. */
+static void on_signal(struct supervisor *run, struct child_signal received)
+{
+    if (received.from_kernel || received.number == SIGTSTP || run->child.ended) {
+        child_signal_group(&run->child, received.number);
+    } else {
+        child_signal(&run->child, received.number);
+    }
+    if (asks_for_stop(&run->child, received.number)) {
+        run->stop_signal = received.number;
+        run->hurried = run->hurried || (run->child.ended && received.number == SIGINT);
+        joint_stop_begin(&run->stop);
+    }
+}
+
+/* Stops the workers that outlive the command, such as the server that a killed shell leaves. */
+static void on_command_exit(struct supervisor *run)
+{
+    child_close_gate(&run->child);
+    child_signal_group(&run->child, SIGTERM);
+    run->kill_ns = earlier(run->kill_ns, tenure_now_ns() + COMMAND_STOP_NS);
+    if (run->stop_signal == 0) {
+        joint_stop_begin(&run->stop);
+    }
+}
+
+/* Stops the command, unless it is already shutting down: many servers abort on a second signal. */
+static void on_node_end(struct supervisor *run)
+{
+    run->node_ended = true;
+    run->kill_ns = earlier(run->kill_ns, tenure_now_ns() + COMMAND_STOP_NS);
+    if (run->child.ended || joint_stop_is_active(&run->stop)) {
+        return;
+    }
+    run->code = EXIT_CODE_UNAVAILABLE;
+    complain(run->child.pid == 0 ? "UNAVAILABLE: without its node, the command is not started"
+                                 : "UNAVAILABLE: without its node, the command is stopped",
+             NULL);
+    child_signal(&run->child, SIGTERM);
+}
+
+/* Starts the node if that is due, waits until `until_ns` at the latest, and handles the signals and
+ * exits that have happened. */
+static void await_event(struct supervisor *run, uint64_t until_ns)
+{
+    until_ns = earlier(until_ns, node_process_start_if_due(run->node));
+    struct pollfd signals = {.fd = run->child.signal_fd, .events = POLLIN};
+    (void)poll(&signals, 1, until_ns == NEVER ? -1 : (int)ms_until(until_ns) + 1);
+    for (struct child_signal received; child_next_signal(&run->child, &received);) {
+        on_signal(run, received);
+    }
+    int status = 0;
+    for (pid_t pid; (pid = child_reap(&run->child, &status)) > 0;) {
+        if (node_process_on_exit(run->node, pid, status)) {
+            on_node_end(run);
+        } else if (pid == run->child.pid) {
+            on_command_exit(run);
+        }
+    }
+}
+
+/* --- before the command ----------------------------------------------------------------------- */
+
+/* Why the node is not ready. */
+struct reason {
+    char text[512];
+};
+
+static bool is_ready(const struct supervisor *run, struct reason *out_reason)
+{
+    const struct tenure_call call = {.deadline_ms = STATUS_MS, .cancel_fd = run->child.signal_fd};
+    struct tenure_reply *status = NULL;
+    bool answers = node_process_runs(run->node) &&
+                   tenure_status(run->client, &call, &status, NULL) == TENURE_ERROR_NONE &&
+                   node_process_sent(run->node, status);
+    bool ready = answers && reply_number(status, "ready") != 0;
+    const char *reason = answers ? reply_text(status, "reason") : "it does not answer yet";
+    (void)snprintf(out_reason->text, sizeof out_reason->text, "%s",
+                   reason[0] != '\0' ? reason : "it is catching up with the cluster");
+    tenure_reply_free(status);
+    return ready;
+}
+
+/* Returns true once the node is ready, and false if a stop signal or the node's end comes first. */
+static bool await_ready(struct supervisor *run)
+{
+    struct reason printed = {""};
+    uint64_t printed_ns = tenure_now_ns();
+    for (;;) {
+        struct reason reason;
+        bool ready = is_ready(run, &reason);
+        await_event(run, ready ? 0 : tenure_now_ns() + POLL_NS);
+        if (run->stop_signal != 0 || run->node_ended) {
+            return false;
+        }
+        if (ready) {
+            return true;
+        }
+        if (tenure_now_ns() - printed_ns >= NOTICE_NS && strcmp(reason.text, printed.text) != 0) {
+            complain("waiting for the node", reason.text);
+            printed = reason;
+            printed_ns = tenure_now_ns();
+        }
+    }
+}
+
+/* --- the command ------------------------------------------------------------------------------ */
+
+/* Runs in the command's process. systemd addresses its sockets and its watchdog to the pid that it
+ * started, and a program with another pid would ignore them. */
+static void inherit_service_variables(void)
+{
+    static const char *const names[] = {"LISTEN_PID", "WATCHDOG_PID"};
+    char own[24];
+    (void)snprintf(own, sizeof own, "%d", (int)getpid());
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        const char *value = getenv(names[i]);
+        uint64_t pid = 0;
+        if (value != NULL && parse_u64(value, &pid) && pid == (uint64_t)getppid()) {
+            (void)setenv(names[i], own, 1);
+            (void)unsetenv("LISTEN_PIDFDID");
+        }
+    }
+}
+
+/* Has the kernel kill the process group when this process dies; PR_SET_PDEATHSIG would miss the
+ * workers. This process keeps both ends of a pipe open. When the kernel closes either end, the
+ * other sends its I/O signal to the group, and that signal is set to SIGKILL. */
+static bool kill_group_on_death(pid_t group)
+{
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return false;
+    }
+    for (size_t i = 0; i < 2; i++) {
+        (void)fcntl(ends[i], F_SETOWN, -group);
+        (void)fcntl(ends[i], F_SETSIG, SIGKILL);
+        (void)fcntl(ends[i], F_SETFL, O_ASYNC);
+    }
+    return true;
+}
+
+/* Runs the command until its process group is empty. Returns false if it could not be forked. This
+ * process keeps the terminal until the command needs it, so that it learns of a stop by ^C. */
+static bool run_command(struct supervisor *run)
+{
+    if (!child_fork(&run->child, inherit_service_variables) ||
+        !kill_group_on_death(run->child.pid)) {
+        return false;
+    }
+    child_start(&run->child, false);
+    while (child_group_runs(&run->child)) {
+        if (tenure_now_ns() >= run->kill_ns) {
+            complain("the command's processes did not stop in time, so they are killed", NULL);
+            child_signal_group(&run->child, SIGKILL);
+            run->kill_ns = NEVER;
+        }
+        uint64_t next_ns = joint_stop_announce(&run->stop);
+        /* No signal reports that a worker has left the group, as a daemon does. */
+        next_ns = run->child.ended ? tenure_now_ns() + POLL_NS : next_ns;
+        await_event(run, earlier(next_ns, run->kill_ns));
+    }
+    return true;
+}
+
+/* --- after the command ------------------------------------------------------------------------ */
+
+static void stay_for_others(struct supervisor *run)
+{
+    joint_stop_withdraw(&run->stop);
+    while (!run->node_ended && !run->hurried && joint_stop_needs_node(&run->stop)) {
+        await_event(run, tenure_now_ns() + POLL_NS);
+    }
+}
+
+/* Sends the signal to the node. Returns false if the node still runs after `timeout_ns`. */
+static bool stop_node(struct supervisor *run, int signal_number, uint64_t timeout_ns)
+{
+    uint64_t end_ns = tenure_now_ns() + timeout_ns;
+    node_process_stop(run->node, signal_number);
+    while (node_process_runs(run->node) && tenure_now_ns() < end_ns) {
+        await_event(run, end_ns);
+    }
+    return !node_process_runs(run->node);
+}
+
+enum exit_code supervisor_run(struct node_process *node, struct tenure_client *client,
+                              char *const *argv, int *out_code)
+{
+    struct supervisor run = {.node = node, .client = client, .kill_ns = NEVER};
+    bool opened = child_open(&run.child, argv, NULL, NULL);
+    run.stop = (struct joint_stop){.client = client, .cancel_fd = run.child.signal_fd};
+    if (opened && !await_ready(&run)) {
+        *out_code = CODE_SIGNALLED + run.stop_signal;
+    } else if (opened && run_command(&run)) {
+        *out_code = child_exit_code(&run.child);
+        stay_for_others(&run);
+    } else {
+        complain("INTERNAL: out of processes or file descriptors; check `ulimit -u -n`", NULL);
+        run.code = EXIT_CODE_INTERNAL;
+    }
+    if (!stop_node(&run, SIGTERM, NODE_STOP_NS)) {
+        complain("the node did not stop in time, so it is killed", NULL);
+        (void)stop_node(&run, SIGKILL, NODE_KILL_NS);
+    }
+    child_close(&run.child);
+    return run.code;
+}
