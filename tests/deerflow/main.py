@@ -28,7 +28,7 @@ import redis_port  # noqa: E402
 NEEDED_FOLDERS = ("backend", "docker", "scripts")
 NEEDED_MODULES = ("pytest", "pydantic", "httpx", "anyio", "requests", "yaml", "dotenv",
                   "packaging", "msgpack")
-SUITES = ("store", "provider", "ledger", "extra", "sequences")
+SUITES = ("store", "provider", "ledger", "extra", "gateways", "sequences")
 SUITES_OVER_REDIS = ("store", "sequences")
 SUITES_UNDER_KILLS = ("store", "provider", "sequences")
 
@@ -98,6 +98,8 @@ def parse_arguments() -> argparse.Namespace:
         raise Unusable("--redis goes with the suites store and sequences, without --kill-leader")
     if options.port and (options.redis or "extra" in (options.suite or ())):
         raise Unusable("--port goes with neither --redis nor the suite extra")
+    if "gateways" in (options.suite or ()) and (options.port or options.kill_leader):
+        raise Unusable("the suite gateways runs its own nodes: drop --port and --kill-leader")
     return options
 
 
@@ -280,6 +282,8 @@ class Runner:
             return self._pytest(suite, HERE, str(HERE / "test_injection.py"),
                                 str(CLIENT / "tests" / "test_store_contract.py"),
                                 str(CLIENT / "tests" / "test_deerflow.py"))
+        if suite == "gateways":
+            return self._pytest(suite, HERE, str(HERE / "test_gateways.py"))
         if suite == "ledger":
             return self._pytest(suite, self.tree / "backend", "-p", "tenure_for_ledger",
                                 str(self.tests / "test_e2b_capacity_store_redis.py"),
