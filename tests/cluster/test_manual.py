@@ -11,7 +11,7 @@ import tempfile
 import pytest
 
 from console import ROOT, SAVED_FILE, Reader, Shell, steps_of
-from harness import check, wait_until
+from harness import Skip, check, wait_until
 from hosts import Network
 
 # A host gets these for itself, so that the pages can use the default paths.
@@ -28,21 +28,23 @@ def temporary_folder():
 
 @contextlib.contextmanager
 def checkout(cluster_folder, prefix=(), installed=True):
-    """A shell in a folder that has nothing but the Python package and what scripts/demo builds.
+    """A shell in a checkout that has nothing but the Python package and what scripts/demo builds.
 
-    With `installed`, it has run the line of installing.md that puts both on its paths.
+    With `installed`, it has run the line of installing.md that puts both on its paths, and has
+    moved to an empty directory, as a reader without a checkout would have.
     """
     build = os.environ["TENURE_BUILD"]
-    with temporary_folder() as folder:
-        os.mkdir(f"{folder}/build")
-        os.symlink(build, f"{folder}/build/dev")
-        os.mkdir(f"{folder}/client")
-        os.symlink(f"{ROOT}/client/python", f"{folder}/client/python")
+    with temporary_folder() as source, temporary_folder() as empty:
+        for link, target in (("build/dev", build), ("client/python", f"{ROOT}/client/python")):
+            pathlib.Path(source, link).parent.mkdir()
+            pathlib.Path(source, link).symlink_to(target)
+        folder = empty if installed else source
         shell = Shell(prefix, folder, os.defpath)
         try:
             if installed:
                 page = pathlib.Path(ROOT, "docs/installing.md").read_text("utf-8")
-                shell.run(re.search(r"export PATH=.*", page)[0])
+                export = re.search(r"export PATH=.*", page)[0]
+                shell.run(f"cd '{source}'; {export}; cd '{empty}'")
             yield shell
         finally:
             shell.close()
@@ -92,6 +94,15 @@ def case_manual_concepts():
 
 def case_manual_hold():
     return f"{follow_tour('docs/hold.md', 'build/hold')} commands"
+
+
+@pytest.mark.timeout(180)
+def case_manual_gateways():
+    """The gateways have a network of their own, since the page uses fixed ports."""
+    if not shutil.which("gunicorn", path=os.defpath):
+        raise Skip("no gunicorn; `scripts/setup --all` installs it")
+    with Network(2) as network, checkout("none", network.on(0)) as shell:
+        return f"{Reader({'$': shell}).follow('docs/gateways.md')} commands"
 
 
 def anchors_of(page):

@@ -242,7 +242,7 @@ def case_dev_remote():
     """`cluster dev --remote` refuses what cannot work, and keeps its URL and token on a restart."""
     with Network(2) as network, checkout("dev", network.on(0)) as shell:
         def expect(arguments, code, words):
-            got, lines = shell.run(f"build/dev/tenure {arguments}")
+            got, lines = shell.run(f"tenure {arguments}")
             check(got == code and words in "\n".join(lines), f"{arguments}: {got}, {lines}")
             return lines
 
