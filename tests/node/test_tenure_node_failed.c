@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -23,7 +24,10 @@ static void break_files_below(const char *path)
         char link[32];
         char target[256] = "";
         (void)snprintf(link, sizeof link, "/proc/self/fd/%.10s", file->d_name);
-        if (readlink(link, target, sizeof target - 1) > 0 &&
+        /* The disk watcher opens the segment for reading too, and closes it at any moment. */
+        struct stat opened;
+        bool is_for_writing = lstat(link, &opened) == 0 && (opened.st_mode & S_IWUSR) != 0;
+        if (is_for_writing && readlink(link, target, sizeof target - 1) > 0 &&
             strncmp(target, path, strlen(path)) == 0 && strstr(target, "/open-1") != NULL) {
             assert_true(dup2(broken, (int)strtol(file->d_name, NULL, 10)) >= 0);
         }
