@@ -347,7 +347,7 @@ def case_rolling(rounds):
     """M2: each node is restarted, 3 s apart, twice around: three voters all the time, and nobody
     waits for longer than an election."""
     with Cluster(4) as cluster:
-        before = wait_shape(cluster, 3, 1, "three voters and a standby")
+        wait_shape(cluster, 3, 1, "three voters and a standby")
         keepers = hold(cluster, cluster.nodes[:3])
         for number in range(2 * rounds):
             for node in cluster.nodes:
@@ -355,11 +355,11 @@ def case_rolling(rounds):
                 check(node.stop() == 0, "stops in order")
                 cluster.restart(node)
                 check_held(keepers, f"round {number}, node {node.number}")
-                check(voters(cluster.leader()) == before, "the same three vote")
+                check(len(voters(cluster.leader())) == 3, "three vote")
                 time.sleep(max(0.0, 3.0 - (time.monotonic() - began_s)))
         longest_s = let_go(keepers)
         cluster.digests()
-    return (f"{2 * rounds} times around: the same three voters, no lease lapsed, renewals took "
+    return (f"{2 * rounds} times around: always three voters, no lease lapsed, renewals took "
             f"{longest_s * 1000:.0f} ms at most")
 
 

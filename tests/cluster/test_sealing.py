@@ -154,7 +154,7 @@ def case_authority_half_told():
                                                  for node in voters)}
         for path, copy in kept.items():
             shutil.copy(path, copy)
-        check(cluster.followers()[0].stop() == 0, "stops, so that the change waits")
+        cluster.followers()[0].kill()  # so that the change waits; a stop would promote the spare
         cluster.cli(cluster.leader(), "cluster", "rotate-authority", "--deadline", "500ms")
         wait_until(lambda: not authority_of(spare), "the spare knows two")
         for node in cluster.up():
