@@ -89,6 +89,15 @@ _tenure_words()
     esac
 }
 
+# The options of `tenured`, which are those of `tenure run`, in the notation of _tenure_words.
+_tenure_node_options()
+{
+    tenured --help 2>/dev/null | sed -nE -e '/^  --inspect/q' -e 's/^  (--tls), (--no-tls)$/\1 \2/p' \
+        -e 's/ PATH$/ FILE/' \
+        -e 's/^  (--[a-z-]+)$/\1/p' -e 's/^  (--[a-z-]+) (FILE|DIR)$/\1=\2/p' \
+        -e 's/^  (--[a-z-]+) [^ ]+$/\1=/p' | tr '\n' ' '
+}
+
 # What may stand behind these words of a command line, FILE or DIR first; COMMAND: another program.
 _tenure_next()
 {
@@ -108,7 +117,7 @@ _tenure_next()
             next="$deeper$common"
             case $word in
                 hold | elect | teardown) next=${next/ --json/} ;;
-                run) next=' --help ' ;;
+                run) next=" $(_tenure_node_options)--help " ;;
             esac
         else
             case " $next" in *" $word="*) option=$word ;; esac

@@ -41,6 +41,7 @@ offers "$folder/share" tenure cluster dev 3 --dir "$folder/"
 offers "--data" tenure snapshot restore "$folder/table 1" --da
 offers "--wait --weight" tenure hold box-1 --w
 offers "mapfile" tenure elect boss -- mapf
+offers "mapfile" tenure run --data d -- mapf
 offers "" tenure hold box-1 --j
 offers "mapfile" tenure hold box-1 -- mapf
 offers "$folder/table 1 $folder/table 2" tenure teardown box-1 -- rm -f "$folder/ta"

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import Cluster, Skip, wait_until
+from harness import Cluster, Skip, check_time, wait_until
 from test_ephemeral import Sidecar, invite
 from test_hold import Typist
 from test_hold_supervised import PASSED, REPORTING, inherited
@@ -89,7 +89,7 @@ def fleet(*commands):
         for run in runs:
             run.prints("started")
             wait_until(lambda: run.node.status()["ready_voter"], "the node votes")
-        yield cluster, runs
+        yield runs
 
 
 def tenure(cluster, *words, **how):
@@ -127,7 +127,7 @@ def case_run_checks_first():
                 (["true"], 122, "then -- and a command"), (["--ttl", "1s", *touch], 122, "ttl"),
                 (["--voters", "2", *touch], 122, "voters"),
                 (["--config", "absent", *touch], 122, "absent"),
-                (["--restore", *touch], 122, "not an option here"),
+                (["--restore", *touch], 122, "not an option of a running node"),
                 (["--", "no-such-program"], 127, "cannot run no-such-program"),
                 (["--", ""], 127, "cannot run"), (["--", "./1"], 126, "Permission denied"),
                 (["--help", *touch], 0, "Usage: tenure run"), (["--version"], 0, "tenured "),
@@ -144,6 +144,7 @@ def case_run_waits():
         node = cluster.nodes[0]
         run = Run(node, shell(GATEWAY, 0))
         run.says("tenure: waiting for the node: " + wait_until(node.status, "a status")["reason"])
+        run.says("it needs --bootstrap-expect")
         pid = run.node_pid()
         run.process.terminate()
         assert run.code() == 143 and is_gone(pid) and not run.out.read_text()
@@ -309,38 +310,51 @@ def case_run_as_service():
             manager.recv(64, socket.MSG_DONTWAIT)
 
 
+@pytest.mark.time_bound
 def case_run_hung_node():
     """A node that hangs keeps no signal from the command, and is killed in the end."""
     with stopped_node() as node:
-        run = Run(node, shell(PATIENT))
-        run.prints("started")
+        numbers = [int(signal.SIGTERM), int(signal.SIGUSR1), int(signal.SIGINT)]
+        run = Run(node, [sys.executable, "-c", REPORTING, *map(str, numbers)])
+        run.prints("ready")
         pid = run.node_pid()
         os.kill(pid, signal.SIGSTOP)
-        run.process.terminate()
-        assert run.code() == 7 and is_gone(pid) and "did not stop in time" in run.log()
+        began_s = time.monotonic()
+        for number in numbers:
+            run.process.send_signal(number)
+            run.prints(number)
+        check_time(time.monotonic() - began_s < 0.5, "the signals arrive at once")
+        assert run.code() == 0 and is_gone(pid) and "did not stop in time" in run.log()
 
 
 @pytest.mark.quick
 def case_run_joint_stop():
     """Three gateways get SIGTERM together, and need 0, 1 and 6 s. Each has a quorum to the end."""
-    with fleet(*(shell(GATEWAY, seconds) for seconds in (0, 1, 6))) as (_, runs):
+    with fleet(*(shell(GATEWAY, seconds) for seconds in (0, 1, 6))) as runs:
         for run in runs:
             run.process.terminate()
         assert [run.code() for run in runs] == [0, 0, 0]
         assert all("torn down" in run.out.read_text() for run in runs)
+        alone = Run(runs[0].node, ["echo", "started"])
+        alone.says("waiting for the node")
+        assert not alone.out.read_text()
 
 
 def case_run_bounded_stay():
-    """A voter that stops alone waits for nobody, and none outwaits a command that never ends."""
-    with fleet(*[shell(PATIENT)] * 3) as (_, (run, stuck, _)):
+    """A voter that stops alone waits for nobody, and none outwaits a command that never ends.
+    A worker that ignores SIGTERM is killed."""
+    deaf_worker = shell("(trap '' TERM; echo started; exec sleep 1000) & wait")
+    with fleet(shell(PATIENT), shell(PATIENT), deaf_worker) as (run, stuck, deaf):
         run.process.terminate()
         assert run.code() == 7 and "the node stays" not in run.log()
         run = Run(run.node, shell(PATIENT))
         run.prints("started")
         stuck.process.terminate()
+        deaf.process.terminate()
         await_announcement(run.node)
         run.process.terminate()
         assert run.code() == 7 and "the node stays" in run.log()
+        assert deaf.code() == 143 and "so they are killed" in deaf.log()
         assert stuck.process.poll() is None
 
 

@@ -11,17 +11,22 @@
 #include "client/cli/run/supervisor.h"
 #include "client/cli/socket_url.h"
 
-/* Returns true if an option makes tenured print something and exit, instead of running a node. */
-static bool only_prints(const struct options *options)
+/* Options with which tenured runs no node: it prints something, or works on files. */
+static const char *const printing_modes[] = {"--check-config", "--version", "--help", NULL};
+static const char *const offline_modes[] = {"--recover", "--restore", "--inspect", NULL};
+
+/* Returns the first of `names` that is among the node's options, or NULL. */
+static const char *find_option(const struct options *options, const char *const *names)
 {
-    for (size_t i = 0; i < options->arg_count; i++) {
-        const char *word = options->args[i];
-        if (strcmp(word, "--check-config") == 0 || strcmp(word, "--version") == 0 ||
-            strncmp(word, "--help=", strlen("--help=")) == 0) {
-            return true;
+    for (; *names != NULL; names++) {
+        for (size_t i = 0; i < options->arg_count; i++) {
+            size_t len = strcspn(options->args[i], "=");
+            if (len == strlen(*names) && strncmp(options->args[i], *names, len) == 0) {
+                return *names;
+            }
         }
     }
-    return false;
+    return NULL;
 }
 
 static enum exit_code run_at_socket(struct cli *cli, struct node_process *node, const char *socket)
@@ -62,13 +67,17 @@ static enum exit_code check_and_run(struct cli *cli, struct node_process *node)
 
 enum exit_code command_run(struct cli *cli)
 {
+    const char *offline = find_option(&cli->options, offline_modes);
+    if (offline != NULL) {
+        return usage_error(cli, "not an option of a running node", offline);
+    }
     struct node_process *node = node_process_create(cli->options.args, cli->options.arg_count);
     if (node == NULL) {
         complain("INTERNAL: out of memory", NULL);
         return EXIT_CODE_INTERNAL;
     }
-    enum exit_code code =
-        only_prints(&cli->options) ? node_process_print(node) : check_and_run(cli, node);
+    bool only_prints = find_option(&cli->options, printing_modes) != NULL;
+    enum exit_code code = only_prints ? node_process_print(node) : check_and_run(cli, node);
     node_process_destroy(node);
     return code;
 }

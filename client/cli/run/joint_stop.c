@@ -7,7 +7,7 @@
 /* A voter stays at least this long after its shutdown began, because the signals of a joint stop do
  * not arrive at the same instant. */
 #define STAY_NS_MIN NS_PER_S
-/* A voter stays at most this long. With the time that the node has to stop, that is less than the
+/* A voter stays at most this long. With the 9 s that a node may need to stop, that is less than the
  * 30 s after which Kubernetes kills a pod by default. */
 #define STAY_NS_MAX (20 * NS_PER_S)
 /* A voter stops waiting when it has seen no quorum for this long, which outlasts an election. */

@@ -122,7 +122,6 @@ enum exit_code node_process_check(struct node_process *node, char out_socket[NOD
         complain("INTERNAL: cannot create a pipe", strerror(errno));
         return EXIT_CODE_INTERNAL;
     }
-    /* The offline modes, such as --recover, refuse --check-config, so none of them can run. */
     pid_t pid = spawn(node, true, ends[1], ends[1]);
     (void)close(ends[1]);
     char *buffer = NULL;

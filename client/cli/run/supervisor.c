@@ -17,11 +17,14 @@
 #define STATUS_MS 1000u
 /* The least time before each notice of what the start waits for. */
 #define NOTICE_NS NS_PER_S
-/* The time from a SIGTERM that this process decided to send until SIGKILL. */
+/* The time from SIGTERM to SIGKILL, when this process itself stops the command or its workers. */
 #define COMMAND_STOP_NS (20 * NS_PER_S)
-#define NODE_STOP_NS    (8 * NS_PER_S)
+/* The same for the node. It limits its own stop to 9 s, in which it may hand over its vote. */
+#define NODE_STOP_NS (10 * NS_PER_S)
 /* How long to wait for a killed node, which cannot exit while it hangs in disk I/O. */
 #define NODE_KILL_NS NS_PER_S
+
+#define NO_CLUSTER_ADVICE "; it needs --bootstrap-expect, --join, or `tenure cluster init`"
 
 struct supervisor {
     struct node_process *node;
@@ -148,8 +151,10 @@ static bool is_ready(const struct supervisor *run, struct reason *out_reason)
                    node_process_sent(run->node, status);
     bool ready = answers && reply_number(status, "ready") != 0;
     const char *reason = answers ? reply_text(status, "reason") : "it does not answer yet";
-    (void)snprintf(out_reason->text, sizeof out_reason->text, "%s",
-                   reason[0] != '\0' ? reason : "it is catching up with the cluster");
+    const char *advice =
+        strstr(reason, "node belongs to no cluster") != NULL ? NO_CLUSTER_ADVICE : "";
+    (void)snprintf(out_reason->text, sizeof out_reason->text, "%s%s",
+                   reason[0] != '\0' ? reason : "it is catching up with the cluster", advice);
     tenure_reply_free(status);
     return ready;
 }
