@@ -2,8 +2,8 @@
 
 Usage: gateway.py PROVISIONER_URL NAME
 
-It prints its owner name, and then answers each line `acquire THREAD`, `release ID` or `get ID` with
-one line. The provider's own threads renew and adopt, and its own handler of SIGTERM tears down.
+It prints its owner name, and then answers each line `VERB ARGUMENT` with one line. The provider's
+own threads renew and adopt, and its own handler of SIGTERM tears down.
 """
 import logging
 import os
@@ -38,6 +38,7 @@ def main():
     provider = make_provider(*sys.argv[1:])
     verbs = {"acquire": lambda thread: provider.acquire(thread, user_id="user"),
              "release": provider.release,
+             "is_warm": lambda sandbox: sandbox in provider._warm_pool,
              "get": lambda sandbox: provider.get(sandbox) is not None}
     print(provider._owner_id, flush=True)
     for line in sys.stdin:

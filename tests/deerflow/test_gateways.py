@@ -149,7 +149,14 @@ def test_survivors_keep_their_sandboxes_and_adopt_the_rest(gateways, provisioner
     victim.kill()
     wait_until(is_adopted, "the survivors own all sandboxes", DEADLINE_S, pause_s=0.5)
     assert [gateway.ask("get", active[gateway]) for gateway in survivors] == ["True", "True"]
-    assert second.ask("acquire", f"active-{victim.name}") == active[victim]
+
+    # The victim's user returns at the other survivor. The adopter learns that when it next renews;
+    # if it shut down sooner, it could claim the released key and delete the sandbox a second time.
+    orphan = active[victim]
+    adopter, other = survivors if first.leases()[orphan][0] == first.owner else (second, first)
+    wait_until(lambda: adopter.ask("is_warm", orphan) == "True", "the adopter has it in its pool")
+    assert other.ask("acquire", f"active-{victim.name}") == orphan
+    wait_until(lambda: adopter.ask("is_warm", orphan) == "False", "the adopter lets go", DEADLINE_S)
     assert (sorted(provisioner.created), provisioner.stopped) == (sorted(before), [])
 
     # Two voters are left, so each gateway needs the other's node for its teardowns.
