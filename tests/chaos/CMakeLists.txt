@@ -7,4 +7,5 @@ add_subdirectory(gateway)
 
 tenure_case(compose LABELS engine time_bound SHORT 2 LONG 20 TIMEOUT 1800)
 tenure_case(pools LABELS engine SHORT 1 LONG 10 TIMEOUT 1800)
-tenure_case(gateways LONG 5)
+tenure_case(gateways LABELS engine SHORT 1 LONG 10 TIMEOUT 1800)
+tenure_case(fleet LABELS engine SHORT 1 LONG 5 TIMEOUT 1800)

@@ -15,6 +15,7 @@ import traceback
 
 from containers import COMPOSE_ALONE, WITH_GATEWAYS, Deployment, run, sweep
 from faults import ALONE, ON_ALL, ON_ONE, OUT, clock_jumps, killed, paused
+from fleet import play_fleet
 from gateways import Gateways
 from load import Load
 from api import ApiError, boot_ns
@@ -198,8 +199,11 @@ def play(case, seconds, seed):
     os.makedirs(folder, exist_ok=True)
     stem = os.path.join(folder, f"chaos-{case}-{seed}")
     try:
-        figure = record(case, seconds, seed, stem + ".jsonl")
-        judge(stem + ".jsonl")
+        if case == "fleet":
+            figure = play_fleet(seed, stem)
+        else:
+            figure = record(case, seconds, seed, stem + ".jsonl")
+            judge(stem + ".jsonl")
     except Exception as failure:  # a test must end in a verdict, whatever broke
         if isinstance(failure, TestFailure):
             print(f"    {failure}")
@@ -220,8 +224,8 @@ def main():
     leave_on_sigterm()
     case, seconds, seeds = sys.argv[1], float(sys.argv[2]), [int(seed) for seed in sys.argv[3:]]
     sweep()
-    name = CASES[case][0].name
-    if run("docker", "ps", "-aq", "--filter", f"name=^{name}-[123]$"):
+    name = case in CASES and CASES[case][0].name  # the fleet's names are not fixed
+    if name and run("docker", "ps", "-aq", "--filter", f"name=^{name}-[123]$"):
         print(f"skipped: containers {name}-1 to {name}-3 are there already")
         sys.exit(77)
     good = [play(case, seconds, seed) for seed in seeds]
