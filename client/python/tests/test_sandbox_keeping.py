@@ -57,6 +57,22 @@ async def test_the_shutdown_of_another_gateway_does_not_stop_a_turn(bed):
 
 
 @both_faces
+async def test_the_last_shutdown_stops_a_sandbox_that_was_left_to_its_turn(bed):
+    first, second, _ = await long_turn_elsewhere(bed)
+    await second.shutdown()
+    assert await first.shutdown() == 0 and not bed.backend.instances
+
+
+@both_faces
+async def test_a_sandbox_that_was_left_to_a_turn_is_claimed_after_that_turn(bed):
+    first, second, turn = await long_turn_elsewhere(bed)
+    await second.shutdown()
+    await turn.release()
+    await first.reconcile()
+    assert await first.shutdown() == 0 and not bed.backend.instances
+
+
+@both_faces
 async def test_a_turn_protects_no_longer_once_it_is_released(bed):
     _, second, turn = await long_turn_elsewhere(bed)
     await turn.release()

@@ -256,6 +256,8 @@ class AsyncPool:
         registry = self._registry
         if (entry := registry.entries.get(sandbox_id)) is not None:
             await registry.end_turns(entry)
+            if stop:
+                await self._reaper.claim_if_due(entry)
             if not registry.owns(entry):
                 registry.abandon(entry)
             elif stop:

@@ -12,7 +12,7 @@ import logging
 from dataclasses import dataclass, replace
 from typing import Callable, Iterable, Sequence
 
-from tenure import Item, TenureError, aio, now_ns
+from tenure import Item, State, TenureError, aio, now_ns
 from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend, Health, Instance
 from tenure.sandbox.config import DAY_MS, Config
 from tenure.sandbox.health import RECORD_OWNER, HealthChecker, ready_key
@@ -24,6 +24,7 @@ from tenure.sandbox.stopper import Stopper
 STOPS_MAX = 8  # at a time
 _BATCH_COUNT = 1000  # keys in one call
 _TICK_MS_MIN = 10
+_MARKER_POLL_S = 0.05
 _RECORD_RENEWAL_MS = DAY_MS // 24
 _log = logging.getLogger("tenure.sandbox")
 
@@ -108,6 +109,17 @@ class Reaper:
             excess = registry.count_owned() - len(registry.stopping) - config.capacity
             await self._stop_all(registry.warm()[: max(excess, 0)], registry.is_warm)
 
+    async def claim_if_due(self, entry: Entry) -> None:
+        """Claims a sandbox that its owner has left to a turn here. Waits for that owner's marker
+        to end, since it decides under the marker. Call it with the id locked."""
+        while entry.is_claim_due and not self._registry.owns(entry):
+            entry.is_verified = False
+            await self._reclaim(entry)
+            if entry.is_claim_due:
+                await asyncio.sleep(_MARKER_POLL_S)
+            elif not entry.is_verified:
+                await self._keeper.release(entry.instance.id)
+
     async def _renew_ready_records(self) -> None:
         """A sandbox that lives for more than a day still needs the place for its stop."""
         keys = [ready_key(entry.instance) for entry in self._registry.entries.values()]
@@ -187,8 +199,8 @@ class Reaper:
         return [now_ns() + grace_ms * NS_PER_MS for grace_ms in graces_ms]
 
     async def _resolve_loss(self, entry: Entry) -> None:
-        """Forgets a warm sandbox whose lease is gone. One that is in use is claimed again, unless
-        another gateway has it: the grace gives us the time."""
+        """Forgets a warm sandbox whose lease is gone. One that is or just was in use is claimed
+        again, unless another gateway has it: the grace gives us the time."""
         registry, sandbox_id = self._registry, entry.instance.id
         if registry.is_busy(sandbox_id) or not registry.is_current(entry):
             return
@@ -197,16 +209,20 @@ class Reaper:
         async with registry.locked(sandbox_id):
             entry.is_verified = False
             with contextlib.suppress(TenureError):  # the next pass tries again, or the TTL ends it
-                if entry.turns:
+                if entry.turns or entry.is_claim_due:
                     await self._reclaim(entry)
-                else:
+                if not (entry.turns or entry.is_claim_due or entry.is_verified):
                     registry.abandon(entry)
                     await self._keeper.release(sandbox_id)
 
     async def _reclaim(self, entry: Entry) -> None:
         instance = entry.instance
         identity = bytes.fromhex(instance.identity or "")
-        if await self._keeper.claim(instance.id, ttl_ms=self._config.ttl_ms, identity=identity):
+        ttl_ms = self._config.ttl_ms
+        outcome = await self._keeper.claim(instance.id, ttl_ms=ttl_ms, identity=identity)
+        is_marked = outcome.holder is not None and outcome.holder.state is State.DEL
+        entry.is_claim_due = entry.is_claim_due and is_marked
+        if outcome.ok:
             recorded = await self._stopper.recorded(instance.id)
             found = await self._backend.find(instance.id, CHECK_TIMEOUT_MS)
             entry.is_verified = entry.is_for(found) and instance.incarnation not in recorded

@@ -31,6 +31,8 @@ class Entry:
         is_verified: it was found fit for use, and the lease has been ours ever since.
         is_garbage: it will not be used again, so it need not wait for the idle timeout.
         is_orphan: it was adopted, and has had no turn here since.
+        is_claim_due: a turn ended here while the lease was not ours. Its owner may have left the
+            sandbox to that turn.
         spec_digest: of the specification that this gateway created it with.
         user: for whom this gateway has counted it; None if it has not, or does not know the user.
     """
@@ -39,6 +41,7 @@ class Entry:
     is_verified: bool = False
     is_garbage: bool = False
     is_orphan: bool = False
+    is_claim_due: bool = False
     spec_digest: str | None = None
     user: str | None = None
     used_ns: int = field(default_factory=now_ns)
@@ -232,4 +235,5 @@ class AsyncSandbox:
             await self._closer.aclose()
         finally:
             self._entry.turns.remove(self)
+            self._entry.is_claim_due = not self._registry.owns(self._entry)
             self._entry.used_ns = now_ns()
