@@ -64,6 +64,10 @@ struct autopilot {
     struct relief reliefs[REPLICA_MEMBERS_MAX];
     struct stopping_member stopping[REPLICA_MEMBERS_MAX];
     bool is_promoting;
+    /* A standby has caught up only once it has stored this entry, which follows the last notice of
+     * a stop. On an idle log, one that hangs or whose disk hangs would look as good as any. */
+    uint64_t proof_index;
+    bool needs_proof;
 };
 
 static struct stopping_member *find_stopping(struct autopilot *autopilot, uint64_t id);
@@ -114,6 +118,11 @@ void autopilot_turn(struct autopilot *autopilot)
         autopilot->look_term = view->term;
         autopilot->members = (struct members){0};
         autopilot->roles = (struct roles){0};
+        autopilot->proof_index = view->commit_index; /* an entry of this term */
+    }
+    if (autopilot->needs_proof) {
+        autopilot->needs_proof = false;
+        autopilot->proof_index = replica_request_entry(autopilot->replica);
     }
     if (view_now_ns(autopilot->view) >= autopilot->look_at_ns) {
         look(autopilot);
@@ -160,6 +169,9 @@ void autopilot_members(struct autopilot *autopilot,
         bool relieved = is_relieved(autopilot, out_members[i].id);
         out_members[i].may_vote = out_members[i].may_vote && !relieved;
         const struct stopping_member *stopping = find_stopping(autopilot, out_members[i].id);
+        if (members[i].role == ROLE_STANDBY && members[i].match_index < autopilot->proof_index) {
+            out_members[i].caught_up = false;
+        }
         out_members[i].stopping = stopping != NULL;
         if (stopping != NULL && stopping->is_dismissed && stopping->id != replica.node_id) {
             out_members[i].reachable = false;
@@ -196,6 +208,7 @@ void autopilot_expect_stop(struct autopilot *autopilot, uint64_t id)
     struct stopping_member *slot = find_stopping(autopilot, 0);
     if (slot != NULL && find_stopping(autopilot, id) == NULL) {
         slot->id = id;
+        autopilot->needs_proof = true;
     }
     autopilot->look_at_ns = 0;
 }

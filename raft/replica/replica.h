@@ -511,6 +511,10 @@ NODISCARD enum status replica_admit(struct replica *replica, uint64_t node_id, r
 NODISCARD enum status replica_assign(struct replica *replica, uint64_t node_id, enum role role,
                                      replica_change_cb cb, void *ctx);
 
+/* Makes the leader append an entry soon, even if it has no command. Returns the index that a member
+ * must have stored to show that its process and its disk have worked since this call. */
+uint64_t replica_request_entry(struct replica *replica);
+
 /* Transfers leadership to the voter `node_id` once it is up to date. 0 selects the reachable voter
  * with the longest log; the result is INVALID if there is none. `cb` gets OK if this node then
  * follows another leader, otherwise NO_LEADER. */

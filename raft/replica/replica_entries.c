@@ -286,6 +286,12 @@ void replica_entries_turn(struct replica *replica, uint64_t now_ns)
     }
 }
 
+uint64_t replica_request_entry(struct replica *replica)
+{
+    replica->lead.owes_entry = true;
+    return raft_last_index(&replica->raft) + 1;
+}
+
 /* Returns when the collected commands must become an entry, unless a commit comes first. They
  * normally wait for the entry in flight. Where round trips or pauses make that slow, the wait would
  * double their delay, so entries overlap. */
@@ -338,7 +344,7 @@ uint64_t replica_entries_timer_ns(const struct replica *replica)
     if (replica->batch.in_flight > 0 || transferring(replica)) {
         return UINT64_MAX;
     }
-    if (replica->disk_full) {
+    if (replica->disk_full || lead->owes_entry) {
         return lead->retry_ns;
     }
     if (!fsm_timed(replica->adapter.fsm)) {
@@ -364,8 +370,11 @@ static bool stamp_due(struct replica *replica, uint64_t now_ns)
         now_ns < replica->lead.retry_ns) {
         return false;
     }
-    if (replica->disk_full || !fsm_timed(fsm)) {
-        return replica->disk_full;
+    if (replica->disk_full || replica->lead.owes_entry) {
+        return true;
+    }
+    if (!fsm_timed(fsm)) {
+        return false;
     }
     if (now_ns >= replica->lead.closed_ns + STAMP_INTERVAL_NS) {
         return true;
@@ -410,6 +419,7 @@ static enum status append_entry(struct replica *replica, uint64_t now_ns, bool b
     CHECK(buffer.base != NULL);
     memcpy(buffer.base, encoded->base, encoded->len);
     replica->lead.closed_ns = now_ns;
+    replica->lead.owes_entry = false;
     list_append(&replica->flights, &flight->link);
     int code = submit(replica, flight, &buffer, now_ns);
     if (code == 0) {

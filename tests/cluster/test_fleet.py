@@ -1,4 +1,6 @@
 """The quorum follows a fleet whose nodes stop gracefully, and are replaced one by one."""
+import time
+
 import pytest
 
 from harness import Cluster, check, wait_until
@@ -61,6 +63,20 @@ def case_voter_stops_with_its_successor():
             expect_held(cluster.up()[0], "box", token)
             for node in pair:
                 cluster.restart(node)
+
+
+def case_hung_standby_gets_no_vote():
+    """No lease keeps the log moving, so the standby does not fall behind by itself."""
+    with Cluster(2, options=OPTIONS, ready=False) as cluster:
+        voter, standby = cluster.nodes
+        cluster.found()
+        standby.start(join=cluster.entrance(voter))
+        wait_until(lambda: standby.is_ready() and with_role(cluster, "standby"), "a standby")
+        time.sleep(1)  # until the leader has dialled it
+        standby.pause()
+        stop_together([voter])
+        cluster.restart(voter)
+        take(voter, "box")
 
 
 @pytest.mark.parametrize("starts_first", [True, False])

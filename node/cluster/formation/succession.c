@@ -106,8 +106,8 @@ static bool is_listed(const struct members_view *view, uint64_t id)
 }
 
 /* Returns true if the leader has yet to admit this node, or to complete its promotion. A listed
- * node is due the vote of a voter that is down or unlisted. If there is none, the cluster has fewer
- * voters than the list has nodes, and this node would wait for ever. */
+ * node is due the vote of a voter that is down or unlisted. It does not wait for a cluster with
+ * fewer voters than listed nodes to grow, since that may need a further node. */
 static bool awaits_role(const struct succession *succession)
 {
     struct configured_member configuration[CONFIGURED_MEMBERS_MAX];
@@ -115,13 +115,19 @@ static bool awaits_role(const struct succession *succession)
     discovery_members(succession->discovery, configuration, &view);
     bool is_member = false;
     bool is_vote_due = false;
+    bool has_unlisted = false;
+    unsigned voters = 0;
     for (unsigned i = 0; i < view.configuration_count; i++) {
         const struct configured_member *member = &configuration[i];
         bool is_self = member->id == view.self_id;
         is_member |= is_self;
-        is_vote_due |= member->role == ROLE_VOTER &&
-                       (is_self || !member->link_up || !is_listed(&view, member->id));
+        if (member->role == ROLE_VOTER) {
+            voters++;
+            is_vote_due |= is_self || !member->link_up;
+            has_unlisted |= !is_listed(&view, member->id);
+        }
     }
+    is_vote_due |= has_unlisted && voters >= succession->context->config.bootstrap_expect;
     return is_member ? is_vote_due && is_listed(&view, view.self_id)
                      : !roster_is_excluded(succession->roster);
 }
