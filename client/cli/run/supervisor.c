@@ -93,6 +93,9 @@ static void on_signal(struct supervisor *run, struct child_signal received)
 static void on_command_exit(struct supervisor *run)
 {
     child_close_gate(&run->child);
+    if (child_group_runs(&run->child)) {
+        complain("the command has exited, so the processes that it left are stopped", NULL);
+    }
     child_signal_group(&run->child, SIGTERM);
     run->kill_ns = earlier(run->kill_ns, tenure_now_ns() + COMMAND_STOP_NS);
     if (run->stop_signal == 0) {
