@@ -5,7 +5,7 @@ add_library(sim-nodes STATIC
     sim_faults.c sim_history.c sim_logs.c sim_queue_check.c sim_queues.c
     sim_formation.c sim_members.c sim_network.c sim_redis.c sim_remote.c sim_split_check.c
     sim_pauses.c sim_snapshot_damage.c sim_tls.c sim_twin.c sim_waits.c sim_watch.c
-    sim_holders.c sim_limits.c sim_socket.c sim_trouble.c $<TARGET_OBJECTS:sim-glue>)
+    sim_holders.c sim_limits.c sim_socket.c sim_stops.c sim_trouble.c $<TARGET_OBJECTS:sim-glue>)
 target_link_libraries(sim-nodes PUBLIC node-server raft-bench tenure-client)
 
 # What keeps a node among others is the product's, once more, on the simulator's seams.
@@ -41,4 +41,5 @@ tenure_case(accidents LABELS pure slow QUICK 1 SHORT 40 LONG 200 TIMEOUT 1200)
 tenure_case(limits LABELS pure SHORT 50 LONG 500 TIMEOUT 1200)
 tenure_case(trouble LABELS pure SHORT 50 LONG 500 TIMEOUT 1200)
 tenure_case(formation LABELS pure SHORT 24 LONG 200 TIMEOUT 1200)
+tenure_case(stops LABELS pure SHORT 24 LONG 300 TIMEOUT 1200)
 tenure_case(replay LABELS pure SHORT 6 LONG 100 TIMEOUT 480)

@@ -13,6 +13,7 @@
 
 /* Many faults last longer, and some do not. By default a run would be over before. */
 #define REPLACE_AFTER_MS 2000u
+#define REPLACE_LATE_MS  600000u
 
 struct options {
     struct sim_config config;
@@ -55,7 +56,7 @@ int main(int argc, char **argv)
                       "[--nodes N] [--clients N] [--waiting N] [--keys N] [--think MS] [--faults] "
                       "[--trouble] [--limits] "
                       "[--orders] [--accidents all|NAME] [--histories FOLDER] [--twice] [--trace] "
-                      "[--quiet] [--formation] [--queues] [--reads] [--pauses]\n");
+                      "[--quiet] [--formation] [--queues] [--reads] [--pauses] [--stops]\n");
         return 2;
     }
     struct sums sums = {0};
@@ -116,6 +117,8 @@ static bool parse(int argc, char **argv, struct options *out_options)
             out_options->formation = true;
         } else if (strcmp(name, "--trouble") == 0) {
             out_options->config.trouble = true;
+        } else if (strcmp(name, "--stops") == 0) {
+            out_options->config.stops = true;
         } else if (strcmp(name, "--limits") == 0) {
             out_options->config.small_limits = true;
         } else if (strcmp(name, "--quiet") == 0) {
@@ -202,6 +205,34 @@ static struct sim_config formation_by_seed(const struct sim_config *given)
                                .trace = given->trace};
 }
 
+/* Some shapes have a list, and some have other faults. Without those faults, the leader must
+ * not replace a voter merely for being down, since that would hide a missing handover. */
+static void stops_by_seed(struct sim_config *config)
+{
+    static const struct {
+        unsigned nodes, voters, listed;
+        bool faults;
+    } shapes[] = {
+        {3, 3, 0, false}, {5, 3, 0, false}, {3, 3, 3, false}, {4, 3, 0, true},
+        {4, 3, 0, false}, {5, 3, 3, false}, {7, 3, 0, false}, {5, 3, 0, true},
+        {7, 5, 0, false}, {6, 5, 5, false}, {3, 1, 0, false}, {6, 5, 0, true},
+        {2, 1, 1, false},
+    };
+    size_t idx = config->seed % (sizeof shapes / sizeof shapes[0]);
+    config->nodes = shapes[idx].nodes;
+    config->voters = shapes[idx].voters;
+    config->listed = shapes[idx].listed;
+    config->faults = shapes[idx].faults;
+    config->no_standbys = config->seed % 5 == 0;
+    config->sealed = config->listed > 0 || config->seed % 8 == 0;
+    if (config->seed % 11 != 0) { /* a light load pays for the larger clusters */
+        config->think_ms *= 4;
+        config->clients = config->waiting = 1;
+        config->watchers = config->redis = config->remote = config->queues = false;
+    }
+    config->replace_after_ms = config->faults ? REPLACE_AFTER_MS : REPLACE_LATE_MS;
+}
+
 static struct sim_config config_by_seed(const struct options *options, uint64_t seed)
 {
     struct sim_config config = options->config;
@@ -222,6 +253,9 @@ static struct sim_config config_by_seed(const struct options *options, uint64_t 
     }
     config.sealed = sealed_by_seed(seed);
     config.replace_after_ms = REPLACE_AFTER_MS;
+    if (config.stops) {
+        stops_by_seed(&config);
+    }
     return options->formation ? formation_by_seed(&config) : config;
 }
 
@@ -250,9 +284,10 @@ static bool run(const struct options *options, uint64_t seed, struct sums *sums,
     if (!options->quiet || !well) {
         show(sim, &report, simulated_s, core_s);
     }
-    if (!well && (options->formation || config.trouble)) {
-        (void)printf("%s\nagain: sim --%s --seed %" PRIu64 "\n", sim->failure,
-                     config.trouble ? "trouble" : "formation", seed);
+    if (!well && (options->formation || config.trouble || config.stops)) {
+        const char *mode = config.stops ? "stops" : config.trouble ? "trouble" : "formation";
+        (void)printf("%s\nagain: sim --%s --seed %" PRIu64 " --seconds %" PRIu64 "\n",
+                     sim->failure, mode, seed, options->seconds);
         show_nodes(sim);
     } else if (!well) {
         (void)printf("%s\nagain: tests/sim/run --seed %" PRIu64 " --seconds %" PRIu64

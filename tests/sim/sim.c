@@ -20,6 +20,7 @@
 #include "tests/sim/sim_members.h"
 #include "tests/sim/sim_socket.h"
 #include "tests/sim/sim_split_check.h"
+#include "tests/sim/sim_stops.h"
 #include "tests/sim/sim_tls.h"
 #include "tests/sim/sim_trouble.h"
 #include "tests/sim/sim_trust.h"
@@ -705,7 +706,9 @@ struct sim *sim_create(const struct sim_config *config)
     sim_clients_create(sim);
     sim_waits_create(sim);
     sim_watch_create(sim);
-    if (config->listed > 0) {
+    if (config->listed > 0 && config->stops) {
+        sim_stops_form_listed(sim);
+    } else if (config->listed > 0) {
         sim_split_check_create(sim);
     } else {
         form(sim);
@@ -715,7 +718,7 @@ struct sim *sim_create(const struct sim_config *config)
 
 void sim_run(struct sim *sim, uint64_t seconds)
 {
-    if (sim->config.listed > 0) {
+    if (sim->split_check != NULL) {
         sim_formation_run(sim);
         return;
     }
@@ -728,11 +731,13 @@ void sim_run(struct sim *sim, uint64_t seconds)
     sim_accidents_begin(sim);
     if (sim->config.trouble) {
         sim_trouble_run(sim, seconds);
+    } else if (sim->config.stops) {
+        sim_stops_run(sim, seconds);
     } else {
         sim_steps(sim, seconds * 1000);
     }
     sim_accidents_heal(sim);
-    if (sim->config.faults || sim->config.pauses || sim->config.trouble) {
+    if (sim->config.faults || sim->config.pauses || sim->config.trouble || sim->config.stops) {
         sim_faults_heal(sim);
         check_progress(sim);
     }

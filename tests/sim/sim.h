@@ -24,6 +24,7 @@
  *   sim_holders.c  who must keep a lease meanwhile, and a heavy tenant
  *   sim_inquiry.c  what the nodes of such a run say to each other without a link
  *   sim_split_check.c  the oracle of such a run: two clusters never both grant
+ *   sim_stops.c    graceful stops, and who must have a quorum after them
  *   sim_trust.c    who lets newcomers in, and wants other keys
  *   sim_members.c  what people ask of members, and who ends by it
  *   sim_clients.c  gateways that fight for keys, and what they believe (client/lease/held_lease)
@@ -81,7 +82,7 @@ struct sim_watcher;
 struct sim_config {
     uint64_t seed;
     unsigned nodes;            /* 1..7 */
-    unsigned listed;           /* --bootstrap-expect; not 0: a run of sim_formation.h */
+    unsigned listed;           /* --bootstrap-expect; a run of sim_formation.h, unless `stops` */
     unsigned voters;           /* that the cluster is designed for; 0: the default, 3 */
     unsigned clients;          /* of each node */
     unsigned waiting;          /* and so many more, who wait for keys */
@@ -99,6 +100,8 @@ struct sim_config {
     bool pauses;               /* disks pause for seconds or minutes, with or without `faults` */
     const char *accidents;     /* and this one of sim_accidents.h happens, or "all"; NULL: none */
     bool trouble;              /* a run of sim_trouble.h, in place of `faults` */
+    bool stops;                /* a run of sim_stops.h, with or without `faults` */
+    bool no_standbys;          /* every member without a vote is a spare */
     bool small_limits;         /* the seed shrinks tables and queues: sim_limits.h */
     bool trace;                /* print each event */
     FILE *history;             /* for tests/checker; NULL: none */
@@ -119,6 +122,7 @@ struct sim_node {
     bool paused;                      /* SIGSTOP */
     uint64_t paused_ns;               /* of its own clock */
     uint64_t resumed_ns;
+    uint64_t stopping_ns; /* when its graceful stop began, by its own clock; 0: none has */
     struct list held; /* events of a paused node */
     struct list socket_calls; /* owned: see sim_socket.h */
     bool turn_scheduled;

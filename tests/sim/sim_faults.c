@@ -228,7 +228,8 @@ static bool is_calm(const struct sim *sim)
 {
     for (unsigned a = 0; a < sim->config.nodes; a++) {
         const struct sim_node *node = &sim->nodes[a];
-        if (node->replica == NULL || node->paused || node->stopped || node->disk_odd) {
+        if (node->replica == NULL || node->paused || node->stopped || node->disk_odd ||
+            node->stopping_ns != 0) {
             return false;
         }
         for (unsigned b = 0; b < sim->config.nodes; b++) {

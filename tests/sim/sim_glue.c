@@ -9,9 +9,11 @@
 #include "node/cluster/cluster.h"
 #include "node/net/tls/session.h"
 #include "tests/sim/sim_faults.h"
+#include "tests/sim/sim_machine.h"
 #include "tests/sim/sim_members.h"
 
-#define NAMES_NS    (500 * SIM_MS) /* as in node/cluster/dns.c */
+#define NAMES_NS    (500 * SIM_MS)  /* as in node/cluster/dns.c */
+#define DRAIN_NS    (2000 * SIM_MS) /* as in node/server/node.c */
 #define TOKEN_FLOOR 1000000u
 #define WHY_LEN     512u
 
@@ -19,6 +21,7 @@
 struct dns {
     struct context *context;
     struct loop_timer *timer;
+    struct dns_callbacks callbacks;
 };
 
 static void configure(struct config *config, struct sim_node *sim_node);
@@ -86,6 +89,7 @@ static void configure(struct config *config, struct sim_node *sim_node)
 void sim_glue_closing(struct sim_node *sim_node)
 {
     sim_node->self->context->phase = NODE_PHASE_CLOSING;
+    sim_node->stopping_ns = 0;
     cluster_abort(sim_node->self);
     cluster_close(sim_node->self, on_closed, NULL);
 }
@@ -135,9 +139,47 @@ void sim_glue_on_view(struct sim_node *sim_node)
     }
 }
 
+void sim_glue_stop(struct sim_node *sim_node)
+{
+    if (sim_node->self == NULL || sim_node->paused || sim_node->stopped ||
+        sim_node->self->context->phase != NODE_PHASE_RUNNING) {
+        return;
+    }
+    sim_note(sim_node->sim, "sigterm", sim_node->idx, sim_node->node_id);
+    sim_machine_run_on(sim_node->idx);
+    sim_node->sim->disturbed_ns = sim_node->sim->clock.now_ns;
+    sim_node->stopping_ns = sim_local_ns(sim_node);
+    sim_node->self->context->phase = NODE_PHASE_TRANSFERRING;
+    handover_begin(sim_node->self->handover);
+}
+
+static void end_process(void *arg)
+{
+    struct sim_node *sim_node = arg;
+    sim_note(sim_node->sim, "exit", sim_node->idx, sim_local_ns(sim_node) - sim_node->stopping_ns);
+    sim_kill(sim_node);
+}
+
+/* Some quick stops last longer, as if a slow client had delayed the drain. */
+static void on_drained(void *ctx)
+{
+    struct sim_node *sim_node = ctx;
+    struct sim *sim = sim_node->sim;
+    bool lingers =
+        sim_local_ns(sim_node) - sim_node->stopping_ns < DRAIN_NS / 2 && rng_chance(&sim->rng, 400);
+    uint64_t delay_ns = lingers ? rng_below(&sim->rng, DRAIN_NS / 2) : 0;
+    sim_at(sim_node, sim->clock.now_ns + delay_ns, end_process, sim_node);
+}
+
 void sim_glue_turned(struct sim_node *sim_node)
 {
     cluster_turn(sim_node->self);
+    struct context *context = sim_node->self->context;
+    if (sim_node->stopping_ns != 0 && context->phase == NODE_PHASE_TRANSFERRING &&
+        handover_turn(sim_node->self->handover)) {
+        context->phase = NODE_PHASE_DRAINING;
+        dispatch_drain(sim_node->dispatch, sim_local_ns(sim_node) + DRAIN_NS, on_drained, sim_node);
+    }
 }
 
 static void on_tick(void *ctx, uint64_t now_ns)
@@ -229,10 +271,10 @@ struct dns *dns_create(struct context *context, struct address_book *book,
                        const struct dns_callbacks *callbacks)
 {
     (void)book;
-    (void)callbacks;
     struct dns *dns = calloc(1, sizeof *dns);
     CHECK(dns != NULL);
     dns->context = context;
+    dns->callbacks = *callbacks;
     dns->timer = loop_timer_create(context->loop, on_names, dns);
     return dns;
 }
@@ -243,10 +285,14 @@ void dns_destroy(struct dns *dns)
     free(dns);
 }
 
-/* Members are told addresses, so no node has a name of its own to resolve. */
+/* Members are told addresses, so no node has a name of its own to resolve. Only in runs of
+ * sim_stops.h does a node announce that it is listed. */
 void dns_start(struct dns *dns)
 {
-    (void)dns;
+    const struct sim_node *sim_node = dns->context->owner;
+    if (sim_node->sim->config.stops && dns->context->config.bootstrap_expect > 0) {
+        dns->callbacks.on_listed(dns->callbacks.ctx, true);
+    }
 }
 
 bool dns_has_own_name(const struct dns *dns)

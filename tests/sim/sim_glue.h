@@ -13,6 +13,9 @@ void sim_glue_open(struct sim_node *node);
 void sim_glue_closing(struct sim_node *node);
 void sim_glue_close(struct sim_node *node);
 
+/* SIGTERM: the node hands over, drains and ends. Does nothing unless it is running. */
+void sim_glue_stop(struct sim_node *node);
+
 /* Found a cluster here. */
 void sim_glue_found(struct sim_node *node);
 

@@ -45,6 +45,10 @@ void sim_members_design(struct sim_node *node)
                .settings = {.replace_after_ms = node->sim->config.replace_after_ms},
                .settings_given = 1u << idx},
     };
+    if (node->sim->config.no_standbys) {
+        CHECK(settings_find(slice_text("standbys_wanted"), &idx));
+        design->request.op.settings_given |= 1u << idx;
+    }
     sim_limits_configure(&design->request.op);
     if (node->sim->config.listed > 0) { /* --bootstrap-expect has set the number of voters */
         CHECK(settings_find(slice_text("voters_wanted"), &idx));

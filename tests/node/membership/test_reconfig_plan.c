@@ -1,6 +1,7 @@
 /* What may be done to members and what stands against it, and the frames that carry it. Members are
  * drawn as pictures: "1V* 2V 3V- 4S" is voter 1, which leads, voters 2 and 3, the latter out of
- * reach, and standby 4; `~` is behind, `<` not found where it says it is, `s` a spare. */
+ * reach, and standby 4; `~` is behind, `<` not found where it says it is, `s` a spare,
+ * `T` stopping, `L` listed by --bootstrap-expect. */
 #include "node/membership/reconfig_plan.h"
 
 #include <stdlib.h>
@@ -36,6 +37,10 @@ static void draw(struct picture *picture, const char *text)
             member->role = *at == 'V' ? ROLE_VOTER : ROLE_STANDBY;
         } else if (*at == '<') {
             member->one_way = true;
+        } else if (*at == 'T') {
+            member->stopping = true;
+        } else if (*at == 'L') {
+            member->listed = true;
         } else if (*at == '*') {
             picture->view.self_id = member->id;
         } else if (*at == '-' || *at == '~') {
@@ -105,6 +110,24 @@ UNIT(test_reconfig_plan__transfer)
         {"1V 2V* 3V", ORDER(TRANSFER, 2, .term = TERM - 1), DONE, "0002 leads"},
         {"1V 2V* 3V", ORDER(TRANSFER, 3, .term = TERM - 1), STATUS_HINDERED, RECONFIG_STATE_DONE,
          RECONFIG_STEP_NONE, "0002 leads"},
+    };
+    JUDGE(rows);
+}
+
+UNIT(test_reconfig_plan__stop)
+{
+    const struct row rows[] = {
+        {"1V* 2V 3V 4ST", ORDER(STOP, 4, ), DONE, "has no vote"},
+        {"1V* 2V 3V", ORDER(STOP, 9, ), DONE, "has no vote"},
+        {"1V* 2VT 3V", ORDER(STOP, 2, ), DONE, "no other member can take it"},
+        {"1V* 2VT 3V 4ST 5S-", ORDER(STOP, 2, ), DONE, "no other member can take it"},
+        {"1V*L 2VLT 3VL 4S", ORDER(STOP, 2, ), DONE, "bootstrap_expect lists it"},
+        {"1V* 2VT 3V 4S", ORDER(STOP, 2, ), UNDER_WAY, RECONFIG_STEP_NONE, "waits"},
+        {"1V* 2VT 3V 4s", ORDER(STOP, 2, ), UNDER_WAY, RECONFIG_STEP_NONE, "waits"},
+        {"1V* 2VT 3V 4V", ORDER(STOP, 2, ), UNDER_WAY, RECONFIG_STEP_NONE, "waits"},
+        {"1V*L 2VLT 3VL 4V", ORDER(STOP, 2, ), UNDER_WAY, RECONFIG_STEP_NONE, "waits"},
+        {"1V*T 2V 3V 4S", ORDER(STOP, 1, ), UNDER_WAY, RECONFIG_STEP_TRANSFER, "waits"},
+        {"1V*T 2VT 3VT 4S", ORDER(STOP, 1, ), UNDER_WAY, RECONFIG_STEP_NONE, "waits"},
     };
     JUDGE(rows);
 }

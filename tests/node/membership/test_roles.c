@@ -2,7 +2,7 @@
  *
  *     V voter   S standby   s standby whose log is behind   o spare
  *     - gone for long   ~ gone a moment ago   ! behind for long   x may not vote   @N in zone N
- *     / isolated for long   L listed by --bootstrap-expect
+ *     / isolated for long   L listed by --bootstrap-expect   T stopping
  *     ? well since a moment ago, and ill for long before
  *     < there, but not found by the leader, since a moment ago   << for long
  *
@@ -44,6 +44,8 @@ static struct roles_member parse_member(const char **text)
             member.one_way = true;
         } else if (*end == 'L') {
             member.listed = true;
+        } else if (*end == 'T') {
+            member.stopping = true;
         } else if (*end == 'x') {
             member.may_vote = false;
         } else {
@@ -117,6 +119,37 @@ UNIT(test_roles__votes_return_to_listed_members)
     view = parse("1VL 2VL 3VL 4S", members);
     view.standbys_wanted = 0;
     expect_step(&(struct roles){0}, &view, "afterwards", "4o");
+}
+
+UNIT(test_roles__a_stopping_voter_is_replaced_at_once)
+{
+    expect(3, "1V 2VT 3V 4S", "4V");
+    expect(3, "1V 2VT 3V 4V", "2S");
+    expect(3, "1V 2VT 3V 4ST 5S", "5V");
+    expect(3, "1V 2VT 3V 4ST 5S~ 6oT 7o", "7S");
+    expect(3, "1V 2VT 3V", "");
+    expect(3, "1V 2VT 3V 4ST", "");
+    expect(3, "1VL 2VLT 3VL 4S", "");
+
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse("1V 2VT 3V 4S", members);
+    expect_step(&(struct roles){.pause_until_ns = NOW_NS + 1}, &view, "after a demotion", "4V");
+}
+
+UNIT(test_roles__a_stopping_leader_makes_itself_a_successor)
+{
+    expect(1, "1VT 2S", "2V");
+    expect(1, "1VT 2V", "");
+    expect(3, "1VT 2VT 3VT 4V", "3S");
+
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse("1VT 2VT 3V 4o", members);
+    assert_false(roles_may_lead(&view, &members[1]));
+    assert_true(roles_may_lead(&view, &members[2]));
+    view = parse("1VT 2o", members);
+    view.voters_wanted = 1;
+    view.standbys_wanted = 0;
+    expect_step(&(struct roles){0}, &view, "without standbys", "2S");
 }
 
 UNIT(test_roles__a_leader_that_is_not_listed_goes_last)
