@@ -109,13 +109,29 @@ static struct peers_seen see_peers(const struct handover *handover)
                                .votes_may_move = has_successor || voters % 2 == 0};
 }
 
+/* A spare has no current configuration, so see_peers() tells it nothing. */
+static bool is_spare(const struct context *context, const struct dispatch_view *known)
+{
+    return known->spare || context->view.role < ROLE_STANDBY;
+}
+
+static bool can_be_answered(const struct handover *handover)
+{
+    struct dispatch_view known;
+    dispatch_view(handover->context->dispatch, &known);
+    return is_spare(handover->context, &known) ? known.leader_id != 0
+                                               : see_peers(handover).has_quorum;
+}
+
 static bool needs_consent(struct handover *handover)
 {
     struct dispatch_view known;
     dispatch_view(handover->context->dispatch, &known);
     if (!handover->context->config.ephemeral) {
         struct peers_seen peers = see_peers(handover);
-        return !known.left && !known.removed && peers.has_quorum && peers.votes_may_move;
+        bool asks = is_spare(handover->context, &known) ? !handover->context->config.no_vote
+                                                        : peers.has_quorum && peers.votes_may_move;
+        return asks && !known.left && !known.removed;
     }
     if (known.spare) {
         roster_set_admitted(handover->roster, true); /* the reply to ADMIT may be lost */
@@ -167,7 +183,7 @@ bool handover_turn(struct handover *handover)
         if (handover->call.request.begun) {
             handover->deadline_ns = handover->call.deadline_ns;
         }
-        bool is_futile = !context->config.ephemeral && !see_peers(handover).has_quorum;
+        bool is_futile = !context->config.ephemeral && !can_be_answered(handover);
         if (handover->is_answered || is_futile || now_ns >= handover->deadline_ns) {
             begin_transfer(handover);
         }

@@ -2,7 +2,7 @@
  * the cluster would miss, in two steps:
  *
  *   1. It asks the leader whether it may go. The leader first gives a voter's vote to a standby, or
- *      removes an ephemeral node. A standby asks too, because the leader may just be promoting it.
+ *      removes an ephemeral node. Standbys and spares ask too, so that no vote goes to them.
  *   2. If it leads, it transfers leadership.
  *
  * Each step has a deadline, and ends early when too few voters are left to complete it. */

@@ -19,6 +19,9 @@
  * a change of leader causes a resend at once. */
 #define ANSWER_NS (2000u * NS_PER_MS)
 
+/* The ticket of a STOP that only informs its receiver, and gets no reply. */
+#define TICKET_NOTICE 0u
+
 #define TEXT_JOINS "this node was still joining: repeat the command when it is a member"
 #define TEXT_UNANSWERED                                                                            \
     "a leader did not answer and may have started the change, and the retry was refused; check "   \
@@ -30,6 +33,8 @@ struct reconfig {
     uint32_t call_count;
     uint64_t last_ticket;
     bool left; /* this node has left the cluster at its own request */
+    bool is_stopping;
+    uint32_t peers_told; /* the number of peers when the stop was last announced */
 };
 
 static void advance_call(struct reconfig *reconfig, struct reconfig_call *call);
@@ -68,6 +73,22 @@ static bool is_about_sender(const struct reconfig_request *request)
 
 /* --- the node that takes the request */
 
+/* Tells every peer that this node is stopping. Any of them may become the leader before this node
+ * has gone, and must not give it a vote then. */
+static void announce_stop(struct reconfig *reconfig)
+{
+    struct outbox *outbox = reconfig->deps.outbox;
+    struct frame_reconfig frame = {
+        .ticket = TICKET_NOTICE,
+        .request = {.kind = RECONFIG_KIND_STOP, .id = view_replica(reconfig->deps.view)->node_id},
+    };
+    reconfig->peers_told = outbox_peer_count(outbox);
+    for (uint32_t i = 0; i < reconfig->peers_told; i++) {
+        frame_reconfig_encode(&frame, outbox_frame(outbox));
+        (void)outbox_send(outbox, outbox_peer(outbox, i), FRAME_TYPE_RECONFIG, false);
+    }
+}
+
 enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *call)
 {
     view_sync(reconfig->deps.view);
@@ -82,6 +103,7 @@ enum status reconfig_submit(struct reconfig *reconfig, struct reconfig_call *cal
     if (is_about_sender(&call->request)) {
         call->request.id = view_replica(reconfig->deps.view)->node_id;
     }
+    reconfig->is_stopping |= call->request.kind == RECONFIG_KIND_STOP;
     call->ticket = ++reconfig->last_ticket;
     call->ask_at_ns = view_now_ns(reconfig->deps.view);
     call->unanswered = 0;
@@ -104,6 +126,9 @@ void reconfig_abort(struct reconfig *reconfig)
 
 void reconfig_turn(struct reconfig *reconfig)
 {
+    if (reconfig->is_stopping && reconfig->peers_told != outbox_peer_count(reconfig->deps.outbox)) {
+        announce_stop(reconfig);
+    }
     struct list *link;
     struct list *after;
     LIST_FOR_EACH(link, after, &reconfig->calls)
@@ -288,6 +313,10 @@ void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struc
     struct frame_reconfig frame;
     if (frame_reconfig_decode(payload, &frame) != STATUS_OK ||
         (is_about_sender(&frame.request) && frame.request.id != peer_id)) {
+        return;
+    }
+    if (frame.request.kind == RECONFIG_KIND_STOP && frame.ticket == TICKET_NOTICE) {
+        autopilot_expect_stop(reconfig->deps.autopilot, peer_id);
         return;
     }
     struct reconfig_verdict verdict = {.status = STATUS_DENIED};
