@@ -224,6 +224,17 @@ bool campaign_admits(struct campaign *campaign, const struct raft_message *messa
     return message->type != RAFT_REQUEST_VOTE_RESULT || admits_answer(campaign, message);
 }
 
+/* A candidate with a shorter log asks again without a pre-vote, and each of its terms restarts this
+ * node's timer. */
+void campaign_after_request(struct campaign *campaign, const struct raft_request_vote *request)
+{
+    const struct replica *replica = campaign->replica;
+    if (!request->pre_vote && request->term == replica->raft.current_term &&
+        replica->raft.voted_for == 0) {
+        campaign_begin(campaign, guard_campaign_delay_ns(replica->guard, request->candidate_id), 0);
+    }
+}
+
 /* --- turns */
 
 static bool has_votes_to_count(const struct campaign *campaign)

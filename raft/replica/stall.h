@@ -1,5 +1,5 @@
 /* What a replica does while its disk has stalled, that is, has left a write unanswered for
- * TIMEOUT_DISK.
+ * TIMEOUT_DISK, or for TIMEOUT_DISKS while the others commit nothing either.
  *
  * The replica then takes no part in Raft. It sends nothing, and drops what it receives, so it does
  * not vote, its memory does not grow, and the others treat it like a node that is down. A leader
