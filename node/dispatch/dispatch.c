@@ -804,7 +804,10 @@ static void pass_on_wakeups(struct dispatch *dispatch, uint64_t index)
 
 static void receive_query_reply(struct dispatch *dispatch, uint64_t peer_id, struct slice payload)
 {
-    if (predecessors_receive(dispatch->predecessors, peer_id, payload) ||
+    struct frame_query_reply frame;
+    if (frame_query_reply_decode(payload, &frame) != STATUS_OK ||
+        forward_gate_probe_answered(dispatch->gate, peer_id, frame.ticket) ||
+        predecessors_receive(dispatch->predecessors, peer_id, payload) ||
         node_id_is_ephemeral(peer_id)) {
         return; /* an ephemeral node may show that it is alive, and answer nothing else */
     }

@@ -11,6 +11,9 @@
 struct gate_peer {
     uint64_t id;
     uint64_t number; /* number of the peer's last FORWARD frame since its link came up */
+    /* The tickets of the last probe that it was sent, and of the last that it has answered. */
+    uint64_t probed_ticket;
+    uint64_t answered_ticket;
     uint32_t in_flight;
     bool down;
 };
@@ -18,8 +21,8 @@ struct gate_peer {
 struct forward_gate {
     struct gate_peer peers[FORWARD_GATE_PEERS_MAX];
     uint32_t peer_count;
-    uint64_t suspect_until_ns;
-    uint64_t stall_ns; /* how long requests that arrive until then may have waited */
+    uint64_t suspect_until_ns; /* also the ticket of the probes after this stall */
+    uint64_t stall_ns;         /* how long requests that arrive until then may have waited */
     enum status why;
     struct command_decoder *decoder;
     struct command command; /* the one validated last; it points into `decoder` and its frame */
@@ -56,6 +59,7 @@ void forward_gate_peer_up(struct forward_gate *gate, uint64_t peer_id)
     struct gate_peer *peer = find_or_add(gate, peer_id);
     if (peer != NULL) {
         peer->number = 0;
+        peer->probed_ticket = peer->answered_ticket = 0;
         peer->down = false;
     }
 }
@@ -71,14 +75,38 @@ void forward_gate_peer_down(struct forward_gate *gate, uint64_t peer_id)
 void forward_gate_stalled(struct forward_gate *gate, uint64_t stall_ns, uint64_t now_ns)
 {
     if (stall_ns > FORWARD_GATE_STALL_NS) {
-        gate->stall_ns = max_u64(stall_ns, forward_gate_waited_ns(gate, now_ns));
+        gate->stall_ns = max_u64(stall_ns, now_ns < gate->suspect_until_ns ? gate->stall_ns : 0);
         gate->suspect_until_ns = now_ns + FORWARD_GATE_SUSPECT_NS;
     }
 }
 
-uint64_t forward_gate_waited_ns(const struct forward_gate *gate, uint64_t now_ns)
+uint64_t forward_gate_waited_ns(struct forward_gate *gate, uint64_t peer_id, uint64_t now_ns)
 {
-    return now_ns < gate->suspect_until_ns ? gate->stall_ns : 0;
+    if (now_ns >= gate->suspect_until_ns) {
+        return 0;
+    }
+    const struct gate_peer *peer = find(gate, peer_id);
+    return peer != NULL && peer->answered_ticket == gate->suspect_until_ns ? 0 : gate->stall_ns;
+}
+
+uint64_t forward_gate_next_probe(struct forward_gate *gate, uint64_t peer_id, uint64_t now_ns)
+{
+    struct gate_peer *peer = now_ns < gate->suspect_until_ns ? find(gate, peer_id) : NULL;
+    if (peer == NULL || peer->probed_ticket == gate->suspect_until_ns) {
+        return 0;
+    }
+    peer->probed_ticket = gate->suspect_until_ns;
+    return peer->probed_ticket;
+}
+
+bool forward_gate_probe_answered(struct forward_gate *gate, uint64_t peer_id, uint64_t ticket)
+{
+    struct gate_peer *peer = find(gate, peer_id);
+    if (peer == NULL || ticket == 0 || ticket != peer->probed_ticket) {
+        return false;
+    }
+    peer->answered_ticket = ticket;
+    return true;
 }
 
 enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t peer_id,
@@ -102,7 +130,7 @@ enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t p
         gate->why = STATUS_DEADLINE;
     } else if (self->caller_outdated) {
         gate->why = STATUS_BUSY;
-    } else if (ms_to_ns(frame->left_ms) <= forward_gate_waited_ns(gate, now_ns)) {
+    } else if (ms_to_ns(frame->left_ms) <= forward_gate_waited_ns(gate, peer_id, now_ns)) {
         gate->why = STATUS_OVERLOADED;
     } else if (peer == NULL || peer->in_flight >= LIMIT(FORWARD_GATE_IN_FLIGHT_MAX)) {
         gate->why = STATUS_OVERLOADED;

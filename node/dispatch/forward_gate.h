@@ -80,8 +80,16 @@ void forward_gate_peer_down(struct forward_gate *gate, uint64_t peer_id);
 /* Reports that the event loop stalled for `stall_ns` before this turn's input was read. */
 void forward_gate_stalled(struct forward_gate *gate, uint64_t stall_ns, uint64_t now_ns);
 
-/* Returns how long a request that is read now may have waited during a stall of the loop. */
-uint64_t forward_gate_waited_ns(const struct forward_gate *gate, uint64_t now_ns);
+/* Returns how long a peer's request that is read now may have waited during a stall. */
+uint64_t forward_gate_waited_ns(struct forward_gate *gate, uint64_t peer_id, uint64_t now_ns);
+
+/* Returns the ticket of a probe to send to the peer, once after each stall, and otherwise 0. A link
+ * keeps its order, so what follows the probe's answer was sent after the stall. Without that proof,
+ * a leader that runs only briefly between its pauses would refuse every forward. */
+uint64_t forward_gate_next_probe(struct forward_gate *gate, uint64_t peer_id, uint64_t now_ns);
+
+/* Records a peer's answer. Returns false if the ticket is not that of its probe. */
+bool forward_gate_probe_answered(struct forward_gate *gate, uint64_t peer_id, uint64_t ticket);
 
 enum forward_verdict forward_gate_validate(struct forward_gate *gate, uint64_t peer_id,
                                            const struct frame_forward *frame,

@@ -1,5 +1,4 @@
-/* A probe is a QUERY whose ticket is the number of its round. Every release refuses it with that
- * ticket, which is all the answer that the leader needs. One round runs at a time. */
+/* A probe's ticket is the number of its round. One round runs at a time. */
 #include "node/dispatch/predecessors.h"
 
 #include <stdlib.h>
@@ -216,11 +215,8 @@ static void begin_round(struct predecessors *predecessors)
 
 static void send_probe(struct predecessors *predecessors, const struct peer *peer)
 {
-    const struct frame_query probe = {.ticket = predecessors->begun_round,
-                                      .term = predecessors->term,
-                                      .request = slice_text("?")};
-    frame_query_encode(&probe, outbox_frame(predecessors->outbox));
-    (void)outbox_send(predecessors->outbox, peer->id, FRAME_TYPE_QUERY, false);
+    outbox_send_probe(predecessors->outbox, peer->id, predecessors->begun_round,
+                      predecessors->term);
 }
 
 static bool must_wait_to_read(const struct predecessors *predecessors, const struct peer *peer)

@@ -191,6 +191,11 @@ void proposer_receive_forward(struct proposer *proposer, uint64_t peer_id, struc
                              : policy_sync_admits(&proposer->deps, peer_id),
         .caller_outdated = policy_sync_is_outdated(proposer->policy, &frame.caller),
     };
+    uint64_t probe_ticket =
+        forward_gate_next_probe(proposer->deps.gate, peer_id, view_now_ns(proposer->deps.view));
+    if (probe_ticket != 0) {
+        outbox_send_probe(proposer->deps.outbox, peer_id, probe_ticket, self.term);
+    }
     enum status st = STATUS_OK;
     switch (forward_gate_validate(proposer->deps.gate, peer_id, &frame, &self,
                                   view_now_ns(proposer->deps.view))) {
@@ -241,7 +246,7 @@ static enum status propose_forward(struct proposer *proposer, uint64_t peer_id,
     proposal->peer_id = peer_id;
     uint64_t now_ns = view_now_ns(proposer->deps.view);
     proposal->replica.deadline_ns = deadline_ns_of(
-        frame->left_ms, now_ns - forward_gate_waited_ns(proposer->deps.gate, now_ns));
+        frame->left_ms, now_ns - forward_gate_waited_ns(proposer->deps.gate, peer_id, now_ns));
     bool fits = op_format(&command->op) <= format && (count == 0 || command->op.redis);
     struct slice bytes = fits ? frame->command : encode_for(proposer, command, format, count);
     enum status st = propose_bytes(proposer, &command->op, count, bytes, proposal);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "node/net/peer_frame.h"
 
 #define PEERS_UP_MAX       1024u
 #define FRAME_OVERHEAD_MAX 64u
@@ -97,4 +98,11 @@ bool outbox_is_one_way(const struct outbox *outbox, uint64_t peer_id)
 {
     const struct transport *transport = &outbox->transport;
     return transport->one_way != NULL && transport->one_way(transport->ctx, peer_id);
+}
+
+void outbox_send_probe(struct outbox *outbox, uint64_t peer_id, uint64_t ticket, uint64_t term)
+{
+    const struct frame_query probe = {.ticket = ticket, .term = term, .request = slice_text("?")};
+    frame_query_encode(&probe, outbox_frame(outbox));
+    (void)outbox_send(outbox, peer_id, FRAME_TYPE_QUERY, false);
 }

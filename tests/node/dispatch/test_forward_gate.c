@@ -112,6 +112,28 @@ UNIT(test_forward_gate__what_waited_in_a_stall_is_not_done)
     bed_deinit(&bed);
 }
 
+UNIT(test_forward_gate__what_follows_the_answer_to_a_probe_has_not_waited)
+{
+    struct bed bed;
+    bed_init(&bed);
+    forward_gate_peer_up(bed.forwarder, 2);
+    assert_int_equal(forward_gate_next_probe(bed.forwarder, 2, NOW), 0);
+    forward_gate_stalled(bed.forwarder, NS_PER_S, NOW);
+    uint64_t ticket = forward_gate_next_probe(bed.forwarder, 2, NOW);
+    assert_int_equal(forward_gate_next_probe(bed.forwarder, 2, NOW), 0);
+    assert_false(forward_gate_probe_answered(bed.forwarder, 3, ticket));
+    assert_int_equal(judge(&bed, NOW), STATUS_OVERLOADED);
+    assert_true(forward_gate_probe_answered(bed.forwarder, 2, ticket));
+    assert_int_equal(judge(&bed, NOW), STATUS_OK);
+    assert_int_equal(forward_gate_waited_ns(bed.forwarder, 3, NOW), NS_PER_S);
+
+    /* An answer that has itself waited through the next stall proves nothing. */
+    forward_gate_stalled(bed.forwarder, NS_PER_S, NOW + NS_PER_S);
+    (void)forward_gate_probe_answered(bed.forwarder, 2, ticket);
+    assert_int_equal(judge(&bed, NOW + NS_PER_S), STATUS_OVERLOADED);
+    bed_deinit(&bed);
+}
+
 UNIT(test_forward_gate__a_copy_is_dropped_until_the_link_is_new)
 {
     struct bed bed;
