@@ -4,6 +4,8 @@
 
 #include <string.h>
 
+#include "fsm/base/units.h"
+
 /* The most bytes of short entries that a follower may have unacknowledged. They may become one
  * write, so this must stay below DISK_WRITE_LEN_MAX. */
 #define WINDOW_LEN_MAX (2u * 1024u * 1024u)
@@ -286,10 +288,15 @@ static unsigned guard_window(const struct guard *guard, raft_id peer_id,
     struct raft *raft = guard_raft(guard);
     unsigned count = raft->max_inflight_entries;
     raft_index match;
-    if (result->rejected != 0 || raft->state != RAFT_LEADER ||
-        raft->leader_state.promotee_id != 0 || raft_match_index(raft, peer_id, &match) != 0 ||
-        result->last_log_index < match) {
+    if (raft->state != RAFT_LEADER || raft->leader_state.promotee_id != 0 ||
+        raft_match_index(raft, peer_id, &match) != 0 || result->last_log_index < match) {
         return count;
+    }
+    /* A new leader takes the follower's whole log for unacknowledged. It would answer a rejection
+     * without the missing entries, which costs a failover one more round trip. */
+    if (result->rejected != 0) {
+        return count +
+               (match == 0 ? (unsigned)min_u64(result->last_log_index, result->rejected - 1) : 0);
     }
     while (result->last_log_index + count < raft_last_index(raft) &&
            log_history_len(guard->history, result->last_log_index, 2 * count) <= WINDOW_LEN_MAX) {

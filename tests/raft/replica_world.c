@@ -11,9 +11,9 @@
 #include "fsm/codec/command_codec.h"
 #include "raft/wire/message_codec.h"
 
-#define LATENCY_NS_MIN 100000u
+#define LATENCY_NS_MIN    100000u
 #define LATENCY_NS_SPREAD 400000u
-#define LINK_NS 1000000u
+#define LINK_NS           1000000u
 #define ROLES_AGAIN_NS    (20 * WORLD_MS)
 
 enum event_kind {
@@ -124,8 +124,8 @@ static void schedule_frame(struct world_node *node, unsigned to, struct slice by
     CHECK(event->bytes != NULL);
     memcpy(event->bytes, bytes.base, bytes.len);
     event->len = bytes.len;
-    uint64_t at_ns =
-        world->clock.now_ns + LATENCY_NS_MIN + rng_below(&world->rng, LATENCY_NS_SPREAD);
+    uint64_t at_ns = world->clock.now_ns + world->delay_ms * WORLD_MS + LATENCY_NS_MIN +
+                     rng_below(&world->rng, LATENCY_NS_SPREAD);
     uint64_t *last = &world->arrival_ns[node->idx][to];
     if (rng_chance(&world->rng, world->reorder_per_mille)) {
         event_schedule(event, at_ns + rng_below(&world->rng, 20 * WORLD_MS));
@@ -313,9 +313,7 @@ static void on_role(void *ctx, enum status status)
 
 static enum role role_of(enum role role)
 {
-    return role == ROLE_VOTER     ? ROLE_VOTER
-           : role == ROLE_STANDBY ? ROLE_STANDBY
-                                                 : ROLE_SPARE;
+    return role == ROLE_VOTER ? ROLE_VOTER : role == ROLE_STANDBY ? ROLE_STANDBY : ROLE_SPARE;
 }
 
 static void see_members(struct world_node *node, struct roles_member *out_members,
@@ -370,8 +368,8 @@ static uint64_t roles_turn(struct world_node *node)
         return roles_timer_ns(&node->roles, &view);
     }
     enum role role = step.role == ROLE_VOTER     ? ROLE_VOTER
-                                    : step.role == ROLE_STANDBY ? ROLE_STANDBY
-                                                                : ROLE_SPARE;
+                     : step.role == ROLE_STANDBY ? ROLE_STANDBY
+                                                 : ROLE_SPARE;
     enum status st = replica_assign(node->replica, step.id, role, on_role, node);
     if (st == STATUS_OK) {
         schedule_turn(node);
@@ -604,10 +602,10 @@ enum status world_admit(struct world *world, unsigned idx)
     for (unsigned attempt = 0; attempt < 200; attempt++) {
         int leader = world_leader(world);
         struct world_done done = {0};
-        enum status status =
-            leader < 0 ? STATUS_NO_LEADER
-                       : replica_admit(world->nodes[leader].replica, world->nodes[idx].node_id,
-                                       world_on_done, &done);
+        enum status status = leader < 0
+                                 ? STATUS_NO_LEADER
+                                 : replica_admit(world->nodes[leader].replica,
+                                                 world->nodes[idx].node_id, world_on_done, &done);
         if (status == STATUS_OK) {
             schedule_turn(&world->nodes[leader]);
             while (done.count == 0) {

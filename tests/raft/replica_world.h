@@ -19,7 +19,7 @@
 #include "tests/raft/fake_disk.h"
 
 #define WORLD_NODES_MAX 6u
-#define WORLD_MS 1000000ull
+#define WORLD_MS        1000000ull
 
 struct world;
 
@@ -33,8 +33,8 @@ struct world_node {
     struct cluster_identity identity;
     bool stopped;
     bool turn_scheduled;
-    uint64_t timer_ns;   /* for which a timer event is scheduled; UINT64_MAX: none */
-    struct list held;    /* events that came while it was stopped */
+    uint64_t timer_ns; /* for which a timer event is scheduled; UINT64_MAX: none */
+    struct list held;  /* events that came while it was stopped */
     struct replica_view view;
     uint64_t roles_term; /* in which the next two began */
     struct members members;
@@ -61,6 +61,7 @@ struct world {
     unsigned loss_per_mille; /* of frames; and so many come twice, or out of order */
     unsigned double_per_mille;
     unsigned reorder_per_mille;
+    unsigned delay_ms;       /* added to each frame */
     unsigned chunk_pause_ms; /* a slow link: between two frames of a snapshot */
     bool damages_chunks;     /* the sender does, before it computes their checksum */
     /* Settings of the replicas that are booted from now on. */
@@ -69,7 +70,7 @@ struct world {
     uint64_t snapshot_entries;
     uint64_t snapshot_bytes;
     size_t snapshot_slice_len;
-    unsigned tick_ms;     /* 0: the setting of the replica, as election_ms */
+    unsigned tick_ms; /* 0: the setting of the replica, as election_ms */
     unsigned election_ms;
     uint64_t message_len_max; /* of what was sent */
     uint64_t events;

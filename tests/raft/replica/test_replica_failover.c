@@ -31,6 +31,24 @@ UNIT(test_replica_failover__leader_dies_and_what_was_granted_is_there)
     }
 }
 
+/* One round trip each for the pre-vote, the vote, the rejection, and the missing entries. */
+UNIT(test_replica_failover__a_follower_that_is_behind_costs_one_round_trip)
+{
+    struct world world;
+    uint64_t origin = world_begin(&world, 3, 1);
+    unsigned leader = (unsigned)world_leader(&world);
+    for (uint64_t sequence = 1; sequence <= 100; sequence++) {
+        world.cut[leader][(leader + 1) % 3] = sequence > 97;
+        struct world_call call;
+        struct command take = world_take(origin, sequence, "k", "a", 60000);
+        world_call(&world, &take, &call);
+    }
+    world.delay_ms = 100;
+    world_crash(&world, leader);
+    assert_true(world_run_until(&world, world_has_leader, 9 * (uint64_t)world.delay_ms + 50));
+    world_deinit(&world);
+}
+
 /* The two others hear that the leader's link broke or fell silent. */
 static void tell_silent(struct world *world, unsigned leader)
 {
