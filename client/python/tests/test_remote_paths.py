@@ -192,6 +192,25 @@ def test_the_callers_of_a_client_share_one_search(served, link):
     assert silent.accepted == 1
 
 
+@pytest.mark.parametrize("kind", [Client, aio.Client], ids=["blocking", "aio"])
+def test_the_late_answer_to_a_probe_costs_no_connection(served, link, kind):
+    async def call_twice():
+        counts = []
+        for _ in range(2):
+            if asyncio.iscoroutine(reply := client.hello()):
+                await reply
+            counts.append(distant.accepted)
+            await asyncio.sleep(1.2)
+        if asyncio.iscoroutine(closing := client.close()):
+            await closing
+        return counts
+
+    distant = link(delay_s=0.8)
+    client = kind(url_of(served, "%s:%d" % distant.place), deadline_ms=60_000)
+    first, second = asyncio.run(call_twice())
+    assert second == first
+
+
 def test_a_login_may_take_longer_than_a_node_may_be_silent(served, link):
     assert Client(url_of(served, "%s:%d" % link(delay_s=1.1).place), deadline_ms=60_000).hello()
 
