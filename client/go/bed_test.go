@@ -201,7 +201,7 @@ func startLock(ctx context.Context, c *tenure.Client, key string, o tenure.Optio
 	return done
 }
 
-// A relay stands between a client and a node's network port.
+// A relay stands between a client and a node's network port or socket.
 type relay struct {
 	address  string
 	delay    time.Duration // in each direction
@@ -215,7 +215,15 @@ type relay struct {
 func newRelay(t *testing.T, delay time.Duration) *relay { return newRelayTo(t, shared, delay) }
 
 func newRelayTo(t *testing.T, n node, delay time.Duration) *relay {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	return startRelay(t, "tcp", "127.0.0.1:0", func() string { return n.file("api-address") }, delay)
+}
+
+func newSocketRelay(t *testing.T, n node) *relay {
+	return startRelay(t, "unix", string(n)+"/relay.sock", n.socket, 0)
+}
+
+func startRelay(t *testing.T, network, address string, target func() string, delay time.Duration) *relay {
+	listener, err := net.Listen(network, address)
 	must(t, err)
 	r := &relay{address: listener.Addr().String(), delay: delay}
 	t.Cleanup(func() { listener.Close(); r.frozen.Store(0) })
@@ -226,7 +234,7 @@ func newRelayTo(t *testing.T, n node, delay time.Duration) *relay {
 				return
 			}
 			number := r.accepted.Add(1)
-			if server, err := net.Dial("tcp", n.file("api-address")); err == nil {
+			if server, err := net.Dial(network, target()); err == nil {
 				r.open.Add(1)
 				go r.copy(number, server, client, true)
 				go r.copy(number, client, server, false)

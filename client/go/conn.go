@@ -30,6 +30,7 @@ type attempt struct {
 	timer   *time.Timer   // ends the attempt if the node does not; nil for a watch
 	channel *channel      // retired if the outcome stays unknown
 	isWait  bool
+	end     time.Duration // of a write at a socket, other than a renewal: the node starts it no later
 }
 
 // A silence lasts from a probe without an answer until the node sends anything, or is left.
@@ -58,6 +59,7 @@ type conn struct {
 	pending    map[uint32]*attempt
 	watchedKey string
 	failure    *Error
+	writesEnd  time.Duration // the latest end of the attempts that the failure has cut short
 }
 
 func newConn(c *Client, socket net.Conn, name, accessToken string) *conn {
@@ -96,6 +98,9 @@ func (n *conn) send(r request) *attempt {
 		})
 		if sharesNodeClock && !n.client.isRemote() { // A frozen node must not start it on waking.
 			r.timeout, r.deadline = 0, a.sent+r.timeout
+			if r.owner != "" && !r.isRenewal() {
+				a.end = r.deadline + replyGrace
+			}
 		}
 	}
 	n.out.request(id, &r)
@@ -142,6 +147,7 @@ func (n *conn) fail(err *Error) {
 	if n.failure == nil {
 		n.cancel()
 		for _, a := range n.pending {
+			n.writesEnd = max(n.writesEnd, a.end)
 			n.finish(a, reply{err: err})
 		}
 		n.failure, n.pending = err, nil
@@ -218,7 +224,8 @@ func (n *conn) hello() *attempt {
 }
 
 // probe says hello while the connection is in use. A remote client looks for another node if this
-// one is silent or has no leader. At a socket the cause is only recorded for errors.
+// one is silent or has no leader. At a silent socket, where a relay may hang, the client tries a new
+// connection. That needs the node's clock: see outwaitWrites.
 func (n *conn) probe() {
 	stopSearch := func() {}
 	var trouble *Error
@@ -243,7 +250,7 @@ func (n *conn) probe() {
 			}
 		}
 		n.client.trouble.Store(trouble)
-		if n.client.isRemote() && trouble != nil && hello.err != nil {
+		if (n.client.isRemote() || sharesNodeClock) && trouble != nil && hello.err != nil {
 			n.outlastSilence(trouble.Message)
 		} else if n.client.isRemote() && leaderless == leaderlessProbes {
 			ctx, cancel := context.WithCancel(n.ctx)
@@ -261,7 +268,8 @@ func (n *conn) outlastSilence(cause string) {
 	if n.isHeard.Load() { // The reader was just ahead of the Store.
 		n.noteMessage()
 	}
-	n.replace(ctx, cause, func() bool { return true })
+	// A node that wakes may answer the new connection first. To leave its socket would cost tickets.
+	n.replace(ctx, cause, func() bool { return n.client.isRemote() || sleep(ctx, probePause) })
 }
 
 func (n *conn) staysLeaderless() bool {
@@ -285,17 +293,36 @@ func (n *conn) replace(ctx context.Context, cause string, isStillBad func() bool
 		if isFirst {
 			other, _ = c.dialer.search(ctx, n.name)
 		}
-		if (other != nil || !isFirst && c.hasLeader(ctx)) && isStillBad() && ctx.Err() == nil {
-			if other != nil {
-				c.mu.Lock()
-				c.conns = slices.Insert(c.conns, 0, other)
-				c.mu.Unlock()
+		if other != nil && !c.isRemote() { // Without a leader, a node stops reading a busy connection.
+			if hello := other.hello(); hello.err != nil || !hello.hasLeader {
+				other.close()
+				continue
 			}
+		}
+		if (other != nil || !isFirst && c.hasLeader(ctx)) && isStillBad() && ctx.Err() == nil {
+			c.mu.Lock()
+			if !c.isRemote() {
+				c.settleLocked(n.outwaitWrites)
+			}
+			if other != nil {
+				c.conns = slices.Insert(c.conns, 0, other)
+			}
+			c.mu.Unlock()
 			n.leave(cause)
 		} else if other != nil {
 			other.close()
 		}
 	}
+}
+
+// outwaitWrites returns when the connection has failed and its unanswered writes are past their
+// deadlines. A socket has no channels, and a relay may deliver a write long before the hang-up.
+func (n *conn) outwaitWrites() {
+	<-n.ctx.Done()
+	n.mu.Lock()
+	end := n.writesEnd
+	n.mu.Unlock()
+	sleep(n.client.running, end-now())
 }
 
 func (n *conn) leave(cause string) {

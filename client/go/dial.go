@@ -123,7 +123,7 @@ func (d *dialer) search(ctx context.Context, avoid string) (*conn, *Error) {
 			t := targets[logins%count]
 			logins++
 			next = time.After(stagger(logins-failures, count, began, avoid != ""))
-			if failures == 0 && len(polled) == 0 {
+			if failures == 0 && len(polled) == 0 && (d.isRemote() || avoid == "") {
 				d.trouble.Store(errorf(ErrUnavailable, "%s has not answered yet", t.address))
 			}
 			start(func() (*conn, *Error) { return d.login(ctx, t) })

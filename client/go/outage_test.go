@@ -102,6 +102,52 @@ func TestOutageOnlyDelaysARelease(t *testing.T) {
 	must(t, grant.Release(background))
 }
 
+func TestOutageOfOneSocketConnectionCostsNoLock(t *testing.T) {
+	beginSlow(t)
+	r := newSocketRelay(t, newNode(t))
+	held := lock(t, tenuretest.NewClient(t, r.address), "key", tenure.Options{TTL: 10 * time.Second})
+	r.frozen.Store(r.accepted.Load())
+	time.Sleep(11 * time.Second)
+	must(t, held.Unlock())
+}
+
+// The relay delivers a take, but not yet the hang-up, after the client's next call was answered.
+func TestOutageOfOneSocketConnectionLetsNoLateTakeIn(t *testing.T) {
+	beginSlow(t)
+	r := newSocketRelay(t, newNode(t))
+	c := tenuretest.NewClient(t, r.address)
+	held := lock(t, c, "key", hour)
+	r.frozen.Store(r.accepted.Load())
+	_, err := c.Take(within(t, outage), "key", none)
+	wantError(t, err, tenure.ErrUnknown)
+	_, err = c.Holder(within(t, 2*outage), "key")
+	must(t, err)
+	frozen := r.frozen.Swap(0)
+	for number := int32(1); number <= frozen; number++ {
+		eventually(t, func() bool { _, ok := r.ended.Load(number); return ok })
+	}
+	must(t, held.Unlock())
+}
+
+func TestOutageOfASocketsNodeCostsNoTicket(t *testing.T) {
+	beginSlow(t)
+	n := newNode(t)
+	c := tenuretest.NewClient(t, n.socket())
+	held := lock(t, c, "key", hour)
+	wait := startLock(background, c, "key", hour)
+	n.awaitWaiting(t, "key", 1)
+	before := n.describe(t, "key").Waiters[0]
+	n.signal(syscall.SIGSTOP)
+	time.Sleep(4 * time.Second)
+	n.signal(syscall.SIGCONT)
+	time.Sleep(time.Second)
+	if after := n.describe(t, "key").Waiters; len(after) != 1 || after[0] != before {
+		t.Errorf("the ticket %v became %v", before, after)
+	}
+	must(t, held.Unlock())
+	must(t, receive(t, wait).err)
+}
+
 func TestOutageDoesNotHoldUpClose(t *testing.T) {
 	beginSlow(t)
 	n := newNode(t)
