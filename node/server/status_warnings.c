@@ -26,6 +26,7 @@
 #define REDIS_REFUSED_NS  (600 * NS_PER_S)    /* how long a refusal by the Redis port is shown */
 #define EXPIRES_SOON_S    (21ull * 24 * 3600) /* tools commonly renew 30 days before the end */
 #define STARVED_NS        (3600 * NS_PER_S)   /* how long starvation is shown after its end */
+#define PORT_FULL_PERCENT 80u /* below the seven eighths at which a crowded port keeps itself */
 #define CERTIFICATE_COUNT 4u
 
 /* The certificates that the operator may provide: a title for each, and its metric. */
@@ -71,6 +72,7 @@ static bool detect_disk_stalled(const struct status_sources *sources, char out_w
 static bool detect_disk_slow(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_log_incomplete(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_socket_lost(const struct status_sources *sources, char out_what[WHAT_LEN]);
+static bool detect_port_full(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_starved(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_twin(const struct status_sources *sources, char out_what[WHAT_LEN]);
 static bool detect_two_clusters(const struct status_sources *sources, char out_what[WHAT_LEN]);
@@ -122,6 +124,10 @@ static const struct warning warnings[] = {
     WARNING("socket_lost", detect_socket_lost,
             "Free that path, or restart the node with another --socket. The node tries again "
             "every second; open connections keep working."),
+    WARNING("port_full", detect_port_full,
+            "A full port refuses new clients, such as the holders of a node that has failed. Look "
+            "for a client that leaks connections, or raise connections_max and the limit of open "
+            "files: see sizing.md."),
     WARNING("disk_full", detect_disk_full,
             "Make room on that file system, but delete nothing in the data directory. The node "
             "continues by itself."),
@@ -364,6 +370,33 @@ static bool detect_socket_lost(const struct status_sources *sources, char out_wh
         (void)snprintf(out_what, WHAT_LEN, "New clients cannot connect: %s.", why);
     }
     return why != NULL;
+}
+
+/* Appends a sentence to `what` if the port is full or nearly so. */
+static void describe_port(const char *name, uint64_t count, uint64_t limit, char what[WHAT_LEN])
+{
+    size_t len = strlen(what);
+    if (limit > 0 && count * 100 >= limit * PORT_FULL_PERCENT) {
+        (void)snprintf(what + len, WHAT_LEN - len, "%sThe %s has %u of %u connections.",
+                       len > 0 ? " " : "", name, (unsigned)count, (unsigned)limit);
+    }
+}
+
+/* The HTTP port is left out, since it always closes an old connection for a new one. */
+static bool detect_port_full(const struct status_sources *sources, char out_what[WHAT_LEN])
+{
+    out_what[0] = '\0';
+    if (sources->api != NULL) {
+        struct api_stats stats;
+        api_stats(sources->api, &stats);
+        describe_port("socket", stats.connections, stats.connections_max, out_what);
+        describe_port("network port", stats.logins, stats.logins_max, out_what);
+    }
+    if (sources->resp != NULL) {
+        describe_port("Redis port", resp_port_stats(sources->resp)->connections,
+                      resp_connections_max(sources->resp), out_what);
+    }
+    return out_what[0] != '\0';
 }
 
 static bool detect_file_unwritten(const struct status_sources *sources, char out_what[WHAT_LEN])

@@ -141,8 +141,8 @@ def case_hold_backs_off_at_full_port() -> None:
     with Cluster(1, with_api=True, options=["--connections-max", "8"]) as cluster, \
             contextlib.ExitStack() as stack:
         node, token_file = cluster.nodes[0], cluster.token_file()
-        for _ in range(8):
-            stack.enter_context(node.remote(token_file))
+        for number in range(8):
+            stack.enter_context(node.remote(token_file)).take(str(number), owner="o", ttl_ms=60_000)
         hold = subprocess.run([cluster.program("tenure"), "hold", "k", "--wait", "14s", "--socket",
                                cluster.url(token_file=token_file), "--", "true"],
                               capture_output=True, text=True, check=False)

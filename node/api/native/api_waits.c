@@ -1,14 +1,18 @@
-/* Keeps callers that wait for a key from taking every connection of a port.
+/* Keeps idle clients, and callers that wait for a key, from taking every connection of a port.
  *
  * After a port has turned a client away, the API keeps an eighth of it free for a while. First it
  * closes connections that are idle since a key was refused on them: a waiting keeper leaves one.
  * Then it refuses the waits of the connection that began to wait last, and closes it. Its client
  * dials again, as at a full port, and its ticket keeps its place in the queue. Waiters may always
- * have a quarter of the port, and a holder keeps its connection. */
+ * have a quarter of the port, and a holder keeps its connection.
+ *
+ * The network port must also let in the holders of a node that has failed. So before all that, it
+ * closes the connections that have been unused for longest. Their clients dial at the next call. */
 #include "fsm/base/units.h"
 #include "node/api/native/api_internal.h"
 
 #define CROWDED_NS (10 * NS_PER_S) /* how long a port counts as crowded after a refusal */
+#define UNUSED_NS  (2 * NS_PER_S)  /* lets a distant client follow its login with a request */
 
 static struct api_waiters *waiters_of(const struct api_conn *conn)
 {
@@ -42,6 +46,21 @@ void api_waits_forget(struct api_conn *conn)
     }
 }
 
+static void mark_used(struct api_conn *conn)
+{
+    conn->used_ns = loop_now_ns(conn->api->loop);
+    list_remove(&conn->login);
+    list_append(&conn->api->logins, &conn->login);
+}
+
+void api_conn_note_use(struct api_conn *conn)
+{
+    list_remove(&conn->idle);
+    if (conn->peer.remote) {
+        mark_used(conn);
+    }
+}
+
 void api_conn_note_refusal(struct api_conn *conn)
 {
     if (conn->client.conn != NULL && !conn->has_renewed && !list_linked(&conn->idle)) {
@@ -67,8 +86,11 @@ void api_conn_note_lease(struct api_conn *conn, bool is_new, uint64_t ttl_ms)
 {
     uint64_t count = count_leases(conn);
     conn->lease_count = is_new || count == 0 ? count + 1 : count;
-    conn->leases_end_ns = max_u64(count > 0 ? conn->leases_end_ns : 0,
-                                  loop_now_ns(conn->api->loop) + ms_to_ns(ttl_ms));
+    uint64_t end_ns = loop_now_ns(conn->api->loop) + ms_to_ns(ttl_ms);
+    conn->leases_end_ns = max_u64(count > 0 ? conn->leases_end_ns : 0, end_ns);
+    if (!is_new) {
+        conn->renewed_end_ns = max_u64(conn->renewed_end_ns, end_ns);
+    }
 }
 
 void api_conn_note_release(struct api_conn *conn, uint64_t count)
@@ -125,17 +147,36 @@ static void make_room(struct api_waiters *waiters, uint64_t excess, uint32_t wai
     }
 }
 
-static void check_port(struct api_waiters *waiters, const struct port_stats *stats,
-                       uint32_t connections_max, uint64_t now_ns)
+/* Evicts up to `excess` unused connections of the network port, and returns how many. A renewal
+ * protects for its whole TTL, because `lease_count` misses leases that were granted elsewhere. */
+static uint64_t evict_unused(struct api *api, uint64_t excess, uint64_t now_ns)
+{
+    uint64_t count = 0;
+    for (struct list *link; count < excess && (link = list_first(&api->logins)) != NULL;) {
+        struct api_conn *conn = CONTAINER_OF(link, struct api_conn, login);
+        if (now_ns < conn->used_ns + UNUSED_NS) {
+            break;
+        }
+        mark_used(conn); /* so that a port full of holders is not searched in every turn */
+        bool has_request = !list_empty(&conn->calls) || list_linked(&conn->held);
+        if (!has_request && !conn->revoked && now_ns >= conn->renewed_end_ns && only_waits(conn)) {
+            evict(conn);
+            count++;
+        }
+    }
+    return count;
+}
+
+/* Returns how many connections the port should close now. */
+static uint64_t check_port(struct api_waiters *waiters, const struct port_stats *stats,
+                           uint32_t connections_max, uint64_t now_ns)
 {
     if (stats->refused != waiters->refused) {
         waiters->refused = stats->refused;
         waiters->crowded_until_ns = now_ns + CROWDED_NS;
     }
-    if (now_ns < waiters->crowded_until_ns) {
-        make_room(waiters, sub_or_zero_u64(stats->connections, connections_max * 7 / 8),
-                  (connections_max + 3) / 4);
-    }
+    bool is_crowded = now_ns < waiters->crowded_until_ns;
+    return is_crowded ? sub_or_zero_u64(stats->connections, connections_max * 7 / 8) : 0;
 }
 
 void api_waits_turn(struct api *api)
@@ -143,6 +184,10 @@ void api_waits_turn(struct api *api)
     const struct port_stats logins = {.connections = api->login_count,
                                       .refused = api->network_stats.refused};
     uint64_t now_ns = loop_now_ns(api->loop);
-    check_port(&api->socket_waiters, port_stats(api->port), api->connections_max, now_ns);
-    check_port(&api->network_waiters, &logins, api->logins_max, now_ns);
+    uint64_t excess =
+        check_port(&api->socket_waiters, port_stats(api->port), api->connections_max, now_ns);
+    make_room(&api->socket_waiters, excess, (api->connections_max + 3) / 4);
+    excess = check_port(&api->network_waiters, &logins, api->logins_max, now_ns);
+    excess -= evict_unused(api, excess, now_ns);
+    make_room(&api->network_waiters, excess, (api->logins_max + 3) / 4);
 }
