@@ -203,6 +203,8 @@ def case_port_limits():
         silent = [stack.enter_context(socket.create_connection((node.host, node.api_port), 30))
                   for _ in range(600)]
         apis = [stack.enter_context(node.remote(token_file)) for _ in range(8)]
+        for number, api in enumerate(apis):  # a full port would close idle clients
+            api.take(f"held-{number}", owner="holder", ttl_ms=600_000)
         check(silent[0].recv(1) == b"", "the oldest silent connection was not closed")
         check(metric(node, "network_connections") <= 512 + 8, "too many silent connections")
         with node.remote(token_file, login=False) as api:
@@ -218,7 +220,7 @@ def case_port_limits():
 
 
 def check_revoked_make_room(node, apis):
-    """`apis` are idle connections that fill all places but one, with the only token."""
+    """`apis` are connections that fill all places but one, with the only token."""
     with node.api() as root, contextlib.ExitStack() as stack:
         row = next(row for row in root.result("access_show")["policy"] if row["kind"] == "token")
         fresh = Token(node, row["principal"])
