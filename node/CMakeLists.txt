@@ -21,6 +21,7 @@ tenure_library(node-os SOURCES
 )
 tenure_library(node-router SOURCES
     router/barriers.c
+    router/kept_tickets.c
     router/lag.c
     router/leadership.c
     router/read_queue.c

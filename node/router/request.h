@@ -90,8 +90,10 @@ struct request {
     bool fine;
     /* The last of this request's commands to be answered took ROUTER_SLOW_NS or longer. */
     bool slow;
-    bool urgent;      /* the write may be numbered ahead of older ones (router.h) */
-    struct hold hold; /* its names, while they are in router.unnumbered */
+    bool urgent;             /* the write may be numbered ahead of older ones (router.h) */
+    struct hold hold;        /* its names, while they are in router.unnumbered */
+    struct list waiter_link; /* in router.queued_waiters, or in no list */
+    uint64_t waiter_order;   /* router.order_last when it joined that list */
     enum hang_up hang_up;
     struct hold hang_up_hold; /* its names in router.hung_up, with HANG_UP_GOES_FIRST */
     uint32_t

@@ -21,7 +21,10 @@
  *     a row the oldest write has its turn. Small and large writes count their turns apart. One that
  *     may concern the same lease as a waiting write of its owner is not urgent, so a release stays
  *     behind its take.
- *   - If only unread replies keep the window full, the router parks the origin and uses another.
+ *   - Waiters come next: a request that was refused and asks again, an acquire that continues a
+ *     ticket, and a withdrawal. They take turns from new work, by the same rules, and never from
+ *     urgent writes.
+ *   - If only unread grants keep the window full, the router parks the origin and uses another.
  *   - Each attempt to send a part has its own outcome, and a refusal applies to that attempt only.
  *     While any attempt may have been executed, the part counts as possibly executed, until the
  *     state machine answers for its number.
@@ -30,9 +33,10 @@
  *     executed ends UNKNOWN and its number is settled: the settle has no deadline and is resent
  *     until it is answered. Meanwhile the router holds back that owner's writes and all reads of
  *     those keys. A grant whose reply did not reach the client is settled in the same way.
- *   - A number is confirmed when its reply was completely written, when it is settled, or when it
- *     is certain that no attempt was or will be executed. The number of a refused request that goes
- *     on waiting (waiters.h) is confirmed too, and the request is resubmitted under a new one.
+ *   - A number is confirmed when its reply is ready or, if it has a grant to take back, completely
+ *     written. It is also confirmed when it is settled, or when it is certain that no attempt was
+ *     or will be executed. The number of a refused request that goes on waiting (waiters.h) is
+ *     confirmed too, and the request is resubmitted under a new one.
  *   - When an acquire stops waiting without a grant, the router withdraws its ticket. With `stay`
  *     it does so only if the reply did not reach the client. While the router closes, it leaves
  *     the ticket of a client with a channel.
@@ -57,7 +61,8 @@
  * reads. */
 #define ROUTER_WAITING_MAX 16384u
 
-/* Further places for renewals and releases, so that a flood of new work cannot shut them out. */
+/* Further places for renewals and releases, so that a flood of new work cannot shut them out.
+ * Waiters may use half of them. */
 #define ROUTER_WAITING_RESERVE 16384u
 
 /* New work leaves this many sequence numbers free. A renewal would otherwise wait a whole commit
@@ -67,11 +72,19 @@
 /* Most urgent writes that are numbered in a row ahead of older writes. */
 #define ROUTER_URGENT_RUN_MAX 7u
 
-/* Most origins that are parked because of unread replies. Writes wait ROUTER_PARK_NS before the
- * router parks one, and as long again for each that has unread replies already. So the places last
+/* Most origins that are parked because of unread grants. Writes wait ROUTER_PARK_NS before the
+ * router parks one, and as long again for each that has unread grants already. So the places last
  * longer than a client may leave its replies unread. */
-#define ROUTER_PARKED_MAX 29u
+#define ROUTER_PARKED_MAX 34u
 #define ROUTER_PARK_NS    (20u * NS_PER_MS)
+
+/* New work waits while this many parked origins have unread grants, and waiters do while all have.
+ * So the last origin serves only urgent writes, which leave nothing to take back. */
+#define ROUTER_PARKED_NEW_WORK_MAX 30u
+
+/* If urgent writes wait behind a grant that has been unread for this long, the router parks the
+ * origin even though its window still advances. */
+#define ROUTER_UNREAD_NS (250u * NS_PER_MS)
 
 /* The usual limit on the parts (commands) of one write that are in flight at once, so that a large
  * write does not starve others. */

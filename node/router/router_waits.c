@@ -2,7 +2,7 @@
  * answers them.
  *
  * A refused request leaves the router's lists, and its number is confirmed, since that result will
- * never be needed again. When its turn comes it is queued like a new request. */
+ * never be needed again. When its turn comes it is queued again, ahead of new work. */
 #include "node/router/router_internal.h"
 
 #include "fsm/base/limit.h"
@@ -75,6 +75,6 @@ void waits_next(struct router *router, uint64_t now_ns)
         CHECK(request->state == REQUEST_STATE_WAITING);
         request->state = REQUEST_STATE_QUEUED;
         router->stats.waiting++;
-        list_append(&router->queue, &request->link); /* one key is never a large one */
+        router_queue_waiter(router, request);
     }
 }

@@ -41,6 +41,9 @@ void withdrawals_answered(struct router *router, struct request *request)
     if (router->closing && request->asked->op.channel.id != 0) {
         return;
     }
+    if (request->asked->stay && !is_unsent) {
+        kept_tickets_add(&router->kept_tickets, &request->asked->op);
+    }
     /* The names are copied now, since the client's request may be gone when its reply is lost. */
     struct withdrawal *withdrawal = withdrawal_create(&request->asked->op);
     if (request->asked->op.ordered) {

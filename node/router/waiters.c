@@ -258,7 +258,11 @@ enum waiters_step waiters_next(struct waiters *waiters, uint64_t now_ns, void **
     if (waiters->stats.waiting == 0 || waiters->asking >= LIMIT(WAITERS_ASKING_MAX)) {
         return WAITERS_STEP_NONE;
     }
-    waiter = next_plain(waiters);
+    /* When places are scarce, every second one goes to an acquire, whose ticket could expire. */
+    bool is_fair_turn =
+        waiters->asking >= LIMIT(WAITERS_ASKING_MAX) / 2 && waiters->stats.submissions % 2 == 0;
+    waiter = is_fair_turn ? fair_next(waiters) : NULL;
+    waiter = waiter != NULL ? waiter : next_plain(waiters);
     waiter = waiter != NULL ? waiter : fair_next(waiters);
     if (waiter == NULL) {
         return WAITERS_STEP_NONE;

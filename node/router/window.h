@@ -43,8 +43,8 @@ uint64_t window_take(struct window *window, uint64_t len);
 
 /* Records that this node no longer needs the result of the command with this sequence number, and
  * advances window->mark, up to which the state machine may drop results. Call it once per number:
- * when the reply was completely written, the command was voided or taken back, or it certainly was
- * not executed. */
+ * when no grant of it can be lost any more, the command was voided or taken back, or it certainly
+ * was not executed. */
 void window_confirm(struct window *window, uint64_t number);
 
 #endif

@@ -113,12 +113,11 @@ class Trial:
     """The libraries and the command line share keys. lock.sh and lock.go have their own, because
     they promise less: they have a TTL of 5 s and one URL, and read their token once."""
 
-    def __init__(self, bed, libraries, examples, is_promised, keeps_places):
+    def __init__(self, bed, libraries, examples, is_promised):
         self.bed, self.clients = bed, libraries + examples
         self.library_queues = list(queues_of(libraries, WAITS_MS))
         self.queues = self.library_queues + list(queues_of(examples, WAITS_MS[-1:]))
-        self.promised = self.library_queues if is_promised else []  # keep their leases
-        self.ordered = self.promised if keeps_places else []  # and their waiters' places
+        self.promised = self.library_queues if is_promised else []  # keep leases and places
         self.holds = [hold for queue in self.queues for hold in queue.holds]
         self.findings = {}  # the first of each subject
         self.has_certain_finding = False  # one that no lack of processor time explains
@@ -243,7 +242,7 @@ class Trial:
         end_ms = self.bed.ask("count")["clock_ms"] + TTL_S * 1000
         self.watch_until(lambda: [] if self.bed.ask("count")["clock_ms"] > end_ms else [end_ms],
                          "the cluster's clock advances")
-        for queue in self.ordered:
+        for queue in self.promised:
             tickets = self.tickets(queue)
             for hold in queue.having("waiting"):
                 if hold.ticket and hold.ticket not in tickets and not hold.has_waited_enough():
@@ -271,8 +270,19 @@ class Trial:
             return [hold for queue in queues for hold in queue.holds if hold.state != "done"]
         self.watch_until(step, "everybody has had a turn")
 
+    def admit_first_waiters(self):
+        """Frees one place of each key whose waiters have tickets, and sees one of them enter."""
+        queues = [queue for queue in self.promised
+                  if any(hold.ticket for hold in queue.having("waiting"))]
+        for queue in queues:
+            for hold in queue.having("in")[:1]:
+                hold.end()
+        self.watch_until(lambda: [queue.waiters for queue in queues
+                                  if not any(hold.token for hold in queue.waiters)],
+                         "a waiter enters")
+
     def check_order(self):
-        for queue in self.ordered:
+        for queue in self.promised:
             tokens = [hold.token for hold in queue.waiters if hold.ticket and hold.token]
             if tokens != sorted(tokens):
                 self.find(f"{queue.key} is out of order", queue.waiters, is_race=True)

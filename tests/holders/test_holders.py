@@ -58,8 +58,7 @@ def case_holders(path_name, fault_name, pytestconfig):
             is_cut_off = fault == "isolated" or path.is_pinned and fault in OUTAGES
             libraries = list(clients.libraries(bed, path.address(), is_quick))
             libraries += clients.node_library(bed, path.http_hosts()) if path.has_http else []
-            trial = Trial(bed, libraries, examples, is_promised=not is_cut_off,
-                          keeps_places=fault != "heavy_tenant")
+            trial = Trial(bed, libraries, examples, is_promised=not is_cut_off)
             trial.line_up()
         path.disturb(trial.watch)
         if fault == fault_name:
@@ -73,7 +72,10 @@ def case_holders(path_name, fault_name, pytestconfig):
             trial.outlast()
             trial.await_notices()
             told = sum(bool(hold.loss) for hold in trial.holds)
-            trial.hand_over([] if fault in SLOWDOWNS else trial.promised)
+            if fault in SLOWDOWNS:
+                trial.admit_first_waiters()
+            else:
+                trial.hand_over(trial.promised)
         path.heal()
         bed.cluster.wait_ready(deadline_s=HANG_S)
         trial.hand_over(trial.queues)

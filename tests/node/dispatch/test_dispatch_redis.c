@@ -103,7 +103,7 @@ UNIT_WITH(test_dispatch__a_lock_outlives_an_undelivered_reply, bed_set_up, bed_t
     finish(&call, node);
     dispatch_delivered(node->dispatch, &call.dispatch, false, sim_local_ns(node));
     expect_kept(*state);
-    assert_int_equal(settles_of(node), 1);
+    assert_int_equal(settles_of(node), 0); /* there is nothing to take back */
 }
 
 UNIT_WITH(test_dispatch__the_port_waits_for_the_last_old_member, bed_set_up, bed_tear_down)

@@ -69,8 +69,8 @@ static enum op_kind last_sent(const struct bed *bed)
     return bed->sendings[bed->sending_count - 1].kind;
 }
 
-UNIT_WITH(test_router__a_handover_is_two_commands_among_a_thousand_waiters,
-          bed_set_up, bed_tear_down)
+UNIT_WITH(test_router__a_handover_is_two_commands_among_a_thousand_waiters, bed_set_up,
+          bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t first = bed->call_count;
@@ -195,8 +195,8 @@ UNIT_WITH(test_router__a_caller_that_hangs_up_before_its_next_wait_is_sent_loses
 }
 
 /* Otherwise the late submission would write the ticket again. */
-UNIT_WITH(test_router__a_submission_in_flight_is_settled_before_the_withdrawal,
-          bed_set_up, bed_tear_down)
+UNIT_WITH(test_router__a_submission_in_flight_is_settled_before_the_withdrawal, bed_set_up,
+          bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t call = ask(bed, "a", 50000, true);
@@ -236,8 +236,8 @@ UNIT_WITH(test_router__a_ticket_stays_while_another_call_waits_with_it, bed_set_
     assert_int_equal(tickets(bed), 0);
 }
 
-UNIT_WITH(test_router__a_closing_node_withdraws_the_tickets_that_do_not_stay,
-          bed_set_up, bed_tear_down)
+UNIT_WITH(test_router__a_closing_node_withdraws_the_tickets_that_do_not_stay, bed_set_up,
+          bed_tear_down)
 {
     struct bed *bed = begin(state);
     uint32_t leaves = queue_up(bed, "a", 50000, false);
@@ -313,4 +313,99 @@ UNIT_WITH(test_router__an_ordered_wait_does_not_overtake_itself, bed_set_up, bed
     bed_settle_all(bed);
     assert_int_equal(tickets(bed), 0);
     assert_true(router_idle(bed->router));
+}
+
+/* --- behind a heavy tenant */
+
+/* Fills the window with takes, and leaves `count` more waiting. Returns the number of the next
+ * sending. */
+static uint32_t flood(struct bed *bed, uint32_t count)
+{
+    while (bed_stats(bed).waiting < count) {
+        bed_take(bed, "flood", "tenant", 60000);
+    }
+    return bed->sending_count;
+}
+
+static uint32_t count_sent(const struct bed *bed, enum op_kind kind, uint32_t from, uint32_t len)
+{
+    uint32_t count = 0;
+    for (uint32_t i = from; i < from + len; i++) {
+        count += bed->sendings[i].kind == kind;
+    }
+    return count;
+}
+
+UNIT_WITH(test_router__a_tickets_renewal_passes_a_backlog, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    queue_up(bed, "a", 50000, false);
+    uint32_t next = flood(bed, 100);
+    bed_run(bed, RENEWAL_MS + 1);
+    bed_settle_all(bed);
+    assert_int_equal(bed->sendings[next].kind, OP_KIND_ACQUIRE);
+}
+
+UNIT_WITH(test_router__woken_waiters_pass_a_backlog, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    queue_up(bed, "a", 50000, false);
+    bed_await(bed, "k", "b", 4000);
+    uint32_t next = flood(bed, 100);
+    bed_begin_release(bed, "k", "holder");
+    bed_serve(bed, next);
+    bed_settle_all(bed);
+    assert_int_equal(count_sent(bed, OP_KIND_TAKE, next, 3), 0);
+}
+
+UNIT_WITH(test_router__a_full_node_lets_a_client_continue_its_ticket, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    queue_up(bed, "a", 1000, true);
+    bed_run(bed, 1000);
+    uint32_t next = flood(bed, ROUTER_WAITING_MAX - 1);
+    ask(bed, "newcomer", 1000, true);
+    ask(bed, "a", 1000, true);
+    bed_settle_all(bed);
+    assert_int_equal(bed->sendings[next].kind, OP_KIND_ACQUIRE);
+    assert_int_equal(count_sent(bed, OP_KIND_ACQUIRE, next, 100), 1);
+}
+
+UNIT_WITH(test_router__a_waiter_stays_behind_its_owners_write, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    queue_up(bed, "a", 1000, true);
+    bed_run(bed, 1000);
+    uint32_t next = flood(bed, 100);
+    bed_claim(bed, "k", "a", 60000);
+    ask(bed, "a", 1000, true);
+    bed_settle_all(bed);
+    assert_int_equal(bed->sendings[next + 100].kind, OP_KIND_CLAIM);
+    assert_int_equal(bed->sendings[next + 101].kind, OP_KIND_ACQUIRE);
+}
+
+static void ask_in_thousands(struct bed *bed)
+{
+    for (unsigned i = 0; i < 2000; i++) {
+        char owner[16];
+        (void)snprintf(owner, sizeof owner, "w%u", i);
+        ask(bed, owner, 1000, true);
+    }
+}
+
+UNIT_WITH(test_router__waiters_leave_room_for_renewals_and_new_work, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = begin(state);
+    ask_in_thousands(bed);
+    bed_settle_all(bed);
+    bed_run(bed, 1000);
+    uint32_t first = bed->sending_count;
+    uint32_t next = flood(bed, 1000);
+    ask_in_thousands(bed);
+    for (uint32_t i = first; i < next; i++) {
+        bed_serve(bed, i);
+    }
+    assert_int_equal(count_sent(bed, OP_KIND_TAKE, next, 800), 100);
+    bed_renew(bed, "k", "holder", 5000);
+    assert_int_equal(last_sent(bed), OP_KIND_RENEW);
 }

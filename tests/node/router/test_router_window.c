@@ -26,7 +26,7 @@ UNIT_WITH(test_router__896_takes_are_under_way_and_the_next_waits, bed_set_up, b
     assert_int_equal(bed_stats(bed).unconfirmed, TAKES_MAX);
     bed_settle_all(bed);
     assert_int_equal(bed->sending_count, TAKES_MAX); /* answered, not confirmed */
-    bed_deliver(bed, first + 1, true);                     /* out of order: the mark cannot move */
+    bed_deliver(bed, first + 1, true);               /* out of order: the mark cannot move */
     assert_int_equal(bed->sending_count, TAKES_MAX);
     bed_deliver(bed, first, true);
     assert_int_equal(bed->sending_count, TAKES_MAX + 2);
@@ -35,17 +35,13 @@ UNIT_WITH(test_router__896_takes_are_under_way_and_the_next_waits, bed_set_up, b
 
 /* One reply is not read; what others ask is answered until the numbers that the state machine keeps
  * for it are used up. Returns the call that is not read. */
-static uint32_t one_does_not_read(struct bed *bed, bool grant)
+static uint32_t one_does_not_read(struct bed *bed)
 {
-    if (!grant) {
-        bed_take(bed, "deaf", "other", 5000);
-        bed_settle_all(bed);
-    }
     uint32_t before = bed->sending_count;
     bed->keep_replies = true;
     uint32_t deaf = bed_claim(bed, "deaf", "deaf", 5000);
     bed_settle_all(bed);
-    assert_int_equal(bed->calls[deaf].outcome, grant ? OUTCOME_KIND_GRANTED : OUTCOME_KIND_HELD);
+    assert_int_equal(bed->calls[deaf].outcome, OUTCOME_KIND_GRANTED);
     bed->keep_replies = false;
     char key[16];
     for (unsigned i = 0; i < TAKES_MAX + 3; i++) {
@@ -59,28 +55,12 @@ static uint32_t one_does_not_read(struct bed *bed, bool grant)
     return deaf;
 }
 
-UNIT_WITH(test_router__a_reply_that_is_given_up_lets_others_go_on_at_once,
-          bed_set_up, bed_tear_down)
+UNIT_WITH(test_router__a_grant_that_is_given_up_is_settled_before_others_go_on, bed_set_up,
+          bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
-    uint32_t deaf = one_does_not_read(bed, false);
-    uint64_t now_ns = bed->now_ns;
-    uint32_t sent = bed->sending_count;
-    bed_deliver(bed, deaf, false);
-    assert_int_equal(bed_stats(bed).settles, 0); /* a refusal: nothing to take back */
-    assert_int_equal(bed->sending_count, sent + 4);
-    assert_int_equal(bed->now_ns, now_ns);
-    bed_settle_all(bed);
-    assert_true(router_idle(bed->router));
-}
-
-UNIT_WITH(test_router__a_grant_that_is_given_up_is_settled_before_others_go_on,
-          bed_set_up, bed_tear_down)
-{
-    struct bed *bed = *state;
-    bed_open(bed);
-    uint32_t deaf = one_does_not_read(bed, true);
+    uint32_t deaf = one_does_not_read(bed);
     uint64_t now_ns = bed->now_ns;
     uint32_t sent = bed->sending_count;
     bed_deliver(bed, deaf, false);
@@ -197,8 +177,8 @@ UNIT_WITH(test_router__small_ones_pass_a_batch_that_waits, bed_set_up, bed_tear_
     free(keys);
 }
 
-UNIT_WITH(test_router__more_small_parts_go_at_a_time_where_commits_are_slow,
-          bed_set_up, bed_tear_down)
+UNIT_WITH(test_router__more_small_parts_go_at_a_time_where_commits_are_slow, bed_set_up,
+          bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -227,8 +207,8 @@ static uint32_t parts_at_once(struct bed *bed, const struct proto_request *asked
     return count;
 }
 
-UNIT_WITH(test_router__more_parts_of_a_renewal_go_at_a_time_where_commits_are_fast,
-          bed_set_up, bed_tear_down)
+UNIT_WITH(test_router__more_parts_of_a_renewal_go_at_a_time_where_commits_are_fast, bed_set_up,
+          bed_tear_down)
 {
     struct bed *bed = *state;
     bed_open(bed);
@@ -548,13 +528,64 @@ UNIT_WITH(test_router__parked_origins_are_bounded, bed_set_up, bed_tear_down)
     struct bed *bed = *state;
     bed_open(bed);
     uint32_t first = bed->call_count;
-    for (unsigned i = 0; i <= ROUTER_PARKED_MAX; i++) {
-        block_window(bed, "deaf");
+    for (unsigned i = 0; i < 100; i++) { /* slow readers, beside a holder that renews */
+        char key[16];
+        (void)snprintf(key, sizeof key, "deaf%u", i);
+        bed->keep_replies = true;
+        bed_claim(bed, key, "deaf", 600000);
+        bed_settle_all(bed);
+        bed->keep_replies = false;
+        for (unsigned renewal = 0; renewal < 20; renewal++) {
+            renew_all(bed, "a");
+        }
+        bed_settle_all(bed);
         bed_run(bed, 1000);
         bed_settle_all(bed);
-        assert_int_equal(bed_stats(bed).waiting, i == ROUTER_PARKED_MAX);
+        assert_int_equal(bed->calls[bed->call_count - 1].replies, 1);
+        assert_int_equal(bed->calls[bed->call_count - 1].status, STATUS_OK);
     }
-    bed_deliver(bed, first, true);
+    assert_int_equal(bed_stats(bed).origins, 31);
+    assert_int_equal(bed_stats(bed).waiting, 70);
+    bed_deliver(bed, first, false);
+    bed_settle_all(bed);
+    assert_null(bed_holder(bed, "deaf0").base);
     assert_int_equal(bed_stats(bed).waiting, 0);
-    assert_int_equal(bed_stats(bed).origins, 1 + ROUTER_PARKED_MAX);
+}
+
+UNIT_WITH(test_router__an_unread_reply_without_a_grant_keeps_no_number, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    bed_take(bed, "k", "a", 5000);
+    bed_settle_all(bed);
+    bed->keep_replies = true;
+    bed_renew(bed, "k", "a", 5000);
+    bed_claim(bed, "k", "b", 5000);
+    bed_settle_all(bed);
+    assert_int_equal(bed_stats(bed).unconfirmed, 0);
+}
+
+UNIT_WITH(test_router__a_steady_slow_reader_does_not_pace_renewals, bed_set_up, bed_tear_down)
+{
+    struct bed *bed = *state;
+    bed_open(bed);
+    uint32_t first = bed->call_count;
+    bed->keep_replies = true;
+    fill_with_small(bed);
+    bed_settle_all(bed);
+    bed->keep_replies = false;
+    for (unsigned i = 0; i < 500; i++) {
+        bed_renew(bed, "k", "a", 5000);
+    }
+    for (uint32_t i = 0; i < 50; i++) { /* each reply that is read frees one number */
+        uint32_t sent = bed->sending_count;
+        bed_deliver(bed, first + i, true);
+        for (uint32_t earlier = 0; earlier < sent; earlier++) {
+            if (!bed->sendings[earlier].applied) {
+                bed_serve(bed, earlier);
+            }
+        }
+        bed_run(bed, 10);
+    }
+    assert_int_equal(bed_stats(bed).waiting, 0);
 }
