@@ -1,6 +1,7 @@
 """The table of this tree beside a release, from the rounds in which the two took turns."""
 from failover import FAULTS
 from figures import spread, table
+from sick_node import SCENARIOS
 from sidecars import START_S
 from trial import REDIS, RELEASE, TENURE
 
@@ -58,6 +59,7 @@ def rows(figures, build):
         "The same: the nodes' processor time per handover, µs": each("handover/64", "cpu_us"),
         **{f"Failover, {fault}, ms": each(fault, "outage_ms") for fault in FAULTS},
         "Longest time without a grant, leader's disk paused, ms": each("paused disk", "gap_ms"),
+        **{f"Longest time without a grant, `{row}`, ms": each(row, "gap_ms") for row in SCENARIOS},
         f"Longest wait over snapshots, {leases:,} leases, ms": each(f"wait/{leases}", "wait_ms"),
         f"Memory at rest, {leases:,} leases, MB": each(f"memory/{leases}", "rss_mb"),
         f"Peak memory, {leases:,} leases, MB": each(f"memory/{leases}", "peak_mb"),

@@ -1,4 +1,4 @@
-"""Cases with a fault: a leader that is lost, and a disk that is slow.
+"""Cases with a fault: a leader that is lost, a node in trouble, and a disk that is slow.
 
 For fail-over a thousand leases of 2 s are renewed each 500 ms at the system whose turn it is
 (holders/main.go says how), and its leader is killed with -9, stopped with SIGSTOP, or cut off from
@@ -13,11 +13,12 @@ import signal
 import subprocess
 import time
 
+import sick_node
 from bed import Nodes
 from harness import Cluster, check
 from hosts import CUT, Network
 from peers import Etcd, holders_program
-from trial import ETCD, TENURE
+from trial import ETCD, RELEASE, TENURE
 
 SETTLE_S = 1.5  # of renewals before the fault: what the start has cost is over
 JUDGED_ROUNDS = 5
@@ -124,6 +125,22 @@ def case_failover(trial):
                     f"p99 <= {p99_max_ms} ms ({p99_ms:.0f})", JUDGED_ROUNDS)
         trial.bound(not any(trial.values(fault, TENURE, "lost")), f"{fault}: no lease is lost")
         trial.keeps_time(fault, "outage_ms")
+
+
+def case_sick_node(trial):
+    """The longest time without a grant at a healthy node, while another node is in trouble."""
+    def measure(row, programs):
+        return {"gap_ms": sick_node.play(row, programs) * 1000}
+
+    trial.interleave({row: {name: functools.partial(measure, row, programs)
+                            for name, programs in trial.builds.items()}
+                      for row in sick_node.SCENARIOS})
+    if RELEASE in trial.builds:
+        for row in sick_node.SCENARIOS:
+            ours, theirs = (trial.median(row, name, "gap_ms") for name in (TENURE, RELEASE))
+            trial.bound(ours < 1000 or ours <= 1.5 * theirs,
+                        f"{row}: the median ({ours:.0f} ms) is under 1 s, or at most 1.5 times "
+                        f"the release's ({theirs:.0f} ms)", judged_from=3)
 
 
 def case_slow_disk(trial):

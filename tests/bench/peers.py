@@ -28,7 +28,7 @@ def server(name):
 @functools.cache
 def holders_program(programs):
     """Builds holders/, which has etcd's client."""
-    path = os.path.join(programs, "holders")
+    path = os.path.join(programs, "bench_holders")
     subprocess.run(["go", "build", "-buildvcs=false", "-o", path, "."], check=True,
                    cwd=os.path.join(ROOT, "tests", "bench", "holders"),
                    env={**os.environ, "PATH": f"{os.environ['PATH']}:/usr/lib/go/bin"})

@@ -304,7 +304,7 @@ class Cluster:
         """The path of a library for LD_PRELOAD, which a static program would ignore."""
         if os.environ.get("TENURE_STATIC"):
             raise Skip(f"a static node cannot load {name}")
-        return self.program(name)
+        return os.path.join(os.environ["TENURE_BUILD"], name)  # a release's build has none
 
     def source_of(self, port):
         """The number of the node whose process holds that local port, or None; for proxies."""

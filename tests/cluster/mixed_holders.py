@@ -22,12 +22,13 @@ WAVE = 40  # the clients of a crowd that connect together
 class MixedHolders(contextlib.ExitStack):
     """The holders, and the bed of their processes. They run on a network's last host."""
 
-    def start(self, nodes: list[Node], crowd: int) -> None:
+    def start(self, nodes: list[Node], crowd: int, with_cli: bool = True) -> None:
         """Takes locks at these nodes' sockets, and at the cluster's network ports if it has any.
         There, `crowd` more Go clients take one each."""
         cluster = nodes[0].cluster
         network = cluster.network
         self.folder, self.build = cluster.folder, cluster.build
+        self.with_cli = with_cli
         self.client_prefix = network.on(network.count - 1) if network else []
         self.clients: list[Driver | Program] = []
         self.holds: list[Hold] = []
@@ -44,9 +45,10 @@ class MixedHolders(contextlib.ExitStack):
                    for client in sockets[turn % len(nodes)] + port], spread_s=TTL_S / 3)
 
     def clients_at(self, place: str, address: str) -> Iterator[Driver | Program]:
-        program = command_line(self, address)
-        program.name = f"cli-{place}"
-        yield program
+        if self.with_cli:
+            program = command_line(self, address)
+            program.name = f"cli-{place}"
+            yield program
         name = f"python-{place}"
         command = [sys.executable, f"{HERE}/driver.py", "blocking", address]
         yield Driver(name, (), Process(self, name, command,

@@ -3,14 +3,17 @@ import contextlib
 import os
 import pathlib
 import re
+import subprocess
 import time
 
 import pytest
 
+import sick_node
 from cpu_limit import cpu_limit
 from harness import Cluster, check, wait_until
 from hosts import Network
 from mixed_holders import TTL_S, MixedHolders
+from takers import Takers
 from test_disk_accidents import expect_warning
 
 TROUBLE_S = 1.5 * TTL_S  # no lease outlasts this without a renewal
@@ -21,10 +24,10 @@ def term_of(nodes):
 
 
 @contextlib.contextmanager
-def holders_at(nodes, crowd=0):
+def holders_at(nodes, crowd=0, with_cli=True):
     """Holds locks during the block, as MixedHolders does, and fails if one is lost."""
     with MixedHolders() as holders:
-        holders.start(nodes, crowd)
+        holders.start(nodes, crowd, with_cli)
         before = term_of(nodes)
         yield
         lost = holders.lost()
@@ -32,6 +35,24 @@ def holders_at(nodes, crowd=0):
                   f"in {term_of(nodes) - before} elections")
         print(f"    {result}")
         check(not lost, "\n".join([result, *lost[:20]]))
+
+
+@contextlib.contextmanager
+def holds_at(nodes, ttl_s):
+    """Runs `tenure hold` at each of these nodes during the block, and fails if one loses its lock.
+    They start 0.3 s apart, so that they renew at different moments."""
+    with contextlib.ExitStack() as stack:
+        holds = []
+        for number, node in enumerate(nodes):
+            holds.append(stack.enter_context(subprocess.Popen(
+                [node.cluster.program("tenure"), "hold", f"job{number}", "--ttl", f"{ttl_s}s",
+                 "--socket", node.socket_path, "--", "sh", "-c", "echo in; cat"],
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)))
+            check(holds[-1].stdout.readline() == "in\n", "the lock is taken")
+            time.sleep(0.3)
+        yield
+        errors = [hold.communicate(timeout=60)[1] for hold in holds]
+        check(not any(hold.returncode for hold in holds), f"a lock was lost: {errors}")
 
 
 def pause_repeatedly(nodes, pause_s, run_s):
@@ -45,22 +66,29 @@ def pause_repeatedly(nodes, pause_s, run_s):
         time.sleep(run_s)
 
 
-def prepare_disks(cluster):
+def prepare_disks(cluster, sync_ms=600):
     """Restarts each node on a disk that slow_disks() can slow down."""
     for node in cluster.nodes:
         check(node.stop() == 0, f"node {node.number} stops")
-        node.start(traps={"TRAP_FAULT": "stall/log,sync@1+", "TRAP_STALL_MS": "600",
+        node.start(traps={"TRAP_FAULT": "stall/log,sync@1+", "TRAP_STALL_MS": str(sync_ms),
                           "TRAP_SWITCH": f"{node.folder}/slow",
                           "TRAP_COUNT": f"{node.folder}/syncs"})
         cluster.wait_ready()
 
 
 def slow_disks(*nodes):
-    """From now on each sync of these nodes takes 600 ms, whether of the log or of a vote."""
+    """From now on each sync of these nodes is slow, whether of the log or of a vote."""
     for node in nodes:
         pathlib.Path(node.folder, "slow").touch()
     wait_until(lambda: all(os.path.getsize(f"{node.folder}/syncs") > 1 for node in nodes),
                "a slow sync has ended")
+
+
+@pytest.mark.parametrize("name", sick_node.SCENARIOS)
+def case_sick_node(name):
+    """One node's trouble costs no lock of 5 s at a healthy node."""
+    gap_s = sick_node.play(name, holders=lambda node: holds_at([node] * 6, ttl_s=5))
+    return f"longest time without a grant {gap_s:.2f} s"
 
 
 @pytest.mark.parametrize("pause_ms", [500, 750, 1500])
@@ -71,6 +99,25 @@ def case_throttled_quorum(pause_ms):
         with holders_at(cluster.up()):
             pause_repeatedly(cluster.up(), pause_ms / 1000, 0.05)
         expect_warning(cluster, cluster.up()[0], "starved", "repeatedly stood still")
+
+
+def case_throttled_forwards():
+    """The same with pauses of 4 s, which is longer than a forwarded renewal may still wait. The
+    nodes run for 50 ms, or for five commits if a busy machine needs longer for those."""
+    with Cluster() as cluster:
+        leader, (follower, third) = cluster.leader(), cluster.followers()
+        third.kill()
+        with holders_at([follower]), leader.api() as api:
+            for _ in range(4):
+                for node in (leader, follower):
+                    node.pause()
+                time.sleep(4)
+                for node in (leader, follower):
+                    node.resume()
+                end_s = time.monotonic() + 0.05
+                for _ in range(5):
+                    api.take("pace", owner="a", ttl_ms=60_000)
+                time.sleep(max(0, end_s - time.monotonic()))
 
 
 def case_throttled_in_turns():
@@ -127,6 +174,18 @@ def case_first_vote_creates_no_file():
             check(len(files) == 2, f"node {node.number} has only {files}")
 
 
+def case_all_syncs_slow():
+    """Every sync suddenly takes 2.5 s. One such disk would count as paused, but all three serve."""
+    with Cluster() as cluster:
+        prepare_disks(cluster, sync_ms=2500)
+        with holds_at(cluster.nodes, ttl_s=30), Takers([cluster.leader()]):
+            end_s = time.monotonic() + 30
+            slow_disks(*cluster.nodes)
+            time.sleep(max(0, end_s - time.monotonic()))
+            for node in cluster.nodes:
+                pathlib.Path(node.folder, "slow").unlink()
+
+
 def case_slow_syncs_failover():
     """The leader dies, and its successor needs the vote of a node with a slow disk."""
     with Cluster(with_api=True) as cluster:
@@ -165,6 +224,21 @@ def case_distant_failover(options):
 
 
 def case_sudden_distance():
+    """Round trips jump to 1.2 s, far above `election`. The leader stays, and so do the locks.
+
+    TCP first takes the delay for a loss, so a renewal at a follower can take 5 s. With a TTL of
+    10 s, `hold` stops its command after 4.9 s, so it gets a longer one than Python and Go."""
+    with Network(4) as network, Cluster(network=network, with_api=True) as cluster:
+        with holds_at(cluster.nodes, ttl_s=15), holders_at(cluster.nodes, with_cli=False):
+            before = term_of(cluster.nodes)
+            for host in range(3):
+                network.ways(host, range(host), delay_ms=600)
+            time.sleep(TROUBLE_S)
+            check(term_of(cluster.nodes) == before, "the leader was deposed")
+            network.heal()
+
+
+def case_sudden_distance_failover():
     """Round trips jump to 800 ms, above `election`, and the leader dies. The next one stays."""
     with Network(4) as network, Cluster(network=network, with_api=True) as cluster:
         before, leader = term_of(cluster.nodes), cluster.leader()
