@@ -5,7 +5,8 @@ add_library(sim-nodes STATIC
     sim_faults.c sim_history.c sim_logs.c sim_queue_check.c sim_queues.c
     sim_formation.c sim_members.c sim_network.c sim_redis.c sim_remote.c sim_split_check.c
     sim_pauses.c sim_snapshot_damage.c sim_tls.c sim_twin.c sim_waits.c sim_watch.c
-    sim_holders.c sim_limits.c sim_socket.c sim_stops.c sim_trouble.c $<TARGET_OBJECTS:sim-glue>)
+    sim_holders.c sim_limits.c sim_minority.c sim_socket.c sim_stops.c sim_trouble.c
+    $<TARGET_OBJECTS:sim-glue>)
 target_link_libraries(sim-nodes PUBLIC node-server raft-bench tenure-client)
 
 # What keeps a node among others is the product's, once more, on the simulator's seams.

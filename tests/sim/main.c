@@ -205,6 +205,13 @@ static struct sim_config formation_by_seed(const struct sim_config *given)
                                .trace = given->trace};
 }
 
+static void lighten_load(struct sim_config *config)
+{
+    config->think_ms *= 4;
+    config->clients = config->waiting = 1;
+    config->watchers = config->redis = config->remote = config->queues = false;
+}
+
 /* Some shapes have a list, and some have other faults. Without those faults, the leader must
  * not replace a voter merely for being down, since that would hide a missing handover. */
 static void stops_by_seed(struct sim_config *config)
@@ -226,9 +233,7 @@ static void stops_by_seed(struct sim_config *config)
     config->no_standbys = config->seed % 5 == 0;
     config->sealed = config->listed > 0 || config->seed % 8 == 0;
     if (config->seed % 11 != 0) { /* a light load pays for the larger clusters */
-        config->think_ms *= 4;
-        config->clients = config->waiting = 1;
-        config->watchers = config->redis = config->remote = config->queues = false;
+        lighten_load(config);
     }
     config->replace_after_ms = config->faults ? REPLACE_AFTER_MS : REPLACE_LATE_MS;
 }
@@ -253,6 +258,12 @@ static struct sim_config config_by_seed(const struct options *options, uint64_t 
     }
     config.sealed = sealed_by_seed(seed);
     config.replace_after_ms = REPLACE_AFTER_MS;
+    config.minority = config.trouble && seed / 8 % 2 == 1;
+    if (config.minority) {
+        lighten_load(&config);
+        config.sealed = false;
+        config.replace_after_ms = seed % 3 == 0 ? REPLACE_AFTER_MS : REPLACE_LATE_MS;
+    }
     if (config.stops) {
         stops_by_seed(&config);
     }

@@ -18,6 +18,7 @@
 #include "tests/sim/sim_limits.h"
 #include "tests/sim/sim_machine.h"
 #include "tests/sim/sim_members.h"
+#include "tests/sim/sim_minority.h"
 #include "tests/sim/sim_socket.h"
 #include "tests/sim/sim_split_check.h"
 #include "tests/sim/sim_stops.h"
@@ -729,7 +730,9 @@ void sim_run(struct sim *sim, uint64_t seconds)
     }
     sim_faults_begin(sim);
     sim_accidents_begin(sim);
-    if (sim->config.trouble) {
+    if (sim->config.minority) {
+        sim_minority_run(sim);
+    } else if (sim->config.trouble) {
         sim_trouble_run(sim, seconds);
     } else if (sim->config.stops) {
         sim_stops_run(sim, seconds);

@@ -22,6 +22,7 @@
  *   sim_limits.c   tables and queues that have only a few places
  *   sim_trouble.c  pauses, slow syncs and distance that last for a whole run
  *   sim_holders.c  who must keep a lease meanwhile, and a heavy tenant
+ *   sim_minority.c the same trouble at a minority, which must not slow the others
  *   sim_inquiry.c  what the nodes of such a run say to each other without a link
  *   sim_split_check.c  the oracle of such a run: two clusters never both grant
  *   sim_stops.c    graceful stops, and who must have a quorum after them
@@ -100,6 +101,7 @@ struct sim_config {
     bool pauses;               /* disks pause for seconds or minutes, with or without `faults` */
     const char *accidents;     /* and this one of sim_accidents.h happens, or "all"; NULL: none */
     bool trouble;              /* a run of sim_trouble.h, in place of `faults` */
+    bool minority;             /* with `trouble`: a run of sim_minority.h instead */
     bool stops;                /* a run of sim_stops.h, with or without `faults` */
     bool no_standbys;          /* every member without a vote is a spare */
     bool small_limits;         /* the seed shrinks tables and queues: sim_limits.h */

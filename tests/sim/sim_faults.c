@@ -183,6 +183,28 @@ void sim_faults_disk_normal(struct sim_node *node)
     fake_disk_starve(node->disk, false);
 }
 
+void sim_faults_set_delays(struct sim *sim, unsigned syncing, uint64_t sync_ms, unsigned distant,
+                           uint64_t round_trip_ms)
+{
+    uint64_t sync_ns = sync_ms * SIM_MS;
+    const struct fake_disk_timing slow = {
+        .snapshot_ns_min = sync_ns,
+        .snapshot_ns_max = sync_ns,
+        .sync_ns = sync_ns,
+    };
+    for (unsigned a = 0; a < sim->config.nodes; a++) {
+        sim_faults_disk_normal(&sim->nodes[a]);
+        sim->nodes[a].disk_odd = true; /* so the run never counts as calm */
+        if (sync_ms > 0 && (syncing >> a & 1) != 0) {
+            fake_disk_set_timing(sim->nodes[a].disk, &slow);
+        }
+        for (unsigned b = 0; b < sim->config.nodes; b++) {
+            bool is_far = ((distant >> a | distant >> b) & 1) != 0;
+            sim->network.ways[a][b].delay_ns = is_far ? round_trip_ms * SIM_MS / 2 : 0;
+        }
+    }
+}
+
 void sim_faults_begin(struct sim *sim)
 {
     if (sim->config.faults) {

@@ -22,6 +22,9 @@ uint64_t sim_faults_snapshot_entries(const struct sim *sim);
 /* Where machines may fail together; "" where nobody has said so. */
 void sim_faults_zone(const struct sim_node *node, char *out_zone, size_t len);
 void sim_faults_disk_normal(struct sim_node *node);
+/* Gives two sets of nodes, with a bit for each, slow syncs and distance. The others have none. */
+void sim_faults_set_delays(struct sim *sim, unsigned syncing, uint64_t sync_ms, unsigned distant,
+                           uint64_t round_trip_ms);
 /* True when things go wrong from the birth of the cluster on. */
 bool sim_faults_from_birth(const struct sim *sim);
 

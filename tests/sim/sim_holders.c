@@ -9,7 +9,6 @@
 #define BURST_NS         (3000 * SIM_MS) /* between the tenant's bursts */
 #define CALL_NS          (5000 * SIM_MS) /* the clients' default deadline */
 #define RETRY_NS         (50 * SIM_MS)
-#define TTL_NS           (SIM_HOLDERS_TTL_MS * SIM_MS)
 
 struct caller {
     struct sim_node *node;
@@ -44,6 +43,7 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
     struct caller *caller = call->ctx;
     struct sim *sim = caller->node->sim;
     uint64_t now_ns = sim->clock.now_ns;
+    uint64_t ttl_ns = caller->request.op.ttl_ms * SIM_MS;
     enum outcome_kind kind =
         reply->status == STATUS_OK ? reply->outcomes[0].outcome.kind : OUTCOME_KIND_UNKNOWN;
     if (!caller->is_holder) {
@@ -52,8 +52,8 @@ static void on_done(struct dispatch_call *call, const struct proto_reply *reply)
         sim_note(sim, caller->name, caller->node->idx, (now_ns - caller->send_ns) / SIM_MS);
         caller->request.method = PROTO_METHOD_RENEW;
         caller->request.op.kind = OP_KIND_RENEW;
-        caller->until_ns = caller->send_ns + TTL_NS - TTL_NS / 100;
-        caller->send_ns = max_u64(caller->send_ns + TTL_NS / 3, now_ns);
+        caller->until_ns = caller->send_ns + ttl_ns - ttl_ns / 100;
+        caller->send_ns = max_u64(caller->send_ns + ttl_ns / 3, now_ns);
     } else {
         caller->send_ns = now_ns;
     }
@@ -81,8 +81,9 @@ static void send_call(void *arg)
     }
 }
 
-void sim_holders_begin(struct sim *sim, bool has_tenant)
+void sim_holders_begin(struct sim *sim, uint32_t ttl_ms, bool has_tenant)
 {
+    uint64_t ttl_ns = ttl_ms * SIM_MS;
     unsigned holder_count = HOLDERS_PER_NODE * sim->config.nodes;
     unsigned count = holder_count + (has_tenant ? TENANT_CALLERS : 0);
     sim->holders = xcalloc(1, sizeof *sim->holders + count * sizeof(struct caller));
@@ -102,13 +103,13 @@ void sim_holders_begin(struct sim *sim, bool has_tenant)
             .op = {.kind = OP_KIND_TAKE,
                    .ns = slice_text("trouble"),
                    .owner = slice_text(caller->name),
-                   .ttl_ms = SIM_HOLDERS_TTL_MS,
+                   .ttl_ms = ttl_ms,
                    .keys = &caller->item,
                    .key_count = 1},
         };
         caller->send_ns =
-            sim->clock.now_ns + (caller->is_holder ? rng_below(&sim->rng, TTL_NS / 3) : TTL_NS / 3);
-        caller->until_ns = caller->send_ns + TTL_NS;
+            sim->clock.now_ns + (caller->is_holder ? rng_below(&sim->rng, ttl_ns / 3) : ttl_ns / 3);
+        caller->until_ns = caller->send_ns + ttl_ns;
         sim_at(caller->node, caller->send_ns, send_call, caller);
     }
 }

@@ -8,9 +8,7 @@
 
 #include "tests/sim/sim.h"
 
-#define SIM_HOLDERS_TTL_MS 10000u
-
-void sim_holders_begin(struct sim *sim, bool has_tenant);
+void sim_holders_begin(struct sim *sim, uint32_t ttl_ms, bool has_tenant);
 
 /* Reports that the node is about to be lost, so that its holders may lose their leases. */
 void sim_holders_excuse(const struct sim_node *node);

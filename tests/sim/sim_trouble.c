@@ -9,6 +9,7 @@
 #include "tests/sim/sim_holders.h"
 
 #define STEP_MS           10u
+#define TTL_MS            10000u
 #define RUN_MS            50u /* between two pauses */
 #define PAUSE_MS_MAX      750u
 #define SYNC_MS_MAX       1000u
@@ -31,6 +32,7 @@ struct plan {
     uint64_t sync_ms;
     unsigned distant;
     uint64_t round_trip_ms;
+    uint32_t ttl_ms;
     bool has_tenant;
     enum loss loss;
     uint64_t loss_ms;
@@ -52,7 +54,7 @@ static struct plan draw_plan(struct sim *sim)
 {
     static const unsigned mixes[][3] = {{3, 0, 0}, {0, 3, 0}, {0, 0, 3}, {1, 1, 1}};
     const unsigned *thirds = mixes[rng_below(&sim->rng, sizeof mixes / sizeof mixes[0])];
-    struct plan plan = {0};
+    struct plan plan = {.ttl_ms = TTL_MS};
     plan.pause_ms = draw_ms(sim, PAUSE_MS_MAX * thirds[0] / 3);
     plan.pausing = plan.pause_ms > 0 ? draw_nodes(sim) : 0;
     plan.sync_ms = draw_ms(sim, SYNC_MS_MAX * thirds[1] / 3);
@@ -65,23 +67,17 @@ static struct plan draw_plan(struct sim *sim)
     return plan;
 }
 
-static void slow_down(struct sim *sim, const struct plan *plan)
+/* Some seeds give all nodes stronger trouble, and nothing else. */
+static struct plan choose_plan(struct sim *sim)
 {
-    uint64_t sync_ns = plan->sync_ms * SIM_MS;
-    const struct fake_disk_timing slow = {
-        .snapshot_ns_min = sync_ns,
-        .snapshot_ns_max = sync_ns,
-        .sync_ns = sync_ns,
-    };
-    for (unsigned a = 0; a < sim->config.nodes; a++) {
-        sim->nodes[a].disk_odd = true; /* so the run never counts as calm */
-        if ((plan->syncing >> a & 1) != 0) {
-            fake_disk_set_timing(sim->nodes[a].disk, &slow);
-        }
-        for (unsigned b = 0; b < sim->config.nodes; b++) {
-            bool is_far = ((plan->distant >> a | plan->distant >> b) & 1) != 0;
-            sim->network.ways[a][b].delay_ns = is_far ? plan->round_trip_ms * SIM_MS / 2 : 0;
-        }
+    unsigned all = (1u << sim->config.nodes) - 1;
+    switch (sim->config.seed % 19) {
+    case 0:
+        return (struct plan){.syncing = all, .sync_ms = 2500, .ttl_ms = 3 * TTL_MS};
+    case 1:
+        return (struct plan){.distant = all, .round_trip_ms = 1200, .ttl_ms = TTL_MS};
+    default:
+        return draw_plan(sim);
     }
 }
 
@@ -138,15 +134,15 @@ static void add_plan_to_failure(struct sim *sim, const struct plan *plan, uint64
 
 void sim_trouble_run(struct sim *sim, uint64_t seconds)
 {
-    struct plan plan = draw_plan(sim);
+    struct plan plan = choose_plan(sim);
     sim_steps(sim, RUN_MS); /* until the last promotion is committed */
-    sim_holders_begin(sim, plan.has_tenant);
+    sim_holders_begin(sim, plan.ttl_ms, plan.has_tenant);
     if (plan.loss == LOSS_EARLY) {
         lose_leader(sim, &plan);
     }
-    sim_steps(sim, SIM_HOLDERS_TTL_MS / 3); /* until all hold their leases */
+    sim_steps(sim, plan.ttl_ms / 3); /* until all hold their leases */
     uint64_t first_term = newest_node(sim)->view.term;
-    slow_down(sim, &plan);
+    sim_faults_set_delays(sim, plan.syncing, plan.sync_ms, plan.distant, plan.round_trip_ms);
     uint64_t toggle_ms[SIM_NODES_MAX] = {0};
     for (uint64_t ms = 0; ms < seconds * 1000 && sim->failure[0] == '\0'; ms += STEP_MS) {
         if (plan.loss >= LOSS_KILL && ms / STEP_MS == plan.loss_ms / STEP_MS) {
@@ -168,9 +164,6 @@ void sim_trouble_run(struct sim *sim, uint64_t seconds)
         add_plan_to_failure(sim, &plan, elections);
     }
     sim_holders_end(sim);
-    for (unsigned i = 0; i < sim->config.nodes; i++) {
-        sim_faults_disk_normal(&sim->nodes[i]);
-        sim->nodes[i].disk_odd = true;
-    }
+    sim_faults_set_delays(sim, 0, 0, plan.distant, plan.round_trip_ms);
     sim_steps(sim, 2 * plan.sync_ms + plan.round_trip_ms); /* what is under way is still slow */
 }
