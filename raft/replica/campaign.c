@@ -23,6 +23,7 @@
 
 struct campaign {
     struct replica *replica;
+    raft_term seen_term; /* in the last turn */
 
     raft_term term;    /* in which the leader was lost */
     uint64_t next_ns;  /* when to ask for pre-votes next; 0: this node does not campaign */
@@ -154,6 +155,21 @@ static bool has_answered(const struct campaign *campaign, raft_id id)
     return false;
 }
 
+/* Returns true until the answer of every linked voter has been counted. */
+static bool lacks_answers(const struct campaign *campaign)
+{
+    const struct replica *replica = campaign->replica;
+    const struct raft *raft = &replica->raft;
+    for (unsigned i = 0; i < raft->configuration.n; i++) {
+        const struct raft_server *server = &raft->configuration.servers[i];
+        if (server->role == RAFT_VOTER && replica_links_answers(replica, server->id) &&
+            !has_answered(campaign, server->id)) {
+            return true;
+        }
+    }
+    return campaign->delivered_count < campaign->answer_count;
+}
+
 static bool awaits_votes(const struct campaign *campaign)
 {
     const struct replica *replica = campaign->replica;
@@ -165,14 +181,7 @@ static bool awaits_votes(const struct campaign *campaign)
     if (!is_candidate(raft)) {
         return replica_links_answers(replica, raft->voted_for);
     }
-    for (unsigned i = 0; i < raft->configuration.n; i++) {
-        const struct raft_server *server = &raft->configuration.servers[i];
-        if (server->role == RAFT_VOTER && replica_links_answers(replica, server->id) &&
-            !has_answered(campaign, server->id)) {
-            return true;
-        }
-    }
-    return campaign->delivered_count < campaign->answer_count;
+    return lacks_answers(campaign);
 }
 
 bool campaign_holds_timer(const struct campaign *campaign)
@@ -224,17 +233,6 @@ bool campaign_admits(struct campaign *campaign, const struct raft_message *messa
     return message->type != RAFT_REQUEST_VOTE_RESULT || admits_answer(campaign, message);
 }
 
-/* A candidate with a shorter log asks again without a pre-vote, and each of its terms restarts this
- * node's timer. */
-void campaign_after_request(struct campaign *campaign, const struct raft_request_vote *request)
-{
-    const struct replica *replica = campaign->replica;
-    if (!request->pre_vote && request->term == replica->raft.current_term &&
-        replica->raft.voted_for == 0) {
-        campaign_begin(campaign, guard_campaign_delay_ns(replica->guard, request->candidate_id), 0);
-    }
-}
-
 /* --- turns */
 
 static bool has_votes_to_count(const struct campaign *campaign)
@@ -262,6 +260,32 @@ static void count_vote(struct campaign *campaign)
     }
 }
 
+/* A candidate that a majority has answered without electing it has nothing slow to wait for, so it
+ * does not sit out a stretched timeout. Its pre-votes cannot depose a rival that has won. */
+static void retry_lost_ballot(struct campaign *campaign)
+{
+    struct replica *replica = campaign->replica;
+    if (campaign->ballot_ns != 0 && is_candidate(&replica->raft) && campaign->answer_count > 0 &&
+        !lacks_answers(campaign) && replica_links_majority(replica, 0)) {
+        campaign->ballot_ns = 0;
+        guard_concede(replica->guard);
+        campaign_begin(campaign, guard_campaign_delay_ns(replica->guard, 0), 0);
+    }
+}
+
+/* A candidate with a shorter log can raise the term, and so depose the leader, but it cannot win.
+ * A voter that finds itself in a new term with nobody to vote for has thus lost its leader. */
+static void follow_term(struct campaign *campaign)
+{
+    const struct replica *replica = campaign->replica;
+    const struct raft *raft = &replica->raft;
+    if (campaign->seen_term != 0 && campaign->seen_term != raft->current_term &&
+        raft->voted_for == 0 && replica->heartbeat.term != raft->current_term) {
+        campaign_begin(campaign, guard_campaign_delay_ns(replica->guard, 0), 0);
+    }
+    campaign->seen_term = raft->current_term;
+}
+
 static void answer_early_request(struct campaign *campaign)
 {
     bool is_recent =
@@ -278,6 +302,8 @@ void campaign_turn(struct campaign *campaign)
     while (has_votes_to_count(campaign)) {
         count_vote(campaign);
     }
+    retry_lost_ballot(campaign);
+    follow_term(campaign);
     if (!is_running(campaign)) {
         campaign->next_ns = 0;
         return;

@@ -5,7 +5,8 @@
  *   - Of two that ask at the same time, the lower id goes first if its log is recent enough.
  *   - A voter must sync its vote before it answers. So nobody starts another election while a
  *     linked voter's answer is outstanding, for at most TIMEOUT_VOTE.
- *   - A voter that refuses a candidate for its shorter log campaigns itself.
+ *   - A voter with nobody to wait for campaigns at once: a new term has no candidate that it can
+ *     vote for, the one that it voted for is silent, or it has all answers and has lost.
  *   - A candidate with slow syncs asks for votes while it stores its own.
  *
  * The first four only time or drop messages, so Raft's safety does not rest on them. */
@@ -29,9 +30,6 @@ void campaign_begin(struct campaign *campaign, uint64_t delay_ns, uint64_t lengt
 /* Returns true if libraft should get this received message now. Otherwise the campaign has dropped
  * it, or will deliver it later. */
 bool campaign_admits(struct campaign *campaign, const struct raft_message *message);
-
-/* Call after libraft has had a request for this node's vote. */
-void campaign_after_request(struct campaign *campaign, const struct raft_request_vote *request);
 
 /* Returns true if this request may leave before the term and the vote are on disk. */
 bool campaign_sends_early(const struct campaign *campaign, const struct raft_request_vote *request);
