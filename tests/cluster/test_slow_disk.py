@@ -43,8 +43,8 @@ def check_serves_during_pause(node: Node, device: LoopDisk, volume: LoopDisk) ->
             time.sleep(0.02)
         with paused(device):
             other = pathlib.Path(volume.path, f"other-{time.monotonic_ns()}")
-            other.touch()
-            syncer = subprocess.Popen(["sync", other])
+            # Creating the file may wait for the device too, which only this process can resume.
+            syncer = subprocess.Popen(["sh", "-c", 'touch "$0" && sync "$0"', other])
             end_s = time.monotonic() + 4
             while time.monotonic() < end_s:
                 time.sleep(0.1)
