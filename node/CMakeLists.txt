@@ -94,6 +94,7 @@ tenure_library(node-membership SOURCES
     membership/autopilot.c
     membership/health.c
     membership/health_monitor.c
+    membership/leader_distance.c
     membership/members.c
     membership/name_conflict.c
     membership/peer_table.c

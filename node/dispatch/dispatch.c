@@ -811,6 +811,7 @@ static void receive_query_reply(struct dispatch *dispatch, uint64_t peer_id, str
         node_id_is_ephemeral(peer_id)) {
         return; /* an ephemeral node may show that it is alive, and answer nothing else */
     }
+    health_monitor_probe_answered(dispatch->monitor, peer_id, frame.ticket);
     if (!redis_order_receive(dispatch->redis_order, peer_id, payload) &&
         !policy_sync_receive(dispatch->policy, payload) &&
         !patience_receive(dispatch->patience, peer_id, payload)) {

@@ -142,14 +142,17 @@ bool health_may_lead(const struct health *health, const struct roles_view *view,
 }
 
 /* Returns true if the other voters that may lead are a majority, and so can elect a leader and
- * commit without a slow disk. */
-static bool has_fit_majority(const struct health *health, const struct roles_view *view)
+ * commit without this one. Unless its disk is slow, only those count that find it distant. */
+static bool has_better_majority(const struct health *health, const struct roles_view *view,
+                                bool disk_slow)
 {
     unsigned voters = 0;
     unsigned fit = 0;
     for (unsigned i = 0; i < view->count; i++) {
         voters += view->members[i].role == ROLE_VOTER ? 1 : 0;
-        fit += health_may_lead(health, view, &view->members[i]) ? 1 : 0;
+        bool gains = disk_slow ||
+                     health_peer_has(health, view->members[i].id, FRAME_CONDITION_LEADER_DISTANT);
+        fit += gains && health_may_lead(health, view, &view->members[i]) ? 1 : 0;
     }
     return fit > voters / 2;
 }
@@ -158,7 +161,7 @@ uint64_t health_better_leader(struct health *health, const struct roles_view *vi
                               bool disk_slow)
 {
     bool guessed = false;
-    bool hands_over = disk_slow && has_fit_majority(health, view);
+    bool hands_over = has_better_majority(health, view, disk_slow);
     uint64_t better_id = best_connected(health, view, hands_over, &guessed);
     if (better_id == 0 || health->better_term != term || health->better_since_ns == 0) {
         health->better_term = term;

@@ -12,6 +12,7 @@
  * A leader with a slow disk counts as the worst connected voter, so it hands over to any voter that
  * may lead. Such a node reports itself as unfit, so leadership does not return to it. It stays if
  * every majority has a slow disk: the election would be slow, and commits no faster afterwards.
+ * A leader that a majority finds distant (leader_distance.h) hands over in the same way.
  *
  * Reports are hints: no lease, vote or term depends on them. Pure. */
 #ifndef NODE_MEMBERSHIP_HEALTH_H_

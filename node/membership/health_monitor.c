@@ -8,6 +8,7 @@
 
 #include "fsm/base/alloc.h"
 #include "node/membership/autopilot.h"
+#include "node/membership/leader_distance.h"
 #include "raft/timing/timeouts.h"
 
 struct health_monitor {
@@ -17,6 +18,7 @@ struct health_monitor {
     struct autopilot *autopilot;
     /* Owned: the peers' health reports (health.h). */
     struct health *health;
+    struct leader_distance *distance;
     bool fenced;
 };
 
@@ -37,11 +39,13 @@ struct health_monitor *health_monitor_create(struct replica *replica, struct out
     monitor->view = view;
     monitor->autopilot = autopilot;
     monitor->health = health_create();
+    monitor->distance = leader_distance_create(replica, outbox);
     return monitor;
 }
 
 void health_monitor_destroy(struct health_monitor *monitor)
 {
+    leader_distance_destroy(monitor->distance);
     health_destroy(monitor->health);
     free(monitor);
 }
@@ -88,6 +92,9 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit)
     if (replica.role == ROLE_VOTER) {
         add_connectivity(monitor, &own);
     }
+    if (leader_distance_tick(monitor->distance, &replica, view_now_ns(monitor->view))) {
+        own.conditions |= FRAME_CONDITION_LEADER_DISTANT;
+    }
     bool transferring = false;
     if (replica.serving && !replica.transferring) {
         struct roles_member members[CONFIGURED_MEMBERS_MAX];
@@ -109,6 +116,12 @@ bool health_monitor_turn(struct health_monitor *monitor, bool unfit)
         }
     }
     return transferring;
+}
+
+void health_monitor_probe_answered(struct health_monitor *monitor, uint64_t peer_id,
+                                   uint64_t ticket)
+{
+    leader_distance_receive(monitor->distance, peer_id, ticket, view_now_ns(monitor->view));
 }
 
 void health_monitor_summary(const struct health_monitor *monitor,

@@ -65,4 +65,8 @@ unsigned health_monitor_voters_up(struct health_monitor *monitor);
  * with the longest log. Returns 0 if there is none, or this node is not the serving leader. */
 uint64_t health_monitor_transfer_target(struct health_monitor *monitor);
 
+/* Call with the ticket of each QUERY_REPLY, which may answer a probe of leader_distance.h. */
+void health_monitor_probe_answered(struct health_monitor *monitor, uint64_t peer_id,
+                                   uint64_t ticket);
+
 #endif

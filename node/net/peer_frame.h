@@ -136,6 +136,7 @@ enum frame_condition {
     FRAME_CONDITION_BEHIND = 1 << 3,
     FRAME_CONDITION_RECEIVER_ONE_WAY = 1 << 4, /* the sender cannot connect to the receiver */
     FRAME_CONDITION_DISK_STALLED = 1 << 5,
+    FRAME_CONDITION_LEADER_DISTANT = 1 << 6, /* see node/membership/leader_distance.h */
 };
 
 /* A health report (health.h). It is sent as a LEADER frame with a longer payload than struct

@@ -95,6 +95,8 @@ UNIT_WITH(test_dispatch__voters_serve_soon_after_a_stall_of_all, bed_set_up, bed
             fake_disk_stall(sim->nodes[i].disk, true);
         }
         bed_run(sim, 3000);
+        assert_non_null(bed_leader(sim)); /* nobody could do better */
+        bed_run(sim, 3000);
         assert_null(bed_leader(sim));
         fake_disk_stall(sim->nodes[apart_ms / 60 % 3].disk, false);
         bed_run(sim, apart_ms);
