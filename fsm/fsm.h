@@ -146,6 +146,9 @@ uint64_t fsm_query_count(const struct fsm *fsm, const struct fsm_filter *filter,
  * until the table changes. */
 struct slice fsm_query_next_namespace(const struct fsm *fsm, struct slice after);
 
+/* Returns true if the owner of this acquire has a ticket for its key, even one that is due. */
+bool fsm_query_has_ticket(const struct fsm *fsm, const struct op *op);
+
 /* What `describe` shows of a key, apart from the list of its permits and tickets. */
 struct key_view {
     bool has_lease;

@@ -70,6 +70,12 @@ bool fsm_query_owner(const struct fsm *fsm, struct slice ns_name, struct slice k
     return true;
 }
 
+bool fsm_query_has_ticket(const struct fsm *fsm, const struct op *op)
+{
+    const struct lease_namespace *ns = namespace_of(fsm, op->ns);
+    return ns != NULL && ticket_table_find(ns, op->keys[0].key, op->owner) != NULL;
+}
+
 uint64_t fsm_query_written_index(const struct fsm *fsm, struct slice ns_name, struct slice key)
 {
     const struct lease_namespace *ns = namespace_of(fsm, ns_name);

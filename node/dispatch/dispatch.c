@@ -167,6 +167,11 @@ enum status dispatch_submit(struct dispatch *dispatch, struct dispatch_call *cal
     }
     /* A watching client must learn of a takeover at once, even during its own large renewals. */
     router_cut_finely(dispatch->router, watch_hub_expects_takeovers(dispatch->hub));
+    const struct fsm *fsm = replica_fsm(dispatch->replica);
+    if (call->request->method == PROTO_METHOD_ACQUIRE && fsm != NULL &&
+        fsm_query_has_ticket(fsm, &call->request->op)) {
+        router_note_ticket(dispatch->router, &call->request->op);
+    }
     struct request *request = NULL;
     st = router_submit(dispatch->router, call->request, call->deadline_ns, call, &request);
     if (st == STATUS_OK) {

@@ -172,6 +172,10 @@ NODISCARD enum status router_submit_query(struct router *router, const struct pr
                                           uint64_t deadline_ns, void *owner,
                                           struct request **out_request);
 
+/* Reports that the acquire `op`, which is submitted next, continues a ticket. The router itself
+ * knows only the tickets that were left at this node. */
+void router_note_ticket(struct router *router, const struct op *op);
+
 /* Lets a request wait up to its wait_ms for a key that it is refused. Call it right after
  * router_submit(). `now_ns` must be the actual time of arrival, not the start of the loop turn,
  * because the client may count its lease's TTL from that time plus the reported wait. */

@@ -16,6 +16,11 @@ void router_await(struct router *router, struct request *request, uint64_t now_n
     CHECK(request->waiter != NULL); /* router_submit has seen that there is room */
 }
 
+void router_note_ticket(struct router *router, const struct op *op)
+{
+    kept_tickets_add(&router->kept_tickets, op);
+}
+
 bool waits_have_room(const struct router *router)
 {
     struct waiters_stats stats;
