@@ -2,6 +2,7 @@
 import contextlib
 import os
 import pathlib
+import select
 import socket
 import subprocess
 import threading
@@ -168,14 +169,21 @@ def send_claims(api: Api, prefix: str) -> None:
             for number in range(20_000)))
 
 
-@pytest.mark.parametrize("job_count", [1, 6])
-def case_unread_replies_delay_nobody(job_count: int) -> None:
+@pytest.mark.parametrize("job_count, seconds", [(1, 8), (6, 8), (40, 25)])
+def case_unread_replies_delay_nobody(job_count: int, seconds: int) -> None:
     """Jobs send claims ahead and read slowly. When they leave, they keep only what they read."""
     def read(job: Api, length: int) -> int:
         data = job.socket.recv(length)
         job.unpacker.feed(data)
         granted.extend(message[1] for message in job.unpacker if not message[2])
         return len(data)
+
+    def read_a_little() -> None:
+        for job in jobs:
+            if select.select([job.socket], [], [], 0)[0]:
+                with contextlib.suppress(ConnectionResetError):  # too slow even for the node
+                    read(job, 5000)
+        time.sleep(0.1)
 
     granted: list[int] = []
     with Cluster() as cluster, ThreadPoolExecutor(job_count) as pool:
@@ -185,8 +193,8 @@ def case_unread_replies_delay_nobody(job_count: int) -> None:
             jobs = [node.api(30) for _ in range(job_count)]
             for number, job in enumerate(jobs):
                 pool.submit(send_claims, job, str(number))
-            errors, slowest_s, end_s = [], 0.0, time.monotonic() + 8
-            with repeating([lambda: ([read(job, 5000) for job in jobs], time.sleep(0.1))]):
+            errors, slowest_s, end_s = [], 0.0, time.monotonic() + seconds
+            with repeating([read_a_little]):
                 while time.monotonic() < end_s:
                     reply = holder.call("renew", key="held", owner="holder", ttl_ms=TTL_MS,
                                         deadline_ms=2000)
