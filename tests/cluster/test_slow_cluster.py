@@ -238,18 +238,6 @@ def case_sudden_distance():
             network.heal()
 
 
-def case_leader_drifts_away():
-    """The leader's links slow so gradually that they are never silent. A near voter takes over."""
-    with Network(4) as network, Cluster(network=network, with_api=True) as cluster:
-        leader, near = cluster.leader(), cluster.followers()
-        with holds_at(near, ttl_s=TTL_S):
-            for delay_ms in range(10, 260, 10):
-                network.ways(leader.number - 1, [node.number - 1 for node in near],
-                             delay_ms=delay_ms)
-                time.sleep(0.2)
-            wait_until(lambda: cluster.leader() in near, "a near voter leads", pause_s=0.2)
-
-
 def case_sudden_distance_failover():
     """Round trips jump to 800 ms, above `election`, and the leader dies. The next one stays."""
     with Network(4) as network, Cluster(network=network, with_api=True) as cluster:

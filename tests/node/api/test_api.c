@@ -477,28 +477,28 @@ UNIT_WITH(test_api__what_calls_keep_is_bounded, setup, teardown)
 
     int small = bed_connect(&bed);
     buf_clear(&in);
-    for (uint32_t id = 0; id < 5; id++) {
+    for (uint32_t id = 0; id < 8; id++) {
         bed_message(id, 10, &in);
     }
     say(small, &in);
-    assert_true(held(7));
+    assert_true(held(10));
     drive_for(bed.loop, 100);
-    assert_int_equal(bed.held_count, 7);
+    assert_int_equal(bed.held_count, 10);
 
-    /* Below 128 MiB small ones go on, below 64 the others too. */
+    /* Below 192 MiB small ones go on, below 64 the others too. */
     bed_answer_one(&bed);
-    assert_true(held(7));
+    assert_true(held(10));
     bed_answer_one(&bed);
-    assert_true(held(7));
-    assert_int_equal(stats_of().retained_len, 140 * MIB);
-    for (unsigned i = 0; i < 3; i++) {
+    assert_true(held(10));
+    assert_int_equal(stats_of().retained_len, 200 * MIB);
+    for (unsigned i = 0; i < 6; i++) {
         bed_answer_one(&bed);
     }
     drive_for(bed.loop, 100);
     assert_int_equal(bed.held_count, 4); /* 80 MiB: still too much */
     bed_answer_one(&bed);
     assert_true(held(4));
-    assert_int_equal(bed.messages, 10);
+    assert_int_equal(bed.messages, 13);
 
     /* Who hangs up keeps nothing, and whoever waits goes on. */
     (void)close(small);
@@ -511,6 +511,22 @@ UNIT_WITH(test_api__what_calls_keep_is_bounded, setup, teardown)
     say(last, &in);
     assert_true(held(1));
     (void)close(last);
+    assert_true(connections(0));
+}
+
+UNIT_WITH(test_api__an_idle_connection_may_always_ask, setup, teardown)
+{
+    bed.hold = true;
+    bed.keep_len = 4 * (size_t)API_RETAINED_LEN_MAX;
+    int greedy = bed_connect(&bed);
+    int holder = bed_connect(&bed);
+    bed_message(1, 10, &in);
+    say(greedy, &in);
+    assert_true(held(1));
+    say(holder, &in);
+    assert_true(held(2));
+    (void)close(greedy);
+    (void)close(holder);
     assert_true(connections(0));
 }
 
