@@ -22,6 +22,9 @@ const (
 	replyGrace       = 100 * time.Millisecond // for a reply that the node writes at the deadline
 )
 
+// A node reads no more from a connection that has this many unanswered requests.
+const inFlightMax = 1024
+
 // An attempt is one request on one connection. Its reply is valid once done is closed.
 type attempt struct {
 	reply
@@ -50,6 +53,7 @@ type conn struct {
 	wake              chan struct{}           // tells the writer that out has requests
 	changed           chan struct{}           // tells an observer that watchedKey may have changed
 	waits             atomic.Int32            // attempts that wait for a key, counted from Client.route on
+	unanswered        atomic.Int32            // requests without a reply, even if their attempts have ended
 	isUsed, isHeard   atomic.Bool             // a call went out or failed, or a message came in, since the last probe
 	silence           atomic.Pointer[silence] // nil while the node answers
 
@@ -90,6 +94,7 @@ func (n *conn) send(r request) *attempt {
 	}
 	id := n.lastID
 	n.pending[id] = a
+	n.unanswered.Add(1)
 	if r.method == "watch" {
 		n.watchedKey = r.prefix
 	} else {
@@ -198,6 +203,7 @@ func (n *conn) read() {
 		case isReply && id == 0 && r.err != nil: // The node refuses the whole connection.
 			n.fail(r.err)
 		case isReply:
+			n.unanswered.Add(-1)
 			n.answer(id, r)
 		default:
 			n.mu.Lock()
@@ -250,7 +256,8 @@ func (n *conn) probe() {
 			}
 		}
 		n.client.trouble.Store(trouble)
-		if (n.client.isRemote() || sharesNodeClock) && trouble != nil && hello.err != nil {
+		mayLeave := n.client.isRemote() || sharesNodeClock && n.unanswered.Load() <= inFlightMax
+		if mayLeave && trouble != nil && hello.err != nil {
 			n.outlastSilence(trouble.Message)
 		} else if n.client.isRemote() && leaderless == leaderlessProbes {
 			ctx, cancel := context.WithCancel(n.ctx)

@@ -129,6 +129,28 @@ func TestOutageOfOneSocketConnectionLetsNoLateTakeIn(t *testing.T) {
 	must(t, held.Unlock())
 }
 
+// A node that has stopped reading a full pipeline is as silent as this relay.
+func TestOutageBehindAFullPipelineFailsNoCall(t *testing.T) {
+	beginSlow(t)
+	r := newSocketRelay(t, newNode(t))
+	c := tenuretest.NewClient(t, r.address)
+	lock(t, c, "first", hour)
+	r.frozen.Store(r.accepted.Load())
+	ctx, results := within(t, time.Minute), make(chan error, 1200)
+	for number := 0; number < cap(results); number++ {
+		key := fmt.Sprint(number)
+		go func() {
+			_, err := c.Take(ctx, key, hour)
+			results <- err
+		}()
+	}
+	time.Sleep(4500 * time.Millisecond)
+	r.frozen.Store(0)
+	for left := cap(results); left > 0; left-- {
+		must(t, <-results)
+	}
+}
+
 func TestOutageOfASocketsNodeCostsNoTicket(t *testing.T) {
 	beginSlow(t)
 	n := newNode(t)
