@@ -1,5 +1,6 @@
 /* Readiness, redundancy and the placement of leadership, on whole nodes in virtual time. */
 #include "tests/node/dispatch/dispatch_bed.h"
+#include "tests/sim/sim_faults.h"
 #include "tests/unit.h"
 
 #define MINUTE_MS 60000u
@@ -157,8 +158,8 @@ UNIT_WITH(test_health__a_leader_that_cannot_commit_is_not_ready, set_up_three, b
     assert_true(health_of(voter(sim, 0)).commit_stalled);
 }
 
-UNIT_WITH(test_health__a_follower_is_not_ready_until_it_has_what_it_missed,
-          set_up_three, bed_tear_down)
+UNIT_WITH(test_health__a_follower_is_not_ready_until_it_has_what_it_missed, set_up_three,
+          bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *away = voter(sim, 0);
@@ -176,6 +177,53 @@ UNIT_WITH(test_health__a_follower_is_not_ready_until_it_has_what_it_missed,
         bed_run(sim, 1);
     }
     assert_true(is_ready(away) && fsm_index(replica_fsm(away->replica)) >= missed_index);
+}
+
+/* Raises the round trips of `far`, or with NULL all, to 600 ms. No link is ever silent. */
+static void drift_apart(struct sim *sim, const struct sim_node *far)
+{
+    assert_int_equal(bed_ask(bed_leader(sim), PROTO_METHOD_TAKE, "k", "a").status, STATUS_OK);
+    unsigned distant = far != NULL ? 1u << far->idx : ~0u;
+    for (uint64_t round_trip_ms = 20; round_trip_ms <= 600; round_trip_ms += 20) {
+        sim_faults_set_delays(sim, 0, 0, distant, round_trip_ms);
+        bed_run(sim, 100);
+    }
+    bed_run(sim, 15000);
+    sim_faults_set_delays(sim, 0, 0, 0, 0);
+}
+
+UNIT_WITH(test_health__a_leader_that_alone_is_distant_hands_over, set_up_three, bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *leader = bed_leader(sim);
+    uint64_t term = leader->view.term;
+    drift_apart(sim, leader);
+    assert_ptr_not_equal(bed_leader(sim), leader);
+    assert_int_equal(bed_leader(sim)->view.term, term + 1);
+}
+
+UNIT_WITH(test_health__a_leader_stays_if_all_are_distant, set_up_three, bed_tear_down)
+{
+    struct sim *sim = *state;
+    uint64_t term = bed_leader(sim)->view.term;
+    drift_apart(sim, NULL);
+    assert_int_equal(bed_leader(sim)->view.term, term);
+}
+
+UNIT_WITH(test_health__a_cut_off_leader_ignores_a_pause_that_it_could_avoid, set_up_three,
+          bed_tear_down)
+{
+    struct sim *sim = *state;
+    struct sim_node *leader = bed_leader(sim);
+    struct sim_node *follower = bed_follower(sim);
+    sim_pause(follower);
+    bed_run(sim, 1000);
+    sim_resume(follower);
+    bed_run(sim, 100);
+    set_cut(leader, &sim->nodes[(leader->idx + 1) % 3], 1);
+    set_cut(leader, &sim->nodes[(leader->idx + 2) % 3], 1);
+    bed_run(sim, 1800);
+    assert_false(leader->view.leader);
 }
 
 UNIT_WITH(test_health__a_leader_that_was_paused_is_not_ready, set_up_three, bed_tear_down)
@@ -207,8 +255,8 @@ UNIT_WITH(test_health__a_standby_is_not_ready_when_its_leader_has_stepped_down,
     assert_int_equal(health_of(standby).leader_of_peers, 0);
 }
 
-UNIT_WITH(test_health__leadership_moves_to_the_voter_that_reaches_everyone,
-          set_up_three, bed_tear_down)
+UNIT_WITH(test_health__leadership_moves_to_the_voter_that_reaches_everyone, set_up_three,
+          bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *leader = bed_leader(sim);
@@ -248,8 +296,8 @@ UNIT_WITH(test_health__a_short_cut_or_a_dead_member_moves_nothing, set_up_three,
     assert_ptr_equal(bed_leader(sim), leader);
 }
 
-UNIT_WITH(test_health__a_cut_to_a_standby_or_a_spare_counts_too,
-          set_up_standbys_and_spares, bed_tear_down)
+UNIT_WITH(test_health__a_cut_to_a_standby_or_a_spare_counts_too, set_up_standbys_and_spares,
+          bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *standby = member(sim, ROLE_STANDBY, 0);
@@ -261,8 +309,8 @@ UNIT_WITH(test_health__a_cut_to_a_standby_or_a_spare_counts_too,
     assert_true(is_ready(standby) && is_ready(spare));
 }
 
-UNIT_WITH(test_health__of_five_voters_the_only_one_without_a_cut_leads,
-          set_up_five_voters, bed_tear_down)
+UNIT_WITH(test_health__of_five_voters_the_only_one_without_a_cut_leads, set_up_five_voters,
+          bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *whole = voter(sim, 2);
@@ -272,8 +320,8 @@ UNIT_WITH(test_health__of_five_voters_the_only_one_without_a_cut_leads,
     assert_ptr_equal(bed_leader(sim), whole);
 }
 
-UNIT_WITH(test_health__leadership_stays_where_nobody_reaches_more,
-          set_up_five_voters, bed_tear_down)
+UNIT_WITH(test_health__leadership_stays_where_nobody_reaches_more, set_up_five_voters,
+          bed_tear_down)
 {
     struct sim *sim = *state;
     set_cut(voter(sim, 1), voter(sim, 2), 1);
@@ -283,8 +331,8 @@ UNIT_WITH(test_health__leadership_stays_where_nobody_reaches_more,
 }
 
 /* The cut follows whoever leads, for ten minutes; 200 transfers would fit. */
-UNIT_WITH(test_health__a_network_that_keeps_changing_is_followed_ever_slower,
-          set_up_three, bed_tear_down)
+UNIT_WITH(test_health__a_network_that_keeps_changing_is_followed_ever_slower, set_up_three,
+          bed_tear_down)
 {
     struct sim *sim = *state;
     struct sim_node *victim = voter(sim, 0);
