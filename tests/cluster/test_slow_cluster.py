@@ -223,13 +223,15 @@ def case_distant_failover(options):
         check(term_of(followers) == before + 1, "the first vote failed")
 
 
-def case_sudden_distance():
+@pytest.mark.parametrize("hold_ttl_s", [15, pytest.param(10, marks=pytest.mark.xfail(
+    strict=False, reason="in some runs TCP delays the first renewal beyond the margin of `hold`"))])
+def case_sudden_distance(hold_ttl_s):
     """Round trips jump to 1.2 s, far above `election`. The leader stays, and so do the locks.
 
     TCP first takes the delay for a loss, so a renewal at a follower can take 5 s. With a TTL of
-    10 s, `hold` stops its command after 4.9 s, so it gets a longer one than Python and Go."""
+    10 s, `hold` stops its command after 4.9 s."""
     with Network(4) as network, Cluster(network=network, with_api=True) as cluster:
-        with holds_at(cluster.nodes, ttl_s=15), holders_at(cluster.nodes, with_cli=False):
+        with holds_at(cluster.nodes, hold_ttl_s), holders_at(cluster.nodes, with_cli=False):
             before = term_of(cluster.nodes)
             for host in range(3):
                 network.ways(host, range(host), delay_ms=600)
