@@ -213,10 +213,10 @@ void child_start(struct child *child, bool keeps_files)
 
 void child_close_gate(struct child *child)
 {
-    int error = 0;
     if (child->gate_fd < 0) {
         return;
     }
+    int error = 0;
     if (recv(child->gate_fd, &error, sizeof error, MSG_DONTWAIT) == sizeof error) {
         report_exec_error(child->argv[0], error);
     }
