@@ -28,6 +28,7 @@ enum loss {
 struct plan {
     unsigned pausing;
     uint64_t pause_ms;
+    bool pauses_together;
     unsigned syncing;
     uint64_t sync_ms;
     unsigned distant;
@@ -76,6 +77,12 @@ static struct plan choose_plan(struct sim *sim)
         return (struct plan){.syncing = all, .sync_ms = 2500, .ttl_ms = 3 * TTL_MS};
     case 1:
         return (struct plan){.distant = all, .round_trip_ms = 1200, .ttl_ms = TTL_MS};
+    case 2:
+        return (struct plan){.pausing = all,
+                             .pause_ms = 4000,
+                             .pauses_together = true,
+                             .ttl_ms = TTL_MS,
+                             .loss = LOSS_EARLY};
     default:
         return draw_plan(sim);
     }
@@ -117,7 +124,7 @@ static uint64_t toggle_pause(struct sim_node *node, const struct plan *plan)
         return RUN_MS;
     }
     sim_pause(node);
-    return draw_ms(node->sim, plan->pause_ms);
+    return plan->pauses_together ? plan->pause_ms : draw_ms(node->sim, plan->pause_ms);
 }
 
 static void add_plan_to_failure(struct sim *sim, const struct plan *plan, uint64_t elections)
