@@ -134,14 +134,6 @@ def case_nodejs_slow_commits(name):
             return scenario.finish()
 
 
-@pytest.mark.quick
-def case_nodejs_example_is_a_copy():
-    """A link would break `cp -r` of the examples and a raw download, and `npm pack` omits one."""
-    client, example = ROOT / "client/node/tenure.mjs", ROOT / "client/examples/http/lock.mjs"
-    check(not client.is_symlink() and not example.is_symlink(), "one of them is a link")
-    check(client.read_bytes() == example.read_bytes(), f"they differ; run: cp {client} {example}")
-
-
 def need_tools():
     if not TOOLS.exists():
         raise Skip("no build/node-tools; `scripts/setup --node` unpacks them")

@@ -1,0 +1,212 @@
+// Finds connections to ready nodes, and keeps them for the next call.
+import { lookup } from "node:dns/promises";
+import { performance } from "node:perf_hooks";
+import { createSecureContext } from "node:tls";
+import { Connection } from "./connection.mjs";
+import { ANSWER_MS, ATTEMPT_MS, after, backoff, jitter } from "./timers.mjs";
+
+/** @typedef {import("./connection.mjs").Target} Target */
+/** @typedef {import("./errors.mjs").OnError} OnError */
+/** @typedef {import("./types.mjs").Options} Options */
+
+const IDLE_MS = 30000; // below the idle timeouts of common load balancers
+const CONNECTIONS_MAX = 256; // the slots of Tenure, and room to repeat calls at another node
+
+// Connections to nodes that were ready. All callers that find none share one search.
+export class Pool {
+  #servers; #secureContext; #onError;
+  /** @type {Set<Connection>} all that count towards CONNECTIONS_MAX */
+  #open = new Set();
+  /** @type {Map<Connection, number>} since when each is idle, oldest first */
+  #idle = new Map();
+  /** @type {Map<Connection, "probing" | "unready">} those that the search has opened */
+  #candidates = new Map();
+  /** @type {Set<Connection>} idle ones whose node is no longer ready */
+  #unready = new Set();
+  /** @type {{ isUrgent: boolean, needsReady: boolean, resolve: (it: Connection) => void }[]} */
+  #callers = [];
+  /** @type {NodeJS.Timeout | undefined} the search's next round, or its end */
+  #timer;
+  #suspectedAt = -Infinity;
+  #servedAt = -Infinity; // when a connection was last put back
+  #turn = 0;
+  #quickestMs = Infinity;
+  /** @type {Error | undefined} why the search has found no node yet */
+  failure;
+
+  /** @param {URL[]} urls @param {Options["ca"]} ca @param {OnError} onError */
+  constructor(urls, ca, onError) {
+    this.#servers = urls.map((url) =>
+      ({ url, targets: /** @type {Target[]} */ ([]), isLookingUp: false }));
+    this.#secureContext = createSecureContext({ ca: /** @type {Buffer} */ (ca) });
+    this.#onError = (/** @type {Error} */ error) => onError((this.failure = error));
+  }
+
+  // The quickest answer so far. Silence for that long is distance, and no sign of a failure.
+  get roundTripMs() {
+    return this.#quickestMs < Infinity ? this.#quickestMs : 0;
+  }
+
+  /** @param {number} sent when the request was sent */
+  noteAnswer(sent) {
+    this.#quickestMs = Math.min(this.#quickestMs, performance.now() - sent);
+  }
+
+  /**
+   * An urgent caller goes first, and gets a connection even beyond CONNECTIONS_MAX.
+   * @param {AbortSignal} signal @returns {Promise<Connection>}
+   */
+  take(signal, { isUrgent = false, needsReady = true } = {}) {
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted();
+      const newest = [...this.#idle.keys()].pop();
+      if (newest) {
+        this.#idle.delete(newest);
+        newest.closeAfter(Infinity);
+        return resolve(newest);
+      }
+      const leave = () => {
+        signal.removeEventListener("abort", cancel);
+        this.#callers.splice(this.#callers.indexOf(caller), 1);
+        if (!this.#callers.length) this.#endSearch();
+      };
+      const cancel = () => {
+        leave();
+        reject(signal.reason);
+      };
+      const caller = { isUrgent, needsReady, resolve: (/** @type {Connection} */ connection) => {
+        leave();
+        resolve(connection);
+      } };
+      signal.addEventListener("abort", cancel);
+      if (this.#callers[isUrgent ? "unshift" : "push"](caller) > 1) return;
+      // Suspected connections get a moment to answer, which saves the node a handshake.
+      clearTimeout(this.#timer);
+      this.#timer = after(this.#suspectedAt + 100 - performance.now(), () => this.#search(0));
+    });
+  }
+
+  /** @param {Connection} connection one on which a node has just answered */
+  put(connection) {
+    if (!this.#open.has(connection)) return connection.close();
+    this.#servedAt = performance.now();
+    connection.closeAfter(this.#callers.length ? Infinity : IDLE_MS);
+    if (this.#callers.length) this.#callers[0].resolve(connection);
+    else this.#idle.set(connection, performance.now());
+  }
+
+  /** @param {Connection} connection one that will not return to the pool */
+  detach(connection) {
+    [this.#open, this.#idle, this.#unready, this.#candidates].forEach((s) => s.delete(connection));
+  }
+
+  /**
+   * Sets the idle connections to an address aside until they have answered a probe. They stay
+   * open, because a busy node is as silent as a dead one.
+   * @param {Target} target
+   */
+  suspect(target) {
+    for (const [connection, since] of this.#idle) {
+      if (!isSame(connection.target, target) || performance.now() - since < 250) continue;
+      this.#idle.delete(connection);
+      this.#suspectedAt = performance.now();
+      connection.closeAfter(ATTEMPT_MS);
+      const demote = () => connection.isBroken ? connection.close() : this.#unready.add(connection);
+      if (connection.isBroken) connection.close();
+      else connection.probe().then(() => this.put(connection), demote);
+    }
+  }
+
+  /**
+   * Tries the addresses in turn, more of them in each round. Connections to nodes that are silent
+   * or not ready stay open, since a balancer may prefer the node that has fewest.
+   * @param {number} round
+   */
+  #search(round) {
+    this.#timer = after(backoff(250, round, 1000), () => this.#search(round + 1));
+    this.#lookUp();
+    if (round >= 3) this.#useUnready();
+    this.#candidates.forEach((state, connection) => state === "unready" && this.#probe(connection));
+    const targets = this.#targets();
+    for (let i = 0; targets.length && i < Math.min(2 ** round, 8); i++) {
+      this.#dial(targets[this.#turn++ % targets.length]);
+    }
+  }
+
+  // Nodes whose commits take over a second are not ready, but still serve. So if the search finds
+  // no better, a call makes its first attempt there. Its repeats would only add to their load.
+  #useUnready() {
+    const found = [...this.#candidates].flatMap(([it, state]) => state === "unready" ? [it] : []);
+    found.push(...this.#unready);
+    for (const caller of this.#callers.filter(({ needsReady }) => !needsReady)) {
+      const connection = found.pop();
+      if (!connection) return;
+      this.#unready.delete(connection);
+      this.#candidates.delete(connection);
+      connection.closeAfter(Infinity);
+      caller.resolve(connection);
+    }
+  }
+
+  // Handshakes get a second to finish. After that they would only keep the process from exiting.
+  #endSearch() {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => this.#candidates.forEach((_, each) => each.close()), 1000);
+    this.#timer.unref();
+  }
+
+  #targets() {
+    return this.#servers.flatMap((server) => server.targets);
+  }
+
+  // While a lookup is slow or fails, the last addresses stay in use.
+  #lookUp() {
+    for (const server of this.#servers.filter(({ isLookingUp }) => !isLookingUp)) {
+      server.isLookingUp = true;
+      lookup(server.url.hostname.replace(/^\[|\]$/g, ""), { all: true }).then((found) => {
+        const isFirst = !this.#targets().length;
+        server.targets = found.map(({ address }) => ({ url: server.url, address }));
+        if (isFirst) this.#dial(server.targets[this.#turn++ % found.length]);
+      }, this.#onError).finally(() => (server.isLookingUp = false));
+    }
+  }
+
+  /** @param {Target} target */
+  #dial(target) {
+    const [caller] = this.#callers;
+    if (!caller || (this.#open.size >= CONNECTIONS_MAX && !caller.isUrgent)) return;
+    // A single URL may be a balancer, behind which many attempts can meet the same failed node.
+    const limit = this.#servers.length === 1 ? Math.max(4, 32 / this.#targets().length) : 4;
+    const pending = [...this.#candidates.keys()].filter((each) => isSame(each.target, target));
+    if (pending.length >= limit) return;
+    const connection = new Connection(target, this.#secureContext, (it) => this.detach(it));
+    connection.closeAfter(jitter(ATTEMPT_MS));
+    this.#open.add(connection);
+    this.#probe(connection);
+  }
+
+  /** @param {Connection} candidate */
+  #probe(candidate) {
+    this.#candidates.set(candidate, "probing");
+    const sent = performance.now();
+    candidate.probe().then(() => {
+      this.noteAnswer(sent);
+      this.failure = undefined;
+      this.#candidates.delete(candidate);
+      this.put(candidate);
+      this.#dial(candidate.target); // while callers remain, the pool grows as fast as nodes answer
+    }, (error) => {
+      if (candidate.isClosed) return;
+      // While calls are served the cluster is only slow, and a new connection would be no better.
+      if (performance.now() - this.#servedAt < ANSWER_MS) candidate.closeAfter(jitter(ATTEMPT_MS));
+      if (candidate.isBroken) candidate.close();
+      else this.#candidates.set(candidate, "unready");
+      this.#onError(error);
+    });
+  }
+}
+
+/** @param {Target} a @param {Target} b */
+function isSame(a, b) {
+  return a.url === b.url && a.address === b.address;
+}

@@ -1,0 +1,84 @@
+// Keeps leases alive.
+import { performance } from "node:perf_hooks";
+import { setTimeout as sleep } from "node:timers/promises";
+import { asError } from "./errors.mjs";
+import { Session } from "./session.mjs";
+import { jitter } from "./timers.mjs";
+
+/** @typedef {import("./errors.mjs").OnError} OnError */
+/** @typedef {import("./grant.mjs").Grant} Grant */
+/** @typedef {import("./rpc.mjs").Rpc} Rpc */
+/** @typedef {import("./slots.mjs").Slots} Slots */
+
+const BATCH_KEYS_MAX = 200; // so many of the longest keys fit into a request
+
+// Renews each lease after a fifth to a quarter of its TTL, together with the others that are due.
+export class Renewer {
+  #rpc; #slots; #ttlMs; #onError;
+  /** @type {Map<Grant, (() => void) | null>} during a renewal, what to call if the lease ends */
+  #leases = new Map();
+  /** @type {NodeJS.Timeout | undefined} */
+  #timer;
+
+  /** @param {Rpc} rpc @param {Slots} slots @param {number} ttlMs @param {OnError} onError */
+  constructor(rpc, slots, ttlMs, onError) {
+    this.#rpc = rpc;
+    this.#slots = slots;
+    this.#ttlMs = ttlMs;
+    this.#onError = onError;
+  }
+
+  /** @param {Grant} lease */
+  add(lease) {
+    if (!this.#leases.size) this.#timer = setInterval(() => this.#renewDue(), this.#ttlMs / 20);
+    this.#leases.set(lease, null);
+    lease.ended.addEventListener("abort", () => {
+      this.#leases.get(lease)?.();
+      this.#leases.delete(lease);
+      if (!this.#leases.size) clearInterval(this.#timer);
+    });
+  }
+
+  #renewDue() {
+    /** @type {Map<unknown, Grant[]>} */
+    const dueByOwner = new Map();
+    const now = performance.now();
+    for (const [lease, isRenewing] of this.#leases) {
+      if (isRenewing || now - lease.renewedAt < this.#ttlMs / 5) continue;
+      lease.renewingSince = Math.min(lease.renewingSince, now);
+      const due = dueByOwner.get(lease.session.names.owner) ?? [];
+      due.push(lease);
+      dueByOwner.set(lease.session.names.owner, due);
+    }
+    if (this.#slots.queueLength) return; // fewer and larger batches follow
+    for (const due of dueByOwner.values()) {
+      while (due.length) this.#renew(due.splice(0, BATCH_KEYS_MAX));
+    }
+  }
+
+  /** @param {Grant[]} batch leases of one owner */
+  async #renew(batch) {
+    const allEnded = new AbortController();
+    let heldCount = batch.length;
+    for (const lease of batch) this.#leases.set(lease, () => --heldCount || allEnded.abort());
+    const { ns, owner } = batch[0].session.names;
+    const keys = batch.map(({ session }) => ({ key: session.names.key, if_token: session.token }));
+    try {
+      const reply = await this.#slots.run(allEnded.signal, () => this.#rpc.call(
+        new Session({ ns, owner }), "renew", { keys, ttl_ms: this.#ttlMs }, allEnded.signal));
+      batch.forEach((lease, i) => {
+        const { outcome } = reply.outcomes[i];
+        lease.session.index = reply.index ?? lease.session.index;
+        if (outcome === "RENEWED" && lease.isHeld()) lease.extend(reply.sent);
+        // Only these outcomes refuse the lease. After any other, its deadline decides.
+        if (["LAPSED", "LOST", "STALE"].includes(outcome)) lease.end("ended");
+      });
+    } catch (error) {
+      if (allEnded.signal.aborted) return;
+      for (const lease of batch) lease.isDenied = Object(error).code === "DENIED";
+      this.#onError(asError(error));
+      await sleep(jitter(this.#ttlMs / 5), null, { ref: false });
+    }
+    for (const lease of batch) if (!lease.ended.aborted) this.#leases.set(lease, null);
+  }
+}

@@ -1,0 +1,135 @@
+// Repeats a call until a node decides it.
+import { readFileSync } from "node:fs";
+import { performance } from "node:perf_hooks";
+import { asError, errorOf } from "./errors.mjs";
+import { isDefinite, readReply } from "./reply.mjs";
+import { ATTEMPT_MS, after, backoff } from "./timers.mjs";
+
+/** @typedef {import("./connection.mjs").Connection} Connection */
+/** @typedef {import("./errors.mjs").OnError} OnError */
+/** @typedef {import("./pool.mjs").Pool} Pool */
+/** @typedef {import("./reply.mjs").Reply} Reply */
+/** @typedef {import("./session.mjs").Session} Session */
+
+/** @typedef {{ wait_ms?: number, [name: string]: unknown }} Params */
+
+const LATE_MS = 50000; // after that, for a frozen node to wake up and report a grant
+
+export class Rpc {
+  #pool; #tokenFile; #pauseMsMax; #onError;
+
+  /**
+   * @param {Pool} pool @param {string | URL} tokenFile
+   * @param {number} ttlMs @param {OnError} onError
+   */
+  constructor(pool, tokenFile, ttlMs, onError) {
+    this.#pool = pool;
+    this.#tokenFile = tokenFile;
+    this.#pauseMsMax = Math.min(ttlMs / 4, 4000);
+    this.#onError = onError;
+  }
+
+  // The file is read for each request, so that the token can be replaced.
+  secret() {
+    if (this.#tokenFile === undefined) throw new TypeError("the option tokenFile is missing");
+    return readFileSync(this.#tokenFile, "utf8").trim().split(/\s/)[0];
+  }
+
+  /**
+   * Repeats a request until a node answers 200 or 409. A slow attempt stays open beside the next:
+   * it may still succeed, and hanging up on a wait would give up the place in the queue.
+   * @param {Session} session @param {string} verb @param {Params} params
+   * @param {AbortSignal} signal
+   * @returns {Promise<Reply>}
+   */
+  call(session, verb, params, signal) {
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted();
+      const done = new AbortController();
+      /** @type {NodeJS.Timeout | undefined} */
+      let timer;
+      let attempts = 0, silences = 0, failures = 0;
+      const finish = () => {
+        done.abort(null);
+        clearTimeout(timer);
+        signal.removeEventListener("abort", cancel);
+      };
+      const fail = (/** @type {unknown} */ error) => {
+        finish();
+        reject(error);
+      };
+      const cancel = () => fail(signal.reason);
+      const attempt = async () => {
+        const number = ++attempts, secret = this.secret();
+        const connection = await this.#pool.take(done.signal,
+          { isUrgent: verb === "renew", needsReady: session.attempts.size + failures > 0 });
+        if (done.signal.aborted) return this.#pool.put(connection);
+        const dueMs = (params.wait_ms ?? 0) + Math.min(this.#pool.roundTripMs, this.#pauseMsMax);
+        timer = after(dueMs + backoff(1500, silences, this.#pauseMsMax), () => {
+          silences++;
+          this.#pool.suspect(connection.target);
+          attempt().catch(fail);
+        });
+        const reply = await this.#post(session, connection, verb, secret, params);
+        if (done.signal.aborted) return session.onLateReply?.(reply);
+        // On a slow link every answer is that of an earlier attempt, and the next needs its index.
+        session.index = reply.index ?? reply.error?.index ?? session.index;
+        if (reply.status === 200 || reply.status === 409) {
+          finish();
+          return resolve(reply);
+        }
+        if (number !== attempts) return;
+        clearTimeout(timer);
+        const isOvertaken = reply.error?.status === "OVERTAKEN";
+        const pauseMs = isOvertaken ? 0 : backoff(100, failures++, this.#pauseMsMax / 2);
+        timer = after(reply.sent + pauseMs - performance.now(), () => attempt().catch(fail));
+        if (isOvertaken) return;
+        session.failure = errorOf(verb, reply);
+        const isRotated = [401, 403].includes(reply.status) && secret !== this.secret();
+        if (isDefinite(reply) && !isRotated) throw session.failure;
+        this.#onError(session.failure);
+      };
+      signal.addEventListener("abort", cancel);
+      attempt().catch(fail);
+    });
+  }
+
+  /**
+   * Sends one request, and then returns the connection to the pool or closes it.
+   * @param {Session} session @param {Connection} connection @param {string} verb
+   * @param {string} secret @param {Params} params
+   */
+  async #post(session, connection, verb, secret, params) {
+    const timeout_ms = (params.wait_ms ?? 0) + ATTEMPT_MS;
+    // A node drops a wait whose client has hung up, but not a single try. That stays open, so that
+    // the client hears of a late grant and can release it.
+    const isTry = verb === "acquire" && !params.wait_ms;
+    const limit = setTimeout(() => {
+      this.#pool.detach(connection);
+      connection.closeAfter(isTry ? LATE_MS : 0);
+    }, timeout_ms + 1000).unref();
+    const body = JSON.stringify({ ...session.names, index: session.index, timeout_ms, ...params });
+    /** @type {Reply} */
+    const reply = { status: 0, sent: performance.now(), outcomes: [] };
+    session.unanswered++;
+    const attempt = { hangUp: isTry ? () => {} : connection.close };
+    session.attempts.add(attempt);
+    try {
+      const response = await connection.send(`/v1/${verb}`, secret, body);
+      Object.assign(reply, await readReply(response));
+    } catch (error) {
+      reply.error = { message: asError(error).message };
+    }
+    clearTimeout(limit);
+    session.attempts.delete(attempt);
+    if (isDefinite(reply)) {
+      session.unanswered--;
+      this.#pool.noteAnswer(reply.sent);
+      this.#pool.put(connection);
+    } else if (!connection.isClosed) {
+      connection.close();
+      this.#pool.suspect(connection.target);
+    }
+    return reply;
+  }
+}

@@ -1,0 +1,22 @@
+// Time limits, pauses and timers.
+
+export const ANSWER_MS = 5000; // for a release, and for the call that is under way when a wait ends
+export const ATTEMPT_MS = 10000; // for a node to finish a request or a handshake
+
+/** @param {number} ms */
+export function jitter(ms) {
+  return ms * (1 + Math.random()) / 2;
+}
+
+/** @param {number} firstMs @param {number} count of earlier pauses @param {number} maxMs */
+export function backoff(firstMs, count, maxMs) {
+  return jitter(Math.min(firstMs * 2 ** count, maxMs));
+}
+
+/**
+ * Like setTimeout, but a time beyond its range of 24 days means never, and not at once.
+ * @param {number} ms @param {() => void} callback
+ */
+export function after(ms, callback) {
+  return ms < 2 ** 31 ? setTimeout(callback, Math.max(ms, 0)) : undefined;
+}
