@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 import gc
 import multiprocessing
 import random
@@ -182,3 +183,102 @@ def test_a_late_release_on_the_pool_thread_of_the_successor_spares_it(client):
             pool.submit(lock.release).result()
     assert successor.holds()
     successor.release()
+
+
+def test_a_late_release_through_the_function_that_also_acquires_spares_the_successor(client):
+    def job(is_acquire):
+        return lock.acquire() if is_acquire else lock.release()
+
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    with ThreadPoolExecutor(1) as pool:
+        for _ in range(20):
+            client.release("box", owner=pool.submit(job, True).result().owner)
+            successor = pool.submit(job, True).result()
+            assert isinstance(pool.submit(job, False).exception(), LockLostError)
+            assert successor.holds()
+            pool.submit(job, False).result()
+    assert not lock.locked()
+
+
+async def test_tasks_that_push_the_exit_method_are_all_renewed(world):
+    async def work(start_ms):
+        await world.at(start_ms)
+        async with contextlib.AsyncExitStack() as stack:
+            lease = await lock.__aenter__()
+            stack.push_async_exit(lock.__aexit__)
+            await asyncio.sleep(1)
+            assert lease.holds()
+
+    lock = world.client().lock("box", ttl_ms=300)
+    await asyncio.gather(work(0), work(100))
+    assert not await lock.locked()
+
+
+async def test_a_collected_generator_holds_its_lock_until_it_has_cleaned_up(world):
+    async def rows():
+        async with lock as lease:
+            try:
+                yield
+            finally:
+                await asyncio.sleep(1)
+                held.append(lease.holds())
+
+    lock, held, cycle = world.client().lock("box", ttl_ms=300), [], [rows()]
+    cycle.append(cycle)
+    await anext(cycle[0])
+    del cycle
+    gc.collect()
+    await world.at(1100)
+    assert held == [True] and not await lock.locked()
+
+
+def test_a_late_exit_on_the_pool_thread_of_the_successor_spares_it(client):
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    with ThreadPoolExecutor(1) as one, ThreadPoolExecutor(1) as other:
+        client.release("box", owner=one.submit(lock.__enter__).result().owner)
+        successor = other.submit(lock.__enter__).result()
+        with pytest.raises(LockLostError):
+            other.submit(lock.__exit__, None, None, None).result()
+        assert successor.holds()
+        one.submit(lock.__exit__, None, None, None).result()
+    assert not lock.locked()
+
+
+def holding(lock):
+    with lock:
+        yield
+
+
+def test_a_generator_in_a_context_variable_releases_when_the_context_ends(client):
+    def request():
+        kept.set(holding(lock))
+        next(kept.get())
+
+    lock, kept = client.lock("box", ttl_ms=LONG_MS), contextvars.ContextVar("kept")
+    contextvars.Context().run(request)
+    assert not lock.locked()
+
+
+def test_a_lost_lease_that_is_never_released_does_not_take_a_later_release(client):
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    client.release("box", owner=(lambda: lock.acquire())().owner)
+    for _ in range(2):
+        use_by_helpers(lock)
+        assert not lock.locked()
+
+
+def test_a_wrapped_block_that_acquires_again_releases_at_its_end(client):
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    with contextlib.contextmanager(holding)(lock):
+        for _ in range(2):
+            lock.release()
+            assert lock.acquire().holds()
+    assert not lock.locked()
+
+
+def test_an_exit_stack_releases_a_lock_that_was_acquired_and_pushed(client):
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    with contextlib.ExitStack() as stack:
+        lock.acquire()
+        stack.push(lock)
+    assert not lock.locked()

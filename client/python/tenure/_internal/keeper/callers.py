@@ -1,9 +1,4 @@
-"""Who calls a lock, so that a release finds that caller's own acquisition.
-
-Python does not tell ``release`` or ``__exit__`` which acquisition it belongs to. The thread or task
-usually does. But generators take turns on one thread, and an event loop closes an asynchronous
-generator in another task, so a generator counts as a caller of its own.
-"""
+"""Who calls a lock: Python does not tell a release or an exit which acquisition it means."""
 
 from __future__ import annotations
 
@@ -11,23 +6,18 @@ import functools
 import sys
 import threading
 import weakref
-from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
-from types import FrameType
-from typing import Any, Callable, Protocol, TypeVar
+from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
+from traceback import walk_stack
+from typing import Any, Callable
 
 _GENERATOR = CO_GENERATOR | CO_ASYNC_GENERATOR
-_EXECUTOR = "concurrent.futures.thread"
-_EXIT_STACKS = ("enter_context", "enter_async_context", "_enter_context", "enterAsyncContext")
 
-_statement = threading.local()  # ``exit`` refers to the exit method that was looked up last.
+_looked_up = threading.local()  # ``exit`` refers to the exit method of the statement that begins.
 
 
-class WatchedExit:
-    """Gives each ``with`` statement an exit method of its own, which lives as long as the block.
-
-    A signal handler can raise on entry to that method, before any ``try``. The death of the
-    object then tells the renewer that the block is over, even if the program keeps the lock.
-    """
+class BoundExit:
+    """Gives each ``with`` statement an exit method that lives as long as its block. A statement
+    looks it up on the class; a program's ``lock.__exit__`` finds the lock's own attribute."""
 
     def __init__(self, method: Callable[..., object]) -> None:
         self._method = method
@@ -36,84 +26,39 @@ class WatchedExit:
         if lock is None:
             return self._method
         bound = functools.partial(self._method, lock)
-        _statement.exit = weakref.ref(bound)
+        _looked_up.exit = weakref.ref(bound)
         return bound
 
 
 class Caller:
-    """Identifies the code that has called the method which makes this object.
+    """Where each running function stood when the method which makes this object was called.
+    It keeps nothing alive: an abandoned generator or task must be collected to leave its blocks."""
 
-    It keeps nothing alive: an abandoned generator or task must be collected to leave its blocks.
-    """
+    exit: weakref.ref[Any] | None = None  # The exit method, if the caller is a ``with`` statement.
 
-    __slots__ = ("runner", "generator", "invocation", "is_statement", "job")
-
-    def __init__(self, thread_or_task: object) -> None:
-        frame: FrameType | None = sys._getframe(1).f_back
+    def __init__(self, thread_or_task: object, entering: object = None) -> None:
         self.runner = None if thread_or_task is None else weakref.ref(thread_or_task)
-        self.invocation = frame and (id(frame), frame.f_code)
-        while frame is not None and not frame.f_code.co_flags & _GENERATOR:
-            frame = frame.f_back
-        self.generator = frame and id(frame)
-        self.is_statement = False  # True if it is known to be a ``with`` statement.
-        self.job: object = None  # ``current_job`` of an ``acquire`` or ``release``.
+        self.is_block = entering is not None  # An exit will follow, even after a release.
+        if self.is_block and (known := _looked_up.__dict__.pop("exit", None)):
+            self.exit = known if getattr(known(), "args", ()) == (entering,) else None
+        self.positions: dict[object, int] = {}  # By function call, innermost first.
+        frame = sys._getframe(1).f_back
+        while frame is not None:
+            # A generator is a holder of its own, whoever resumes it.
+            is_generator = frame.f_code.co_flags & _GENERATOR
+            self.positions[id(frame), id(frame.f_code), is_generator or self.runner] = frame.f_lasti
+            frame = None if is_generator or self.exit else frame.f_back
 
-    def enter(self, lock: object) -> weakref.ref[Any]:
-        """Sets ``is_statement``, and returns the object through which the block will be left.
-        A statement has just looked the exit method up. From Python 3.15 an exit stack does that
-        too, so it is known by its function's name."""
-        block: weakref.ref[Any] | None = _statement.__dict__.pop("exit", None)
-        if self.invocation and self.invocation[1].co_name in _EXIT_STACKS:
-            block = None
-        self.is_statement = block is not None and getattr(block(), "args", ()) == (lock,)
-        return block if block and self.is_statement else weakref.ref(lock)
-
-    def may_leave(self, block: Caller) -> bool:
-        """Only the function that has entered a statement's block can leave it."""
-        return not block.is_statement or self.invocation == block.invocation
-
-    def can_suspend(self) -> bool:
-        """True in a generator or coroutine, which still leaves its blocks while it is collected."""
-        flags = self.invocation[1].co_flags if self.invocation else 0
-        return bool(self.generator or flags & CO_COROUTINE)
-
-    def is_within(self, block: Caller) -> bool:
-        """True if this call comes from inside the block that the other one has entered."""
-        frame: FrameType | None = sys._getframe()
-        while frame is not None and id(frame) != block.generator:
-            frame = frame.f_back
-        return frame is not None if block.generator else self.runner == block.runner
+    def own(self, entries: list[Any]) -> list[Any]:
+        """The entries of the nearest function that made some, and has gone on to make this call.
+        The loop of a pool calls all its jobs from one position, so it never counts."""
+        for call, now in self.positions.items():
+            if own := [one for one in entries if one.caller.positions.get(call, now) != now]:
+                return own
+        return []
 
 
-def current_job() -> object:
-    """Identifies the running job of a ``ThreadPoolExecutor``, or returns None outside one.
-    The jobs of one thread work for different holders, as with ``asyncio.to_thread``."""
-    frame: FrameType | None = sys._getframe(1)
-    while frame is not None:
-        if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == _EXECUTOR:
-            if (future := getattr(frame.f_locals.get("self"), "future", None)) is not None:
-                return weakref.ref(future)
-        frame = frame.f_back
-    return None
-
-
-class _Entry(Protocol):
-    caller: Caller
-
-
-_E = TypeVar("_E", bound=_Entry)
-
-
-def entries_of(caller: Caller, entries: list[_E]) -> list[_E]:
-    """The entries that the caller's generator, or else its thread or task, has made, oldest first.
-
-    If the running function has made some itself, only the last of those: its blocks are nested.
-    """
-    if caller.job is not None and caller.generator is None:
-        entries = [one for one in entries if one.caller.job in (None, caller.job)]
-    by_generator = [one for one in entries if one.caller.generator == caller.generator]
-    own = [one for one in by_generator if one.caller.runner == caller.runner]
-    if not own and caller.generator:
-        own = by_generator
-    own = own or [one for one in entries if one.caller.runner == caller.runner]
-    return [one for one in own if one.caller.invocation == caller.invocation][-1:] or own
+def own_frames() -> object:
+    """The running frames, unless keeping them could keep a generator from being collected."""
+    frames = [frame for frame, _ in walk_stack(sys._getframe(1))]
+    return None if any(frame.f_code.co_flags & _GENERATOR for frame in frames) else frames

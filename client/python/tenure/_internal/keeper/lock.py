@@ -20,10 +20,9 @@ import weakref
 from collections.abc import Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass
 from datetime import timedelta
-from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, overload
 
-from tenure._internal.keeper.callers import Caller, WatchedExit, entries_of
+from tenure._internal.keeper.callers import BoundExit, Caller, own_frames
 from tenure._internal.keeper.held import PAUSE_NS, left_ms, logger
 from tenure._internal.keeper.lock_errors import lost_error, timeout_error
 from tenure._internal.keeper.renewer import Renewer, Row, held_rows
@@ -55,6 +54,9 @@ _RULE_KEYS = f"must be one key, or a list of 1..{rules.PERMITS_MAX} keys"
 _LEADERLESS = ("NO_LEADER", "NO_QUORUM")  # The statuses of a node that is up but cannot write.
 _CLEANUP_MS = 1000  # An interrupted caller waits no longer, since the process may be exiting.
 _CROWD = 16  # With more acquires than this under way, their first claims queue.
+# The cycle collector clears weak references before it closes a generator, whose block then still
+# runs. It does not track code objects, so a reference to one lasts until its owner is freed.
+_MARKER = compile("", "", "exec")
 
 _acquiring: set[int] = set()  # The ids of the acquisitions under way in this process.
 
@@ -128,8 +130,8 @@ class Lock:
         self._spec = Spec(namespace, key, ttl_ms, meta, is_fair, own, quota)
         self._wait_ms = wait_ms
         self._on_lost = on_lost
-        # The acquisitions, oldest first, each with the lease that the program was given for it.
-        self._entered: dict[Acquisition, object] = {}
+        self._holders = Holders(self._spec, client.runtime.current)
+        vars(self)["__aexit__"] = self._holders.leave  # See ``BoundExit``.
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """A pickle of version 0.5.0 or earlier has its request in a ``functools.partial``."""
@@ -139,6 +141,9 @@ class Lock:
             permits, quota = old.keywords.get("permits", ()), old.keywords.get("quota", ())
             ttl_ms, meta, is_fair = state["_ttl_ms"], state["_meta"], bool(old.keywords)
             self._spec = Spec(namespace, key, ttl_ms, meta, is_fair, permits, quota)
+        if "_holders" not in state:
+            self._holders = Holders(self._spec, self._client.runtime.current)
+            vars(self)["__aexit__"] = self._holders.leave
 
     @overload
     async def acquire(self, blocking: Literal[True] = True) -> LockLease: ...
@@ -162,7 +167,7 @@ class Lock:
     async def release(self) -> None:
         """Releases the caller's acquisition, else the one that there is: see ``LockLease.release``.
         Raises LockNotHeldError if there is none."""
-        await self._release(Caller(self._client.runtime.current()))
+        await self._holders.release(Caller(self._client.runtime.current()))
 
     async def locked(self) -> bool:
         """Asks the node whether anybody has one of the keys, or whether a semaphore is full."""
@@ -192,19 +197,14 @@ class Lock:
         return locked
 
     async def __aenter__(self) -> LockLease:
-        caller = Caller(self._client.runtime.current())
-        return await self._acquire(caller, LockLease, self._wait_ms, caller.enter(self))
+        caller = Caller(self._client.runtime.current(), entering=self)
+        return await self._acquire(caller, LockLease, self._wait_ms)
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        await self._leave(Caller(self._client.runtime.current()), error)
+    async def __aexit__(self, *raised: object, _bound: Acquisition | None = None) -> None:
+        await self._holders.leave(*raised, bound=_bound)
 
     if not TYPE_CHECKING:
-        __aexit__ = WatchedExit(__aexit__)
+        __aexit__ = BoundExit(__aexit__)
 
     # --- for both clients; ``wrap`` makes the lease that the program sees ---
 
@@ -212,104 +212,145 @@ class Lock:
         self, caller: Caller, wrap: Callable[[Acquisition], _T], blocking: bool, timeout: object
     ) -> _T | Literal[False]:
         if blocking and timeout in (None, -1):  # -1 is the default of threading.Lock.
-            return await self._acquire(caller, wrap, self._wait_ms, None)
+            return await self._acquire(caller, wrap, self._wait_ms)
         try:
-            return await self._acquire(caller, wrap, _timeout_ms(blocking, timeout), None)
+            return await self._acquire(caller, wrap, _timeout_ms(blocking, timeout))
         except LockTimeoutError:
             return False
 
     async def _acquire(
-        self,
-        caller: Caller,
-        wrap: Callable[[Acquisition], _T],
-        wait_ms: int | None,
-        block: weakref.ref[Any] | None,
+        self, caller: Caller, wrap: Callable[[Acquisition], _T], wait_ms: int | None
     ) -> _T:
-        """``block`` refers to the object through which a ``with`` block will be left.
-
-        A block that calls ``release`` and then ``acquire`` gets the new lease, and releases it at
-        its end, as it would a ``threading.Lock``.
-        """
-        vacated = None
-        for one in self._entries() if self._entered else ():
-            if block is None and one.is_vacated and caller.is_within(one.caller):
-                vacated = one
-        new = Acquisition(self, vacated.caller if vacated else caller, wrap)
-        new.block = vacated.block if vacated else block
-        lease = wrap(new)
-        new.lease = weakref.ref(lease, None if new.caller.is_statement else new.warn_unreleased)
-        await new.acquire(wait_ms)
+        entries = self._holders.entries
+        vacated = self._holders.refill(caller) if entries else None
+        new = Acquisition(self, caller, wrap)
+        lease, method = wrap(new), caller.exit and caller.exit()
+        new.lease = weakref.ref(lease, None if method else new.warn_unreleased)
+        if method:
+            new.marker = weakref.ref(vars(method).setdefault("marker", _MARKER.replace()))
+        if self._client.runtime.is_event_loop:
+            # The holder keeps the context, which may refer to a generator that must be collected.
+            context = vars(method or lease)["_context"] = contextvars.copy_context()
+            new.context = weakref.ref(context)
+        await new.acquire(wait_ms, entries)
         # Nothing is called after the grant, so no signal handler can make the caller miss it.
-        if vacated in self._entered:
-            del self._entered[vacated]
-        self._entered[new] = lease
+        if vacated in entries:
+            del entries[vacated]
+        if method:
+            method.keywords["_bound"] = new
+        entries[new] = lease
         return lease
 
-    async def _release(self, caller: Caller) -> None:
-        own = None
-        while own is None or own.is_chosen:  # Another thread may choose the same one.
-            held = [one for one in self._entries() if not one.is_ending and not one.is_chosen]
-            if not held:
-                key = self._spec.key
-                raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
-            held = entries_of(caller, held) or held
-            own = _choose([one for one in held if one.block is None] or held, self._entered)
-        try:
-            own.is_chosen, own.is_vacated = True, own.block is not None
-            await own.release()
-        finally:
-            own.is_chosen = False
 
-    async def _leave(self, caller: Caller, error: BaseException | None) -> None:
-        entries = [*self._entered]
-        own = entries[0] if len(entries) == 1 and entries[0].block is not None else None
-        while own is None or own not in self._entered:  # Another thread may choose the same one.
-            blocks = [one for one in self._entries(caller) if one.block is not None]
-            own = blocks[0]
-            if len(blocks) > 1:
-                blocks = [one for one in blocks if caller.may_leave(one.caller)] or blocks
-                own = _choose(entries_of(caller, blocks) or blocks, self._entered)
+class Holders:
+    """The acquisitions of one lock whose holders have not left."""
+
+    def __init__(self, spec: Spec, current: Callable[[], object]) -> None:
+        self._spec, self._current = spec, current
+        self.entries: dict[Acquisition, object] = {}  # Oldest first, with the program's lease.
+
+    def present(self) -> list[Acquisition]:
+        """Drops the acquisitions that no release or exit can mean any more; returns the rest."""
+        for one in list(self.entries):
+            if one.is_orphaned() or ((one.is_ending or one.is_vacated) and not one.caller.is_block):
+                self.entries.pop(one, None)
+        return list(self.entries)
+
+    def refill(self, caller: Caller) -> Acquisition | None:
+        """A block that has released and acquires again gets the new lease, and releases it at its
+        end, as it would a ``threading.Lock``. Returns the entry that the new one then replaces."""
+        vacated = [one for one in self.present() if one.is_vacated and not caller.exit]
+        own: list[Acquisition] = vacated and caller.own(vacated)
+        if own and (own[-1].caller.exit or not caller.is_block):
+            caller.is_block, caller.exit = True, own[-1].caller.exit
+            return own[-1]
+        return None
+
+    async def release(self, caller: Caller, is_exit: bool = False) -> None:
+        """Releases for a caller that does not know its acquisition."""
         try:
-            del self._entered[own]
-            if not own.is_ending:
+            if len(self.entries) > 1 and self._spec.admits_several():
+                await _find_losses(self._candidates(caller, is_exit))
+        finally:  # A caller that is cancelled meanwhile still releases.
+            if (own := self._take(caller, is_exit)) and not own.is_ending:
                 await own.release()
+        if own is None and not is_exit:
+            key = self._spec.key
+            raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
+
+    async def leave(self, *raised: object, bound: Acquisition | None = None) -> None:
+        """The exit method of the lock. ``bound`` is the acquisition of a ``with`` statement."""
+        try:
+            if bound is None:
+                await self.release(Caller(self._current()), is_exit=True)
+            elif not bound.is_ending:
+                self.entries.pop(bound, None)
+                await bound.release()
         except LockLostError as lost:
-            if error is None:  # The block's own exception, or its cancellation, goes first.
+            if raised[1] is None:  # The block's own exception, or its cancellation, goes first.
                 raise
             logger.warning("%s", lost)
-        except BaseException:
-            await own.abandon()
-            raise
 
-    def _entries(self, leaving: Caller | None = None) -> list[Acquisition]:
-        """Drops the acquisitions that no release or block can mean any more; returns the rest."""
-        for one in list(self._entered):
-            is_over = one.is_ending and one.block is None
-            if one.is_orphaned() and not one.holds() and not one.caller.can_suspend():
-                is_over = leaving is None or not leaving.may_leave(one.caller)
-            if is_over:
-                self._entered.pop(one, None)
-        return list(self._entered)
+    def _take(self, caller: Caller, is_exit: bool) -> Acquisition | None:
+        while candidates := self._candidates(caller, is_exit):
+            own = _choose(candidates, list(self.entries))
+            if own not in self.entries or (own.is_vacated and not is_exit):
+                continue  # Another thread was faster.
+            own.is_vacated = True
+            if not own.caller.exit:
+                if is_exit:
+                    del self.entries[own]
+                # The holder of the chosen one will leave in its own way, through the caller's.
+                if alike := [one.caller for one in candidates if one.caller.is_block == is_exit]:
+                    own.caller.is_block, alike[0].is_block = is_exit, own.caller.is_block
+            if own.caller.runner == caller.runner:
+                own.caller.positions |= caller.positions  # For ``refill``.
+            return own
+        return None
+
+    def _candidates(self, caller: Caller, is_exit: bool) -> list[Acquisition]:
+        """The acquisitions that a release may mean."""
+        held = [one for one in self.present() if is_exit or not (one.is_ending or one.is_vacated)]
+        held = [one for one in held if one._renewer.home.is_ours] or held  # After a fork.
+        if own := caller.own(held):
+            own = [one for one in own if not one.caller.exit] or own[-1:]
+            own = [one for one in own if one.caller.is_block == is_exit] or own
+            # A function that has acquired again after a loss has given the lost lease up.
+            shares = self._spec.admits_several()
+            return [one for one in own[:-1] if is_exit or (shares and one.is_valid())] + own[-1:]
+        unbound = [one for one in held if not one.caller.exit]
+        if is_exit or (unbound and self._spec.admits_several()):
+            return unbound
+        near = [one for one in held if not one.caller.exit or one.caller.runner == caller.runner]
+        return near or held
 
 
-def _choose(candidates: list[Acquisition], everyone: Iterable[Acquisition]) -> Acquisition:
+async def _find_losses(places: list[Acquisition]) -> None:
+    """Asks the node which places are gone, so that a loser's release ends no live one."""
+    if len(places) > 1 and (last := places[-1])._renewer.home.is_in_reach:
+        client, keys = last._renewer.background, [one.lease_key for one in places]
+        with contextlib.suppress(TenureError):
+            found = await client.owners(keys, namespace=last.namespace, deadline_ms=_CLEANUP_MS)
+            for one, lease in zip(places, found):
+                if lease is None or lease.token != one.token:
+                    one.until_ns, one.due_ns = 0, NEVER_NS
+
+
+def _choose(candidates: list[Acquisition], everyone: list[Acquisition]) -> Acquisition:
     """Picks the acquisition to release, where nothing tells which of these is the caller's.
 
-    A lost one goes first, and else the oldest, so that a late release never ends the successor of
-    an exclusive lock. The places of a semaphore are interchangeable: the holder of the chosen one
-    may still be working, so from now on the others stand in for it. They join the one group that
-    ``everyone``, all acquisitions of the lock, may have already.
+    A lost one goes first, and else the oldest, so that a late release never ends a successor. Its
+    holder may not have left, so from now on the others stand in for it. They join the one group
+    that ``everyone``, all acquisitions of the lock, may have already.
     """
-    if len(candidates) > 1:  # A forked child also has the entries of its parent.
-        stamp = process_stamp()
-        candidates = [one for one in candidates if one._stamp == stamp] or candidates
     chosen = next((one for one in candidates if not one.is_valid()), candidates[0])
-    if len(candidates) > 1 and chosen.is_valid() and chosen.spec.admits_several():
-        group: set[Acquisition] = next((one.group for one in list(everyone) if one.group), set())
+    if len(candidates) > 1 and not chosen.is_ending:
+        group: set[Acquisition] = next((one.group for one in everyone if one.group), set())
         group.update(candidates)
         for one in candidates:
             one.group = group
         chosen.stand_ins = group
+        chosen.is_covered = chosen.is_valid() and chosen.spec.admits_several()
     return chosen
 
 
@@ -359,11 +400,13 @@ class Acquisition(Row):
 
     grant: Outcome
     lease: weakref.ref[Any] | None = None  # The object that the program was given.
-    block: weakref.ref[Any] | None = None  # See ``Lock._acquire``.
-    is_chosen = False  # A call of ``Lock.release`` is about to end it.
-    is_vacated = False  # ``Lock.release`` has ended the lease, and the block still runs.
+    context: weakref.ref[contextvars.Context] | None = None  # A task's, for its ``on_lost``.
+    marker: weakref.ref[Any] | None = None  # A copy of ``_MARKER`` that the exit method owns.
+    _frames: object = None  # Kept, so that the frames of a late release get other addresses.
+    is_vacated = False  # ``Holders.release`` has chosen it. Its block may still run.
     group: set[Acquisition] | None = None  # Held places that are interchangeable with this one.
     stand_ins: set[Acquisition] | None = None  # Its group, if it was released in another's place.
+    is_covered = False  # Its holder may go on working under the leases of ``stand_ins``.
     _may_be_granted = False  # A claim got no answer, and may still take effect.
     _may_have_ticket = False
     _is_refused = False  # The wait has run out, and none of its calls is under way.
@@ -374,7 +417,6 @@ class Acquisition(Row):
     def __init__(self, lock: Lock, caller: Caller, wrap: Callable[[Acquisition], object]) -> None:
         client, spec = self._client, self.spec = lock._client, lock._spec
         self.caller, self._wrap, self._on_lost = caller, wrap, lock._on_lost
-        self._context = contextvars.copy_context()
         # Locks of one kind may take over each other's unreleased lease. The metadata counts,
         # because a grant without any would keep that of the earlier lease.
         self._kind = (
@@ -394,14 +436,14 @@ class Acquisition(Row):
 
     def holds(self) -> bool:
         """True while its holder may work."""
-        if self.stand_ins is None:
+        if self.stand_ins is None or not self.is_covered:
             return self._renewer.home.is_ours and self.is_valid()
         deadlines = [one.until_ns for one in self.stand_ins.copy() if not one.is_ending]
         return self._renewer.home.is_ours and now_ns() < min(deadlines, default=0)
 
     # --- acquiring ---
 
-    async def acquire(self, wait_ms: int | None) -> None:
+    async def acquire(self, wait_ms: int | None, earlier: Collection[Acquisition]) -> None:
         """Waits in the caller, so that it can be interrupted. If it raises, nothing is held."""
         end_ns = NEVER_NS if wait_ms is None else now_ns() + wait_ms * NS_PER_MS
         wait = self._client._pool.waits.of_caller(self._client.runtime, self._stamp)
@@ -416,6 +458,9 @@ class Acquisition(Row):
             if not self.token and not (outcome := await self._wait(outcome, end_ns)).ok:
                 self._is_refused = True
                 raise timeout_error([one.key for one in self.spec.needs()], wait_ms, outcome)
+            if earlier and not self.caller.is_block and not self.spec.admits_several():
+                if not all(one.is_ending for one in list(earlier)):
+                    self._frames = own_frames()
             wait.check()
             self._renewer.keep(self)
             _acquiring.discard(id(self))
@@ -535,7 +580,9 @@ class Acquisition(Row):
         if self.is_ending:
             stand_ins, self.stand_ins = self.stand_ins, None
             if others := [one for one in list(stand_ins or ()) if not one.is_ending]:
-                await _choose(others, others).release()
+                other = _choose(sorted(others, key=lambda one: one.token), others)
+                other.caller.is_block = self.caller.is_block
+                await other.release()
             return
         try:
             self.is_ending = True
@@ -550,7 +597,7 @@ class Acquisition(Row):
             return  # The node still had our token, so nobody else had the key in between.
         is_refused = answer is not None and not self._is_release_repeated and now_ns() < until_ns
         if is_refused or until_ns <= began_ns:
-            self.stand_ins = None
+            self.is_covered = False
             if self._log_loss():
                 try:
                     await self._call_on_lost(lease)
@@ -569,6 +616,7 @@ class Acquisition(Row):
     async def _end(self, token: int | None, length_ms: int) -> Outcome | None:
         """Releases in the way that the caller's situation allows. Returns the node's answer."""
         renewer, runtime = self._renewer, self._client.runtime
+        self._frames = None
         if self.group is not None:
             self.group.discard(self)
         if self.call is not None:  # After an outage, a renewal must not prolong a released lock.
@@ -639,15 +687,16 @@ class Acquisition(Row):
     def is_orphaned(self) -> bool:
         """A signal handler that raises on entry to ``__exit__`` ends a block without a release.
         A lock that was entered by hand may be meant to last as long as the process."""
-        return self.caller.is_statement and self.block is not None and self.block() is None
+        return self.marker is not None and self.marker() is None
 
     def report_loss(self) -> None:
         """The callback gets a worker of its own, so that it may block or release the lease."""
         runtime, lease = self._client.runtime, self.lease and self.lease()
-        if self._log_loss() and self._on_lost is not None:
+        context = (self.context and self.context()) or contextvars.Context()
+        if context.copy().run(self._log_loss) and self._on_lost is not None:
             call = functools.partial(self._call_on_lost, lease)
             try:
-                self._context.run(
+                context.run(
                     runtime.spawn, lambda: runtime.contain(call()), "tenure-lock-lost"
                 )
             except TenureError as error:
@@ -664,10 +713,14 @@ class Acquisition(Row):
         if not was_reported:
             is_orphaned = not self.is_ending and self.is_orphaned()
             cause = "its block ended without a release" if is_orphaned else self.deadline_cause
-            logger.warning(
-                "lost the lock on %r in namespace %s (token %s): another holder may run%s",
-                self.spec.key, self.namespace, self.token, f" (cause: {cause})" if cause else "",
-            )
+            try:
+                logger.warning(
+                    "lost the lock on %r in namespace %s (token %s): another holder may run%s",
+                    self.spec.key, self.namespace, self.token,
+                    f" (cause: {cause})" if cause else "",
+                )
+            except Exception as error:  # A log handler must not keep ``on_lost`` from being called.
+                self._client.runtime.report(error)
         return not was_reported
 
     def warn_unreleased(self, _: object) -> None:
