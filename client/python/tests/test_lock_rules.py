@@ -152,6 +152,7 @@ class History:
         assert self.covers(self.table(), entitled), "rule 1: a working holder's lease has ended"
         if not self.has_loss:
             assert not self.told and all(one.lease.holds() for one in entitled), "a false alarm"
+            wait_for(lambda: len(self.table()) == len(entitled), "rule 3: each exit frees a place")
         if not self.working:
             wait_for(lambda: not self.table(), "rule 3: nothing stays held")
 
