@@ -48,6 +48,7 @@ def rows(figures, build):
                                               each("port/64", "per_s")),
         "The nodes' processor time per take at the port, µs": each("port/64", "cpu_us", port),
         "Python, processor time per blocking take, µs": each("python/take", "client_us"),
+        **{f"Python, `{row}`, per s": each(row, "per_s") for row in ("locks/1", "locks/8")},
         **{f"Python, {label}, per s": each(row, "per_s") for label, row in PYTHON.items()},
         **{f"Python, {label}, over redis-py": quotients(each(row, "per_s"),
                                                         each(row, "per_s", REDIS))

@@ -10,7 +10,7 @@ from bed import ROOT, Cluster, Nodes, measure, memory_mb, python_command
 from harness import check, wait_until
 from peers import Etcd, Redis, ReplicatedRedis
 from remote import Ports
-from trial import ETCD, PORT, REDIS, REPLICATED, TENURE, WAITAOF
+from trial import ETCD, PORT, REDIS, RELEASE, REPLICATED, TENURE, WAITAOF
 
 KEYS = 10000  # of bench_load
 DEPTH = 16  # of a pipeline
@@ -152,14 +152,39 @@ def case_watched(trial):
                                 "yielding": lambda: with_watcher(yielding, True)}})
 
 
+def python_packages(trial):
+    """Each build's own package. A release's source lies beside its programs, or around them."""
+    packages = {}
+    for name, programs in trial.builds.items():
+        for source in [ROOT] if name == TENURE else [f"{programs}/../source", f"{programs}/../.."]:
+            is_own = name == TENURE or os.path.realpath(source) != os.path.realpath(ROOT)
+            if is_own and os.path.isdir(package := os.path.join(source, "client", "python")):
+                packages.setdefault(name, package)
+    return packages
+
+
+def case_python_locks(trial):
+    """Python's locks in one thread and in eight. A release's client uses the same cluster."""
+    packages, cluster = python_packages(trial), trial.start(Cluster, 3)
+
+    def play(package, callers):
+        command = python_command(trial.folder, package, cluster.leader_socket(), "lock", callers)
+        return measure(command, cluster.pids())
+
+    loads = {"locks/1": 1, "locks/8": 8}
+    trial.interleave({row: {name: functools.partial(play, package, callers)
+                            for name, package in packages.items()}
+                      for row, callers in loads.items()})
+    for row in loads if RELEASE in packages else ():
+        ratio = trial.ratio(row, TENURE, RELEASE, "per_s")
+        trial.at_least(f"Python's {row} over the release's", ratio, 0.9)
+
+
 def case_python(trial):
     """The Python client with threads, asyncio and locks, and its cost, beside redis-py."""
-    # A release runs its own package, whose source lies beside its programs.
-    packages = {name: os.path.join(ROOT if name == TENURE else f"{programs}/../source",
-                                   "client", "python") for name, programs in trial.builds.items()}
+    packages = python_packages(trial)
     systems = {REDIS: trial.start(Redis),
-               **{name: trial.start(Cluster, 3, build=name)
-                  for name, package in packages.items() if os.path.isdir(package)}}
+               **{name: trial.start(Cluster, 3, build=name) for name in packages}}
     trial.warm(*systems.values())
 
     def play(name, way, callers):
