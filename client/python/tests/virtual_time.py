@@ -11,7 +11,6 @@ blocking call never returns.
 import asyncio
 import enum
 import inspect
-import random
 import selectors
 import threading
 import time
@@ -21,6 +20,7 @@ import pytest
 
 import tenure.aio
 from tenure import UnavailableError
+from tenure._internal.rpc.process import private_random
 from tenure.testing import MemoryNode, answer
 
 NS_PER_MS = 1_000_000
@@ -176,13 +176,11 @@ def world(monkeypatch):
     # Threads that other tests have left, such as a shared node's, keep the real clock.
     monkeypatch.setattr(time, "clock_gettime_ns", lambda clock: (
         made.now_ns if threading.get_ident() == thread else read(clock)))
-    state = random.getstate()
-    random.seed(0)  # for the pauses between retries
+    private_random().seed(0)  # for the pauses between retries
     with Node(made) as made.node:
         yield made
         made.loop.run_until_complete(made.end())
     made.loop.close()
-    random.setstate(state)
     assert made.reported == []
 
 

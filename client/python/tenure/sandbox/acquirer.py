@@ -391,7 +391,7 @@ class Acquirer:
                 await keeper.release(request.id)
 
     async def _pause(self, request: _Request) -> None:
-        await asyncio.sleep(request.pause_s * random.uniform(0.5, 1))
+        await asyncio.sleep(request.pause_s * random.SystemRandom().uniform(0.5, 1))
         request.pause_s = min(2 * request.pause_s, _PAUSE_S_MAX)
         self._check_wanted(request)
 

@@ -1,16 +1,21 @@
-"""The one worker that keeps all locks of a client alive.
+"""Keeps all locks of a client alive.
 
-Each held lock is a ``Row``. The renewer never waits for a node, so it reports each loss on time.
-It hands the rows that are due to a short-lived sender, which pipelines one small request for each.
+Each held lock is a ``Row``. A worker scans the rows, and pipelines one small request for each that
+is due. One worker always stays idle, which means that it waits for no node, and reports each loss
+on time. On an event loop that is the only worker, and each batch gets a short-lived sender.
 
-The worker runs while any lock is being acquired, held or released. Locks that overlap therefore
-start no thread, and after the last one no thread is left that could wake while uWSGI forks.
+A thread sends its batch itself, since each handover would wait for the GIL again. The collector may
+run a slow finalizer on any thread at any point. So every idle thread scans all rows, and takes over
+a batch whose sender has stalled. At worst a request is sent twice.
+
+The workers run while any lock is being acquired, held or released. Locks that overlap therefore
+share them, and after the last one no thread is left that could wake while uWSGI forks.
 There is no mutex, because a signal handler may take a lock.
 """
 
 from __future__ import annotations
 
-import random
+import contextlib
 import threading
 import weakref
 from functools import partial
@@ -21,9 +26,9 @@ from tenure._internal.protocol import rules
 from tenure._internal.protocol.protocol import Request
 from tenure._internal.rpc.call import Call
 from tenure._internal.rpc.greenlets import wait_in_process
-from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns
+from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, private_random
 from tenure._internal.rpc.runtime import Mailbox, Work
-from tenure._internal.rpc.threads import start_worker
+from tenure._internal.rpc.threads import ThreadMailbox, start_worker
 from tenure.errors import UnavailableError
 from tenure.results import Item, Kind, Outcome
 
@@ -32,9 +37,12 @@ if TYPE_CHECKING:
 
 _BATCH_MAX = 1024  # A node reads no more from one connection until it has answered some.
 _SENDERS_MAX = 2  # For locks of similar TTL. A long TTL's slow batch must not delay a short one.
+_BATCHES_MAX = 5  # In flight on threads. A TTL class gets its second only while half are unused.
+_LONG_TTL_MS = 30_000  # Such a lock can wait for a finalizer to end.
 _RENEWAL_MS_MIN = 5000
 _RETRY_NS_MAX = 2000 * NS_PER_MS
 _RETRY_EARLY_NS = 50 * NS_PER_MS
+_LATE_NS = 200 * NS_PER_MS  # A thread that wakes so late has probably waited for the GIL.
 _JOIN_NS = 1000 * NS_PER_MS
 
 _renewers: dict[tuple[object, ...], weakref.ref[Renewer]] = {}
@@ -54,7 +62,7 @@ class Row:
     release_ns = NEVER_NS  # When the renewer is to send the release in the holder's place.
     release_end_ns = 0  # When it stops repeating that release.
     call: Call | None = None  # The latest that the renewer has made.
-    is_in_flight = False
+    batch: _Batch | None = None  # The one that has its request in flight.
     is_loss_noticed = False  # The renewer has begun to report it.
     failures = 0  # Unanswered requests in a row.
     active_ns = 0  # Up to here, the process is known to have been working for the lease.
@@ -84,8 +92,38 @@ class Row:
                 return
             if at_ns - self.active_ns > self.ttl_ms * NS_PER_MS // 2:
                 self.deadline_cause = "paused"
-            elif self.failures or self.is_in_flight:
+            elif self.failures or self.batch is not None:
                 self.deadline_cause = "unreachable"
+
+
+class _Batch:
+    """Rows of one TTL class, whose requests share a connection."""
+
+    def __init__(self, rows: list[Row]) -> None:
+        self.rows = rows
+        self.ttl_class = rows[0].ttl_ms.bit_length()
+        self.stall_ns = NEVER_NS  # When another thread takes the rows over.
+        self._patience_ns = min(row.ttl_ms for row in rows) * NS_PER_MS // 3
+
+    def pulse(self) -> int:
+        """Records that the sender is running. Returns when it has to say so again."""
+        self.stall_ns = now_ns() + self._patience_ns
+        return self.stall_ns - self._patience_ns // 2
+
+
+class _Worker:
+    """A thread or task that scans the rows."""
+
+    def __init__(self, alarms: Mailbox[int]) -> None:
+        self.alarms = alarms
+        self.wake_ns = 0  # When it scans next; 0 until it has begun.
+        self.late_ns = 0  # By how much it has overslept.
+        self.is_resting = False  # See ``Renewer._sleep``.
+        self.thread: threading.Thread | None = None
+
+    def has_failed(self) -> bool:
+        """True if a signal handler has ended its greenlet before it could begin."""
+        return not self.wake_ns and self.thread is not None and not self.thread.is_alive()
 
 
 class Renewer:
@@ -98,11 +136,10 @@ class Renewer:
         self.home = client.runtime.latch()  # It tells whose process and event loop this is.
         self._users: set[Row] = set()
         self._rows: dict[Row, None] = {}  # The users that were granted their lease.
-        self._senders: dict[int, int] = {}  # The TTL class of each batch in flight, by its id.
+        self._batches: set[_Batch] = set()  # Those in flight.
+        self._idle: set[_Worker] = set()
         self._threads: set[threading.Thread] = set()
-        self._alarms: Mailbox[int] = client.runtime.mailbox()
-        self._wake_ns = NEVER_NS
-        self._turn = threading.Lock()  # Racing locks may each start a worker. One of them runs.
+        self._standby_ns = NEVER_NS  # When the first thread starts a second.
         self._is_started = self._is_closed = False
 
     @staticmethod
@@ -120,15 +157,21 @@ class Renewer:
         """Announces an acquire. False: the renewer has just closed. ``leave`` must follow."""
         self._users.add(row)
         self._client._pool.add_holder(self)
+        if self._rows and self._runtime.is_in_worker():  # A finalizer may wait here for long.
+            self._ensure_standby()
         return not self._is_closed
 
     def keep(self, row: Row) -> None:
         """Renews a granted lease from now on. Raises UnavailableError if no thread is left."""
         self._rows[row] = None
-        if self._turn.locked():  # A worker that has not begun will find the row by itself.
-            self._wake_by(row.due_ns)
-        elif not self._is_started:
-            self._spawn(self._run, "tenure-lock")
+        is_threaded = not self._runtime.is_event_loop
+        if not self._count_idle() and not self._batches:
+            if is_threaded:  # Most locks have ended by then, and save that thread.
+                self._standby_ns = now_ns() + row.ttl_ms * NS_PER_MS // 12
+            self._start_worker()
+        elif is_threaded and row.ttl_ms < _LONG_TTL_MS and len(self._rows) > 1:
+            self._ensure_standby()
+        self._wake_by(row.due_ns)
         self._is_started = True
 
     def release_later(self, row: Row, at_ns: int) -> None:
@@ -149,60 +192,104 @@ class Renewer:
         self._is_closed = True
         if self._users:  # A lock has entered between the two lines above.
             return
-        self._alarms.put(0)
+        self._wake_by(0)
         if self._threads and not self._runtime.is_in_worker() and not self.home.is_stranded:
             end_ns = now_ns() + _JOIN_NS
             joined = {threading.current_thread()}
-            while threads := self._threads - joined:  # The worker may just be starting a sender.
+            while threads := self._threads - joined:  # A worker may just be starting another.
                 joined.add(thread := threads.pop())
                 wait_in_process(thread.join, max(end_ns - now_ns(), 0) / 1e9)
         self._client._pool.remove_holder(self)
 
-    def _wake_by(self, at_ns: int) -> None:
-        """Makes the worker look at the rows no later than that."""
-        if at_ns < self._wake_ns:
-            self._alarms.put(at_ns)
+    def _wake_by(self, at_ns: int, is_routine: bool = False) -> None:
+        """Makes the idle workers look at the rows no later than that."""
+        for worker in self._idle.copy():
+            if at_ns < worker.wake_ns and not (is_routine and worker.is_resting):
+                worker.alarms.put(at_ns)
 
-    def _spawn(self, work: Work, name: str) -> None:
+    def _spawn(self, work: Work, name: str) -> threading.Thread | None:
         if self._runtime.is_event_loop:
-            self._runtime.spawn(partial(self._guard, work), name)
-        else:
-            self._threads -= {one for one in self._threads.copy() if not one.is_alive()}
-            self._threads.add(start_worker(work, name, None))
+            self._runtime.spawn(work, name)
+            return None
+        self._threads -= {one for one in self._threads.copy() if not one.is_alive()}
+        self._threads.add(thread := start_worker(work, name, None))
+        return thread
 
-    async def _guard(self, work: Work) -> None:
-        """On an event loop a signal handler can raise inside a worker, and the program may go on.
-        The renewer then starts afresh. At worst it sends some requests twice."""
+    def _count_idle(self) -> int:
+        return len([one for one in self._idle.copy() if not one.has_failed()])
+
+    def _start_worker(self) -> None:
+        worker = _Worker(self._runtime.mailbox())
+        worker.thread = self._spawn(partial(self._run, worker), "tenure-lock")
+        if not worker.wake_ns:  # Otherwise it has added itself, and may be sending by now.
+            self._idle.add(worker)
+
+    def _ensure_standby(self) -> bool:
+        """Starts a thread unless two are idle. Returns whether it has started one."""
+        if self._count_idle() < 2:
+            with contextlib.suppress(UnavailableError):  # Locks must outlast a lack of threads.
+                self._start_worker()
+                return True
+        return False
+
+    async def _run(self, worker: _Worker) -> None:
+        """Under asyncio or gevent a signal handler can raise inside a worker, and the program may
+        go on. A new worker then takes its place."""
         try:
-            await work()
+            await self._scan_while_needed(worker)
         except BaseException as error:
-            if not isinstance(error, GeneratorExit):  # Otherwise the loop is gone.
-                self._senders.clear()
-                for row in self._rows.copy():
-                    row.is_in_flight = False
-                self._wake_by(0)
-                self._spawn(self._run, "tenure-lock")
+            self._idle.discard(worker)
+            if self.home.is_ours and not isinstance(error, GeneratorExit):  # Or the loop is gone.
+                self._batches.clear()
+                self._start_worker()
             raise
 
-    async def _run(self) -> None:
-        if self._turn.acquire(blocking=False):
-            try:
-                await self._scan_until_closed()
-            finally:
-                self._turn.release()
-
-    async def _scan_until_closed(self) -> None:
+    async def _scan_while_needed(self, worker: _Worker) -> None:
         alarm_ns = NEVER_NS
-        while self._users or not self._is_closed:
-            self._wake_ns = NEVER_NS  # A change that the scan misses sets an alarm.
-            next_ns = await self._scan()
+        while True:
+            worker.wake_ns = NEVER_NS  # A change that the scan misses sets an alarm.
+            self._idle.add(worker)
+            if self._is_closed and not self._users:
+                break
+            if not (next_ns := await self._scan(worker)):
+                continue
+            if len(self._idle) > 2:
+                self._idle.discard(worker)  # Before counting, or all might end at once.
+                if self._count_idle() >= 2:
+                    break
+                self._idle -= {one for one in self._idle.copy() if one.has_failed()}
+                continue
             # The alarm of a lock that is gone stays set, so that later locks need not set one.
-            self._wake_ns = min(next_ns, alarm_ns if alarm_ns > now_ns() else NEVER_NS)
-            alarm_ns = min([await self._alarms.get(self._wake_ns) or 0, *self._alarms.drain()])
+            alarm_ns = alarm_ns if alarm_ns > now_ns() else NEVER_NS
+            alarm_ns = await self._sleep(worker, min(next_ns, alarm_ns, self._standby_ns))
+            if self._standby_ns <= now_ns():
+                self._standby_ns = NEVER_NS
+                self._ensure_standby()
+        self._idle.discard(worker)
 
-    async def _scan(self) -> int:
-        """Reports losses and starts the batches that are due. Returns when to scan again."""
-        at_ns, next_ns = now_ns(), NEVER_NS
+    async def _sleep(self, worker: _Worker, until_ns: int) -> int:
+        """Returns the earliest alarm. Between two long C calls often only one thread gets the GIL.
+        A standby that has overslept therefore rests until a lease has a sixth of its TTL left."""
+        if worker.late_ns > _LATE_NS and (
+            self._batches or any(not one.is_resting for one in self._idle - {worker})
+        ):
+            ends = [row.until_ns - row.ttl_ms * NS_PER_MS // 6 for row in self._rows.copy()]
+            end_ns = min(min(ends, default=0), now_ns() + _LONG_TTL_MS * NS_PER_MS // 3)
+            worker.is_resting, until_ns = end_ns > now_ns(), max(until_ns, end_ns)
+        worker.wake_ns, alarms = until_ns, worker.alarms
+        if not isinstance(alarms, ThreadMailbox):
+            return min([await alarms.get(until_ns) or 0, *alarms.drain()])
+        due_ns = max(until_ns, now_ns())
+        alarm_ns: int | None = await alarms.get(until_ns, is_sliced=not worker.is_resting)
+        worker.is_resting, worker.late_ns = False, max(now_ns() - due_ns, 0)
+        return min([alarm_ns or 0, *alarms.drain()])
+
+    async def _scan(self, worker: _Worker) -> int:
+        """Reports losses and sends a batch that is due. Returns when to scan again; 0: at once."""
+        at_ns = now_ns()
+        stall_ns = at_ns - worker.late_ns  # What has delayed this thread has delayed the senders.
+        self._batches -= {one for one in self._batches.copy() if one.stall_ns <= stall_ns}
+        next_ns = min([NEVER_NS, *(one.stall_ns for one in self._batches.copy())])
         batches: dict[int, list[Row]] = {}  # By TTL class.
         due_classes, lost = set(), []
         for row in self._rows.copy():
@@ -210,7 +297,7 @@ class Renewer:
                 lost.append(row)
             elif not row.is_ending and row.until_ns < next_ns:
                 next_ns = row.until_ns
-            if row.is_in_flight:
+            if row.batch in self._batches:
                 continue
             due_ns = row.release_ns if row.is_ending else row.due_ns
             if due_ns <= at_ns:
@@ -223,16 +310,24 @@ class Renewer:
             if due_ns - early_ns <= at_ns:
                 batches.setdefault(row.ttl_ms.bit_length(), []).append(row)
         await self._lose(lost, at_ns)
-        for ttl_class in due_classes:
-            await self._start_senders(ttl_class, batches[ttl_class])
+        for ttl_class in sorted(due_classes):
+            if await self._dispatch(worker, ttl_class, batches[ttl_class]):
+                return 0
         return next_ns
 
     async def _lose(self, rows: list[Row], at_ns: int) -> None:
         """After the deadline alone the renewals go on, since the node may still have the lease."""
 
         async def report() -> None:
-            for row in new:
-                row.report_loss()
+            try:
+                while new:
+                    try:
+                        new.pop(0).report_loss()
+                    except Exception as error:  # Of a log handler or a signal handler.
+                        self._runtime.report(error)
+            finally:
+                if new:
+                    self._spawn(report, "tenure-lock-lost")
 
         new = [row for row in rows if not row.is_loss_noticed]
         for row in new:
@@ -249,27 +344,51 @@ class Renewer:
             if row.due_ns == NEVER_NS:
                 self.leave(row)
 
-    async def _start_senders(self, ttl_class: int, rows: list[Row]) -> None:
-        """The held locks that end soonest go first. Rows for which there is no sender wait for
-        the scan that follows a sender's end."""
+    async def _dispatch(self, worker: _Worker, ttl_class: int, rows: list[Row]) -> bool:
+        """The held locks that end soonest go first. False: there is no room for a batch, and the
+        rows wait for the scan that follows the end of one."""
         rows.sort(key=lambda row: (row.is_ending or row.is_loss_noticed, row.until_ns))
         at_ns = now_ns()
         for row in rows:
             if at_ns < row.until_ns:
                 row.active_ns = at_ns + row.ttl_ms * NS_PER_MS // 3
-        while rows and [*self._senders.values()].count(ttl_class) < _SENDERS_MAX:
-            batch, rows = rows[:_BATCH_MAX], rows[_BATCH_MAX:]
-            for row in batch:
-                row.is_in_flight = True
-            self._senders[id(batch)] = ttl_class
-            try:
-                self._spawn(partial(self._send, batch), "tenure-lock-send")
-            except UnavailableError:  # Held locks must outlast a lack of threads.
-                await self._send(batch)
+        is_threaded = not self._runtime.is_event_loop
+        classes = [one.ttl_class for one in self._batches.copy()]
+        room = _BATCHES_MAX // 2 if ttl_class in classes else _BATCHES_MAX
+        if classes.count(ttl_class) >= _SENDERS_MAX or (is_threaded and len(classes) >= room):
+            return False
+        if is_threaded and self._ensure_standby():
+            return True  # The new thread may have taken the rows.
+        batch = _Batch(rows[:_BATCH_MAX])
+        if is_threaded:
+            batch.pulse()
+        self._batches.add(batch)
+        for row in batch.rows:
+            if row.batch not in self._batches and row in self._rows:
+                row.batch = batch
+        if is_threaded:
+            self._idle.discard(worker)
+            self._wake_by(batch.stall_ns, is_routine=True)
+            if not self._idle:  # The standby has begun a batch at the same moment.
+                self._ensure_standby()
+            await self._send(batch)
+        else:
+            self._spawn(partial(self._send, batch), "tenure-lock-send")
+        return True
 
-    async def _send(self, batch: list[Row]) -> None:
-        jobs = {job: row for row in batch if (job := self._job_of(row)) is not None}
-        jitter = random.uniform(0.5, 1)  # One for the batch, so that its retries share one too.
+    async def _send(self, batch: _Batch) -> None:
+        try:
+            await self._run_jobs(batch)
+        finally:
+            self._batches.discard(batch)
+            batch.rows.clear()
+            if self._runtime.is_event_loop:  # A thread goes on to scan.
+                self._wake_by(0)
+
+    async def _run_jobs(self, batch: _Batch) -> None:
+        jobs = {job: row for row in batch.rows if row.batch is batch and (job := self._job_of(row))}
+        jitter = private_random().uniform(0.5, 1)  # One for all, so that the retries share a batch.
+        pulse = None if self._runtime.is_event_loop else batch.pulse
 
         def on_ended(ended: list[Call]) -> None:
             for job in ended:
@@ -277,13 +396,11 @@ class Renewer:
                 self._record(jobs.pop(job), job, outcome, jitter)
 
         try:
-            await self._client.run_jobs(list(jobs), on_ended)
+            await self._client.run_jobs(list(jobs), on_ended, pulse)
         except Exception as error:  # A bug, for which the locks need not end.
             self._runtime.report(error)
             for job, row in jobs.items():
                 self._record(row, job, None, jitter)
-        self._senders.pop(id(batch), None)
-        self._wake_by(0)
 
     def _job_of(self, row: Row) -> Call | None:
         """Each request names the token, so it cannot touch a later lease of the same owner."""
@@ -291,7 +408,7 @@ class Renewer:
         request = Request("release", row.namespace, row.owner, (Item(row.lease_key, row.token),))
         if row.release_ns == NEVER_NS:
             if row.is_ending or row.is_orphaned():
-                row.due_ns, row.is_in_flight = NEVER_NS, False
+                row.due_ns, row.batch = NEVER_NS, None
                 return None
             request.method, request.ttl_ms = "renew", row.ttl_ms
         elif row.failures and (self._client._pool._is_closed or at_ns >= row.release_end_ns):
@@ -303,6 +420,8 @@ class Renewer:
             # holds the owner's next one back, so a repeat would only be slower.
             length_ms = max((row.until_ns - at_ns) // NS_PER_MS, _RENEWAL_MS_MIN)
             length_ms = min(length_ms, rules.DEADLINE_MS_MAX)
+        if row.call is not None:  # A stalled sender must not repeat it.
+            row.call.is_wanted = False
         call = row.call = Call(request, at_ns + length_ms * NS_PER_MS)
         call.limit_pause(row.ttl_ms)
         return call
@@ -322,12 +441,12 @@ class Renewer:
             return
         elif not row.is_ending and row.until_ns:
             row.note_deadline(at_ns)
-            if outcome.ok:
-                row.extend(outcome)
-            else:
+            if not outcome.ok:
                 row.until_ns, row.due_ns = 0, NEVER_NS
-        row.is_in_flight = False
-        self._wake_by(row.due_ns if row.until_ns else 0)
+            elif (outcome.deadline_ns or 0) >= row.until_ns:  # A stalled sender's may be older.
+                row.extend(outcome)
+        row.batch = None
+        self._wake_by(row.due_ns if row.until_ns else 0, is_routine=row.until_ns > 0)
 
 
 def held_rows() -> Iterator[Row]:

@@ -13,7 +13,6 @@ client/rpc/base/retry.h has the same rules for C.
 from __future__ import annotations
 
 import itertools
-import random
 from dataclasses import replace
 from typing import Any, Callable
 
@@ -27,7 +26,7 @@ from tenure._internal.protocol.protocol import (
 )
 from tenure._internal.protocol.reader import BrokenReply
 from tenure._internal.protocol.rules import U32_MAX
-from tenure._internal.rpc.process import NS_PER_MS
+from tenure._internal.rpc.process import NS_PER_MS, private_random
 from tenure.errors import TenureError, UnavailableError, UnknownError
 from tenure.results import Item, Kind
 
@@ -180,7 +179,7 @@ class Call:
 
 def jitter(pause_ns: int) -> int:
     """Draws from the upper half of a pause, so that callers that failed together spread out."""
-    return pause_ns // 2 + int(random.random() * (pause_ns // 2 + 1))
+    return pause_ns // 2 + int(private_random().random() * (pause_ns // 2 + 1))
 
 
 def retryable(error: TenureError | None) -> bool:

@@ -626,9 +626,11 @@ class BaseClient:
         """For the keeper: one call. ``finish`` sees the result even if an interrupt comes next."""
         await self._run(request, deadline_ms, finish)
 
-    async def run_jobs(self, calls: Sequence[Call], on_ended: OnEnded) -> None:
+    async def run_jobs(
+        self, calls: Sequence[Call], on_ended: OnEnded, pulse: Callable[[], int] | None = None
+    ) -> None:
         """For the workers that renew: many calls at once, on one connection."""
-        await run_batch(self._pool, calls, on_ended)
+        await run_batch(self._pool, calls, on_ended, pulse)
 
     # --- node and cluster ---
 

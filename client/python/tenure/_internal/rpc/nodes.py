@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import codecs
 import contextlib
-import random
 import socket
 import threading
 import weakref
 from typing import Any, Iterable, NamedTuple
 
-from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
+from tenure._internal.rpc.process import NS_PER_MS, now_ns, private_random, process_stamp
 from tenure._internal.rpc.threads import start_thread
 from tenure.errors import UnavailableError
 
@@ -114,7 +113,7 @@ class Host:
             self.failure = getattr(error, "strerror", None) or str(error)
             return
         new = [Address(self, family, place) for family, *_, place in found]
-        random.shuffle(new)
+        private_random().shuffle(new)
         self.addresses = tuple(dict.fromkeys([one for one in self.addresses if one in new] + new))
 
 
@@ -123,7 +122,7 @@ class Nodes:
 
     def __init__(self, hosts: Iterable[tuple[str, int]]) -> None:
         shuffled = [Host(name, port) for name, port in hosts]
-        random.shuffle(shuffled)
+        private_random().shuffle(shuffled)
         self.hosts = tuple(shuffled)
         self.chosen: Node | None = None
         self.login_ns = 0

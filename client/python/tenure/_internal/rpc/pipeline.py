@@ -22,6 +22,9 @@ from tenure.errors import TenureError, UnavailableError
 if TYPE_CHECKING:
     import asyncio  # The blocking client does without it.
 
+Pulse = Callable[[], int]
+"""A thread calls this at each step of a batch. It returns the latest instant for the next step."""
+
 NODE_IN_FLIGHT_MAX = 1024
 """A node reads no more requests from one connection until it has answered some."""
 
@@ -35,6 +38,7 @@ works on them while the loop prepares the next ones."""
 _OUTPUT_LEN_MAX = 16 * 1024  # Further calls stay in the queue until the socket has taken this.
 _TICK_NS_MIN = 5 * NS_PER_MS  # Each tick looks at every call.
 _HEDGE_POLL_NS = 20 * NS_PER_MS  # A batch waits on its own socket, and polls for hedged replies.
+_SLOW_SEND_NS = 20 * NS_PER_MS  # After a longer one, assume that another thread keeps the GIL.
 _FIRST_CHECK_NS = 100 * NS_PER_MS  # until a remote connection has calls, and can say when to check
 
 
@@ -177,7 +181,10 @@ def _hedged_ttl_ms(call: Call) -> int | None:
 
 
 async def run_batch(
-    pool: Pool, calls: Sequence[Call], on_ended: Callable[[list[Call]], object]
+    pool: Pool,
+    calls: Sequence[Call],
+    on_ended: Callable[[list[Call]], object],
+    pulse: Pulse | None = None,
 ) -> None:
     """Makes renewals and releases, which leave nothing to undo if their caller is interrupted.
     ``on_ended`` gets each call once, as soon as it has a result or a final error."""
@@ -195,7 +202,8 @@ async def run_batch(
                     call.on_end = attempted.append
                     pipeline.add(call)
                 paused, resume_ns = [], NEVER_NS
-            await _advance(pool, pipeline, min(resume_ns, hedge.due_ns), attempted)
+            until_ns = min(resume_ns, hedge.due_ns, pulse() if pulse else NEVER_NS)
+            await _advance(pool, pipeline, until_ns, attempted, pulse)
             hedge.step()
             ended = []
             for call in attempted:
@@ -214,7 +222,9 @@ async def run_batch(
         pipeline.close()
 
 
-async def _advance(pool: Pool, pipeline: Pipeline, until_ns: int, attempted: list[Call]) -> None:
+async def _advance(
+    pool: Pool, pipeline: Pipeline, until_ns: int, attempted: list[Call], pulse: Pulse | None = None
+) -> None:
     """Connects if need be, sends, and waits until a reply or that instant has come."""
     queued, remote = pipeline.queue.values(), pool.remote
     if remote and remote.may_hold_back() and any(map(remote.channels.must_wait, queued)):
@@ -224,12 +234,17 @@ async def _advance(pool: Pool, pipeline: Pipeline, until_ns: int, attempted: lis
     if pipeline.connection is None:
         if not queued:
             return await pool.runtime.sleep_until(until_ns)
-        idle = pool.take(process_stamp(), is_background=True)
+        is_hurried = not pool.runtime.is_event_loop and next(iter(queued)).error is None
+        idle = pool.take(process_stamp(), is_hurried, is_background=True)
         made = idle or await pool.connect(min(call.deadline_ns for call in queued))
         if isinstance(made, TenureError):
             return pipeline.close(made)
         pipeline.connection = made
+    began_ns = now_ns()
     pipeline.send()
+    if pulse is not None and now_ns() - began_ns > _SLOW_SEND_NS:
+        until_ns = min(until_ns, pulse())
+        pipeline.connection.receive()  # The replies may be there, and a poll would cost the GIL.
     if not attempted:
         await pipeline.connection.wait(min(until_ns, pipeline.expiry_ns))
     pipeline.expire()

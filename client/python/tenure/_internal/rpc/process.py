@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import random
 import socket
 import sys
 import threading
@@ -25,6 +26,7 @@ _CLOCK: int | None = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTO
 
 _stamps: dict[int, tuple[int, int]] = {}  # by pid
 _fork_locks: dict[tuple[int, int], threading.RLock] = {}  # by stamp
+_generators: dict[tuple[int, int], random.Random] = {}  # by stamp
 _clock_offset_ns = 0
 
 
@@ -71,6 +73,13 @@ def fork_guard() -> ContextManager[object]:
 process_stamp()
 after_fork(_stamps.clear)  # The child's pid may be that of an ancestor.
 after_fork(process_stamp)
+
+
+def private_random() -> random.Random:
+    """The client's generator in this process. The program may have seeded the global one, and
+    ``SystemRandom`` would hand over the GIL at each draw."""
+    stamp = process_stamp()
+    return _generators.get(stamp) or _generators.setdefault(stamp, random.Random(stamp[0]))
 
 
 def clock_offset_ns() -> int:

@@ -97,7 +97,9 @@ class _Latch(Latch):
         return True
 
 
-class _Mailbox(Generic[_T]):
+class ThreadMailbox(Generic[_T]):
+    """A ``rpc.runtime.Mailbox``."""
+
     def __init__(self) -> None:
         self._messages: queue.SimpleQueue[_T] = queue.SimpleQueue()
 
@@ -107,10 +109,12 @@ class _Mailbox(Generic[_T]):
     def drain(self) -> list[_T]:
         return [self._messages.get() for _ in range(self._messages.qsize())]
 
-    async def get(self, until_ns: int = NEVER_NS) -> _T | None:
+    async def get(self, until_ns: int = NEVER_NS, is_sliced: bool = True) -> _T | None:
+        """An unsliced wait needs the GIL only at its end, but does not count a suspend."""
+        slice_s = SLICE_S if is_sliced else threading.TIMEOUT_MAX
         while True:
             left_ns = until_ns - now_ns()
-            timeout_s = None if until_ns >= NEVER_NS else min(max(left_ns, 0) / 1e9, SLICE_S)
+            timeout_s = None if until_ns >= NEVER_NS else min(max(left_ns, 0) / 1e9, slice_s)
             try:
                 return wait_in_process(self._messages.get, True, timeout_s)
             except queue.Empty:
@@ -133,8 +137,8 @@ class Threads:
     def latch(self) -> Latch:
         return _Latch()
 
-    def mailbox(self) -> _Mailbox[Any]:
-        return _Mailbox()
+    def mailbox(self) -> ThreadMailbox[Any]:
+        return ThreadMailbox()
 
     def spawn(
         self, work: Work, name: str, on_end: Callable[[], None] | None = None
