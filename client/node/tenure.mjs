@@ -1,12 +1,12 @@
 // Locks, semaphores and elections through Tenure's JSON API, for Node 18.17 or later:
 //
-//   const tenure = new Tenure({ urls: ["https://a:7421", "https://b:7421"], tokenFile, ca });
+//   const tenure = new Tenure({ urls: ["https://a:7421", "https://b:7421"], tokenFile });
 //   await tenure.hold("deploy", async ({ token, signal }) => { ... });
 //
 // Or run it:
 //
 //   export TENURE_HTTP=https://a:7421,https://b:7421 TENURE_TOKEN_FILE=app.token
-//   export NODE_EXTRA_CA_CERTS=app.token TENURE_TTL_MS=10000
+//   export TENURE_TTL_MS=10000
 //   node tenure.mjs lock KEY SECONDS | campaign KEY ADDRESS | observe KEY
 //
 // From the top down: Tenure acquires and releases, the Renewer keeps leases alive in batches, Rpc
@@ -21,5 +21,6 @@ export { KeyBusy, LeaseLost, Unavailable } from "./src/errors.mjs";
 /** @typedef {import("./src/types.mjs").HoldOptions} HoldOptions */
 /** @typedef {import("./src/types.mjs").Held} Held */
 /** @typedef {import("./src/types.mjs").Lease} Lease */
+/** @typedef {import("./src/types.mjs").Lock} Lock */
 
 if (isProgram(import.meta.url)) main(process.argv.slice(2)); // isProgram looks for this last line.

@@ -2,9 +2,11 @@
 // Arguments: the client's path, the scenario, the token file, and the URLs.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import http from "node:http";
+import { basename, dirname } from "node:path";
 import { text } from "node:stream/consumers";
+import timers from "node:timers";
 import { setTimeout as sleep } from "node:timers/promises";
 import tls from "node:tls";
 
@@ -45,13 +47,25 @@ async function proxy(intercept) {
     const { url, method, headers } = request, body = await text(request);
     const forward = () => new Promise((resolve) => http.request(
       { host: "127.0.0.1", port: new URL(urls[0]).port, path: url, method, headers },
-      async (reply) => resolve([reply.statusCode, await text(reply)])).end(body));
-    const [status, said] = await intercept(url, forward) ?? await forward();
+      async (reply) => url.startsWith("/v1/observe") ? reply.pipe(response) :
+        resolve([reply.statusCode, await text(reply)]))
+      .on("socket", (socket) => url.startsWith("/v1/observe") && socket.unref()).end(body));
+    const [status, said] = await intercept(url, forward, response) ?? await forward();
     response.writeHead(status).end(said);
   }).on("connection", (socket) => socket.unref());
   server.keepAliveTimeout = 0;
   await once(server.listen(0, "127.0.0.1"), "listening");
   return [`http://127.0.0.1:${server.unref().address().port}`];
+}
+
+// Takes a key from its holder, as an operator would.
+async function take(key) {
+  const headers = { "Content-Type": "application/json",
+    Authorization: `Bearer ${readFileSync(tokenFile, "utf8").split(/\s/)[0]}` };
+  const [reply] = await once(
+    http.request(`http://127.0.0.1:${new URL(urls[0]).port}/v1/take`, { method: "POST", headers })
+      .end(JSON.stringify({ key, owner: "other", ttl_ms: 600000 })), "response");
+  assert.match(await text(reply), /GRANTED/);
 }
 
 await {
@@ -242,6 +256,156 @@ await {
       assert.rejects(tenure.hold("lost", ({ signal }) => once(signal, "abort")),
         { cause: "taken" }),
     ]);
+  },
+
+  async taken_late() {
+    await assert.rejects(connect().hold("job", () => take("job")),
+      { name: "LeaseLost", cause: "taken", code: "LEASE_LOST", message: /taken by other/ });
+  },
+
+  // The repeat finds the lease gone, which is no loss.
+  async repeated_release() {
+    let releases = 0;
+    await connect({ urls: await proxy((path, forward) => path !== "/v1/release" || releases++ ?
+      null : forward().then(() => [502, ""])) }).hold("job", () => {});
+    assert.ok(releases > 1);
+  },
+
+  async key_types() {
+    const tenure = connect(), date = new Date();
+    await tenure.hold(date.toISOString(), () =>
+      assert.rejects(tenure.hold(date, assert.fail, { waitMs: 0 }), busy));
+    await assert.rejects(tenure.hold(7, assert.fail), { name: "TypeError", code: "INVALID" });
+  },
+
+  async token_file() {
+    const copy = `${tokenFile}.copy`;
+    writeFileSync(copy, readFileSync(tokenFile));
+    process.chdir(dirname(copy));
+    const tenure = connect({ tokenFile: basename(copy) });
+    process.chdir("/");
+    await tenure.hold("job", () => rmSync(copy));
+    await tenure.hold("job", () => writeFileSync(copy, ""), { waitMs: 0 });
+    await tenure.hold("job", () => {}, { waitMs: 0 });
+  },
+
+  async default_root() {
+    await connect({ ca: undefined }).hold("job", () => {}, { waitMs: 0 });
+    await assert.rejects(
+      connect({ ca: undefined }).observe("job", () => assert.fail("seen")), /seen/);
+    const quit = new AbortController();
+    await assert.rejects(connect({ ca: tls.rootCertificates[0], onError: (it) => quit.abort(it) })
+      .holder("job", quit), /certificate/);
+  },
+
+  async memory() {
+    const tenure = connect(), quit = new AbortController();
+    const jobs = await times(50, (i) => tenure.hold(`job/${i}`, ({ signal }) => {
+      const job = {};
+      signal.addEventListener("abort", () => job);
+      return new WeakRef(job);
+    }, quit));
+    await sleep(10);
+    global.gc();
+    assert.equal(jobs.filter((job) => job.deref()).length, 0);
+    quit.abort();
+  },
+
+  // The first stream never tells of the change. Its comments keep the limit on silence away.
+  async stale_observer() {
+    let streams = 0;
+    const tenure = connect({ urls: await proxy((path, _, response) => {
+      if (!path.startsWith("/v1/observe") || streams++) return null;
+      response.write('data: {"leases":[null]}\n\n');
+      setInterval(() => response.write(":\n"), 10000).unref();
+      return new Promise(() => {});
+    }) });
+    await assert.rejects(tenure.observe("job", (lease) => lease ? assert.fail("seen") : take("job"),
+      { signal: AbortSignal.timeout(20000) }), /seen/);
+  },
+
+  // Polls are slow, so most of these waits end in the client's queue for them.
+  async crowd() {
+    await take("job");
+    const tenure = connect({ urls: await proxy((path) => path === "/v1/acquire" ?
+      sleep(500) : null) });
+    await times(300, () => assert.rejects(tenure.hold("job", assert.fail, { waitMs: 7000 }), busy));
+  },
+
+  async abort_in_outage() {
+    const quit = new AbortController(), errors = [];
+    const tenure = connect({ onError: ({ name }) => errors.push(name), urls: await proxy((path) =>
+      path === "/readyz" ? null : new Promise(() => quit.abort())) });
+    await assert.rejects(tenure.hold("job", assert.fail, quit), { name: "AbortError" });
+    assert.ok(!errors.includes("Unavailable"), "it has waited for the withdrawal to fail");
+  },
+
+  async bad_handlers() {
+    for (const onError of [null, assert.fail, async () => assert.fail()]) {
+      let requests = 0;
+      await connect({ onError, urls: await proxy(() => requests++ ? null : [503, ""]) })
+        .hold("job", () => {});
+    }
+    assert.throws(() => connect({ onError: "log" }), TypeError);
+  },
+
+  async rare_yields() {
+    await connect({ ttlMs: 3000 }).hold("job", async ({ isHeld }) => {
+      for (let i = 0; i < 8 && isHeld(); i++) {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1050);
+        await new Promise(setImmediate);
+      }
+    }).catch(({ cause }) => assert.equal(cause, "paused"));
+  },
+
+  async fake_timers() {
+    for (const name of ["setTimeout", "clearTimeout", "setInterval", "clearInterval"]) {
+      global[name] = timers[name] = () => {};
+    }
+    assert.equal(await connect().hold("job", () => 42), 42);
+  },
+
+  async only_v1() {
+    const tenure = connect({ urls: await proxy((path) => path === "/readyz" ? [404, ""] : null) });
+    await assert.rejects(tenure.observe("job", () => assert.fail("seen"),
+      { signal: AbortSignal.timeout(20000) }), /seen/);
+  },
+
+  async handle() {
+    const tenure = connect(), quit = new AbortController(), first = await tenure.acquire("job");
+    await first[Symbol.asyncDispose]();
+    assert.deepEqual([first.isHeld(), first.signal.aborted], [false, false]);
+    assert.equal(await tenure.holder("job"), null);
+    assert.ok((await tenure.hold("job", ({ signal }) => signal)).aborted);
+    const second = await tenure.acquire("job", quit);
+    await first.release();
+    quit.abort();
+    assert.ok(second.signal.aborted);
+    assert.equal((await tenure.holder("job")).token, second.token);
+    await take("job");
+    await assert.rejects(second.release(), { cause: "taken" });
+    await second.release();
+  },
+
+  async own_ttl() {
+    const tenure = connect({ ttlMs: 60000 });
+    await tenure.hold("long", () => tenure.hold("short", async () => {
+      await sleep(5500);
+      assert.equal((await tenure.holder("short")).ttl_ms, 5000);
+      assert.equal((await tenure.holder("long")).ttl_ms, 60000);
+    }, { ttlMs: 5000 }));
+    await assert.rejects(tenure.acquire("job", { ttlMs: 10 }), RangeError);
+  },
+
+  async semaphore() {
+    const tenure = connect(), enter = (limit) => tenure.acquire("pool", { limit, waitMs: 0 });
+    const [first, second] = await times(2, () => enter(2));
+    await assert.rejects(enter(2), { code: "KEY_BUSY", key: "pool" });
+    await first.release();
+    await (await enter(2)).release();
+    await second.release();
+    for (const limit of [0, 1.5, "2", null]) await assert.rejects(enter(limit), RangeError);
+    await assert.rejects(tenure.acquire(""), { code: "INVALID", message: /^acquire: [^{]+$/ });
   },
 }[scenario]();
 console.log("dials", dials);

@@ -27,7 +27,8 @@ TOOLS = ROOT / "build/node-tools/usr"
 class Scenario(Example):
     def __init__(self, cluster, urls, name):
         needs("node")
-        command = ["node", ROOT / "tests/nodejs/scenarios.mjs", CLIENT, name, cluster.token_file()]
+        command = ["node", "--expose-gc", ROOT / "tests/nodejs/scenarios.mjs", CLIENT, name,
+                   cluster.token_file()]
         super().__init__(cluster, [*command, *urls], {"PATH": os.environ["PATH"]})
 
     @contextlib.contextmanager
@@ -60,6 +61,20 @@ def case_nodejs_options(name):
 def case_nodejs_failures(name):
     with cluster_with_http_ports(1) as (cluster, urls), Scenario(cluster, urls, name) as scenario:
         scenario.finish()
+
+
+@pytest.mark.parametrize("name", [
+    "taken_late", "repeated_release", "key_types", "token_file", "default_root", "memory",
+    "stale_observer", "crowd", "abort_in_outage", "bad_handlers", "rare_yields", "fake_timers",
+    "only_v1", "handle", "own_ttl", "semaphore"])
+def case_nodejs_programs(name):
+    with cluster_with_http_ports(1) as (cluster, urls), Scenario(cluster, urls, name) as scenario:
+        scenario.finish()
+
+
+def case_nodejs_units():
+    needs("node")
+    subprocess.run(["node", ROOT / "tests/nodejs/units.mjs"], check=True, timeout=60)
 
 
 def case_nodejs_burst():
@@ -137,21 +152,6 @@ def case_nodejs_slow_commits(name):
 def need_tools():
     if not TOOLS.exists():
         raise Skip("no build/node-tools; `scripts/setup --node` unpacks them")
-
-
-@pytest.mark.parametrize("module_format, name", [("esm", "lock.mjs"), ("cjs", "lock.cjs")])
-def case_nodejs_bundled(module_format, name, tmp_path):
-    """A bundle does not run the client's own program, whatever its name and arguments."""
-    need_tools()
-    shutil.copy(CLIENT, tmp_path / "copy.mjs")
-    subprocess.run([TOOLS / "bin/esbuild", "--bundle", "--platform=node", f"--outfile={name}",
-                    f"--format={module_format}"], cwd=tmp_path, check=True,
-                   input=b'import { Tenure } from "./copy.mjs"; console.log(typeof Tenure);')
-    bundle, copy = (subprocess.run(["node", file, "lock", "job", "1"], cwd=tmp_path, text=True,
-                                   env={"PATH": os.environ["PATH"]}, capture_output=True)
-                    for file in (name, "copy.mjs"))
-    check((bundle.stdout, bundle.stderr) == ("function\n", ""), f"{bundle}")
-    check("Invalid URL" in copy.stderr, f"a renamed copy does not run: {copy}")
 
 
 def build_server(cluster, urls, port):

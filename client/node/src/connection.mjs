@@ -3,7 +3,7 @@ import * as http from "node:http";
 import * as https from "node:https";
 import { text } from "node:stream/consumers";
 import { quote } from "./reply.mjs";
-import { after } from "./timers.mjs";
+import { after, clearTimeout } from "./timers.mjs";
 
 /** @typedef {{ url: URL, address: string }} Target */
 
@@ -16,6 +16,7 @@ export class Connection {
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
   isClosed = false;
+  hidesReadiness = false; // a proxy refuses the probe, but may pass calls on
 
   /**
    * @param {Target} target @param {import("node:tls").SecureContext} secureContext
@@ -53,6 +54,8 @@ export class Connection {
   async probe() {
     const response = await this.send("/readyz");
     const said = quote(response, await text(response));
+    this.hidesReadiness = response.statusCode !== 200 && Number(response.statusCode) < 429;
+    if (this.hidesReadiness) throw new Error(`the proxy should pass /readyz on: ${said}`);
     if (response.statusCode !== 200) throw new Error(`a node is not ready: ${said}`);
   }
 

@@ -10,6 +10,8 @@
 export class LeaseLost extends Error {
   /** @type {"LeaseLost"} */
   name = "LeaseLost";
+  /** @type {"LEASE_LOST"} */
+  code = "LEASE_LOST";
 
   /** @param {string} [message] @param {{ cause?: unknown }} [options] */
   constructor(message, options) {
@@ -21,7 +23,10 @@ export class LeaseLost extends Error {
     this.cause = /** @type {string} */ (options?.cause);
   }
 
-  /** The owner that took the key. @type {string | undefined} */
+  /**
+   * The owner that took the key.
+   * @type {string | undefined}
+   */
   taker;
 }
 
@@ -29,6 +34,8 @@ export class LeaseLost extends Error {
 export class KeyBusy extends Error {
   /** @type {"KeyBusy"} */
   name = "KeyBusy";
+  /** @type {"KEY_BUSY"} */
+  code = "KEY_BUSY";
   /** The key that was in the way: that of the hold, or of a permit. */
   key = "";
   /**
@@ -42,17 +49,43 @@ export class KeyBusy extends Error {
 export class Unavailable extends Error {
   /** @type {"Unavailable"} */
   name = "Unavailable";
+  /** @type {"UNAVAILABLE"} */
+  code = "UNAVAILABLE";
 }
 
 /** @param {string} verb @param {Omit<Reply, "sent">} reply */
 export function errorOf(verb, { status, error, outcomes }) {
-  const said = status ? `${status} ${JSON.stringify(error ?? outcomes)}` : error?.message;
-  return Object.assign(new Error(`${verb}: ${said}`), { code: error?.code });
+  const said = error?.message ?? `HTTP ${status} ${outcomes.map((each) => each.outcome).join()}`;
+  const code = error?.code ?? (status >= 400 && status < 500 ? "REJECTED" : "UNKNOWN");
+  const detail = error?.code ? ` (${[status, code, error.status].filter(Boolean).join(" ")})` : "";
+  return Object.assign(new Error(`${verb}: ${said}${detail}`), { code });
+}
+
+/** @param {new (message: string) => Error} Type @param {string} message */
+export function invalid(Type, message) {
+  return Object.assign(new Type(message), { code: "INVALID" });
+}
+
+/** @type {Record<string, string | undefined>} */
+const LOSS_REASONS = {
+  paused: "this process was paused, or its event loop was blocked",
+  unreachable: "no node renewed it in time",
+  denied: "the access token was rejected",
+  ended: "the cluster has ended it",
+  expired: "it expired",
+  restored: "the cluster was restored from a backup",
+  teardown: "its teardown has begun",
+};
+
+/** @param {Session} session @param {string} cause @param {string} [taker] */
+export function lossMessage({ label }, cause, taker) {
+  const why = LOSS_REASONS[cause] ?? `it was ${cause}${taker ? ` by ${taker}` : ""}`;
+  return `the lease on ${label} was lost: ${why}`;
 }
 
 /** @param {Session} session @param {Outcome} refusal */
 export function busyError(session, { holder, blocked }) {
-  const key = blocked?.key ?? session.names.key;
+  const key = blocked?.key ?? session.label;
   const why = holder ? `: held by ${holder.owner}` : blocked ? ": full, or others wait for it" : "";
   return Object.assign(new KeyBusy(`${key} is busy${why}`), { key, holder: holder?.owner });
 }

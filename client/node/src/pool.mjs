@@ -1,20 +1,21 @@
 // Finds connections to ready nodes, and keeps them for the next call.
 import { lookup } from "node:dns/promises";
 import { performance } from "node:perf_hooks";
-import { createSecureContext } from "node:tls";
 import { Connection } from "./connection.mjs";
-import { ANSWER_MS, ATTEMPT_MS, after, backoff, jitter } from "./timers.mjs";
+import {
+  ANSWER_MS, ATTEMPT_MS, after, backoff, clearTimeout, jitter, setTimeout,
+} from "./timers.mjs";
 
 /** @typedef {import("./connection.mjs").Target} Target */
+/** @typedef {import("./credentials.mjs").Credentials} Credentials */
 /** @typedef {import("./errors.mjs").OnError} OnError */
-/** @typedef {import("./types.mjs").Options} Options */
 
 const IDLE_MS = 30000; // below the idle timeouts of common load balancers
 const CONNECTIONS_MAX = 256; // the slots of Tenure, and room to repeat calls at another node
 
 // Connections to nodes that were ready. All callers that find none share one search.
 export class Pool {
-  #servers; #secureContext; #onError;
+  #servers; #credentials; #onError;
   /** @type {Set<Connection>} all that count towards CONNECTIONS_MAX */
   #open = new Set();
   /** @type {Map<Connection, number>} since when each is idle, oldest first */
@@ -34,11 +35,11 @@ export class Pool {
   /** @type {Error | undefined} why the search has found no node yet */
   failure;
 
-  /** @param {URL[]} urls @param {Options["ca"]} ca @param {OnError} onError */
-  constructor(urls, ca, onError) {
+  /** @param {URL[]} urls @param {Credentials} credentials @param {OnError} onError */
+  constructor(urls, credentials, onError) {
     this.#servers = urls.map((url) =>
       ({ url, targets: /** @type {Target[]} */ ([]), isLookingUp: false }));
-    this.#secureContext = createSecureContext({ ca: /** @type {Buffer} */ (ca) });
+    this.#credentials = credentials;
     this.#onError = (/** @type {Error} */ error) => onError((this.failure = error));
   }
 
@@ -135,12 +136,13 @@ export class Pool {
 
   // Nodes whose commits take over a second are not ready, but still serve. So if the search finds
   // no better, a call makes its first attempt there. Its repeats would only add to their load.
+  // Where a proxy hides whether its node is ready, repeats have no other choice.
   #useUnready() {
     const found = [...this.#candidates].flatMap(([it, state]) => state === "unready" ? [it] : []);
     found.push(...this.#unready);
-    for (const caller of this.#callers.filter(({ needsReady }) => !needsReady)) {
-      const connection = found.pop();
-      if (!connection) return;
+    for (const connection of found.reverse()) {
+      const caller = this.#callers.find((each) => !each.needsReady || connection.hidesReadiness);
+      if (!caller) continue;
       this.#unready.delete(connection);
       this.#candidates.delete(connection);
       connection.closeAfter(Infinity);
@@ -179,7 +181,8 @@ export class Pool {
     const limit = this.#servers.length === 1 ? Math.max(4, 32 / this.#targets().length) : 4;
     const pending = [...this.#candidates.keys()].filter((each) => isSame(each.target, target));
     if (pending.length >= limit) return;
-    const connection = new Connection(target, this.#secureContext, (it) => this.detach(it));
+    const connection =
+      new Connection(target, this.#credentials.secureContext(), (it) => this.detach(it));
     connection.closeAfter(jitter(ATTEMPT_MS));
     this.#open.add(connection);
     this.#probe(connection);

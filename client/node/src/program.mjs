@@ -1,9 +1,9 @@
 // The example program, which runs when Node is started on the client itself.
 import { readFileSync, realpathSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { Tenure } from "./client.mjs";
 import { LeaseLost } from "./errors.mjs";
+import { sleep } from "./timers.mjs";
 
 /** @param {string[]} words the command line */
 export async function main([mode, key, value]) {

@@ -1,9 +1,8 @@
 // Keeps leases alive.
 import { performance } from "node:perf_hooks";
-import { setTimeout as sleep } from "node:timers/promises";
 import { asError } from "./errors.mjs";
 import { Session } from "./session.mjs";
-import { jitter } from "./timers.mjs";
+import { clearInterval, jitter, setInterval, sleep } from "./timers.mjs";
 
 /** @typedef {import("./errors.mjs").OnError} OnError */
 /** @typedef {import("./grant.mjs").Grant} Grant */
@@ -28,6 +27,10 @@ export class Renewer {
     this.#onError = onError;
   }
 
+  get isIdle() {
+    return !this.#leases.size;
+  }
+
   /** @param {Grant} lease */
   add(lease) {
     if (!this.#leases.size) this.#timer = setInterval(() => this.#renewDue(), this.#ttlMs / 20);
@@ -44,6 +47,7 @@ export class Renewer {
     const dueByOwner = new Map();
     const now = performance.now();
     for (const [lease, isRenewing] of this.#leases) {
+      lease.tick();
       if (isRenewing || now - lease.renewedAt < this.#ttlMs / 5) continue;
       lease.renewingSince = Math.min(lease.renewingSince, now);
       const due = dueByOwner.get(lease.session.names.owner) ?? [];

@@ -1,6 +1,8 @@
 // Reads the replies of nodes and proxies.
 import { text } from "node:stream/consumers";
 
+/** @typedef {import("./types.mjs").Lease} Lease */
+
 /**
  * @typedef {import("node:http").IncomingMessage} IncomingMessage
  * @typedef {{ outcome: string, token: string, holder?: { owner: string },
@@ -11,6 +13,7 @@ import { text } from "node:stream/consumers";
  * @property {number} sent When the request was sent, which is when its lease begins to count.
  * @property {string} [index]
  * @property {number} [waited_ms]
+ * @property {(Lease | null)[]} [leases]
  * @property {Outcome[]} outcomes
  * @property {{ cause: string, taker?: string }[]} [ended]
  * @property {{ message: string, code?: string, status?: string, index?: string }} [error]

@@ -1,38 +1,32 @@
 // Repeats a call until a node decides it.
-import { readFileSync } from "node:fs";
 import { performance } from "node:perf_hooks";
 import { asError, errorOf } from "./errors.mjs";
 import { isDefinite, readReply } from "./reply.mjs";
-import { ATTEMPT_MS, after, backoff } from "./timers.mjs";
+import { ATTEMPT_MS, after, backoff, clearTimeout, setTimeout } from "./timers.mjs";
 
 /** @typedef {import("./connection.mjs").Connection} Connection */
+/** @typedef {import("./credentials.mjs").Credentials} Credentials */
 /** @typedef {import("./errors.mjs").OnError} OnError */
 /** @typedef {import("./pool.mjs").Pool} Pool */
 /** @typedef {import("./reply.mjs").Reply} Reply */
 /** @typedef {import("./session.mjs").Session} Session */
 
-/** @typedef {{ wait_ms?: number, [name: string]: unknown }} Params */
+/** @typedef {{ wait_ms?: number, ttl_ms?: number, [name: string]: unknown }} Params */
 
 const LATE_MS = 50000; // after that, for a frozen node to wake up and report a grant
 
 export class Rpc {
-  #pool; #tokenFile; #pauseMsMax; #onError;
+  #pool; #credentials; #ttlMs; #onError;
 
   /**
-   * @param {Pool} pool @param {string | URL} tokenFile
+   * @param {Pool} pool @param {Credentials} credentials
    * @param {number} ttlMs @param {OnError} onError
    */
-  constructor(pool, tokenFile, ttlMs, onError) {
+  constructor(pool, credentials, ttlMs, onError) {
     this.#pool = pool;
-    this.#tokenFile = tokenFile;
-    this.#pauseMsMax = Math.min(ttlMs / 4, 4000);
+    this.#credentials = credentials;
+    this.#ttlMs = ttlMs;
     this.#onError = onError;
-  }
-
-  // The file is read for each request, so that the token can be replaced.
-  secret() {
-    if (this.#tokenFile === undefined) throw new TypeError("the option tokenFile is missing");
-    return readFileSync(this.#tokenFile, "utf8").trim().split(/\s/)[0];
   }
 
   /**
@@ -43,6 +37,7 @@ export class Rpc {
    * @returns {Promise<Reply>}
    */
   call(session, verb, params, signal) {
+    const pauseMsMax = Math.min((params.ttl_ms ?? this.#ttlMs) / 4, 4000);
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       const done = new AbortController();
@@ -60,12 +55,12 @@ export class Rpc {
       };
       const cancel = () => fail(signal.reason);
       const attempt = async () => {
-        const number = ++attempts, secret = this.secret();
+        const number = ++attempts, secret = this.#credentials.secret();
         const connection = await this.#pool.take(done.signal,
           { isUrgent: verb === "renew", needsReady: session.attempts.size + failures > 0 });
         if (done.signal.aborted) return this.#pool.put(connection);
-        const dueMs = (params.wait_ms ?? 0) + Math.min(this.#pool.roundTripMs, this.#pauseMsMax);
-        timer = after(dueMs + backoff(1500, silences, this.#pauseMsMax), () => {
+        const dueMs = (params.wait_ms ?? 0) + Math.min(this.#pool.roundTripMs, pauseMsMax);
+        timer = after(dueMs + backoff(1500, silences, pauseMsMax), () => {
           silences++;
           this.#pool.suspect(connection.target);
           attempt().catch(fail);
@@ -81,11 +76,12 @@ export class Rpc {
         if (number !== attempts) return;
         clearTimeout(timer);
         const isOvertaken = reply.error?.status === "OVERTAKEN";
-        const pauseMs = isOvertaken ? 0 : backoff(100, failures++, this.#pauseMsMax / 2);
+        const pauseMs = isOvertaken ? 0 : backoff(100, failures++, pauseMsMax / 2);
         timer = after(reply.sent + pauseMs - performance.now(), () => attempt().catch(fail));
         if (isOvertaken) return;
         session.failure = errorOf(verb, reply);
-        const isRotated = [401, 403].includes(reply.status) && secret !== this.secret();
+        const isRotated =
+          [401, 403].includes(reply.status) && secret !== this.#credentials.secret();
         if (isDefinite(reply) && !isRotated) throw session.failure;
         this.#onError(session.failure);
       };

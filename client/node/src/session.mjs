@@ -7,6 +7,8 @@ export class Session {
   index = "0"; // of the last reply; with it a node refuses a write that a later one has overtaken
   token = "";
   hasTicket = false;
+  /** @type {"first" | "repeat" | undefined} which attempt to release found the lease gone */
+  refusal;
   unanswered = 0; // requests that may have been done, or may still be
   /** @type {Set<{ hangUp: () => void }>} the requests that are under way */
   attempts = new Set();
@@ -15,8 +17,12 @@ export class Session {
   /** @type {((reply: Reply) => void) | undefined} gets the replies to calls that have ended */
   onLateReply;
 
-  /** @param {{ ns: string, owner?: string, key?: string }} names */
-  constructor(names) {
+  /**
+   * @param {{ ns: string, owner?: string, key?: string }} names
+   * @param {string} [label] the key as the caller knows it; a semaphore's lease has another
+   */
+  constructor(names, label = names.key) {
+    this.label = label;
     this.names = names;
   }
 }

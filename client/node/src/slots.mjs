@@ -1,6 +1,6 @@
 // Limits how many calls are under way.
 import { performance } from "node:perf_hooks";
-import { after } from "./timers.mjs";
+import { after, clearTimeout } from "./timers.mjs";
 
 // A semaphore that serves its callers in order of arrival.
 export class Slots {
@@ -52,10 +52,17 @@ export class Slots {
     return slot;
   }
 
-  /** @template T @param {AbortSignal} signal @param {() => Promise<T>} task */
-  async run(signal, task) {
+  /**
+   * @template T @param {AbortSignal} signal @param {() => Promise<T>} task
+   * @param {{ ms: number, result: () => T | undefined }} [fallback] may replace a task that has
+   *   queued for `ms`
+   */
+  async run(signal, task, fallback) {
     const slot = this.request();
     try {
+      await slot.wait(signal, fallback?.ms);
+      const substitute = slot.isGranted ? undefined : fallback?.result();
+      if (substitute) return substitute;
       await slot.wait(signal);
       const result = await task();
       this.succeededAt = performance.now();

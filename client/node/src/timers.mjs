@@ -1,4 +1,10 @@
 // Time limits, pauses and timers.
+import * as timers from "node:timers";
+import * as timerPromises from "node:timers/promises";
+
+// Leases run in real time, so the client keeps the real timers when a program's tests fake them.
+export const { setTimeout, clearTimeout, setInterval, clearInterval } = timers;
+export const sleep = timerPromises.setTimeout;
 
 export const ANSWER_MS = 5000; // for a release, and for the call that is under way when a wait ends
 export const ATTEMPT_MS = 10000; // for a node to finish a request or a handshake
@@ -19,4 +25,14 @@ export function backoff(firstMs, count, maxMs) {
  */
 export function after(ms, callback) {
   return ms < 2 ** 31 ? setTimeout(callback, Math.max(ms, 0)) : undefined;
+}
+
+/**
+ * Waits for a task, but no longer than `ms`. The task goes on.
+ * @param {number} ms @param {Promise<unknown>} task
+ */
+export async function waitAtMost(ms, task) {
+  let timer;
+  await Promise.race([task, new Promise((resolve) => (timer = after(ms, () => resolve(null))))]);
+  clearTimeout(timer);
 }

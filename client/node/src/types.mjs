@@ -7,12 +7,12 @@
  * @property {string | URL} tokenFile
  *   The file with the access token. It is read for each request, so it can be replaced.
  * @property {string | Uint8Array | (string | Uint8Array)[]} [ca]
- *   The root to trust in place of Node's own CAs, such as the content of the token file.
+ *   The root to trust in place of Node's own CAs and the token file's root.
  * @property {string} [namespace]
  *   The namespace of all keys; "default" if absent. TENURE_NAMESPACE does not set it.
- * @property {number} [ttlMs] The TTL of all leases: at least 1,000, and 10,000 if absent.
+ * @property {number} [ttlMs] The default TTL of leases: at least 1,000, and 10,000 if absent.
  * @property {(error: Error) => void} [onError]
- *   Receives each failure that the client retries or ignores. It must not throw.
+ *   Receives each failure that the client retries or ignores.
  */
 
 /**
@@ -30,6 +30,8 @@
  * @property {number} [waitMs]
  *   How long to wait for a busy key: 0 tries once. It does not limit the work.
  * @property {AbortSignal} [signal] Ends the wait, and is passed on to the work.
+ * @property {number} [ttlMs] The TTL of this lease; that of the client if absent.
+ * @property {number} [limit] Makes the key a semaphore with so many places.
  * @property {readonly Permit[]} [permits]
  * @property {string} [meta] Is stored with the lease for observers, such as a leader's address.
  */
@@ -57,6 +59,18 @@
  * @property {string} [meta_base64]
  * @property {string} [identity]
  * @property {string} [identity_base64]
+ */
+
+/**
+ * @typedef {object} Releasable
+ * @property {() => Promise<void>} release
+ *   Ends the lease. The first call throws LeaseLost if it had been lost; later ones never throw.
+ */
+
+/**
+ * A held lock. It suits `await using` where TypeScript knows Symbol.asyncDispose.
+ * @typedef {Held & Releasable & (SymbolConstructor extends { asyncDispose: infer S }
+ *   ? Record<S & symbol, () => Promise<void>> : unknown)} Lock
  */
 
 export {};

@@ -1,0 +1,177 @@
+// Acquires, releases and reads leases, each within its time limit.
+import { performance } from "node:perf_hooks";
+import { Unavailable, asError, busyError } from "./errors.mjs";
+import { Session } from "./session.mjs";
+import { forwardAbort } from "./signals.mjs";
+import { Slots } from "./slots.mjs";
+import { ANSWER_MS, after, clearTimeout, jitter, sleep } from "./timers.mjs";
+
+/** @typedef {import("./errors.mjs").OnError} OnError */
+/** @typedef {import("./pool.mjs").Pool} Pool */
+/** @typedef {import("./reply.mjs").Reply} Reply */
+/** @typedef {import("./rpc.mjs").Rpc} Rpc */
+/** @typedef {import("./rpc.mjs").Params} Params */
+/** @typedef {import("./types.mjs").HoldOptions} HoldOptions */
+
+export class Calls {
+  #rpc; #pool; #onError;
+  #decidedAt = -Infinity; // when a node last granted or refused a key
+  // A call occupies a connection. Each kind has slots of its own, so none queues behind another.
+  #slots = { read: new Slots(16), release: new Slots(16), acquire: new Slots(32),
+    wait: new Slots(64), poll: new Slots(8) };
+
+  /** @param {Rpc} rpc @param {Pool} pool @param {OnError} onError */
+  constructor(rpc, pool, onError) {
+    this.#rpc = rpc;
+    this.#pool = pool;
+    this.#onError = onError;
+  }
+
+  /**
+   * Returns the grant. The first call does not wait, so that a free key needs no waiter's slot.
+   * The oldest waiters then wait at a node, and the others poll, which keeps their tickets alive.
+   * @param {Session} session @param {HoldOptions & { ttlMs: number, waitMs: number }} options
+   */
+  async acquire(session, { meta, permits, ttlMs, waitMs, signal }) {
+    const until = performance.now() + waitMs;
+    const { acquire, wait, poll } = this.#slots;
+    const limit = this.#limit(session, acquire, waitMs + ANSWER_MS, signal);
+    const askOnce = (/** @type {number} */ ms) => this.#rpc.call(session, "acquire", {
+      meta, permits, ttl_ms: ttlMs, ...(waitMs > 0 && { wait_ms: ms, stay: true }),
+    }, limit.signal);
+    // A lease counts from its request. One that an outage has held up has too little time left.
+    const ask = async (/** @type {number} */ ms) => {
+      const reply = await askOnce(ms);
+      this.#decidedAt = performance.now();
+      const ageMs = performance.now() - reply.sent - (reply.waited_ms ?? 0);
+      if (reply.status !== 200 || ageMs < ttlMs * 2 / 3) return reply;
+      session.unanswered++; // so that `leave` releases the first grant if the repeat fails
+      const repeated = await askOnce(1);
+      session.unanswered--;
+      return repeated;
+    };
+    // The waits are short, so that a silent node is noticed while the ticket still lives.
+    const nextWaitMs = () =>
+      Math.ceil(Math.max(1, Math.min(ttlMs / 4, 2500, until - performance.now())));
+    // If the wait ends before its turn to poll, and nodes answer the others, the refusal stands.
+    const askInTurn = (/** @type {Reply} */ refusal) => poll.run(limit.signal, () => ask(1), {
+      ms: until - performance.now(),
+      result: () => performance.now() - this.#decidedAt < ANSWER_MS ? refusal : undefined,
+    });
+    let slot, reply;
+    try {
+      reply = await limit.run(() => ask(1));
+      while (reply.status !== 200) {
+        session.hasTicket = waitMs > 0;
+        if (performance.now() >= until) throw busyError(session, reply.outcomes[0]);
+        // A key that is being torn down is refused at once.
+        if (slot?.isGranted && performance.now() - reply.sent < 100) await sleep(100);
+        slot ??= wait.request();
+        await slot.wait(limit.signal, jitter(Math.min(nextWaitMs(), 50 + 10 * wait.queueLength)));
+        reply = await (slot.isGranted ? ask(nextWaitMs()) : askInTurn(reply));
+      }
+      return reply;
+    } catch (error) {
+      // The last call may have queued for a connection. While others are decided, it is no outage.
+      const isCrowded = error instanceof Unavailable && this.#decidedAt > until;
+      throw isCrowded && reply ? busyError(session, reply.outcomes[0]) : error;
+    } finally {
+      slot?.release();
+      limit.clear();
+    }
+  }
+
+  /** @param {Session["names"]} names @param {AbortSignal} [signal] */
+  async holder(names, signal) {
+    return (await this.#read(names, "owner", {}, ANSWER_MS, signal)).leases?.[0] ?? null;
+  }
+
+  /**
+   * Returns how the session's lease ended, if a node says so within a second and a round trip.
+   * @param {Session} session
+   */
+  endOf({ names, token }) {
+    return this.#read(names, "describe", { why_token: token }, 1000 + this.#pool.roundTripMs)
+      .then((reply) => reply.ended?.[0], () => undefined);
+  }
+
+  /**
+   * @param {Session["names"]} names @param {string} verb @param {Params} params
+   * @param {number} ms @param {AbortSignal} [outer]
+   */
+  #read({ ns, key }, verb, params, ms, outer) {
+    const session = new Session({ ns, key });
+    const { signal, run, clear } = this.#limit(session, this.#slots.read, ms, outer);
+    return run(() => this.#rpc.call(session, verb, { ...params, index: undefined }, signal))
+      .finally(clear);
+  }
+
+  /**
+   * Gives up the lease, or else the ticket and a grant that may be under way. If no node answers,
+   * they end by their TTL. Returns true if no request of the session can take effect any more.
+   * @param {Session} session @param {number} ttlMs
+   */
+  async leave(session, ttlMs) {
+    const { token, hasTicket, unanswered } = session;
+    if (!token && !hasTicket && !unanswered) return true;
+    // The cluster forgets a released lease, so it grants an acquire that arrives after that.
+    session.onLateReply = ({ outcomes: [late], index }) => {
+      if (late?.outcome !== "GRANTED" || late.token === token) return;
+      this.leave(Object.assign(new Session(session.names), { token: late.token, index }), ttlMs);
+    };
+    const { signal, run, clear } =
+      this.#limit(session, this.#slots.release, Math.min(ttlMs, ANSWER_MS));
+    const call = (/** @type {string} */ verb) =>
+      this.#rpc.call(session, verb, { if_token: token || undefined }, signal);
+    const acquiring = [...session.attempts];
+    try {
+      await run(async () => {
+        const { outcomes } = await call(token ? "release" : "withdraw");
+        if (["NOT_OWNER", "STALE"].includes(outcomes[0]?.outcome)) {
+          session.refusal = session.unanswered ? "repeat" : "first";
+        }
+        // Hanging up during a commit makes the node hold back the owner's renewals for one more.
+        // So the waits that are still open end only now, when a later write has been committed.
+        for (const attempt of acquiring) if (session.attempts.has(attempt)) attempt.hangUp();
+        if (token || !unanswered) return;
+        await call("withdraw");
+        await call("release");
+      });
+      return !unanswered && !session.unanswered;
+    } catch (error) {
+      this.#onError(asError(error));
+      return false;
+    } finally {
+      clear();
+    }
+  }
+
+  /**
+   * Returns a signal that follows the caller's, and is aborted with Unavailable after `ms`.
+   * `run` queues a task for a slot. A queue that moves is no outage, so it postpones the abort.
+   * @param {Session} session @param {Slots} slots @param {number} ms @param {AbortSignal} [outer]
+   */
+  #limit(session, slots, ms, outer) {
+    const late = new AbortController(), { signal } = late, unlink = forwardAbort(outer, late);
+    /** @type {number | undefined} when the queue last moved before the task began */
+    let movedAt;
+    const expire = () => {
+      const leftMs = (movedAt ?? slots.succeededAt) + Math.min(ms, ANSWER_MS) - performance.now();
+      if (leftMs > 0) return void (timer = after(leftMs, expire));
+      const cause = session.failure ?? this.#pool.failure;
+      late.abort(new Unavailable(`no node decided on ${session.label} within ${ms} ms` +
+        (cause ? `: ${cause.message}` : ""), { cause }));
+    };
+    let timer = after(ms, expire);
+    /** @template T @param {() => Promise<T>} task */
+    const run = (task) => slots.run(signal, () => {
+      movedAt = slots.succeededAt;
+      return task();
+    });
+    const clear = () => {
+      clearTimeout(timer);
+      unlink();
+    };
+    return { signal, run, clear };
+  }
+}

@@ -1,0 +1,49 @@
+// The access token, and the roots that the client trusts.
+import { readFileSync } from "node:fs";
+import { resolve as resolvePath } from "node:path";
+import { createSecureContext } from "node:tls";
+import { invalid } from "./errors.mjs";
+
+/** @typedef {import("./types.mjs").Options} Options */
+
+// Node leaves these out of a context to which a root is added.
+const EXTRA_ROOTS_PATH = resolvePath(process.env.NODE_EXTRA_CA_CERTS ?? "");
+
+export class Credentials {
+  #path; #hasOwnRoots; #secureContext;
+  #content = ""; // of the token file, when it last had any
+  #roots = ""; // those of the token file that are in #secureContext
+
+  /** @param {Options["tokenFile"]} tokenFile @param {Options["ca"]} ca */
+  constructor(tokenFile, ca) {
+    this.#path = typeof tokenFile === "string" ? resolvePath(tokenFile) : tokenFile;
+    this.#hasOwnRoots = Boolean(ca);
+    this.#secureContext = createSecureContext({ ca: /** @type {Buffer} */ (ca) });
+  }
+
+  // The file is read for each request, so that the token can be replaced. While it is missing or
+  // empty, the last token serves.
+  secret() {
+    if (this.#path === undefined) throw invalid(TypeError, "the option tokenFile is missing");
+    try {
+      this.#content = readFileSync(this.#path, "utf8").trim() || this.#content;
+    } catch (error) {
+      if (!this.#content) throw error;
+    }
+    return this.#content.split(/\s/)[0];
+  }
+
+  // The token file's roots join Node's own, because a load balancer may have a public certificate.
+  secureContext() {
+    const roots = this.#content.match(/-----BEGIN CERT.*END CERTIFICATE-----/s)?.[0];
+    if (this.#hasOwnRoots || !roots || roots === this.#roots) return this.#secureContext;
+    this.#roots = roots;
+    this.#secureContext = createSecureContext();
+    const { context } = this.#secureContext;
+    context.addCACert(roots);
+    try {
+      context.addCACert(readFileSync(EXTRA_ROOTS_PATH));
+    } catch { /* there is no such file, or Node has warned of it at its start */ }
+    return this.#secureContext;
+  }
+}
