@@ -1,7 +1,6 @@
 package tenure
 
 import (
-	"crypto/tls"
 	"crypto/x509"
 	"net/netip"
 	"net/url"
@@ -91,35 +90,41 @@ func parseHosts(text string) (hosts []hostPort, _ error) {
 	return hosts, nil
 }
 
-// credentials reads the access token, if there is a token file, and what TLS is to trust at host:
-// ca_file, or else the root certificate in the token file, or else the system's CAs. It also
-// returns the text of the files that it has read.
-func (a *address) credentials(host string) (token, files string, _ *tls.Config, _ *Error) {
+// credentials are what a client logs in with, and what it trusts.
+type credentials struct {
+	token         string
+	files         string         // the text of the files that were read
+	roots         *x509.CertPool // nil for the system's CAs
+	isClusterRoot bool           // roots come from the token file
+}
+
+// credentials reads the access token, if there is a token file, and what TLS is to trust: ca_file,
+// or else the root certificate in the token file, or else the system's CAs.
+func (a *address) credentials() (*credentials, *Error) {
 	if a.tokenFile == "" {
-		return "", "", nil, nil
+		return &credentials{}, nil
 	}
 	file, err := os.ReadFile(a.tokenFile)
 	if err != nil {
-		return "", "", nil, errorf(ErrInvalid, "cannot read token_file: %w", err)
+		return nil, errorf(ErrInvalid, "cannot read token_file: %w", err)
 	}
-	token, _, _ = strings.Cut(strings.TrimSpace(strings.TrimPrefix(string(file), "\ufeff")), "\n")
+	token, _, _ := strings.Cut(strings.TrimSpace(strings.TrimPrefix(string(file), "\ufeff")), "\n")
 	if token = strings.TrimSpace(token); token == "" || tokenPattern.FindString(token) != token {
-		return "", "", nil, errorf(ErrInvalid, "%s does not begin with an access token", a.tokenFile)
+		return nil, errorf(ErrInvalid, "%s does not begin with an access token", a.tokenFile)
 	}
-	files = string(file)
-	path, config := a.caFile, &tls.Config{RootCAs: x509.NewCertPool(), ServerName: host}
+	path, c := a.caFile, &credentials{token: token, files: string(file)}
 	if path != "" {
 		if file, err = os.ReadFile(path); err != nil {
-			return "", "", nil, errorf(ErrInvalid, "cannot read ca_file: %w", err)
+			return nil, errorf(ErrInvalid, "cannot read ca_file: %w", err)
 		}
-		files += string(file)
-	} else if strings.Contains(files, "-----BEGIN") {
-		path, config.ServerName = a.tokenFile, "api.tenure.invalid"
+		c.files += string(file)
+	} else if strings.Contains(c.files, "-----BEGIN") {
+		path, c.isClusterRoot = a.tokenFile, true
 	} else {
-		return token, files, &tls.Config{ServerName: host}, nil
+		return c, nil
 	}
-	if !config.RootCAs.AppendCertsFromPEM(file) {
-		return "", "", nil, errorf(ErrInvalid, "%s has no valid certificate", path)
+	if c.roots = x509.NewCertPool(); !c.roots.AppendCertsFromPEM(file) {
+		return nil, errorf(ErrInvalid, "%s has no valid certificate", path)
 	}
-	return token, files, config, nil
+	return c, nil
 }

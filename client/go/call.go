@@ -100,7 +100,7 @@ func (n *conn) review(err *Error) *Error {
 	switch {
 	case err == nil:
 	case err.Kind == ErrDenied: // The token file may have been replaced since the login.
-		if token, _, _, bad := n.client.address.credentials(""); bad == nil && token != n.accessToken {
+		if creds, bad := n.client.dialer.readCredentials(); bad == nil && creds.token != n.accessToken {
 			n.close()
 			return err.notDone()
 		}

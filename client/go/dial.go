@@ -35,6 +35,7 @@ type dialer struct {
 	*Client
 	clusterOf sync.Map     // the first cluster that took each text of token_file and ca_file
 	spares    atomic.Int32 // the connections that all searches keep open for a balancer to count
+	lastGood  atomic.Pointer[credentials]
 
 	mu        sync.Mutex
 	ips       map[string][]string  // stay until a lookup finds others, as the name server may fail
@@ -202,17 +203,32 @@ func (d *dialer) awaitLeader(ctx context.Context, n *conn) (*conn, *Error) {
 	}
 }
 
-// login returns both a connection and an error if the node has no leader. It reads the token file
-// and the CA file each time, so that they can be replaced.
+// readCredentials reads the token file and the CA file each time, so that they can be replaced.
+// While one is missing or incomplete, the last good credentials serve.
+func (d *dialer) readCredentials() (*credentials, *Error) {
+	creds, failure := d.address.credentials()
+	if failure == nil {
+		d.lastGood.Store(creds)
+	} else if last := d.lastGood.Load(); last != nil {
+		return last, nil
+	}
+	return creds, failure
+}
+
+// login returns both a connection and an error if the node has no leader.
 func (d *dialer) login(ctx context.Context, t target) (*conn, *Error) {
 	ctx, cancel := context.WithTimeout(ctx, loginMax)
 	defer cancel()
-	token, files, config, failure := d.address.credentials(t.host)
+	creds, failure := d.readCredentials()
 	if failure != nil {
 		return nil, failure
 	}
 	network, dial := "unix", new(net.Dialer).DialContext
 	if d.isRemote() {
+		config := &tls.Config{RootCAs: creds.roots, ServerName: t.host}
+		if creds.isClusterRoot {
+			config.ServerName = "api.tenure.invalid"
+		}
 		network, dial = "tcp", (&tls.Dialer{Config: config}).DialContext
 	}
 	socket, err := dial(ctx, network, t.address)
@@ -225,9 +241,9 @@ func (d *dialer) login(ctx context.Context, t target) (*conn, *Error) {
 	} else if err != nil {
 		return nil, errorf(ErrUnavailable, "cannot connect to %s: %v", t.address, err)
 	}
-	n := newConn(d.Client, socket, t.address, token)
-	n.files = files
-	return d.greet(ctx, n, request{accessToken: token, isLogin: true})
+	n := newConn(d.Client, socket, t.address, creds.token)
+	n.files = creds.files
+	return d.greet(ctx, n, request{accessToken: creds.token, isLogin: true})
 }
 
 // greet sends r as a hello, and returns what login does.

@@ -295,3 +295,16 @@ func TestOutageOfTheTestItselfEndsItsNode(t *testing.T) {
 		})
 	}
 }
+
+func TestOutageWhileTheTokenFileIsUnusable(t *testing.T) {
+	beginSlow(t)
+	n := newNode(t)
+	must(t, errors.Join(n.stop(), n.start())) // with a network port
+	path := n.token(t)
+	c := tenuretest.NewClient(t, "tenure://"+n.file("api-address")+"?token_file="+path)
+	first, second := lock(t, c, "first", hour), lock(t, c, "second", hour)
+	must(t, errors.Join(os.Remove(path), n.stop(), n.start()))
+	must(t, first.Unlock())
+	must(t, errors.Join(os.WriteFile(path, nil, 0o600), n.stop(), n.start()))
+	must(t, second.Unlock())
+}
