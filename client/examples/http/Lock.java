@@ -33,6 +33,7 @@ public final class Lock {
     private final Path tokenFile = Path.of(variable("TENURE_TOKEN_FILE"));
     private final HttpClient http;
     private final String names;
+    private String secret; // the last that the token file had
     private int node; // the one that answered last
     private String index = "0"; // of the last reply; with it a node refuses a late write
 
@@ -61,6 +62,7 @@ public final class Lock {
 
     Lock(String key) throws Exception {
         names = "\"key\":" + quote(key) + ",\"owner\":\"java:" + UUID.randomUUID() + "\"";
+        readSecret();
         // The token file has the secret in its first line, and then the cluster's root.
         var roots = KeyStore.getInstance(KeyStore.getDefaultType());
         roots.load(null, null);
@@ -97,7 +99,10 @@ public final class Lock {
                 worker.join(Math.max(1, sinceMs + TTL_MS / 4 - nowMs()));
                 if (task.isDone()) {
                     task.get(); // throws if the work did
-                    return nowMs() < sinceMs + validMs;
+                    // Only the cluster knows of a take since the last renewal. A release cannot
+                    // tell: it is also refused if it was repeated.
+                    return nowMs() < sinceMs + validMs
+                        && call("renew", ttl + guard, 0, sinceMs + validMs).status != 409;
                 }
                 reply = call("renew", ttl + guard, 0, sinceMs + validMs);
                 if (reply.status != 200) return false;
@@ -144,10 +149,22 @@ public final class Lock {
     private HttpRequest request(String url, String verb, String params) throws IOException {
         String body = "{" + names + ",\"index\":\"" + index + "\"" + params + "}";
         return HttpRequest.newBuilder(URI.create(url).resolve("/v1/" + verb))
-            .header("Authorization", "Bearer " + Files.readAllLines(tokenFile).get(0))
+            .header("Authorization", "Bearer " + readSecret())
             .header("Content-Type", "application/json")
             .timeout(Duration.ofMillis(TTL_MS))
             .POST(HttpRequest.BodyPublishers.ofString(body)).build();
+    }
+
+    /** The last good token serves while the file is being replaced. */
+    private String readSecret() throws IOException {
+        try {
+            var found = Pattern.compile("tenure_\\w{64}").matcher(Files.readString(tokenFile));
+            if (!found.find()) throw new IOException(tokenFile + " has no access token");
+            secret = found.group();
+        } catch (IOException unusable) {
+            if (secret == null) throw unusable;
+        }
+        return secret;
     }
 
     private static String quote(String string) {

@@ -17,7 +17,8 @@ import (
 	"net/url"
 	"os"
 	"os/signal"
-	"strings"
+	"regexp"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -25,6 +26,9 @@ import (
 const ttl = 5 * time.Second
 
 var errLost = errors.New("the lease was lost")
+
+var secretPattern = regexp.MustCompile(`tenure_\w{64}`)
+var secret atomic.Value // the last good access token, which serves while its file is being replaced
 
 type object = map[string]any
 
@@ -37,13 +41,17 @@ type reply struct {
 }
 
 func send(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
-	file, err := os.ReadFile(os.Getenv("TENURE_TOKEN_FILE"))
-	request, err2 := http.NewRequestWithContext(ctx, method, os.Getenv("TENURE_HTTP")+path, bytes.NewReader(body))
-	if err != nil || err2 != nil {
-		log.Fatal(err, err2)
+	file, _ := os.ReadFile(os.Getenv("TENURE_TOKEN_FILE"))
+	if token := secretPattern.Find(file); token != nil {
+		secret.Store(string(token))
+	} else if secret.Load() == nil {
+		log.Fatal("TENURE_TOKEN_FILE must name a readable file with an access token")
 	}
-	token, _, _ := strings.Cut(string(file), "\n")
-	request.Header.Set("Authorization", "Bearer "+strings.TrimSpace(token))
+	request, err := http.NewRequestWithContext(ctx, method, os.Getenv("TENURE_HTTP")+path, bytes.NewReader(body))
+	if err != nil {
+		log.Fatal(err)
+	}
+	request.Header.Set("Authorization", "Bearer "+secret.Load().(string))
 	request.Header.Set("Content-Type", "application/json")
 	return http.DefaultClient.Do(request)
 }
@@ -117,19 +125,23 @@ func hold(ctx context.Context, key, meta string, work func(ctx context.Context, 
 	expiry := time.AfterFunc(time.Until(deadline), stop)
 	done := make(chan struct{})
 	go func() { work(ctx, token); close(done) }()
+	renew := func() int {
+		status, _ := write(context.Background(), ttl/5, "renew",
+			object{"if_token": token, "ttl_ms": ttl.Milliseconds()})
+		return status
+	}
 	for {
 		select {
 		case <-done:
-			if !expiry.Stop() || !time.Now().Before(deadline) { // a timer may fire late
+			// A timer may fire late, and only the cluster knows of a take since the last renewal.
+			if !expiry.Stop() || !time.Now().Before(deadline) || renew() == 409 {
 				return errLost
 			}
 			return nil
 		case <-time.After(ttl / 5):
 		}
 		sent := time.Now()
-		status, _ := write(context.Background(), ttl/5, "renew",
-			object{"if_token": token, "ttl_ms": ttl.Milliseconds()})
-		if status == 200 && expiry.Stop() {
+		if status := renew(); status == 200 && expiry.Stop() {
 			deadline = sent.Add(ttl * 99 / 100)
 			expiry.Reset(time.Until(deadline))
 		} else if status == 409 { // only this is a "no"; after an error the deadline decides

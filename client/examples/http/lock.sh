@@ -7,14 +7,19 @@
 # The command gets the fencing token as TENURE_TOKEN.
 # It outlives a kill -9 of this script: `tenure hold` does better.
 set -u
-ttl_ms=5000 worker='' token='' index=0
+ttl_ms=5000 worker='' token='' index=0 roots=''
 read -r secret <"$TENURE_TOKEN_FILE"
+# curl reads its CA file for each call, so it gets a copy that outlasts a replacement of the file.
+[ -f "${CURL_CA_BUNDLE-}" ] && roots=$(mktemp) && grep -v tenure_ "$CURL_CA_BUNDLE" >"$roots"
 
 quote() { jq -n --arg text "$1" '$text'; }
 now_ms() { read -r up _ </proc/uptime && echo $((10#${up/./} * 10)); }
 
 # printf is built in, so the secret is on no command line.
-send() { curl -sS -H @<(printf 'Authorization: Bearer %s\n' "${secret%$'\r'}") "$@"; }
+send() {
+    curl -sS ${roots:+--cacert "$roots"} \
+        -H @<(printf 'Authorization: Bearer %s\n' "${secret%$'\r'}") "$@"
+}
 
 # call VERB SECONDS MEMBERS sets $reply and $status, which is 000 if no answer came. It sends the
 # index of the last reply, so that a request that arrives late cannot undo a later one.
@@ -25,6 +30,8 @@ call() {
     [[ $reply =~ \"index\":\"([0-9]+) ]] && index=${BASH_REMATCH[1]}
 }
 
+renew() { call renew 1 "$lease, \"if_token\": \"$token\", \"ttl_ms\": $ttl_ms"; }
+
 # The work ends first. The release names the token, so that it cannot end a later lease.
 finish() {
     [ -z "$worker" ] || { kill -KILL -- "-$worker" "$worker"; wait "$worker"; } 2>/dev/null
@@ -34,7 +41,7 @@ finish() {
     done
     worker='' token=''
 }
-trap finish EXIT
+trap 'finish; rm -f "$roots"' EXIT
 
 # hold KEY META COMMAND... returns the command's exit code, or 75 if the lease was lost.
 hold() {
@@ -59,11 +66,13 @@ hold() {
         elif ! kill -0 "$worker" 2>/dev/null; then
             wait "$worker"
             code=$?
+            renew # only the cluster knows of a take since the last renewal
+            [ "$status" = 409 ] && code=75
             break
         fi
         sleep 0.5
         sent=$(now_ms)
-        call renew 1 "$lease, \"if_token\": \"$token\", \"ttl_ms\": $ttl_ms"
+        renew
         [ "$status" = 200 ] && deadline=$((sent + ttl_ms * 99 / 100))
         [ "$status" = 409 ] && break # only this is a "no"; after an error the deadline decides
     done
