@@ -231,3 +231,23 @@ def case_renew_default():
         expect("renew --reestablish", {"new": 30000})
         check(cluster.cli(node, "renew", "long", "--owner", "a", "--ttl", "9s")[0] == 0, "--ttl")
         expect("with --ttl", {"long": 9000})
+
+
+@pytest.mark.parametrize("releases, code", [(False, 125), (True, 0)])
+def case_hold_taken_unnoticed(releases, code):
+    """The command ends before a watch reports a take. That is a loss, unless it had released."""
+    script = f'"$0" release k >&2; {WAITING}' if releases else WAITING
+    with Cluster(1) as cluster, cluster.nodes[0].api() as api, \
+            Held(cluster, cluster.nodes[0], "k", "--ttl", LONG_TTL, "--", "sh", "-c",
+                 f"echo $$; read -r _; {script}", cluster.program("tenure")) as held:
+        command, guard = int(held.line()), held.guard()
+        with open(f"/proc/{guard}/task/{guard}/children", encoding="ascii") as children:
+            for pid in (held.process.pid, *map(int, children.read().split())):
+                os.kill(pid, signal.SIGSTOP)
+        print(file=held.process.stdin, flush=True)
+        check(held.line() == "ready", "the command runs")
+        api.take("k", owner="peer", ttl_ms=60000)
+        print(file=held.process.stdin, flush=True)
+        wait_until(lambda: name_of(command) is None, "the command ends")
+        held.process.send_signal(signal.SIGCONT)
+        check(held.process.wait(30) == code, f"exit {held.process.returncode}")

@@ -119,6 +119,11 @@ static enum exit_code run_under(struct cli *cli, struct held_key *held, struct t
     if (code == EXIT_CODE_LOST) {
         complain("LOST: the lease ended, so the command was stopped", cli->options.args[0]);
         held_key_explain_loss(held);
+    } else if (code == EXIT_CODE_DONE && cli->own_code == 0 && held_key_was_taken(held)) {
+        /* The command may end before the watch reports a take. */
+        complain("LOST: the lease was taken, but the command ran to its end", cli->options.args[0]);
+        held_key_explain_loss(held);
+        code = EXIT_CODE_LOST;
     }
     return code;
 }

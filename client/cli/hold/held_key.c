@@ -32,6 +32,7 @@
 /* The longest that one claim waits at the node for the key. The call's timeout is 5 s longer. */
 #define WAIT_MS_MAX 55000u
 #define UNSEEN_MS   1000u /* the timeout of release_unseen_grant() */
+#define TAKEN_MS    1000u /* the timeout of held_key_was_taken() */
 #define END_MS_MIN  100u
 #define CAUSE_MS    500u /* the timeout of held_key_explain_loss() */
 #define ANNOUNCE_MS 1000 /* a node forgets a waiter that has not polled for 5 s */
@@ -180,6 +181,24 @@ uint64_t held_key_until_ns(void *ctx)
     }
     return held->destroys ? tenure_teardown_until_ns(held->teardown)
                           : tenure_keeper_until_ns(held->keeper, NULL, held->item.key);
+}
+
+bool held_key_was_taken(struct held_key *held)
+{
+    struct tenure_item item = {.key = held->item.key, .has_if_token = true};
+    item.if_token = max_u64(held->token, atomic_load(&held->kept_token));
+    const struct tenure_call call = {.deadline_ms = TAKEN_MS, .items = &item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    if (held->destroys || tenure_why(held->cli->client, &call, &reply, NULL) != TENURE_ERROR_NONE) {
+        return false;
+    }
+    bool was_taken = false;
+    for (size_t i = 0; i < reply->field_count && !was_taken; i++) {
+        const struct tenure_field *field = &reply->fields[i];
+        was_taken = strcmp(field->name, "cause") == 0 && strcmp(field->text, "taken") == 0;
+    }
+    tenure_reply_free(reply);
+    return was_taken;
 }
 
 void held_key_explain_loss(struct held_key *held)

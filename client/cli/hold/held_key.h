@@ -40,6 +40,9 @@ bool held_key_obtain(struct held_key *held, struct held_key_grant *out_grant,
  * notice once if it has been re-established under a new token. */
 uint64_t held_key_until_ns(void *ctx);
 
+/* Asks the node whether a `take` has ended the lease. Returns false if no answer comes. */
+bool held_key_was_taken(struct held_key *held);
+
 /* Prints why the lease was lost, if that is known. It asks the node: stop the command first. */
 void held_key_explain_loss(struct held_key *held);
 
