@@ -282,3 +282,14 @@ def test_an_exit_stack_releases_a_lock_that_was_acquired_and_pushed(client):
         lock.acquire()
         stack.push(lock)
     assert not lock.locked()
+
+
+async def test_a_holder_is_told_of_the_loss_of_the_place_that_stands_in_for_its_own(world):
+    client, lost = world.client(), []
+    semaphore = client.semaphore("pool", limit=2, ttl_ms=300, on_lost=lost.append)
+    leases = await asyncio.gather(semaphore.acquire(), semaphore.acquire())
+    await semaphore.release()
+    [left] = (await client.list()).leases
+    await client.release(left.key, owner=left.owner)
+    await world.at(200)
+    assert len(lost) == 2 and set(lost) == set(leases)

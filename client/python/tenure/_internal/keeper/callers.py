@@ -7,7 +7,6 @@ import sys
 import threading
 import weakref
 from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
-from traceback import walk_stack
 from typing import Any, Callable
 
 _GENERATOR = CO_GENERATOR | CO_ASYNC_GENERATOR
@@ -35,6 +34,7 @@ class Caller:
     It keeps nothing alive: an abandoned generator or task must be collected to leave its blocks."""
 
     exit: weakref.ref[Any] | None = None  # The exit method, if the caller is a ``with`` statement.
+    in_generator = False
 
     def __init__(self, thread_or_task: object, entering: object = None) -> None:
         self.runner = None if thread_or_task is None else weakref.ref(thread_or_task)
@@ -45,7 +45,7 @@ class Caller:
         frame = sys._getframe(1).f_back
         while frame is not None:
             # A generator is a holder of its own, whoever resumes it.
-            is_generator = frame.f_code.co_flags & _GENERATOR
+            is_generator = self.in_generator = frame.f_code.co_flags & _GENERATOR != 0
             self.positions[id(frame), id(frame.f_code), is_generator or self.runner] = frame.f_lasti
             frame = None if is_generator or self.exit else frame.f_back
 
@@ -56,9 +56,3 @@ class Caller:
             if own := [one for one in entries if one.caller.positions.get(call, now) != now]:
                 return own
         return []
-
-
-def own_frames() -> object:
-    """The running frames, unless keeping them could keep a generator from being collected."""
-    frames = [frame for frame, _ in walk_stack(sys._getframe(1))]
-    return None if any(frame.f_code.co_flags & _GENERATOR for frame in frames) else frames

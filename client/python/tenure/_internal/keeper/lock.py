@@ -20,9 +20,10 @@ import weakref
 from collections.abc import Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass
 from datetime import timedelta
+from traceback import walk_stack
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, overload
 
-from tenure._internal.keeper.callers import BoundExit, Caller, own_frames
+from tenure._internal.keeper.callers import BoundExit, Caller
 from tenure._internal.keeper.held import PAUSE_NS, left_ms, logger
 from tenure._internal.keeper.lock_errors import lost_error, timeout_error
 from tenure._internal.keeper.renewer import Renewer, Row, held_rows
@@ -59,6 +60,7 @@ _CROWD = 16  # With more acquires than this under way, their first claims queue.
 _MARKER = compile("", "", "exec")
 
 _acquiring: set[int] = set()  # The ids of the acquisitions under way in this process.
+_covered: set[weakref.ref[Acquisition]] = set()  # Those that rely on the places of others.
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -273,7 +275,10 @@ class Holders:
                 await _find_losses(self._candidates(caller, is_exit))
         finally:  # A caller that is cancelled meanwhile still releases.
             if (own := self._take(caller, is_exit)) and not own.is_ending:
-                await own.release()
+                try:
+                    await own.release()
+                finally:  # If an interrupt came before the release began, it may be repeated.
+                    own.is_vacated = own.is_ending
         if own is None and not is_exit:
             key = self._spec.key
             raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
@@ -327,7 +332,8 @@ class Holders:
 
 async def _find_losses(places: list[Acquisition]) -> None:
     """Asks the node which places are gone, so that a loser's release ends no live one."""
-    if len(places) > 1 and (last := places[-1])._renewer.home.is_in_reach:
+    last = places[-1] if len(places) > 1 else None
+    if last and last._renewer.home.is_in_reach and not last._client.runtime.is_in_worker():
         client, keys = last._renewer.background, [one.lease_key for one in places]
         with contextlib.suppress(TenureError):
             found = await client.owners(keys, namespace=last.namespace, deadline_ms=_CLEANUP_MS)
@@ -351,6 +357,7 @@ def _choose(candidates: list[Acquisition], everyone: list[Acquisition]) -> Acqui
             one.group = group
         chosen.stand_ins = group
         chosen.is_covered = chosen.is_valid() and chosen.spec.admits_several()
+        _covered.add(weakref.ref(chosen, _covered.discard))
     return chosen
 
 
@@ -459,8 +466,8 @@ class Acquisition(Row):
                 self._is_refused = True
                 raise timeout_error([one.key for one in self.spec.needs()], wait_ms, outcome)
             if earlier and not self.caller.is_block and not self.spec.admits_several():
-                if not all(one.is_ending for one in list(earlier)):
-                    self._frames = own_frames()
+                if not self.caller.in_generator and not all(one.is_ending for one in [*earlier]):
+                    self._frames = list(walk_stack(inspect.currentframe()))
             wait.check()
             self._renewer.keep(self)
             _acquiring.discard(id(self))
@@ -535,10 +542,12 @@ class Acquisition(Row):
     async def _call(self, wait_ms: int | None, length_ms: int | None) -> Outcome:
         spec = self.spec
         if spec.is_fair:
-            self._may_have_ticket |= wait_ms is not None
+            # A waiter takes room in the queues up to the one that refused it: the narrowest first.
+            is_exclusive, stay = spec.permits and spec.permits[0].exclusive, wait_ms is not None
+            self._may_have_ticket |= stay
             outcome = await self._client.acquire(
-                self.lease_key, ttl_ms=self.ttl_ms, wait_ms=wait_ms, meta=spec.meta,
-                permits=_ordered(spec.permits, spec.quota), stay=wait_ms is not None,
+                self.lease_key, ttl_ms=self.ttl_ms, wait_ms=wait_ms, meta=spec.meta, stay=stay,
+                permits=spec.permits + spec.quota if is_exclusive else spec.quota + spec.permits,
                 namespace=self.namespace, owner=self.owner, deadline_ms=length_ms,
             )
         else:
@@ -586,7 +595,7 @@ class Acquisition(Row):
             return
         try:
             self.is_ending = True
-            lease, self.lease = self.lease and self.lease(), None
+            lease, self.lease = self.lease and self.lease(), self.lease if self.is_covered else None
             began_ns, until_ns = now_ns(), self.until_ns
             self.note_deadline(began_ns)
             answer = await self._end(self.token, self._client.deadline_ms)
@@ -692,6 +701,10 @@ class Acquisition(Row):
     def report_loss(self) -> None:
         """The callback gets a worker of its own, so that it may block or release the lease."""
         runtime, lease = self._client.runtime, self.lease and self.lease()
+        self.is_covered = False
+        for known in _covered.copy() if self.group and self in self.group else ():
+            if (one := known()) and one.is_covered and one.stand_ins is self.group:
+                one.report_loss()
         context = (self.context and self.context()) or contextvars.Context()
         if context.copy().run(self._log_loss) and self._on_lost is not None:
             call = functools.partial(self._call_on_lost, lease)
@@ -725,7 +738,7 @@ class Acquisition(Row):
 
     def warn_unreleased(self, _: object) -> None:
         """Called when the program has dropped both the lock and the lease."""
-        if self.holds() and not self._renewer.home.is_stranded:
+        if self.holds() and not self.is_ending and not self._renewer.home.is_stranded:
             message = (
                 f"the lock on {self.spec.key!r} was dropped without a release, and stays held "
                 "until the process ends; use it in a `with` block"
@@ -743,12 +756,6 @@ def _lock_permits(keys: object, is_shared: bool) -> Permits:
     if not 1 <= len(unique) <= rules.PERMITS_MAX:
         raise rules.invalid("key", f"{len(unique)} keys", _RULE_KEYS)
     return tuple(Permit(key, exclusive=not is_shared) for key in unique)
-
-
-def _ordered(own: Permits, quota: Permits) -> Permits:
-    """A waiter takes room in the queues up to the one that refused it, so the narrowest limit goes
-    first. An exclusive permit admits one holder, and a reader's any number."""
-    return own + quota if own and own[0].exclusive else quota + own
 
 
 def _timeout_ms(blocking: bool, timeout: object) -> int:
