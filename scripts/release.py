@@ -19,6 +19,7 @@ import shutil
 import subprocess
 import sys
 import tarfile
+import tempfile
 import time
 import zipfile
 from typing import NamedTuple
@@ -283,8 +284,12 @@ def make_chart() -> bytes:
 
 
 def pack_node_client(out: pathlib.Path) -> None:
-    output_of(ROOT / "build/node-tools/usr/bin/npm", "pack", "--offline", "--loglevel=error",
-              "--pack-destination", out, ROOT / "client/node")
+    """Packs a copy, because npm generates files beside the sources, and tests pack in parallel."""
+    with tempfile.TemporaryDirectory() as copy:
+        os.symlink(ROOT / "build", f"{copy}/build")
+        shutil.copytree(ROOT / "client/node", f"{copy}/client/node")
+        output_of(ROOT / "build/node-tools/usr/bin/npm", "pack", "--offline", "--loglevel=error",
+                  "--pack-destination", out, f"{copy}/client/node")
 
 
 def release_architecture(arch: str) -> pathlib.Path:

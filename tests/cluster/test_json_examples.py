@@ -230,7 +230,7 @@ def case_json_example_node_imported():
         ports = free_port(), free_port(), port_of(cluster.nodes[0])
         for number, port in enumerate(ports, 1):
             program = program.replace(f"node{number}:7421", f"localhost:{port}")
-        shutil.copy(os.path.join(EXAMPLES, "lock.mjs"), cluster.folder)
+        os.symlink(os.path.join(EXAMPLES, "lock.mjs"), f"{cluster.folder}/lock.mjs")
         shutil.copy(cluster.token_file(), f"{cluster.folder}/app.token")
         with open(f"{cluster.folder}/main.mjs", "w", encoding="utf-8") as file:
             file.write(program + NODE_PROGRAM)

@@ -123,7 +123,7 @@ def case_node_package(tmp_path):
             folder = project / "node_modules" / name
             folder.mkdir(parents=True)
             output_of("tar", "-xf", archive, "-C", folder, "--strip-components=1")
-        shutil.copy(f"{release.ROOT}/client/examples/http/lock.mjs", project)  # as users copy it
+        shutil.copy(project / "node_modules/tenure-client/lock.mjs", project)  # as users copy it
         broken = output_of("node", shutil.copy(f"{release.HERE}/node_api.mjs", project),
                            f"{release.NODE_TOOLS}/usr/share/nodejs")
         check(not broken, f"against {path}:\n{broken}")

@@ -1,0 +1,124 @@
+"""Each way to load the packed Node.js client, in a project outside the checkout."""
+import os
+import runpy
+import shutil
+import subprocess
+
+import pytest
+
+from harness import Cluster, check
+from http_api import HTTP, port_of
+from test_nodejs import ROOT, TOOLS, need_tools
+
+pytestmark = pytest.mark.timeout(300)  # the first case also packs
+
+HOLD = """
+const { TENURE_HTTP = "", TENURE_TOKEN_FILE = "" } = process.env;
+const tenure = new Tenure({ urls: [TENURE_HTTP], tokenFile: TENURE_TOKEN_FILE });
+const isExclusive = () => tenure.hold("job", () =>
+  tenure.hold("job", () => false, { waitMs: 0 }).catch((error) => error instanceof KeyBusy));
+"""
+PROGRAM = f'import {{ KeyBusy, Tenure }} from "tenure-client";{HOLD}isExclusive().then(console.log)'
+RELEASED_TYPES = """
+import { Held, HoldOptions, Lease, LeaseLost, Options, Permit, Unavailable } from "tenure-client";
+declare const process: { env: Record<string, string> }; // the project has no @types/node
+interface Settings extends Options { team: string }
+const settings: Settings = { urls: ["a", new URL("http://b")] as const, tokenFile: "t", team: "",
+  ca: ["", new Uint8Array()], namespace: "n", ttlMs: 1000, onError: (error) => error.message };
+const permit: Permit = { key: "k", limit: 2, weight: 1, exclusive: false };
+const held: Held = { token: "1", signal: new AbortController().signal, isHeld: () => true };
+const options: HoldOptions = { waitMs: 0, signal: held.signal, permits: [permit], meta: "" };
+(): Promise<string> => new Tenure(settings).hold("k", async ({ token }) => token, options);
+(): Promise<never> => tenure.observe("k", (lease: Lease | null) => lease?.ms_left.toFixed());
+(error: LeaseLost | KeyBusy | Unavailable): string => error.name === "LeaseLost" ?
+  error.taker ?? error.cause : error.name === "KeyBusy" ? error.holder ?? error.key : "";
+[new LeaseLost(), new LeaseLost("lost", { cause: "taken" }), new KeyBusy("k"), new Unavailable()];
+(double: Pick<Tenure, keyof Tenure>): Tenure => double;
+// @ts-expect-error the option is misspelled
+() => tenure.hold("k", () => 1, { wait: 0 });
+// @ts-expect-error the token is a string
+(): number => held.token;
+"""
+
+
+def install(archive, project):
+    folder = project / "node_modules/tenure-client"
+    folder.mkdir(parents=True)
+    subprocess.run(["tar", "-xf", archive, "-C", folder, "--strip-components=1"], check=True)
+    (project / "package.json").write_text("{}")
+
+
+@pytest.fixture(scope="module")
+def archive(tmp_path_factory):
+    need_tools()
+    folder = tmp_path_factory.mktemp("packed")
+    runpy.run_path(str(ROOT / "scripts/release.py"))["pack_node_client"](folder)
+    return next(folder.glob("*.tgz"))
+
+
+@pytest.fixture
+def run(archive, tmp_path):
+    """Runs a command in tmp_path, which has the package and a node. Returns all that it printed."""
+    def output_of(*command):
+        done = subprocess.run(command, cwd=tmp_path, text=True, capture_output=True, env={
+            "PATH": os.environ["PATH"], "TENURE_TOKEN_FILE": cluster.token_file(),
+            "TENURE_HTTP": f"http://127.0.0.1:{port_of(cluster.nodes[0])}"}, timeout=120)
+        check(done.returncode == 0, f"{command}:\n{done.stdout}{done.stderr}")
+        return done.stdout + done.stderr
+
+    install(archive, tmp_path)
+    with Cluster(1, options=HTTP) as cluster:
+        yield output_of
+
+
+def case_packed_classes_are_shared(run):
+    run("node", "-e", """const required = require("tenure-client");
+        import("tenure-client").then((imported) => {
+          assert.deepStrictEqual({ ...imported }, { ...required });
+          for (const name in required) assert.equal(required[name].name, name);
+        });""")
+
+
+def case_packed_in_jest(run, tmp_path):
+    (tmp_path / "hold.test.js").write_text(
+        f'const {{ KeyBusy, Tenure }} = require("tenure-client");{HOLD}'
+        'test("hold", () => expect(isExclusive()).resolves.toBe(true), 60000);')
+    # Debian's Jest asks Node where Debian's modules are, which only Debian's Node knows.
+    (tmp_path / "debian.js").write_text(f"""Object.defineProperty(process, "config", {{ value: {{
+        variables: {{ node_prefix: "{TOOLS}", node_relative_path: "share/nodejs" }} }} }});""")
+    run("node", "-r", "./debian.js", TOOLS / "bin/jest", "--runInBand", "--cacheDirectory=cache")
+
+
+@pytest.mark.parametrize("module, suffixes", [("commonjs", ["ts"]), ("node16", ["cts", "mts"])])
+def case_packed_in_typescript(module, suffixes, run, tmp_path):
+    """The program also compiles with the package of 0.6.0, so it uses only what was released."""
+    install(ROOT / "tests/compat/7d1e4b66/tenure-client-0.6.0.tgz", tmp_path / "released")
+    names = [f"main.{suffix}" for suffix in suffixes]
+    sources = [*names, f"released/{names[-1]}"]
+    for name in sources:
+        (tmp_path / name).write_text(PROGRAM + RELEASED_TYPES)
+    run(TOOLS / "bin/tsc", "--strict", "--module", module, "--target", "es2022",
+        "--skipDefaultLibCheck", *sources)
+    for name in names:
+        check(run("node", name.replace("ts", "js")) == "true\n", name)
+
+
+@pytest.mark.parametrize("name", ["lock.mjs", "lock.cjs"])
+@pytest.mark.parametrize("source", ["tenure-client", "./node_modules/tenure-client/lock.mjs"])
+def case_packed_in_a_bundle(source, name, run, tmp_path):
+    """A bundle does not run the client's own program, whatever its name and arguments."""
+    (tmp_path / "main.mjs").write_text(PROGRAM.replace("tenure-client", source))
+    run(TOOLS / "bin/esbuild", "main.mjs", "--bundle", "--platform=node", f"--outfile={name}",
+        "--format=esm" if name.endswith("mjs") else "--format=cjs")
+    shutil.rmtree(tmp_path / "node_modules")
+    said = run("node", name, "lock", "other", "0")
+    check(said == "true\n", said)
+
+
+@pytest.mark.parametrize("path", ["./copy.mjs", "./node_modules/tenure-client/tenure.mjs"])
+def case_packed_file_is_program_and_library(path, run, tmp_path):
+    shutil.copy(tmp_path / "node_modules/tenure-client/lock.mjs", tmp_path / "copy.mjs")
+    said = run("node", path, "lock", "job", "0")
+    check(said.startswith("started ") and said.endswith("stopped\n"), said)
+    (tmp_path / "main.mjs").write_text(PROGRAM.replace("tenure-client", path))
+    check(run("node", "main.mjs") == "true\n", "the second hold was not refused")
