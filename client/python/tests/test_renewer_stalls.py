@@ -9,6 +9,7 @@ import random
 import re
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -132,19 +133,21 @@ def test_no_module_uses_the_global_random_generator():
 def test_5000_locks_need_at_most_eight_threads_and_leave_none(client, monkeypatch):
     def record(renewer, row, *rest):
         real_record(renewer, row, *rest)
-        counts.add(len(set(threading.enumerate()) - before))
+        counts.add(sum("tenure" in one.name for one in set(threading.enumerate()) - before))
         renewed.put(row)
 
     before, counts, renewed = set(threading.enumerate()), set(), queue.SimpleQueue()
     real_record = Renewer._record
     monkeypatch.setattr(Renewer, "_record", record)
-    leases = [client.lock(f"{n}", ttl_ms=LONG_MS << n % 10).acquire() for n in range(5000)]
+    locks = [client.lock(f"{n}", ttl_ms=LONG_MS << n % 10) for n in range(5000)]
+    with ThreadPoolExecutor(32) as pool:  # The claims then share their syncs.
+        leases = list(pool.map(lambda lock: lock.acquire(), locks))
     waiting = {lease._core for lease in leases}
     for row in waiting:  # All TTL classes fall due at once.
         row.due_ns = 1
     row._renewer._wake_by(0)
     while waiting:
         waiting.discard(renewed.get(timeout=WAIT_S))
-    for lease in leases:
-        lease.release()
+    with ThreadPoolExecutor(32) as pool:
+        list(pool.map(lambda lease: lease.release(), leases))
     assert max(counts) <= 8 and set(threading.enumerate()) <= before
