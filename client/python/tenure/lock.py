@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Callable, Literal, ParamSpec, TypeVar, overload
 
 from tenure._internal.keeper import lock as core
-from tenure._internal.keeper.callers import BoundExit, Caller
+from tenure._internal.keeper.callers import Caller, WatchedExit, current_job
 from tenure._internal.protocol import rules
 from tenure._internal.rpc.threads import run
 
@@ -44,12 +44,7 @@ class Lock:
         """For the client."""
         if lock._on_lost is not None and _runs_later(lock._on_lost):
             raise rules.wrong_type("on_lost", lock._on_lost, "a plain function", _RULE_ON_LOST)
-        self.__setstate__({"_core": lock})
-
-    def __setstate__(self, state: dict[str, core.Lock]) -> None:
-        self._core = state["_core"]
-        # For the reason of this attribute, see ``BoundExit``.
-        vars(self).update(state, __exit__=functools.partial(_exit_by_hand, self._core._holders))
+        self._core = lock
 
     @overload
     def acquire(self, blocking: Literal[True] = True) -> LockLease: ...
@@ -63,11 +58,13 @@ class Lock:
         self, blocking: bool = True, timeout: float | timedelta | None = None
     ) -> LockLease | Literal[False]:
         caller = Caller(threading.current_thread())
+        caller.job = current_job()
         return run(self._core._try(caller, LockLease, blocking, timeout))
 
     def release(self) -> None:
         caller = Caller(threading.current_thread())
-        run(self._core._holders.release(caller))
+        caller.job = current_job()
+        run(self._core._release(caller))
 
     def locked(self) -> bool:
         """Asks the node whether anybody has the key, or whether a semaphore is full."""
@@ -96,24 +93,19 @@ class Lock:
         return locked
 
     def __enter__(self) -> LockLease:
-        lock, caller = self._core, Caller(threading.current_thread(), entering=self)
-        return run(lock._acquire(caller, LockLease, lock._wait_ms))
+        lock, caller = self._core, Caller(threading.current_thread())
+        return run(lock._acquire(caller, LockLease, lock._wait_ms, caller.enter(self)))
 
     def __exit__(
         self,
         kind: type[BaseException] | None,
         error: BaseException | None,
         traceback: TracebackType | None,
-        _bound: core.Acquisition | None = None,
     ) -> None:
-        run(self._core._holders.leave(kind, error, traceback, bound=_bound))
+        run(self._core._leave(Caller(threading.current_thread()), error))
 
     if not TYPE_CHECKING:
-        __exit__ = BoundExit(__exit__)
-
-
-def _exit_by_hand(holders: core.Holders, *raised: object) -> None:
-    run(holders.leave(*raised))
+        __exit__ = WatchedExit(__exit__)
 
 
 def _runs_later(function: object) -> bool:

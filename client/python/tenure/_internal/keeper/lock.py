@@ -20,10 +20,10 @@ import weakref
 from collections.abc import Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass
 from datetime import timedelta
-from traceback import walk_stack
+from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, overload
 
-from tenure._internal.keeper.callers import BoundExit, Caller
+from tenure._internal.keeper.callers import Caller, WatchedExit, entries_of
 from tenure._internal.keeper.held import PAUSE_NS, left_ms, logger
 from tenure._internal.keeper.lock_errors import lost_error, timeout_error
 from tenure._internal.keeper.renewer import Renewer, Row, held_rows
@@ -55,12 +55,8 @@ _RULE_KEYS = f"must be one key, or a list of 1..{rules.PERMITS_MAX} keys"
 _LEADERLESS = ("NO_LEADER", "NO_QUORUM")  # The statuses of a node that is up but cannot write.
 _CLEANUP_MS = 1000  # An interrupted caller waits no longer, since the process may be exiting.
 _CROWD = 16  # With more acquires than this under way, their first claims queue.
-# The cycle collector clears weak references before it closes a generator, whose block then still
-# runs. It does not track code objects, so a reference to one lasts until its owner is freed.
-_MARKER = compile("", "", "exec")
 
 _acquiring: set[int] = set()  # The ids of the acquisitions under way in this process.
-_covered: set[weakref.ref[Acquisition]] = set()  # Those that rely on the places of others.
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -132,8 +128,8 @@ class Lock:
         self._spec = Spec(namespace, key, ttl_ms, meta, is_fair, own, quota)
         self._wait_ms = wait_ms
         self._on_lost = on_lost
-        self._holders = Holders(self._spec, client.runtime.current)
-        vars(self)["__aexit__"] = self._holders.leave  # See ``BoundExit``.
+        # The acquisitions, oldest first, each with the lease that the program was given for it.
+        self._entered: dict[Acquisition, object] = {}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """A pickle of version 0.5.0 or earlier has its request in a ``functools.partial``."""
@@ -143,9 +139,6 @@ class Lock:
             permits, quota = old.keywords.get("permits", ()), old.keywords.get("quota", ())
             ttl_ms, meta, is_fair = state["_ttl_ms"], state["_meta"], bool(old.keywords)
             self._spec = Spec(namespace, key, ttl_ms, meta, is_fair, permits, quota)
-        if "_holders" not in state:
-            self._holders = Holders(self._spec, self._client.runtime.current)
-            vars(self)["__aexit__"] = self._holders.leave
 
     @overload
     async def acquire(self, blocking: Literal[True] = True) -> LockLease: ...
@@ -169,7 +162,7 @@ class Lock:
     async def release(self) -> None:
         """Releases the caller's acquisition, else the one that there is: see ``LockLease.release``.
         Raises LockNotHeldError if there is none."""
-        await self._holders.release(Caller(self._client.runtime.current()))
+        await self._release(Caller(self._client.runtime.current()))
 
     async def locked(self) -> bool:
         """Asks the node whether anybody has one of the keys, or whether a semaphore is full."""
@@ -199,14 +192,19 @@ class Lock:
         return locked
 
     async def __aenter__(self) -> LockLease:
-        caller = Caller(self._client.runtime.current(), entering=self)
-        return await self._acquire(caller, LockLease, self._wait_ms)
+        caller = Caller(self._client.runtime.current())
+        return await self._acquire(caller, LockLease, self._wait_ms, caller.enter(self))
 
-    async def __aexit__(self, *raised: object, _bound: Acquisition | None = None) -> None:
-        await self._holders.leave(*raised, bound=_bound)
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        await self._leave(Caller(self._client.runtime.current()), error)
 
     if not TYPE_CHECKING:
-        __aexit__ = BoundExit(__aexit__)
+        __aexit__ = WatchedExit(__aexit__)
 
     # --- for both clients; ``wrap`` makes the lease that the program sees ---
 
@@ -214,150 +212,113 @@ class Lock:
         self, caller: Caller, wrap: Callable[[Acquisition], _T], blocking: bool, timeout: object
     ) -> _T | Literal[False]:
         if blocking and timeout in (None, -1):  # -1 is the default of threading.Lock.
-            return await self._acquire(caller, wrap, self._wait_ms)
+            return await self._acquire(caller, wrap, self._wait_ms, None)
         try:
-            return await self._acquire(caller, wrap, _timeout_ms(blocking, timeout))
+            return await self._acquire(caller, wrap, _timeout_ms(blocking, timeout), None)
         except LockTimeoutError:
             return False
 
     async def _acquire(
-        self, caller: Caller, wrap: Callable[[Acquisition], _T], wait_ms: int | None
+        self,
+        caller: Caller,
+        wrap: Callable[[Acquisition], _T],
+        wait_ms: int | None,
+        block: weakref.ref[Any] | None,
     ) -> _T:
-        entries = self._holders.entries
-        vacated = self._holders.refill(caller) if entries else None
-        new = Acquisition(self, caller, wrap)
-        lease, method = wrap(new), caller.exit and caller.exit()
-        new.lease = weakref.ref(lease, None if method else new.warn_unreleased)
-        if method:
-            new.marker = weakref.ref(vars(method).setdefault("marker", _MARKER.replace()))
-        if self._client.runtime.is_event_loop:
-            # The holder keeps the context, which may refer to a generator that must be collected.
-            context = vars(method or lease)["_context"] = contextvars.copy_context()
-            new.context = weakref.ref(context)
-        await new.acquire(wait_ms, entries)
+        """``block`` refers to the object through which a ``with`` block will be left.
+
+        A block that calls ``release`` and then ``acquire`` gets the new lease, and releases it at
+        its end, as it would a ``threading.Lock``.
+        """
+        vacated = None
+        for one in self._entries() if self._entered else ():
+            if block is None and any(map(caller.is_within, one.vacated_in)):
+                vacated = one
+        new = Acquisition(self, vacated.caller if vacated else caller, wrap)
+        new.block = vacated.block if vacated else block
+        lease = wrap(new)
+        new.lease = weakref.ref(lease, None if new.caller.is_statement else new.warn_unreleased)
+        await new.acquire(wait_ms)
         # Nothing is called after the grant, so no signal handler can make the caller miss it.
-        if vacated in entries:
-            del entries[vacated]
-        if method:
-            method.keywords["_bound"] = new
-        entries[new] = lease
+        if vacated in self._entered:
+            del self._entered[vacated]
+        self._entered[new] = lease
         return lease
 
-
-class Holders:
-    """The acquisitions of one lock whose holders have not left."""
-
-    def __init__(self, spec: Spec, current: Callable[[], object]) -> None:
-        self._spec, self._current = spec, current
-        self.entries: dict[Acquisition, object] = {}  # Oldest first, with the program's lease.
-
-    def present(self) -> list[Acquisition]:
-        """Drops the acquisitions that no release or exit can mean any more; returns the rest."""
-        for one in list(self.entries):
-            if one.is_orphaned() or ((one.is_ending or one.is_vacated) and not one.caller.is_block):
-                self.entries.pop(one, None)
-        return list(self.entries)
-
-    def refill(self, caller: Caller) -> Acquisition | None:
-        """A block that has released and acquires again gets the new lease, and releases it at its
-        end, as it would a ``threading.Lock``. Returns the entry that the new one then replaces."""
-        vacated = [one for one in self.present() if one.is_vacated and not caller.exit]
-        own: list[Acquisition] = vacated and caller.own(vacated)
-        if own and (own[-1].caller.exit or not caller.is_block):
-            caller.is_block, caller.exit = True, own[-1].caller.exit
-            return own[-1]
-        return None
-
-    async def release(self, caller: Caller, is_exit: bool = False) -> None:
-        """Releases for a caller that does not know its acquisition."""
+    async def _release(self, caller: Caller) -> None:
+        own = None
+        while own is None or own.is_chosen:  # Another thread may choose the same one.
+            held = [one for one in self._entries() if not one.is_ending and not one.is_chosen]
+            if not held:
+                key = self._spec.key
+                raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
+            held = entries_of(caller, held) or held
+            own = _choose([one for one in held if one.block is None] or held, self._entered)
         try:
-            if len(self.entries) > 1 and self._spec.admits_several():
-                await _find_losses(self._candidates(caller, is_exit))
-        finally:  # A caller that is cancelled meanwhile still releases.
-            if (own := self._take(caller, is_exit)) and not own.is_ending:
-                try:
-                    await own.release()
-                finally:  # If an interrupt came before the release began, it may be repeated.
-                    own.is_vacated = own.is_ending
-        if own is None and not is_exit:
-            key = self._spec.key
-            raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
+            own.is_chosen = True
+            if own.block is not None:  # The body of a ``contextmanager`` is outside its generator.
+                is_body = own.caller.runner is caller.runner and own.caller.generator
+                own.vacated_in = (own.caller, caller) if is_body else (own.caller,)
+            await own.release()
+        finally:
+            own.is_chosen = False
 
-    async def leave(self, *raised: object, bound: Acquisition | None = None) -> None:
-        """The exit method of the lock. ``bound`` is the acquisition of a ``with`` statement."""
+    async def _leave(self, caller: Caller, error: BaseException | None) -> None:
+        entries = [*self._entered]
+        own = entries[0] if len(entries) == 1 and entries[0].block is not None else None
+        while own is None or own not in self._entered:  # Another thread may choose the same one.
+            entries = self._entries(caller)
+            if not entries:
+                return
+            entries = [one for one in entries if caller.may_leave(one.caller)] or entries
+            # An exit stack may also have been given a lock that ``acquire`` took.
+            blocks = [one for one in entries if one.block is not None] or entries
+            own = blocks[0]
+            if len(blocks) > 1:
+                near = entries_of(caller, blocks)
+                is_known = any(one.caller.is_continued() for one in near)
+                own = _choose(near if is_known else blocks, self._entered)
         try:
-            if bound is None:
-                await self.release(Caller(self._current()), is_exit=True)
-            elif not bound.is_ending:
-                self.entries.pop(bound, None)
-                await bound.release()
+            del self._entered[own]
+            if not own.is_ending:
+                await own.release()
         except LockLostError as lost:
-            if raised[1] is None:  # The block's own exception, or its cancellation, goes first.
+            if error is None:  # The block's own exception, or its cancellation, goes first.
                 raise
             logger.warning("%s", lost)
+        except BaseException:
+            await own.abandon()
+            raise
 
-    def _take(self, caller: Caller, is_exit: bool) -> Acquisition | None:
-        while candidates := self._candidates(caller, is_exit):
-            own = _choose(candidates, list(self.entries))
-            if own not in self.entries or (own.is_vacated and not is_exit):
-                continue  # Another thread was faster.
-            own.is_vacated = True
-            if not own.caller.exit:
-                if is_exit:
-                    del self.entries[own]
-                # The holder of the chosen one will leave in its own way, through the caller's.
-                if alike := [one.caller for one in candidates if one.caller.is_block == is_exit]:
-                    own.caller.is_block, alike[0].is_block = is_exit, own.caller.is_block
-            if own.caller.runner == caller.runner:
-                own.caller.positions |= caller.positions  # For ``refill``.
-            return own
-        return None
-
-    def _candidates(self, caller: Caller, is_exit: bool) -> list[Acquisition]:
-        """The acquisitions that a release may mean."""
-        held = [one for one in self.present() if is_exit or not (one.is_ending or one.is_vacated)]
-        held = [one for one in held if one._renewer.home.is_ours] or held  # After a fork.
-        if own := caller.own(held):
-            own = [one for one in own if not one.caller.exit] or own[-1:]
-            own = [one for one in own if one.caller.is_block == is_exit] or own
-            # A function that has acquired again after a loss has given the lost lease up.
-            shares = self._spec.admits_several()
-            return [one for one in own[:-1] if is_exit or (shares and one.is_valid())] + own[-1:]
-        unbound = [one for one in held if not one.caller.exit]
-        if is_exit or (unbound and self._spec.admits_several()):
-            return unbound
-        near = [one for one in held if not one.caller.exit or one.caller.runner == caller.runner]
-        return near or held
+    def _entries(self, leaving: Caller | None = None) -> list[Acquisition]:
+        """Drops the acquisitions that no release or block can mean any more; returns the rest."""
+        for one in list(self._entered):
+            is_over = one.is_ending and one.block is None
+            if one.is_orphaned() and not one.holds() and not one.caller.can_suspend():
+                is_over = leaving is None or not leaving.may_leave(one.caller)
+            if is_over:
+                self._entered.pop(one, None)
+        return list(self._entered)
 
 
-async def _find_losses(places: list[Acquisition]) -> None:
-    """Asks the node which places are gone, so that a loser's release ends no live one."""
-    last = places[-1] if len(places) > 1 else None
-    if last and last._renewer.home.is_in_reach and not last._client.runtime.is_in_worker():
-        client, keys = last._renewer.background, [one.lease_key for one in places]
-        with contextlib.suppress(TenureError):
-            found = await client.owners(keys, namespace=last.namespace, deadline_ms=_CLEANUP_MS)
-            for one, lease in zip(places, found):
-                if lease is None or lease.token != one.token:
-                    one.until_ns, one.due_ns = 0, NEVER_NS
-
-
-def _choose(candidates: list[Acquisition], everyone: list[Acquisition]) -> Acquisition:
+def _choose(candidates: list[Acquisition], everyone: Iterable[Acquisition]) -> Acquisition:
     """Picks the acquisition to release, where nothing tells which of these is the caller's.
 
-    A lost one goes first, and else the oldest, so that a late release never ends a successor. Its
-    holder may not have left, so from now on the others stand in for it. They join the one group
-    that ``everyone``, all acquisitions of the lock, may have already.
+    A lost one goes first, and else the oldest, so that a late release never ends the successor of
+    an exclusive lock. The places of a semaphore are interchangeable: the holder of the chosen one
+    may still be working, so from now on the others stand in for it. They join the one group that
+    ``everyone``, all acquisitions of the lock, may have already.
     """
+    if len(candidates) > 1:  # A forked child also has the entries of its parent.
+        stamp = process_stamp()
+        candidates = [one for one in candidates if one._stamp == stamp] or candidates
     chosen = next((one for one in candidates if not one.is_valid()), candidates[0])
-    if len(candidates) > 1 and not chosen.is_ending:
-        group: set[Acquisition] = next((one.group for one in everyone if one.group), set())
+    if len(candidates) > 1 and chosen.is_valid() and chosen.spec.admits_several():
+        group: set[Acquisition] = next((one.group for one in list(everyone) if one.group), set())
         group.update(candidates)
         for one in candidates:
             one.group = group
         chosen.stand_ins = group
-        chosen.is_covered = chosen.is_valid() and chosen.spec.admits_several()
-        _covered.add(weakref.ref(chosen, _covered.discard))
     return chosen
 
 
@@ -407,13 +368,11 @@ class Acquisition(Row):
 
     grant: Outcome
     lease: weakref.ref[Any] | None = None  # The object that the program was given.
-    context: weakref.ref[contextvars.Context] | None = None  # A task's, for its ``on_lost``.
-    marker: weakref.ref[Any] | None = None  # A copy of ``_MARKER`` that the exit method owns.
-    _frames: object = None  # Kept, so that the frames of a late release get other addresses.
-    is_vacated = False  # ``Holders.release`` has chosen it. Its block may still run.
+    block: weakref.ref[Any] | None = None  # See ``Lock._acquire``.
+    is_chosen = False  # A call of ``Lock.release`` is about to end it.
+    vacated_in: tuple[Caller, ...] = ()  # The block that runs on after ``Lock.release``.
     group: set[Acquisition] | None = None  # Held places that are interchangeable with this one.
     stand_ins: set[Acquisition] | None = None  # Its group, if it was released in another's place.
-    is_covered = False  # Its holder may go on working under the leases of ``stand_ins``.
     _may_be_granted = False  # A claim got no answer, and may still take effect.
     _may_have_ticket = False
     _is_refused = False  # The wait has run out, and none of its calls is under way.
@@ -424,6 +383,9 @@ class Acquisition(Row):
     def __init__(self, lock: Lock, caller: Caller, wrap: Callable[[Acquisition], object]) -> None:
         client, spec = self._client, self.spec = lock._client, lock._spec
         self.caller, self._wrap, self._on_lost = caller, wrap, lock._on_lost
+        # Only a task passes its context on. A thread's may keep a generator inside its block.
+        is_task = client.runtime.is_event_loop
+        self._context = contextvars.copy_context() if is_task else contextvars.Context()
         # Locks of one kind may take over each other's unreleased lease. The metadata counts,
         # because a grant without any would keep that of the earlier lease.
         self._kind = (
@@ -443,14 +405,14 @@ class Acquisition(Row):
 
     def holds(self) -> bool:
         """True while its holder may work."""
-        if self.stand_ins is None or not self.is_covered:
+        if self.stand_ins is None:
             return self._renewer.home.is_ours and self.is_valid()
         deadlines = [one.until_ns for one in self.stand_ins.copy() if not one.is_ending]
         return self._renewer.home.is_ours and now_ns() < min(deadlines, default=0)
 
     # --- acquiring ---
 
-    async def acquire(self, wait_ms: int | None, earlier: Collection[Acquisition]) -> None:
+    async def acquire(self, wait_ms: int | None) -> None:
         """Waits in the caller, so that it can be interrupted. If it raises, nothing is held."""
         end_ns = NEVER_NS if wait_ms is None else now_ns() + wait_ms * NS_PER_MS
         wait = self._client._pool.waits.of_caller(self._client.runtime, self._stamp)
@@ -465,9 +427,6 @@ class Acquisition(Row):
             if not self.token and not (outcome := await self._wait(outcome, end_ns)).ok:
                 self._is_refused = True
                 raise timeout_error([one.key for one in self.spec.needs()], wait_ms, outcome)
-            if earlier and not self.caller.is_block and not self.spec.admits_several():
-                if not self.caller.in_generator and not all(one.is_ending for one in [*earlier]):
-                    self._frames = list(walk_stack(inspect.currentframe()))
             wait.check()
             self._renewer.keep(self)
             _acquiring.discard(id(self))
@@ -542,12 +501,10 @@ class Acquisition(Row):
     async def _call(self, wait_ms: int | None, length_ms: int | None) -> Outcome:
         spec = self.spec
         if spec.is_fair:
-            # A waiter takes room in the queues up to the one that refused it: the narrowest first.
-            is_exclusive, stay = spec.permits and spec.permits[0].exclusive, wait_ms is not None
-            self._may_have_ticket |= stay
+            self._may_have_ticket |= wait_ms is not None
             outcome = await self._client.acquire(
-                self.lease_key, ttl_ms=self.ttl_ms, wait_ms=wait_ms, meta=spec.meta, stay=stay,
-                permits=spec.permits + spec.quota if is_exclusive else spec.quota + spec.permits,
+                self.lease_key, ttl_ms=self.ttl_ms, wait_ms=wait_ms, meta=spec.meta,
+                permits=_ordered(spec.permits, spec.quota), stay=wait_ms is not None,
                 namespace=self.namespace, owner=self.owner, deadline_ms=length_ms,
             )
         else:
@@ -589,13 +546,11 @@ class Acquisition(Row):
         if self.is_ending:
             stand_ins, self.stand_ins = self.stand_ins, None
             if others := [one for one in list(stand_ins or ()) if not one.is_ending]:
-                other = _choose(sorted(others, key=lambda one: one.token), others)
-                other.caller.is_block = self.caller.is_block
-                await other.release()
+                await _choose(others, others).release()
             return
         try:
             self.is_ending = True
-            lease, self.lease = self.lease and self.lease(), self.lease if self.is_covered else None
+            lease, self.lease = self.lease and self.lease(), None
             began_ns, until_ns = now_ns(), self.until_ns
             self.note_deadline(began_ns)
             answer = await self._end(self.token, self._client.deadline_ms)
@@ -606,7 +561,7 @@ class Acquisition(Row):
             return  # The node still had our token, so nobody else had the key in between.
         is_refused = answer is not None and not self._is_release_repeated and now_ns() < until_ns
         if is_refused or until_ns <= began_ns:
-            self.is_covered = False
+            self.stand_ins = None
             if self._log_loss():
                 try:
                     await self._call_on_lost(lease)
@@ -625,7 +580,6 @@ class Acquisition(Row):
     async def _end(self, token: int | None, length_ms: int) -> Outcome | None:
         """Releases in the way that the caller's situation allows. Returns the node's answer."""
         renewer, runtime = self._renewer, self._client.runtime
-        self._frames = None
         if self.group is not None:
             self.group.discard(self)
         if self.call is not None:  # After an outage, a renewal must not prolong a released lock.
@@ -696,20 +650,15 @@ class Acquisition(Row):
     def is_orphaned(self) -> bool:
         """A signal handler that raises on entry to ``__exit__`` ends a block without a release.
         A lock that was entered by hand may be meant to last as long as the process."""
-        return self.marker is not None and self.marker() is None
+        return self.caller.is_statement and self.block is not None and self.block() is None
 
     def report_loss(self) -> None:
         """The callback gets a worker of its own, so that it may block or release the lease."""
         runtime, lease = self._client.runtime, self.lease and self.lease()
-        self.is_covered = False
-        for known in _covered.copy() if self.group and self in self.group else ():
-            if (one := known()) and one.is_covered and one.stand_ins is self.group:
-                one.report_loss()
-        context = (self.context and self.context()) or contextvars.Context()
-        if context.copy().run(self._log_loss) and self._on_lost is not None:
+        if self._context.copy().run(self._log_loss) and self._on_lost is not None:
             call = functools.partial(self._call_on_lost, lease)
             try:
-                context.run(
+                self._context.run(
                     runtime.spawn, lambda: runtime.contain(call()), "tenure-lock-lost"
                 )
             except TenureError as error:
@@ -738,7 +687,7 @@ class Acquisition(Row):
 
     def warn_unreleased(self, _: object) -> None:
         """Called when the program has dropped both the lock and the lease."""
-        if self.holds() and not self.is_ending and not self._renewer.home.is_stranded:
+        if self.holds() and not self._renewer.home.is_stranded:
             message = (
                 f"the lock on {self.spec.key!r} was dropped without a release, and stays held "
                 "until the process ends; use it in a `with` block"
@@ -756,6 +705,12 @@ def _lock_permits(keys: object, is_shared: bool) -> Permits:
     if not 1 <= len(unique) <= rules.PERMITS_MAX:
         raise rules.invalid("key", f"{len(unique)} keys", _RULE_KEYS)
     return tuple(Permit(key, exclusive=not is_shared) for key in unique)
+
+
+def _ordered(own: Permits, quota: Permits) -> Permits:
+    """A waiter takes room in the queues up to the one that refused it, so the narrowest limit goes
+    first. An exclusive permit admits one holder, and a reader's any number."""
+    return own + quota if own and own[0].exclusive else quota + own
 
 
 def _timeout_ms(blocking: bool, timeout: object) -> int:

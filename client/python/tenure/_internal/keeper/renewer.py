@@ -282,7 +282,7 @@ class Renewer:
         due_ns = max(until_ns, now_ns())
         alarm_ns: int | None = await alarms.get(until_ns, is_sliced=not worker.is_resting)
         worker.is_resting, worker.late_ns = False, max(now_ns() - due_ns, 0)
-        return min([alarm_ns or 0, *alarms.drain()])
+        return min([alarm_ns or 0, *worker.alarms.drain()])
 
     async def _scan(self, worker: _Worker) -> int:
         """Reports losses and sends a batch that is due. Returns when to scan again; 0: at once."""

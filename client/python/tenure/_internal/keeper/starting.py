@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, AsyncContextManager, Callable, Coroutine, Generator, Generic, TypeVar
 
-from tenure._internal.keeper.callers import Caller
+from tenure._internal.keeper.callers import Caller, entries_of
 from tenure._internal.rpc.runtime import Runtime
 
 _Started = TypeVar("_Started", bound=AsyncContextManager[Any])
@@ -43,9 +43,6 @@ class Starting(Generic[_Started]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        caller = Caller(self._runtime.current())
-        own = caller.own(self._entered)
-        own = own or [one for one in self._entered if one.caller.runner == caller.runner]
-        block = own[-1] if own else self._entered[0]
+        block = (entries_of(Caller(self._runtime.current()), self._entered) or self._entered)[0]
         self._entered.remove(block)
         await block.started.__aexit__(kind, error, traceback)
