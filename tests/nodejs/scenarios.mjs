@@ -395,6 +395,7 @@ await {
       assert.equal((await tenure.holder("long")).ttl_ms, 60000);
     }, { ttlMs: 5000 }));
     await assert.rejects(tenure.acquire("job", { ttlMs: 10 }), RangeError);
+    for (const bad of [5000, () => {}]) await assert.rejects(tenure.acquire("job", bad), TypeError);
   },
 
   async semaphore() {

@@ -94,6 +94,7 @@ export class Tenure {
    * @returns {Promise<Lock>}
    */
   async acquire(key, options = {}) {
+    if (typeof options !== "object") throw invalid(TypeError, "options must be an object");
     const stop = new AbortController();
     const { held, leave } = await this.#enter("acquire", keyOf(key), options, stop);
     /** @type {ReturnType<typeof leave> | undefined} */
