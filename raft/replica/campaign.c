@@ -21,6 +21,9 @@
  * again. The candidate may be paused or distant, so its next request could take long. */
 #define EARLY_NS (100 * NS_PER_MS)
 
+/* A lost ballot is retried at once only in this many terms after the last commit. */
+#define RETRIED_TERMS_MAX 3u
+
 struct campaign {
     struct replica *replica;
     raft_term seen_term; /* in the last turn */
@@ -261,15 +264,21 @@ static void count_vote(struct campaign *campaign)
 }
 
 /* A candidate that a majority has answered without electing it has nothing slow to wait for, so it
- * does not sit out a stretched timeout. Its pre-votes cannot depose a rival that has won. */
+ * does not sit out a stretched timeout. Its pre-votes cannot depose a rival that has won.
+ *
+ * Its rival retries at the same moment, and the order of ids holds only while both campaign. So the
+ * campaign outlasts the round trip that the ballot took. If that fails too, libraft's random timer
+ * decides. */
 static void retry_lost_ballot(struct campaign *campaign)
 {
     struct replica *replica = campaign->replica;
     if (campaign->ballot_ns != 0 && is_candidate(&replica->raft) && campaign->answer_count > 0 &&
-        !lacks_answers(campaign) && replica_links_majority(replica, 0)) {
+        !lacks_answers(campaign) && replica_links_majority(replica, 0) &&
+        replica->raft.current_term <= replica->timing.commit_term + RETRIED_TERMS_MAX) {
+        uint64_t length_ns = 2 * (replica->now_ns - campaign->ballot_ns);
         campaign->ballot_ns = 0;
         guard_concede(replica->guard);
-        campaign_begin(campaign, guard_campaign_delay_ns(replica->guard, 0), 0);
+        campaign_begin(campaign, guard_campaign_delay_ns(replica->guard, 0), length_ns);
     }
 }
 

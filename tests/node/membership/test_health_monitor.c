@@ -350,3 +350,22 @@ UNIT_WITH(test_health__a_network_that_keeps_changing_is_followed_ever_slower, se
     }
     assert_in_range(leader->view.term - term, 10, 15);
 }
+
+/* The round trip outlasts a campaign, so both voters may stand at once, and split the vote. */
+UNIT(test_health__distant_voters_split_the_vote_only_once)
+{
+    for (uint64_t round_trip_ms = 600; round_trip_ms <= 1200; round_trip_ms += 100) {
+        struct sim_config config = {.seed = round_trip_ms, .nodes = 3, .voters = 3, .keys = 1};
+        struct sim *sim = sim_create(&config);
+        bed_run(sim, 3000);
+        struct sim_node *leader = bed_leader(sim);
+        struct sim_node *follower = bed_follower(sim);
+        uint64_t term = leader->view.term;
+        sim_faults_set_delays(sim, ~0u, 2, ~0u, round_trip_ms);
+        sim_kill(leader);
+        bed_run(sim, 20000);
+        assert_non_null(bed_leader(sim));
+        assert_in_range(follower->view.term, term + 1, term + 2);
+        sim_destroy(sim);
+    }
+}
