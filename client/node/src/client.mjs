@@ -24,7 +24,8 @@ import { waitAtMost } from "./timers.mjs";
 /** @typedef {import("./types.mjs").Lease} Lease */
 /** @typedef {import("./types.mjs").Lock} Lock */
 
-const WITHDRAW_MS = 200; // for which an aborted wait stays, so that its program may then exit
+// An aborted wait stays this long for its withdrawal, so that its program may then exit.
+const WITHDRAW_MS = 2000, WITHDRAW_IN_OUTAGE_MS = 200;
 const ASYNC_DISPOSE = Object(Symbol).asyncDispose ?? Symbol.for("Symbol.asyncDispose");
 
 /** A client. It connects at the first call, and needs no closing. */
@@ -159,7 +160,8 @@ export class Tenure {
     const reply = await this.#calls.acquire(session, request).catch(async (error) => {
       const left = giveUp();
       if (error instanceof Unavailable) throw error;
-      await waitAtMost(signal?.aborted ? WITHDRAW_MS : Infinity, left);
+      const abortMs = session.hasTicket && !session.failure ? WITHDRAW_MS : WITHDRAW_IN_OUTAGE_MS;
+      await waitAtMost(signal?.aborted ? abortMs : Infinity, left);
       throw error;
     });
     session.token = reply.outcomes[0].token;
