@@ -106,7 +106,9 @@ class MovingName(NodeList):
 
     def start_again(self, node):
         self.bed.network.ways(self.bed.hosts[node], [self.last_hop], lost_per_mille=CUT)
-        self.bed.place(node, self.bed.hosts[node] + self.node_count)
+        host = (self.bed.hosts[node] + self.node_count) % (2 * self.node_count)
+        self.bed.network.ways(host, [self.last_hop])  # a node that moves again returns to its first
+        self.bed.place(node, host)
         node.start()
         self.publish()
 
