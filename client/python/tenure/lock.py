@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Callable, Literal, ParamSpec, TypeVar, overload
 
 from tenure._internal.keeper import lock as core
-from tenure._internal.keeper.callers import Caller, WatchedExit, current_job
+from tenure._internal.keeper.callers import BoundExit, Caller
 from tenure._internal.protocol import rules
 from tenure._internal.rpc.threads import run
 
@@ -58,13 +58,10 @@ class Lock:
         self, blocking: bool = True, timeout: float | timedelta | None = None
     ) -> LockLease | Literal[False]:
         caller = Caller(threading.current_thread())
-        caller.job = current_job()
         return run(self._core._try(caller, LockLease, blocking, timeout))
 
     def release(self) -> None:
-        caller = Caller(threading.current_thread())
-        caller.job = current_job()
-        run(self._core._release(caller))
+        run(self._core._release(Caller(threading.current_thread())))
 
     def locked(self) -> bool:
         """Asks the node whether anybody has the key, or whether a semaphore is full."""
@@ -93,19 +90,20 @@ class Lock:
         return locked
 
     def __enter__(self) -> LockLease:
-        lock, caller = self._core, Caller(threading.current_thread())
-        return run(lock._acquire(caller, LockLease, lock._wait_ms, caller.enter(self)))
+        lock, caller = self._core, Caller(threading.current_thread(), entering=self)
+        return run(lock._acquire(caller, LockLease, lock._wait_ms))
 
     def __exit__(
         self,
         kind: type[BaseException] | None,
         error: BaseException | None,
         traceback: TracebackType | None,
+        _block: Caller | None = None,
     ) -> None:
-        run(self._core._leave(Caller(threading.current_thread()), error))
+        run(self._core._leave(_block or Caller(threading.current_thread()), error))
 
     if not TYPE_CHECKING:
-        __exit__ = WatchedExit(__exit__)
+        __exit__ = BoundExit(__exit__)
 
 
 def _runs_later(function: object) -> bool:

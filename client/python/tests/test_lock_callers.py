@@ -9,6 +9,7 @@ import random
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from multiprocessing.pool import ThreadPool
 
 import pytest
 
@@ -262,14 +263,13 @@ def test_a_generator_in_a_context_variable_releases_when_the_context_ends(client
 def test_a_late_release_spares_a_successor_that_the_same_function_serves(client):
     lock = client.lock("box", ttl_ms=LONG_MS)
     client.release("box", owner=(lambda: lock.acquire())().owner)
-    successor = (lambda: lock.acquire())()
+    successor = (lambda: lock.acquire(blocking=False))()  # a wait would block the other holder
     with pytest.raises(LockLostError):
         (lambda: lock.release())()
     assert successor.holds()
     successor.release()
 
 
-@pytest.mark.xfail(strict=True, reason="the lock sees the same calls as in the test above")
 def test_a_lost_lease_that_is_never_released_does_not_take_a_later_release(client):
     lock = client.lock("box", ttl_ms=LONG_MS)
     client.release("box", owner=(lambda: lock.acquire())().owner)
@@ -295,7 +295,6 @@ def test_an_exit_stack_releases_a_lock_that_was_acquired_and_pushed(client):
     assert not lock.locked()
 
 
-@pytest.mark.xfail(strict=True, reason="its holds() turns false, but on_lost is not called for it")
 async def test_a_holder_is_told_of_the_loss_of_the_place_that_stands_in_for_its_own(world):
     client, lost = world.client(), []
     semaphore = client.semaphore("pool", limit=2, ttl_ms=300, on_lost=lost.append)
@@ -305,3 +304,41 @@ async def test_a_holder_is_told_of_the_loss_of_the_place_that_stands_in_for_its_
     await client.release(left.key, owner=left.owner)
     await world.at(200)
     assert len(lost) == 2 and set(lost) == set(leases)
+
+
+def test_a_late_release_in_a_home_made_pool_spares_the_successor(client):
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    with ThreadPool(1) as one, ThreadPool(1) as other:
+        client.release("box", owner=one.apply(lock.acquire).owner)
+        successor = other.apply(lock.acquire)
+        with pytest.raises(LockLostError):
+            other.apply(lock.release)
+        assert successor.holds()
+        one.apply(lock.release)
+    assert not lock.locked()
+
+
+@pytest.mark.parametrize("use", [use_by_exit_stack, use_by_helpers])
+def test_a_loser_that_hangs_keeps_no_other_threads_lease(client, use):
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    client.release("box", owner=lock.acquire().owner)
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(use, lock).result()
+    assert not lock.locked()
+
+
+def test_a_callback_that_releases_the_lost_lease_spares_the_successor(client):
+    lock = client.lock("box", ttl_ms=LONG_MS, on_lost=lambda lease: lease.release())
+    with ThreadPoolExecutor(1) as pool:
+        client.release("box", owner=pool.submit(lock.acquire).result().owner)
+        successor = pool.submit(lock.acquire).result()
+        assert isinstance(pool.submit(lock.release).exception(), LockLostError)
+    assert successor.holds()
+    successor.release()
+
+
+def test_a_release_from_outside_several_blocks_ends_none_of_them(client):
+    semaphore = client.semaphore("pool", limit=2, ttl_ms=LONG_MS)
+    with semaphore as outer, semaphore as inner, ThreadPoolExecutor(1) as pool:
+        assert "use lease.release()" in str(pool.submit(semaphore.release).exception())
+        assert outer.holds() and inner.holds()

@@ -24,7 +24,6 @@ from lock_holders import CARRIERS, RUNNERS, WAYS, Reacquire, Stage
 from tenure.testing import MemoryNode
 
 SEEDS = range(*map(int, os.environ.get("TENURE_LOCK_SEEDS", "0:50").split(":")))
-KNOWN_FAULTS = (3, 10, 38, 46)  # Among the default seeds.
 STEPS = 14
 TTL_MS = 20  # The renewer sleeps for a third of it in real time, and then reads the clock again.
 TICK_MS = 8  # Each tick makes a renewal due, and a lease outlasts two ticks.
@@ -191,13 +190,4 @@ def run_seed(seed, style, limit, clock, path):
 def test_the_rules_hold_in_drawn_histories(style, limit, clock):
     with MemoryNode() as node:
         for seed in SEEDS:
-            if seed not in KNOWN_FAULTS:
-                run_seed(seed, style, limit, clock, node.socket_path)
-
-
-@pytest.mark.xfail(strict=True, reason="after a loss, a release that does not know its lease can "
-                   "take another holder's: with stack.push, or before a semaphore sees the loss")
-@pytest.mark.parametrize("seed, limit", zip(KNOWN_FAULTS, (1, 3, 3, 3)))
-def test_the_rules_hold_in_the_histories_with_known_faults(seed, limit, clock):
-    with MemoryNode() as node:
-        run_seed(seed, "asyncio", limit, clock, node.socket_path)
+            run_seed(seed, style, limit, clock, node.socket_path)

@@ -1,9 +1,4 @@
-"""Who calls a lock, so that a release finds that caller's own acquisition.
-
-Python does not tell ``release`` or ``__exit__`` which acquisition it belongs to. The thread or task
-usually does. But generators take turns on one thread, and an event loop closes an asynchronous
-generator in another task, so a generator counts as a caller of its own.
-"""
+"""Who calls a lock: Python does not tell a release or an exit which acquisition it means."""
 
 from __future__ import annotations
 
@@ -11,131 +6,103 @@ import functools
 import sys
 import threading
 import weakref
-from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
+from dis import opname
+from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
 from traceback import walk_stack
-from types import FrameType
-from typing import Any, Callable, Protocol, TypeVar
+from types import FrameType, MethodType
+from typing import Any, Callable
 
 _GENERATOR = CO_GENERATOR | CO_ASYNC_GENERATOR
-_EXECUTOR = "concurrent.futures.thread"
-_EXIT_STACKS = ("enter_context", "enter_async_context", "_enter_context", "enterAsyncContext")
+_WITH = ("SETUP_WITH", "BEFORE_WITH", "BEFORE_ASYNC_WITH", "LOAD_SPECIAL")
+_CALL_BYTES = 12  # One call can show as several positions in the bytecode, at most so far apart.
 
 # The cycle collector clears weak references before it closes a generator, whose block then still
 # runs. It does not track code objects, so a reference to one lasts until its owner is freed.
 _MARKER = compile("", "", "exec")
 
-_statement = threading.local()  # ``exit``: the exit method that was looked up last, and where.
+_statement = threading.local()  # ``exit``: the exit method and frame of the statement that begins.
 
 
-class WatchedExit:
-    """Gives each ``with`` statement an exit method of its own, which lives as long as the block.
-
-    A signal handler can raise on entry to that method, before any ``try``. The death of the
-    object then tells the renewer that the block is over, even if the program keeps the lock.
-    """
+class BoundExit:
+    """Gives each ``with`` statement an exit method of its own, which ``Caller`` binds to the block.
+    A signal handler can raise on entry to it. Its death then shows that the block is over."""
 
     def __init__(self, method: Callable[..., object]) -> None:
         self._method = method
 
     def __get__(self, lock: object, kind: type | None = None) -> Callable[..., object]:
-        if lock is None:
-            return self._method
-        bound = functools.partial(self._method, lock)
         frame = sys._getframe().f_back
-        _statement.exit = weakref.ref(bound), frame and (id(frame), frame.f_code, frame.f_lasti)
+        if lock is None or not frame or opname[frame.f_code.co_code[frame.f_lasti]] not in _WITH:
+            return self._method if lock is None else MethodType(self._method, lock)
+        bound = functools.partial(self._method, lock)
+        _statement.exit = weakref.ref(bound), id(frame)
         return bound
+
+
+class _Tag:
+    """Names one run of a function. A frame's address is reused, and a reference to the frame would
+    keep its variables alive. So the frame carries this, as a trace function that does nothing."""
+
+    def __call__(self, *_: object) -> None: ...
+
+    @staticmethod
+    def of(frame: FrameType) -> object:
+        """Under a debugger the frame has a trace function already, and its address has to do."""
+        if frame.f_trace is None:
+            frame.f_trace = _Tag()
+        return frame.f_trace if isinstance(frame.f_trace, _Tag) else (id(frame), frame.f_code)
 
 
 class Caller:
     """Identifies the code that has called the method which makes this object.
+    It keeps nothing alive: an abandoned generator or task must be collected to leave its blocks."""
 
-    It keeps nothing alive: an abandoned generator or task must be collected to leave its blocks.
-    """
+    statement: weakref.ref[Any] | None = None  # Lives as long as the block of a ``with``.
 
-    __slots__ = ("runner", "generator", "invocation", "is_statement", "job", "lines")
-
-    def __init__(self, thread_or_task: object) -> None:
-        frame: FrameType | None = sys._getframe(1).f_back
+    def __init__(self, thread_or_task: object, entering: object = None) -> None:
+        first = frame = sys._getframe(1).f_back
         self.runner = None if thread_or_task is None else weakref.ref(thread_or_task)
-        self.invocation = frame and (id(frame), frame.f_code)
-        while frame is not None and not frame.f_code.co_flags & _GENERATOR:
+        self.is_block, self._frame = entering is not None, id(first)
+        self._homes: list[object] = []  # The running generators, and then the thread or task.
+        while frame is not None:
+            if frame.f_code.co_flags & _GENERATOR:
+                self._homes.append(id(frame))
             frame = frame.f_back
-        self.generator = frame and id(frame)
-        self.is_statement = False  # True if it is known to be a ``with`` statement.
-        self.job: object = None  # ``current_job`` of an ``acquire`` or ``release``.
-        self.lines: dict[object, int | None] = {}  # ``current_lines`` of an entry by hand.
+        self._homes.append(self.runner)
+        self.home = self._homes[0]  # A generator is a holder of its own, whoever resumes it.
+        known, where = vars(_statement).pop("exit", (None, None))
+        if where == self._frame and (method := known()) and method.args == (entering,):
+            method.keywords["_block"], method.marker = self, _MARKER.replace()
+            self.statement = weakref.ref(method.marker)
+        stack = walk_stack(first) if first and not self._is_plain_statement() else ()
+        self._positions = {_Tag.of(one): (line, one.f_lasti) for one, line in stack}
 
-    def enter(self, lock: object) -> weakref.ref[Any]:
-        """Sets ``is_statement``, and returns the object through which the block will be left.
-        A statement has just looked the exit method up, earlier in the same function. From Python
-        3.15 an exit stack does that too, so it is known by its function's name."""
-        known, where = _statement.__dict__.pop("exit", (None, None))
-        if where and where[:2] == self.invocation and where[1].co_name not in _EXIT_STACKS:
-            method = known()
-            if method and method.args == (lock,) and where[2] <= sys._getframe(2).f_lasti:
-                self.is_statement, method.marker = True, _MARKER.replace()
-                return weakref.ref(method.marker)
-        self.lines = current_lines()
-        return weakref.ref(lock)
+    def _is_plain_statement(self) -> bool:
+        return self.statement is not None and self.home is self.runner
 
-    def is_continued(self) -> bool:
-        """False if this entry by hand may be an earlier job of the calling pool thread, and so
-        another holder's: no function that ran then has gone on to a later line."""
-        if not self.lines or self.generator:
-            return True
-        return any(self.lines.get(call, line) != line for call, line in current_lines().items())
+    def is_in_function_of(self, earlier: Caller) -> bool:
+        """True if the same run of one function has made both calls itself."""
+        return self._frame == earlier._frame and (
+            earlier.statement is not None or next(iter(self._positions), 0) in earlier._positions
+        )
 
-    def may_leave(self, block: Caller) -> bool:
-        """Only the function that has entered a statement's block can leave it."""
-        return not block.is_statement or self.invocation == block.invocation
+    def continues(self, earlier: Caller) -> bool:
+        """True if a function that ran during the earlier call has gone on to make this one.
+        A pool starts all its jobs from one position, so one job never continues another."""
+        for function, (line, offset) in self._positions.items():
+            if then := earlier._positions.get(function):
+                return line != then[0] or abs(offset - then[1]) > _CALL_BYTES
+        return earlier._is_plain_statement()
 
-    def can_suspend(self) -> bool:
-        """True in a generator or coroutine, which still leaves its blocks while it is collected."""
-        flags = self.invocation[1].co_flags if self.invocation else 0
-        return bool(self.generator or flags & CO_COROUTINE)
+    def is_within(self, earlier: Caller) -> bool:
+        """True if this call continues the earlier one in its generator, thread or task."""
+        return earlier.home in self._homes and self.continues(earlier)
 
-    def is_within(self, block: Caller) -> bool:
-        """True if this call comes from inside the block that the other one has entered."""
-        frame: FrameType | None = sys._getframe()
-        while frame is not None and id(frame) != block.generator:
-            frame = frame.f_back
-        return frame is not None if block.generator else self.runner == block.runner
-
-
-def current_lines() -> dict[object, int | None]:
-    """The line at which each running function stands."""
-    return {(id(frame), frame.f_code): line for frame, line in walk_stack(sys._getframe(1))}
-
-
-def current_job() -> object:
-    """Identifies the running job of a ``ThreadPoolExecutor``, or returns None outside one.
-    The jobs of one thread work for different holders, as with ``asyncio.to_thread``."""
-    frame: FrameType | None = sys._getframe(1)
-    while frame is not None:
-        if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == _EXECUTOR:
-            if (future := getattr(frame.f_locals.get("self"), "future", None)) is not None:
-                return weakref.ref(future)
-        frame = frame.f_back
-    return None
-
-
-class _Entry(Protocol):
-    caller: Caller
-
-
-_E = TypeVar("_E", bound=_Entry)
-
-
-def entries_of(caller: Caller, entries: list[_E]) -> list[_E]:
-    """The entries that the caller's generator, or else its thread or task, has made, oldest first.
-
-    If the running function has made some itself, only the last of those: its blocks are nested.
-    """
-    if caller.job is not None and caller.generator is None:
-        entries = [one for one in entries if one.caller.job in (None, caller.job)]
-    by_generator = [one for one in entries if one.caller.generator == caller.generator]
-    own = [one for one in by_generator if one.caller.runner == caller.runner]
-    if not own and caller.generator:
-        own = by_generator
-    own = own or [one for one in entries if one.caller.runner == caller.runner]
-    return [one for one in own if one.caller.invocation == caller.invocation][-1:] or own
+    def own(self, entries: list[Caller]) -> list[Caller]:
+        """The entries among which this caller's must be; none if it may be any."""
+        near = [one for one in entries if one.home == self.home]
+        if any(map(self.continues, near)):
+            return [one for one in near if self.is_in_function_of(one)] or near
+        # The body of a ``contextmanager`` runs outside the generator that has the statement.
+        near = [one for one in entries if one.runner == self.runner]
+        return near if any(one.statement and self.continues(one) for one in near) else []

@@ -23,10 +23,11 @@ from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, overload
 
-from tenure._internal.keeper.callers import Caller, WatchedExit, entries_of
+from tenure._internal.keeper.callers import BoundExit, Caller
 from tenure._internal.keeper.held import PAUSE_NS, left_ms, logger
 from tenure._internal.keeper.lock_errors import lost_error, timeout_error
-from tenure._internal.keeper.renewer import Renewer, Row, held_rows
+from tenure._internal.keeper.renewer import Renewer, held_rows
+from tenure._internal.keeper.stand_ins import Place, StandIns
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.permits import Permits, check_permits, permits_of
 from tenure._internal.rpc.call import retryable
@@ -60,6 +61,7 @@ _acquiring: set[int] = set()  # The ids of the acquisitions under way in this pr
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
+_Lease = TypeVar("_Lease", bound="BaseLease")
 
 
 @dataclass
@@ -128,12 +130,12 @@ class Lock:
         self._spec = Spec(namespace, key, ttl_ms, meta, is_fair, own, quota)
         self._wait_ms = wait_ms
         self._on_lost = on_lost
-        # The acquisitions, oldest first, each with the lease that the program was given for it.
-        self._entered: dict[Acquisition, object] = {}
+        self._entered: dict[Caller, BaseLease] = {}  # One for each holder that has not left.
+        self._stand_ins: StandIns[Acquisition] = StandIns()
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """A pickle of version 0.5.0 or earlier has its request in a ``functools.partial``."""
-        vars(self).update({"_on_lost": None}, **state)
+        vars(self).update({"_on_lost": None, "_stand_ins": StandIns()}, **state)
         if (old := vars(self).pop("_new_lease", None)) is not None:
             _, namespace, key = old.args
             permits, quota = old.keywords.get("permits", ()), old.keywords.get("quota", ())
@@ -192,134 +194,108 @@ class Lock:
         return locked
 
     async def __aenter__(self) -> LockLease:
-        caller = Caller(self._client.runtime.current())
-        return await self._acquire(caller, LockLease, self._wait_ms, caller.enter(self))
+        caller = Caller(self._client.runtime.current(), entering=self)
+        return await self._acquire(caller, LockLease, self._wait_ms)
 
     async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
+        self, kind: type[BaseException] | None, error: BaseException | None,
+        traceback: TracebackType | None, _block: Caller | None = None,
     ) -> None:
-        await self._leave(Caller(self._client.runtime.current()), error)
+        await self._leave(_block or Caller(self._client.runtime.current()), error)
 
     if not TYPE_CHECKING:
-        __aexit__ = WatchedExit(__aexit__)
+        __aexit__ = BoundExit(__aexit__)
 
     # --- for both clients; ``wrap`` makes the lease that the program sees ---
 
     async def _try(
-        self, caller: Caller, wrap: Callable[[Acquisition], _T], blocking: bool, timeout: object
-    ) -> _T | Literal[False]:
+        self, caller: Caller, wrap: type[_Lease], blocking: bool, timeout: object
+    ) -> _Lease | Literal[False]:
         if blocking and timeout in (None, -1):  # -1 is the default of threading.Lock.
-            return await self._acquire(caller, wrap, self._wait_ms, None)
+            return await self._acquire(caller, wrap, self._wait_ms)
         try:
-            return await self._acquire(caller, wrap, _timeout_ms(blocking, timeout), None)
+            return await self._acquire(caller, wrap, _timeout_ms(blocking, timeout))
         except LockTimeoutError:
             return False
 
-    async def _acquire(
-        self,
-        caller: Caller,
-        wrap: Callable[[Acquisition], _T],
-        wait_ms: int | None,
-        block: weakref.ref[Any] | None,
-    ) -> _T:
-        """``block`` refers to the object through which a ``with`` block will be left.
-
-        A block that calls ``release`` and then ``acquire`` gets the new lease, and releases it at
-        its end, as it would a ``threading.Lock``.
-        """
-        vacated = None
+    async def _acquire(self, caller: Caller, wrap: type[_Lease], wait_ms: int | None) -> _Lease:
+        """A block that calls ``release`` and then ``acquire`` gets the new lease, and releases it
+        at its end, as it would a ``threading.Lock``."""
+        holder, given_up = caller, []
         for one in self._entries() if self._entered else ():
-            if block is None and any(map(caller.is_within, one.vacated_in)):
-                vacated = one
-        new = Acquisition(self, vacated.caller if vacated else caller, wrap)
-        new.block = vacated.block if vacated else block
+            if not caller.is_block and any(map(caller.is_within, one.vacated_in)):
+                holder = one.caller
+            elif one.is_given_up_by(caller, wait_ms):
+                given_up.append(one.caller)
+        new = Acquisition(self, holder, wrap)
         lease = wrap(new)
-        new.lease = weakref.ref(lease, None if new.caller.is_statement else new.warn_unreleased)
+        new.lease = weakref.ref(lease, None if holder.statement else new.warn_unreleased)
         await new.acquire(wait_ms)
         # Nothing is called after the grant, so no signal handler can make the caller miss it.
-        if vacated in self._entered:
-            del self._entered[vacated]
-        self._entered[new] = lease
+        self._entered[holder] = lease
+        for earlier in given_up:
+            earlier.home = earlier  # No caller takes that lease for its own any more.
         return lease
 
-    async def _release(self, caller: Caller) -> None:
-        own = None
-        while own is None or own.is_chosen:  # Another thread may choose the same one.
-            held = [one for one in self._entries() if not one.is_ending and not one.is_chosen]
-            if not held:
-                key = self._spec.key
-                raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
-            held = entries_of(caller, held) or held
-            own = _choose([one for one in held if one.block is None] or held, self._entered)
-        try:
-            own.is_chosen = True
-            if own.block is not None:  # The body of a ``contextmanager`` is outside its generator.
-                is_body = own.caller.runner is caller.runner and own.caller.generator
-                own.vacated_in = (own.caller, caller) if is_body else (own.caller,)
-            await own.release()
-        finally:
-            own.is_chosen = False
-
     async def _leave(self, caller: Caller, error: BaseException | None) -> None:
-        entries = [*self._entered]
-        own = entries[0] if len(entries) == 1 and entries[0].block is not None else None
-        while own is None or own not in self._entered:  # Another thread may choose the same one.
-            entries = self._entries(caller)
-            if not entries:
-                return
-            entries = [one for one in entries if caller.may_leave(one.caller)] or entries
-            # An exit stack may also have been given a lock that ``acquire`` took.
-            blocks = [one for one in entries if one.block is not None] or entries
-            own = blocks[0]
-            if len(blocks) > 1:
-                near = entries_of(caller, blocks)
-                is_known = any(one.caller.is_continued() for one in near)
-                own = _choose(near if is_known else blocks, self._entered)
         try:
-            del self._entered[own]
-            if not own.is_ending:
-                await own.release()
+            if not caller.statement:
+                await self._release(caller, is_exit=True)
+            elif lease := self._entered.pop(caller, None):
+                await lease._core.release()
         except LockLostError as lost:
             if error is None:  # The block's own exception, or its cancellation, goes first.
                 raise
             logger.warning("%s", lost)
-        except BaseException:
-            await own.abandon()
-            raise
 
-    def _entries(self, leaving: Caller | None = None) -> list[Acquisition]:
-        """Drops the acquisitions that no release or block can mean any more; returns the rest."""
-        for one in list(self._entered):
-            is_over = one.is_ending and one.block is None
-            if one.is_orphaned() and not one.holds() and not one.caller.can_suspend():
-                is_over = leaving is None or not leaving.may_leave(one.caller)
-            if is_over:
-                self._entered.pop(one, None)
-        return list(self._entered)
+    async def _release(self, caller: Caller, is_exit: bool = False) -> None:
+        find = functools.partial(self._candidates, caller, is_exit)
+        if not await _release_one(find, caller, is_exit) and not is_exit:
+            why = "it was not acquired"
+            if any(one.is_valid() for one in self._entries()):
+                why = "several blocks hold it, and the caller is in none; use lease.release()"
+            raise LockNotHeldError(f"cannot release the lock on {self._spec.key!r}: {why}")
+        self._entries()
+
+    def _candidates(self, caller: Caller, is_exit: bool) -> list[Acquisition]:
+        """The acquisitions that a release or an unbound exit may mean."""
+        held = {
+            one.caller: one for one in self._entries()
+            if not one.is_chosen and not (one.caller.statement if is_exit else one.is_ending)
+        }
+        callers = [one for one in held if held[one]._renewer.home.is_ours] or [*held]  # A fork.
+        own = caller.own(callers)
+        if meant := [one for one in own or callers if not one.statement] or own[-1:]:
+            return [held[one] for one in meant]
+        return [] if callers[1:] and self._spec.admits_several() else [*held.values()][:1]
+
+    def _entries(self) -> list[Acquisition]:
+        """Drops the acquisitions that no release or exit can mean any more; returns the rest."""
+        for one in [lease._core for lease in self._entered.copy().values()]:
+            if (one.is_ending and not one.awaits_exit) or (one.is_orphaned() and not one.holds()):
+                self._entered.pop(one.caller, None)
+        return [lease._core for lease in self._entered.copy().values()]
 
 
-def _choose(candidates: list[Acquisition], everyone: Iterable[Acquisition]) -> Acquisition:
-    """Picks the acquisition to release, where nothing tells which of these is the caller's.
-
-    A lost one goes first, and else the oldest, so that a late release never ends the successor of
-    an exclusive lock. The places of a semaphore are interchangeable: the holder of the chosen one
-    may still be working, so from now on the others stand in for it. They join the one group that
-    ``everyone``, all acquisitions of the lock, may have already.
-    """
-    if len(candidates) > 1:  # A forked child also has the entries of its parent.
-        stamp = process_stamp()
-        candidates = [one for one in candidates if one._stamp == stamp] or candidates
-    chosen = next((one for one in candidates if not one.is_valid()), candidates[0])
-    if len(candidates) > 1 and chosen.is_valid() and chosen.spec.admits_several():
-        group: set[Acquisition] = next((one.group for one in list(everyone) if one.group), set())
-        group.update(candidates)
-        for one in candidates:
-            one.group = group
-        chosen.stand_ins = group
-    return chosen
+async def _release_one(
+    find: Callable[[], list[Acquisition]], caller: Caller | None, is_exit: bool
+) -> bool:
+    """Releases one of the candidates that ``find`` returns. False: there is none."""
+    own = None
+    try:
+        if len(held := find()) > 1 and held[0].spec.admits_several():
+            await held[-1].find_losses(held)
+    finally:  # A caller that is cancelled meanwhile still releases.
+        while own is None and (held := find()):
+            own = held[0].stand_ins.choose(held, held[0].spec.admits_several(), caller, is_exit)
+        if own:
+            try:
+                await own.release()
+            finally:
+                own.is_chosen = False
+                if is_exit and not own.is_ending:  # After an interrupt nobody repeats an exit.
+                    await own.abandon()
+    return own is not None
 
 
 class BaseLease:
@@ -346,7 +322,9 @@ class BaseLease:
 
     def holds(self) -> bool:
         """Is it still ours? Answered without a round trip; False in a forked child."""
-        return self._core.holds()
+        is_held = self._core.holds()
+        self._core.is_told |= not is_held
+        return is_held
 
 
 class LockLease(BaseLease):
@@ -363,16 +341,12 @@ class LockLease(BaseLease):
         await self._core.release()
 
 
-class Acquisition(Row):
+class Acquisition(Place):
     """One lease of a lock, from the first claim to the release."""
 
     grant: Outcome
-    lease: weakref.ref[Any] | None = None  # The object that the program was given.
-    block: weakref.ref[Any] | None = None  # See ``Lock._acquire``.
-    is_chosen = False  # A call of ``Lock.release`` is about to end it.
-    vacated_in: tuple[Caller, ...] = ()  # The block that runs on after ``Lock.release``.
-    group: set[Acquisition] | None = None  # Held places that are interchangeable with this one.
-    stand_ins: set[Acquisition] | None = None  # Its group, if it was released in another's place.
+    is_told = False  # The program knows that it is lost.
+    _is_in_callback = False
     _may_be_granted = False  # A claim got no answer, and may still take effect.
     _may_have_ticket = False
     _is_refused = False  # The wait has run out, and none of its calls is under way.
@@ -383,9 +357,10 @@ class Acquisition(Row):
     def __init__(self, lock: Lock, caller: Caller, wrap: Callable[[Acquisition], object]) -> None:
         client, spec = self._client, self.spec = lock._client, lock._spec
         self.caller, self._wrap, self._on_lost = caller, wrap, lock._on_lost
-        # Only a task passes its context on. A thread's may keep a generator inside its block.
-        is_task = client.runtime.is_event_loop
-        self._context = contextvars.copy_context() if is_task else contextvars.Context()
+        self.awaits_exit, self.stand_ins = caller.is_block, lock._stand_ins
+        # Only a task passes its context on, since a context may keep a generator inside its block.
+        passes_on = client.runtime.is_event_loop and (caller.home is caller.runner or self._on_lost)
+        self._context = contextvars.copy_context() if passes_on else contextvars.Context()
         # Locks of one kind may take over each other's unreleased lease. The metadata counts,
         # because a grant without any would keep that of the earlier lease.
         self._kind = (
@@ -399,16 +374,20 @@ class Acquisition(Row):
         self.lease_key = self.owner if spec.permits else spec.key
         self._renewer = Renewer.of(client, stamp)
 
-    def is_valid(self) -> bool:
-        """True while this very lease keeps others out."""
-        return not self.is_ending and now_ns() < self.until_ns
-
     def holds(self) -> bool:
         """True while its holder may work."""
-        if self.stand_ins is None:
-            return self._renewer.home.is_ours and self.is_valid()
-        deadlines = [one.until_ns for one in self.stand_ins.copy() if not one.is_ending]
+        places = self.stand_ins.places.copy() if self.is_covered else (self,)
+        deadlines = [one.until_ns for one in places if not one.is_ending]
         return self._renewer.home.is_ours and now_ns() < min(deadlines, default=0)
+
+    def is_given_up_by(self, caller: Caller, wait_ms: int | None) -> bool:
+        """A caller that waits for an exclusive lock is done with its earlier lease, or it would
+        wait for itself. So is a function that acquires again after it was told of a loss."""
+        if self.caller.is_block or self.caller.home != caller.home:
+            return False
+        if (wait_ms is None or (wait_ms and self.is_told)) and not self.spec.admits_several():
+            return True
+        return self.is_told and caller.is_in_function_of(self.caller)
 
     # --- acquiring ---
 
@@ -544,9 +523,12 @@ class Acquisition(Row):
         if not self._renewer.home.is_ours:
             return
         if self.is_ending:
-            stand_ins, self.stand_ins = self.stand_ins, None
-            if others := [one for one in list(stand_ins or ()) if not one.is_ending]:
-                await _choose(others, others).release()
+            # Another holder's release has ended this lease, so that holder's own is left over.
+            # A block leaves that to its exit. ``on_lost`` may run after its holder has left.
+            if self.has_stand_ins and not self._is_in_callback:
+                self.has_stand_ins = self.is_covered = False
+                if not self.caller.is_block:
+                    await _release_one(self.stand_ins.releasable, None, False)
             return
         try:
             self.is_ending = True
@@ -561,7 +543,7 @@ class Acquisition(Row):
             return  # The node still had our token, so nobody else had the key in between.
         is_refused = answer is not None and not self._is_release_repeated and now_ns() < until_ns
         if is_refused or until_ns <= began_ns:
-            self.stand_ins = None
+            self.is_covered = False
             if self._log_loss():
                 try:
                     await self._call_on_lost(lease)
@@ -580,8 +562,7 @@ class Acquisition(Row):
     async def _end(self, token: int | None, length_ms: int) -> Outcome | None:
         """Releases in the way that the caller's situation allows. Returns the node's answer."""
         renewer, runtime = self._renewer, self._client.runtime
-        if self.group is not None:
-            self.group.discard(self)
+        self.stand_ins.remove(self)
         if self.call is not None:  # After an outage, a renewal must not prolong a released lock.
             self.call.is_wanted = False
         if not renewer.home.is_in_reach:  # The interpreter exits, or the event loop is gone.
@@ -647,14 +628,31 @@ class Acquisition(Row):
 
     # --- losing ---
 
+    async def find_losses(self, held: list[Acquisition]) -> None:
+        """Asks the node which of these leases are gone, since their renewal may be far off."""
+        client, keys = self._renewer.background, [one.lease_key for one in held]
+        if self._renewer.home.is_in_reach and not client.runtime.is_in_worker():
+            with contextlib.suppress(TenureError):
+                found = await client.owners(keys, namespace=self.namespace, deadline_ms=_CLEANUP_MS)
+                for one, lease in zip(held, found):
+                    if not one.is_ending and (lease is None or lease.token != one.token):
+                        one.until_ns, one.due_ns = 0, NEVER_NS
+
     def is_orphaned(self) -> bool:
         """A signal handler that raises on entry to ``__exit__`` ends a block without a release.
         A lock that was entered by hand may be meant to last as long as the process."""
-        return self.caller.is_statement and self.block is not None and self.block() is None
+        return self.caller.statement is not None and self.caller.statement() is None
 
     def report_loss(self) -> None:
+        """Also tells each holder for whom this lease may stand in."""
+        self._tell(self.lease and self.lease())
+        for other, lease in self.stand_ins.relying_on(self):
+            other.is_covered = False
+            other._tell(lease)
+
+    def _tell(self, lease: object) -> None:
         """The callback gets a worker of its own, so that it may block or release the lease."""
-        runtime, lease = self._client.runtime, self.lease and self.lease()
+        runtime = self._client.runtime
         if self._context.copy().run(self._log_loss) and self._on_lost is not None:
             call = functools.partial(self._call_on_lost, lease)
             try:
@@ -667,7 +665,11 @@ class Acquisition(Row):
     async def _call_on_lost(self, lease: object) -> None:
         if self._on_lost is not None:
             call = functools.partial(self._on_lost, lease or self._wrap(self))
-            await self._client.runtime.call(call)
+            try:
+                self.is_told = self._is_in_callback = True
+                await self._client.runtime.call(call)
+            finally:
+                self._is_in_callback = False
 
     def _log_loss(self) -> bool:
         """Returns False if the loss was logged before."""

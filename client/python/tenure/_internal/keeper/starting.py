@@ -2,20 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, AsyncContextManager, Callable, Coroutine, Generator, Generic, TypeVar
 
-from tenure._internal.keeper.callers import Caller, entries_of
+from tenure._internal.keeper.callers import Caller
 from tenure._internal.rpc.runtime import Runtime
 
 _Started = TypeVar("_Started", bound=AsyncContextManager[Any])
-
-
-@dataclass(eq=False)
-class _Block:
-    caller: Caller
-    started: AsyncContextManager[Any]
 
 
 class Starting(Generic[_Started]):
@@ -26,15 +19,14 @@ class Starting(Generic[_Started]):
     ) -> None:
         self._runtime = runtime
         self.start = start
-        self._entered: list[_Block] = []
+        self._entered: dict[Caller, _Started] = {}
 
     def __await__(self) -> Generator[Any, None, _Started]:
         return self.start().__await__()
 
     async def __aenter__(self) -> _Started:
         caller = Caller(self._runtime.current())
-        started = await self.start()
-        self._entered.append(_Block(caller, started))
+        started = self._entered[caller] = await self.start()
         return started
 
     async def __aexit__(
@@ -43,6 +35,7 @@ class Starting(Generic[_Started]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        block = (entries_of(Caller(self._runtime.current()), self._entered) or self._entered)[0]
-        self._entered.remove(block)
-        await block.started.__aexit__(kind, error, traceback)
+        caller = Caller(self._runtime.current())
+        blocks = caller.own([*self._entered]) or [*self._entered]
+        block = blocks[-1] if caller.is_in_function_of(blocks[-1]) else blocks[0]  # They nest.
+        await self._entered.pop(block).__aexit__(kind, error, traceback)
