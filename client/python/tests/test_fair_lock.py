@@ -1,6 +1,7 @@
 """Fair, shared and several-key locks and semaphores, with the faults that other systems had."""
 
 import os
+import sys
 from functools import partial
 
 import pytest
@@ -201,6 +202,18 @@ def test_an_interrupted_acquire_leaves_neither_ticket_nor_lease(is_taken):
         for key in sweep(acquire, prepare):
             wait_for(lambda: client.queues(prefix=key) == [], f"{key} is free")
         assert is_taken or given.pop().release() is None
+
+
+def test_an_interrupt_while_a_timeout_withdraws_the_ticket_leaves_none(client):
+    def strike(frame, event, _):
+        if event == "call" and frame.f_code.co_name == "withdraw":
+            raise KeyboardInterrupt
+
+    client.claim("box", ttl_ms=LONG_MS)
+    with pytest.raises(KeyboardInterrupt):
+        sys.setprofile(strike)
+        client.semaphore("box", limit=1, ttl_ms=LONG_MS).acquire(timeout=1)
+    assert client.queues() == []
 
 
 def test_a_forked_child_leaves_its_parents_permit_and_ticket(client, threads):

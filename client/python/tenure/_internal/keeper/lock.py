@@ -405,6 +405,7 @@ class Acquisition(Place):
             outcome = await self._claim(end_ns)
             if not self.token and not (outcome := await self._wait(outcome, end_ns)).ok:
                 self._is_refused = True
+                await self.abandon()  # Inside the ``try``, which repeats it after an interrupt.
                 raise timeout_error([one.key for one in self.spec.needs()], wait_ms, outcome)
             wait.check()
             self._renewer.keep(self)
