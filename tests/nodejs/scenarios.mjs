@@ -1,7 +1,7 @@
 // Programs for test_nodejs.py, each of which fails with an exception or ends by itself.
 // Arguments: the client's path, the scenario, the token file, and the URLs.
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { getEventListeners, once } from "node:events";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import http from "node:http";
 import { basename, dirname } from "node:path";
@@ -58,14 +58,19 @@ async function proxy(intercept) {
   return [`http://127.0.0.1:${server.unref().address().port}`];
 }
 
-// Takes a key from its holder, as an operator would.
-async function take(key) {
+// Calls the first node, as an operator would.
+async function post(verb, params) {
   const headers = { "Content-Type": "application/json",
     Authorization: `Bearer ${readFileSync(tokenFile, "utf8").split(/\s/)[0]}` };
+  const url = `http://127.0.0.1:${new URL(urls[0]).port}/v1/${verb}`;
   const [reply] = await once(
-    http.request(`http://127.0.0.1:${new URL(urls[0]).port}/v1/take`, { method: "POST", headers })
-      .end(JSON.stringify({ key, owner: "other", ttl_ms: 600000 })), "response");
-  assert.match(await text(reply), /GRANTED/);
+    http.request(url, { method: "POST", headers }).end(JSON.stringify(params)), "response");
+  assert.equal(reply.statusCode, 200);
+  return JSON.parse(await text(reply));
+}
+
+function take(key) {
+  return post("take", { key, owner: "other", ttl_ms: 600000 });
 }
 
 await {
@@ -269,6 +274,55 @@ await {
     await connect({ urls: await proxy((path, forward) => path !== "/v1/release" || releases++ ?
       null : forward().then(() => [502, ""])) }).hold("job", () => {});
     assert.ok(releases > 1);
+  },
+
+  // An unanswered acquire does not explain why the first release finds the lease gone.
+  async released_by_operator() {
+    let acquires = 0;
+    const tenure = connect({ urls: await proxy((path) =>
+      path !== "/v1/acquire" || acquires++ ? null : [502, ""]) });
+    await assert.rejects(tenure.hold("job", async () => {
+      const { leases: [{ key, owner }] } = await post("owner", { key: "job" });
+      await post("release", { key, owner });
+    }), { name: "LeaseLost", cause: "released" });
+  },
+
+  async error_details() {
+    await assert.rejects(connect({ namespace: "Billing" }).hold("job", assert.fail),
+      { code: "INVALID", message: /namespace.*Billing.*must/ });
+    await assert.rejects(connect().hold("\ud800", assert.fail),
+      { code: "INVALID" });
+  },
+
+  async partial_token() {
+    const copy = `${tokenFile}.copy`, whole = readFileSync(tokenFile);
+    writeFileSync(copy, whole);
+    const tenure = connect({ tokenFile: copy });
+    for (const length of [3, 7, 70, 100]) {
+      await tenure.hold("job", () => writeFileSync(copy, whole.subarray(0, length)), { waitMs: 0 });
+    }
+  },
+
+  // The first call begins before the root has been written.
+  async partial_root() {
+    const copy = `${tokenFile}.copy`, whole = readFileSync(tokenFile);
+    for (const length of [0, 100]) {
+      writeFileSync(copy, whole.subarray(0, length));
+      await connect({ tokenFile: copy, ca: undefined, onError: () => writeFileSync(copy, whole) })
+        .hold("job", () => {}, { waitMs: 0 });
+    }
+  },
+
+  // Node keeps a signal of AbortSignal.any or AbortSignal.timeout alive while it has a listener.
+  async signal_listeners() {
+    const tenure = connect(), quit = new AbortController();
+    await times(2, () => tenure.hold("job", () => {}, quit));
+    assert.deepEqual(getEventListeners(quit.signal, "abort"), []);
+    await tenure.hold("job", async ({ signal }) => {
+      await tenure.hold("other", () => {}, quit);
+      quit.abort();
+      assert.ok(signal.aborted);
+    }, quit);
   },
 
   async key_types() {

@@ -128,7 +128,7 @@ export class Calls {
       await run(async () => {
         const { outcomes } = await call(token ? "release" : "withdraw");
         if (["NOT_OWNER", "STALE"].includes(outcomes[0]?.outcome)) {
-          session.refusal = session.unanswered ? "repeat" : "first";
+          session.refusal = session.unansweredReleases ? "repeat" : "first";
         }
         // Hanging up during a commit makes the node hold back the owner's renewals for one more.
         // So the waits that are still open end only now, when a later write has been committed.

@@ -11,7 +11,7 @@ const EXTRA_ROOTS_PATH = resolvePath(process.env.NODE_EXTRA_CA_CERTS ?? "");
 
 export class Credentials {
   #path; #hasOwnRoots; #secureContext;
-  #content = ""; // of the token file, when it last had any
+  #content = ""; // of the token file, when its token was last complete
   #roots = ""; // those of the token file that are in #secureContext
 
   /** @param {Options["tokenFile"]} tokenFile @param {Options["ca"]} ca */
@@ -22,19 +22,29 @@ export class Credentials {
   }
 
   // The file is read for each request, so that the token can be replaced. While it is missing or
-  // empty, the last token serves.
+  // incomplete, the last token serves.
   secret() {
     if (this.#path === undefined) throw invalid(TypeError, "the option tokenFile is missing");
-    try {
-      this.#content = readFileSync(this.#path, "utf8").trim() || this.#content;
-    } catch (error) {
-      if (!this.#content) throw error;
-    }
+    const failure = this.#read();
+    if (failure && !this.#content) throw failure;
     return this.#content.split(/\s/)[0];
+  }
+
+  // Returns the error if the file cannot be read.
+  #read() {
+    try {
+      const content = readFileSync(this.#path, "utf8").trim();
+      const isPartial = "tenure_".startsWith(content) || /^tenure_[\da-f]{1,63}$/i.test(content);
+      if (!isPartial) this.#content = content;
+      return undefined;
+    } catch (error) {
+      return error;
+    }
   }
 
   // The token file's roots join Node's own, because a load balancer may have a public certificate.
   secureContext() {
+    this.#read(); // the root may have been written since the search for a node began
     const roots = this.#content.match(/-----BEGIN CERT.*END CERTIFICATE-----/s)?.[0];
     if (this.#hasOwnRoots || !roots || roots === this.#roots) return this.#secureContext;
     this.#roots = roots;

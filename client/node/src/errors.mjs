@@ -55,10 +55,17 @@ export class Unavailable extends Error {
 
 /** @param {string} verb @param {Omit<Reply, "sent">} reply */
 export function errorOf(verb, { status, error, outcomes }) {
-  const said = error?.message ?? `HTTP ${status} ${outcomes.map((each) => each.outcome).join()}`;
+  const said = error ? explain(error) :
+    `HTTP ${status} ${outcomes.map((each) => each.outcome).join()}`;
   const code = error?.code ?? (status >= 400 && status < 500 ? "REJECTED" : "UNKNOWN");
-  const detail = error?.code ? ` (${[status, code, error.status].filter(Boolean).join(" ")})` : "";
+  const labels = new Set([status, code, error?.status].filter(Boolean));
+  const detail = error?.code ? ` (${[...labels].join(" ")})` : "";
   return Object.assign(new Error(`${verb}: ${said}${detail}`), { code });
+}
+
+/** @param {NonNullable<Reply["error"]>} error */
+function explain({ message, field, value, rule, detail }) {
+  return [message, value ? `${field} = ${value}` : field, rule, detail].filter(Boolean).join(": ");
 }
 
 /** @param {new (message: string) => Error} Type @param {string} message */

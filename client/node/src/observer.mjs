@@ -39,7 +39,7 @@ export class Observer {
     const path = `/v1/observe?${new URLSearchParams(names)}`;
     for (let failures = 0; ; await sleep(backoff(1000, failures++, 4000), null, { signal })) {
       try {
-        this.#credentials.secret(); // the handshake needs the token file's root
+        this.#credentials.secret(); // a missing file would otherwise show as a bad certificate
       } catch (error) {
         this.#onError(asError(error));
         continue;

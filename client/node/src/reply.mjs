@@ -16,7 +16,8 @@ import { text } from "node:stream/consumers";
  * @property {(Lease | null)[]} [leases]
  * @property {Outcome[]} outcomes
  * @property {{ cause: string, taker?: string }[]} [ended]
- * @property {{ message: string, code?: string, status?: string, index?: string }} [error]
+ * @property {{ message: string, code?: string, status?: string, index?: string,
+ *   detail?: string, field?: string, value?: string, rule?: string }} [error]
  */
 
 const ERROR_CODES = ["INVALID", "UNAVAILABLE", "UNKNOWN", "DENIED", "INCOMPATIBLE", "INTERNAL"];

@@ -108,6 +108,7 @@ export class Rpc {
     /** @type {Reply} */
     const reply = { status: 0, sent: performance.now(), outcomes: [] };
     session.unanswered++;
+    if (verb === "release") session.unansweredReleases++;
     const attempt = { hangUp: isTry ? () => {} : connection.close };
     session.attempts.add(attempt);
     try {
@@ -120,6 +121,7 @@ export class Rpc {
     session.attempts.delete(attempt);
     if (isDefinite(reply)) {
       session.unanswered--;
+      if (verb === "release") session.unansweredReleases--;
       this.#pool.noteAnswer(reply.sent);
       this.#pool.put(connection);
     } else if (!connection.isClosed) {

@@ -10,6 +10,7 @@ export class Session {
   /** @type {"first" | "repeat" | undefined} which attempt to release found the lease gone */
   refusal;
   unanswered = 0; // requests that may have been done, or may still be
+  unansweredReleases = 0; // the releases among them
   /** @type {Set<{ hangUp: () => void }>} the requests that are under way */
   attempts = new Set();
   /** @type {Error | undefined} the last one that was retried */

@@ -1,7 +1,7 @@
 // Passes an abort on. AbortSignal.any would keep finished work in memory on Node 18 and 20.
 
-/** @type {WeakMap<AbortSignal, Set<AbortController>>} */
-const followersBySignal = new WeakMap();
+/** @type {WeakMap<AbortSignal, { followers: Set<AbortController>, listener: () => void }>} */
+const relays = new WeakMap();
 
 /**
  * Aborts the controller with the signal, until the returned function is called.
@@ -12,16 +12,22 @@ const followersBySignal = new WeakMap();
 export function forwardAbort(signal, controller) {
   if (signal?.aborted) controller.abort(signal.reason);
   if (!signal || signal.aborted) return () => {};
-  const followers = followersBySignal.get(signal) ?? listenTo(signal);
+  const { followers, listener } = relays.get(signal) ?? listenTo(signal);
   followers.add(controller);
-  return () => followers.delete(controller);
+  return () => {
+    if (!followers.delete(controller) || followers.size) return;
+    // Node keeps a signal of AbortSignal.any or AbortSignal.timeout alive while it has a listener.
+    signal.removeEventListener("abort", listener);
+    relays.delete(signal);
+  };
 }
 
 /** @param {AbortSignal} signal */
 function listenTo(signal) {
   /** @type {Set<AbortController>} */
   const followers = new Set();
-  signal.addEventListener("abort", () => followers.forEach((each) => each.abort(signal.reason)));
-  followersBySignal.set(signal, followers);
-  return followers;
+  const listener = () => followers.forEach((each) => each.abort(signal.reason));
+  signal.addEventListener("abort", listener);
+  relays.set(signal, { followers, listener });
+  return { followers, listener };
 }
