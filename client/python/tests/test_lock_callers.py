@@ -337,8 +337,85 @@ def test_a_callback_that_releases_the_lost_lease_spares_the_successor(client):
     successor.release()
 
 
-def test_a_release_from_outside_several_blocks_ends_none_of_them(client):
+def test_a_release_from_outside_several_blocks_keeps_a_place_until_all_have_left(client):
     semaphore = client.semaphore("pool", limit=2, ttl_ms=LONG_MS)
-    with semaphore as outer, semaphore as inner, ThreadPoolExecutor(1) as pool:
-        assert "use lease.release()" in str(pool.submit(semaphore.release).exception())
-        assert outer.holds() and inner.holds()
+    with semaphore as outer, ThreadPoolExecutor(1) as pool:
+        with semaphore:
+            pool.submit(semaphore.release).result()
+            assert client.count().count == 1
+        assert outer.holds() and client.count().count == 1
+    assert client.count().count == 0
+
+
+def test_an_early_release_in_a_wrapped_block_leaves_the_other_reader_covered(client):
+    def read(is_early):
+        with contextlib.contextmanager(holding)(lock):
+            yield
+            if is_early:
+                lock.release()
+
+    lock = client.lock("box", ttl_ms=LONG_MS, shared=True)
+    for early in (0, 1):
+        readers = [read(number == early) for number in (0, 1)]
+        list(map(next, readers))
+        assert list(readers[early]) == [] and client.count().count == 1
+        assert list(readers[1 - early]) == [] and client.count().count == 0
+
+
+def test_a_second_release_of_a_lost_lease_tells_the_successor_and_frees_nothing(client):
+    told = []
+    lock = client.lock("box", ttl_ms=LONG_MS, on_lost=told.append)
+    with ThreadPoolExecutor(1) as pool:
+        lost = pool.submit(lock.acquire).result()
+        client.release("box", owner=lost.owner)
+        successor = pool.submit(lock.acquire).result()
+        assert isinstance(pool.submit(lock.release).exception(), LockLostError)
+    lost.release()
+    assert lock.locked() and not successor.holds()
+    wait_for(lambda: successor in told, "the successor is told")
+
+
+def test_the_finalizer_of_a_loser_spares_the_successor(client):
+    class Guard:
+        def __del__(self):
+            with contextlib.suppress(LockLostError):
+                lock.release()
+
+    lock, guard = client.lock("box", ttl_ms=LONG_MS), Guard()
+    client.release("box", owner=(lambda: lock.acquire())().owner)
+    successor = lock.acquire()
+    del guard
+    assert successor.holds()
+    successor.release()
+
+
+def test_a_tracer_hears_everything_and_changes_no_release(client):
+    def trace(frame, event, _):
+        if frame.f_code.co_name == "job":
+            events.append(event)
+            return trace
+
+    events = []
+    threading.settrace(trace)
+    try:
+        test_a_late_release_through_the_function_that_also_acquires_spares_the_successor(client)
+    finally:
+        threading.settrace(None)
+    assert events.count("call") == events.count("return") > 0
+
+
+def test_a_function_that_tries_again_after_a_loss_releases_its_new_lease(client):
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    client.release("box", owner=lock.acquire(timeout=WAIT_S).owner)
+    lock.acquire(timeout=WAIT_S)
+    lock.release()
+    assert not lock.locked()
+
+
+@pytest.mark.xfail(strict=True, reason="the holder that called acquire would make the same call")
+async def test_a_block_that_releases_from_another_task_ends_its_own_place(world):
+    semaphore = world.client().semaphore("pool", limit=2, ttl_ms=300)
+    other = await asyncio.create_task(semaphore.acquire())
+    async with semaphore:
+        await asyncio.shield(semaphore.release())
+    assert other.holds()

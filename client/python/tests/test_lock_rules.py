@@ -135,7 +135,8 @@ class History:
     def is_renewed_or_told(self):
         table = self.table()
         untold = [one for one in self.working if not self.is_told(one)]
-        return (all(lease.ms_left > TTL_MS - TICK_MS for lease in table.values())
+        kept = [lease for token, lease in table.items() if token not in self.told]
+        return (all(lease.ms_left > TTL_MS - TICK_MS for lease in kept)
                 and all(one.lease.holds() for one in untold) and self.covers(table, untold))
 
     def is_told(self, holder):
@@ -154,6 +155,9 @@ class History:
             assert not self.told and all(one.lease.holds() for one in entitled), "a false alarm"
             wait_for(lambda: len(self.table()) == len(entitled), "rule 3: each exit frees a place")
         if not self.working:
+            if self.has_loss:  # A lease whose holder was told may be left to its TTL.
+                for _ in range(TTL_MS // TICK_MS + 1):
+                    self.tick()
             wait_for(lambda: not self.table(), "rule 3: nothing stays held")
 
     def close(self):

@@ -41,16 +41,14 @@ class BoundExit:
 
 class _Tag:
     """Names one run of a function. A frame's address is reused, and a reference to the frame would
-    keep its variables alive. So the frame carries this, as a trace function that does nothing."""
+    keep its variables alive. So the frame carries this, in front of a debugger's trace function."""
 
-    def __call__(self, *_: object) -> None: ...
+    def __init__(self, frame: FrameType) -> None:
+        self._trace, frame.f_trace = frame.f_trace, self
 
-    @staticmethod
-    def of(frame: FrameType) -> object:
-        """Under a debugger the frame has a trace function already, and its address has to do."""
-        if frame.f_trace is None:
-            frame.f_trace = _Tag()
-        return frame.f_trace if isinstance(frame.f_trace, _Tag) else (id(frame), frame.f_code)
+    def __call__(self, *event: Any) -> _Tag:
+        self._trace = self._trace and (self._trace(*event) or self._trace)
+        return self
 
 
 class Caller:
@@ -63,19 +61,24 @@ class Caller:
         first = frame = sys._getframe(1).f_back
         self.runner = None if thread_or_task is None else weakref.ref(thread_or_task)
         self.is_block, self._frame = entering is not None, id(first)
-        self._homes: list[object] = []  # The running generators, and then the thread or task.
+        # A generator function or a finalizer is a holder of its own, whoever happens to run it.
+        self._homes: list[object] = []
         while frame is not None:
-            if frame.f_code.co_flags & _GENERATOR:
+            code = frame.f_code
+            if code.co_name == "__del__" or (code.co_flags & _GENERATOR and code.co_name[0] != "<"):
                 self._homes.append(id(frame))
             frame = frame.f_back
         self._homes.append(self.runner)
-        self.home = self._homes[0]  # A generator is a holder of its own, whoever resumes it.
+        self.home = self._homes[0]
         known, where = vars(_statement).pop("exit", (None, None))
         if where == self._frame and (method := known()) and method.args == (entering,):
             method.keywords["_block"], method.marker = self, _MARKER.replace()
             self.statement = weakref.ref(method.marker)
         stack = walk_stack(first) if first and not self._is_plain_statement() else ()
-        self._positions = {_Tag.of(one): (line, one.f_lasti) for one, line in stack}
+        self._positions = {
+            one.f_trace if isinstance(one.f_trace, _Tag) else _Tag(one): (line, one.f_lasti)
+            for one, line in stack
+        }
 
     def _is_plain_statement(self) -> bool:
         return self.statement is not None and self.home is self.runner

@@ -251,10 +251,8 @@ class Lock:
     async def _release(self, caller: Caller, is_exit: bool = False) -> None:
         find = functools.partial(self._candidates, caller, is_exit)
         if not await _release_one(find, caller, is_exit) and not is_exit:
-            why = "it was not acquired"
-            if any(one.is_valid() for one in self._entries()):
-                why = "several blocks hold it, and the caller is in none; use lease.release()"
-            raise LockNotHeldError(f"cannot release the lock on {self._spec.key!r}: {why}")
+            key = self._spec.key
+            raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
         self._entries()
 
     def _candidates(self, caller: Caller, is_exit: bool) -> list[Acquisition]:
@@ -264,10 +262,9 @@ class Lock:
             if not one.is_chosen and not (one.caller.statement if is_exit else one.is_ending)
         }
         callers = [one for one in held if held[one]._renewer.home.is_ours] or [*held]  # A fork.
-        own = caller.own(callers)
-        if meant := [one for one in own or callers if not one.statement] or own[-1:]:
-            return [held[one] for one in meant]
-        return [] if callers[1:] and self._spec.admits_several() else [*held.values()][:1]
+        own = caller.own(callers) or callers
+        innermost = [*filter(caller.is_in_function_of, own)][-1:]
+        return [held[one] for one in [one for one in own if not one.statement] or innermost or own]
 
     def _entries(self) -> list[Acquisition]:
         """Drops the acquisitions that no release or exit can mean any more; returns the rest."""
@@ -283,14 +280,15 @@ async def _release_one(
     """Releases one of the candidates that ``find`` returns. False: there is none."""
     own = None
     try:
-        if len(held := find()) > 1 and held[0].spec.admits_several():
+        if (held := find()) and held[0].spec.admits_several():
             await held[-1].find_losses(held)
     finally:  # A caller that is cancelled meanwhile still releases.
         while own is None and (held := find()):
             own = held[0].stand_ins.choose(held, held[0].spec.admits_several(), caller, is_exit)
         if own:
             try:
-                await own.release()
+                if not (is_exit and own.is_ending and own.caller.is_block):
+                    await own.release()
             finally:
                 own.is_chosen = False
                 if is_exit and not own.is_ending:  # After an interrupt nobody repeats an exit.
@@ -385,9 +383,10 @@ class Acquisition(Place):
         wait for itself. So is a function that acquires again after it was told of a loss."""
         if self.caller.is_block or self.caller.home != caller.home:
             return False
-        if (wait_ms is None or (wait_ms and self.is_told)) and not self.spec.admits_several():
-            return True
-        return self.is_told and caller.is_in_function_of(self.caller)
+        is_again = caller.is_in_function_of(self.caller)
+        if wait_ms == 0 or self.spec.admits_several():
+            return self.is_told and is_again
+        return wait_ms is None or self.is_told or is_again
 
     # --- acquiring ---
 
@@ -524,12 +523,10 @@ class Acquisition(Place):
         if not self._renewer.home.is_ours:
             return
         if self.is_ending:
-            # Another holder's release has ended this lease, so that holder's own is left over.
-            # A block leaves that to its exit. ``on_lost`` may run after its holder has left.
-            if self.has_stand_ins and not self._is_in_callback:
+            if self.has_stand_ins and not self._is_in_callback:  # Its holder may have left by now.
                 self.has_stand_ins = self.is_covered = False
-                if not self.caller.is_block:
-                    await _release_one(self.stand_ins.releasable, None, False)
+                if not self.caller.is_block:  # A block leaves that to its exit.
+                    await self._end_stand_in()
             return
         try:
             self.is_ending = True
@@ -551,6 +548,18 @@ class Acquisition(Place):
                 except Exception as error:
                     self._client.runtime.report(error)
             raise await lost_error(self._client, self.spec.key, self, answer)
+
+    async def _end_stand_in(self) -> None:
+        """Another holder's release has ended this lease, so that holder's own is left over. Or a
+        loser releases twice, and its successor still works: so that lease only expires."""
+        if self.spec.admits_several():
+            await _release_one(self.stand_ins.releasable, None, False)
+        elif held := self.stand_ins.releasable():
+            if other := self.stand_ins.choose(held, False, None, False):
+                other.is_ending, other.until_ns = True, 0
+                other.report_loss()
+                self.stand_ins.remove(other)
+                other._renewer.leave(other)
 
     async def abandon(self) -> None:
         """After an error or an interrupt: ends whatever the owner may have."""
@@ -632,7 +641,8 @@ class Acquisition(Place):
     async def find_losses(self, held: list[Acquisition]) -> None:
         """Asks the node which of these leases are gone, since their renewal may be far off."""
         client, keys = self._renewer.background, [one.lease_key for one in held]
-        if self._renewer.home.is_in_reach and not client.runtime.is_in_worker():
+        can_wait = self._renewer.home.is_in_reach and not client.runtime.is_in_worker()
+        if can_wait and self.stand_ins.needs_read(held):
             with contextlib.suppress(TenureError):
                 found = await client.owners(keys, namespace=self.namespace, deadline_ms=_CLEANUP_MS)
                 for one, lease in zip(held, found):

@@ -13,7 +13,9 @@ from typing import Any, Generic, TypeVar
 
 from tenure._internal.keeper.callers import Caller
 from tenure._internal.keeper.renewer import Row
-from tenure._internal.rpc.process import now_ns
+from tenure._internal.rpc.process import NS_PER_MS, now_ns
+
+_FEW = 16
 
 
 class Place(Row):
@@ -42,6 +44,15 @@ class StandIns(Generic[_P]):
         self.places: set[_P] = set()
         self._ended: dict[weakref.ref[Any], _P] = {}  # While the program keeps their leases.
         self._is_mixed = False  # A block and a call of ``acquire`` may have traded their leases.
+        self._read_ns = 0
+
+    def needs_read(self, held: Sequence[_P]) -> bool:
+        """True if the node must say whether one of these is lost. A read costs time for each lease,
+        so the releases of a large semaphore share one for as many milliseconds as it has leases."""
+        if len(held) > _FEW and now_ns() < self._read_ns + len(held) * NS_PER_MS:
+            return False
+        self._read_ns = now_ns()
+        return len(held) > 1 and all(one.is_valid() for one in held)
 
     def choose(
         self, held: Sequence[_P], shares: bool, caller: Caller | None, is_exit: bool
@@ -56,7 +67,11 @@ class StandIns(Generic[_P]):
         own.is_chosen = True
         try:
             if len(held) > 1 and not own.is_ending:
-                self._is_mixed |= own.awaits_exit != is_exit
+                self._is_mixed |= own.awaits_exit != is_exit and any(
+                    one.awaits_exit == is_exit for one in held
+                )
+                for one in held:
+                    one.caller.statement = None  # Its exit may have to end another lease now.
                 self.places.update([one for one in held if not one.is_ending])
                 own.has_stand_ins, own.is_covered = True, shares and own.is_valid()
                 if own.lease and (lease := own.lease()):
