@@ -23,7 +23,7 @@ from test_remote_client import Client
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../client/python"))
 
 import tenure.aio  # noqa: E402 the path comes first
-from tenure._internal.keeper.lock import Acquisition  # noqa: E402 likewise
+from tenure._internal.keeper.acquisition import Acquisition  # noqa: E402 likewise
 from tenure._internal.lease.keeping import Keeping  # noqa: E402 likewise
 
 KEY = "k" * 500  # Its length shows a relay which encrypted message is about it.

@@ -30,7 +30,7 @@ class BoundExit:
     def __init__(self, method: Callable[..., object]) -> None:
         self._method = method
 
-    def __get__(self, lock: object, kind: type | None = None) -> Callable[..., object]:
+    def __get__(self, lock: object, kind: type | None = None) -> Any:
         frame = sys._getframe().f_back
         if lock is None or not frame or opname[frame.f_code.co_code[frame.f_lasti]] not in _WITH:
             return self._method if lock is None else MethodType(self._method, lock)

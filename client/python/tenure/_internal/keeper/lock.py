@@ -1,49 +1,24 @@
-"""A distributed lock: one call to acquire it, a row in the renewer, and one call to release it.
-
-No two acquisitions share an owner at a time: each has the client's with a suffix. So the node
-excludes threads and tasks of one client as it excludes other processes, and all wait in one queue.
-
-The kinds differ only in their request. A plain or fair lock is a lease on its key. A read lock, a
-lock on several keys and a semaphore are a lease on a private key, with permits on the keys that
-the program named. The private key is the owner, which is reused so that it leaves few tombstones.
-"""
+"""A distributed lock as the program sees it: its ways in and out, and its leases."""
 
 from __future__ import annotations
 
-import contextlib
-import contextvars
 import functools
 import inspect
 import math
-import warnings
 import weakref
 from collections.abc import Callable, Collection, Coroutine, Iterable
-from dataclasses import dataclass
 from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, overload
 
+from tenure._internal.keeper.acquisition import Acquisition, Spec, release_one
 from tenure._internal.keeper.callers import BoundExit, Caller
-from tenure._internal.keeper.held import PAUSE_NS, left_ms, logger
-from tenure._internal.keeper.lock_errors import lost_error, timeout_error
-from tenure._internal.keeper.renewer import Renewer, held_rows
-from tenure._internal.keeper.stand_ins import Place, StandIns
+from tenure._internal.keeper.held import logger
+from tenure._internal.keeper.stand_ins import StandIns
 from tenure._internal.protocol import rules
 from tenure._internal.protocol.permits import Permits, check_permits, permits_of
-from tenure._internal.rpc.call import retryable
-from tenure._internal.rpc.lock_owners import new_lock_owner
-from tenure._internal.rpc.process import NEVER_NS, NS_PER_MS, now_ns, process_stamp
-from tenure._internal.rpc.slots import Lane
-from tenure._internal.rpc.waits import check_process
 from tenure.duration import Duration, to_ms
-from tenure.errors import (
-    LockLostError,
-    LockNotHeldError,
-    LockTimeoutError,
-    TenureError,
-    UnavailableError,
-    UnknownError,
-)
+from tenure.errors import LockLostError, LockNotHeldError, LockTimeoutError
 from tenure.results import Outcome, Permit
 
 if TYPE_CHECKING:
@@ -53,39 +28,9 @@ _RULE_WAIT_MS = "must be a whole number of milliseconds, 0 or more, or None to w
 _RULE_TIMEOUT = "must be seconds or a timedelta, 0 or more, and goes with blocking=True only"
 _RULE_KEYS = f"must be one key, or a list of 1..{rules.PERMITS_MAX} keys"
 
-_LEADERLESS = ("NO_LEADER", "NO_QUORUM")  # The statuses of a node that is up but cannot write.
-_CLEANUP_MS = 1000  # An interrupted caller waits no longer, since the process may be exiting.
-_CROWD = 16  # With more acquires than this under way, their first claims queue.
-
-_acquiring: set[int] = set()  # The ids of the acquisitions under way in this process.
-
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 _Lease = TypeVar("_Lease", bound="BaseLease")
-
-
-@dataclass
-class Spec:
-    """What a lock asks the node for."""
-
-    namespace: str
-    key: str
-    ttl_ms: int
-    meta: bytes | None
-    is_fair: bool
-    permits: Permits  # On the lock's keys. If there are none, the lease is on ``key`` itself.
-    quota: Permits  # The further permits that the program named.
-
-    def needs(self) -> Permits:
-        """The lock's keys, and how much it needs of each."""
-        return self.permits or (Permit(self.key, exclusive=True),)
-
-    def admits_several(self) -> bool:
-        """True if two such locks can be held at once."""
-        return not any(
-            one.exclusive or (one.limit is not None and one.limit < 2 * one.weight)
-            for one in self.needs() + self.quota
-        )
 
 
 class Lock:
@@ -227,7 +172,7 @@ class Lock:
                 holder = one.caller
             elif one.is_given_up_by(caller, wait_ms):
                 given_up.append(one.caller)
-        new = Acquisition(self, holder, wrap)
+        new = Acquisition(self._client, self._spec, self._stand_ins, holder, wrap, self._on_lost)
         lease = wrap(new)
         new.lease = weakref.ref(lease, None if holder.statement else new.warn_unreleased)
         await new.acquire(wait_ms)
@@ -250,7 +195,7 @@ class Lock:
 
     async def _release(self, caller: Caller, is_exit: bool = False) -> None:
         find = functools.partial(self._candidates, caller, is_exit)
-        if not await _release_one(find, caller, is_exit) and not is_exit:
+        if not await release_one(find, caller, is_exit) and not is_exit:
             key = self._spec.key
             raise LockNotHeldError(f"cannot release the lock on {key!r}: it was not acquired")
         self._entries()
@@ -272,28 +217,6 @@ class Lock:
             if (one.is_ending and not one.awaits_exit) or (one.is_orphaned() and not one.holds()):
                 self._entered.pop(one.caller, None)
         return [lease._core for lease in self._entered.copy().values()]
-
-
-async def _release_one(
-    find: Callable[[], list[Acquisition]], caller: Caller | None, is_exit: bool
-) -> bool:
-    """Releases one of the candidates that ``find`` returns. False: there is none."""
-    own = None
-    try:
-        if (held := find()) and held[0].spec.admits_several():
-            await held[-1].find_losses(held)
-    finally:  # A caller that is cancelled meanwhile still releases.
-        while own is None and (held := find()):
-            own = held[0].stand_ins.choose(held, held[0].spec.admits_several(), caller, is_exit)
-        if own:
-            try:
-                if not (is_exit and own.is_ending and own.caller.is_block):
-                    await own.release()
-            finally:
-                own.is_chosen = False
-                if is_exit and not own.is_ending:  # After an interrupt nobody repeats an exit.
-                    await own.abandon()
-    return own is not None
 
 
 class BaseLease:
@@ -339,375 +262,6 @@ class LockLease(BaseLease):
         await self._core.release()
 
 
-class Acquisition(Place):
-    """One lease of a lock, from the first claim to the release."""
-
-    grant: Outcome
-    is_told = False  # The program knows that it is lost.
-    _is_in_callback = False
-    _may_be_granted = False  # A claim got no answer, and may still take effect.
-    _may_have_ticket = False
-    _is_refused = False  # The wait has run out, and none of its calls is under way.
-    _is_release_repeated = False
-    _is_loss_reported = False
-    _is_settled = False  # The owner is passed on, so only a request with the token may follow.
-
-    def __init__(self, lock: Lock, caller: Caller, wrap: Callable[[Acquisition], object]) -> None:
-        client, spec = self._client, self.spec = lock._client, lock._spec
-        self.caller, self._wrap, self._on_lost = caller, wrap, lock._on_lost
-        self.awaits_exit, self.stand_ins = caller.is_block, lock._stand_ins
-        # Only a task passes its context on, since a context may keep a generator inside its block.
-        passes_on = client.runtime.is_event_loop and (caller.home is caller.runner or self._on_lost)
-        self._context = contextvars.copy_context() if passes_on else contextvars.Context()
-        # Locks of one kind may take over each other's unreleased lease. The metadata counts,
-        # because a grant without any would keep that of the earlier lease.
-        self._kind = (
-            spec.namespace, spec.key, spec.meta is None, spec.is_fair, spec.permits, spec.quota
-        )
-        stamp = self._stamp = process_stamp()  # It costs a system call, so it is read once.
-        earlier = client._lock_owners.take(stamp, self._kind)
-        self._is_inherited = earlier is not None
-        self.owner = earlier or client._lock_owners.take(stamp) or new_lock_owner(client.owner_id)
-        self.namespace, self.ttl_ms = spec.namespace, spec.ttl_ms
-        self.lease_key = self.owner if spec.permits else spec.key
-        self._renewer = Renewer.of(client, stamp)
-
-    def holds(self) -> bool:
-        """True while its holder may work."""
-        places = self.stand_ins.places.copy() if self.is_covered else (self,)
-        deadlines = [one.until_ns for one in places if not one.is_ending]
-        return self._renewer.home.is_ours and now_ns() < min(deadlines, default=0)
-
-    def is_given_up_by(self, caller: Caller, wait_ms: int | None) -> bool:
-        """A caller that waits for an exclusive lock is done with its earlier lease, or it would
-        wait for itself. So is a function that acquires again after it was told of a loss."""
-        if self.caller.is_block or self.caller.home != caller.home:
-            return False
-        is_again = caller.is_in_function_of(self.caller)
-        if wait_ms == 0 or self.spec.admits_several():
-            return self.is_told and is_again
-        return wait_ms is None or self.is_told or is_again
-
-    # --- acquiring ---
-
-    async def acquire(self, wait_ms: int | None) -> None:
-        """Waits in the caller, so that it can be interrupted. If it raises, nothing is held."""
-        end_ns = NEVER_NS if wait_ms is None else now_ns() + wait_ms * NS_PER_MS
-        wait = self._client._pool.waits.of_caller(self._client.runtime, self._stamp)
-        try:
-            wait.depth += 1
-            _acquiring.add(id(self))
-            while not self._renewer.enter(self):
-                self._renewer.leave(self)
-                self._renewer = Renewer.of(self._client, self._stamp)
-            # The first claim does not wait, so that an absent node is reported by the deadline.
-            outcome = await self._claim(end_ns)
-            if not self.token and not (outcome := await self._wait(outcome, end_ns)).ok:
-                self._is_refused = True
-                await self.abandon()  # Inside the ``try``, which repeats it after an interrupt.
-                raise timeout_error([one.key for one in self.spec.needs()], wait_ms, outcome)
-            wait.check()
-            self._renewer.keep(self)
-            _acquiring.discard(id(self))
-        except BaseException:
-            _acquiring.discard(id(self))
-            await self.abandon()
-            raise
-        finally:
-            wait.depth -= 1
-
-    async def _wait(self, outcome: Outcome, end_ns: int) -> Outcome:
-        """A fair lock's ticket stays between the calls and after errors, so it keeps its place."""
-        if now_ns() < end_ns:
-            self._warn_of_deadlock(outcome)
-        while not outcome.ok and (rest_ms := -((now_ns() - end_ns) // NS_PER_MS)) > 0:
-            length_ms = None  # The client adds its deadline to a wait that is longer.
-            if rest_ms <= self._client.deadline_ms:
-                length_ms = min(rest_ms + self._client.deadline_ms, rules.DEADLINE_MS_MAX)
-            # The wait may lose an answer and go on, so an interrupt has to release in any case.
-            was_in_doubt, self._may_be_granted = self._may_be_granted, True
-            try:
-                outcome = await self._call(rest_ms, length_ms)
-                self._may_be_granted = was_in_doubt
-                if not outcome.ok or self.is_valid():
-                    continue
-            except TenureError as error:
-                if not retryable(error) and not isinstance(error, UnknownError):
-                    raise
-            check_process(self._stamp)
-            outcome = await self._claim(end_ns)
-        return outcome
-
-    async def _claim(self, wait_end_ns: int) -> Outcome:
-        """The time that a claim queues behind those of other locks counts against ``wait_ms`` and
-        not against the client's deadline, so a crowd of waiters makes none of them fail. A caller
-        that has said how long it waits, waits that long for a leader too."""
-        while True:
-            try:
-                if len(_acquiring) <= _CROWD:
-                    return await self._claim_until_answered()
-                with self._client._pool.slot(Lane.LOCK) as slot:
-                    await slot.wait(min(wait_end_ns, now_ns() + rules.WAIT_MS_MAX * NS_PER_MS))
-                    check_process(self._stamp)
-                    return await self._claim_until_answered()
-            except UnavailableError as error:
-                if error.status not in _LEADERLESS or not now_ns() < wait_end_ns < NEVER_NS:
-                    raise
-            self._client._pool.waits.of_caller(self._client.runtime).check()
-
-    async def _claim_until_answered(self) -> Outcome:
-        """Asks again where the answer was lost, or came after the TTL, as it may in an election: no
-        block begins without its lease. Nobody else has this owner, so that harms nobody."""
-        end_ns, length_ms = now_ns() + self._client._deadline_ms * NS_PER_MS, None
-        while True:
-            try:
-                outcome = await self._call(None, length_ms)
-                if not self.token or self.is_valid():
-                    return outcome
-                error: TenureError = UnavailableError(
-                    f"could not lock {self.spec.key!r}: each grant arrived after its TTL of "
-                    f"{self.ttl_ms} ms had passed; raise ttl_ms",
-                    status="DEADLINE",
-                )
-            except UnknownError as unknown:
-                self._may_be_granted, error = True, unknown
-            if now_ns() + PAUSE_NS >= end_ns:
-                raise error
-            await self._client.runtime.sleep_until(now_ns() + PAUSE_NS)
-            check_process(self._stamp)
-            length_ms = left_ms(end_ns)
-
-    async def _call(self, wait_ms: int | None, length_ms: int | None) -> Outcome:
-        spec = self.spec
-        if spec.is_fair:
-            self._may_have_ticket |= wait_ms is not None
-            outcome = await self._client.acquire(
-                self.lease_key, ttl_ms=self.ttl_ms, wait_ms=wait_ms, meta=spec.meta,
-                permits=_ordered(spec.permits, spec.quota), stay=wait_ms is not None,
-                namespace=self.namespace, owner=self.owner, deadline_ms=length_ms,
-            )
-        else:
-            outcome = await self._client.claim(
-                self.lease_key, ttl_ms=self.ttl_ms, wait_ms=wait_ms, meta=spec.meta,
-                namespace=self.namespace, owner=self.owner, deadline_ms=length_ms,
-            )
-        self.token, self._is_inherited = outcome.token or 0, False  # Only a grant has a token.
-        if self.token:
-            self._may_have_ticket = False
-            self.grant = outcome
-            self.extend(outcome)
-        return outcome
-
-    def _warn_of_deadlock(self, refusal: Outcome) -> None:
-        """The caller still waits, because another thread or task may release the lock."""
-        key = refusal.blocked.key if refusal.blocked else self.spec.key
-        for other in held_rows():
-            if (
-                isinstance(other, Acquisition)
-                and other.caller.runner == self.caller.runner
-                and other.namespace == self.namespace
-                and any(one.key == key for one in other.spec.needs())
-                and not (other.spec.admits_several() and self.spec.admits_several())
-                and other.holds()
-            ):
-                logger.warning(
-                    "waiting for the lock on %r in namespace %s, which this thread or task has "
-                    "acquired itself: a lock is not reentrant", key, self.namespace,
-                )
-                return
-
-    # --- releasing ---
-
-    async def release(self) -> None:
-        """See ``LockLease.release``."""
-        if not self._renewer.home.is_ours:
-            return
-        if self.is_ending:
-            if self.has_stand_ins and not self._is_in_callback:  # Its holder may have left by now.
-                self.has_stand_ins = self.is_covered = False
-                if not self.caller.is_block:  # A block leaves that to its exit.
-                    await self._end_stand_in()
-            return
-        try:
-            self.is_ending = True
-            lease, self.lease = self.lease and self.lease(), None
-            began_ns, until_ns = now_ns(), self.until_ns
-            self.note_deadline(began_ns)
-            answer = await self._end(self.token, self._client.deadline_ms)
-        except BaseException:
-            await self.abandon()
-            raise
-        if answer is not None and answer.ok:
-            return  # The node still had our token, so nobody else had the key in between.
-        is_refused = answer is not None and not self._is_release_repeated and now_ns() < until_ns
-        if is_refused or until_ns <= began_ns:
-            self.is_covered = False
-            if self._log_loss():
-                try:
-                    await self._call_on_lost(lease)
-                except Exception as error:
-                    self._client.runtime.report(error)
-            raise await lost_error(self._client, self.spec.key, self, answer)
-
-    async def _end_stand_in(self) -> None:
-        """Another holder's release has ended this lease, so that holder's own is left over. Or a
-        loser releases twice, and its successor still works: so that lease only expires."""
-        if self.spec.admits_several():
-            await _release_one(self.stand_ins.releasable, None, False)
-        elif held := self.stand_ins.releasable():
-            if other := self.stand_ins.choose(held, False, None, False):
-                other.is_ending, other.until_ns = True, 0
-                other.report_loss()
-                self.stand_ins.remove(other)
-                other._renewer.leave(other)
-
-    async def abandon(self) -> None:
-        """After an error or an interrupt: ends whatever the owner may have."""
-        # On an event loop, a release that has begun outlasts the cancellation of its caller.
-        is_under_way = self.is_ending and self._client.runtime.is_event_loop
-        self.is_ending, self.lease = True, None
-        if self._renewer.home.is_ours and not is_under_way:
-            await self._end(self.token if self._renewer.has(self) else None, _CLEANUP_MS)
-
-    async def _end(self, token: int | None, length_ms: int) -> Outcome | None:
-        """Releases in the way that the caller's situation allows. Returns the node's answer."""
-        renewer, runtime = self._renewer, self._client.runtime
-        self.stand_ins.remove(self)
-        if self.call is not None:  # After an outage, a renewal must not prolong a released lock.
-            self.call.is_wanted = False
-        if not renewer.home.is_in_reach:  # The interpreter exits, or the event loop is gone.
-            with contextlib.suppress(Exception):  # An exiting interpreter may be half torn down.
-                client = self._client._blocking()
-                return await self._give_back(client, token, _CLEANUP_MS)
-        elif runtime.is_in_worker() and renewer.has(self):  # A finalizer must not block a worker.
-            self.failures = 0
-            renewer.release_later(self, now_ns())
-        else:
-            return await runtime.finish(self._give_back(renewer.background, token, length_ms))
-        return None
-
-    async def _give_back(self, client: Any, token: int | None, length_ms: int) -> Outcome | None:
-        """Ends the lease and the ticket, and passes the owner on to a later lock."""
-        answer, end_ns = None, now_ns() + length_ms * NS_PER_MS
-        if self._is_settled:
-            self._renewer.leave(self)
-            return None
-        may_have_lease = bool(self.token) or self._may_be_granted
-        try:
-            if may_have_lease:
-                answer = await self._send_release(client, token, length_ms, end_ns)
-            if self._may_have_ticket:
-                with contextlib.suppress(TenureError):  # The ticket then ends with its TTL.
-                    await client.withdraw(
-                        self.lease_key,
-                        namespace=self.namespace, owner=self.owner, deadline_ms=left_ms(end_ns),
-                    )
-                    self._may_have_ticket = False
-        except BaseException:
-            self._renewer.leave(self)
-            raise
-        self._is_settled = True
-        if answer is None and (may_have_lease or self._is_inherited):
-            self._client._lock_owners.give(self._stamp, self.owner, self._kind)
-        elif (token or self._is_refused) and not self._may_be_granted and not self._may_have_ticket:
-            self._client._lock_owners.give(self._stamp, self.owner)
-        if answer is None and self._renewer.has(self):
-            self.failures = 1
-            self._renewer.release_later(self, now_ns() + _CLEANUP_MS * NS_PER_MS)
-        else:
-            self._renewer.leave(self)
-        return answer
-
-    async def _send_release(
-        self, client: BaseClient, token: int | None, length_ms: int, end_ns: int
-    ) -> Outcome | None:
-        """Repeats a release whose answer was lost: it can end no other lease than ours."""
-        while length_ms >= rules.DEADLINE_MS_MIN:
-            try:
-                return await client.release(
-                    self.lease_key, if_token=token,
-                    namespace=self.namespace, owner=self.owner, deadline_ms=length_ms,
-                )
-            except UnknownError:
-                self._is_release_repeated = True
-            except TenureError:
-                break
-            await client.runtime.sleep_until(min(now_ns() + PAUSE_NS, end_ns))
-            length_ms = (end_ns - now_ns()) // NS_PER_MS
-        return None
-
-    # --- losing ---
-
-    async def find_losses(self, held: list[Acquisition]) -> None:
-        """Asks the node which of these leases are gone, since their renewal may be far off."""
-        client, keys = self._renewer.background, [one.lease_key for one in held]
-        can_wait = self._renewer.home.is_in_reach and not client.runtime.is_in_worker()
-        if can_wait and self.stand_ins.needs_read(held):
-            with contextlib.suppress(TenureError):
-                found = await client.owners(keys, namespace=self.namespace, deadline_ms=_CLEANUP_MS)
-                for one, lease in zip(held, found):
-                    if not one.is_ending and (lease is None or lease.token != one.token):
-                        one.until_ns, one.due_ns = 0, NEVER_NS
-
-    def is_orphaned(self) -> bool:
-        """A signal handler that raises on entry to ``__exit__`` ends a block without a release.
-        A lock that was entered by hand may be meant to last as long as the process."""
-        return self.caller.statement is not None and self.caller.statement() is None
-
-    def report_loss(self) -> None:
-        """Also tells each holder for whom this lease may stand in."""
-        self._tell(self.lease and self.lease())
-        for other, lease in self.stand_ins.relying_on(self):
-            other.is_covered = False
-            other._tell(lease)
-
-    def _tell(self, lease: object) -> None:
-        """The callback gets a worker of its own, so that it may block or release the lease."""
-        runtime = self._client.runtime
-        if self._context.copy().run(self._log_loss) and self._on_lost is not None:
-            call = functools.partial(self._call_on_lost, lease)
-            try:
-                self._context.run(
-                    runtime.spawn, lambda: runtime.contain(call()), "tenure-lock-lost"
-                )
-            except TenureError as error:
-                runtime.report(error)
-
-    async def _call_on_lost(self, lease: object) -> None:
-        if self._on_lost is not None:
-            call = functools.partial(self._on_lost, lease or self._wrap(self))
-            try:
-                self.is_told = self._is_in_callback = True
-                await self._client.runtime.call(call)
-            finally:
-                self._is_in_callback = False
-
-    def _log_loss(self) -> bool:
-        """Returns False if the loss was logged before."""
-        was_reported, self._is_loss_reported = self._is_loss_reported, True
-        if not was_reported:
-            is_orphaned = not self.is_ending and self.is_orphaned()
-            cause = "its block ended without a release" if is_orphaned else self.deadline_cause
-            try:
-                logger.warning(
-                    "lost the lock on %r in namespace %s (token %s): another holder may run%s",
-                    self.spec.key, self.namespace, self.token,
-                    f" (cause: {cause})" if cause else "",
-                )
-            except Exception as error:  # A log handler must not keep ``on_lost`` from being called.
-                self._client.runtime.report(error)
-        return not was_reported
-
-    def warn_unreleased(self, _: object) -> None:
-        """Called when the program has dropped both the lock and the lease."""
-        if self.holds() and not self._renewer.home.is_stranded:
-            message = (
-                f"the lock on {self.spec.key!r} was dropped without a release, and stays held "
-                "until the process ends; use it in a `with` block"
-            )
-            warnings.warn(message, ResourceWarning, stacklevel=2)
-
-
 def _lock_permits(keys: object, is_shared: bool) -> Permits:
     """One permit for each key of a lock. A key that is named twice is locked once."""
     if isinstance(keys, str):
@@ -718,12 +272,6 @@ def _lock_permits(keys: object, is_shared: bool) -> Permits:
     if not 1 <= len(unique) <= rules.PERMITS_MAX:
         raise rules.invalid("key", f"{len(unique)} keys", _RULE_KEYS)
     return tuple(Permit(key, exclusive=not is_shared) for key in unique)
-
-
-def _ordered(own: Permits, quota: Permits) -> Permits:
-    """A waiter takes room in the queues up to the one that refused it, so the narrowest limit goes
-    first. An exclusive permit admits one holder, and a reader's any number."""
-    return own + quota if own and own[0].exclusive else quota + own
 
 
 def _timeout_ms(blocking: bool, timeout: object) -> int:
