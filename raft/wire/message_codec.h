@@ -4,7 +4,7 @@
  * snapshot chunks, and the log audit. The layout, with all numbers little-endian, is: format
  * version (1 byte), kind (1 byte), libraft's version of the message (1 byte), flags (1 byte),
  * CRC-32C of all the rest (4 bytes), then the fields of the kind in the order of their declaration.
- * The golden bytes in tests/golden pin the layout of each kind.
+ * message_codec.c has the exact layout of each kind.
  *
  * The decoder reads bytes from another process and trusts nothing. It compares every length and
  * count with the remaining bytes before use, and checks what libraft would not (libraft follows the
