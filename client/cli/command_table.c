@@ -48,7 +48,8 @@ const struct cli_command command_table[] = {
                   OPTION_GROUP_CLAIM | OPTION_GROUP_WAIT | OPTION_GROUP_KEYS | OPTION_GROUP_PERMIT,
         .run = command_claim,
         .summary = "Acquire keys that no other owner holds",
-        .description = "Each key has its own outcome, and the worst decides the exit code.",
+        .description = "Each key has its own outcome, and the worst decides the exit code. "
+                       "--if-token needs --destroy.",
         .example = "tenure claim box-1 --owner gateway-b --wait 10s",
         .exit_codes = "0 granted, 1 refused (such as HELD, TEARDOWN or GRACE)" ERRORS,
     },

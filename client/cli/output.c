@@ -372,7 +372,8 @@ static const char *advice_for(const struct tenure_failure *failure)
         {"NO_QUORUM", "Nothing was changed. Run `tenure doctor` to find out why.\n"},
         {"QUARANTINED", "Use another node, and run `tenure doctor` on this one.\n"},
         {"DISK_FULL", "Free some space on the disk of the data directory.\n"},
-        {"LIMIT", "`tenure cluster settings` shows the limits.\n"},
+        {"LIMIT", "`tenure cluster settings` shows the limits.\n"
+                  "`tenure access show` shows the quotas.\n"},
         {"DEADLINE", "Nothing was changed. Try a longer --deadline, or run `tenure doctor`.\n"},
     };
     if (strstr(failure->message, "an ephemeral node takes no") != NULL ||
