@@ -11,7 +11,7 @@
 enum trace_kind {
     TRACE_KIND_FAILURE, /* A disk operation failed, and libraft would continue regardless. */
     /* A log write failed, and libraft would retry it in a way that crashes (L6 in
-     * docs/libraft.md). */
+     * raft/README.md). */
     TRACE_KIND_WRITE_FAILURE,
     /* A snapshot file could not be created. Libraft retries forever. */
     TRACE_KIND_SNAPSHOT_RETRY,
