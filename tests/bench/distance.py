@@ -1,4 +1,4 @@
-"""The case with nodes that are a millisecond apart, on the hosts of tests/cluster/hosts.py.
+"""The case with nodes that are a millisecond apart, on the hosts of tests/cluster/support/hosts.py.
 
 All systems share one network and its delay line. Their clients are on the leader's host, because
 Redis takes writes only at its primary. It needs root.

@@ -3,7 +3,7 @@
 For fail-over a thousand leases of 2 s are renewed each 500 ms at the system whose turn it is
 (holders/main.go says how), and its leader is killed with -9, stopped with SIGSTOP, or cut off from
 its peers. An outage lasts from the fault until the holders beside both other nodes have been served
-again. All of it runs on hosts of a network of its own (tests/cluster/hosts.py), which needs root.
+again. All of it runs on hosts of a network of its own (cluster/support/hosts.py), which needs root.
 """
 import contextlib
 import functools

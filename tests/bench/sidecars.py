@@ -13,10 +13,10 @@ import time
 
 from api import ApiError
 from bed import Nodes, load_command, measure
+from ephemeral_nodes import Sidecar, invite
 from harness import Cluster, wait_until
 from machine import wait_for_quiet
 from sizes import cores_used
-from test_ephemeral import Sidecar, invite
 from trial import TENURE
 
 SIDECARS = 61  # with three voters, all members that a cluster may have

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bed import memory_mb, proc_number
 from harness import Cluster
-from test_run import Run, shell
+from run_command import Run, shell
 from trial import TENURE
 
 PLAIN = "tenured"

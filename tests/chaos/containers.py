@@ -18,7 +18,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "cluster"))
+sys.path.insert(0, os.path.join(HERE, "..", "cluster/support"))
 from harness import Endpoint, check, leader_of, wait_until  # noqa: E402
 
 COMPOSE = os.path.join(HERE, "..", "container", "compose")

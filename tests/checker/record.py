@@ -21,7 +21,7 @@ import threading
 import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [os.path.join(HERE, "..", name) for name in ("cluster", "chaos")]
+sys.path[:0] = [os.path.join(HERE, "..", name) for name in ("cluster/support", "chaos")]
 from api import Api, ApiError, boot_ns  # noqa: E402
 from clocks import give_clocks  # noqa: E402
 from harness import Cluster, TestFailure, check, leave_on_sigterm  # noqa: E402

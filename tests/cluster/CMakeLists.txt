@@ -1,6 +1,6 @@
 # Loaded into a node by LD_PRELOAD, so without sanitizers. They define what _FORTIFY_SOURCE would.
-add_library(disk_trap MODULE disk_trap.c disk_journal.c)
-add_library(wall_clock MODULE wall_clock.c)
+add_library(disk_trap MODULE support/disk_trap.c support/disk_journal.c)
+add_library(wall_clock MODULE support/wall_clock.c)
 foreach(shim disk_trap wall_clock)
     set_target_properties(${shim} PROPERTIES PREFIX ""
         LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
@@ -8,34 +8,34 @@ foreach(shim disk_trap wall_clock)
     target_link_libraries(${shim} PRIVATE ${CMAKE_DL_LIBS})
 endforeach()
 
-add_executable(virtual_hosts virtual_hosts.c)
+add_executable(virtual_hosts support/virtual_hosts.c)
 target_link_libraries(virtual_hosts PRIVATE fsm-base)
 set_target_properties(virtual_hosts PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
-add_executable(refusing_kernel refusing_kernel.c)
+add_executable(refusing_kernel support/refusing_kernel.c)
 set_target_properties(refusing_kernel PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
-add_executable(embedded_node embedded_node.c)
+add_executable(embedded_node support/embedded_node.c)
 target_link_libraries(embedded_node PRIVATE node-embedded)
 set_target_properties(embedded_node PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
-add_executable(lease_holder lease_holder.c)
+add_executable(lease_holder support/lease_holder.c)
 target_link_libraries(lease_holder PRIVATE tenure-client)
 set_target_properties(lease_holder PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
-add_executable(cause_holder cause_holder.c)
+add_executable(cause_holder support/cause_holder.c)
 target_link_libraries(cause_holder PRIVATE tenure-client)
 set_target_properties(cause_holder PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
-add_executable(remote_client remote_client.c)
+add_executable(remote_client support/remote_client.c)
 target_link_libraries(remote_client PRIVATE tenure-client)
 set_target_properties(remote_client PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
-add_executable(kinds_holder kinds_holder.c)
+add_executable(kinds_holder support/kinds_holder.c)
 target_link_libraries(kinds_holder PRIVATE tenure-client)
 set_target_properties(kinds_holder PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
-add_executable(permit_holder permit_holder.c)
+add_executable(permit_holder support/permit_holder.c)
 target_link_libraries(permit_holder PRIVATE tenure-client)
 set_target_properties(permit_holder PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 

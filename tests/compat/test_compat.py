@@ -8,19 +8,19 @@ import subprocess
 
 import pytest
 
+import access_upgrade
+import late_writes
+import ordered_writes
+import redis_upgrade
 import release
-import test_access_life
-import test_describe
-import test_late_requests
-import test_ordered_writes
-import test_queues
-import test_sidecars
-import test_upgrade
-import test_why
+import sidecar_links
+import terminal
+import waiting_claims
+import why_answers
 from harness import Cluster, check, wait_until
 from http_api import HTTP
-from test_failover import Load, check_present
-from test_saved_secrets import expect_mixed_bootstrap
+from saved_secrets import expect_mixed_bootstrap
+from write_load import Load, check_present
 
 RELEASES = sorted(os.path.basename(os.path.dirname(path))
                   for path in glob.glob(os.path.join(release.HERE, "*", "symbols.txt")))
@@ -299,46 +299,46 @@ def case_mixed(commit, rounds):
 
 @pytest.mark.timeout(600)
 def case_redis():
-    return test_upgrade.case_upgrade_redis(
+    return redis_upgrade.upgrade_redis(
         os.path.join(release.build("15b29ce"), "tenured"), before_format=2)
 
 
 @pytest.mark.timeout(600)
 def case_describe():
-    test_describe.ask_older_node(os.path.join(release.build("81c30afd"), "tenured"))
+    terminal.ask_older_node(os.path.join(release.build("81c30afd"), "tenured"))
 
 
 @pytest.mark.timeout(600)
 def case_access():
-    return test_access_life.upgrade(os.path.join(release.build("84b4712"), "tenured"))
+    return access_upgrade.upgrade(os.path.join(release.build("84b4712"), "tenured"))
 
 
 @pytest.mark.timeout(600)
 def case_queues():
-    return test_queues.upgrade(os.path.join(release.build("84b4712"), "tenured"))
+    return waiting_claims.upgrade(os.path.join(release.build("84b4712"), "tenured"))
 
 
 @pytest.mark.timeout(600)
 def case_sidecars():
-    return test_sidecars.upgrade(os.path.join(release.build("84b4712"), "tenured"))
+    return sidecar_links.upgrade(os.path.join(release.build("84b4712"), "tenured"))
 
 
 @pytest.mark.timeout(600)
 def case_http():
-    return test_late_requests.upgrade(os.path.join(release.build("77aef85"), "tenured"))
+    return late_writes.upgrade(os.path.join(release.build("77aef85"), "tenured"))
 
 
 @pytest.mark.timeout(600)
 def case_format_max():
-    return test_ordered_writes.upgrade(os.path.join(release.build("81c30afd"), "tenured"))
+    return ordered_writes.upgrade(os.path.join(release.build("81c30afd"), "tenured"))
 
 
 @pytest.mark.timeout(600)
 def case_why_pid_namespaces():
     program = os.path.join(release.build("a0266260"), "tenured")
-    test_why.beside_a_node_without_pid_namespaces(program)
+    why_answers.beside_a_node_without_pid_namespaces(program)
 
 
 @pytest.mark.timeout(600)
 def case_why():
-    return test_why.beside_older_nodes(os.path.join(release.build("81c30afd"), "tenured"))
+    return why_answers.beside_older_nodes(os.path.join(release.build("81c30afd"), "tenured"))

@@ -20,7 +20,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 CLIENT = ROOT / "client" / "python"
 LEAVE_OUT = HERE / "leases_under_a_second.txt"
-sys.path.append(str(ROOT / "tests" / "cluster"))
+sys.path.append(str(ROOT / "tests" / "cluster/support"))
 
 import harness  # noqa: E402
 import redis_port  # noqa: E402

@@ -17,7 +17,7 @@ import threading
 import pytest
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.append(str(HERE.parent / "cluster"))
+sys.path.append(str(HERE.parent / "cluster/support"))
 
 from harness import free_port, wait_until  # noqa: E402
 

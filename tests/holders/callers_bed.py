@@ -11,12 +11,12 @@ import warnings
 
 from access_bed import spread
 from clients import HERE, Process, go_program
+from ephemeral_nodes import Sidecar, invite
 from go_toolchain import Unusable
 from harness import check, free_port
 from holders_bed import HANG_S, tree_under_test
 from proxy import Proxy
 from redis_port import await_port, redis_cluster
-from test_ephemeral import Sidecar, invite
 
 PYTHON_DRIVER = (sys.executable, f"{HERE}/caller_driver.py")
 # The verbs of a caller. The first acquires, and the second releases.

@@ -1,4 +1,4 @@
-"""The chart's two scripts beside real nodes. tests/cluster/test_safe_stop.py tests the wait."""
+"""The chart's two scripts beside real nodes. test_safe_stop.py in tests/cluster tests the wait."""
 import contextlib
 import os
 import pathlib
@@ -9,9 +9,9 @@ import time
 
 import pytest
 
+from forming import take, voters, wait_formed
 from harness import check, wait_until
-from test_formation import take, voters, wait_formed
-from test_safe_stop import HOOK, await_waiting, hook_of
+from stop_hook import HOOK, await_waiting, hook_of
 
 
 @contextlib.contextmanager

@@ -16,8 +16,8 @@ import pytest
 
 from harness import Skip, check, free_port, wait_until
 from http_api import port_of
+from http_examples import Example, needs, slow_replies
 from http_failover import await_renewals, cluster_with_http_ports, lose_each_node
-from test_json_examples import Example, needs, slow_replies
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CLIENT = os.environ.get("TENURE_NODE_CLIENT", f"{ROOT}/client/node/tenure.mjs")

@@ -16,10 +16,10 @@ import tempfile
 import pytest
 
 from harness import Cluster, Node, Skip, check, wait_until
+from node_reports import metric
 from release_files import (MACHINES, PROGRAMS, Release, build_release, container, load_image,
                            require_debian, require_engine, unpack_packages)
 from test_debian import APT, Machine, boot, run
-from test_gossip import metric
 from test_unit import ROOT
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(1800)]

@@ -1,9 +1,9 @@
 """Two gateways, one of whose nodes loses a burst of writes with the leader."""
 import time
 
+from cuts import lose_writes
 from harness import Cluster, check
 from tenure.sandbox import Config, MemoryBackend, Pool
-from test_full_origin import lose_writes
 
 
 def case_lost_burst_stops_no_live_sandbox() -> None:

@@ -225,7 +225,7 @@ static void cut(struct sim_node *node, bool cuts)
 }
 
 /* The simulated disk does not keep the list of founders, so a founder is killed only once its
- * cluster is born. tests/cluster/test_formation.py kills it at each earlier step. */
+ * cluster is born. tests/cluster/membership/test_formation.py kills it at each earlier step. */
 static void disturb(struct sim *sim)
 {
     for (uint64_t left = rng_below(&sim->rng, FAULTS_MAX); left > 0; left--) {

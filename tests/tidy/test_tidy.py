@@ -20,6 +20,7 @@ def guarded(path, body):
 
 GOOD = {
     "README.md": "# x\n",
+    "tests/cluster/disks/test_a.py": "# a\n",
     "fsm/base/a.h": guarded("fsm/base/a.h", "int a_get(void);"),
     "fsm/codec/types.h": guarded("fsm/codec/types.h", '#include "fsm/base/a.h"'),
     "node/api/a.h": guarded("node/api/a.h", ""),
@@ -32,6 +33,8 @@ FITTING_BODY = "int a_get(void)\n{\n" + "    (void)0;\n" * 67 + "}\n"
 # name, file, its content, the finding expected (None: nothing)
 CASES = [
     ("clean_tree", "fsm/base/b.h", guarded("fsm/base/b.h", ""), None),
+    ("cluster_test_imported", "tests/bench/b.py", "# b\nfrom test_a import a\n",
+     "imports test_a"),
     ("function_of_70_lines", "fsm/base/a.c", HEAD + FITTING_BODY, None),
     ("function_of_71_lines", "fsm/base/a.c", HEAD + LONG_BODY, "a_get has 71 lines"),
     ("five_parameters", "fsm/base/b.h",

@@ -12,6 +12,7 @@ Looks at the files that git knows or would add. Rules:
   guard        a header's include guard is its path
   top          nothing stands at the top but what the README's picture of the tree has
   cmake        every .c file is listed in the CMakeLists.txt of its folder
+  support      no file imports a test of tests/cluster; what tests share is in its support/
   readme       commands in the README's blocks exist and can be run
   place        no path of somebody's machine, no address of a package registry
   leftover     nothing marked as still to be done, no tabs, no spaces at line ends
@@ -176,6 +177,17 @@ def check_cmake(tree):
             tree.error(path, 1, "cmake", "is in no CMakeLists.txt")
 
 
+def check_support(tree):
+    tests = {os.path.basename(path) for path in tree.paths if path.startswith("tests/cluster/")}
+    for path in tree.paths:
+        if path.startswith("tests/") and (path.endswith(".py") or tree.is_script(path)):
+            text = tree.text(path) or ""
+            for match in re.finditer(r"\b(?:from|import) (test_\w+)", text):
+                if f"{match[1]}.py" in tests:
+                    tree.error(path, c_source.line_of(text, match.start()), "support",
+                               f"imports {match[1]}: move the shared part to tests/cluster/support")
+
+
 def check_readme(tree):
     if "README.md" not in tree.paths:
         tree.error("README.md", 1, "readme", "is missing")
@@ -220,6 +232,7 @@ def main():
         check_file(tree, path)
     check_top(tree)
     check_cmake(tree)
+    check_support(tree)
     check_readme(tree)
     for error in tree.errors:
         print(error)

@@ -128,5 +128,5 @@ def running(kind: str) -> Iterator[str]:
         with MemoryNode() as node:
             yield node.socket_path
         return
-    with load("cluster", "harness").Cluster(1) as cluster:
+    with load("cluster/support", "harness").Cluster(1) as cluster:
         yield cluster.nodes[0].socket_path

@@ -16,7 +16,7 @@ from nodes import load
 
 contract = load("contract", "contract")
 interfaces = load("contract", "interfaces")
-api = load("cluster", "api")
+api = load("cluster/support", "api")
 
 
 @pytest.fixture

@@ -1,5 +1,5 @@
 """tenure:// URLs, token files and the network port of a real node. Failover among several nodes is
-in tests/cluster/test_python_remote.py."""
+in tests/cluster/libraries/test_python_remote.py."""
 
 import asyncio
 import contextlib

@@ -68,7 +68,7 @@ def _places() -> list[str]:
 
 @contextlib.contextmanager
 def _real_node() -> Iterator[list[str]]:
-    cluster_tests = str(ROOT / "tests" / "cluster")
+    cluster_tests = str(ROOT / "tests" / "cluster/support")
     sys.path.append(cluster_tests)
     try:
         import harness  # type: ignore[import]

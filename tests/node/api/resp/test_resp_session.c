@@ -1,5 +1,5 @@
 /* A session of the Redis port, with the test in the dispatcher's place: what it asks, and what it
- * makes of each answer. tests/cluster/test_redis_locks.py compares the replies with Redis's. */
+ * makes of each answer. tests/cluster/resp/test_redis_locks.py compares replies with Redis's. */
 #include "node/api/resp/session.h"
 #include "tests/unit.h"
 

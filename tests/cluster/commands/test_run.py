@@ -1,0 +1,336 @@
+"""`tenure run`: a command with its own node, from the checks before its start to a joint stop."""
+import contextlib
+import os
+import re
+import shlex
+import signal
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from ephemeral_nodes import Sidecar, invite
+from harness import Cluster, Skip, check_time, wait_until
+from held_commands import PASSED, REPORTING, inherited
+from run_command import Run, run_line, shell
+from terminal import Typist
+
+# After SIGTERM it needs $1 seconds, and then a quorum to tear its sandbox down.
+GATEWAY = """
+trap 'echo stopping; sleep $1; exec tenure teardown box-$$ --wait 5s -- echo torn down' TERM
+cd / && tenure status --ready >/dev/null || exit 99
+sleep 1000 &
+echo started $$ $!
+wait
+"""
+# Shuts down when its standard input ends.
+PATIENT = "trap 'echo stopping; cat; exit 7' TERM; sleep 1000 & echo started $$ $!; wait"
+
+
+@contextlib.contextmanager
+def stopped_node():
+    """The only member of a cluster."""
+    with Cluster(1) as cluster:
+        cluster.nodes[0].stop()
+        yield cluster.nodes[0]
+
+
+@contextlib.contextmanager
+def fleet(*commands):
+    """Three gateways that form a cluster by their options alone."""
+    with Cluster(3, ready=False) as cluster:
+        secret = f"{cluster.folder}/secret"
+        assert tenure(cluster, "cluster", "secret", secret).returncode == 0
+        cluster.options += ["--bootstrap-expect", "3", "--bootstrap-secret-file", secret,
+                            "--join", ",".join(node.address for node in cluster.nodes)]
+        runs = [Run(node, command) for node, command in zip(cluster.nodes, commands)]
+        for run in runs:
+            run.prints("started")
+            wait_until(lambda: run.node.status()["ready_voter"], "the node votes")
+        yield runs
+
+
+def tenure(cluster, *words, **how):
+    return subprocess.run([cluster.program("tenure"), *words], cwd=cluster.folder, text=True,
+                          capture_output=True, timeout=60, check=False, **how)
+
+
+def proc_status(pid, name):
+    with contextlib.suppress(OSError):
+        return re.search(f"^{name}:\\s+(\\S+)", Path(f"/proc/{pid}/status").read_text(), re.M)[1]
+    return None
+
+
+def is_gone(pid):
+    return proc_status(pid, "State") in (None, "Z")
+
+
+def children(pid):
+    return [int(word) for word in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+
+
+def await_announcement(node):
+    wait_until(lambda: node.cluster.cli(node, "list", "--namespace", "tenure.run")[1],
+               "the shutdown is announced")
+
+
+@pytest.mark.quick
+def case_run_checks_first():
+    """Bad usage, and options that only print, write nothing and run no command."""
+    touch = ["--", "touch", "ran"]
+    with Cluster(1, ready=False) as cluster:
+        options = ["--data", "data", "--socket", "api.sock", "--listen", cluster.nodes[0].address]
+        for words, code, text in (
+                ([], 122, "then -- and a command"), (["--"], 122, "then -- and a command"),
+                (["true"], 122, "then -- and a command"), (["--ttl", "1s", *touch], 122, "ttl"),
+                (["--voters", "2", *touch], 122, "voters"),
+                (["--config", "absent", *touch], 122, "absent"),
+                (["--restore", *touch], 122, "not an option of a running node"),
+                (["--", "no-such-program"], 127, "cannot run no-such-program"),
+                (["--", ""], 127, "cannot run"), (["--", "./1"], 126, "Permission denied"),
+                (["--help", *touch], 0, "Usage: tenure run"), (["--version"], 0, "tenured "),
+                (["--check-config", *touch], 0, 'socket = "api.sock"')):
+            done = tenure(cluster, "run", *options, *words)
+            assert done.returncode == code and text in done.stdout + done.stderr, done
+            assert os.listdir(cluster.folder) == ["1"], words
+
+
+@pytest.mark.quick
+def case_run_waits():
+    """It makes no cluster by itself. It says so, and only a stop signal ends the wait."""
+    with Cluster(1, ready=False) as cluster:
+        node = cluster.nodes[0]
+        run = Run(node, shell(GATEWAY, 0))
+        run.says("tenure: waiting for the node: " + wait_until(node.status, "a status")["reason"])
+        run.says("it needs --bootstrap-expect")
+        pid = run.node_pid()
+        run.process.terminate()
+        assert run.code() == 143 and is_gone(pid) and not run.out.read_text()
+
+        run = Run(node, shell(GATEWAY, 0))
+        run.node_pid()
+        run.process.send_signal(signal.SIGHUP)
+        assert cluster.cli(node, "cluster", "init")[0] == 0
+        run.prints("started")
+        run.process.terminate()
+        assert run.code() == 0
+
+
+@pytest.mark.quick
+def case_run_command():
+    """The command has the standard files, the exit code, and the configuration file's socket."""
+    with stopped_node() as node:
+        cluster = node.cluster
+        Path(cluster.folder, "conf").write_text(
+            f'data = "1/data"; socket = "a \\"b\\".sock"; listen = "{node.address}";\n')
+        script = 'cd /; "$1" take k >&2 && cat; echo "$TENURE_SOCKET"; exit 42'
+        done = tenure(cluster, "run", "--config", "conf", "--",
+                      *shell(script, cluster.program("tenure")), input="typed\n")
+        assert (done.returncode, done.stdout) == (42, f'typed\n{cluster.folder}/a "b".sock\n'), done
+        assert Run(node, shell("kill -KILL $$")).code() == 137
+        assert node.status() is None
+
+
+def case_run_twice():
+    """A command is not started against another node that has the directory or the socket."""
+    with Cluster(2, ready=False) as cluster:
+        first, second = cluster.nodes
+        cluster.start([first])
+        second.socket_path = first.socket_path
+        for node, code in ((first, 123), (second, 122)):
+            done = tenure(cluster, *run_line(node, ["echo", "ran"])[1:])
+            assert (done.returncode, done.stdout) == (code, ""), done
+        assert first.is_ready()
+
+
+@pytest.mark.quick
+def case_run_restarts_node():
+    """A crashed node comes back after a growing delay, also during the command's shutdown."""
+    with stopped_node() as node:
+        run = Run(node, shell(PATIENT))
+        run.prints("started")
+        for delay_ms in (100, 200, 400):
+            if delay_ms == 400:
+                run.process.terminate()
+                run.prints("stopping")
+            os.kill(run.node_pid(), signal.SIGKILL)
+            run.says(f"the node crashed (signal 9); restarting it in {delay_ms}ms")
+        node.cluster.wait_ready()
+        assert run.code() == 7
+
+
+def case_run_node_removed():
+    """A node that ends permanently is not restarted, and its command is stopped."""
+    with Cluster(3) as cluster:
+        node, other = cluster.followers()
+        node.stop()
+        run = Run(node, shell(PATIENT))
+        run.prints("started")
+        assert cluster.cli(other, "cluster", "remove", node.status()["node_id"], "--force")[0] == 0
+        run.prints("stopping")
+        assert run.code() == 123
+        assert "permanently (exit code 3): it was removed" in run.log()
+        assert "restarting it" not in run.log()
+
+
+@pytest.mark.quick
+def case_run_signals():
+    """Each signal reaches the command and not its worker, whatever `run` has inherited."""
+    numbers = [int(number) for number in (*PASSED, signal.SIGHUP, signal.SIGTERM, signal.SIGINT)]
+    with stopped_node() as node:
+        with inherited(ignored=[signal.SIGCHLD], blocked=signal.valid_signals()):
+            run = Run(node, [sys.executable, "-c", REPORTING, *map(str, numbers)])
+        assert run.prints("ready") == [0]
+        for number in numbers:
+            if number == signal.SIGTERM:
+                assert node.cluster.cli(node, "list", "--namespace", "tenure.run")[:2] == (0, "")
+            assert node.is_ready()
+            os.killpg(run.process.pid, number)
+            run.prints(number)
+        run.prints("child None")
+        assert run.code() == 0
+
+
+def case_run_terminal():
+    """^C reaches the command once and never the node. The command can read, and ^Z stops it."""
+    counting = ("import signal as s; s.pthread_sigmask(s.SIG_BLOCK, [2]); print('re' 'ady'); "
+                "s.sigwait([2]); print('again:', s.sigtimedwait([2], 0.5)); print(input().upper())")
+    with stopped_node() as node, Typist({}) as typist:
+        typist.type(shlex.join(run_line(node, [sys.executable, "-c", counting])) + "\n")
+        typist.expect("\nready")
+        typist.type("\x1a")
+        typist.expect("Stopped")
+        assert node.is_ready()
+        typist.type("fg\n")
+        typist.expect("upper")
+        wait_until(lambda: os.tcgetpgrp(typist.terminal) != typist.pid, "it is in the foreground")
+        typist.type("\x03")
+        typist.expect("again: None")
+        await_announcement(node)
+        typist.type("typed\n")
+        typist.expect("TYPED")
+        typist.expect("% ")
+        assert node.status() is None
+
+
+def case_run_workers():
+    """A worker that outlives the command is asked to stop, and has the node until it has."""
+    with stopped_node() as node:
+        run = Run(node, shell('"$@"; exit 1', *shell(GATEWAY, 0.5)))
+        pids = run.prints("started")
+        run.process.terminate()
+        assert run.code() == 143
+        assert "torn down" in run.out.read_text() and all(map(is_gone, pids))
+
+
+@pytest.mark.quick
+def case_run_killed():
+    """It sleeps while the command runs. Killed, it leaves no node, command or worker."""
+    with stopped_node() as node:
+        run = Run(node, shell(PATIENT))
+        pids = [*run.prints("started"), run.node_pid()]
+
+        def sleeps():
+            before = proc_status(run.process.pid, "voluntary_ctxt_switches")
+            time.sleep(1)
+            return proc_status(run.process.pid, "voluntary_ctxt_switches") == before
+        wait_until(sleeps, "a second without a wake-up")
+        node.kill()
+        wait_until(lambda: all(map(is_gone, pids)), "all its processes end")
+
+
+def case_run_as_init():
+    """As PID 1 it reaps orphans, and passes SIGTERM on."""
+    unshare = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode != 0:
+        raise Skip("no PID namespace can be made here")
+    with stopped_node() as node:
+        run = Run(node, shell("(setsid sleep 0.1 &);" + GATEWAY, 0), prefix=unshare)
+        run.prints("started")
+        init, = children(run.process.pid)
+        wait_until(lambda: len(children(init)) == 2, "only the node and the command are left")
+        os.kill(init, signal.SIGTERM)
+        assert run.code() == 0
+
+
+def case_run_as_service():
+    """What a service manager passes is for the command, and not for the node."""
+    with stopped_node() as node, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"{node.folder}/notify")
+        fd = manager.fileno()
+        script = f'[ $LISTEN_PID = $$ -a -S "$NOTIFY_SOCKET" -a -S /dev/fd/{fd} ] || exit;'
+        run = Run(node, shell(script + PATIENT), pass_fds=[fd],
+                  prefix=shell(f'LISTEN_PID=$$ NOTIFY_SOCKET={node.folder}/notify exec "$@"'))
+        run.prints("started")
+        with contextlib.suppress(FileNotFoundError):
+            assert os.stat(f"/proc/{run.node_pid()}/fd/{fd}").st_ino != os.stat(fd).st_ino
+        with pytest.raises(BlockingIOError):
+            manager.recv(64, socket.MSG_DONTWAIT)
+
+
+@pytest.mark.time_bound
+def case_run_hung_node():
+    """A node that hangs keeps no signal from the command, and is killed in the end."""
+    with stopped_node() as node:
+        numbers = [int(signal.SIGTERM), int(signal.SIGUSR1), int(signal.SIGINT)]
+        run = Run(node, [sys.executable, "-c", REPORTING, *map(str, numbers)])
+        run.prints("ready")
+        pid = run.node_pid()
+        os.kill(pid, signal.SIGSTOP)
+        began_s = time.monotonic()
+        for number in numbers:
+            run.process.send_signal(number)
+            run.prints(number)
+        check_time(time.monotonic() - began_s < 0.5, "the signals arrive at once")
+        assert run.code() == 0 and is_gone(pid) and "did not stop in time" in run.log()
+
+
+@pytest.mark.quick
+def case_run_joint_stop():
+    """Three gateways get SIGTERM together, and need 0, 1 and 6 s. Each has a quorum to the end."""
+    with fleet(*(shell(GATEWAY, seconds) for seconds in (0, 1, 6))) as runs:
+        for run in runs:
+            run.process.terminate()
+        assert [run.code() for run in runs] == [0, 0, 0]
+        assert all("torn down" in run.out.read_text() for run in runs)
+        alone = Run(runs[0].node, ["echo", "started"])
+        alone.says("waiting for the node")
+        assert not alone.out.read_text()
+
+
+def case_run_bounded_stay():
+    """A voter that stops alone waits for nobody, and none outwaits a command that never ends.
+    A worker that ignores SIGTERM is killed."""
+    deaf_worker = shell("(trap '' TERM; echo started; exec sleep 1000) & wait")
+    with fleet(shell(PATIENT), shell(PATIENT), deaf_worker) as (run, stuck, deaf):
+        run.process.terminate()
+        assert run.code() == 7 and "the node stays" not in run.log()
+        run = Run(run.node, shell(PATIENT))
+        run.prints("started")
+        stuck.process.terminate()
+        deaf.process.terminate()
+        await_announcement(run.node)
+        run.process.terminate()
+        assert run.code() == 7 and "the node stays" in run.log()
+        assert deaf.code() == 143 and "so they are killed" in deaf.log()
+        assert stuck.process.poll() is None
+
+
+def case_run_refused_lease():
+    """An ephemeral node serves a command too. Neither a quota nor a rule prevents its stop."""
+    with Cluster(1) as cluster:
+        voter = cluster.nodes[0]
+        node = Sidecar(cluster, invite(cluster, voter))
+        assert cluster.cli(voter, "take", "k", "--namespace", "tenure.run", "--ttl", "1h")[0] == 0
+        for words in (["quota", "tenure.run", "--leases", "1"], ["mode", "enforce"]):
+            wait_until(lambda: cluster.cli(voter, "access", *words)[0] == 0, "the policy changes")
+            run = Run(node, shell(PATIENT))
+            run.prints("started")
+            run.process.terminate()
+            run.prints("stopping")
+            if "enforce" in words:
+                run.says("the voters will not wait for this shutdown")
+            assert run.code() == 7 and "the node stays" not in run.log()

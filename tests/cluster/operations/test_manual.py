@@ -1,0 +1,174 @@
+"""The README and the manual work as written: see console.py for how their blocks are run."""
+import contextlib
+import json
+import os
+import pathlib
+import re
+import shutil
+
+import pytest
+
+from console import ROOT, SAVED_FILE, Reader, Shell, steps_of
+from harness import Skip, check, wait_until
+from hosts import Network
+from manual_pages import checkout, follow_tour, temporary_folder
+
+# A host gets these for itself, so that the pages can use the default paths.
+PRIVATE = ("/etc", "/var/lib", "/var/log", "/run")
+# A block of code in Markdown: between fences, or indented after an empty line.
+BLOCK = re.compile(r"^ *(?P<fence>```|~~~)(?P<language>[^\n]*)\n(?P<body>.*?)^ *(?P=fence)"
+                   r"|(?<=\n\n) {4}[^\n]*", re.MULTILINE | re.DOTALL)
+MODULE = re.compile(r"(?:uvicorn|gunicorn|celery -A) (\w+)")
+
+
+def blocks_not_run(text, fresh):
+    """The first lines of the blocks that no test runs.
+
+    A Reader runs `console` blocks, and the saved files that their commands name, also as a module.
+    `fresh` maps a heading to the number of commands that tests/fresh/run takes from its first `sh`
+    block. cluster/recipes_cron runs the `crontab` blocks.
+    """
+    commands = " ".join(step.command for step in steps_of(text.splitlines()))
+    named = commands.split() + [f"{module}.py" for module in MODULE.findall(commands)]
+    missed, fresh = [], dict(fresh)
+    for block in BLOCK.finditer(text):
+        heading = ["", *re.findall(r"^###? (.*)", text[:block.start()], re.MULTILINE)][-1]
+        saved = SAVED_FILE.match(block[0])
+        if block["language"] in ("console", "crontab") or (saved and saved[2] in named):
+            continue
+        if block["language"] != "sh" or fresh.pop(heading, None) != block["body"].count("\n"):
+            missed.append(block[0].strip().splitlines()[:2])
+    return missed
+
+
+@pytest.mark.quick
+def case_readme():
+    """The README works, and neither it nor the recipes have a block that no test runs."""
+    for page, fresh in (("README.md", {"Try it": 2}), ("docs/recipes.md", {})):
+        missed = blocks_not_run(pathlib.Path(ROOT, page).read_text("utf-8"), fresh)
+        check(not missed, f"no test runs these blocks of {page}: {missed}")
+    return f"{follow_tour('README.md', 'build/tour')} commands"
+
+
+def case_manual_concepts():
+    return f"{follow_tour('docs/concepts.md', 'build/concepts')} commands"
+
+
+def case_manual_hold():
+    return f"{follow_tour('docs/hold.md', 'build/hold')} commands"
+
+
+@pytest.mark.timeout(180)
+def case_manual_gateways():
+    """The gateways have a network of their own, since the page uses fixed ports."""
+    if not shutil.which("gunicorn", path=os.defpath):
+        raise Skip("no gunicorn; `scripts/setup --all` installs it")
+    with Network(2) as network, checkout("none", network.on(0)) as shell:
+        return f"{Reader({'$': shell}).follow('docs/gateways.md')} commands"
+
+
+def anchors_of(page):
+    headings = re.findall(r"^#+ (.*)", BLOCK.sub("", page.read_text("utf-8")), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def case_manual_links():
+    """The index has every page, and each link leads to a file and a heading that exist."""
+    root = pathlib.Path(ROOT).resolve()
+    index = root / "docs/README.md"
+    faults = [f"the index lacks {page.name}" for page in root.glob("docs/*.md")
+              if page != index and f"({page.name})" not in index.read_text("utf-8")]
+    for page in (*root.glob("*.md"), *root.glob("docs/*.md")):
+        prose = BLOCK.sub("", page.read_text("utf-8"))
+        for path, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", prose):
+            target = page.parent / path if path else page
+            if not target.exists() or (anchor and anchor not in anchors_of(target)):
+                faults.append(f"{page.relative_to(root)} links to {path}#{anchor}")
+    check(not faults, "\n".join(faults))
+
+
+def install_package(etc):
+    """What the package leaves in /etc. Its user is root here, who can read the build anywhere."""
+    (etc / "passwd").write_text("tenure:x:0:0::/:/bin/sh\n")
+    (etc / "group").write_text("tenure:x:0:\n")
+    (etc / "tenure").mkdir()
+    shutil.copy(f"{ROOT}/deploy/debian/tenured.conf", etc / "tenure")
+    shutil.copy("/etc/ld.so.cache", etc)
+
+
+@contextlib.contextmanager
+def getting_started(count):
+    """A reader at hosts node1, node2, ... who has followed the getting-started page."""
+    path = f"{os.environ['TENURE_BUILD']}:{ROOT}/tests/cluster/support/service:{os.defpath}"
+    with Network(count) as network, temporary_folder() as folder, contextlib.ExitStack() as stack:
+        shells = {}
+        for host in range(count):
+            home = f"{folder}/node{host + 1}"
+            for private in PRIVATE:
+                os.makedirs(home + private)
+            install_package(pathlib.Path(home, "etc"))
+            mounts = "".join(f'mount --bind "$0{private}" {private} && ' for private in PRIVATE)
+            prefix = [*network.on(host), "unshare", "--mount", "--",
+                      "sh", "-c", mounts + 'exec "$@"', home]
+            shells[f"node{host + 1}#"] = shell = Shell(prefix, home, path)
+            stack.callback(shell.close)
+            started = shell.run("systemctl start tenured")
+            check(started == (0, []), f"the service does not start: {started}")
+        reader = Reader(shells)
+        reader.follow("docs/getting-started.md")
+        yield reader
+
+
+def ask(reader, host, command):
+    code, output = reader.shells[f"{host}#"].run(f"tenure {command} --json")
+    check(code == 0, f"`tenure {command}` on {host} exits with {code}: {output}")
+    return json.loads(output[-1])
+
+
+def lose(reader, *hosts):
+    for host in hosts:
+        reader.shells[f"{host}#"].run(
+            "kill -9 $(cat /run/tenured.pid); systemctl stop tenured; rm -r /var/lib/tenure")
+
+
+def check_voters(reader, names):
+    def voters():
+        return [member["name"] for member in ask(reader, names[0], "cluster members")["members"]
+                if (member["role"], member["state"]) == ("voter", "up")]
+    wait_until(lambda: sorted(voters()) == names, f"the voters are {names}")
+
+
+def leases(reader, host):
+    return [(lease["key"], lease["owner"], lease["token"])
+            for lease in ask(reader, host, "list")["leases"]]
+
+
+@pytest.mark.timeout(180)
+def case_manual_replacing():
+    """A dead node is replaced, and the lease of the getting-started page stays."""
+    with getting_started(4) as reader:
+        held = leases(reader, "node1")
+        lose(reader, "node3")
+        count = reader.follow("docs/replacing-a-node.md")
+        check_voters(reader, ["node1", "node2", "node4"])
+        check(held and leases(reader, "node4") == held, f"{held} is not kept")
+    return f"{count} commands"
+
+
+@pytest.mark.timeout(180)
+def case_manual_backup():
+    """A restore ends the leases, a recovery keeps them, and both end with three voters."""
+    everybody, held = ["node1", "node2", "node3"], []
+
+    def lose_quorum():
+        check_voters(reader, everybody)
+        check(not leases(reader, "node1"), "a lease has survived the restore")
+        ask(reader, "node2", "claim box-1 --owner gateway-a --ttl 10m")
+        held.extend(leases(reader, "node2"))
+        lose(reader, "node1", "node3")
+
+    with getting_started(3) as reader:
+        count = reader.follow("docs/backup.md", {"Recover from a lost quorum": lose_quorum})
+        check_voters(reader, everybody)
+        check(held and leases(reader, "node3") == held, f"{held} is not kept")
+    return f"{count} commands"

@@ -1,0 +1,263 @@
+"""docs/recipes.md works as written. A recipe that needs more than a shell has its own case."""
+import contextlib
+import glob
+import importlib.util
+import json
+import os
+import pathlib
+import re
+import shlex
+import shutil
+import subprocess
+
+import pytest
+
+from console import ROOT, Reader
+from harness import Cluster, Skip, check, wait_until
+from hosts import Network
+from manual_pages import checkout, temporary_folder
+from redis_port import redis_server
+
+PAGE = "docs/recipes.md"
+ELECTION = "An election from another host"
+FENCING = "Fence writes to a database"
+FASTAPI = "A FastAPI handler with a limit for each user"
+CELERY = "A Celery task that runs once"
+STREAM = "A streamed response"
+DJANGO_STREAM = "A streamed response in Django"
+DJANGO = "A transaction under a lock"
+OWN_CASES = (ELECTION, FENCING, FASTAPI, CELERY, STREAM, DJANGO_STREAM, DJANGO)
+SERVERS = f"{ROOT}/build/servers"
+# A reader that leaves while a write waits for it, so that the generator stands at its `yield`.
+STALLED_READER = """
+import asyncio, stream
+async def main():
+    stalled, content = asyncio.Event(), stream.ticks()
+    async def send(message):
+        if message["type"] == "http.response.body":
+            stalled.set()
+            await asyncio.Future()
+    async def receive():
+        await stalled.wait()
+        return {"type": "http.disconnect"}
+    await stream.LimitedStream("stalled", content)({"type": "http"}, receive, send)
+    print("closed" if content.ag_frame is None else "open")
+asyncio.run(main())
+"""
+
+
+@pytest.mark.timeout(180)
+def case_recipes():
+    """Every section that has no case of its own."""
+    with checkout("build/recipes") as shell:
+        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at not in OWN_CASES)
+    return f"{count} commands"
+
+
+def start_as_cron(command, node, home):
+    """Starts a command with the shell, the directory and the few variables that cron gives it."""
+    environment = {"PATH": f"{os.environ['TENURE_BUILD']}:{os.defpath}",
+                   "TENURE_SOCKET": node.socket_path}
+    return subprocess.Popen(["/bin/sh", "-c", command], cwd=home, env=environment, text=True,
+                            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                            stderr=subprocess.STDOUT)
+
+
+def mail_of(*jobs):
+    return "".join(job.communicate(timeout=60)[0] for job in jobs)
+
+
+def case_recipes_cron():
+    """Of three hosts one runs each job, runs do not overlap, and only an outage causes mail."""
+    text = pathlib.Path(ROOT, PAGE).read_text("utf-8")
+    crontab = "".join(re.findall(r"```crontab\n(.*?)```", text, re.DOTALL))
+    check("%" not in crontab, "cron turns % into a new line")
+    backup, sync = re.findall(r"^(?:[\d*/]+ ){5}(.*)", crontab, re.MULTILINE)
+    with Cluster(3) as cluster, temporary_folder() as home:
+        runs = pathlib.Path(home, "runs")
+        runs.touch()
+        for name, rest in (("backup", ""), ("sync", "while [ -e runs ]; do sleep 0.05; done")):
+            script = pathlib.Path(home, f"{name}.sh")
+            script.write_text(f"#!/bin/sh\necho {name} >>runs\n{rest}\n")
+            script.chmod(0o755)
+
+        def fire(command):
+            return [start_as_cron(command, node, home) for node in cluster.nodes]
+
+        mail = mail_of(*fire(backup)) + mail_of(*fire(backup))
+        first = fire(sync)
+        wait_until(lambda: "sync" in runs.read_text() and
+                   sum(job.poll() is None for job in first) == 1, "only one host still syncs")
+        with cluster.leader().api() as api:  # The next run is due, and the first still lasts.
+            api.result("take", key="sync/turn", owner="test", ttl_ms=60_000)
+            api.result("release", key="sync/turn", owner="test")
+        mail += mail_of(*fire(sync))
+        check("sync HELD" in pathlib.Path(home, "sync.log").read_text(), "no run was skipped")
+        check(runs.read_text() == "backup\nsync\n", f"these jobs ran: {runs.read_text()}")
+        runs.unlink()
+        mail += mail_of(*first)
+        check(not mail, f"cron would mail: {mail}")
+
+        for node in cluster.nodes[1:]:
+            node.kill()
+        for job in fire(backup):
+            check(re.search("UNAVAILABLE|UNKNOWN", mail_of(job)), "an outage causes no mail")
+        check(not runs.exists(), "a job ran without a quorum")
+
+
+def require_modules(*names):
+    for name in names:
+        if not importlib.util.find_spec(name):
+            raise Skip(f"no python3-{name}; `scripts/setup --all` installs it")
+
+
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("section", [FASTAPI, STREAM], ids=["handler", "stream"])
+def case_recipes_fastapi(section):
+    """The server has a network of its own, since the page uses a fixed port."""
+    require_modules("fastapi", "uvicorn", "httpx")
+    with Network(2) as network, checkout("build/recipes", network.on(0)) as shell:
+        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", section))
+        if section == STREAM:
+            said = shell.run(f"python3 -c {shlex.quote(STALLED_READER)}")
+            check(said == (0, ["closed"]), f"the generator stays open: {said}")
+    return f"{count} commands"
+
+
+@pytest.mark.timeout(180)
+def case_recipes_django_stream():
+    """The last reader waits for less than the TTL, so only a release can let it in."""
+    require_modules("django", "gunicorn")
+    with Network(2) as network, checkout("build/recipes", network.on(0)) as shell:
+        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", DJANGO_STREAM))
+        said = shell.run("python3 -c 'import feed, django.test as test; "
+                         "print(feed.feed(test.RequestFactory().head(\"/\"), \"eve\"))'")
+        check("status_code=405" in str(said), f"HEAD takes a place: {said}")
+    return f"{count} commands"
+
+
+@pytest.mark.timeout(180)
+def case_recipes_celery():
+    require_modules("celery", "redis")
+    with redis_server() as port, checkout("build/recipes") as shell:
+        shell.run(f"export REDIS_URL=redis://127.0.0.1:{port}")
+        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", CELERY))
+    return f"{count} commands"
+
+
+@pytest.mark.quick
+@pytest.mark.timeout(180)
+def case_recipes_election():
+    with Network(2) as network, checkout("build/shared", network.on(0)) as first, \
+            checkout("build/shared", network.on(1)) as second:
+        os.symlink(f"{first.folder}/build/shared/client.token", f"{second.folder}/client.token")
+        reader = Reader({"host1$": first, "host2$": second})
+        return f"{reader.follow(PAGE, wanted=lambda at: at == ELECTION)} commands"
+
+
+@contextlib.contextmanager
+def postgresql():
+    """Runs a server that has only a unix socket; yields the command that points a shell at it."""
+    if not glob.glob(f"{SERVERS}/usr/lib/postgresql/*/bin/postgres"):
+        raise Skip("no PostgreSQL in build/servers; `scripts/setup --all` unpacks it")
+    with temporary_folder() as folder:
+        # PostgreSQL refuses to run as root, and another user may not be able to read the checkout.
+        user = "nobody" if os.geteuid() == 0 else None
+        for part in ("usr/lib/postgresql", "usr/share/postgresql"):
+            shutil.copytree(f"{SERVERS}/{part}", f"{folder}/{part}", symlinks=True,
+                            ignore=shutil.ignore_patterns("bitcode", "man"))
+        if user:
+            shutil.chown(folder, user)
+        programs = max(glob.glob(f"{folder}/usr/lib/postgresql/*/bin"))
+        options = {"user": user, "cwd": folder, "env": {}, "stdout": subprocess.DEVNULL}
+        subprocess.run([f"{programs}/initdb", "--no-sync", "--auth=trust", "-U", "postgres",
+                        "data"], timeout=120, check=True, **options)
+        with subprocess.Popen([f"{programs}/postgres", "-D", "data", "-F", "-h", "", "-k", folder,
+                               "-c", "log_min_messages=panic"], **options) as server:
+            try:
+                ready = [f"{programs}/pg_isready", "-h", folder, "-U", "postgres"]
+                wait_until(lambda: subprocess.call(ready, **options) == 0, "PostgreSQL answers")
+                yield f"export PATH={programs}:$PATH PGHOST={folder} PGUSER=postgres PSQL_PAGER="
+            finally:
+                server.terminate()
+
+
+@pytest.mark.timeout(180)
+def case_recipes_fencing():
+    """The page's last command shows that the stale holder's write was refused."""
+    with postgresql() as connect, checkout("build/recipes") as shell:
+        shell.run(connect)
+        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", FENCING))
+        stored = shell.run('psql -Atc "SELECT body FROM reports"')
+        check(stored == (0, ["fresh"]), f"the row has {stored}")
+    return f"{count} commands"
+
+
+# Each holder loses its lock as soon as it has it, so that only the fence protects the row.
+DEPOSITS_WITH_LOST_LOCKS = """
+import concurrent.futures, contextlib, random, time
+import bank
+real_lock = bank.client.lock
+
+@contextlib.contextmanager
+def lost_lock(key, **options):
+    with real_lock(key, **options) as lease:
+        bank.client.take(key, owner="rival", ttl_ms=10)
+        time.sleep(random.random() / 5)
+        yield lease
+
+bank.client.lock = lost_lock
+bank.models.signals.pre_save.connect(lambda **_: time.sleep(0.05), weak=False)
+before = bank.Account.objects.get().balance
+with concurrent.futures.ThreadPoolExecutor(8) as pool:
+    statuses = list(pool.map(lambda _: bank.deposit(None, 1).status_code, range(60)))
+added = bank.Account.objects.get().balance - before
+assert added == statuses.count(200) and set(statuses) == {200, 503}, (added, statuses)
+"""
+
+
+@pytest.mark.timeout(180)
+def case_recipes_django():
+    """No deposit is lost, even if every lock is. The SQL of concepts.md runs on the same table."""
+    require_modules("django", "psycopg2", "gunicorn")
+    with postgresql() as connect, Network(2) as network, \
+            checkout("build/recipes", network.on(0)) as shell:
+        shell.run(connect)
+        Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", DJANGO))
+        stored = shell.run('psql -Atc "SELECT balance FROM accounts"')
+        check(stored == (0, ["60"]), f"60 deposits have left {stored}")
+        pathlib.Path(shell.folder, "lost.py").write_text(DEPOSITS_WITH_LOST_LOCKS)
+        code, said = shell.run("python3 lost.py")
+        check(code == 0, f"with lost locks: {said[-5:]}")
+        concepts = pathlib.Path(ROOT, "docs/concepts.md").read_text("utf-8")
+        sql = re.search(r"```sql\n(.*?)```", concepts, re.DOTALL)[1]
+        pathlib.Path(shell.folder, "bob.sql").write_text(sql)
+        _, said = shell.run('psql -At -c "UPDATE accounts SET balance=100, fence=41" -f bob.sql')
+        check(said[1:] == ["BEGIN", "UPDATE 1", "100", "UPDATE 1", "COMMIT"], f"Bob got {said}")
+
+
+@pytest.mark.quick
+@pytest.mark.timeout(180)
+def case_dev_remote():
+    """`cluster dev --remote` refuses what cannot work, and keeps its URL and token on a restart."""
+    with Network(2) as network, checkout("dev", network.on(0)) as shell:
+        def expect(arguments, code, words):
+            got, lines = shell.run(f"tenure {arguments}")
+            check(got == code and words in "\n".join(lines), f"{arguments}: {got}, {lines}")
+            return lines
+
+        start, stop = "cluster dev 1 --dir dev", "cluster dev --stop --dir dev"
+        for ip in ("10.77.0.9", "0.0.0.0", "host1", "10.77.0.1:7422", "''"):
+            expect(f"{start} --remote {ip}", 2, "--remote")
+        expect(f"{start} --remote 10.77.0.1 --no-tls", 2, "--no-tls")
+        check(not os.path.exists(f"{shell.folder}/dev"), "a refused command has left files")
+        expect(f"{start} --api", 0, "network ports: 127.0.0.1:")
+        expect(f"{start} --remote 10.77.0.1", 3, "use --stop first")
+        for _ in range(2):
+            expect(stop, 0, "stopped 1")
+            expect(f"{start} --remote 10.77.0.1", 0, "tenure://10.77.0.1:7422?")
+            expect("take job --namespace any --deadline 1m "
+                   "--socket 'tenure://10.77.0.1?token_file=dev/client.token'", 0, "GRANTED")
+        policy = json.loads(expect("access show --json --socket dev/1/api.sock", 0, "dev")[0])
+        check([row["kind"] for row in policy["policy"]].count("token") == 1, f"{policy}")
+        check(os.stat(f"{shell.folder}/dev/client.token").st_mode & 0o777 == 0o600, "not secret")

@@ -1,0 +1,46 @@
+"""A checkout in which the pages of the manual are followed."""
+import contextlib
+import os
+import pathlib
+import re
+import subprocess
+import tempfile
+
+from console import ROOT, Reader, Shell
+
+
+def temporary_folder():
+    return tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", "/var/tmp"))
+
+
+@contextlib.contextmanager
+def checkout(cluster_folder, prefix=(), installed=True):
+    """A shell in a checkout that has nothing but the Python package and what scripts/demo builds.
+
+    With `installed`, it has run the line of installing.md that puts both on its paths, and has
+    moved to an empty directory, as a reader without a checkout would have.
+    """
+    build = os.environ["TENURE_BUILD"]
+    with temporary_folder() as source, temporary_folder() as empty:
+        for link, target in (("build/dev", build), ("client/python", f"{ROOT}/client/python")):
+            pathlib.Path(source, link).parent.mkdir()
+            pathlib.Path(source, link).symlink_to(target)
+        folder = empty if installed else source
+        shell = Shell(prefix, folder, os.defpath)
+        try:
+            if installed:
+                page = pathlib.Path(ROOT, "docs/installing.md").read_text("utf-8")
+                export = re.search(r"export PATH=.*", page)[0]
+                shell.run(f"cd '{source}'; {export}; cd '{empty}'")
+            yield shell
+        finally:
+            shell.close()
+            subprocess.run([f"{build}/tenure", "cluster", "dev", "--stop", "--dir",
+                            f"{folder}/{cluster_folder}"], capture_output=True, timeout=60,
+                           check=False)
+
+
+def follow_tour(page, cluster_folder):
+    """Returns the number of commands."""
+    with checkout(cluster_folder, installed=page != "README.md") as shell:
+        return Reader({"$": shell}).follow(page)

@@ -1,0 +1,51 @@
+"""A node as a process under strain: its memory, its processor time, and whether it serves."""
+import os
+import pathlib
+import time
+
+from harness import check, wait_until
+
+SEED = 20
+
+
+def rss_kib(pid):
+    with open(f"/proc/{pid}/status", encoding="ascii") as status:
+        return next(int(line.split()[1]) for line in status if line.startswith("VmRSS:"))
+
+
+def judge_memory(node, kib, kib_max, what):
+    """A sanitizer keeps what is freed for a while; with one, only that the node lives is judged."""
+    with open(f"/proc/{node.process.pid}/maps", encoding="ascii") as maps:
+        sanitized = "libasan" in maps.read()
+    check(sanitized or kib < kib_max, f"{kib} KiB for {what}, at most {kib_max}")
+
+
+def cpu_s(pid):
+    """Processor time that the process has used."""
+    with open(f"/proc/{pid}/stat", encoding="ascii") as stat:
+        columns = stat.read().rsplit(")", 1)[1].split()
+    return (int(columns[11]) + int(columns[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def noise(rng, length):
+    return bytes(rng.getrandbits(8) for _ in range(length))
+
+
+def serves(node):
+    with node.api() as api:
+        reply = api.take("box", owner="a", ttl_ms=60000)
+    check(reply["outcome"] == "GRANTED", f"take: {reply}")
+
+
+def rests(node):
+    """Under a twentieth of a core over a second."""
+    def rested():
+        before = cpu_s(node.process.pid)
+        time.sleep(1.0)
+        return cpu_s(node.process.pid) - before < 0.05
+    wait_until(rested, f"node {node.number} comes to rest")
+
+
+def memory_kib(node, field):
+    lines = pathlib.Path(f"/proc/{node.process.pid}/status").read_text(encoding="ascii")
+    return next(int(line.split()[1]) for line in lines.splitlines() if line.startswith(field))

@@ -1,0 +1,341 @@
+"""Writes over HTTP take effect in their owner's order: a late one undoes no later one, and a prompt
+one is never refused."""
+import collections
+import contextlib
+import ctypes
+import random
+import shutil
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+
+from cuts import set_cut
+from harness import Cluster, Node, Skip, check, check_time, equal_digests, wait_until
+from http_api import HTTP, HttpApi, port_of
+from late_writes import PATIENT, outcome
+from ordered_writes import GIVE_UP_S, TTL_MS, connect, end_of, half_close, wait_reported
+
+CLONE_NEWNET = 0x40000000
+SEAT = {"key": "seats", "limit": 100}
+
+# The late write's verb and parameters. With `wait_ms` and for `withdraw` the owner waits for the
+# key; otherwise it holds it.
+LATE: dict[str, tuple[str, dict[str, Any]]] = {
+    "release with if_token": ("release", {}),
+    "release": ("release", {}),
+    "release of two keys": ("release", {}),
+    "release_all": ("release_all", {}),
+    "take": ("take", {"ttl_ms": TTL_MS}),
+    "claim destroy": ("claim", {"ttl_ms": TTL_MS, "destroy": True}),
+    "claim with old meta": ("claim", {"ttl_ms": TTL_MS, "meta": "old"}),
+    "acquire with a permit": ("acquire", {"ttl_ms": TTL_MS, "permits": [SEAT]}),
+    "withdraw": ("withdraw", {}),
+    "a wait that runs out": ("acquire", {"ttl_ms": TTL_MS, "wait_ms": 1}),
+}
+WAYS = ("frozen_follower", "frozen_follower_hang_up", "frozen_leader", "peer_link", "client_link")
+
+
+class Owner:
+    """A client with a key of its own, which it holds or waits for."""
+
+    def __init__(self, kind: str, sends_index: bool) -> None:
+        self.kind, self.sends_index = kind, sends_index
+        self.name = f"{kind}, {'with' if sends_index else 'without'} index"
+        self.waits = kind in ("withdraw", "a wait that runs out")
+        self.last: dict[str, Any] = {"index": "0"}
+
+    def names(self, **params: Any) -> dict[str, Any]:
+        index = {"index": self.last["index"]} if self.sends_index else {}
+        return {"key": self.name, "owner": self.name, **PATIENT, **index, **params}
+
+    def acquire(self, api: HttpApi, meta: str) -> None:
+        def answered() -> bool:
+            reply = api.post("acquire", **self.names(ttl_ms=TTL_MS, meta=meta, wait_ms=1,
+                                                     stay=True))
+            self.last = reply.json if reply.status < 500 else {**self.last, **reply.json["error"]}
+            return bool(reply.status == (409 if self.waits else 200))
+        wait_until(answered, f"{self.name}: acquire")
+
+    def send_late(self, api: HttpApi) -> None:
+        verb, params = LATE[self.kind]
+        params = self.names(**params)
+        if self.kind == "release with if_token":
+            params["if_token"] = self.last["outcomes"][0]["token"]
+        elif self.kind == "release of two keys":
+            params["keys"] = [params.pop("key"), "absent"]
+        elif verb == "release_all":
+            del params["key"]
+        api.send_post(verb, **params)
+
+    def possessions(self, api: HttpApi) -> Any:
+        """What the owner relies on: its ticket, or else its lease with the permits."""
+        found = api.post("describe", key=self.name, **PATIENT).json
+        if self.waits:
+            return [waiter["ticket"] for waiter in found["waiters"]]
+        return found["leases"][0] and {**found["leases"][0], "ms_left": 0, "has": found["permits"]}
+
+
+def enter_own_network() -> None:
+    """Moves this process to a new network namespace, whose packets it may drop."""
+    if not shutil.which("iptables") or ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
+        raise Skip("this needs root and iptables")
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+
+
+@contextlib.contextmanager
+def delayed(way: str, cluster: Cluster, node: Node) -> Iterator[None]:
+    """Holds up what is sent to the node's HTTP port within the block."""
+    rule = ["INPUT", "-p", "tcp", "--dport", str(port_of(node)), "-j", "DROP"]
+    if way == "peer_link":
+        set_cut(cluster, node, True)
+        yield
+        set_cut(cluster, node, False)
+    elif way == "client_link":
+        subprocess.run(["iptables", "-A", *rule], check=True)
+        yield
+        subprocess.run(["iptables", "-D", *rule], check=True)
+    else:
+        node.pause()
+        yield
+        node.resume()
+
+
+@pytest.mark.parametrize("way", WAYS)
+def case_late_writes(way: str) -> str:
+    """Each owner gives a write up, and acquires again at another node. Then the write arrives."""
+    if way == "client_link":
+        enter_own_network()
+    owners = [Owner(kind, sends_index) for kind in LATE for sends_index in (False, True)]
+    with (Cluster(3, options=HTTP, with_proxies=way == "peer_link") as cluster,
+          contextlib.ExitStack() as stack):
+        token_file = cluster.token_file()
+        wait_reported(cluster)
+        good, slow = cluster.followers()
+        slow = cluster.leader() if way == "frozen_leader" else slow
+        api = connect(stack, good, token_file)
+        stuck = [connect(stack, slow, token_file) for _ in owners]
+        for owner, connection in zip(owners, stuck):
+            if owner.waits:
+                outcome(api, "take", key=owner.name, owner="holder", ttl_ms=TTL_MS)
+            owner.acquire(connection, "old")
+        with delayed(way, cluster, slow):
+            for owner, connection in zip(owners, stuck):
+                owner.send_late(connection)
+            time.sleep(GIVE_UP_S)
+            if way in ("frozen_follower_hang_up", "client_link"):
+                for connection in stuck:
+                    half_close(connection)
+            for owner in owners:
+                owner.acquire(api, "new")
+                if owner.waits:  # this keeps the ticket alive, however slow the machine is
+                    connect(stack, good, token_file).send_post(
+                        "acquire", **owner.names(ttl_ms=TTL_MS, wait_ms=60000, stay=True))
+            before = [owner.possessions(api) for owner in owners]
+        ends = collections.Counter(map(end_of, stuck))
+        check(all(before), f"an owner has nothing to lose: {before}")
+        stuck_node = connect(stack, slow, token_file)
+        stuck_node.post("describe", key="any", **PATIENT)  # it waits for the node's withdrawals
+        harmed = [owner.name for owner, had in zip(owners, before) if owner.possessions(api) != had]
+        check(not harmed, f"{len(harmed)} of {len(owners)} late writes did harm: {harmed}")
+        check(ends["OVERTAKEN"] + ends["dropped"] > len(owners) / 2,
+              f"the writes failed for another reason: {ends}")
+        cluster.digests()
+    return f"none of {len(owners)} late writes did harm: {dict(ends)}"
+
+
+def case_late_withdrawal() -> None:
+    """A waiter's node freezes. The waiter hangs up and goes on at another, and the node wakes."""
+    with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
+        token_file, frozen = cluster.token_file(), cluster.followers()[0]
+        wait_reported(cluster)
+        api, first, second = (connect(stack, node, token_file)
+                              for node in (cluster.leader(), frozen, cluster.leader()))
+        waiter = Owner("withdraw", sends_index=False)
+        wait = waiter.names(ttl_ms=TTL_MS, wait_ms=60000, stay=True)
+        outcome(api, "take", key=waiter.name, owner="holder", ttl_ms=TTL_MS)
+        first.send_post("acquire", **wait)
+        ticket = wait_until(lambda: waiter.possessions(api), "it has a ticket")
+        frozen.pause()
+        half_close(first)
+        waiter.acquire(second, "new")
+        second.send_post("acquire", **wait)
+        frozen.resume()
+        end_of(first)
+        check(waiter.possessions(connect(stack, frozen, token_file)) == ticket, "it lost its place")
+
+
+def case_own_withdrawal() -> None:
+    """A wait that runs out, or hangs up, gives up its place: it does not overtake itself."""
+    with Cluster(1, options=HTTP) as cluster, contextlib.ExitStack() as stack:
+        token_file = cluster.token_file()
+        api, waiting = (connect(stack, cluster.nodes[0], token_file) for _ in range(2))
+        waiter = Owner("withdraw", sends_index=True)
+        outcome(api, "take", key=waiter.name, owner="holder", ttl_ms=TTL_MS)
+        ended = waiting.post("acquire", **waiter.names(ttl_ms=2000, wait_ms=1500))
+        check(ended.status == 409 and not waiter.possessions(api), f"it ran out: {ended.body}")
+        waiting.send_post("acquire", **waiter.names(ttl_ms=TTL_MS, wait_ms=60000))
+        wait_until(lambda: waiter.possessions(api), "it has a ticket")
+        half_close(waiting)
+        end_of(waiting)
+        check(not waiter.possessions(api), "it has hung up")
+
+
+def case_shared_ticket() -> None:
+    """Two waits of one owner share a ticket. It goes with the last of them, even the older one."""
+    with Cluster(1, options=HTTP) as cluster, contextlib.ExitStack() as stack:
+        token_file = cluster.token_file()
+        api, older = (connect(stack, cluster.nodes[0], token_file) for _ in range(2))
+        waiter = Owner("withdraw", sends_index=False)
+        outcome(api, "take", key=waiter.name, owner="holder", ttl_ms=TTL_MS)
+        older.send_post("acquire", **waiter.names(ttl_ms=TTL_MS, wait_ms=60000))
+        wait_until(lambda: waiter.possessions(api), "it has a ticket")
+        newer = api.post("acquire", **waiter.names(ttl_ms=TTL_MS, wait_ms=1))
+        check(newer.status == 409, f"the newer wait runs out: {newer.body}")
+        half_close(older)
+        end_of(older)
+        check(not waiter.possessions(api), "the ticket is left, and keeps others from the key")
+
+
+@pytest.mark.time_bound
+def case_slow_commit() -> None:
+    """A prompt release is done however long its commit takes, though the lease was renewed on
+    another connection."""
+    with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
+        token_file, leader = cluster.token_file(), cluster.leader()
+        wait_reported(cluster)
+        node, lease = cluster.followers()[0], {"key": "k", "owner": "a"}
+        api, renewer = (connect(stack, node, token_file) for _ in range(2))
+        outcome(api, "acquire", ttl_ms=TTL_MS, **lease)
+        outcome(renewer, "renew", ttl_ms=TTL_MS, **lease)
+        time.sleep(GIVE_UP_S)
+        with delayed("frozen_leader", cluster, leader):
+            sent = time.monotonic()
+            api.send_post("release", **PATIENT, **lease)
+            renewer.get("count", stale="true")  # now the node has read the release too
+            is_prompt = time.monotonic() - sent < 0.25
+            time.sleep(GIVE_UP_S)
+        end = end_of(api)
+        check_time(is_prompt, "the node itself has stalled")
+        check(end == "200" or not is_prompt, f"the release ends with {end}")
+
+
+def node_counter(node: Node, name: str) -> int:
+    with node.api() as api:
+        return int(api.result("metrics")["fields"][name])
+
+
+def case_index() -> None:
+    """`index` also stops what no node can recognize: a request that a proxy sends later."""
+    with Cluster(1, options=HTTP) as cluster, contextlib.ExitStack() as stack:
+        node, lease = cluster.nodes[0], {"key": "k", "owner": "a"}
+        api = connect(stack, node, cluster.token_file())
+        old = api.post("acquire", ttl_ms=TTL_MS, index="0", **lease).json["index"]
+        renewed = api.post("renew", ttl_ms=TTL_MS, index="0", **lease)
+        check(renewed.status == 200, f"a renewal ignores it: {renewed.body}")
+        for index in old, "0", str(2**64 - 1):
+            late = api.post("release", index=index, **lease)
+            error = late.json.get("error", {})
+            check((late.status, error.get("status")) == (503, "OVERTAKEN"), late.body)
+            check(int(renewed.json["index"]) < int(error["index"]) < 2**32, late.body)
+        check(node_counter(node, "tenure_calls_unavailable_total") == 0, "it counts as an outage")
+        for wrong in int(old), "", "-1", None:
+            refusal = api.post("release", index=wrong, **lease)
+            check(refusal.status == 400 and refusal.json["error"]["field"] == "index", refusal.body)
+        check(outcome(api, "release", index=error["index"], **lease)["outcome"] == "RELEASED",
+              "the index of the refusal is good")
+
+
+def case_permits_draw_tokens() -> None:
+    """Tokens grow for each key that a lease guards, on every port, and for a marker too."""
+    with (Cluster(1, options=HTTP, with_api=True) as cluster, contextlib.ExitStack() as stack):
+        node, token_file = cluster.nodes[0], cluster.token_file()
+        local, remote = stack.enter_context(node.api()), node.remote(token_file)
+        stack.callback(remote.close)
+        web = connect(stack, node, token_file)
+        ports: dict[str, Callable[..., Any]] = {
+            "socket": lambda verb, permits, **params:
+                local.one(verb, **params, **{"!permits": permits}),
+            "network": lambda verb, permits, **params:
+                remote.one(verb, **params, **{"!permits": permits}),
+            "http": lambda verb, **params: outcome(web, verb, **params)}
+        for port, ask in ports.items():
+            for verb, flags in ("claim", {"destroy": True}), ("claim", {}), ("acquire", {}):
+                name = f"{port} {verb} {flags}"
+                one, two = ({"key": f"{name} {number}", "exclusive": True} for number in (1, 2))
+                lease = {"key": name, "owner": "a", "ttl_ms": TTL_MS, **flags}
+                ask(verb, permits=[one], **lease)
+                other = local.take(two["key"], owner="b", ttl_ms=TTL_MS)["token"]
+                local.one("release", two["key"], owner="b")
+                both = int(ask(verb, permits=[one, two], **lease)["token"])
+                check(both > other, f"{name}: the token {both} follows {other}")
+                again = int(ask(verb, permits=[one, two], **lease)["token"])
+                check((again == both) == (port == "http" or bool(flags)), f"{name}: a repeat")
+
+
+def is_held(api: HttpApi) -> bool:
+    return api.get("owner", key="k").json["leases"] != [None]
+
+
+@pytest.mark.time_bound
+@pytest.mark.timeout(300)
+def case_prompt_writes(seed: int) -> str:
+    """One owner writes through all nodes and a sidecar: on idle, new and half-closed connections,
+    and beside renewals. Without `index`, only a stall of 250 ms may refuse a write."""
+    rng, done = random.Random(seed), threading.Event()
+    with Cluster(4, options=HTTP, ready=False) as cluster, contextlib.ExitStack() as stack:
+        *voters, sidecar = cluster.nodes
+        cluster.start(voters)
+        sidecar.options.append("--no-vote")
+        sidecar.start(join=cluster.entrance(voters[0]))
+        cluster.wait_ready()
+        token_file = cluster.token_file()
+        wait_reported(cluster)
+        pool = [connect(stack, node, token_file, tls=False) for node in 25 * cluster.nodes]
+        lease = {"key": "k", "owner": "a"}
+        cycle = [("acquire", {"ttl_ms": TTL_MS, **lease}), ("claim", {"ttl_ms": TTL_MS, **lease}),
+                 ("release", lease), ("take", {"ttl_ms": TTL_MS, **lease}),
+                 ("release_all", {"owner": "a"})]
+        index = "0"
+        for verb, params in 40 * cycle:
+            reply = rng.choice(pool).post(verb, index=index, **PATIENT, **params)
+            check(reply.status == 200, f"{verb} with index: {reply.body}")
+            index = reply.json["index"]
+
+        def renew(api: HttpApi) -> None:
+            while not done.wait(0.05):
+                api.post("renew", ttl_ms=TTL_MS, **lease)
+
+        renewer = threading.Thread(target=renew, args=[pool.pop()])
+        renewer.start()
+        stack.callback(renewer.join)
+        stack.callback(done.set)
+        ends: collections.Counter[str] = collections.Counter()
+        for verb, params in 200 * cycle:
+            if rng.random() < 0.7:
+                api = rng.choice(pool)
+                api.send_post(verb, **PATIENT, **params)
+                ends[end_of(api)] += 1
+                continue
+            with HttpApi(rng.choice(cluster.nodes), token_file, tls=False) as new:
+                new.send_post(verb, **PATIENT, **params)
+                if rng.random() < 0.3:
+                    half_close(new)
+                end = end_of(new)
+            if end == "dropped":  # a busy node may drop its reply to a half-closed connection
+                end = "200" if ("ttl_ms" in params) == is_held(pool[0]) else end
+            ends[end] += 1
+        check(ends["200"] > 900, f"prompt writes are refused: {ends}")
+        check_time(ends["200"] == 1000, f"prompt writes are refused: {ends}")
+        keys = [f"{number:030}" for number in range(3000)]  # these become several commands
+        for half, reader in (keys[:1500], pool[0]), (keys[1500:], pool[4]):  # both at node 1
+            outcome(pool[1], "claim", keys=half, owner="a", ttl_ms=TTL_MS)
+            reader.post("count")
+        time.sleep(GIVE_UP_S)
+        bulk = pool[0].post("release", keys=keys, owner="a", **PATIENT)
+        check_time(bulk.status == 200, f"a large release is refused in part: {bulk.body[-200:]}")
+        equal_digests(voters)
+    return f"1,000 writes without index: {dict(ends)}; 200 with it: all done"
