@@ -9,15 +9,18 @@ tenure_library(node-os SOURCES
     os/conn.c
     os/descriptors.c
     os/endpoint.c
-    os/file_writer.c
     os/json_text.c
-    os/log.c
     os/loop.c
     os/nonlocal_bind.c
     os/process.c
     os/resolver.c
     os/wall_clock.c
     LIBS fsm-base PkgConfig::UV
+)
+tenure_library(node-log SOURCES
+    log/file_writer.c
+    log/log.c
+    LIBS node-os
 )
 tenure_library(node-router SOURCES
     router/barriers.c
@@ -110,7 +113,7 @@ tenure_library(node-why SOURCES
     why/callers.c
     why/ends.c
     why/lease_log.c
-    LIBS node-os node-net
+    LIBS node-log node-net
 )
 tenure_library(node-dispatch SOURCES
     dispatch/change_feed.c

@@ -14,7 +14,7 @@
 #include "node/api/fields.h"
 #include "node/api/throttle.h"
 #include "node/dispatch/dispatch.h"
-#include "node/os/log.h"
+#include "node/log/log.h"
 
 /* A token is this prefix and 64 hexadecimal digits. */
 #define ACCESS_TOKEN_PREFIX "tenure_"

@@ -8,8 +8,8 @@
 #define NODE_SERVER_NODE_H_
 
 #include "node/config/config.h"
+#include "node/log/log.h"
 #include "node/os/exit_code.h"
-#include "node/os/log.h"
 
 struct api;
 struct context;

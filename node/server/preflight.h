@@ -6,7 +6,7 @@
 #include <stdbool.h>
 
 #include "node/config/config.h"
-#include "node/os/log.h"
+#include "node/log/log.h"
 
 /* Returns 0 if this process can write to the directory or create it, else an errno value. */
 int preflight_directory_error(const char *dir);

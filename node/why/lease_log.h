@@ -4,7 +4,7 @@
 #define NODE_WHY_LEASE_LOG_H_
 
 #include "client/protocol/protocol.h"
-#include "node/os/log.h"
+#include "node/log/log.h"
 
 #define LEASE_LOG_LONG_MS 10000u /* from this length on, a wait or a released lease is notable */
 

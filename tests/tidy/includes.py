@@ -41,6 +41,7 @@ BELOW = {
     "client/cli/commands": ["client/cli/hold", "client/cli/run"],
 
     "node/os": ["fsm/codec"],
+    "node/log": ["node/os"],
     "node/router": ["client/protocol"],
     "node/net": ["node/os", "client/protocol"],
     "node/net/tls": ["node/os"],
@@ -48,7 +49,7 @@ BELOW = {
     "node/net/link": ["node/net", "node/net/tls", "raft/timing"],
     "node/config": ["node/net/tls"],
     "node/membership": ["node/router", "node/net", "node/net/gossip", "raft/replica"],
-    "node/why": ["node/os", "client/protocol"],
+    "node/why": ["node/log", "client/protocol"],
     "node/dispatch": ["node/membership", "node/why"],
     "node/cluster/base": ["node/dispatch", "node/net/link", "node/config"],
     "node/cluster/trust": ["node/cluster/base"],

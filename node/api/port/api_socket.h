@@ -8,7 +8,7 @@
 
 #include "fsm/base/status.h"
 #include "fsm/base/units.h"
-#include "node/os/log.h"
+#include "node/log/log.h"
 
 /* The longest path of a unix socket: the size of sockaddr_un.sun_path without its NUL. */
 #define API_SOCKET_PATH_LEN_MAX 107u

@@ -9,7 +9,7 @@
 
 #include "fsm/base/list.h"
 #include "node/api/resp/core/lua_message.h"
-#include "node/os/log.h"
+#include "node/log/log.h"
 #include "node/os/loop.h"
 
 struct lua_pool;

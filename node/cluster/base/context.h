@@ -9,9 +9,9 @@
 
 #include "node/config/config.h"
 #include "node/dispatch/dispatch.h"
+#include "node/log/log.h"
 #include "node/net/link/links.h"
 #include "node/os/exit_code.h"
-#include "node/os/log.h"
 #include "node/os/loop.h"
 #include "raft/replica/replica.h"
 

@@ -1,6 +1,6 @@
 /* Lines of the log: their shape, what escaping does to hostile values, limits of length and of
  * rate. */
-#include "node/os/log.h"
+#include "node/log/log.h"
 #include "tests/unit.h"
 
 #include <fcntl.h>

@@ -1,7 +1,7 @@
 /* Each line is formatted into one buffer. The rate limit keeps its counters in a small table
  * indexed by the hash of the event. Two events that share a slot share its limit, so fewer lines
  * may be written, but suppressed ones are still counted. */
-#include "node/os/log.h"
+#include "node/log/log.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -17,7 +17,7 @@
 #include "fsm/base/digits.h"
 #include "fsm/base/hash.h"
 #include "fsm/base/units.h"
-#include "node/os/file_writer.h"
+#include "node/log/file_writer.h"
 #include "node/os/json_text.h"
 
 #define LOG_SLOTS    128u

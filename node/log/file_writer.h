@@ -5,8 +5,8 @@
  * explain it. But all its waits together take at most 100 ms at a stretch, and a twentieth of its
  * time. Beyond that, as on a slow disk or in a burst, the lines queue up and are written together.
  */
-#ifndef NODE_OS_FILE_WRITER_H_
-#define NODE_OS_FILE_WRITER_H_
+#ifndef NODE_LOG_FILE_WRITER_H_
+#define NODE_LOG_FILE_WRITER_H_
 
 #include <stdbool.h>
 

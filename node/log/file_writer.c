@@ -1,5 +1,5 @@
 /* The caller appends to `queue`. The thread takes all of it, and writes without the lock. */
-#include "node/os/file_writer.h"
+#include "node/log/file_writer.h"
 
 #include <signal.h>
 #include <stdlib.h>

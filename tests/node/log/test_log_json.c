@@ -1,5 +1,5 @@
 /* Lines of the log as JSON: their shape, escapes, and what is left of one that is too long. */
-#include "node/os/log.h"
+#include "node/log/log.h"
 #include "tests/unit.h"
 
 #include <stdio.h>

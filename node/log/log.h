@@ -12,8 +12,8 @@
  *
  * Pure code does not log, but returns a status. Use `error` if an operator must act, `warn` if the
  * service is degraded, and `info` for changes of membership and roles. */
-#ifndef NODE_OS_LOG_H_
-#define NODE_OS_LOG_H_
+#ifndef NODE_LOG_LOG_H_
+#define NODE_LOG_LOG_H_
 
 #include "fsm/base/buf.h"
 #include "fsm/base/slice.h"
