@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import release
-from distance import distant_cluster
+from distant_clusters import distant_cluster
 from harness import check, check_time
 from http_api import port_of
 from redis_port import Error, Wire

@@ -7,7 +7,7 @@ import pytest
 
 from access_bed import TTL_MS, Token, change, denial, grant, metric, redis_with, spread, with_token
 from cuts import set_cut
-from distance import distant_cluster
+from distant_clusters import distant_cluster
 from harness import check, equal_digests, wait_until
 from http_api import HttpApi
 from late_writes import PATIENT

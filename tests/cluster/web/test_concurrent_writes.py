@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cuts import set_cut
-from distance import distant_cluster
+from distant_clusters import distant_cluster
 from harness import Cluster, check, check_time, equal_digests, wait_until
 from http_api import HTTP, HttpApi
 from late_writes import PATIENT, outcome
