@@ -23,7 +23,8 @@ option(TENURE_TESTS "build the tests" ON)
 option(TENURE_QUICK "register the quick counts of tenure_case(), and not the short ones" OFF)
 option(TENURE_FUZZ "build the libFuzzer targets (clang only)" OFF)
 option(TENURE_PORTABLE "link the programs statically, as scripts/release does" OFF)
-set(TENURE_RAFT_SOURCE "" CACHE PATH "libraft source tree to build with its asserts on")
+option(TENURE_RAFT_ASSERTS "build TENURE_RAFT_SOURCE with its asserts on" OFF)
+set(TENURE_RAFT_SOURCE "" CACHE PATH "source of libraft, to build in place of the installed one")
 
 include(CheckCSourceCompiles)
 include(CheckPIESupported)
@@ -40,7 +41,11 @@ endif()
 add_compile_options("SHELL:-iquote ${PROJECT_SOURCE_DIR}"
     -Wall -Wextra -Wpedantic -Wconversion -Wsign-conversion -Wshadow -Wstrict-prototypes
     -Wmissing-prototypes -Wswitch-enum -Wvla -Wundef -Wcast-qual -Wformat=2
-    -Wimplicit-fallthrough -Werror)
+    -Wimplicit-fallthrough)
+# CI sets this. A warning that only a newer compiler has must not stop a user's build.
+if("$ENV{TENURE_WERROR}" STREQUAL "1")
+    add_compile_options(-Werror)
+endif()
 add_compile_definitions(_GNU_SOURCE)
 
 # Release keeps CHECK and every invariant: nothing here or in the code depends on NDEBUG.
@@ -66,7 +71,6 @@ if(TENURE_PORTABLE)
     set(uv libuv-static)
 endif()
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET ${uv}>=1.44)
-pkg_check_modules(RAFT REQUIRED raft>=0.22.1)
 pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4)
 pkg_check_modules(URING REQUIRED IMPORTED_TARGET liburing>=2.3)
 pkg_check_modules(LIBCONFIG REQUIRED IMPORTED_TARGET libconfig)
@@ -76,6 +80,8 @@ pkg_check_modules(MICROHTTPD REQUIRED IMPORTED_TARGET libmicrohttpd>=0.9.75)
 pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3.0)
 if(TENURE_TESTS)
     pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
+    # cmocka 2 deprecates assert_in_range, and cmocka 1 lacks its successors.
+    target_compile_definitions(PkgConfig::CMOCKA INTERFACE CMOCKA_DISABLE_DEPRECATION_WARNINGS)
     # The interpreter that sees the system's python3-msgpack, whatever else is on PATH.
     set(Python3_EXECUTABLE /usr/bin/python3 CACHE FILEPATH "Python with msgpack")
     find_package(Python3 REQUIRED COMPONENTS Interpreter)
@@ -96,6 +102,19 @@ endif()
 add_library(Tenure::msgpack INTERFACE IMPORTED)
 target_link_libraries(Tenure::msgpack INTERFACE ${msgpack_target})
 
+# The environment's source is only a substitute: exporting it changes no build that works without.
+pkg_check_modules(RAFT QUIET raft=0.22.1)
+if(NOT TENURE_RAFT_SOURCE AND NOT "$ENV{TENURE_RAFT_SOURCE}" STREQUAL "")
+    find_library(RAFT_ARCHIVE libraft.a NO_CACHE)
+    if(NOT RAFT_FOUND OR NOT RAFT_ARCHIVE)
+        file(REAL_PATH "$ENV{TENURE_RAFT_SOURCE}" raft_source)
+        set_property(CACHE TENURE_RAFT_SOURCE PROPERTY VALUE ${raft_source})
+    endif()
+endif()
+if(TENURE_RAFT_SOURCE)
+    set(RAFT_INCLUDE_DIRS ${TENURE_RAFT_SOURCE}/include)
+endif()
+
 # The guard cures defects of exactly one version of libraft and uses its internals' sizes; another
 # version needs another look, so it is refused here and not in production.
 set(CMAKE_REQUIRED_INCLUDES ${RAFT_INCLUDE_DIRS})
@@ -107,8 +126,10 @@ check_c_source_compiles("
     int main(void) { return 0; }" TENURE_RAFT_IS_0_22_1)
 unset(CMAKE_REQUIRED_INCLUDES)
 if(NOT TENURE_RAFT_IS_0_22_1)
-    message(FATAL_ERROR "Tenure needs libraft 0.22.1 exactly (package libraft-dev; on Debian 12 "
-        "from bookworm-backports): run scripts/setup")
+    unset(TENURE_RAFT_IS_0_22_1 CACHE) # so that the next attempt checks again
+    set_property(CACHE TENURE_RAFT_SOURCE PROPERTY VALUE "")
+    message(FATAL_ERROR "Tenure needs libraft 0.22.1 exactly: run scripts/setup, or set "
+        "TENURE_RAFT_SOURCE to the directory of its source")
 endif()
 
 # libraft's archive, not its shared object: only there is the hidden LegacyFireCompletedRequests
@@ -128,15 +149,21 @@ foreach(function byteCrc32 UvOsIoSetup UvOsIoDestroy UvOsIoSubmit UvOsIoGetevent
 endforeach()
 target_include_directories(Tenure::raft SYSTEM INTERFACE ${RAFT_INCLUDE_DIRS})
 if(TENURE_RAFT_SOURCE)
-    file(GLOB raft_asserting_sources ${TENURE_RAFT_SOURCE}/src/*.c)
-    add_library(raft-asserting STATIC ${raft_asserting_sources})
-    target_include_directories(raft-asserting PRIVATE ${TENURE_RAFT_SOURCE}/include)
-    target_compile_options(raft-asserting PRIVATE -w -UNDEBUG)
-    target_compile_definitions(raft-asserting
-        PRIVATE LZ4_AVAILABLE LZ4_ENABLED HAVE_LINUX_AIO_ABI_H=1
-        INTERFACE TENURE_RAFT_ASSERTS=1)
-    target_link_libraries(raft-asserting PUBLIC PkgConfig::UV PkgConfig::LZ4 PkgConfig::URING)
-    target_link_libraries(Tenure::raft INTERFACE raft-asserting)
+    file(GLOB raft_sources ${TENURE_RAFT_SOURCE}/src/*.c)
+    add_library(raft-source STATIC ${raft_sources})
+    target_include_directories(raft-source PRIVATE ${TENURE_RAFT_SOURCE}/include)
+    target_compile_options(raft-source PRIVATE -w)
+    target_compile_definitions(raft-source
+        PRIVATE LZ4_AVAILABLE LZ4_ENABLED HAVE_LINUX_AIO_ABI_H=1)
+    if(TENURE_RAFT_ASSERTS)
+        target_compile_definitions(raft-source INTERFACE TENURE_RAFT_ASSERTS=1)
+    else()
+        target_compile_definitions(raft-source PRIVATE NDEBUG) # as in Debian's archive
+    endif()
+    # --wrap sees only calls between object files, which link-time optimisation would merge.
+    set_property(TARGET raft-source PROPERTY INTERPROCEDURAL_OPTIMIZATION OFF)
+    target_link_libraries(raft-source PUBLIC PkgConfig::UV PkgConfig::LZ4 PkgConfig::URING)
+    target_link_libraries(Tenure::raft INTERFACE raft-source)
 else()
     target_link_libraries(Tenure::raft
         INTERFACE -l:libraft.a PkgConfig::UV PkgConfig::LZ4 PkgConfig::URING)

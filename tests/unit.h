@@ -17,6 +17,9 @@
 
 #include <cmocka.h>
 
+/* cmocka 2 has a macro of this name, which tests use for functions of their own. */
+#undef stop
+
 /* Defines a test with cmocka's fixtures, either of which may be NULL. The body sees `state`. */
 #define UNIT_WITH(name, set_up, tear_down)                                                         \
     static void name(void **state);                                                                \

@@ -4,8 +4,12 @@ tenure_register(rules COMMAND ${here}/tidy.py LABELS pure)
 tenure_register(sources COMMAND ${here}/test_sources.sh LABELS pure)
 tenure_register(methods COMMAND ${here}/methods.py LABELS pure)
 tenure_register(sample_config COMMAND ${here}/sample_config.py $<TARGET_FILE:tenured> LABELS pure)
+if(TENURE_RAFT_SOURCE)
+    set(raft_flags -isystem ${RAFT_INCLUDE_DIRS})
+endif()
 tenure_register(headers LABELS pure slow
-    COMMAND ${here}/headers.py ${CMAKE_C_COMPILER} -D_GNU_SOURCE -Wall -Wextra ${LUA_CFLAGS})
+    COMMAND ${here}/headers.py ${CMAKE_C_COMPILER} -D_GNU_SOURCE -Wall -Wextra ${LUA_CFLAGS}
+        ${raft_flags})
 
 # Planted bugs are found by the code around them, which goes on changing.
 tenure_register(mutants LABELS pure
