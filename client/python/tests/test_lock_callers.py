@@ -419,3 +419,22 @@ async def test_a_block_that_releases_from_another_task_ends_its_own_place(world)
     async with semaphore:
         await asyncio.shield(semaphore.release())
     assert other.holds()
+
+
+def test_an_exit_stack_releases_while_another_block_has_let_go(client):
+    lock, other = client.lock("box", ttl_ms=LONG_MS), contextlib.ExitStack()
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor(1) as pool:
+        stack.enter_context(lock)
+        lock.release()
+        pool.submit(other.enter_context, lock).result()
+        pool.submit(other.close).result()
+        assert lock.acquire(blocking=False)
+    assert not lock.locked()
+
+
+def test_a_block_may_exit_and_enter_by_hand(client):
+    lock = client.lock("box", ttl_ms=LONG_MS, wait_ms=0)
+    with lock:
+        lock.__exit__(None, None, None)
+        assert not lock.locked() and lock.__enter__().holds()
+    assert not lock.locked()

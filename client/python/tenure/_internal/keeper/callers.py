@@ -6,6 +6,7 @@ import functools
 import sys
 import threading
 import weakref
+from contextlib import AsyncExitStack, ExitStack
 from dis import opname
 from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
 from traceback import walk_stack
@@ -14,6 +15,7 @@ from typing import Any, Callable
 
 _GENERATOR = CO_GENERATOR | CO_ASYNC_GENERATOR
 _WITH = ("SETUP_WITH", "BEFORE_WITH", "BEFORE_ASYNC_WITH", "LOAD_SPECIAL")
+_STACKS = (ExitStack.enter_context.__code__, AsyncExitStack.enter_async_context.__code__)
 _CALL_BYTES = 12  # One call can show as several positions in the bytecode, at most so far apart.
 
 # The cycle collector clears weak references before it closes a generator, whose block then still
@@ -24,7 +26,7 @@ _statement = threading.local()  # ``exit``: the exit method and frame of the sta
 
 
 class BoundExit:
-    """Gives each ``with`` statement an exit method of its own, which ``Caller`` binds to the block.
+    """Gives each ``with`` and ``enter_context`` an exit method that ``Caller`` binds to its block.
     A signal handler can raise on entry to it. Its death then shows that the block is over."""
 
     def __init__(self, method: Callable[..., object]) -> None:
@@ -32,9 +34,11 @@ class BoundExit:
 
     def __get__(self, lock: object, kind: type | None = None) -> Any:
         frame = sys._getframe().f_back
-        if lock is None or not frame or opname[frame.f_code.co_code[frame.f_lasti]] not in _WITH:
+        if frame and frame.f_code not in _STACKS:
+            frame = frame if opname[frame.f_code.co_code[frame.f_lasti]] in _WITH else None
+        if frame is None:
             return self._method if lock is None else MethodType(self._method, lock)
-        bound = functools.partial(self._method, lock)
+        bound = functools.partial(self._method, *([] if lock is None else [lock]))
         _statement.exit = weakref.ref(bound), id(frame)
         return bound
 
@@ -56,6 +60,7 @@ class Caller:
     It keeps nothing alive: an abandoned generator or task must be collected to leave its blocks."""
 
     statement: weakref.ref[Any] | None = None  # Lives as long as the block of a ``with``.
+    stack: weakref.ref[Any] | None = None  # The exit method that an exit stack has for it.
 
     def __init__(self, thread_or_task: object, entering: object = None) -> None:
         first = frame = sys._getframe(1).f_back
@@ -71,14 +76,28 @@ class Caller:
         self._homes.append(self.runner)
         self.home = self._homes[0]
         known, where = vars(_statement).pop("exit", (None, None))
-        if where == self._frame and (method := known()) and method.args == (entering,):
+        method = known() if where == self._frame and self.is_block else None
+        if first and method and method.args in ((), (entering,)):
             method.keywords["_block"], method.marker = self, _MARKER.replace()
-            self.statement = weakref.ref(method.marker)
+            if first.f_code in _STACKS:  # ``pop_all`` may drop the method while the block goes on.
+                self.stack = known
+            else:
+                self.statement = weakref.ref(method.marker)
         stack = walk_stack(first) if first and not self._is_plain_statement() else ()
         self._positions = {
             one.f_trace if isinstance(one.f_trace, _Tag) else _Tag(one): (line, one.f_lasti)
             for one, line in stack
         }
+
+    def is_bound(self) -> bool:
+        """True if the exit of its block names it."""
+        return bool(self.statement or self.stack)
+
+    def unbind(self) -> None:
+        """Its exit may have to end another lease now."""
+        stack, self.stack, self.statement = self.stack, None, None
+        if stack and (method := stack()):
+            method.keywords.pop("_block", None)
 
     def _is_plain_statement(self) -> bool:
         return self.statement is not None and self.home is self.runner

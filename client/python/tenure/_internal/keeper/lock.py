@@ -184,10 +184,14 @@ class Lock:
 
     async def _leave(self, caller: Caller, error: BaseException | None) -> None:
         try:
-            if not caller.statement:
+            if not caller.is_bound():
                 await self._release(caller, is_exit=True)
             elif lease := self._entered.pop(caller, None):
-                await lease._core.release()
+                try:
+                    await lease._core.release()
+                finally:
+                    if not lease._core.is_ending:  # After an interrupt nobody repeats an exit.
+                        await lease._core.abandon()
         except LockLostError as lost:
             if error is None:  # The block's own exception, or its cancellation, goes first.
                 raise
@@ -202,10 +206,18 @@ class Lock:
 
     def _candidates(self, caller: Caller, is_exit: bool) -> list[Acquisition]:
         """The acquisitions that a release or an unbound exit may mean."""
-        held = {
-            one.caller: one for one in self._entries()
-            if not one.is_chosen and not (one.caller.statement if is_exit else one.is_ending)
-        }
+        held: dict[Caller, Acquisition] = {}
+        seen = None
+        while not held and seen != (seen := self._entries()):  # Other threads may replace them all.
+            held = {
+                one.caller: one for one in seen
+                if not one.is_chosen and not (one.caller.is_bound() if is_exit else one.is_ending)
+            }
+        if is_exit and not held:  # A block may call the exit method itself, and enter again.
+            held = {
+                one.caller: one for one in self._entries()
+                if not one.is_chosen and not one.is_ending and caller.is_within(one.caller)
+            }
         callers = [one for one in held if held[one]._renewer.home.is_ours] or [*held]  # A fork.
         own = caller.own(callers) or callers
         innermost = [*filter(caller.is_in_function_of, own)][-1:]

@@ -71,13 +71,14 @@ class StandIns(Generic[_P]):
                     one.awaits_exit == is_exit for one in held
                 )
                 for one in held:
-                    one.caller.statement = None  # Its exit may have to end another lease now.
+                    one.caller.unbind()
                 self.places.update([one for one in held if not one.is_ending])
                 own.has_stand_ins, own.is_covered = True, shares and own.is_valid()
                 if own.lease and (lease := own.lease()):
                     self._ended[weakref.ref(lease, lambda dead: self._ended.pop(dead, None))] = own
             if is_exit or caller is None or (self._is_mixed and own in self.places):
                 own.awaits_exit = False
+                own.caller.unbind()
             elif own.awaits_exit:
                 is_inside = len(held) > 1 or caller.own([own.caller])
                 own.vacated_in = (own.caller, caller) if is_inside else (own.caller,)
