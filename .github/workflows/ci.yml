@@ -1,5 +1,5 @@
-# Runs the checks on each change, and builds a release for each version's tag. It publishes nothing:
-# CONTRIBUTING.md has those steps.
+# Runs the checks on each change, and all tests each night. A version's tag builds a release once
+# both have passed. It publishes nothing: CONTRIBUTING.md has those steps.
 name: CI
 
 on:
@@ -7,6 +7,9 @@ on:
   push:
     branches: [main]
     tags: ["v*"]
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -25,8 +28,44 @@ jobs:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0} # the compatibility tests build earlier releases
       - run: .ci/run
-      - if: github.ref_type == 'tag'
-        run: scripts/release
-      - if: github.ref_type == 'tag'
+
+  all:
+    if: github.ref_type == 'tag' || contains('schedule workflow_dispatch', github.event_name)
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    # The tests mount their own files into containers, so the engine must run inside this one.
+    container:
+      image: debian:bookworm
+      options: --init --privileged --volume /var/lib/docker
+    env: {DOCKER_HOST: "unix:///run/tests-docker.sock"}
+    steps:
+      - name: Install git and a container engine
+        run: |
+          apt-get update && apt-get install -y ca-certificates git docker.io docker-compose
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - name: Run all tests
+        run: |
+          dockerd --host "$DOCKER_HOST" >/var/log/dockerd.log 2>&1 &
+          timeout 60 sh -c 'until docker info >/dev/null 2>&1; do sleep 1; done'
+          scripts/check --all --require engine
+      - if: failure()
         uses: actions/upload-artifact@v4
+        with: {name: logs, path: build/check}
+
+  release:
+    if: github.ref_type == 'tag'
+    needs: [ci, all]
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container: debian:bookworm
+    steps:
+      - name: Install git
+        run: |
+          apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+      - run: scripts/release
+      - uses: actions/upload-artifact@v4
         with: {name: release, path: build/dist}
