@@ -52,7 +52,10 @@ class Page:
                 for line, entry in self.entries(lines)]
 
     def compared(self, lines):
-        return table(["", *NAMES.values()], self.cells(lines, NAMES))
+        ratios = [factor(min(entry["leads"].values())) if entry["leads"] else ""
+                  for _, entry in self.entries(lines)]
+        return table(["", *NAMES.values(), "Ratio"], (
+            [*cells, ratio] for cells, ratio in zip(self.cells(lines, NAMES), ratios)))
 
     def headline(self):
         port, socket = (self.rows.get(line.label) for line in (rows.REMOTE, rows.SYNCED))
@@ -65,15 +68,10 @@ class Page:
                        "replicas and `WAITAOF`.")
 
     def losses(self):
-        """A table of the rows in which a peer is ahead, and then the causes."""
-        behind = [(line, peer, ratio)
-                  for line, entry in self.entries([*rows.MAIN, rows.SET, *rows.FURTHER])
-                  for peer, ratio in entry["leads"].items() if ratio < 0.995]
-        groups = {line.group for line, _, _ in behind}
-        return table(["", "Who is better", "By a factor of"], (
-            [line.label, NAMES[peer], factor(1 / ratio)] for line, peer, ratio in behind
-        )) + "\n\nThese are the reasons:\n\n" + "\n".join(
-            f"- {cause}" for group, cause in CAUSES.items() if group in groups)
+        """The causes for the rows in which a peer is ahead."""
+        groups = {line.group for line, entry in self.entries([*rows.MAIN, rows.SET, *rows.FURTHER])
+                  if min(entry["leads"].values(), default=1) < 0.995}
+        return "\n".join(f"- {cause}" for group, cause in CAUSES.items() if group in groups)
 
     def outlasted(self):
         def cell(name, system):
@@ -132,7 +130,7 @@ def write(published, folder):
             headline=page.headline(), results=page.compared(rows.MAIN), losses=page.losses(),
             port=table([rows.PORT_HEAD, ""], page.cells(rows.AT_PORT)),
             sidecars=table([rows.SIDECARS_HEAD, ""], page.cells(rows.WITH_SIDECARS)),
-            further=page.compared(rows.FURTHER),
+            further=page.compared([rows.SET, *rows.FURTHER]),
             alone=table(["Tenure alone", ""], page.cells(rows.ALONE)), machine=page.machine(),
             outlasted=page.outlasted(),
             before_kill=BEFORE_KILL_S, trouble=BEFORE_KILL_S + AFTER_KILL_S,
