@@ -1,5 +1,5 @@
 /* The table of methods: one row for each, which the codecs, the node's front ends and the C client
- * read. docs/design.md lists what else a new method needs. */
+ * read. README.md here lists what else a new method needs. */
 #ifndef CLIENT_PROTOCOL_METHODS_H_
 #define CLIENT_PROTOCOL_METHODS_H_
 
