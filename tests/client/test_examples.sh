@@ -6,6 +6,7 @@ set -eu
 build=$1
 cc=$2
 shift 2
+page=$(realpath "$(dirname "$0")/../../docs/c.md")
 [ -x "$build/tenured" ] || { echo "test_examples: skipped, there is no $build/tenured"; exit 77; }
 folder=$(mktemp -d "${TMPDIR:-/var/tmp}/tenure-examples-XXXXXX")
 watch=
@@ -37,6 +38,14 @@ wait_for() { # LINE [FILE]: of keep
         sleep 0.2
     done
 }
+
+# The manual's first program, by the manual's command: it waits for its key, and releases it.
+block() { awk -v start='```'"$1" '$0 == "```" { on = 0 } on; $0 == start { on = 1 }' "$page"; }
+block c >lock.c
+tenure claim report --owner other --ttl 2s >/dev/null
+said=$(eval '"$cc" "$@" -Wall -Wextra -Werror' "$(block sh | sed 's/^cc //')")
+expect "c.md" "writing with fencing token" "${said% [1-9]*}"
+expect "c.md releases its key" "" "$(owner_has report token)"
 
 # keep: a lease of 3 s is the same one after 5, until somebody takes it.
 mkfifo requests
