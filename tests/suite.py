@@ -100,6 +100,8 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker("real")
         if item.path.is_relative_to(ROOT / "client"):
             item.add_marker("quick")
+        if item.get_closest_marker("quick") and item.path.parent.name in ("go", "holders"):
+            item.add_marker("slow")
         if choice not in ("quick", "short"):
             item.add_marker(pytest.mark.timeout(0), append=False)
     if choice != "long":

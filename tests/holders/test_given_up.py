@@ -15,7 +15,7 @@ from holders_bed import HANG_S
 from redis_port import Wire, encode
 
 PATHS = ("socket", "embedded", "sidecar", "network", "http", "redis")
-QUICK = [("socket", "calm"), ("embedded", "calm")]
+QUICK = [(path, "calm") for path in PATHS]
 WITHOUT_TTL = ("release", "owner", "unkeep", "unlock")
 ANSWERS = ("yes", "no", "unknown", "cancelled", "failed")
 DEADLINE_MS, LONG_TTL_MS = 5000, 30_000

@@ -32,7 +32,7 @@ target_link_libraries(sim PRIVATE sim-nodes)
 set_target_properties(sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
 tenure_case(calm LABELS pure SHORT 3 LONG 100 TIMEOUT 480)
-tenure_case(faults LABELS pure QUICK 1 SHORT 120 LONG 2000 TIMEOUT 1200)
+tenure_case(faults LABELS pure slow QUICK 1 SHORT 120 LONG 2000 TIMEOUT 1200)
 tenure_case(asserts LONG 500)
 tenure_case(orders LABELS pure slow QUICK 1 SHORT 60 LONG 2000 TIMEOUT 1200)
 tenure_case(reads LABELS pure SHORT 12 LONG 200 TIMEOUT 1200)
