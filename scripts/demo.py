@@ -32,7 +32,7 @@ You saw:
   - no lease lost when the leader was killed, nor when all three nodes were"""
 NEXT = """
 The demo's nodes have stopped. To see the dashboard, start new ones and open the printed address:
-  export PATH={build}:$PATH
+{enter}  export PATH={build}:$PATH
   tenure cluster dev 3 --dir build/tour
 README.md goes on from there, and docs/recipes.md has more.
 """
@@ -442,7 +442,8 @@ def main():
         nodes.end()
     if not story.differences:
         print(SUMMARY)
-    print(NEXT.format(build=shlex.quote(os.path.abspath(sys.argv[1]))))
+    enter = "  scripts/container\n" if "TENURE_IN_CONTAINER" in os.environ else ""
+    print(NEXT.format(enter=enter, build=shlex.quote(os.path.abspath(sys.argv[1]))))
     print(f"demo: {story.steps} steps in {time.monotonic() - began_s:.0f} s, "
           f"{story.differences} differences")
     sys.exit(1 if story.differences else 0)

@@ -32,8 +32,9 @@ bare_root() {
     if [ -z "$(find "$tarball" -mtime -30 2>/dev/null)" ]; then
         echo "fresh: debootstrap $suite"
         work=$(mktemp -d "$cache/$suite.XXXXXX")
+        # All suites share the script of sid, and an older debootstrap lacks the newer names.
         debootstrap --variant=minbase --include=sudo,git,ca-certificates --keyring="$keyring" \
-            "$suite" "$work" "$uri" >"$cache/$suite.log" 2>&1 ||
+            "$suite" "$work" "$uri" sid >"$cache/$suite.log" 2>&1 ||
             { tail -n 20 "$cache/$suite.log" >&2; rm -rf "$work"; die "debootstrap failed"; }
         rm -rf "$work"/var/cache/apt/archives/*.deb "$work"/var/lib/apt/lists/*
         tar -C "$work" -c --one-file-system -f "$tarball.new" .
@@ -54,7 +55,7 @@ write_sources() {
     fi
 }
 
-# The machine's way to its mirror: proxies, certificates, names.
+# The machine's way to its mirror: proxies, certificates, dates, names.
 copy_network_settings() {
     local root=$1 file
     for file in /etc/apt/apt.conf.d/*.conf /etc/apt/apt.conf.d/*proxy* /etc/apt/apt.conf; do
@@ -65,6 +66,8 @@ copy_network_settings() {
     if [ -d /etc/apt/auth.conf.d ]; then
         cp -r /etc/apt/auth.conf.d "$root/etc/apt/"
     fi
+    apt-config dump Acquire::Check-Date Acquire::Check-Valid-Until \
+        >"$root/etc/apt/apt.conf.d/90dates"
     cp -L /etc/resolv.conf /etc/hosts "$root/etc/"
     if compgen -G "/usr/local/share/ca-certificates/*.crt" >/dev/null; then
         cp /usr/local/share/ca-certificates/*.crt "$root/usr/local/share/ca-certificates/"
@@ -90,6 +93,7 @@ inside() {
     # shellcheck disable=SC2016 # expanded by the inner shell
     unshare --mount --pid --fork --kill-child bash -c '
         set -e
+        mount --bind "$1" "$1" # `unshare --mount` needs / to be a mount point
         mount -t proc proc "$1/proc"
         mount --rbind /dev "$1/dev"
         mount --rbind /sys "$1/sys"
