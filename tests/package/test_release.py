@@ -315,18 +315,6 @@ def case_release_service(native: Release) -> None:
         machine.sh("tenure --deadline 60s cluster init; tenure --deadline 60s claim box")
 
 
-def advice_on_ubuntu(folder: pathlib.Path) -> str:
-    """The command with which scripts/demo ends there."""
-    if os.geteuid() != 0:
-        raise Skip("needs root, to mount another /etc/os-release")
-    (folder / "os-release").write_text('ID=ubuntu\nVERSION_CODENAME=noble\nPRETTY_NAME="Ubuntu"\n')
-    done = subprocess.run(
-        ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/os-release && exec "$1"',
-         folder / "os-release", ROOT / "scripts/demo"], capture_output=True, text=True, check=False)
-    check(done.returncode == 1 and "this is Ubuntu" in done.stderr, str(done))
-    return done.stderr.partition("\n\n")[2].strip()
-
-
 def follow_advice(command: str, folder: pathlib.Path) -> None:
     os.chdir(folder)
     try:
@@ -339,7 +327,7 @@ def follow_advice(command: str, folder: pathlib.Path) -> None:
 def case_release_other_linux(native: Release, tmp_path: pathlib.Path) -> None:
     """The advice works, with the release's image in the place of its build."""
     load_image(native)
-    build, _, rest = advice_on_ubuntu(tmp_path).partition(" && ")
+    build, _, rest = code_block("Static programs from Docker").partition(" && ")
     check(build == "docker build -t tenure .", build)
     follow_advice(rest, tmp_path)
 
@@ -360,7 +348,7 @@ def case_release_dockerfile(native: Release, tmp_path: pathlib.Path) -> None:
         return {key: value for key, value in config.items() if value and key != "Image"}, files
 
     require_debian()
-    follow_advice(advice_on_ubuntu(tmp_path), copy_source(tmp_path / "source"))
+    follow_advice(code_block("Static programs from Docker"), copy_source(tmp_path / "source"))
     built = describe()
     load_image(native)
     check(built == describe(), f"{built}\ndiffers from the release's\n{describe()}")

@@ -1,0 +1,93 @@
+"""What scripts/setup and scripts/demo decide, on machines that consist of stub commands."""
+import os
+import pathlib
+import shutil
+import subprocess
+
+import pytest
+
+pytestmark = [pytest.mark.pure, pytest.mark.quick]
+
+SCRIPTS = pathlib.Path(__file__).resolve().parents[2] / "scripts"
+TOOLS = "awk cat cp dirname env grep mkdir mktemp rm sed sort stat tail tar true".split()
+# `has/NAME` and `offers/PACKAGE` hold versions. What has no such file is there, and new enough.
+STUBS = {
+    "id": "echo 1000",
+    "ninja": "",
+    "gcc": "echo /",
+    "cmake": 'echo "cmake version $(cat has/cmake || echo 4.1.0)"',
+    "pkgconf": 'cat "has/$2" || echo 99',
+    "apt-cache": '[ "$1" = policy ] && echo "  Candidate: $(cat "offers/$2" || echo 99)"',
+    "apt-get": 'case "$*" in *update) cp updates/* offers ;;'
+               '*) echo "$*" >installed; rm has/*; echo 0.22.1 >has/raft ;; esac',
+    "sudo": ': >asked-for-root; exec "$@"',
+    "docker": 'echo "$*" >"docker-$1"; cat >/dev/null',
+}
+
+
+@pytest.fixture
+def run(tmp_path):
+    """Runs a command on a machine with these files and stubs. A stub that is None is absent."""
+    def run(command, files=(), stubs=(), **environment):
+        programs = {f"bin/{name}": f"#!/bin/sh\n{text}"
+                    for name, text in {**STUBS, **dict(stubs)}.items() if text is not None}
+        for name, text in {"has/raft": "0.22.1", "offers/libraft-dev": "0.22.1-1+b1",
+                           "updates/gcc": "4:14", **programs, **dict(files)}.items():
+            (tmp_path / name).parent.mkdir(exist_ok=True)
+            (tmp_path / name).write_text(f"{text}\n")
+            (tmp_path / name).chmod(0o755)
+        for tool in TOOLS:
+            (tmp_path / "bin" / tool).symlink_to(shutil.which(tool))
+        shutil.copytree(SCRIPTS, tmp_path / "scripts")
+        return subprocess.run(f"scripts/{command}".split(), cwd=tmp_path, text=True, input="",
+                              env={"PATH": str(tmp_path / "bin"), **environment}, check=False,
+                              capture_output=True)
+    return run
+
+
+@pytest.mark.parametrize("files", [{}, {"has/msgpack-c": ""}, {"has/libuv": "1.44"}])
+def test_with_everything_present_it_needs_no_root_and_no_apt(run, files):
+    assert run("setup --demo", files, {"apt-get": None, "sudo": None}).returncode == 0
+
+
+def test_apt_installs_only_what_is_missing(run, tmp_path):
+    done = run("setup --demo", {"has/raft": "", "has/libuv": "1.9.0", "has/msgpack": "",
+                                "has/msgpack-c": "", "offers/libmsgpack-c-dev": "(none)"})
+    assert done.returncode == 0
+    assert (tmp_path / "installed").read_text().endswith(
+        "recommends libraft-dev libuv1-dev libmsgpack-dev\n")
+
+
+@pytest.mark.parametrize("files, stubs, reason, asks_for_root", [
+    ({"has/raft": "", "offers/libraft-dev": "0.18.1-1"}, {}, "only libraft-dev 0.18.1", False),
+    ({"has/raft": "0.23.0", "updates/libraft-dev": "0.23.0-1"}, {}, "0.22.1 exactly", True),
+    ({"has/cmake": "3.22.1", "offers/cmake": "3.22.1-1"}, {}, "cmake 3.25 or later", False),
+    ({"offers/liblz4-dev": "(none)"}, {}, "apt has no liblz4-dev", True),
+    ({}, {"apt-get": None}, "there is no apt", False),
+    ({}, {"sudo": None}, "needs root", False),
+    ({}, {"sudo": "exit 1"}, "needs root", False),
+])
+def test_otherwise_it_installs_nothing_and_uses_docker(run, tmp_path, files, stubs, reason,
+                                                       asks_for_root):
+    done = run("demo", {"has/liblz4": "", **files}, stubs)
+    assert done.returncode == 0 and reason in done.stderr
+    assert not (tmp_path / "installed").exists()
+    assert (tmp_path / "asked-for-root").exists() == asks_for_root
+    command = (tmp_path / "docker-run").read_text()
+    assert f"--user {os.geteuid()}:" in command and command.endswith(" scripts/demo\n")
+
+
+@pytest.mark.parametrize("docker, advice", [
+    (None, "there is no Docker"), ("exit 1", "does not answer"),
+    ("echo permission denied; exit 1", "sudo scripts/container scripts/demo"),
+])
+def test_without_docker_it_names_what_is_missing(run, docker, advice):
+    done = run("demo", {"has/liblz4": ""}, {"apt-get": None, "ninja": None, "docker": docker})
+    assert done.returncode == 1 and advice in done.stderr
+    assert ":\n  ninja-build\n  liblz4-dev\ncontainer: " in done.stderr
+
+
+@pytest.mark.parametrize("source, code", [(".", 0), ("elsewhere", 1)])
+def test_the_source_of_libraft_stands_in_for_its_package(run, source, code):
+    assert run("setup --build", {"has/raft": "0.18.1", "src/raft.c": ""}, {"apt-get": None},
+               TENURE_RAFT_SOURCE=source).returncode == code
