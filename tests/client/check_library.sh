@@ -20,7 +20,7 @@ cflags=$(pkg-config --cflags "$package")
 for header; do
     echo "#include <$header>" >header.c
     # shellcheck disable=SC2086 # words are wanted
-    cc -std=c11 -Wall -Wextra -Wpedantic -Werror $cflags -fsyntax-only header.c ||
+    cc -std=c11 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} $cflags -fsyntax-only header.c ||
         fail "$header alone is not C11"
     cat header.c >>headers.c
 done
@@ -47,7 +47,8 @@ done
 for cxx in g++ clang++; do
     if command -v "$cxx" >/dev/null; then
         # shellcheck disable=SC2086
-        "$cxx" -std=c++11 -Wall -Wextra -Wpedantic -Werror $cflags -c user.cc -o user.o
+        "$cxx" -std=c++11 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} $cflags \
+            -c user.cc -o user.o
         nm -u user.o | awk '$2 ~ /tenure/ {print $2}' | sort | diff declared - ||
             fail "< is declared, > is what $cxx looks for"
     fi

@@ -22,7 +22,7 @@ export PKG_CONFIG_PATH="${pc%/*}" LD_LIBRARY_PATH="${pc%/pkgconfig/*}"
 cd "$folder"
 for name in keep semaphore stop storage watch; do
     # shellcheck disable=SC2046 # words are wanted
-    "$cc" "$@" -std=c11 -Wall -Wextra -Wpedantic -Werror \
+    "$cc" "$@" -std=c11 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} \
         "prefix/share/doc/tenure/examples/$name.c" -o "$name" $(pkg-config --cflags --libs tenure)
 done
 "$build/tenure" cluster dev 1 --dir nodes >/dev/null

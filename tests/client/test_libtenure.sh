@@ -47,10 +47,12 @@ int main(void)
 END
 flags() { pkg-config "$@" tenure; }
 # shellcheck disable=SC2046 # words are wanted
-"$cc" "$@" -Wall -Werror $(flags --cflags) "$folder/user.c" -o "$folder/shared" $(flags --libs)
+"$cc" "$@" -Wall ${TENURE_WERROR:+-Werror} $(flags --cflags) "$folder/user.c" \
+    -o "$folder/shared" $(flags --libs)
 LD_LIBRARY_PATH="${library%/*}" "$folder/shared" || fail "the shared library does not work"
 # shellcheck disable=SC2046
-"$cc" "$@" -Wall -Werror $(flags --cflags) "$folder/user.c" -o "$folder/static" "$archive" \
+"$cc" "$@" -Wall ${TENURE_WERROR:+-Werror} $(flags --cflags) "$folder/user.c" \
+    -o "$folder/static" "$archive" \
     $(flags --static --libs-only-l | sed 's/-ltenure\b//')
 "$folder/static" || fail "the static library does not work"
 

@@ -68,8 +68,15 @@ def test_a_planted_fault_is_found_unless_excepted(linter, path, text, finding):
                 ).returncode == 0
 
 
-def test_changed_leaves_out_what_is_committed():
+def test_changed_leaves_out_what_is_committed(monkeypatch):
+    monkeypatch.setenv("TENURE_WERROR", "1")
     files = {"tests/x/test_x.py": "import os\n", "tests/lint/exceptions": ""}
     assert lint("flake8", files, "--changed").returncode == 1
     assert lint("flake8", files, "--changed", commit=True).returncode == 0
     assert lint("flake8", files, commit=True).returncode == 1
+
+
+def test_findings_in_changed_files_only_warn_a_user(monkeypatch):
+    monkeypatch.delenv("TENURE_WERROR", raising=False)
+    seen = lint("flake8", {"x.py": "import os\n", "tests/lint/exceptions": ""}, "--changed")
+    assert seen.returncode == SKIPPED and "F401" in seen.stdout

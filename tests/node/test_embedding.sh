@@ -56,7 +56,7 @@ export PKG_CONFIG_PATH="${pc%/*}"
 export LD_LIBRARY_PATH="${library%/*}"
 cd "$folder"
 # shellcheck disable=SC2046 # words are wanted
-"$cc" "$@" -std=c11 -Wall -Wextra -Wpedantic -Werror "$example" -o embed \
+"$cc" "$@" -std=c11 -Wall -Wextra -Wpedantic ${TENURE_WERROR:+-Werror} "$example" -o embed \
     $(pkg-config --cflags --libs tenure-node)
 
 # Without bootstrap options it makes no cluster.

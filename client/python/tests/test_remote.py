@@ -460,6 +460,7 @@ def test_blocks_are_released_while_the_interpreter_exits(url, local, environment
 PROGRAM = """
 import asyncio, ssl, sys, uuid
 
+asyncio.new_event_loop().close()  # Python 3.14 chooses the kind of loop at its first use
 for module, names in ((time, "CLOCK_MONOTONIC clock_gettime_ns"), (select, "poll"),
                       (os, "fork register_at_fork getuid")):
     for name in names.split():

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import sys
 from unittest import mock
 
 import pytest
@@ -9,6 +10,11 @@ import pytest
 import tenure.aio
 
 pytestmark = pytest.mark.pure
+
+USE_WITH = "blocks: use `with`, .* tenure.aio.Client"
+USE_ASYNC_WITH = "use `async with`, .* tenure.Client"
+if sys.version_info >= (3, 14):  # it misses the method that leaves the block first, and explains
+    USE_WITH, USE_ASYNC_WITH = "mean to use 'with'", "mean to use 'async with'"
 
 each_kind = pytest.mark.parametrize("make", [
     lambda client: client, lambda client: client.lock("box", ttl_ms=1000),
@@ -24,7 +30,7 @@ def test_async_with_on_a_blocking_object(make):
             pass
 
     made = make(tenure.Client("/nobody/listens"))
-    with pytest.raises(TypeError, match="blocks: use `with`, .* tenure.aio.Client"):
+    with pytest.raises(TypeError, match=USE_WITH):
         asyncio.run(enter())
     assert not hasattr(made, "__aenter__")
     assert not isinstance(made, contextlib.AbstractAsyncContextManager)
@@ -33,7 +39,7 @@ def test_async_with_on_a_blocking_object(make):
 @each_kind
 def test_with_on_an_asyncio_object(make):
     made = make(tenure.aio.Client("/nobody/listens"))
-    with pytest.raises(TypeError, match="use `async with`, .* tenure.Client"), made:
+    with pytest.raises(TypeError, match=USE_ASYNC_WITH), made:
         pass
     assert not hasattr(made, "__enter__")
     assert not isinstance(made, contextlib.AbstractContextManager)

@@ -14,6 +14,7 @@ import pytest
 from harness import Cluster, Skip, check, check_time, free_port, wait_until
 from manual_pages import follow_tour
 from node_reports import metric
+from node_start import unshare
 from proxy import Proxy
 from remote_callers import PATIENT_MS, TTL_MS, Client, fault, tenure
 
@@ -390,7 +391,7 @@ def case_remote_names():
 
         def count(host, deadline, namespaces, *prefix):
             return subprocess.run(
-                ["unshare", namespaces, "sh", "-c", mounts + 'exec "$@"', "sh", *prefix,
+                [*unshare(namespaces), "sh", "-c", mounts + 'exec "$@"', "sh", *prefix,
                  cluster.program("tenure"), "count", "--deadline", deadline, "--socket",
                  f"tenure://{host}:{port}?token_file={token_file}"],
                 capture_output=True, text=True, timeout=20, check=False)

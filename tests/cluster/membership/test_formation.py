@@ -71,7 +71,7 @@ def case_formation_sizes():
     with voters(5) as cluster:
         hosts = os.path.join(cluster.folder, "hosts")
         open(hosts, "w", encoding="ascii").close()
-        if subprocess.run([*with_file("/etc/hosts", hosts), "true"], check=False,
+        if subprocess.run(["unshare", "--mount", "true"], check=False,
                           capture_output=True).returncode == 0:
             name_late(cluster, hosts)
         else:

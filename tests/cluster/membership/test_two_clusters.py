@@ -7,7 +7,7 @@ import subprocess
 from ephemeral_nodes import Sidecar, invite
 from forming import (OPTIONS, configure, empty, expect_held, expect_waiting, make_secret, take,
                      voters, wait_formed)
-from harness import Cluster, Skip, check, wait_until
+from harness import Cluster, check, wait_until
 from hosts import with_file
 from rival_clusters import (CALLS, expect_fenced, expect_reported, grow_from_one, restore_on,
                             status_of)
@@ -58,8 +58,6 @@ def case_emptied_founder_moved():
         hosts = os.path.join(cluster.folder, "hosts")
         write_text(hosts, "127.0.0.1 founder\n")
         prefix = with_file("/etc/hosts", hosts)
-        if subprocess.run([*prefix, "true"], check=False, capture_output=True).returncode != 0:
-            raise Skip("no mount namespace for a private /etc/hosts")
         for node in cluster.nodes:
             node.prefix = prefix
         first.advertised = f"founder:{first.port}"

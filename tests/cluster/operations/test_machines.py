@@ -13,6 +13,7 @@ import pytest
 
 from harness import Cluster, Skip, check, free_port, wait_until
 from hosts import Names
+from node_start import unshare
 
 CONFIG = 2
 TLS_POLICY = ("openssl_conf = init\n[init]\nssl_conf = ssl\n"
@@ -126,10 +127,8 @@ def case_open_files():
 @contextlib.contextmanager
 def own_network(*commands):
     """The beginning of a command that runs in a network namespace with these addresses."""
-    if os.geteuid() != 0:
-        raise Skip("needs root, to make a network")
     script = " && ".join(["ip link set lo up", *commands, "echo up", "read end"])
-    with subprocess.Popen(["unshare", "--net", "sh", "-c", script], stdin=subprocess.PIPE,
+    with subprocess.Popen([*unshare("--net"), "sh", "-c", script], stdin=subprocess.PIPE,
                           stdout=subprocess.PIPE, text=True) as keeper:
         if keeper.stdout.readline() != "up\n":
             raise Skip("no network of its own can be made on this machine")

@@ -4,7 +4,8 @@ import os
 import pathlib
 import subprocess
 
-from harness import Skip, check, wait_until
+from harness import check, wait_until
+from node_start import unshare
 
 
 def prepare_disks(cluster, sync_ms=600):
@@ -28,8 +29,7 @@ def slow_disks(*nodes):
 @contextlib.contextmanager
 def small_disks(cluster, nodes, length):
     """Meanwhile the data directories of these nodes are file systems of that many bytes."""
-    if os.geteuid() != 0:
-        raise Skip("needs root, to mount small file systems")
+    unshare("--mount")  # skips where nothing can be mounted
     mounted = []
     try:
         for node in nodes:

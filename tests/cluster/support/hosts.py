@@ -10,6 +10,7 @@ import os
 import subprocess
 
 from harness import Skip, check
+from node_start import unshare
 
 CUT = 1000  # of a thousand packets
 TCP, UDP = 6, 17  # as IP counts them
@@ -17,7 +18,7 @@ TCP, UDP = 6, 17  # as IP counts them
 
 def with_file(there, path):
     """Begins a command that has this file in the place of the machine's, and becomes it."""
-    return ["unshare", "--mount", "--", "sh", "-c", f'mount --bind "$0" {there} && exec "$@"', path]
+    return [*unshare("--mount"), "sh", "-c", f'mount --bind "$0" {there} && exec "$@"', path]
 
 
 class Network:

@@ -30,7 +30,6 @@ REQUESTS = [
     (f"GET /livez HTTP/1.1\r\n{HOST}Content-Length: 00\r\n", 200),
     (f"GET /livez HTTP/1.1\r\n{HOST}Content-Length: 0\r\nContent-Length: 5\r\n", 400),
     (f"GET /livez HTTP/1.1\r\n{HOST}Content-Length: -1\r\n", 400),
-    (f"GET /livez HTTP/1.1\r\n{HOST}Transfer-Encoding: gzip\r\n", 400),
     (f"GET /livez HTTP/2.0\r\n{HOST}", 505),
     (f"OPTIONS * HTTP/1.1\r\n{HOST}", 405),
 ]
@@ -62,6 +61,9 @@ def case_http_syntax():
         address = address_of(cluster.nodes[0])
         wrong = [(head, codes) for head, code in REQUESTS
                  if (codes := codes_of(address, f"{head}\r\n")) != [code]]
+        # A newer libmicrohttpd refuses an unknown coding itself, with 501.
+        codes = codes_of(address, f"GET /livez HTTP/1.1\r\n{HOST}Transfer-Encoding: gzip\r\n\r\n")
+        check(codes in ([400], [501]), f"with an unknown coding: {codes}")
         # Some health checks send no Host. libmicrohttpd 1.0 refuses that itself, as RFC 9112 asks.
         version = subprocess.check_output(["pkgconf", "--modversion", "libmicrohttpd"], text=True)
         codes = codes_of(address, "GET /livez HTTP/1.1\r\n\r\n")

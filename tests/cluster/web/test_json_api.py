@@ -154,9 +154,11 @@ def check_bodies(node, api):
 
     check(exchange("Expect: 100-continue\r\nContent-Length: 2", b"{}") == [100, 200], "continue")
     check(exchange("Expect: 100-continue\r\nContent-Length: 262145") == [413], "refused unread")
-    for head in ("Content-Length: 2\r\nTransfer-Encoding: chunked", "Transfer-Encoding: gzip",
+    for head in ("Content-Length: 2\r\nTransfer-Encoding: chunked",
                  "Content-Length: 2\r\nContent-Length: 3", "Authorization: Bearer b"):
         check(exchange(head) == [400], f"{head!r} is ambiguous")
+    # A newer libmicrohttpd refuses an unknown coding itself, with 501.
+    check(exchange("Transfer-Encoding: gzip") in ([400], [501]), "an unknown coding")
     expect(api.ask("POST", "count", b"{}".ljust(262144)), 200)
     expect(api.ask("POST", "count", iter([b"{", b"}"])), 200)
     expect(api.ask("POST", "count", iter([b"{}", b" " * 262143])), 413, "256 KiB")
