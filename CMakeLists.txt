@@ -112,7 +112,12 @@ if(NOT TENURE_RAFT_SOURCE AND NOT "$ENV{TENURE_RAFT_SOURCE}" STREQUAL "")
     endif()
 endif()
 if(TENURE_RAFT_SOURCE)
-    set(RAFT_INCLUDE_DIRS ${TENURE_RAFT_SOURCE}/include)
+    # raft.h is generated, and included by a relative path, so a copy of the source is built.
+    set(raft_copy ${PROJECT_BINARY_DIR}/libraft)
+    file(COPY ${TENURE_RAFT_SOURCE}/src ${TENURE_RAFT_SOURCE}/include DESTINATION ${raft_copy}
+        PATTERN raft.h EXCLUDE)
+    set(RAFT_INCLUDE_DIRS ${raft_copy}/include)
+    configure_file(${RAFT_INCLUDE_DIRS}/raft.h.in ${RAFT_INCLUDE_DIRS}/raft.h @ONLY)
 endif()
 
 # The guard cures defects of exactly one version of libraft and uses its internals' sizes; another
@@ -149,9 +154,8 @@ foreach(function byteCrc32 UvOsIoSetup UvOsIoDestroy UvOsIoSubmit UvOsIoGetevent
 endforeach()
 target_include_directories(Tenure::raft SYSTEM INTERFACE ${RAFT_INCLUDE_DIRS})
 if(TENURE_RAFT_SOURCE)
-    file(GLOB raft_sources ${TENURE_RAFT_SOURCE}/src/*.c)
+    file(GLOB raft_sources ${raft_copy}/src/*.c)
     add_library(raft-source STATIC ${raft_sources})
-    target_include_directories(raft-source PRIVATE ${TENURE_RAFT_SOURCE}/include)
     target_compile_options(raft-source PRIVATE -w)
     target_compile_definitions(raft-source
         PRIVATE LZ4_AVAILABLE LZ4_ENABLED HAVE_LINUX_AIO_ABI_H=1)
