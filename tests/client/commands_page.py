@@ -1,13 +1,15 @@
 """Turns the output of `tenure help COMMAND` into the Markdown of docs/commands.md."""
 import collections
 import re
+import textwrap
 
 HELP = re.compile(r"Usage: (?P<usage>[^\n]*)\n\n(?P<about>.*?)\nOptions:\n(?P<options>.*?)"
                   r"\nExample:\n(?P<example>.*?)\nExit codes:\n(?P<exits>.*)", re.DOTALL)
 # Only one blank may follow a long option, so a capitalized word is its meaning and not its value.
 OPTION = re.compile(r"^  ((?:-., )?--\S+(?: (?![A-Z][a-z])\S+)?) +(.*(?:\n   .*)*)", re.MULTILINE)
 # The page explains these once, and only names them under each command.
-SHARED = ("--namespace NAME", "--socket FILE", "--deadline DURATION", "--json", "-h, --help")
+SHARED = ("--owner NAME", "--ttl DURATION", "--permit KEY=LIMIT", "--meta TEXT", "--identity TEXT",
+          "--namespace NAME", "--socket FILE", "--deadline DURATION", "--json", "-h, --help")
 
 
 def prose(text):
@@ -16,6 +18,10 @@ def prose(text):
     parts[::2] = [re.sub(r"--[a-z][a-z-]*|\$\w+", r"`\g<0>`", re.sub(r"[*<]", r"\\\g<0>", part))
                   for part in parts[::2]]
     return "`".join(parts)
+
+
+def wrapped(text, indent=""):
+    return textwrap.fill(text, 160, subsequent_indent=indent, break_on_hyphens=False)
 
 
 def table(options):
@@ -35,7 +41,7 @@ def contents(names):
         group, _, word = f"tenure {name}".rpartition(" ")
         groups[group].append(f"[{word}](#{name.replace(' ', '-')})")
     for group, links in groups.items():
-        yield f"- `{group}`: {', '.join(links)}"
+        yield wrapped(f"- `{group}`: {', '.join(links)}", "  ")
 
 
 def section(name, parts, shared, usual_exits):
@@ -43,7 +49,7 @@ def section(name, parts, shared, usual_exits):
     options = OPTION.findall(parts["options"])
     yield f"## {name}"
     yield f"`{parts['usage']}`"
-    yield prose(parts["about"])
+    yield wrapped(prose(parts["about"]))
     if own := [option for option in options if option not in shared]:
         yield table(own)
     if named := [f"`{label.split()[0]}`" for label, meaning in options
@@ -51,7 +57,9 @@ def section(name, parts, shared, usual_exits):
         yield f"Common options: {', '.join(named)}."
     yield "\n".join("  " + line for line in parts["example"].splitlines())
     if parts["exits"] != usual_exits:
-        yield f"Exit codes: {exit_codes(parts['exits'])}"
+        errors = usual_exits.split("\n", 1)[1]
+        exits = parts["exits"].replace(errors, "the [common errors](#common-options)")
+        yield wrapped(f"Exit codes: {exit_codes(exits)}")
 
 
 def commands_page(helps):
@@ -61,8 +69,8 @@ def commands_page(helps):
               if option[0] in SHARED]
     [(usual_exits, _)] = collections.Counter(
         parts["exits"] for parts in parsed.values()).most_common(1)
-    paragraphs = ["\n".join(contents(parsed)), "## Common options", table(shared),
-                  f"Exit codes, unless a command lists its own: {exit_codes(usual_exits)}"]
+    exits = f"Exit codes, unless a command lists its own: {exit_codes(usual_exits)}"
+    paragraphs = ["\n".join(contents(parsed)), "## Common options", table(shared), wrapped(exits)]
     for name, parts in parsed.items():
         paragraphs += section(name, parts, shared, usual_exits)
     return "\n" + "\n\n".join(paragraphs) + "\n\n"
