@@ -138,7 +138,7 @@ def case_go_shares_a_semaphore(tmp_path):
 def blocks(language):
     page = (ROOT / "docs" / "go.md").read_text("utf-8")
     found = re.findall(rf"^```{language}\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-    check(len(found) == {"sh": 2, "go": 3}[language], "docs/go.md has a block that no test runs")
+    check(len(found) == 2, "docs/go.md has a block that no test runs")
     return found
 
 
@@ -152,18 +152,6 @@ def case_go_first_program(tmp_path):
         os.environ.update(CHECKOUT=str(ROOT), TENURE_SOCKET=cluster.nodes[0].socket_path)
         output = run(module, "sh", "-ec", blocks("sh")[0])
     check(re.search(r"writing with fencing token \d+", output), output)
-
-
-def build_recipe(directory, name, block, *requirements):
-    """Builds NAME.go.in of this directory, with the page's block in place of its `// BLOCK`."""
-    template = (pathlib.Path(__file__).parent / f"{name}.go.in").read_text("utf-8")
-    (directory / "main.go").write_text(template.replace("// BLOCK\n", block))
-    run(directory, "go", "mod", "init", name)
-    run(directory, "go", "mod", "edit", f"-replace=tenure.invalid/tenure={CLIENT}", *requirements)
-    if subprocess.run(["go", "mod", "tidy"], cwd=directory, check=False).returncode:
-        raise Skip(f"the modules of the recipe for {name} cannot be fetched")
-    run(directory, "go", "build", "-race", "-buildvcs=false")  # -race shares the tests' cache.
-    return directory / name
 
 
 @pytest.mark.timeout(600)
@@ -236,9 +224,10 @@ def case_go_manager_recipe(tmp_path: pathlib.Path) -> None:
 
 @pytest.mark.timeout(600)
 def case_go_gocron_recipe(tmp_path):
-    use_go(ELECTORS)  # gocron too needs a recent Go.
-    program = build_recipe(tmp_path, "gocron", blocks("go")[2],
-                           "-require=github.com/go-co-op/gocron/v2@v2.23.2")
+    example, program = ROOT / "client/examples/gocron", tmp_path / "gocron"
+    use_go(example)
+    # -race shares the tests' cache.
+    run(example, "go", "build", "-race", "-buildvcs=false", "-o", str(program))
     ticks = tmp_path / "ticks"
 
     def runners():

@@ -19,6 +19,7 @@ from manual_pages import checkout, temporary_folder
 from redis_port import redis_server
 
 PAGE = "docs/recipes.md"
+EXAMPLES = "client/python/examples"
 ELECTION = "An election from another host"
 FENCING = "Fence writes to a database"
 FASTAPI = "A FastAPI handler with a limit for each user"
@@ -26,7 +27,7 @@ CELERY = "A Celery task that runs once"
 STREAM = "A streamed response"
 DJANGO_STREAM = "A streamed response in Django"
 DJANGO = "A transaction under a lock"
-OWN_CASES = (ELECTION, FENCING, FASTAPI, CELERY, STREAM, DJANGO_STREAM, DJANGO)
+OWN_CASES = (ELECTION, FENCING, FASTAPI, CELERY, DJANGO)
 SERVERS = f"{ROOT}/build/servers"
 # A reader that leaves while a write waits for it, so that the generator stands at its `yield`.
 STALLED_READER = """
@@ -111,13 +112,23 @@ def require_modules(*names):
             raise Skip(f"no python3-{name}; `scripts/setup --all` installs it")
 
 
+def follow(shell, section):
+    """Starts the page's node, and runs one section of the page or of the examples' README."""
+    reader = Reader({"$": shell})
+    count = reader.follow(PAGE, wanted=lambda at: at in ("", section))
+    if section not in OWN_CASES:
+        shutil.copytree(f"{ROOT}/{EXAMPLES}", shell.folder, dirs_exist_ok=True)
+        count += reader.follow(f"{EXAMPLES}/README.md", wanted=lambda at: at == section)
+    return count
+
+
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("section", [FASTAPI, STREAM], ids=["handler", "stream"])
 def case_recipes_fastapi(section):
     """The server has a network of its own, since the page uses a fixed port."""
     require_modules("fastapi", "uvicorn", "httpx")
     with Network(2) as network, checkout("build/recipes", network.on(0)) as shell:
-        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", section))
+        count = follow(shell, section)
         if section == STREAM:
             said = shell.run(f"python3 -c {shlex.quote(STALLED_READER)}")
             check(said == (0, ["closed"]), f"the generator stays open: {said}")
@@ -129,7 +140,7 @@ def case_recipes_django_stream():
     """The last reader waits for less than the TTL, so only a release can let it in."""
     require_modules("django", "gunicorn")
     with Network(2) as network, checkout("build/recipes", network.on(0)) as shell:
-        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", DJANGO_STREAM))
+        count = follow(shell, DJANGO_STREAM)
         said = shell.run("python3 -c 'import feed, django.test as test; "
                          "print(feed.feed(test.RequestFactory().head(\"/\"), \"eve\"))'")
         check("status_code=405" in str(said), f"HEAD takes a place: {said}")
@@ -141,7 +152,7 @@ def case_recipes_celery():
     require_modules("celery", "redis")
     with redis_server() as port, checkout("build/recipes") as shell:
         shell.run(f"export REDIS_URL=redis://127.0.0.1:{port}")
-        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", CELERY))
+        count = follow(shell, CELERY)
     return f"{count} commands"
 
 
@@ -187,7 +198,7 @@ def case_recipes_fencing():
     """The page's last command shows that the stale holder's write was refused."""
     with postgresql() as connect, checkout("build/recipes") as shell:
         shell.run(connect)
-        count = Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", FENCING))
+        count = follow(shell, FENCING)
         stored = shell.run('psql -Atc "SELECT body FROM reports"')
         check(stored == (0, ["fresh"]), f"the row has {stored}")
     return f"{count} commands"
@@ -223,7 +234,7 @@ def case_recipes_django():
     with postgresql() as connect, Network(2) as network, \
             checkout("build/recipes", network.on(0)) as shell:
         shell.run(connect)
-        Reader({"$": shell}).follow(PAGE, wanted=lambda at: at in ("", DJANGO))
+        follow(shell, DJANGO)
         stored = shell.run('psql -Atc "SELECT balance FROM accounts"')
         check(stored == (0, ["60"]), f"60 deposits have left {stored}")
         pathlib.Path(shell.folder, "lost.py").write_text(DEPOSITS_WITH_LOST_LOCKS)

@@ -1,0 +1,18 @@
+module gocron
+
+go 1.22
+
+require (
+	github.com/go-co-op/gocron/v2 v2.23.2
+	tenure.invalid/tenure v0.0.0-00010101000000-000000000000
+)
+
+require (
+	github.com/google/uuid v1.6.0 // indirect
+	github.com/jonboulle/clockwork v0.5.0 // indirect
+	github.com/robfig/cron/v3 v3.0.1 // indirect
+	github.com/vmihailenco/msgpack/v5 v5.4.1 // indirect
+	github.com/vmihailenco/tagparser/v2 v2.0.0 // indirect
+)
+
+replace tenure.invalid/tenure => ../../go
