@@ -305,6 +305,23 @@ UNIT(test_guard__silent_follower_is_sent_each_entry_about_once)
     assert_true(one_node_shows(all_is_repeated, NULL));
 }
 
+UNIT(test_guard__one_acknowledgement_brings_all_short_entries)
+{
+    struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);
+    raft_set_max_inflight_entries(&node->raft, 8);
+    raft_index before = raft_last_index(&node->raft);
+    for (unsigned idx = 0; idx < 40; idx++) {
+        assert_int_equal(one_node_propose(node, idx), 0);
+    }
+    one_node_run_ms(node, 5);
+    unsigned since = node->sent_count;
+    assert_true(one_node_ack(node, 3, 0, before + 8));
+    raft_index follows = 0;
+    unsigned count = entries_to_3(node, since, &follows);
+    assert_int_equal(follows + count, before + 40);
+    one_node_destroy(node);
+}
+
 UNIT(test_guard__who_lacks_entries_gets_them_at_the_next_tick)
 {
     struct one_node *node = leader_of_three(GUARD_WORKAROUNDS_ALL);

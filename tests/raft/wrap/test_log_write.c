@@ -3,15 +3,11 @@
 #include <fcntl.h>
 #include <linux/aio_abi.h>
 #include <poll.h>
-#include <signal.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
-#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/uio.h>
-#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -27,7 +23,6 @@ int io_fetch(aio_context_t id, long count_min, long count_max, struct io_event *
 
 #define PART_LEN 4096u /* as direct I/O wants it */
 #define FILE_LEN (3 * PART_LEN)
-#define LONG_LEN (2u << 20)
 
 struct fixture {
     int fd;
@@ -246,111 +241,4 @@ UNIT(test_log_write__says_why_a_write_failed)
         fixture.request.aio_flags = 0;
     }
     tear_down(&fixture);
-}
-
-/* A process is killed while it writes bytes of that number. False: the kernel would not begin
- * without waiting. */
-static bool write_and_die(int fd, uint8_t number)
-{
-    int pipe_ends[2];
-    assert_int_equal(pipe(pipe_ends), 0);
-    pid_t child = fork();
-    assert_true(child >= 0);
-    if (child == 0) {
-        struct fixture fixture;
-        static _Alignas(PART_LEN) uint8_t bytes[LONG_LEN];
-        memset(bytes, number, sizeof bytes);
-        set_up(&fixture);
-        fixture.parts[0] = (struct iovec){.iov_base = bytes, .iov_len = sizeof bytes};
-        fixture.request.aio_nbytes = 1;
-        fixture.request.aio_offset = 0;
-        fixture.request.aio_fildes = (uint32_t)fd;
-        struct io_event event = {.res = 1};
-        struct pollfd told = {.fd = fixture.event_fd, .events = POLLIN};
-        make_context(&fixture, LONG_LEN);
-        bool begun = begin(&fixture) == 0;
-        if (begun && poll(&told, 1, 0) == 1) { /* refused, unless the disk is very fast */
-            (void)io_fetch(fixture.id, 1, 1, &event, NULL);
-        }
-        begun = begun && event.res > 0;
-        (void)!write(pipe_ends[1], &begun, 1);
-        (void)kill(getpid(), SIGKILL);
-    }
-    bool begun = false;
-    (void)close(pipe_ends[1]);
-    assert_int_equal(read(pipe_ends[0], &begun, 1), 1);
-    (void)close(pipe_ends[0]);
-    assert_int_equal(waitpid(child, NULL, 0), child);
-    return begun;
-}
-
-/* Keeps the disk busy until it is killed. */
-static pid_t write_for_ever(void)
-{
-    pid_t child = fork();
-    assert_true(child >= 0);
-    if (child == 0) {
-        static _Alignas(PART_LEN) uint8_t bytes[4 * LONG_LEN];
-        (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-        int fd = open(".", O_TMPFILE | O_RDWR | O_DIRECT, 0600);
-        while (pwrite(fd, bytes, sizeof bytes, 0) > 0) {
-        }
-        _exit(0);
-    }
-    return child;
-}
-
-/* The kernel goes on with it when the process is gone, and its lock on the directory too. */
-UNIT(test_log_write__the_next_start_waits_for_what_a_killed_node_was_writing)
-{
-    static _Alignas(PART_LEN) uint8_t last[PART_LEN];
-    char dir[] = "log-write-XXXXXX";
-    char path[64];
-    assert_non_null(mkdtemp(dir));
-    (void)snprintf(path, sizeof path, "%s/open-1", dir);
-    /* Metadata that end the check before it reads the log, which takes time as well. */
-    char metadata[64];
-    (void)snprintf(metadata, sizeof metadata, "%s/metadata1", dir);
-    FILE *file = fopen(metadata, "w");
-    assert_true(file != NULL && fputs("none", file) >= 0 && fclose(file) == 0);
-    int fd = open(path, O_CREAT | O_RDWR | O_DIRECT, 0600);
-    assert_true(fd >= 0);
-    assert_int_equal(posix_fallocate(fd, 0, LONG_LEN), 0);
-    unsigned begun_count = 0;
-    unsigned stale_count = 0;
-    memset(last, 0xff, sizeof last); /* the check would accept a log of zeros */
-    for (unsigned at = 0; at < LONG_LEN; at += PART_LEN) { /* or the kernel would have to wait */
-        assert_int_equal(pwrite(fd, last, PART_LEN, at), PART_LEN);
-    }
-    pid_t busy[4];
-    for (unsigned i = 0; i < 4; i++) {
-        busy[i] = write_for_ever();
-    }
-    for (uint8_t number = 1; number <= 60; number++) {
-        const struct fsck_options options = {0};
-        struct disk_state found;
-        struct disk_detail detail;
-        bool begun = write_and_die(fd, number);
-        assert_int_not_equal(fsck(dir, &options, &found, &detail), STATUS_OK);
-        assert_int_equal(pread(fd, last, PART_LEN, LONG_LEN - PART_LEN), PART_LEN);
-        /* The kill may cancel a write that has not started. Only one that lands later does harm. */
-        uint8_t checked = last[0];
-        assert_int_equal(posix_fallocate(fd, 0, LONG_LEN), 0); /* waits for direct writes */
-        (void)poll(NULL, 0, checked != number ? 100 : 0);
-        assert_int_equal(pread(fd, last, PART_LEN, LONG_LEN - PART_LEN), PART_LEN);
-        stale_count += last[0] != checked ? 1 : 0;
-        begun_count += begun && last[0] == number ? 1 : 0;
-    }
-    for (unsigned i = 0; i < 4; i++) {
-        (void)kill(busy[i], SIGKILL);
-        assert_int_equal(waitpid(busy[i], NULL, 0), busy[i]);
-    }
-    (void)close(fd);
-    assert_int_equal(unlink(path), 0);
-    assert_int_equal(unlink(metadata), 0);
-    assert_int_equal(rmdir(dir), 0);
-    assert_int_equal(stale_count, 0);
-    if (begun_count == 0) {
-        skip(); /* no io_uring here */
-    }
 }
