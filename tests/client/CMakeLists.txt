@@ -44,7 +44,7 @@ foreach(test IN ITEMS keeper/test_crowds keeper/test_keeper keeper/test_keeper_h
     tenure_test(${test} SOURCES keeper/keeper_bed.c fake_node.c LIBS tenure-client
         LABELS threads)
 endforeach()
-set_property(TEST client/test_keeper client/test_keeper_latency APPEND PROPERTY LABELS time_bound)
+set_property(TEST client/test_keeper APPEND PROPERTY LABELS time_bound)
 set_property(TEST client/test_keeper_latency APPEND PROPERTY LABELS slow)
 add_dependencies(threads tenured)
 # The flags of a sanitizer must be the user's, too.

@@ -1,6 +1,6 @@
 # Unit tests of node/: tenure_test(test_MODULE LIBS node-server), one line each.
 tenure_test(membership/test_peer_table PURE LIBS node-server)
-tenure_test(os/test_loop LIBS node-server LABELS time_bound)
+tenure_test(os/test_loop LIBS node-server)
 tenure_test(log/test_log PURE LIBS node-server)
 tenure_test(os/test_address PURE LIBS node-server)
 tenure_test(os/test_endpoint PURE LIBS node-server)
@@ -19,8 +19,7 @@ tenure_test(router/test_router_waiting PURE SOURCES router/router_bed.c LIBS nod
 tenure_test(router/test_router_tickets PURE SOURCES router/router_bed.c LIBS node-router)
 tenure_test(net/link/test_link_frame PURE LIBS node-server)
 tenure_test(net/link/test_targets PURE LIBS node-server)
-tenure_test(net/link/test_link_members SOURCES net/link/link_bed.c LIBS node-server tls-people
-    LABELS time_bound)
+tenure_test(net/link/test_link_members SOURCES net/link/link_bed.c LIBS node-server tls-people)
 tenure_test(net/link/test_link_cluster SOURCES net/link/link_bed.c LIBS node-server tls-people)
 tenure_test(net/link/test_link_silence SOURCES net/link/link_bed.c LIBS node-server tls-people)
 tenure_test(net/link/test_link_strangers SOURCES net/link/link_bed.c LIBS node-server tls-people)

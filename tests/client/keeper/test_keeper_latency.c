@@ -8,7 +8,6 @@
 
 #include "client/rpc/client.h"
 #include "fsm/base/units.h"
-#include "tests/bench/time_bound.h"
 #include "tests/client/keeper/keeper_bed.h"
 #include "tests/unit.h"
 
@@ -118,7 +117,7 @@ UNIT_WITH(test_keeper_latency__a_stop_beyond_the_deadline_keeps_its_marker,
     assert_int_equal(gateway.peer, TENURE_OUTCOME_HELD);
 }
 
-/* A refresh may last a third of the TTL, which is 2 s here. */
+/* A refresh may last a third of the TTL, which is 4 s here. */
 UNIT_WITH(test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refresh,
           gateway_set_up, gateway_tear_down)
 {
@@ -126,15 +125,15 @@ UNIT_WITH(test_keeper_latency__the_end_of_a_teardown_gives_up_a_hanging_refresh,
     struct tenure_teardown *teardown = NULL;
     struct tenure_reply *reply = NULL;
     const struct tenure_item item = {.key = "box"};
-    const struct tenure_call call = {.ttl_ms = 6000, .items = &item, .item_count = 1};
+    const struct tenure_call call = {.ttl_ms = 12000, .items = &item, .item_count = 1};
     assert_int_equal(tenure_teardown_begin(fixture->client, &call, &teardown, &reply, NULL),
                      TENURE_ERROR_NONE);
     tenure_reply_free(reply);
     assert_int_equal(kill(fixture->node, SIGSTOP), 0);
-    sleep_ms(2100);
+    sleep_ms(4100);
     uint64_t began_ns = tenure_now_ns();
     assert_int_not_equal(tenure_teardown_end(teardown, 50, NULL), TENURE_ERROR_NONE);
-    assert_true(!time_bounds_apply() || tenure_now_ns() - began_ns <= 1300 * NS_PER_MS);
+    assert_true(tenure_now_ns() - began_ns <= 3000 * NS_PER_MS);
 }
 
 /* Like a relay that hangs, this passes on nothing more from the first connection that renews. */

@@ -7,7 +7,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "tests/bench/time_bound.h"
 #include "tests/node/drive.h"
 #include "tests/unit.h"
 
@@ -241,12 +240,14 @@ UNIT_WITH(test_loop__turn_again_keeps_it_from_blocking, setup, teardown)
 {
     struct trace *trace = *state;
     loop_add_turn_end(trace->loop, on_turn_end_again, trace);
-    uint64_t start_ns = loop_clock_ns();
+    unsigned slow_count = 0;
     while (strlen(trace->text) < 20) {
+        uint64_t start_ns = loop_clock_ns();
         (void)uv_run(loop_uv(trace->loop), UV_RUN_ONCE);
+        slow_count += loop_clock_ns() - start_ns > ms_to_ns(50) ? 1 : 0;
     }
-    /* Blocking would take 75 ms for each of ten turns. */
-    assert_true(!time_bounds_apply() || loop_clock_ns() - start_ns < ms_to_ns(450));
+    /* Blocking would take 75 ms for each of ten turns. A busy machine delays only a few. */
+    assert_true(slow_count < 5);
 }
 
 static void busy_for(uint64_t ms)

@@ -9,7 +9,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "tests/bench/time_bound.h"
 #include "tests/node/net/link/link_bed.h"
 #include "tests/unit.h"
 
@@ -106,8 +105,8 @@ LINK_UNIT_ALSO_TLS(test_link__a_peer_that_stops_is_down_at_once_and_back_when_it
     bed_stop(b);
     uint64_t start_ns = loop_clock_ns();
     assert_true(drive(bed->loop, is_down, a));
-    /* Not by silence. */
-    assert_true(!time_bounds_apply() || loop_clock_ns() - start_ns < ms_to_ns(1000));
+    /* Not by silence, which takes 2 s. */
+    assert_true(loop_clock_ns() - start_ns < ms_to_ns(1700));
     assert_false(links_peer_up(a->links, 2));
 
     b = bed_start(bed, 1, 2, &bed_identity); /* on another port: it dials us */
