@@ -10,13 +10,13 @@ import json
 import os
 import random
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
 import release
 from distant_clusters import distant_cluster
-from harness import check, check_time
+from harness import check
 from http_api import port_of
 from redis_port import Error, Wire
 
@@ -29,6 +29,8 @@ THREADS = 3
 AMBIGUOUS = {f"Http, one owner, all nodes: {kind}"
              for kind in ("take", "claim meta", "release", "release many", "release_all")}
 REPEAT_S = 60
+# A node takes a write for late after 250 ms. Two stalls of this length and a round trip reach that.
+STALL_S = 0.08
 
 
 def native_calls(name):
@@ -117,8 +119,21 @@ def run_thread(client, name, owner, rng, rounds):
     return ends
 
 
+def longest_stall(nodes, threads, began_s):
+    """Asks all nodes for their status until the threads end. Returns the longest round, in s."""
+    with contextlib.ExitStack() as stack:
+        times = [began_s]
+        apis = [stack.enter_context(node.api(60)) for node in nodes]
+        while wait(threads, timeout=0.02).not_done:
+            for api in apis:
+                api.status()
+            times.append(time.monotonic())
+    return max(after - before for before, after in itertools.pairwise([*times, time.monotonic()]))
+
+
 def run_programs(tenured, setting, seed, rounds):
-    """Runs all programs at once. Returns the failures, or None, of the calls of each kind."""
+    """Runs all programs at once. Returns the failures, or None, of the calls of each kind, and the
+    longest stall."""
     rng, threads = random.Random(seed), []
     with (distant_cluster(*setting, program=tenured) as (cluster, token_file),
           contextlib.ExitStack() as stack):
@@ -137,24 +152,25 @@ def run_programs(tenured, setting, seed, rounds):
                 is_apart = port is HttpWithIndex and owners == "one owner"
                 threads.append((name, (client, f"{name} {number}" if is_apart else name, owner,
                                        random.Random(rng.random()), rounds)))
+        began_s = time.monotonic()
         with ThreadPoolExecutor(len(threads)) as pool:
             running = [(name, pool.submit(run_thread, *arguments)) for name, arguments in threads]
+            stall_s = longest_stall(cluster.nodes, [thread for _, thread in running], began_s)
         ends = collections.defaultdict(list)
         for name, thread in running:
             for kind, failure in thread.result():
                 ends[f"{name}: {kind}"].append(failure)
-    return ends
+    return ends, stall_s
 
 
-@pytest.mark.time_bound
 @pytest.mark.timeout(900)
 @pytest.mark.rounds(1, long=10)
 @pytest.mark.parametrize("round_trip_ms, sync_ms", [(0, 0), (20, 0), (80, 0), (0, 300), (80, 100)])
 def case_ordinary_programs(round_trip_ms, sync_ms, seed, rounds):
     programs = [os.path.join(release.build(commit), "tenured") for commit in RELEASES]
-    *earlier, today = (run_programs(program, (round_trip_ms, sync_ms), seed, rounds)
-                       for program in (*programs, "tenured"))
-    served = [kind for kind in today if any(not any(ends[kind]) for ends in earlier)]
+    *earlier, (today, stall_s) = (run_programs(program, (round_trip_ms, sync_ms), seed, rounds)
+                                  for program in (*programs, "tenured"))
+    served = [kind for kind in today if any(not any(ends[kind]) for ends, _ in earlier)]
     check(len(served) > 0.9 * len(today), f"no release serves {set(today) - set(served)}")
     failures = collections.Counter((kind, failure) for kind in served for failure in today[kind]
                                    if failure)
@@ -164,6 +180,6 @@ def case_ordinary_programs(round_trip_ms, sync_ms, seed, rounds):
     # That bound alone would pass a kind that is always refused: one round has THREADS such calls.
     never = [kind for kind in served if all(today[kind])]
     check(not never, f"no call of these kinds is served: {never}")
-    check_time(not failures, f"no longer served: {failures}")
+    check(not failures or stall_s > STALL_S, f"refused although no node stalled: {failures}")
     return (f"{sum(len(today[kind]) for kind in served)} calls of {len(served)} kinds, "
-            f"{failures.total()} refused")
+            f"{failures.total()} refused, longest stall {stall_s * 1000:.0f} ms")

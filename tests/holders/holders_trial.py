@@ -31,6 +31,7 @@ class Hold:
         self.id = f"{client.name}-{role}-{queue.key}"
         self.state = "new"  # then waiting, in, perhaps lost, ending, and done
         self.token = self.ticket = self.started_s = self.failure = self.loss = None
+        self.overrun_s = None  # when a look first saw an example work without its lease
         self.is_confirmed = False  # whether a look has counted it as a holder
         self.ending_s = self.done_s = None  # of a hold that was ended while it was in
 
@@ -144,6 +145,7 @@ class Trial:
         were_out = {hold for hold in self.holds if hold.ending_s and hold.done_s}
         counted = {lease["token"] for lease in self.bed.ask("describe", key="all")["holders"]}
         tokens = {lease["token"] for lease in self.bed.ask("list")["leases"]}
+        read_s = time.monotonic()
         believed = {hold for client in self.clients for hold in client.believed()}
         self.starvation.sample([
             self.bed.network.process.pid, *(node.process.pid for node in self.bed.cluster.up()),
@@ -154,7 +156,7 @@ class Trial:
             if hold not in believed:
                 hold.state = "lost"
             elif hold.token not in tokens and hold.client.is_example:
-                check_time(False, f"{hold.id} works on")  # its timer has a margin of 50 ms
+                self.judge_overrun(hold, read_s)
             else:
                 hold.is_confirmed = True
                 holders[hold.key].append(hold.id)
@@ -169,6 +171,15 @@ class Trial:
                 self.judge(hold, queue in self.promised)
                 if hold in were_out and hold.token in tokens and not hold.client.is_example:
                     self.judge_unreleased(hold, queue in self.promised)
+
+    def judge_overrun(self, hold, read_s):
+        """An example stops its work by a timer with a margin of 50 ms, which load can delay."""
+        hold.overrun_s = hold.overrun_s or read_s
+        late_s = read_s - hold.overrun_s
+        text = f"{hold.id} works on, over {late_s:.1f} s after its lease"
+        check_time(False, text)  # an idle machine allows no delay at all
+        if late_s > STARVED_S:
+            self.find(f"{hold.id} does NOT STOP", text, is_race=True)
 
     def judge_unreleased(self, hold, is_promised):
         """A client that was cut off may still be looking for the cluster, and try in vain."""

@@ -32,7 +32,7 @@ def judge(history, seed, turns):
                f"too long without an owner: {history.longest_unowned()}")
     check(history.finished >= turns and history.stopped, "nothing happened")
     check(history.finished < 100 or history.overlapping(), "no turns overlapped")
-    check_time(history.lapsed <= history.finished / 4, "too many turns outlived their lease")
+    check(history.lapsed <= max(history.finished, 100) / 4, "too many turns outlived their lease")
     return f"seed {seed}"
 
 

@@ -89,9 +89,8 @@ def check_limit(queues):
         waiter = queues.queue("jobs", *limit)
         waiter.process.send_signal(number)
         check(waiter.process.wait(20) in (128 + number, -number), f"exit after signal {number}")
-        began_s = time.monotonic()
-        wait_until(lambda: queues.describe("jobs")["waiting"] == 0, "the ticket has gone")
-        check_time(time.monotonic() - began_s < 6, "the ticket was left to expire")
+        # A ticket that was left to expire would stay for 10 s.
+        wait_until(lambda: queues.describe("jobs")["waiting"] == 0, "the ticket is withdrawn", 6)
     heavy, light = queues.queue("jobs", *limit, "--weight", "3"), queues.queue("jobs", *limit)
     leave(second)
     check(queues.describe("jobs")["waiting"] == 2, "the light one overtook the heavy one")

@@ -5,12 +5,10 @@ import resource
 import select
 import time
 
-import pytest
-
 import msgpack
 
 from api import ApiError
-from harness import Cluster, check, check_time, wait_until
+from harness import Cluster, check, wait_until
 from node_process import judge_memory, memory_kib, serves
 
 MIB = 1 << 20
@@ -50,7 +48,6 @@ def case_paced_requests():
     return f"16 requests of {len(request) / 1e6:.0f} MB"
 
 
-@pytest.mark.time_bound
 def case_unread_memory():
     """Replies of 1 GB that nobody reads take 256 MiB, also where the node can have little more."""
     with Cluster(1) as cluster, contextlib.ExitStack() as stack:
@@ -68,6 +65,7 @@ def case_unread_memory():
         node.pause()  # so that it finds all requests in one turn of its loop
         for api in apis:
             api.socket.sendall(msgpack.packb([0, 1, "list", {"limit": 1000}]) * 15)
+        resumed_s = time.monotonic()
         node.resume()
 
         def closed():
@@ -76,9 +74,10 @@ def case_unread_memory():
                 return api.result("metrics")["fields"]["tenure_api_connections_unread_total"]
             return 0
         wait_until(closed, "connections are closed")
+        took_s = time.monotonic() - resumed_s
         serves(node)
         grown_kib = memory_kib(node, "VmHWM:") - before_kib
-        # A slow node closes the connections for their age before their replies reach the cap.
-        check_time(grown_kib > 200 * 1024, f"the replies took only {grown_kib} KiB")
+        # After 5 s a node closes the connections for their age, even below the cap.
+        check(grown_kib > 200 * 1024 or took_s >= 5, f"the replies took only {grown_kib} KiB")
         judge_memory(node, grown_kib, (256 + 16) * 1024, "unread replies")
     return f"{grown_kib / 1024:.0f} MiB"

@@ -84,7 +84,7 @@ def enter_in_order(nodes):
         release(apis[owners[-1]], "lock", owners[-1])
     # Without wake-ups, a waiter finds its turn only when it renews its ticket. At any one node,
     # each waiter after the first would then cost a whole such interval.
-    check_time(sum(took_s) < RENEWAL_S, f"handovers took {took_s}")
+    check(sorted(took_s)[-2] < RENEWAL_S / 2, f"waiters are not woken: handovers took {took_s}")
     median_s = sorted(took_s)[len(took_s) // 2]
     check_time(median_s < RESIGNED_S, f"a handover takes {median_s * 1000:.1f} ms")
     return median_s

@@ -9,7 +9,7 @@ import pytest
 
 from cuts import set_cut
 from distant_clusters import distant_cluster
-from harness import Cluster, check, check_time, equal_digests, wait_until
+from harness import Cluster, check, equal_digests, wait_until
 from http_api import HTTP, HttpApi
 from late_writes import PATIENT, outcome
 from ordered_writes import GIVE_UP_S, TTL_MS, end_of, half_close, wait_reported
@@ -89,20 +89,25 @@ def case_release_of_many_keys(round_trip_ms, sync_ms):
             check((end, left) == ("200", 0), f"{end}, and {left} stay")
 
 
-@pytest.mark.time_bound
 def case_release_all_beside_renewals():
     """It is done at the node that renews, on a busy and on an idle connection."""
     with distant_cluster(20) as (cluster, token_file), contextlib.ExitStack() as stack:
-        ends = collections.Counter()
+        stalled = 0
         for node in cluster.nodes:
             api, *renewers = connect_all(stack, 5 * [node], token_file)
             with renewing(renewers, **LEASE):
                 for pause_s in 0.1, GIVE_UP_S:
                     outcome(api, "claim", ttl_ms=TTL_MS, **LEASE)
+                    # On a busy connection, the node's 250 ms count from its previous reply.
+                    since_s = time.monotonic() + (pause_s if pause_s == GIVE_UP_S else 0)
                     time.sleep(pause_s)
-                    ends[call(api, "release_all", owner="a"), api.get("count").json["count"]] += 1
-        check(ends["200", 0] >= 7, ends)
-        check_time(ends["200", 0] == 8, f"a node has stalled for 250 ms: {ends}")
+                    end = call(api, "release_all", owner="a")
+                    if end == "OVERTAKEN" and time.monotonic() - since_s > 0.2:
+                        stalled += 1
+                    else:
+                        left = api.get("count").json["count"]
+                        check((end, left) == ("200", 0), f"{end}, and {left} stay")
+        check(stalled <= 1, f"{stalled} of 8 are refused")
 
 
 def case_release_all_beside_renewals_elsewhere():

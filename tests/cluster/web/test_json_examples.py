@@ -55,7 +55,7 @@ def play(cluster, command, work):
         check(second.token() > token, "the waiter is next")
         node.pause()
         paused_s = time.monotonic()
-        wait_until(lambda: not second.works(), "the work stops without an answer")
+        wait_until(lambda: not second.works(), "the work stops without an answer", 2 * TTL_S)
         check_time(time.monotonic() - paused_s < TTL_S, "the work stops before the lease ends")
         node.resume()
         check(second.process.wait(30) != 0, "a lost lock is a failure")

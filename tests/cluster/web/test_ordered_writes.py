@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from cuts import set_cut
-from harness import Cluster, Node, Skip, check, check_time, equal_digests, wait_until
+from harness import Cluster, Node, Skip, check, equal_digests, wait_until
 from http_api import HTTP, HttpApi, port_of
 from late_writes import PATIENT, outcome
 from ordered_writes import GIVE_UP_S, TTL_MS, connect, end_of, half_close, wait_reported
@@ -200,27 +200,34 @@ def case_shared_ticket() -> None:
         check(not waiter.possessions(api), "the ticket is left, and keeps others from the key")
 
 
-@pytest.mark.time_bound
+def is_served(end: str, took_s: float) -> bool:
+    """Fails for a refusal, unless it took so long that the node may have stalled for 250 ms."""
+    check(end == "200" or took_s > 0.2, f"a prompt write ends with {end} after {took_s:.3f} s")
+    return end == "200"
+
+
 def case_slow_commit() -> None:
     """A prompt release is done however long its commit takes, though the lease was renewed on
     another connection."""
     with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
-        token_file, leader = cluster.token_file(), cluster.leader()
+        token_file, lease = cluster.token_file(), {"key": "k", "owner": "a"}
         wait_reported(cluster)
-        node, lease = cluster.followers()[0], {"key": "k", "owner": "a"}
-        api, renewer = (connect(stack, node, token_file) for _ in range(2))
-        outcome(api, "acquire", ttl_ms=TTL_MS, **lease)
-        outcome(renewer, "renew", ttl_ms=TTL_MS, **lease)
-        time.sleep(GIVE_UP_S)
-        with delayed("frozen_leader", cluster, leader):
-            sent = time.monotonic()
-            api.send_post("release", **PATIENT, **lease)
-            renewer.get("count", stale="true")  # now the node has read the release too
-            is_prompt = time.monotonic() - sent < 0.25
+
+        def release() -> bool:
+            leader, node = cluster.leader(), cluster.followers()[0]
+            api, renewer = (connect(stack, node, token_file) for _ in range(2))
+            outcome(api, "acquire", ttl_ms=TTL_MS, **lease)
+            outcome(renewer, "renew", ttl_ms=TTL_MS, **lease)
             time.sleep(GIVE_UP_S)
-        end = end_of(api)
-        check_time(is_prompt, "the node itself has stalled")
-        check(end == "200" or not is_prompt, f"the release ends with {end}")
+            with delayed("frozen_leader", cluster, leader):
+                sent = time.monotonic()
+                api.send_post("release", **PATIENT, **lease)
+                renewer.get("count", stale="true")  # now the node has read the release too
+                read_s = time.monotonic() - sent
+                time.sleep(GIVE_UP_S)
+            return is_served(end_of(api), read_s)
+
+        wait_until(release, "a release is served", 60)
 
 
 def node_counter(node: Node, name: str) -> int:
@@ -280,11 +287,11 @@ def is_held(api: HttpApi) -> bool:
     return api.get("owner", key="k").json["leases"] != [None]
 
 
-@pytest.mark.time_bound
 @pytest.mark.timeout(300)
 def case_prompt_writes(seed: int) -> str:
     """One owner writes through all nodes and a sidecar: on idle, new and half-closed connections,
-    and beside renewals. Without `index`, only a stall of 250 ms may refuse a write."""
+    and beside renewals. Without `index`, a write may be refused only if it is half-closed, crosses
+    another call, or meets a stall of 250 ms."""
     rng, done = random.Random(seed), threading.Event()
     with Cluster(4, options=HTTP, ready=False) as cluster, contextlib.ExitStack() as stack:
         *voters, sidecar = cluster.nodes
@@ -305,37 +312,51 @@ def case_prompt_writes(seed: int) -> str:
             check(reply.status == 200, f"{verb} with index: {reply.body}")
             index = reply.json["index"]
 
+        renewed_s = 0.0  # when the last renewal ended; infinite during one
+
         def renew(api: HttpApi) -> None:
+            nonlocal renewed_s
             while not done.wait(0.05):
+                renewed_s = float("inf")
                 api.post("renew", ttl_ms=TTL_MS, **lease)
+                renewed_s = time.monotonic()
 
         renewer = threading.Thread(target=renew, args=[pool.pop()])
         renewer.start()
         stack.callback(renewer.join)
         stack.callback(done.set)
         ends: collections.Counter[str] = collections.Counter()
+        was_dropped = False  # such a write may still be under way
         for verb, params in 200 * cycle:
             if rng.random() < 0.7:
-                api = rng.choice(pool)
+                api, sent_s = rng.choice(pool), time.monotonic()
                 api.send_post(verb, **PATIENT, **params)
-                ends[end_of(api)] += 1
+                end = end_of(api)
+                if renewed_s < sent_s and not was_dropped:
+                    is_served(end, time.monotonic() - sent_s)
+                ends[end] += 1
                 continue
             with HttpApi(rng.choice(cluster.nodes), token_file, tls=False) as new:
                 new.send_post(verb, **PATIENT, **params)
                 if rng.random() < 0.3:
                     half_close(new)
                 end = end_of(new)
-            if end == "dropped":  # a busy node may drop its reply to a half-closed connection
+            was_dropped = end == "dropped"
+            if was_dropped:  # a busy node may drop its reply to a half-closed connection
                 end = "200" if ("ttl_ms" in params) == is_held(pool[0]) else end
             ends[end] += 1
         check(ends["200"] > 900, f"prompt writes are refused: {ends}")
-        check_time(ends["200"] == 1000, f"prompt writes are refused: {ends}")
         keys = [f"{number:030}" for number in range(3000)]  # these become several commands
-        for half, reader in (keys[:1500], pool[0]), (keys[1500:], pool[4]):  # both at node 1
-            outcome(pool[1], "claim", keys=half, owner="a", ttl_ms=TTL_MS)
-            reader.post("count")
-        time.sleep(GIVE_UP_S)
-        bulk = pool[0].post("release", keys=keys, owner="a", **PATIENT)
-        check_time(bulk.status == 200, f"a large release is refused in part: {bulk.body[-200:]}")
+
+        def release_many() -> bool:
+            for half, reader in (keys[:1500], pool[0]), (keys[1500:], pool[4]):  # both at node 1
+                outcome(pool[1], "claim", keys=half, owner="a", ttl_ms=TTL_MS)
+                reader.post("count")
+            time.sleep(GIVE_UP_S)
+            sent_s = time.monotonic()
+            pool[0].send_post("release", keys=keys, owner="a", **PATIENT)
+            return is_served(end_of(pool[0]), time.monotonic() - sent_s)
+
+        wait_until(release_many, "a large release is served", 60)
         equal_digests(voters)
     return f"1,000 writes without index: {dict(ends)}; 200 with it: all done"
