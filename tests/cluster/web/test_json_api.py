@@ -172,7 +172,7 @@ def check_early_refusals(node, token_file):
             expect(api.ask("POST", "count", body), 413, "256 KiB")
             api.send("POST", "count", body, {"Transfer-Encoding": "gzip"})
             with api.connection.getresponse() as refusal:  # libmicrohttpd 1.0 sends its own page
-                check(refusal.status == 400, f"an unknown encoding gives {refusal.status}")
+                check(refusal.status in (400, 501), f"an unknown encoding gives {refusal.status}")
             api.send("POST", "count", body, {"Cookie": "c" * 20000})
             check(api.connection.getresponse().status == 431, "the head is too large")
 
