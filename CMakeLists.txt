@@ -162,7 +162,7 @@ if(TENURE_RAFT_SOURCE)
     if(TENURE_RAFT_ASSERTS)
         target_compile_definitions(raft-source INTERFACE TENURE_RAFT_ASSERTS=1)
     else()
-        target_compile_definitions(raft-source PRIVATE NDEBUG) # as in Debian's archive
+        target_compile_options(raft-source PRIVATE -DNDEBUG -O2 -fno-sanitize=all) # as in Debian
     endif()
     # --wrap sees only calls between object files, which link-time optimisation would merge.
     set_property(TARGET raft-source PROPERTY INTERPROCEDURAL_OPTIMIZATION OFF)
