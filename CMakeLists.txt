@@ -195,10 +195,8 @@ endfunction()
 # tenure_test([SUBFOLDER/]NAME [PURE] [SOURCES FILE...] [LIBS TARGET...] [ARGS ARG...]
 #             [LABELS LABEL...] [TIMEOUT SECONDS]): a program (tests/unit.h) of NAME.c and SOURCES,
 # registered as below with the label `unit`, and with `pure` if it uses no real time. The target
-# `threads` builds what has that label: tests of code that several threads run. So does the
-# target `slow`, whose programs the preset `quick` builds only on request.
+# `threads` builds what has that label: tests of code that several threads run.
 add_custom_target(threads)
-add_custom_target(slow)
 function(tenure_test path)
     cmake_parse_arguments(PARSE_ARGV 1 arg "PURE" "TIMEOUT" "SOURCES;LIBS;ARGS;LABELS")
     cmake_path(GET path FILENAME name)
@@ -219,10 +217,6 @@ function(tenure_test path)
     endforeach()
     if("threads" IN_LIST arg_LABELS)
         add_dependencies(threads ${name})
-    endif()
-    if("slow" IN_LIST arg_LABELS)
-        add_dependencies(slow ${name})
-        set_property(TARGET ${name} PROPERTY EXCLUDE_FROM_ALL ${TENURE_QUICK})
     endif()
     tenure_register(${name} COMMAND $<TARGET_FILE:${name}> ${arg_ARGS}
         LABELS unit ${arg_LABELS} TIMEOUT ${arg_TIMEOUT})

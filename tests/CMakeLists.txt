@@ -27,6 +27,20 @@ function(tenure_case name)
     endif()
 endfunction()
 
+# tenure_slow(NAME...): gives these tests of the directory the label `slow`, which leaves them to
+# .ci/run. The preset `quick` builds their programs only with the target `slow`.
+add_custom_target(slow)
+function(tenure_slow)
+    cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME folder)
+    foreach(name IN LISTS ARGN)
+        set_property(TEST ${folder}/${name} APPEND PROPERTY LABELS slow)
+        if(TARGET ${name})
+            add_dependencies(slow ${name})
+            set_property(TARGET ${name} PROPERTY EXCLUDE_FROM_ALL ${TENURE_QUICK})
+        endif()
+    endforeach()
+endfunction()
+
 file(GLOB lists RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS */CMakeLists.txt)
 foreach(list IN LISTS lists)
     cmake_path(GET list PARENT_PATH folder)

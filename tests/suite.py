@@ -17,7 +17,7 @@ from harness import Skip, leave_on_sigterm
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 LABELS = ("pure", "real", "engine")
-PASSED, FAILED, SKIPPED = 0, 1, 77
+PASSED, FAILED, SKIPPED, XFAILED = 0, 1, 77, 78
 CLEAN_UP_S = 20
 PR_SET_PDEATHSIG = 1
 
@@ -163,6 +163,9 @@ def run_case(item, verdict):
     except (Skip, pytest.skip.Exception) as reason:
         verdict.write(str(reason))
         return SKIPPED
+    except pytest.xfail.Exception as reason:
+        verdict.write(str(reason))
+        return XFAILED
     except BaseException:
         failure = pytest.ExceptionInfo.from_current()
         failure.traceback = failure.traceback[1:]
@@ -212,6 +215,8 @@ def pytest_pyfunc_call(pyfuncitem):
         said = verdict.read()
     if code == SKIPPED:
         pytest.skip(said)
+    if code == XFAILED:
+        pytest.xfail(said)
     if code != PASSED:
         pytest.fail(said or f"the case's process ended with {code}", pytrace=False)
     return True

@@ -39,9 +39,10 @@ jobs:
       options: --init --privileged --volume /var/lib/docker
     env: {DOCKER_HOST: "unix:///run/tests-docker.sock"}
     steps:
-      - name: Install git and a container engine
+      - name: Install git, Compose and the engine that it recommends
         run: |
-          apt-get update && apt-get install -y ca-certificates git docker.io docker-compose
+          apt-get update
+          apt-get install -y --install-recommends ca-certificates git docker-compose
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}

@@ -2,7 +2,7 @@
 tenure_test(protocol/test_protocol_golden PURE SOURCES protocol/protocol_bed.c samples.c
     LIBS tenure-protocol fsm golden)
 tenure_test(protocol/test_protocol_message PURE SOURCES protocol/protocol_bed.c samples.c
-    LIBS tenure-protocol fsm LABELS slow)
+    LIBS tenure-protocol fsm)
 tenure_test(protocol/test_protocol_values PURE SOURCES protocol/protocol_bed.c
     LIBS tenure-protocol fsm)
 tenure_test(protocol/test_protocol_parameters PURE SOURCES protocol/protocol_bed.c
@@ -45,7 +45,6 @@ foreach(test IN ITEMS keeper/test_crowds keeper/test_keeper keeper/test_keeper_h
         LABELS threads)
 endforeach()
 set_property(TEST client/test_keeper APPEND PROPERTY LABELS time_bound)
-set_property(TEST client/test_keeper_latency APPEND PROPERTY LABELS slow)
 add_dependencies(threads tenured)
 # The flags of a sanitizer must be the user's, too.
 separate_arguments(user_flags UNIX_COMMAND "${CMAKE_C_FLAGS}")
@@ -60,3 +59,7 @@ tenure_register(test_completion COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/test_complet
 tenure_register(test_manual COMMAND ${Python3_EXECUTABLE}
     ${CMAKE_CURRENT_SOURCE_DIR}/test_manual.py ${PROJECT_BINARY_DIR}
     LABELS unit pure slow TIMEOUT 900)
+
+tenure_slow(test_cli test_client test_crowds test_dev test_doctor test_examples test_keeper
+    test_keeper_hazards test_keeper_latency test_keeper_release test_libtenure test_protocol_message
+    test_reserve test_shutdown test_teardown_claim)

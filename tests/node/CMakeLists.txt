@@ -14,7 +14,7 @@ tenure_test(router/test_router_sending PURE SOURCES router/router_bed.c LIBS nod
 tenure_test(router/test_router_deadline PURE SOURCES router/router_bed.c LIBS node-router)
 tenure_test(router/test_router_settle PURE SOURCES router/router_bed.c LIBS node-router)
 tenure_test(router/test_router_window PURE SOURCES router/router_bed.c LIBS node-router)
-tenure_test(router/test_router_chance PURE SOURCES router/router_bed.c LIBS node-router LABELS slow)
+tenure_test(router/test_router_chance PURE SOURCES router/router_bed.c LIBS node-router)
 tenure_test(router/test_router_waiting PURE SOURCES router/router_bed.c LIBS node-router)
 tenure_test(router/test_router_tickets PURE SOURCES router/router_bed.c LIBS node-router)
 tenure_test(net/link/test_link_frame PURE LIBS node-server)
@@ -76,7 +76,7 @@ tenure_test(api/test_shared_owners PURE LIBS node-server)
 tenure_test(router/test_window PURE LIBS node-router)
 tenure_test(router/test_barriers PURE LIBS node-router)
 tenure_test(router/test_waiters PURE LIBS node-router)
-tenure_test(router/test_watchers PURE LIBS node-router LABELS slow)
+tenure_test(router/test_watchers PURE LIBS node-router)
 tenure_test(router/test_leadership PURE LIBS node-router)
 tenure_test(router/test_write_watchdog PURE LIBS node-router)
 tenure_test(router/test_lag PURE LIBS node-router)
@@ -94,9 +94,8 @@ tenure_test(dispatch/test_dispatch_callers PURE SOURCES dispatch/dispatch_bed.c 
 tenure_test(dispatch/test_dispatch_drain PURE SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
 tenure_test(dispatch/test_dispatch_redis PURE SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
 tenure_test(dispatch/test_dispatch_peers PURE SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
-tenure_test(cluster/test_discovery_resend PURE SOURCES dispatch/dispatch_bed.c LIBS sim-nodes
-    LABELS slow)
-tenure_test(cluster/test_roster PURE SOURCES dispatch/dispatch_bed.c LIBS sim-nodes LABELS slow)
+tenure_test(cluster/test_discovery_resend PURE SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
+tenure_test(cluster/test_roster PURE SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
 tenure_test(cluster/test_roster_absent PURE SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
 tenure_test(dispatch/test_consistency PURE SOURCES dispatch/dispatch_bed.c LIBS sim-nodes)
 
@@ -115,4 +114,12 @@ tenure_test(cluster/trust/test_credentials PURE LIBS tls-people node-trust)
 tenure_test(net/tls/test_join_token PURE LIBS node-tls)
 tenure_test(net/tls/test_key_screen PURE LIBS tls-people)
 tenure_test(net/tls/test_tls_secret PURE LIBS node-tls)
-tenure_test(net/tls/test_tls_session PURE LIBS tls-people LABELS slow)
+tenure_test(net/tls/test_tls_session PURE LIBS tls-people)
+
+# All tests that link the simulator are among these, so that scripts/check need not build it.
+tenure_slow(test_api test_api_age test_consistency test_discovery_resend test_dispatch_callers
+    test_dispatch_drain test_dispatch_peers test_dispatch_reads test_dispatch_redis
+    test_dispatch_serving test_dispatch_stall test_dispatch_unanswered test_dispatch_waiting
+    test_embedding test_health_monitor test_link_members test_link_silence test_roles test_roster
+    test_roster_absent test_router_chance test_router_tickets test_router_window test_service
+    test_service_watching test_tenure_node test_tls_session test_watchers)

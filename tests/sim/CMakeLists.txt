@@ -30,6 +30,8 @@ target_link_libraries(sim-glue PRIVATE node-cluster raft-bench)
 add_executable(sim main.c)
 target_link_libraries(sim PRIVATE sim-nodes)
 set_target_properties(sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+set_target_properties(sim sim-nodes sim-glue PROPERTIES EXCLUDE_FROM_ALL ${TENURE_QUICK})
+add_dependencies(slow sim)
 
 tenure_case(calm LABELS pure SHORT 3 LONG 100 TIMEOUT 480)
 tenure_case(faults LABELS pure slow QUICK 1 SHORT 120 LONG 2000 TIMEOUT 1200)

@@ -217,7 +217,7 @@ def case_sudden_distance(hold_ttl_s):
 
     TCP first takes the delay for a loss, so a renewal at a follower can take 5 s. With a TTL of
     10 s, `hold` stops its command after 4.9 s. Sometimes both followers take TCP's bursts for a
-    silent leader, as docs/sizing.md admits, so the leader has to stay in one of four trials."""
+    silent leader, as docs/sizing.md admits. That is an expected failure, but not four in a row."""
     for deposed in range(4):
         with (contextlib.suppress(Deposed), Network(4) as network,
               Cluster(network=network, with_api=True) as cluster,
@@ -233,7 +233,8 @@ def case_sudden_distance(hold_ttl_s):
         if has_stayed:
             break
     check(has_stayed, "the distance cost an election in each trial")
-    return f"{deposed} of {deposed + 1} trials cost an election"
+    if deposed:
+        pytest.xfail(f"{deposed} of {deposed + 1} trials cost an election")
 
 
 def case_sudden_distance_failover():

@@ -207,7 +207,7 @@ class Lock:
     def _candidates(self, caller: Caller, is_exit: bool) -> list[Acquisition]:
         """The acquisitions that a release or an unbound exit may mean."""
         held: dict[Caller, Acquisition] = {}
-        seen = None
+        seen: list[Acquisition] = []
         while not held and seen != (seen := self._entries()):  # Other threads may replace them all.
             held = {
                 one.caller: one for one in seen
