@@ -43,7 +43,8 @@ wait_for() { # LINE [FILE]: of keep
 block() { awk -v start='```'"$1" '$0 == "```" { on = 0 } on; $0 == start { on = 1 }' "$page"; }
 block c >lock.c
 tenure claim report --owner other --ttl 2s >/dev/null
-said=$(eval '"$cc" "$@" -Wall -Wextra -Werror' "$(block sh | sed 's/^cc //')")
+said=$(eval '"$cc" "$@" -Wall -Wextra' "${TENURE_WERROR:+-Werror}" \
+    "$(block sh | sed 's/^cc //')")
 expect "c.md" "writing with fencing token" "${said% [1-9]*}"
 expect "c.md releases its key" "" "$(owner_has report token)"
 

@@ -21,6 +21,7 @@ import pytest
 import tenure.aio
 from keeper_bed import WAIT_S, wait_for
 from lock_holders import CARRIERS, RUNNERS, WAYS, Reacquire, Stage
+from tenure._internal.keeper.renewer import held_rows
 from tenure.testing import MemoryNode
 
 SEEDS = range(*map(int, os.environ.get("TENURE_LOCK_SEEDS", "0:50").split(":")))
@@ -136,7 +137,9 @@ class History:
         table = self.table()
         untold = [one for one in self.working if not self.is_told(one)]
         kept = [lease for token, lease in table.items() if token not in self.told]
-        return (all(lease.ms_left > TTL_MS - TICK_MS for lease in kept)
+        # The client must also have read each answer, or the next ticks would pass its deadline.
+        due = [row for row in held_rows() if row.token in table and row.due_ns <= self.clock.ns]
+        return (not due and all(lease.ms_left > TTL_MS - TICK_MS for lease in kept)
                 and all(one.lease.holds() for one in untold) and self.covers(table, untold))
 
     def is_told(self, holder):
