@@ -79,6 +79,7 @@ def case_symbols():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_python():
     paths = glob.glob(os.path.join(release.HERE, "*", "python.txt"))
     check(paths, "there are no records")
@@ -166,6 +167,7 @@ def case_programs():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_data(pytestconfig):
     leases = tickets = 0
     chosen = list(records())

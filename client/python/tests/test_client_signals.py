@@ -223,6 +223,7 @@ def test_an_interrupted_call_is_settled_by_a_real_node(client: Client, alarm: An
     assert 10 <= interrupted
 
 
+@pytest.mark.slow
 def test_a_handler_may_call_on_top_of_a_running_call(client: Client, handler: Any) -> None:
     inner: list[str] = []
     stop = threading.Event()

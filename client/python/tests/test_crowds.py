@@ -15,6 +15,7 @@ PROGRAM = Path(__file__).with_name("crowds.py")
 
 
 @pytest.mark.parametrize("crowd", ["tasks", "threads", "tickets", "other_files"])
+@pytest.mark.slow
 def test_a_holder_renews_among_more_callers_than_descriptors(node, space, environment, crowd):
     command = [sys.executable, PROGRAM, node.socket_path, space, crowd]
     done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120)

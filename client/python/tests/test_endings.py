@@ -61,6 +61,7 @@ def run_program(client, node, environment, ending):
 
 
 @pytest.mark.parametrize("ending, code, error, left", ENDINGS, ids=[row[0] for row in ENDINGS])
+@pytest.mark.slow
 def test_a_program_ends_inside_every_block(client, node, environment, ending, code, error, left):
     done = run_program(client, node, environment, ending)
     assert (done.returncode, done.stdout) == (code, "inside\n"), done.stderr

@@ -39,6 +39,7 @@ def as_pid_1(code, *arguments):
                                    cwd=package, text=True).split()
 
 
+@pytest.mark.slow
 def test_a_pickle_loaded_under_the_same_pid_has_another_owner():
     owner, saved = as_pid_1(SAVE)
     assert len({owner, *as_pid_1(LOAD, saved), *as_pid_1(LOAD, saved)}) == 3

@@ -381,6 +381,7 @@ def silent_listener(path: str) -> Iterator[None]:
 # Only the share of a core needs a long call.
 @pytest.mark.parametrize("deadline_ms", [10, 3000 if TIME_BOUNDS else 500])
 @pytest.mark.time_bound
+@pytest.mark.slow
 def test_c9_a_call_without_a_server_ends_by_its_deadline(
     tmp_path: os.PathLike[str], server: Any, error: type[TenureError], deadline_ms: int
 ) -> None:
@@ -423,6 +424,7 @@ def assert_flat(before: tuple[int, int, int], after: tuple[int, int, int]) -> No
     assert after[2] <= before[2] * 1.05, f"{before[2]} to {after[2]} bytes"
 
 
+@pytest.mark.slow
 def test_c10_ten_thousand_clients_leave_nothing(node: Node) -> None:
     def some(count: int) -> None:
         for _ in range(count):
@@ -437,6 +439,7 @@ def test_c10_ten_thousand_clients_leave_nothing(node: Node) -> None:
                "the node has closed its ends")
 
 
+@pytest.mark.slow
 def test_c10_ten_thousand_leases_leave_nothing(client: Client) -> None:
     def some(count: int) -> None:
         def work(name: int) -> None:

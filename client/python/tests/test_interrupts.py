@@ -59,6 +59,7 @@ def check_free(gateway, key):
 
 
 @pytest.mark.parametrize("verb", ["claim", "take", "claim_many"])
+@pytest.mark.slow
 def test_an_interrupted_acquire_leaves_no_lease(gateway, verb):
     def acquire(key):
         keys = [key + "-first", key] if verb == "claim_many" else key
@@ -69,6 +70,7 @@ def test_an_interrupted_acquire_leaves_no_lease(gateway, verb):
         check_free(gateway, key)
 
 
+@pytest.mark.slow
 def test_a_lease_that_the_caller_had_before_stays(gateway):
     keeper = gateway.keeper
     for key in sweep(lambda key: keeper.claim(key, ttl_ms=LONG_MS), gateway.claim):

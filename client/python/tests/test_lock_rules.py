@@ -194,6 +194,7 @@ def run_seed(seed, style, limit, clock, path):
 
 @pytest.mark.parametrize("limit", [1, 3], ids=["lock", "semaphore"])
 @pytest.mark.parametrize("style", CARRIERS)
+@pytest.mark.slow
 def test_the_rules_hold_in_drawn_histories(style, limit, clock):
     with MemoryNode() as node:
         for seed in SEEDS:

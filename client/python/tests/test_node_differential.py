@@ -396,6 +396,7 @@ def match() -> Iterator[Match]:
         yield Match(real, memory)
 
 
+@pytest.mark.slow
 def test_random_commands_are_answered_alike(match: Match) -> None:
     author = Author(SEED)
     outcomes: dict[str, int] = {}

@@ -96,6 +96,7 @@ def test_more_than_the_sockets_hold_goes_both_ways(socket_path, ns):
     assert {one.kind for job in jobs for one in job.result} == {Kind.NOT_OWNER}
 
 
+@pytest.mark.slow
 def test_a_pass_and_a_shutdown_cost_one_round_trip_for_all_groups(tmp_path, socket_path, ns):
     """One call for each group would take 10 s, which is more than a TTL or the deadline."""
     spaces = [f"{ns}-{number}" for number in range(100)]

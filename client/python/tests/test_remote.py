@@ -281,6 +281,7 @@ def test_an_interrupted_call_leaves_no_lease(url, local, monkeypatch, wait_ms):
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("how", ["claim", "acquire", "lock", "held before"])
+@pytest.mark.slow
 def test_an_interrupt_at_each_step_of_an_acquire_leaves_nothing_held(url, local, how):
     def prepare(key):
         assert client.claim(key if how == "held before" else "warm", ttl_ms=LONG_MS)

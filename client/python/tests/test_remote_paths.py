@@ -193,6 +193,7 @@ def test_the_callers_of_a_client_share_one_search(served, link):
 
 
 @pytest.mark.parametrize("kind", [Client, aio.Client], ids=["blocking", "aio"])
+@pytest.mark.slow
 def test_the_late_answer_to_a_probe_costs_no_connection(served, link, kind):
     async def call_twice():
         counts = []
@@ -211,6 +212,7 @@ def test_the_late_answer_to_a_probe_costs_no_connection(served, link, kind):
     assert second == first
 
 
+@pytest.mark.slow
 def test_a_login_may_take_longer_than_a_node_may_be_silent(served, link):
     assert Client(url_of(served, "%s:%d" % link(delay_s=1.1).place), deadline_ms=60_000).hello()
 

@@ -41,6 +41,7 @@ def holding(client, count, **options):
 
 
 @pytest.mark.parametrize("step", STEPS)
+@pytest.mark.slow
 def test_a_slow_finalizer_on_a_worker_keeps_its_own_lock_and_all_others(client, monkeypatch, step):
     class Garbage:
         def __init__(self):
@@ -130,6 +131,7 @@ def test_no_module_uses_the_global_random_generator():
     assert [one.name for one in modules if use.search(one.read_text())] == []
 
 
+@pytest.mark.slow
 def test_5000_locks_need_at_most_eight_threads_and_leave_none(client, monkeypatch):
     def record(renewer, row, *rest):
         real_record(renewer, row, *rest)

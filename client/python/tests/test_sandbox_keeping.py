@@ -378,6 +378,7 @@ async def test_an_error_of_connect_reaches_the_caller_and_leaves_no_turn(bed):
 
 
 @both_faces
+@pytest.mark.slow
 async def test_shutdown_counts_a_sandbox_whose_lease_has_lapsed(bed):
     for user, is_noticed in (("alice", False), ("bob", True)):
         pool = bed.pool(ttl_ms=500, deadline_ms=300)

@@ -301,6 +301,7 @@ def test_shorter_ttl_of_the_last_write_counts(place: Place) -> None:
 
 @pytest.mark.parametrize("for_destroy", [False, True])
 @pytest.mark.parametrize("call", ["claim", "claim_destroy", "renew"])
+@pytest.mark.slow
 def test_refusals_do_not_keep_a_lease_alive(
     place: Place, call: str, for_destroy: bool
 ) -> None:
@@ -510,6 +511,7 @@ def run_all(jobs: list[Callable[[], object]], deadline_s: float = 60.0) -> None:
 
 
 @pytest.mark.time_bound
+@pytest.mark.slow
 def test_silent_node_costs_five_seconds_in_all_and_no_more(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "silent.sock"
     took_s: dict[str, float] = {}

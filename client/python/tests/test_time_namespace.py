@@ -18,6 +18,7 @@ with tenure.Client(sys.argv[1], namespace=sys.argv[2]) as client, tenure.Keeper(
 
 
 @pytest.mark.parametrize("offset_s", [-100, 100_000])
+@pytest.mark.slow
 def test_calls_and_renewals_work(socket_path, ns, offset_s):
     offset_s = max(offset_s, -(now_ns() // 10**9) + 1)  # the clock cannot begin before zero
     prefix = ["unshare", "--time", "--fork", f"--boottime={offset_s}"]

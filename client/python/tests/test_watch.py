@@ -194,6 +194,7 @@ def test_a_node_that_comes_back_is_found_by_the_stream(memory: MemoryNode) -> No
 
 
 @pytest.mark.time_bound
+@pytest.mark.slow
 def test_a_node_that_hangs_is_told(memory: MemoryNode, monkeypatch: pytest.MonkeyPatch) -> None:
     """One on which nothing happens is not."""
     monkeypatch.setattr("tenure._internal.rpc.watch._QUIET_NS", 0)

@@ -38,6 +38,7 @@ def with_terminal(cluster, *words):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_cli_hints():
     """A likely mistake gets a hint at a terminal only, and the exit code stays."""
     with Cluster(1) as cluster:
@@ -82,6 +83,7 @@ def case_cli_interrupt():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_cli_shared_key():
     """`owner` points to `describe`, which has the holders' metadata. All fit 80 columns uncut."""
     with Cluster(1) as cluster, contextlib.ExitStack() as stack:

@@ -45,6 +45,7 @@ def case_cli_terminal():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_cli_single_voter():
     """`doctor` says on every node that they depend on one voter, and its advice works."""
     with Cluster(3, ready=False) as cluster:
@@ -69,6 +70,7 @@ def case_cli_single_voter():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_cli_members():
     """The verdict on a new cluster and on one without a voter; members by name and by prefix."""
     with Cluster(3, ready=False) as cluster:
@@ -192,6 +194,7 @@ def case_cli_all_namespaces():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_cli_restore():
     """Save and restore show progress at a terminal only; a restore says what it ended."""
     with Cluster(1) as cluster:

@@ -128,6 +128,7 @@ class Snapshots:
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_snapshot_targets():
     """A snapshot is written through whatever is not a regular file, which stays what it is."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:

@@ -173,6 +173,7 @@ def check_end_of_output(cluster):
 
 @pytest.mark.quick
 @pytest.mark.time_bound
+@pytest.mark.slow
 def case_hold_queue():
     """They wait at the node, in the order of arrival, until a signal comes; not until it ends."""
     with Cluster(1) as cluster, contextlib.ExitStack() as stack:
@@ -273,6 +274,7 @@ def check_befallen(cluster, node, api, ways, slack_s):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_hold_teardown():
     """D3: nobody gets the key while its command runs, which takes longer than the TTL."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:

@@ -123,6 +123,7 @@ def case_teardown_turns():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_hold_revoked():
     """The command ends when the cluster shows the loss, also if `tenure` is stopped or killed."""
     with Cluster(1) as cluster, cluster.nodes[0].api() as api:

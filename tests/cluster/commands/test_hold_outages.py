@@ -17,6 +17,7 @@ def one_node():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_hold_backlog():
     """One user's backlog does not block another, whichever of the two limits is the key's."""
     spellings = (lambda user: ("all", "--limit", "3", "--permit", f"{user}=1"),

@@ -14,6 +14,7 @@ from held_commands import PASSED, REPORTING, Held, inherited
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_hold_signals():
     """Each signal reaches the command alone, however `hold` was started."""
     with Cluster(1) as cluster:

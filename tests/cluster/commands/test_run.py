@@ -78,6 +78,7 @@ def await_announcement(node):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_run_checks_first():
     """Bad usage, and options that only print, write nothing and run no command."""
     touch = ["--", "touch", "ran"]
@@ -147,6 +148,7 @@ def case_run_twice():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_run_restarts_node():
     """A crashed node comes back after a growing delay, also during the command's shutdown."""
     with stopped_node() as node:
@@ -289,6 +291,7 @@ def case_run_hung_node():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_run_joint_stop():
     """Three gateways get SIGTERM together, and need 0, 1 and 6 s. Each has a quorum to the end."""
     with fleet(*(shell(GATEWAY, seconds) for seconds in (0, 1, 6))) as runs:

@@ -92,6 +92,7 @@ def play_damaged_log(cluster):
 
 @pytest.mark.quick
 @pytest.mark.rounds(1, long=5)
+@pytest.mark.slow
 def case_damaged_log(rounds):
     """A bit flips before good entries: the node waits for the third voter, also after a crash."""
     for _ in range(rounds):

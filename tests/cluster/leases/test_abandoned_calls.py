@@ -70,6 +70,7 @@ def result_of(api, wanted):
 
 @pytest.mark.quick
 @pytest.mark.parametrize("connection", ["open", "new", "flooded"])
+@pytest.mark.slow
 def case_abandoned_at_the_socket(connection):
     """A paused node gets a write, its hang-up and the next request, and reads that one first."""
     harmed = []
@@ -96,6 +97,7 @@ def case_abandoned_at_the_socket(connection):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_release_and_exit():
     """A release is served although its program has gone, also beside its owner's other calls. A
     program that only closes its sending side gets the replies that need no commit."""
@@ -148,6 +150,7 @@ def held_up(way, cluster, node):
 
 @pytest.mark.parametrize("way", [pytest.param("follower", marks=pytest.mark.quick), "leader",
                                  "peer_link", "same_node"])
+@pytest.mark.slow
 def case_abandoned_redis_commands(way):
     """Clients hang up, repeat their commands on new connections, and lock or extend again."""
     late = {

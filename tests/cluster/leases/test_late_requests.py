@@ -15,6 +15,7 @@ from redis_port import encode, is_error
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_late_http_requests() -> None:
     """A frozen node wakes with requests that their owner has repeated elsewhere and built on."""
     seat = {"key": "seats", "limit": 5}

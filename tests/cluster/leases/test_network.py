@@ -11,6 +11,7 @@ from harness import Cluster, check, check_time, wait_until
 @pytest.mark.quick
 @pytest.mark.rounds(1, long=10)
 @pytest.mark.timeout(180)
+@pytest.mark.slow
 def case_paused_leader(rounds):
     """F9: the old leader wakes up after an election and never tells what is no longer true."""
     told = 0

@@ -17,6 +17,7 @@ from node_reports import metric
 @pytest.mark.time_bound
 @pytest.mark.rounds(20, long=200)
 @pytest.mark.timeout(180)
+@pytest.mark.slow
 def case_expiry(rounds):
     """A silent lease of 200 ms is gone after 200..350 ms, never early (P3, P4, T4, T10)."""
     latest_ms = 0.0

@@ -13,6 +13,7 @@ SERVED_S = 1.0  # from a release to the next one's grant; nobody asks for the ke
 
 @pytest.mark.quick
 @pytest.mark.time_bound
+@pytest.mark.slow
 def case_waiting():
     """Three wait for one key at a leader, a follower and a spare, and get it in their order."""
     longest_s = 0.0

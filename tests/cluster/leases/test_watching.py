@@ -48,6 +48,7 @@ class Watcher:
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_watching():
     """Each change once and in order, over a change of leader; what was missed comes on resuming."""
     with Cluster(3) as cluster:

@@ -342,6 +342,7 @@ def check_cancelled(cluster, token_file):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_remote_client():
     """Token files, errors, threads and forks, a large message, and a token on a unix socket."""
     with Cluster(1, with_api=True) as cluster:

@@ -17,6 +17,7 @@ from hosts import with_file
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_formation():
     """Three voters form when the last one comes; an emptied one takes its seat again."""
     with voters() as cluster:

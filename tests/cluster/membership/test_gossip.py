@@ -31,6 +31,7 @@ def expect_known_addresses(cluster):
 @pytest.mark.quick
 @pytest.mark.time_bound
 @pytest.mark.rounds(1, long=20)
+@pytest.mark.slow
 def case_moved(rounds):
     """M13: everybody comes back at another address with the same data; nothing is edited."""
     took_s = []

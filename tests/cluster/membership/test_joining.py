@@ -320,6 +320,7 @@ def case_four_commands():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_key_like_text():
     """A gossip key that looks like lines of its file is read, handed on and saved as it is."""
     key = b"\n\r\n\0\xff\nkey 1\ncrc 00000000".ljust(32, b"\n")
@@ -357,6 +358,7 @@ def case_leader_without_authority():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_own_authority():
     """A cluster may be founded by an authority that there is; not by one whose key is another's."""
     with Cluster(1, options=SMALL) as other:
@@ -387,6 +389,7 @@ def case_own_authority():
 
 @pytest.mark.quick
 @pytest.mark.rounds(1, long=10)
+@pytest.mark.slow
 def case_rotated_keys(rounds):
     """G7: gossip gets another key, asked for anywhere; nobody is lost, nor who was away."""
     with Cluster(3) as cluster:
@@ -459,6 +462,7 @@ def send_packets(node, rng, count):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_stranger():
     """X7: without certificate, token or key one reads and changes nothing, and costs little."""
     rng = random.Random(SEED)

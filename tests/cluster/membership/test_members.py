@@ -150,6 +150,7 @@ def case_former_voter():
 @pytest.mark.time_bound
 @pytest.mark.rounds(1, long=20)
 @pytest.mark.timeout(180)
+@pytest.mark.slow
 def case_leave(rounds):
     """Voters that leave, the leader first: the others go on, and whoever left can't come back."""
     with Cluster(5) as cluster:

@@ -134,6 +134,7 @@ def case_merely_down():
 
 @pytest.mark.quick
 @pytest.mark.rounds(1, long=10)
+@pytest.mark.slow
 def case_quorum_lost(rounds):
     """Two of three disks are gone: the most advanced survivor goes on with every lease."""
     with Cluster(3) as cluster:
@@ -435,6 +436,7 @@ def expect_restored(node, number, highest):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_recovery_floor():
     """A wall clock that would let tokens go back is refused; a floor by hand is taken (P5)."""
     with Cluster(1, ready=False) as cluster:

@@ -52,6 +52,7 @@ def case_sidecar_links():
 @pytest.mark.quick
 @pytest.mark.rounds(1, long=5)
 @pytest.mark.timeout(180)
+@pytest.mark.slow
 def case_sidecar_dies(rounds):
     """A sidecar sees another die, hang, and return under a new name and address."""
     with Cluster(VOTERS) as cluster:

@@ -130,6 +130,7 @@ def case_older_newcomer():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_upgrade_redis():
     return upgrade_redis()
 

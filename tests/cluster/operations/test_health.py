@@ -77,6 +77,7 @@ def case_slow_disk_not_ready(rounds):
 
 @pytest.mark.quick
 @pytest.mark.rounds(1, long=3)
+@pytest.mark.slow
 def case_cut_from_leader(rounds):
     """With one link cut, doctor blames that link, and the voter that reaches both takes over."""
     with Cluster(3, with_proxies=True) as cluster:
@@ -101,6 +102,7 @@ def case_cut_from_leader(rounds):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_doctor_on_quorum():
     """A node that hears nobody does not advise a recovery; one whose peers have stopped does."""
     with Network(3) as network, Cluster(3, network=network) as cluster:

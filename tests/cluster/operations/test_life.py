@@ -15,6 +15,7 @@ GAP_MS_MAX = 300
 
 @pytest.mark.quick
 @pytest.mark.time_bound
+@pytest.mark.slow
 def case_ready():
     """Three nodes become three voters; SIGTERM keeps membership, hands over, exits 0 (M12)."""
     began_s = time.monotonic()
@@ -106,6 +107,7 @@ def case_stopped(rounds):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_voters():
     """A cluster made for one voter stays so, whatever its nodes are configured for."""
     with Cluster(3, ready=False) as cluster:

@@ -42,6 +42,7 @@ def blocks_not_run(text, fresh):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_readme():
     """The README works, and neither it nor the recipes have a block that no test runs."""
     for page, fresh in (("README.md", {"Try it": 2}), ("docs/recipes.md", {})):

@@ -249,6 +249,7 @@ def case_recipes_django():
 
 @pytest.mark.quick
 @pytest.mark.timeout(180)
+@pytest.mark.slow
 def case_dev_remote():
     """`cluster dev --remote` refuses what cannot work, and keeps its URL and token on a restart."""
     with Network(2) as network, checkout("dev", network.on(0)) as shell:

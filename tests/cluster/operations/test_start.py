@@ -209,6 +209,7 @@ def other_versions(cluster, place):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_start():
     """Whatever must not start says why in one line, exits 2 or 3 and leaves files as they were."""
     with Cluster(1, options=SMALL) as cluster:
@@ -250,6 +251,7 @@ def case_quiet():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_spare():
     """A spare lists all members with the roles that the leader told last, across a fail-over."""
     with Cluster(6, ready=False) as cluster:

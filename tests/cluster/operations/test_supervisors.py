@@ -42,6 +42,7 @@ def mask_nothing():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_supervisors():
     """However it was started, it serves, survives signals, stops on SIGTERM and keeps its data."""
     states = (mask_everything, mask_nothing, block_signals, ignore_signals, close_standard_files,

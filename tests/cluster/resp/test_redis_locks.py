@@ -120,6 +120,7 @@ def check_any_cut(port):
 
 @pytest.mark.quick
 @pytest.mark.rounds(1, long=5)
+@pytest.mark.slow
 def case_redis_port(rounds):
     """One node: the mapping to leases, SCAN, any cut of the stream, metrics, and a clean stop."""
     for _ in range(rounds):

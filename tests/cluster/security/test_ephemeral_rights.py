@@ -139,6 +139,7 @@ def reaches_raft(guest, leader):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_ephemeral_rights():
     """Voters are short, so that any other node would be given the log and the CA's key."""
     if not shutil.which("openssl"):

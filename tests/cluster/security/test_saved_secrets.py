@@ -10,6 +10,7 @@ from saved_secrets import OPTIONS, SECRET, give_secrets, saved_forms
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_quoted_token():
     with Cluster(2, options=OPTIONS, ready=False) as cluster:
         first, second = cluster.nodes

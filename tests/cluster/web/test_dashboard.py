@@ -174,6 +174,7 @@ def check_refusals(node):
 
 @pytest.mark.quick
 @pytest.mark.rounds(1, long=5)
+@pytest.mark.slow
 def case_dashboard_routes(rounds):
     """On a node with a table and on one without: search, paging, secrets, bad requests."""
     for role in ("voter", "spare") * rounds:

@@ -22,6 +22,7 @@ SLOWER_MS_MAX = 10
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_probes():
     """/readyz follows `status --ready` and says why not; /livez holds without a quorum."""
     with Cluster(4, options=HTTP) as cluster:
@@ -99,6 +100,7 @@ def expect_refused(node, options, words):
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_http_start():
     """A bad port or password file stops the start before any write; the log can be JSON."""
     with Cluster(1, ready=False) as cluster:

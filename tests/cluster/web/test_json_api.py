@@ -288,6 +288,7 @@ def check_streams(cluster, api):
 
 @pytest.mark.quick
 @pytest.mark.time_bound
+@pytest.mark.slow
 def case_json_api():
     """Every route, through TLS with the cluster's root, on a port that serves plaintext too."""
     with Cluster(1, options=HTTP, ready=False) as cluster:
@@ -316,6 +317,7 @@ def case_json_api():
 
 
 @pytest.mark.quick
+@pytest.mark.slow
 def case_json_api_tls():
     """Beyond loopback a token needs TLS, or the option; an operator's certificate is renewed."""
     with Cluster(1, options=["--http", "0.0.0.0:0"]) as cluster:
