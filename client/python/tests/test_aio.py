@@ -104,8 +104,8 @@ async def test_of_a_thousand_cancelled_claims_none_holds_its_key(client, keeper)
 
 @pytest.mark.parametrize("again", [False, True], ids=["once", "at_every_await"])
 @pytest.mark.parametrize("how", ["claim", "keeper", "lock", "teardown"])
-@on_loop
 @pytest.mark.slow
+@on_loop
 async def test_a_cancellation_at_each_step_leaves_no_lease(client, keeper, how, again, monkeypatch):
     """The loop stands still between steps, so the node's answer is there at the next one. Cancel
     scopes, as Starlette has them, cancel again at every await."""

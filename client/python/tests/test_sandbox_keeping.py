@@ -377,8 +377,8 @@ async def test_an_error_of_connect_reaches_the_caller_and_leaves_no_turn(bed):
     await until(lambda: bed.peer.count(prefix="turn/").count == 0)
 
 
-@both_faces
 @pytest.mark.slow
+@both_faces
 async def test_shutdown_counts_a_sandbox_whose_lease_has_lapsed(bed):
     for user, is_noticed in (("alice", False), ("bob", True)):
         pool = bed.pool(ttl_ms=500, deadline_ms=300)

@@ -116,6 +116,7 @@ def case_why_of_a_shared_owner():
                 mailer.result("claim", key="mail-1", client_pid=22, **own)
                 backup.result("claim", key="backup", client_pid=11, **own)
                 mailer.result("claim", key="mail-2", **own)
+                time.sleep(0.25)  # The node orders a grant and a renewal by two different clocks.
                 mailer.result("renew_all", **own)
             for key, pid, renewers in ("backup", 11, [(22,)]), ("mail-1", 22, []):
                 answer = why(node, key, ns=own["ns"])
