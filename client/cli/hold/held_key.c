@@ -53,6 +53,7 @@ struct held_key {
     uint64_t own_until_ns;
     _Atomic(const char *) cause; /* of a loss, according to the keeper's latest event */
     _Atomic bool is_in_jeopardy; /* the command is then stopped before the keeper reports LOST */
+    _Atomic bool is_loss_reported;
     bool destroys;
     bool is_fair; /* true if the process waits in the cluster's queue, and not at its node */
     struct permit_list permits;
@@ -209,10 +210,14 @@ void held_key_explain_loss(struct held_key *held)
     struct tenure_reply *reply = NULL;
     (void)tenure_why(held->cli->client, &call, &reply, NULL);
     bool is_cut_off = reply == NULL && atomic_load(&held->is_in_jeopardy);
-    const char *cause = is_cut_off ? "unreachable" : atomic_load(&held->cause);
-    const char *taker = "";
     bool has_ended =
         reply != NULL && reply->field_count > 0 && strcmp(reply->fields[0].text, "ended") == 0;
+    if (has_ended && held->keeper != NULL && !atomic_load(&held->is_loss_reported)) {
+        /* After a pause this thread may run first, and only the keeper's knows of the pause. */
+        (void)poll(&(struct pollfd){.fd = held->news_fd, .events = POLLIN}, 1, CAUSE_MS);
+    }
+    const char *cause = is_cut_off ? "unreachable" : atomic_load(&held->cause);
+    const char *taker = "";
     for (size_t i = 0; has_ended && i < reply->row_len; i++) {
         const struct tenure_field *field = &reply->fields[i];
         taker = strcmp(field->name, "taker") == 0 ? field->text : taker;
@@ -302,6 +307,7 @@ static void on_event(void *ctx, const struct tenure_event *event)
     atomic_store(&held->kept_token, event->verdict.token);
     atomic_store(&held->cause, tenure_event_cause(event, NULL));
     atomic_store(&held->is_in_jeopardy, event->kind == TENURE_EVENT_JEOPARDY);
+    atomic_store(&held->is_loss_reported, event->kind == TENURE_EVENT_LOST);
     if (event->kind == TENURE_EVENT_LOST) {
         (void)eventfd_write(held->news_fd, 1);
     }
