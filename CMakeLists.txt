@@ -38,7 +38,7 @@ endif()
 # --- compiler options ----------------------------------------------------------------------------
 
 # -iquote: our headers are found by their path from the root, and <raft/uv.h> can only be libraft's.
-add_compile_options("SHELL:-iquote ${PROJECT_SOURCE_DIR}"
+add_compile_options("SHELL:-iquote \"${PROJECT_SOURCE_DIR}\""
     -Wall -Wextra -Wpedantic -Wconversion -Wsign-conversion -Wshadow -Wstrict-prototypes
     -Wmissing-prototypes -Wswitch-enum -Wvla -Wundef -Wcast-qual -Wformat=2
     -Wimplicit-fallthrough)

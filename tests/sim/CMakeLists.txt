@@ -23,7 +23,7 @@ add_library(sim-glue OBJECT sim_glue.c sim_inquiry.c sim_machine.c sim_seams.c s
     ${node}/cluster/join.c ${node}/cluster/mesh.c ${node}/cluster/rejoin.c
     ${node}/cluster/handover.c ${node}/cluster/seeds.c ${node}/cluster/twin_guard.c)
 target_compile_options(sim-glue PRIVATE
-    "SHELL:-include ${CMAKE_CURRENT_SOURCE_DIR}/sim_seams.h")
+    "SHELL:-include \"${CMAKE_CURRENT_SOURCE_DIR}/sim_seams.h\"")
 set_property(SOURCE ${node}/cluster/base/discovery.c APPEND
     PROPERTY COMPILE_DEFINITIONS TENURE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(sim-glue PRIVATE node-cluster raft-bench)

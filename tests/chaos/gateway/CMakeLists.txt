@@ -6,5 +6,6 @@ foreach(function tenure_take tenure_claim tenure_renew tenure_heartbeat tenure_r
     target_link_options(chaos_gateway PRIVATE -Wl,--wrap=${function})
 endforeach()
 target_compile_options(chaos_gateway PRIVATE
-    "SHELL:-idirafter ${PROJECT_SOURCE_DIR}/client" "SHELL:-idirafter ${PROJECT_SOURCE_DIR}/node")
+    "SHELL:-idirafter \"${PROJECT_SOURCE_DIR}/client\""
+    "SHELL:-idirafter \"${PROJECT_SOURCE_DIR}/node\"")
 set_target_properties(chaos_gateway PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
