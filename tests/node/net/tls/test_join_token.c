@@ -104,7 +104,7 @@ UNIT(test_join_token__others_are_refused_with_a_reason)
 /* What the cluster keeps must be the same on all its nodes, and of no help to find the secret. */
 UNIT(test_join_token__hash_is_sha256)
 {
-    static const uint8_t secret[JOIN_TOKEN_SECRET_LEN] = "0123456789abcdef";
+    static const uint8_t secret[JOIN_TOKEN_SECRET_LEN + 1] = "0123456789abcdef";
     static const uint8_t expected[] = {0x9f, 0x9f, 0x51, 0x11, 0xf7, 0xb2, 0x7a, 0x78};
     uint8_t hash[JOIN_TOKEN_HASH_LEN];
     join_token_hash(secret, hash);
