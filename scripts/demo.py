@@ -25,6 +25,7 @@ NODES = 3
 MANY = 10000
 LONG_TTL = "10m"  # of what must still be there at the end
 DEADLINE_S = 30.0
+TMPDIR_LEN_MAX = 70  # the path of a socket below it has at most 107 bytes
 SUMMARY = """
 You saw:
   - a lease refused, taken over with a larger fencing token, and freed when its holder fell silent
@@ -47,8 +48,9 @@ class Nodes:
 
     def __init__(self, build):
         self.tenure_path = os.path.abspath(os.path.join(build, "tenure"))
-        self.folder = tempfile.mkdtemp(prefix="tenure-demo-",
-                                       dir=os.environ.get("TMPDIR", "/var/tmp"))
+        parent = os.path.realpath(os.environ.get("TMPDIR") or "/var/tmp")
+        fits = len(os.fsencode(parent)) <= TMPDIR_LEN_MAX
+        self.folder = tempfile.mkdtemp(prefix="tenure-demo-", dir=parent if fits else "/var/tmp")
         self.pids = {}
 
     def socket_of(self, node):
@@ -438,6 +440,8 @@ def main():
     except (Difference, subprocess.TimeoutExpired, OSError) as reason:
         story.differences += 1
         print(f"      came      {reason}      <-- DIFFERS")
+    except KeyboardInterrupt:
+        sys.exit(128 + signal.SIGINT)
     finally:
         nodes.end()
     if not story.differences:

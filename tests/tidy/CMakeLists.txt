@@ -1,6 +1,6 @@
 # The house rules.
 set(here ${CMAKE_CURRENT_SOURCE_DIR})
-tenure_register(rules COMMAND ${here}/tidy.py LABELS pure)
+tenure_register(rules COMMAND ${here}/../with-git ${here}/tidy.py LABELS pure)
 tenure_register(sources COMMAND ${here}/test_sources.sh LABELS pure)
 tenure_register(methods COMMAND ${here}/methods.py LABELS pure)
 tenure_register(sample_config COMMAND ${here}/sample_config.py $<TARGET_FILE:tenured> LABELS pure)
@@ -13,7 +13,8 @@ tenure_register(headers LABELS pure slow
 
 # Planted bugs are found by the code around them, which goes on changing.
 tenure_register(mutants LABELS pure
-    COMMAND ${Python3_EXECUTABLE} -B ${here}/../mutants/plant.py ${PROJECT_SOURCE_DIR})
+    COMMAND ${here}/../with-git ${Python3_EXECUTABLE} -B ${here}/../mutants/plant.py
+        ${PROJECT_SOURCE_DIR})
 
 # The state machine must not reach for a clock, a file or a socket: its undefined symbols are
 # listed. Sanitizers and fuzzers add symbols of their own.

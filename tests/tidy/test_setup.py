@@ -9,7 +9,7 @@ import pytest
 pytestmark = [pytest.mark.pure, pytest.mark.quick]
 
 SCRIPTS = pathlib.Path(__file__).resolve().parents[2] / "scripts"
-TOOLS = "awk cat cp dirname env grep mkdir mktemp rm sed sort stat tail tar true".split()
+TOOLS = "awk cat cp dirname env grep mkdir mktemp nproc rm sed sort stat tail tar true".split()
 # `has/NAME` and `offers/PACKAGE` hold versions. What has no such file is there, and new enough.
 STUBS = {
     "id": "echo 1000",
@@ -91,3 +91,31 @@ def test_without_docker_it_names_what_is_missing(run, docker, advice):
 def test_the_source_of_libraft_stands_in_for_its_package(run, source, code):
     assert run("setup --build", {"has/raft": "0.18.1", "src/raft.c": ""}, {"apt-get": None},
                TENURE_RAFT_SOURCE=source).returncode == code
+
+
+@pytest.mark.parametrize("command", ["demo", "check", "container"])
+def test_cdpath_does_not_lead_out_of_the_checkout(run, tmp_path, command):
+    (tmp_path / "home/scripts").mkdir(parents=True)
+    run(command, {"has/liblz4": ""}, {"apt-get": None}, CDPATH=str(tmp_path / "home"))
+    assert f"-v {tmp_path}:/tenure " in (tmp_path / "docker-run").read_text()
+
+
+@pytest.mark.parametrize("source, is_copied", [(".", False), ("bin", True), ("gone", True)])
+def test_the_demo_builds_a_moved_or_copied_checkout_anew(run, tmp_path, source, is_copied):
+    (tmp_path / "build").mkdir()
+    run("demo", {"build/dev/CMakeCache.txt": f"CMAKE_HOME_DIRECTORY:INTERNAL={tmp_path / source}",
+                 "build/dev/build.ninja": ""}, {"cmake": f'echo "$*" >>calls; {STUBS["cmake"]}'})
+    calls = (tmp_path / "calls").read_text()
+    assert "--build" in calls and ("--fresh" in calls) == is_copied
+
+
+@pytest.mark.parametrize("is_clone, in_ci, code", [(True, "", 3), (False, "", 77), (False, "1", 3)])
+def test_only_a_user_without_a_clone_skips_the_checks_that_need_git(tmp_path, is_clone, in_ci,
+                                                                    code):
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "CMakeLists.txt").touch()
+    wrapper = shutil.copy(SCRIPTS.parent / "tests/with-git", tmp_path / "tests")
+    if is_clone:
+        subprocess.run("git init -q && git add .", shell=True, cwd=tmp_path, check=True)
+    assert subprocess.call([wrapper, "sh", "-c", "exit 3"],
+                           env={**os.environ, "TENURE_WERROR": in_ci}) == code
