@@ -260,10 +260,12 @@ def test_a_generator_in_a_context_variable_releases_when_the_context_ends(client
     assert not lock.locked()
 
 
-def test_a_late_release_spares_a_successor_that_the_same_function_serves(client):
+@pytest.mark.parametrize("waits", [False, pytest.param(True, marks=pytest.mark.xfail(
+    strict=True, reason="a caller that never releases its lost lease makes the same calls"))])
+def test_a_late_release_spares_a_successor_that_the_same_function_serves(client, waits):
     lock = client.lock("box", ttl_ms=LONG_MS)
     client.release("box", owner=(lambda: lock.acquire())().owner)
-    successor = (lambda: lock.acquire(blocking=False))()  # a wait would block the other holder
+    successor = (lambda: lock.acquire(blocking=waits))()
     with pytest.raises(LockLostError):
         (lambda: lock.release())()
     assert successor.holds()
