@@ -38,14 +38,14 @@ def error_of(action):
     return "no error"
 
 
-def own_certificate(folder):
-    """Makes a certificate for localhost. Returns its path, and the options that use it."""
+def own_certificate(folder, name="DNS:localhost"):
+    """Makes a certificate for the name. Returns its path, and the options that use it."""
     if not shutil.which("openssl"):
         raise Skip("no openssl")
     certificate, key = f"{folder}/own.pem", f"{folder}/own.key"
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
                     "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=own", "-addext",
-                    "subjectAltName=DNS:localhost", "-keyout", key, "-out", certificate],
+                    f"subjectAltName={name}", "-keyout", key, "-out", certificate],
                    check=True, capture_output=True)
     return certificate, ["--api-tls-cert", certificate, "--api-tls-key", key]
 
@@ -127,10 +127,11 @@ def case_port_other_cluster():
     changes. Plaintext between the nodes does not matter with a certificate of one's own."""
     with Cluster(1, with_api=True, tls=False, ready=False) as cluster:
         node = cluster.nodes[0]
-        certificate, node.options = own_certificate(cluster.folder)
+        # `localhost` may have a second address, and a client retries unless all of them refuse it.
+        certificate, node.options = own_certificate(cluster.folder, "IP:127.0.0.1")
         cluster.start()
         token_file, saved = cluster.token_file(), f"{cluster.folder}/saved"
-        url = f"tenure://localhost:{node.api_port}?token_file={token_file}&ca_file={certificate}"
+        url = f"tenure://127.0.0.1:{node.api_port}?token_file={token_file}&ca_file={certificate}"
         with Client(cluster, url) as client:
             client.expect("GRANTED", "take", "k", TTL_MS, PATIENT_MS)
             check(cluster.cli(node, "snapshot", "save", saved)[0] == 0, "cannot save")
