@@ -105,6 +105,7 @@ async def test_of_a_thousand_cancelled_claims_none_holds_its_key(client, keeper)
     assert held - stalled == set(granted)
     assert granted and not any(map(keeper.holds, cancelled))
     if held & stalled:
+        assert len(stalled) <= 3 * 16, "more slow cancellations than three stalls explain"
         pytest.xfail("a cancelled call gives its release one second, and the machine stalled")
 
 
