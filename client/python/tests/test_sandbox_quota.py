@@ -96,8 +96,7 @@ async def test_a_sandbox_with_a_turn_elsewhere_is_not_evicted_and_stays_counted(
     one, other = bed.pool(fleet_capacity=1), impatient(bed, fleet_capacity=1, idle_timeout_ms=0)
     turn = await one.acquire(*PAIR)
     await warm(other)
-    await other.reap()
-    assert bed.lease() is None
+    await until(lambda: bed.lease() is None)  # with no idle time, the timer reaps at once
     await refusal(other, "bob")
     assert turn.is_protected() and list(bed.backend.instances) == [ID]
 
