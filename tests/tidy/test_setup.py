@@ -9,7 +9,8 @@ import pytest
 pytestmark = [pytest.mark.pure, pytest.mark.quick]
 
 SCRIPTS = pathlib.Path(__file__).resolve().parents[2] / "scripts"
-TOOLS = "awk cat cp dirname env grep mkdir mktemp nproc rm sed sort stat tail tar true".split()
+TOOLS = ("awk basename cat cp dirname env grep mkdir mktemp nproc rm sed sort stat tail tar "
+         "true").split()
 # `has/NAME` and `offers/PACKAGE` hold versions. What has no such file is there, and new enough.
 STUBS = {
     "id": "echo 1000",
@@ -39,6 +40,7 @@ def run(tmp_path):
         for tool in TOOLS:
             (tmp_path / "bin" / tool).symlink_to(shutil.which(tool))
         shutil.copytree(SCRIPTS, tmp_path / "scripts")
+        shutil.copy(SCRIPTS.parent / "CMakePresets.json", tmp_path)
         return subprocess.run(f"scripts/{command}".split(), cwd=tmp_path, text=True, input="",
                               env={"PATH": str(tmp_path / "bin"), **environment}, check=False,
                               capture_output=True)
@@ -107,6 +109,14 @@ def test_the_demo_builds_a_moved_or_copied_checkout_anew(run, tmp_path, source, 
                  "build/dev/build.ninja": ""}, {"cmake": f'echo "$*" >>calls; {STUBS["cmake"]}'})
     calls = (tmp_path / "calls").read_text()
     assert "--build" in calls and ("--fresh" in calls) == is_copied
+
+
+def test_a_moved_checkout_keeps_only_the_builds_that_no_preset_names(run, tmp_path):
+    (tmp_path / "build").mkdir()
+    caches = {f"build/{name}/CMakeCache.txt": f"CMAKE_HOME_DIRECTORY:INTERNAL={tmp_path}/gone"
+              for name in ("dev", "quick", "release", "mine")}
+    assert run("setup --build", caches).returncode == 0
+    assert [one.parent.name for one in tmp_path.glob("build/*/CMakeCache.txt")] == ["mine"]
 
 
 @pytest.mark.parametrize("is_clone, in_ci, code", [(True, "", 3), (False, "", 77), (False, "1", 3)])
