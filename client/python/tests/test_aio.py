@@ -7,6 +7,7 @@ import inspect
 import random
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -80,9 +81,30 @@ def test_both_clients_have_the_same_verbs():
     assert not inspect.iscoroutinefunction(inspect.unwrap(tenure.Client.claim))
 
 
+@pytest.fixture
+def stalls(node):
+    """The periods of over 0.4 s in which a thread with its own client got no write done. A
+    cancelled call has one second for two writes: its claim and the release."""
+    def probe():
+        with tenure.Client(node.socket_path, namespace="stalls") as client:
+            last_s = time.monotonic()
+            while not done.wait(0.02):
+                client.take("probe", ttl_ms=KEPT_MS)
+                began_s, last_s = last_s, time.monotonic()
+                if last_s - began_s > 0.4:
+                    found.append((began_s, last_s))
+
+    found, done = [], threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        probing = pool.submit(probe)
+        yield found
+        done.set()
+        probing.result()
+
+
 @on_loop
-async def test_of_a_thousand_cancelled_claims_none_holds_its_key(client, keeper):
-    cancelled, granted, stalled = [], [], set()
+async def test_of_a_thousand_cancelled_claims_none_holds_its_key(client, keeper, stalls):
+    cancelled, granted, slow = [], [], {}
 
     async def work(worker):
         span_s = 0.01
@@ -95,17 +117,18 @@ async def test_of_a_thousand_cancelled_claims_none_holds_its_key(client, keeper)
             began_s = time.monotonic()
             is_cancelled = await was_cancelled(task)
             if is_cancelled and time.monotonic() - began_s > 0.9:
-                stalled.add(key)
+                slow[key] = began_s
             (cancelled if is_cancelled else granted).append(key)
             span_s *= 1.05 if is_cancelled else 0.8  # follows how long a claim takes here
 
     await asyncio.gather(*map(work, range(16)))
     await asyncio.sleep(1)
     held = {lease.key async for lease in client.leases()}
+    stalled = {key for key, began_s in slow.items()
+               if any(from_s < began_s + 1 and began_s < to_s for from_s, to_s in stalls)}
     assert held - stalled == set(granted)
     assert granted and not any(map(keeper.holds, cancelled))
     if held & stalled:
-        assert len(stalled) <= 3 * 16, "more slow cancellations than three stalls explain"
         pytest.xfail("a cancelled call gives its release one second, and the machine stalled")
 
 
