@@ -89,7 +89,7 @@ def stalls(node):
         with tenure.Client(node.socket_path, namespace="stalls") as client:
             last_s = time.monotonic()
             while not done.wait(0.02):
-                client.take("probe", ttl_ms=KEPT_MS)
+                client.take("probe", ttl_ms=KEPT_MS, deadline_ms=60_000)
                 began_s, last_s = last_s, time.monotonic()
                 if last_s - began_s > 0.4:
                     found.append((began_s, last_s))
@@ -129,6 +129,7 @@ async def test_of_a_thousand_cancelled_claims_none_holds_its_key(client, keeper,
     assert held - stalled == set(granted)
     assert granted and not any(map(keeper.holds, cancelled))
     if held & stalled:
+        assert len(stalled) <= 3 * 16, "more slow cancellations than three stalls explain"
         pytest.xfail("a cancelled call gives its release one second, and the machine stalled")
 
 
