@@ -39,6 +39,7 @@ class Relay:
     def __init__(self, node: Node, is_remote: bool) -> None:
         self.node = node
         self.is_armed = False  # The next request about KEY is to be delayed.
+        self._passed = 0  # requests about KEY
         self.caught, self.freed = threading.Event(), threading.Event()
         self._target = (node.host, node.api_port) if is_remote else node.socket_path
         if is_remote:
@@ -67,8 +68,15 @@ class Relay:
                     self.caught.set()
                     self.freed.wait()
                 target.sendall(data)
+                if is_about_key:
+                    self._passed += 1
             time.sleep(STEP_S)
             target.shutdown(socket.SHUT_RDWR)
+
+    def pass_first_renewal(self) -> None:
+        """A keeper renews its first lease as soon as its watch has begun. An armed relay could
+        delay that renewal in place of the scene's call."""
+        wait_until(lambda: self._passed >= 2, "the keeper has claimed and renewed")
 
     async def catch(self, call: Awaitable[Any]) -> "asyncio.Future[Any]":
         """Starts the call, and returns when its request is being delayed."""
@@ -137,6 +145,7 @@ async def cancel_shorter_claim(relay: Relay, is_shared: bool) -> None:
     client = tenure.aio.Client(relay.address, deadline_ms=DEADLINE_MS)
     async with client, tenure.aio.Keeper(client) as keeper:
         check(await keeper.claim(KEY, ttl_ms=LONG_MS), "the first claim")
+        await asyncio.to_thread(relay.pass_first_renewal)
         others = asyncio.ensure_future(crowd(client, 2 if is_shared else 0))
         await cancel(await relay.catch(keeper.claim(KEY, ttl_ms=SHORT_MS)))
         relay.free_soon()
@@ -168,6 +177,7 @@ def case_abandoned_keeper_claim_blocking() -> None:
         client = tenure.Client(relay.address, deadline_ms=DEADLINE_MS)
         with client, tenure.Keeper(client) as keeper:
             check(keeper.claim(KEY, ttl_ms=LONG_MS), "the first claim")
+            relay.pass_first_renewal()
             with interrupted(relay):
                 keeper.claim(KEY, ttl_ms=SHORT_MS)
             relay.free_soon()
@@ -266,6 +276,7 @@ def case_abandoned_keeper_release_after_unknown() -> None:
         client = tenure.aio.Client(relay.address, deadline_ms=DEADLINE_MS)
         async with client, tenure.aio.Keeper(client) as keeper:
             check(await keeper.claim(KEY, ttl_ms=LONG_MS), "the first claim")
+            await asyncio.to_thread(relay.pass_first_renewal)
             await asyncio.gather(*(client.count() for _ in range(3)))  # opens connections
             always = property(lambda _: True, lambda *_: None)
             with mock.patch.object(Relay, "is_armed", always, create=True):
@@ -287,6 +298,7 @@ def case_abandoned_c_calls() -> None:
     for order in ("release", KEY, 0, 1000), ("cancel-keep", KEY, SHORT_MS, DEADLINE_MS):
         with relayed(is_remote=True) as relay, Client(relay.node.cluster, relay.address) as client:
             client.expect("GRANTED", "keep", KEY, LONG_MS, DEADLINE_MS)
+            relay.pass_first_renewal()
             client.ask("node")  # opens the connection, which a cancelled call would not
             relay.is_armed = True
             client.expect("UNKNOWN", *order)
