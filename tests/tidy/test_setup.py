@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.pure, pytest.mark.quick]
 
 SCRIPTS = pathlib.Path(__file__).resolve().parents[2] / "scripts"
 TOOLS = ("awk basename cat cp dirname env grep mkdir mktemp nproc rm sed sort stat tail tar "
-         "true").split()
+         "tee true").split()
 # `has/NAME` and `offers/PACKAGE` hold versions. What has no such file is there, and new enough.
 STUBS = {
     "id": "echo 1000",
@@ -117,6 +117,16 @@ def test_a_moved_checkout_keeps_only_the_builds_that_no_preset_names(run, tmp_pa
               for name in ("dev", "quick", "release", "mine")}
     assert run("setup --build", caches).returncode == 0
     assert [one.parent.name for one in tmp_path.glob("build/*/CMakeCache.txt")] == ["mine"]
+
+
+def test_ctrl_c_ends_the_check_though_the_running_step_handles_it(run):
+    interrupt = f'[ "$1" != --build ] || kill -INT "$(cat check.pid)"; {STUBS["cmake"]}'
+    start = """#!/bin/sh
+        echo "#!/bin/sh" >scripts/setup
+        echo $$ >check.pid
+        exec env --default-signal=INT scripts/check --fast"""
+    done = run("../start", {"start": start}, {"cmake": interrupt, "ctest": ""})
+    assert (done.returncode, "pure tests" in done.stdout) == (130, False)
 
 
 @pytest.mark.parametrize("is_clone, in_ci, code", [(True, "", 3), (False, "", 77), (False, "1", 3)])
