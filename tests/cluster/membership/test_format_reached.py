@@ -31,12 +31,17 @@ def case_format_reached():
         check(old.stop() == 0, "it stops in order")
         check(ask_redis(ports[voters[0]], "SET", "first", "v", "NX", "EX", 600) == "OK", "a lock")
 
-        def all_have_heard():
-            if old.process is None or old.process.poll() is not None:
-                old.process, old.program = None, BEFORE
-                old.start()
-            return all(node.status()["format_common"] == 1 for node in ports)
-        wait_until(all_have_heard, "the older release has reported its format", 60, 0.1)
+        # The lock's entry stops the older release for good, perhaps before it has told anybody its
+        # format. So the voters, which could send that entry, wait until the spare has heard.
+        for node in voters[:2]:
+            node.pause()
+        old.program = BEFORE
+        old.start()
+        wait_until(lambda: spare.status()["format_common"] == 1, "the spare has heard")
+        for node in voters[:2]:
+            node.resume()
+        wait_until(lambda: all(node.status()["format_common"] == 1 for node in ports),
+                   "the older release has reported its format", 60, 0.1)
         for node, port in ports.items():
             for restart in (False, True):
                 if restart:
