@@ -110,14 +110,20 @@ def write_tree(root, tree, contents):
     for path, content in contents.items():
         target = os.path.join(tree, path)
         os.makedirs(os.path.dirname(target), exist_ok=True)
+        source = os.path.join(root, path)
+        if os.path.islink(source):  # Node.js looks for a module's imports beside its real file.
+            if os.path.lexists(target):
+                os.remove(target)
+            os.symlink(os.readlink(source), target)
+            continue
         if os.path.isfile(target):
             with open(target, "rb") as file:
                 if file.read() == content:
                     continue
         with open(target, "wb") as file:
             file.write(content)
-        if os.path.isfile(os.path.join(root, path)):
-            os.chmod(target, os.stat(os.path.join(root, path)).st_mode)
+        if os.path.isfile(source):
+            os.chmod(target, os.stat(source).st_mode)
 
 
 def main():
