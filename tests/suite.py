@@ -1,6 +1,7 @@
 """The pytest plugin of this tree: labels, counts, seeds, the build, and a process for each case."""
 import contextlib
 import ctypes
+import gc
 import inspect
 import os
 import pathlib
@@ -153,6 +154,9 @@ def seconds(rounds):
 
 def run_case(item, verdict):
     """In the case's own process: writes why it did not pass, and returns the exit code."""
+    # A full collection would copy every page of pytest's objects while all threads wait. On a busy
+    # machine that takes over a second, in which no client of the case renews.
+    gc.freeze()
     os.setpgid(0, 0)
     leave_on_sigterm()
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)  # if pytest itself is killed
