@@ -111,8 +111,10 @@ def write_tree(root, tree, contents):
         target = os.path.join(tree, path)
         os.makedirs(os.path.dirname(target), exist_ok=True)
         source = os.path.join(root, path)
+        if os.path.islink(target):
+            os.remove(target)
         if os.path.islink(source):  # Node.js looks for a module's imports beside its real file.
-            if os.path.lexists(target):
+            if os.path.exists(target):
                 os.remove(target)
             os.symlink(os.readlink(source), target)
             continue
