@@ -47,7 +47,7 @@ _tenure_words()
         'doctor') echo ;;
         'members') echo ;;
         'metrics') echo ;;
-        'run') echo ;;
+        'run') echo --stop-grace= ;;
         'cluster' | 'help cluster') echo init secret members invite invites \
             revoke transfer remove replace leave settings \
             set rotate-keys rotate-authority recover dev ;;
@@ -117,7 +117,7 @@ _tenure_next()
             next="$deeper$common"
             case $word in
                 hold | elect | teardown) next=${next/ --json/} ;;
-                run) next=" $(_tenure_node_options)--help " ;;
+                run) next=" $(_tenure_words run) $(_tenure_node_options)--help " ;;
             esac
         else
             case " $next" in *" $word="*) option=$word ;; esac

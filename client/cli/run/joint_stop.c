@@ -7,9 +7,6 @@
 /* A voter stays at least this long after its shutdown began, because the signals of a joint stop do
  * not arrive at the same instant. */
 #define STAY_NS_MIN NS_PER_S
-/* A voter stays at most this long. With the 9 s that a node may need to stop, that is less than the
- * 30 s after which Kubernetes kills a pod by default. */
-#define STAY_NS_MAX (20 * NS_PER_S)
 /* A voter stops waiting when it has seen no quorum for this long, which outlasts an election. */
 #define NO_QUORUM_NS (5 * NS_PER_S)
 /* The TTL is short, so that a process that is killed during its shutdown delays nobody for long. */
@@ -27,7 +24,7 @@ void joint_stop_begin(struct joint_stop *stop)
 
 bool joint_stop_is_active(const struct joint_stop *stop)
 {
-    return stop->begin_ns != 0 && tenure_now_ns() - stop->begin_ns < STAY_NS_MAX;
+    return stop->begin_ns != 0 && tenure_now_ns() - stop->begin_ns < stop->limit_ns;
 }
 
 uint64_t joint_stop_announce(struct joint_stop *stop)

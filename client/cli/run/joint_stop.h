@@ -9,10 +9,11 @@
 
 #include "client/cli/cli.h"
 
-/* The caller sets the first two fields, and zeroes the others. Times are of tenure_now_ns(). */
+/* The caller sets the first three fields, and zeroes the others. Times are of tenure_now_ns(). */
 struct joint_stop {
     struct tenure_client *client;
     int cancel_fd;      /* a call to the node ends as soon as this descriptor is readable */
+    uint64_t limit_ns;  /* the longest that a shutdown is announced, and that a voter stays */
     uint64_t begin_ns;  /* when the shutdown began; 0 if it has not */
     uint64_t renew_ns;  /* when to claim the lease again; 0 if it was never claimed */
     uint64_t quorum_ns; /* when the waiting voter last saw a quorum */

@@ -9,11 +9,12 @@
 void supervisor_block_signals(void);
 
 /* Returns when both the command `argv` and the node have ended. `client` is for the node's socket.
+ * `grace_ms` is the value of --stop-grace, from which the time limits of a stop follow.
  *
  * Returns EXIT_CODE_DONE and sets *out_code to the command's exit code, or to 128 + N if signal N
  * asked for a stop before the command started. Returns EXIT_CODE_UNAVAILABLE if the node ended
  * permanently, and EXIT_CODE_INTERNAL if a process or a descriptor could not be created. */
 enum exit_code supervisor_run(struct node_process *node, struct tenure_client *client,
-                              char *const *argv, int *out_code);
+                              char *const *argv, uint64_t grace_ms, int *out_code);
 
 #endif

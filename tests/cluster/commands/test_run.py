@@ -28,6 +28,7 @@ wait
 """
 # Shuts down when its standard input ends.
 PATIENT = "trap 'echo stopping; cat; exit 7' TERM; sleep 1000 & echo started $$ $!; wait"
+DEAF_WORKER = "(trap '' TERM; echo started; exec sleep 1000) & wait"
 
 
 @contextlib.contextmanager
@@ -39,14 +40,14 @@ def stopped_node():
 
 
 @contextlib.contextmanager
-def fleet(*commands):
+def fleet(*commands, **how):
     """Three gateways that form a cluster by their options alone."""
     with Cluster(3, ready=False) as cluster:
         secret = f"{cluster.folder}/secret"
         assert tenure(cluster, "cluster", "secret", secret).returncode == 0
         cluster.options += ["--bootstrap-expect", "3", "--bootstrap-secret-file", secret,
                             "--join", ",".join(node.address for node in cluster.nodes)]
-        runs = [Run(node, command) for node, command in zip(cluster.nodes, commands)]
+        runs = [Run(node, command, **how) for node, command in zip(cluster.nodes, commands)]
         for run in runs:
             run.prints("started")
             wait_until(lambda: run.node.status()["ready_voter"], "the node votes")
@@ -88,6 +89,12 @@ def case_run_checks_first():
                 ([], 122, "then -- and a command"), (["--"], 122, "then -- and a command"),
                 (["true"], 122, "then -- and a command"), (["--ttl", "1s", *touch], 122, "ttl"),
                 (["--voters", "2", *touch], 122, "voters"),
+                *((["--stop-grace", value, *touch], 122, "--stop-grace must be")
+                  for value in ("0s", "999ms", "25h", "-1s", "30", "soon", "")),
+                (["--stop-grace", *touch], 122, "--stop-grace must be"),
+                (["--stop-grace"], 122, "needs a value"),
+                (["--stop-grace=9s", "--stop-grace=9s", *touch], 122, "given twice"),
+                (["--stop-grace=9s", "--check-config"], 0, 'socket = "api.sock"'),
                 (["--config", "absent", *touch], 122, "absent"),
                 (["--restore", *touch], 122, "not an option of a running node"),
                 (["--", "no-such-program"], 127, "cannot run no-such-program"),
@@ -304,11 +311,36 @@ def case_run_joint_stop():
         assert not alone.out.read_text()
 
 
+@pytest.mark.slow
+def case_run_long_grace():
+    """With a longer grace, voters stay for a teardown that comes after the default's 20 s."""
+    commands = (shell(GATEWAY, seconds) for seconds in (0, 0, 24))
+    with fleet(*commands, options=["--stop-grace", "60s"]) as runs:
+        for run in runs:
+            run.process.terminate()
+        assert [run.code() for run in runs] == [0, 0, 0]
+        assert all("torn down" in run.out.read_text() for run in runs)
+
+
+@pytest.mark.time_bound
+def case_run_short_grace():
+    """A short grace shortens the times for a deaf worker and for a node that hangs."""
+    with stopped_node() as node:
+        run = Run(node, shell(DEAF_WORKER), options=["--stop-grace", "3s"])
+        run.prints("started")
+        os.kill(run.node_pid(), signal.SIGSTOP)
+        began_s = time.monotonic()
+        run.process.terminate()
+        assert run.code() == 143
+        assert "so they are killed" in run.log() and "so it is killed" in run.log()
+        assert time.monotonic() - began_s >= 3
+        check_time(time.monotonic() - began_s < 8, "it ends with the grace")
+
+
 def case_run_bounded_stay():
     """A voter that stops alone waits for nobody, and none outwaits a command that never ends.
     A worker that ignores SIGTERM is killed."""
-    deaf_worker = shell("(trap '' TERM; echo started; exec sleep 1000) & wait")
-    with fleet(shell(PATIENT), shell(PATIENT), deaf_worker) as (run, stuck, deaf):
+    with fleet(shell(PATIENT), shell(PATIENT), shell(DEAF_WORKER)) as (run, stuck, deaf):
         run.process.terminate()
         assert run.code() == 7 and "the node stays" not in run.log()
         run = Run(run.node, shell(PATIENT))

@@ -11,21 +11,22 @@ def shell(script, *arguments):
     return ["sh", "-c", script, "sh", *map(str, arguments)]
 
 
-def run_line(node, command):
-    return [node.cluster.program("tenure"), "run", *node.command(None)[1:], "--", *command]
+def run_line(node, command, options=()):
+    return [node.cluster.program("tenure"), "run", *options, *node.command(None)[1:], "--", *command]
 
 
 class Run:
     """`tenure run` in the place of a node of the harness, which also ends it."""
 
-    def __init__(self, node, command, prefix=(), **popen):
+    def __init__(self, node, command, prefix=(), options=(), **popen):
         self.node, self.out = node, Path(node.folder, "out")
         environment = {**os.environ, "PATH": f"{node.cluster.build}:{os.environ['PATH']}",
                        "TENURE_SOCKET": f"{node.folder}/elsewhere"}
         with self.out.open("w") as out, open(node.log_path, "w") as log:
             self.process = node.process = subprocess.Popen(
-                [*prefix, *run_line(node, command)], stdin=subprocess.PIPE, stdout=out, stderr=log,
-                env=environment, start_new_session=True, **popen)
+                [*prefix, *run_line(node, command, options)], env=environment,
+                **{"stdin": subprocess.PIPE, "stdout": out, "stderr": log,
+                   "start_new_session": True, **popen})
 
     def log(self):
         return Path(self.node.log_path).read_text()
