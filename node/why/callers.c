@@ -7,11 +7,13 @@
 #include "fsm/base/alloc.h"
 #include "fsm/base/list.h"
 #include "fsm/codec/changes.h"
+#include "node/why/routine.h"
 
 #define BUCKETS       16384u
 #define TOKEN_SLOTS   32768u
 #define RENEWERS_MAX  4u    /* notes `renewed` that one node adds to an answer */
 #define ACTION_LAG_MS 2000u /* how far apart nodes may date a release or purge and its effect */
+#define EXPIRY_LAG_NS (2 * NS_PER_S) /* how long after a TTL this node may see the expiry */
 #define POLL_GAP_NS   (5 * NS_PER_S) /* a waiter that makes no call for so long has given up */
 
 /* Each kind has its own share of the memory, so that brief locks displace no holder or waiter. An
@@ -29,7 +31,13 @@ struct record {
     bool renews_all; /* a holder whose tokens this node may not have seen */
     bool is_hidden;  /* a wait for which another record stands */
     bool has_ticket; /* a wait that the lease table lists */
-    uint32_t count;  /* a holder's leases, or a waiter's calls under way */
+    bool is_worker;  /* a holder that belongs to a sandbox pool */
+    /* A holder that takes leases or has lost one. Others may take its leases without a call at
+     * this node, so its `count` may be too high. */
+    bool is_contested;
+    bool may_be_done; /* a holder that has released or lost a lease since its last grant or renewal
+                       */
+    uint32_t count;   /* a holder's leases, or a waiter's calls under way */
     uint64_t since_ns, last_ns;
     uint64_t until_ns;             /* when a holder's last lease runs out */
     uint64_t token_min, token_max; /* the last run of consecutive tokens that a holder was given */
@@ -189,7 +197,10 @@ static void log_record(struct callers *callers, struct record *record, enum leas
                        uint64_t now_ns)
 {
     record->is_logged = true;
-    if (lease_log_admit(callers->log, cause)) {
+    bool is_routine = (cause == LEASE_LOG_CAUSE_HOLDS && record->is_worker) ||
+                      (cause != LEASE_LOG_CAUSE_WAITS && routine_is_shared_owner(record->owner));
+    if ((!is_routine || callers->log->mode == LEASE_LOG_MODE_ALL) &&
+        lease_log_admit(callers->log, cause)) {
         lease_log_write(callers->log, cause, record->ns,
                         record->key.len > 0 ? record->permits : record->key,
                         row_of(record, slice_text(""), now_ns));
@@ -322,6 +333,16 @@ static const struct record *find_holder(struct callers *callers, uint64_t token)
     return holder != NULL ? holder : *find_record(callers, callers->granted_to[slot] ^ token);
 }
 
+/* Notes what a write says about its holder, apart from the number of leases. */
+static void see_write(struct record *holder, const struct op *op, bool is_granted, bool is_lost)
+{
+    if (is_granted || is_lost || op->kind == OP_KIND_RELEASE || op->destroy) {
+        holder->may_be_done = !is_granted;
+    }
+    holder->is_contested |= is_lost || op->kind == OP_KIND_TAKE;
+    holder->is_worker |= op->key_count == 1 && routine_is_worker_key(op->keys[0].key, op->owner);
+}
+
 static void end_write(struct callers *callers, const struct seen_call *call,
                       const struct proto_reply *reply)
 {
@@ -330,10 +351,13 @@ static void end_write(struct callers *callers, const struct seen_call *call,
     uint32_t granted = 0;
     uint32_t released = bulk_kind == OP_KIND_RELEASE_ALL ? UINT32_MAX : 0;
     bool has_token = false;
+    bool is_lost = false;
     uint64_t left_ms = op->ttl_ms;
     for (uint32_t i = 0; i < reply->outcome_count; i++) {
         const struct outcome *outcome = &reply->outcomes[i].outcome;
         released += outcome->kind == OUTCOME_KIND_RELEASED ? 1 : 0;
+        is_lost |= outcome->kind == OUTCOME_KIND_LOST || outcome->kind == OUTCOME_KIND_LAPSED ||
+                   outcome->kind == OUTCOME_KIND_NOT_OWNER;
         if (outcome->token != 0) {
             granted += outcome->kind == OUTCOME_KIND_GRANTED && !outcome->held_before ? 1 : 0;
             has_token = true;
@@ -361,8 +385,12 @@ static void end_write(struct callers *callers, const struct seen_call *call,
         }
         record->until_ns =
             max_u64(record->key.len > 0 ? 0 : record->until_ns, call->now_ns + ms_to_ns(left_ms));
+        see_write(record, op, true, is_lost);
         see_holder(callers, record, call->now_ns);
         return;
+    }
+    if (record != NULL) {
+        see_write(record, op, false, is_lost);
     }
     /* Redis's DEL needs no value, so only the connection tells the holder from an operator. */
     bool is_del = op->redis && op->kind == OP_KIND_RELEASE && op->keys[0].has_if_token;
@@ -398,6 +426,32 @@ void callers_end(struct callers *callers, const struct seen_call *call,
 
 /* --- the log and the answer */
 
+/* Decides about a holder once its leases have ended, and logs it if it let one expire. */
+static void sweep_holder(struct callers *callers, struct record *holder, const struct ends *ends,
+                         uint64_t now_ns)
+{
+    /* The release may have come from another process, or through another node. */
+    if (holder->key.len > 0 && ends_saw_release(ends, holder->token_max)) {
+        holder->count = 0;
+        file_record(callers, holder, KIND_RELEASED, now_ns);
+        return;
+    }
+    if (now_ns <= holder->until_ns) {
+        return;
+    }
+    /* If the holder may have had no lease left, only an expiry proves that it is silent. */
+    bool is_silent = !holder->is_contested || !holder->may_be_done ||
+                     ends_saw_expiry(ends, holder->ns, holder->owner, holder->last_ns);
+    if (!is_silent && now_ns <= holder->until_ns + EXPIRY_LAG_NS) {
+        return;
+    }
+    holder->count = 0;
+    file_record(callers, holder, is_silent ? KIND_SILENT : KIND_RELEASED, now_ns);
+    if (is_silent && !routine_is_shared_owner(holder->owner)) {
+        log_record(callers, holder, LEASE_LOG_CAUSE_SILENT, now_ns);
+    }
+}
+
 void callers_turn(struct callers *callers, const struct ends *ends, uint64_t now_ns)
 {
     if (now_ns < callers->sweep_ns) {
@@ -418,16 +472,7 @@ void callers_turn(struct callers *callers, const struct ends *ends, uint64_t now
     }
     LIST_FOR_EACH(link, after, &callers->lists[KIND_HOLDER])
     {
-        struct record *holder = CONTAINER_OF(link, struct record, link);
-        /* The release may have come from another process, or through another node. */
-        bool is_released = holder->key.len > 0 && ends_saw_release(ends, holder->token_max);
-        if (is_released || now_ns > holder->until_ns) {
-            holder->count = 0;
-            file_record(callers, holder, is_released ? KIND_RELEASED : KIND_SILENT, now_ns);
-        }
-        if (holder->kind == KIND_SILENT) {
-            log_record(callers, holder, LEASE_LOG_CAUSE_SILENT, now_ns);
-        }
+        sweep_holder(callers, CONTAINER_OF(link, struct record, link), ends, now_ns);
     }
 }
 

@@ -5,8 +5,10 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "node/why/routine.h"
 
 #define RELEASED_SLOTS 16384u
+#define EXPIRY_SLOTS   4096u
 #define SHOWN_MAX      5u /* ends of one key from each ring */
 
 enum name { NAME_NS, NAME_KEY, NAME_OWNER, NAME_TAKER, NAME_COUNT };
@@ -25,6 +27,11 @@ struct ends {
         uint64_t known_ns;    /* no end since this time is missing */
     } losses, releases;
     uint64_t released_tokens[RELEASED_SLOTS]; /* the last one with each remainder */
+    /* The last expiry among the owners whose owner_tag() has each remainder. */
+    struct expiry {
+        uint64_t owner_tag, at_ns;
+    } expiries[EXPIRY_SLOTS];
+    struct routine routine;
 };
 
 struct ends *ends_create(uint64_t now_ns)
@@ -84,6 +91,7 @@ void ends_add(struct ends *ends, const struct changes *changes, struct lease_log
     }
     for (uint32_t i = 0; i < changes_count(changes); i++) {
         const struct change change = changes_get(changes, i);
+        routine_see(&ends->routine, &change);
         enum end_reason reason = change.ended.reason;
         if (reason == 0) {
             continue;
@@ -94,13 +102,16 @@ void ends_add(struct ends *ends, const struct changes *changes, struct lease_log
                                                 is_taken ? change.previous_owner : change.owner,
                                                 is_taken ? change.owner : slice_text("")};
         struct record record = {.lease = change.ended, .at_ns = now_ns};
-        if (!is_loss) {
+        if (reason == END_REASON_EXPIRED) {
+            uint64_t tag = owner_tag(change.ns, change.owner);
+            ends->expiries[tag % EXPIRY_SLOTS] = (struct expiry){tag, now_ns};
+        } else if (!is_loss) {
             ends->released_tokens[change.ended.token % RELEASED_SLOTS] = change.ended.token;
         }
         ring_add(is_loss ? &ends->losses : &ends->releases, &record, names);
-        if (log != NULL &&
-            (is_loss || change.ended.held_ms >= LEASE_LOG_LONG_MS ||
-             log->mode == LEASE_LOG_MODE_ALL) &&
+        bool is_notable = (is_loss || change.ended.held_ms >= LEASE_LOG_LONG_MS) &&
+                          !routine_explains_end(&ends->routine, &change);
+        if (log != NULL && (is_notable || log->mode == LEASE_LOG_MODE_ALL) &&
             lease_log_admit(log, reason)) {
             lease_log_write(log, reason, change.ns, slice_text(""), row_of(&record, names, now_ns));
         }
@@ -110,6 +121,17 @@ void ends_add(struct ends *ends, const struct changes *changes, struct lease_log
 bool ends_saw_release(const struct ends *ends, uint64_t token)
 {
     return ends != NULL && ends->released_tokens[token % RELEASED_SLOTS] == token;
+}
+
+bool ends_saw_expiry(const struct ends *ends, struct slice ns, struct slice owner,
+                     uint64_t since_ns)
+{
+    if (ends == NULL) {
+        return false;
+    }
+    uint64_t tag = owner_tag(ns, owner);
+    const struct expiry *expiry = &ends->expiries[tag % EXPIRY_SLOTS];
+    return expiry->owner_tag == tag && expiry->at_ns > since_ns;
 }
 
 static void ring_report(const struct ring *ring, const char *note, struct answer *answer)

@@ -21,6 +21,10 @@ void ends_add(struct ends *ends, const struct changes *changes, struct lease_log
 /* Returns true if the lease with this token was released a moment ago. False if `ends` is NULL. */
 bool ends_saw_release(const struct ends *ends, uint64_t token);
 
+/* Returns true if a lease of this owner has expired after `since_ns`. False if `ends` is NULL. */
+bool ends_saw_expiry(const struct ends *ends, struct slice ns, struct slice owner,
+                     uint64_t since_ns);
+
 /* Adds the last ends of the asked key and of permits on it, and how far back this node knows. */
 void ends_report(const struct ends *ends, struct answer *answer);
 

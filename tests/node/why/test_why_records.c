@@ -74,17 +74,22 @@ static void call(struct bed *bed, const char *owner, uint32_t pid, enum outcome_
                 &(struct proto_reply){.outcomes = &outcome, .outcome_count = 1});
 }
 
-static void end(struct bed *bed, const char *key, enum end_reason reason, uint64_t token,
-                uint64_t held_ms)
+static void end_of(struct bed *bed, const char *owner, const char *key, struct ended_lease ended)
 {
     struct changes *changes = changes_create();
     changes_add(changes, &(struct change){.ns = slice_text("ns"),
                                           .key = slice_text(key),
-                                          .owner = slice_text("a"),
+                                          .owner = slice_text(owner),
                                           .previous_owner = slice_text("b"),
-                                          .ended = {reason, token, held_ms, {0}}});
+                                          .ended = ended});
     ends_add(bed->ends, changes, &bed->log, bed->now_ns);
     changes_destroy(changes);
+}
+
+static void end(struct bed *bed, const char *key, enum end_reason reason, uint64_t token,
+                uint64_t held_ms)
+{
+    end_of(bed, "a", key, (struct ended_lease){reason, token, held_ms, {0}});
 }
 
 /* Returns the sorted rows about "k". The last two say how far back the node knows. */
@@ -163,6 +168,60 @@ UNIT_WITH(test_why__a_holder_that_released_elsewhere_is_not_silent, set_up, tear
     expect_log(bed, 0, "");
     call(bed, "a", 2, OUTCOME_KIND_RELEASED, 0); /* of a later lease, so no note is about it */
     describe(bed, 1);
+}
+
+UNIT_WITH(test_why__a_holder_that_learned_of_its_loss_is_not_silent, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    call(bed, "a", 1, OUTCOME_KIND_GRANTED, 1);
+    pass(bed, 5);
+    call(bed, "a", 1, OUTCOME_KIND_LOST, 0);
+    pass(bed, 60);
+    expect_log(bed, 0, "");
+    call(bed, "a", 1, OUTCOME_KIND_GRANTED, 2);
+    pass(bed, 21);
+    expect_log(bed, 1, "cause=silent");
+}
+
+UNIT_WITH(test_why__an_expiry_proves_that_a_contested_holder_is_silent, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    call(bed, "a", 1, OUTCOME_KIND_GRANTED, 1);
+    call(bed, "a", 1, OUTCOME_KIND_LOST, 0);
+    pass(bed, 21);
+    end(bed, "other", END_REASON_EXPIRED, 2, 20000);
+    pass(bed, 1);
+    expect_log(bed, 2, "cause=silent");
+}
+
+UNIT_WITH(test_why__only_the_routine_of_a_pool_is_left_out, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    end(bed, "turn/k/short", END_REASON_RELEASED, 1, 10000);
+    end(bed, "pool/b", END_REASON_RELEASED, 2, 10000);
+    expect_log(bed, 2, "token=2");
+    end(bed, "pool/a", END_REASON_RELEASED, 3, 10000);
+    end(bed, "k", END_REASON_RELEASED, 4, 10000);
+    end(bed, "k", END_REASON_TAKEN, 5, 1); /* from "b", which is no worker */
+    expect_log(bed, 3, "token=5");
+    end(bed, "k", END_REASON_EXPIRED, 6, 1);
+    expect_log(bed, 4, "token=6");
+    bed->log.mode = LEASE_LOG_MODE_ALL;
+    end(bed, "k", END_REASON_RELEASED, 7, 10000);
+    expect_log(bed, 5, "token=7");
+}
+
+UNIT_WITH(test_why__a_record_of_a_pool_may_expire, set_up, tear_down)
+{
+    struct bed *bed = *state;
+    call(bed, "tenure.sandbox", 1, OUTCOME_KIND_GRANTED, 1);
+    call(bed, "tenure.sandbox", 2, OUTCOME_KIND_RELEASED, 0);
+    end_of(bed, "tenure.sandbox", "k", (struct ended_lease){END_REASON_EXPIRED, 1, 20000, {0}});
+    pass(bed, 60);
+    expect_log(bed, 0, "");
+    assert_int_equal(describe(bed, 1)->process.pid, 1);
+    end_of(bed, "tenure.sandbox", "k", (struct ended_lease){END_REASON_PURGED, 2, 1, {0}});
+    expect_log(bed, 1, "cause=purged");
 }
 
 UNIT_WITH(test_why__renew_all_is_noted_for_leases_of_its_time, set_up, tear_down)
