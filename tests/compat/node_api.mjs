@@ -48,7 +48,10 @@ function* usesOf(checker, symbol) {
     yield fits(`ConstructorParameters<typeof ${old}>`, `ConstructorParameters<typeof ${now}>`);
   }
   for (const member of type.getProperties().filter(({ name }) => !name.startsWith("#"))) {
-    const [before, after] = [old, now].map((owner) => `${owner}["${member.name}"]`);
+    // TypeScript calls the member [Symbol.asyncDispose] "__@asyncDispose@46".
+    const [, wellKnown] = /^__@(\w+)@/.exec(member.name) ?? [];
+    const key = wellKnown ? `typeof Symbol.${wellKnown}` : `"${member.name}"`;
+    const [before, after] = [old, now].map((owner) => `${owner}[${key}]`);
     yield fits(after, before);
     // TypeScript lets a method stand in even if it accepts less.
     yield member.flags & ts.SymbolFlags.Method ?
