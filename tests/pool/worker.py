@@ -36,11 +36,12 @@ class SlowClient(aio.Client):
         return await super().claim(key, **options)
 
     async def leases(self, **options):
-        """The pool calls this only to read the turns on a sandbox."""
+        reads_turns = options["prefix"].startswith("turn/")
         async for lease in super().leases(**options):
-            if SABOTAGE != "turn_lease":
+            if SABOTAGE != "turn_lease" or not reads_turns:
                 yield lease
-        await stall(0.5)  # long enough for a whole acquire, which only the marker keeps out
+        if reads_turns:
+            await stall(0.5)  # long enough for a whole acquire, which only the marker keeps out
 
 
 class SlowKeeper(aio.Keeper):

@@ -160,6 +160,10 @@ class Bed:
         lease = self.peer.owner(key)
         return lease and (lease.owner, lease.state)
 
+    def count(self):
+        """The leases, apart from those that say which pools are running."""
+        return sum(not lease.key.startswith("pool/") for lease in self.peer.leases())
+
     def pass_grace(self):
         self.clock.advance(TTL_MS + 1)
 

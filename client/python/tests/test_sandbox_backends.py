@@ -20,6 +20,7 @@ from tenure.sandbox import (
     AsyncPool, BackendError, Config, DeerFlowBackend, DockerBackend, Health, HttpBackend, Instance,
     MemoryBackend, Presence,
 )
+from tenure.sandbox.backend import is_unreachable
 from tenure.testing import MemoryNode
 
 PREFIX = "/api/v1/namespaces/blue/sandboxes"
@@ -168,7 +169,7 @@ def test_an_explanation_names_the_path_and_the_status_of_the_probe():
 def scripted(state="running", status="Up 1 second", others="exit 0", **options):
     """A Docker backend whose `ps` shows one container, and whose other commands run `others`."""
     line = "\t".join(("c0ffee", state, status, ID, IDENTITY, "127.0.0.1:49153->80/tcp",
-                      f"sandboxes-{ID}", "", ""))
+                      f"sandboxes-{ID}", "", "", ""))
     script = f'case "$*" in ps*=id=*) ;; ps*) echo "{line}";; *) {others};; esac'
     return DockerBackend("image", docker=["sh", "-c", script, "docker"], ready_path=None, **options)
 
@@ -221,3 +222,26 @@ def test_a_bad_setting_is_refused_at_construction(field, make):
     with pytest.raises(InvalidError) as raised:
         make()
     assert raised.value.field == field
+
+
+@pytest.mark.parametrize("message, is_away", [
+    ("Cannot connect to the Docker daemon at unix:///run/docker.sock. Is it running?", True),
+    ("failed to connect to the docker API at unix:///run/docker.sock", True),
+    ("error during connect: EOF", True),
+    ("permission denied while trying to connect to the Docker daemon socket", False),
+])
+def test_docker_tells_an_engine_that_is_away_from_one_that_refuses(message, is_away):
+    backend = DockerBackend("image", docker=["sh", "-c", f"echo '{message}' >&2; exit 1"])
+    with pytest.raises(BackendError) as raised:
+        asyncio.run(backend.find(ID))
+    assert is_unreachable(raised.value) == is_away
+
+
+@pytest.mark.parametrize("status, is_away", [(502, True), (503, True), (504, True), (401, False)])
+def test_a_proxy_says_that_its_provisioner_is_away(status, is_away):
+    with provisioner() as (server, ours):
+        server.raw = answer(status)
+        for backend in (ours, DeerFlowBackend(f"http://127.0.0.1:{server.server_port}")):
+            with pytest.raises(BackendError) as raised:
+                asyncio.run(backend.find(ID))
+            assert is_unreachable(raised.value) == is_away

@@ -166,7 +166,7 @@ async def test_an_acquire_cancelled_at_any_step_leaves_no_turn(bed):
             await asyncio.sleep(0)
         if not acquire.cancel():
             await acquire.result().release()
-    await until(lambda: not bed.backend.instances and bed.peer.count().count == 0)
+    await until(lambda: not bed.backend.instances and bed.count() == 0)
 
 
 @async_face

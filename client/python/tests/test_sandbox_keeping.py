@@ -129,7 +129,8 @@ async def test_the_turn_is_written_before_the_take_and_read_under_the_marker(bed
         return take(*arguments, **options)
 
     def spy_leases(*arguments, **options):
-        seen.append(bed.lease()[1])
+        if options["prefix"].startswith("turn/"):
+            seen.append(bed.lease()[1])
         return leases(*arguments, **options)
     with pytest.MonkeyPatch.context() as monkeypatch:
         monkeypatch.setattr(tenure.aio.Keeper, "take", spy_take)
@@ -301,7 +302,7 @@ async def test_one_limit_covers_a_whole_acquire_and_those_queued_behind_it(bed):
     errors = await asyncio.gather(warm(pool), warm(pool), return_exceptions=True)
     assert all(isinstance(one, BusyError) and "total_timeout_ms" in str(one) for one in errors)
     gate.is_open = True
-    await until(lambda: not bed.backend.instances and bed.peer.count().count == 0)
+    await until(lambda: not bed.backend.instances and bed.count() == 0)
 
 
 @both_faces

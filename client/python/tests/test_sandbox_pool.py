@@ -99,7 +99,7 @@ async def test_a_sandbox_that_never_gets_ready_is_stopped_under_our_marker(bed):
     with pytest.raises(NotReadyError, match="within 30 ms"):
         await pool.acquire(*PAIR)
     assert seen == [(pool.owner_id, "del")]
-    assert not bed.backend.instances and bed.peer.count().count == 0
+    assert not bed.backend.instances and bed.count() == 0
 
 
 @both_faces
@@ -290,7 +290,7 @@ async def test_concurrent_acquires_keep_the_capacity_and_evict_no_turn(bed):
                                    return_exceptions=True)
     assert sum(isinstance(result, CapacityError) for result in results) == 2
     assert bed.backend.log == ["create", "create"]
-    await until(lambda: bed.peer.count().count == 6)  # two sandboxes, turns and ready records
+    await until(lambda: bed.count() == 6)  # two sandboxes, turns and ready records
 
 
 @both_faces

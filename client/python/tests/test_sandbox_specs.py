@@ -233,7 +233,7 @@ async def test_a_bad_spec_takes_no_lease_and_creates_nothing(bed):
                  lambda *_: Spec(options={"unknown": 1})):
         with pytest.raises(InvalidError):
             await bed.pool(spec=spec).acquire(*PAIR)
-    assert bed.backend.finds == 0 and bed.peer.count().count == 0
+    assert bed.backend.finds == 0 and bed.count() == 0
 
 
 @async_face

@@ -3,76 +3,24 @@
 import asyncio
 
 import pytest
-from sandbox_bed import ID, PAIR, HookedBackend, fails, warm
+from fleet_bed import GRACE_MS, RECONCILE_MS, TTL_MS, Fleet, crash, hang
+from sandbox_bed import ID, PAIR, fails, warm
 
 import tenure
-from tenure.sandbox import (
-    AsyncPool, BackendError, BusyError, CapacityError, Config, Health, MemoryBackend, NotReadyError,
-)
+from tenure.sandbox import BackendError, BusyError, CapacityError, Health, NotReadyError
 from virtual_time import Fault
 
 pytestmark = pytest.mark.pure
 
-TTL_MS, GRACE_MS, RECONCILE_MS = 3000, 5000, 1000
 SLOT_TTL_MS = 2 * TTL_MS + GRACE_MS + RECONCILE_MS
 LIMITS = ("capacity", "fleet_capacity", "user_capacity")
 BOB = ("bob", "thread-1")
 
 
-class Fleet:
-    """Gateways on one backend. `stops` has the time and the id of each stop that has begun."""
-
-    def __init__(self, world):
-        self.world, self.backend = world, HookedBackend()
-        self.peer = world.client(owner="peer", namespace="sandboxes")
-        self.pools, self.stops, self.stuck = [], [], set()
-        self.backend.before["stop"] = self._stop
-
-    async def _stop(self, instance):
-        self.stops.append((self.world.ms, instance.id))
-        if instance.id in self.stuck:
-            raise OSError("device or resource busy")
-
-    async def pool(self, connect=None, **settings):
-        config = Config(**{"ttl_ms": TTL_MS, "grace_ms": GRACE_MS, "idle_timeout_ms": None,
-                           "reconcile_interval_ms": RECONCILE_MS, **settings})
-        self.pools.append(AsyncPool(self.backend, config, connect=connect,
-                                    socket_path=self.world.node.socket_path))
-        await self.pools[-1].start()
-        return self.pools[-1]
-
-    async def owner(self):
-        lease = await self.peer.owner(ID)
-        return lease and lease.owner
-
-    async def turns(self):
-        return (await self.peer.count(prefix="turn/")).count
-
-    def create_slowly(self, ms):
-        """As an engine does, it finishes a create whose caller has given up."""
-        async def finish(*arguments):
-            await asyncio.sleep(ms / 1000)
-            return await MemoryBackend.create(self.backend, *arguments)
-        self.backend.create = lambda key, identity: asyncio.shield(finish(key, identity))
-
-
 @pytest.fixture
 def fleet(world):
-    yield (made := Fleet(world))
-    for pool in made.pools:
-        world.loop.run_until_complete(pool.shutdown(timeout_ms=0))
-
-
-async def crash(pool):
-    """It does nothing more, and releases nothing."""
-    for timer in pool._timers:
-        timer.cancel()
-    await pool._registry.keeper.close()
-    pool._registry.entries.clear()
-
-
-async def hang(*_):
-    await asyncio.Event().wait()
+    with Fleet(world) as made:
+        yield made
 
 
 # --- grace ---
@@ -359,7 +307,8 @@ async def test_any_gateway_destroys_a_thread_and_creates_or_evicts_nothing(world
     await world.at(RECONCILE_MS)
     assert not turn.is_protected()
     ready = f"ready/{bob.id}/{fleet.backend.instances[bob.id].incarnation}"
-    assert {lease.key async for lease in fleet.peer.leases()} == {bob.id, f"slot/{bob.id}", ready}
+    assert {lease.key async for lease in fleet.peer.leases()} == {
+        bob.id, f"slot/{bob.id}", ready, f"pool/{owner.owner_id}", f"pool/{other.owner_id}"}
 
 
 async def test_destroy_needs_no_grace_and_returns_only_when_the_sandbox_is_gone(world, fleet):

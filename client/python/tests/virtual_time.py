@@ -71,6 +71,11 @@ class Node(MemoryNode):
         self._waiters._waiters.clear()
         self.stop()
 
+    def restore(self):
+        """Becomes a new cluster without leases."""
+        self.stop()
+        self.start(forget=True)
+
     def due_ns(self):
         """The instants at which the passing of time alone gives a waiter or watcher news."""
         if not self._is_awaited():
@@ -133,6 +138,7 @@ class World(selectors.DefaultSelector):
         self.loop.set_exception_handler(
             lambda _, context: self.reported.append(context.get("exception", context)))
         self.node = None
+        self.nodes = []
         self._clients = []
 
     @property
@@ -145,19 +151,25 @@ class World(selectors.DefaultSelector):
         self._clients.append(tenure.aio.Client(self.node.socket_path, owner=owner, **options))
         return self._clients[-1]
 
+    def add_node(self):
+        """Starts the only node of another cluster."""
+        self.nodes.append(Node(self).__enter__())
+        return self.nodes[-1]
+
     async def at(self, ms):
         """Sleeps until that time, and until all that is due then has happened."""
         assert ms >= self.ms, f"it is {self.ms} ms already"
         await asyncio.sleep((ms - self.ms) / 1000 + 1e-8)
 
     def select(self, timeout=None):
-        while self.node.step():
+        while any([node.step() for node in self.nodes]):
             pass
         ready = super().select(0)
         if not ready and timeout != 0:
             assert self.ms < HANG_MS, "the test hangs"
             step_ns = HANG_MS * NS_PER_MS if timeout is None else max(round(timeout * 1e9), 1)
-            looks_ns = [ns + (self._began_ns - ns) % LOOK_NS for ns in self.node.due_ns()]
+            looks_ns = [ns + (self._began_ns - ns) % LOOK_NS
+                        for node in self.nodes for ns in node.due_ns()]
             self.now_ns = min([self.now_ns + step_ns, *(ns for ns in looks_ns if ns > self.now_ns)])
         return ready
 
@@ -177,9 +189,13 @@ def world(monkeypatch):
     monkeypatch.setattr(time, "clock_gettime_ns", lambda clock: (
         made.now_ns if threading.get_ident() == thread else read(clock)))
     private_random().seed(0)  # for the pauses between retries
-    with Node(made) as made.node:
+    made.node = made.add_node()
+    try:
         yield made
         made.loop.run_until_complete(made.end())
+    finally:
+        for node in made.nodes:
+            node.__exit__(None, None, None)
     made.loop.close()
     assert made.reported == []
 

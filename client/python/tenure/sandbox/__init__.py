@@ -21,6 +21,7 @@ from tenure.sandbox.backend import (
     Location,
     Presence,
     Support,
+    fleet_mark,
 )
 from tenure.sandbox.blocking import Pool, Sandbox
 from tenure.sandbox.config import Config
@@ -70,4 +71,5 @@ __all__ = [
     "SandboxError",
     "Spec",
     "Support",
+    "fleet_mark",
 ]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import Any, Callable
 
@@ -15,6 +16,7 @@ Version = str | int | None
 
 _TTL_MS_DEFAULT = 30_000
 _LIMIT_MAX = 2**32 - 1  # of a permit
+_FLEET_NAME = re.compile("[A-Za-z0-9][A-Za-z0-9_.-]{0,47}")
 _OPTIONAL = ("idle_timeout_ms", "turn_timeout_ms", "total_timeout_ms")
 _FOLLOWS: Any = object()  # the default of a field that follows another field
 
@@ -40,6 +42,8 @@ class Config:
         total_timeout_ms: for a whole acquire. None: the sum of the three limits above.
         deadline_ms: for each call of the node, at most 60000.
         version: a part of every sandbox id, or a function that returns the current one.
+        fleet: a name that marks the sandboxes in place of the cluster's id, for a fleet that must
+            keep its sandboxes when its cluster is made again. No other fleet may have that name.
     """
 
     ttl_ms: int = _TTL_MS_DEFAULT
@@ -56,6 +60,7 @@ class Config:
     total_timeout_ms: int | None = None
     deadline_ms: int = 5000
     version: Version | Callable[[], Version] = None
+    fleet: str | None = None
 
     def __init__(
         self,
@@ -74,6 +79,7 @@ class Config:
         total_timeout_ms: Duration | None = None,
         deadline_ms: Duration = deadline_ms,
         version: Version | Callable[[], Version] = None,
+        fleet: str | None = None,
     ) -> None:
         vars(self).update(
             ttl_ms=ttl_ms,
@@ -90,6 +96,7 @@ class Config:
             total_timeout_ms=total_timeout_ms,
             deadline_ms=deadline_ms,
             version=version,
+            fleet=fleet,
         )
         self.__post_init__()
 
@@ -115,6 +122,10 @@ class Config:
                 raise invalid(name, count, f"must be an integer in 1..{_LIMIT_MAX}, or None")
         if not callable(self.version):
             version_text(self.version)
+        is_name = isinstance(self.fleet, str) and _FLEET_NAME.fullmatch(self.fleet)
+        if self.fleet is not None and not is_name:
+            rule = "must be 1..48 of A-Z a-z 0-9 _ . -, a letter or digit first, or None"
+            raise invalid("fleet", self.fleet, rule)
 
 
 def milliseconds(field: str, value: Duration, low: int, high: float = DAY_MS) -> int:

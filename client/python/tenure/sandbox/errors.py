@@ -29,7 +29,7 @@ class ClosedError(SandboxError):
 
 
 class IdentityError(SandboxError):
-    """The id belongs to another (user, thread), which keeps its sandbox."""
+    """The id belongs to another (user, thread) or to another fleet, which keeps its sandbox."""
 
 
 class NotReadyError(SandboxError):

@@ -9,6 +9,7 @@ sandbox's stop; see ``stopper.py``.
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 from dataclasses import replace
 
@@ -69,9 +70,10 @@ class HealthChecker:
     async def end_displaced_turns(self, entry: Entry) -> None:
         """Ends this gateway's turns on a sandbox that has lost its URL to this one. If many
         sandboxes have the same URL, it is that of a router."""
-        url, entries = entry.instance.url, set(self._registry.entries.values()) - {entry}
-        others = [one for one in entries if url in (one.instance.url, *(t.url for t in one.turns))]
-        if url is not None and len(others) == 1:
+        url = entry.instance.url
+        sharing = () if url is None else self._registry.with_url(url)
+        others = list(itertools.islice((one for one in sharing if one is not entry), 2))
+        if len(others) == 1:
             found = await self.find(others[0].instance.id, CHECK_TIMEOUT_MS)
             if found is None or found.health is Health.DEAD or found.url != url:
                 others[0].is_verified = False

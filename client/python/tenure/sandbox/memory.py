@@ -6,7 +6,7 @@ import uuid
 from dataclasses import replace
 from typing import Sequence
 
-from tenure.sandbox.backend import Instance, check_name
+from tenure.sandbox.backend import Instance, check_name, fleet_mark
 from tenure.sandbox.spec import Spec
 
 
@@ -28,7 +28,8 @@ class MemoryBackend:
         spec: Spec | None = None,
     ) -> Instance:
         incarnation = uuid.uuid4().hex
-        created = Instance(self.scope, sandbox_id, incarnation, identity, f"memory://{incarnation}")
+        url = f"memory://{incarnation}"
+        created = Instance(self.scope, sandbox_id, incarnation, identity, url, fleet=fleet_mark())
         if spec is not None:
             created = replace(created, spec_digest=spec.digest, has_mounts=bool(spec.mounts))
         return self.instances.setdefault(sandbox_id, created)

@@ -49,11 +49,14 @@ class Planner:
         self._asking: asyncio.Task[Capabilities] | None = None
         self._has_warned = False
 
+    async def negotiate_first(self) -> None:
+        """Call it before ``plan``. Raises BackendError until the backend has answered once."""
+        if self._known is None:
+            await self._ask_once()
+
     async def plan(self, user: str, thread: str | None, nonce: str, id_only: bool = False) -> Plan:
         """``nonce`` makes the id of a sandbox without a thread unique. With ``id_only`` the
         ``spec`` function, which may make directories, is called only if the id depends on it."""
-        if self._known is None:
-            await self._ask_once()
         versions, known = self._versions(), self._known or Capabilities()
         spec = Spec() if id_only and known.has_labels else await self._make_spec(user, thread)
         self._backend.check_spec(spec)

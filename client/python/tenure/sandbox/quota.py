@@ -17,14 +17,14 @@ import logging
 from tenure import Blocked, Kind, Outcome, Permit, TenureError, aio
 from tenure.sandbox.config import DAY_MS, Config
 from tenure.sandbox.errors import CapacityError
+from tenure.sandbox.handover import batches
 from tenure.sandbox.health import RECORD_OWNER
 from tenure.sandbox.layout import user_key
 from tenure.sandbox.registry import Entry, Registry
 from tenure.sandbox.turn import has_turns_elsewhere
 
 SLOT_PREFIX = "slot/"
-_FLEET_KEY = "quota/fleet"
-_BATCH_COUNT = 1000  # keys in one call
+FLEET_KEY = "quota/fleet"
 _log = logging.getLogger("tenure.sandbox")
 
 
@@ -48,7 +48,7 @@ class Quota:
         """
         permits = [
             Permit(_key_of(user), limit=self._config.user_capacity),
-            Permit(_FLEET_KEY, limit=self._config.fleet_capacity),
+            Permit(FLEET_KEY, limit=self._config.fleet_capacity),
         ]
         return await self._client.acquire(
             SLOT_PREFIX + sandbox_id,
@@ -65,7 +65,7 @@ class Quota:
 
     def refusal(self, blocked: Blocked, user: str) -> CapacityError:
         """The error that names the limit which was reached."""
-        is_fleet = blocked.key == _FLEET_KEY
+        is_fleet = blocked.key == FLEET_KEY
         setting = "fleet_capacity" if is_fleet else "user_capacity"
         whose = "the fleet" if is_fleet else f"the user {user[:200]!r}"
         source = "" if blocked.limit == getattr(self._config, setting) else "another gateway's "
@@ -80,7 +80,7 @@ class Quota:
 
     async def count(self, entry: Entry, user: str | None) -> int | None:
         """Gives a sandbox that exists a slot, whatever the limits say. Returns the slot's token."""
-        keys = [_FLEET_KEY] if user is None else [_key_of(user), _FLEET_KEY]
+        keys = [FLEET_KEY] if user is None else [_key_of(user), FLEET_KEY]
         outcome = await self._client.claim(
             SLOT_PREFIX + entry.instance.id,
             ttl_ms=self.ttl_ms,
@@ -121,8 +121,8 @@ class Quota:
         registry = self._registry
         ids = list({*registry.entries, *registry.queues, *registry.stopping} if self.is_on else ())
         lapsed = []
-        for start in range(0, len(ids), _BATCH_COUNT):
-            keys = [SLOT_PREFIX + one for one in ids[start:start + _BATCH_COUNT]]
+        for batch in batches(ids):
+            keys = [SLOT_PREFIX + one for one in batch]
             outcomes = await self._client.renew_many(keys, ttl_ms=self.ttl_ms, owner=RECORD_OWNER)
             lapsed += [one.key for one in outcomes if one.kind is Kind.LAPSED]
         for key in lapsed:

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import logging
+from collections import OrderedDict
 from dataclasses import dataclass, field
-from typing import Any, AsyncIterator, Coroutine, TypeVar
+from typing import Any, AsyncIterator, Coroutine, Iterator, TypeVar
 
 from tenure import aio, now_ns
 from tenure.sandbox.backend import Instance
@@ -19,6 +21,7 @@ from tenure.sandbox.spec import Spec
 from tenure.sandbox.turn import TurnLease
 
 NS_PER_MS = 1_000_000
+_SCAN_AGE_MS = 10  # for which a scan stays valid, per 100 entries
 _T = TypeVar("_T")
 _log = logging.getLogger("tenure.sandbox")
 
@@ -35,6 +38,7 @@ class Entry:
             sandbox to that turn.
         spec_digest: of the specification that this gateway created it with.
         user: for whom this gateway has counted it; None if it has not, or does not know the user.
+        urls: all that it has had here, since its turns may still use an earlier one.
     """
 
     instance: Instance
@@ -46,6 +50,12 @@ class Entry:
     user: str | None = None
     used_ns: int = field(default_factory=now_ns)
     turns: list[AsyncSandbox] = field(default_factory=list)
+    urls: set[str] = field(default_factory=set)
+
+    @property
+    def rank(self) -> int:
+        """Garbage is evicted first, then orphans, and then the others."""
+        return 0 if self.is_garbage else 1 if self.is_orphan else 2
 
     def is_for(self, found: Instance | None) -> bool:
         return found is not None and found.incarnation == self.instance.incarnation
@@ -72,6 +82,9 @@ class Registry:
     or their stop failed. They stay there until the sandbox is gone or has an owner again.
     ``stuck`` has those whose stop failed, also after their adoption. ``expected`` has those whose
     create may still take effect, each with the time until which it counts towards ``capacity``.
+
+    Only its methods change ``entries`` or an entry's instance. They keep two indexes, so that the
+    cost of an acquire does not grow with the number of sandboxes.
     """
 
     def __init__(self, keeper: aio.Keeper) -> None:
@@ -84,6 +97,11 @@ class Registry:
         self.queues: dict[str, Queue] = {}
         self.tasks: set[asyncio.Task[Any]] = set()
         self._loop = asyncio.get_running_loop()
+        self._by_url: dict[str, set[Entry]] = {}
+        # The entries without a turn, for each rank, in the order in which they became idle.
+        self._idle: list[OrderedDict[Entry, None]] = [OrderedDict() for _ in range(3)]
+        self._unowned: list[Entry] = []  # as of the last scan
+        self._scanned_ns = 0
 
     def check_loop(self) -> None:
         if asyncio.get_running_loop() is not self._loop:
@@ -117,36 +135,81 @@ class Registry:
     def is_warm(self, entry: Entry) -> bool:
         return self.owns(entry) and not entry.turns and entry.instance.id not in self.queues
 
-    def warm(self) -> list[Entry]:
-        """In the order of eviction: garbage, then orphans, then the least recently used. Those
-        whose stop has failed before come last."""
-        entries = (one for one in self.entries.values() if one.instance.id not in self.stopping)
-        return sorted(
-            filter(self.is_warm, entries),
-            key=lambda one: (
-                one.instance.id in self.stuck, not one.is_garbage, not one.is_orphan, one.used_ns
-            ),
-        )
+    def warm(self) -> Iterator[Entry]:
+        """In the order of ``eviction_order``. Do not await while iterating."""
+        stuck = []
+        for entry in itertools.chain(*self._idle):
+            if self.is_warm(entry) and entry.instance.id not in self.stopping:
+                if entry.instance.id in self.stuck:
+                    stuck.append(entry)
+                else:
+                    yield entry
+        yield from stuck
+
+    def eviction_order(self, entry: Entry) -> tuple[bool, int, int]:
+        """By rank, the least recently used first. Those whose stop has failed before come last."""
+        return entry.instance.id in self.stuck, entry.rank, entry.used_ns
+
+    def with_url(self, url: str) -> Iterator[Entry]:
+        """The entries that have this URL, or a turn that uses it."""
+        entries = self._by_url.get(url, ())
+        return (one for one in entries if url in (one.instance.url, *(t.url for t in one.turns)))
 
     def count_owned(self) -> int:
-        """A sandbox that is being stopped still takes its place."""
-        return sum(key in self.stopping or self.keeper.holds(key) for key in self.entries)
+        """A sandbox that is being stopped still takes its place. Among hundreds of entries, one
+        whose lease has just gone may count until the next scan: for 1 s among 10,000."""
+        if now_ns() - self._scanned_ns >= len(self.entries) // 100 * _SCAN_AGE_MS * NS_PER_MS:
+            self._scanned_ns = now_ns()
+            self._unowned = list(filter(self._is_unowned, self.entries.values()))
+        return len(self.entries) - sum(map(self._is_unowned, self._unowned))
 
     def count_places(self, new_id: str) -> int:
         """Also counts the other sandboxes that have no entry but may be running."""
         self.expected = {key: end_ns for key, end_ns in self.expected.items() if end_ns > now_ns()}
-        unsettled = {*self.expected, *(self.stuck & self.abandoned)} - {*self.entries, new_id}
-        return self.count_owned() + len(unsettled)
+        unsettled = {*self.expected, *(self.stuck & self.abandoned)} - {new_id}
+        return self.count_owned() + sum(key not in self.entries for key in unsettled)
+
+    def add(self, entry: Entry) -> Entry:
+        """Replaces any other entry of that id."""
+        self.discard(entry.instance.id)
+        self.entries[entry.instance.id] = entry
+        self.update(entry, entry.instance)
+        return entry
+
+    def update(self, entry: Entry, instance: Instance) -> None:
+        """Stores what the backend has said of the entry's incarnation."""
+        entry.instance = instance
+        if instance.url is not None and self.is_current(entry):
+            entry.urls.add(instance.url)
+            self._by_url.setdefault(instance.url, set()).add(entry)
+        self.reorder(entry)
+
+    def reorder(self, entry: Entry) -> None:
+        """Call it after the entry's rank has changed, or a turn on it has begun or ended."""
+        is_idle = self.is_current(entry) and not entry.turns
+        for rank, entries in enumerate(self._idle):
+            if is_idle and rank == entry.rank:
+                entries[entry] = None
+            else:
+                entries.pop(entry, None)
+
+    def discard(self, sandbox_id: str) -> None:
+        if (entry := self.entries.pop(sandbox_id, None)) is not None:
+            self.reorder(entry)
+            for url in entry.urls:
+                self._by_url[url].remove(entry)
+                if not self._by_url[url]:
+                    del self._by_url[url]
 
     def forget(self, entry: Entry) -> None:
         if self.is_current(entry):
-            del self.entries[entry.instance.id]
+            self.discard(entry.instance.id)
             self.expected.pop(entry.instance.id, None)
             self.abandoned.discard(entry.instance.id)
 
     def abandon(self, entry: Entry) -> None:
         if self.is_current(entry):
-            del self.entries[entry.instance.id]
+            self.discard(entry.instance.id)
             self.abandoned.add(entry.instance.id)
 
     async def end_turns(self, entry: Entry) -> None:
@@ -158,6 +221,10 @@ class Registry:
         self.tasks.add(task)
         task.add_done_callback(self._on_task_done)
         return task
+
+    def _is_unowned(self, entry: Entry) -> bool:
+        key = entry.instance.id
+        return self.is_current(entry) and key not in self.stopping and not self.keeper.holds(key)
 
     def _on_task_done(self, task: asyncio.Task[Any]) -> None:
         self.tasks.discard(task)
@@ -194,6 +261,7 @@ class AsyncSandbox:
         self._closer = closer
         self._closing: asyncio.Task[None] | None = None
         entry.turns.append(self)
+        registry.reorder(entry)
 
     @property
     def id(self) -> str:
@@ -237,3 +305,4 @@ class AsyncSandbox:
             self._entry.turns.remove(self)
             self._entry.is_claim_due = not self._registry.owns(self._entry)
             self._entry.used_ns = now_ns()
+            self._registry.reorder(self._entry)

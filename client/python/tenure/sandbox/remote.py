@@ -26,6 +26,9 @@ that has it also gets these fields in a PUT:
     contract: what the pool last read in ``capabilities``. If it is no longer the provisioner's, it
         answers 409 and creates nothing.
 
+A provisioner with ``"fleet": true`` among its capabilities gets the field ``fleet`` in a PUT. It
+stores that text and returns it with the sandbox, which keeps other fleets away from the sandbox.
+
 Only a 200 that names our protocol version and namespace is an answer. So the 404 of a proxy, or a
 provisioner that was pointed at another cluster, is never read as "this sandbox is gone".
 """
@@ -40,7 +43,7 @@ from typing import Any, Mapping, Sequence
 from urllib.parse import urlsplit
 
 from tenure.sandbox import http_client
-from tenure.sandbox.backend import Capabilities, Instance, Support, check_name
+from tenure.sandbox.backend import Capabilities, Instance, Support, check_name, fleet_mark
 from tenure.sandbox.config import invalid, version_text
 from tenure.sandbox.errors import BackendError
 from tenure.sandbox.spec import Spec
@@ -96,6 +99,8 @@ class HttpBackend:
         if self._capabilities.support is Support.SUPPORTED:
             fields.update(user=user, thread=thread, spec=spec.as_dict(), spec_digest=spec.digest)
             fields["contract"] = self._capabilities.contract
+        if self._capabilities.features.get("fleet") is True:
+            fields["fleet"] = fleet_mark()
         body = json.dumps(fields).encode()
         return self._parse(await self._ask("PUT", f"/{sandbox_id}", "sandbox", body), sandbox_id)
 
@@ -140,7 +145,7 @@ class HttpBackend:
         raise BackendError(
             f"{method} {url}: expected status 200 with version {_VERSION}, namespace "
             f"{self._namespace} and {field}, got {status}: {data[:200]!r}"
-        )
+        ) from proxy_error(status)
 
     def _parse(self, fields: Any, sandbox_id: str | None = None) -> Instance:
         try:
@@ -157,9 +162,16 @@ class HttpBackend:
                 # Without a digest, it was made before its provisioner took specifications.
                 fields.get("spec_digest") or (Spec().digest if is_current else None),
                 fields.get("has_mounts") is True,
+                fleet=fields.get("fleet") or None,
             )
         except (ValueError, KeyError, TypeError) as error:
             raise BackendError(f"unverifiable sandbox ({error!r}): {fields!r:.200}") from error
+
+
+def proxy_error(status: int) -> ConnectionError | None:
+    """The cause of an answer by which a proxy says that the provisioner is away. It counts as a
+    refusal: the provisioner itself may send these statuses for a call that it has not begun."""
+    return ConnectionRefusedError() if status in (502, 503, 504) else None
 
 
 def check_headers(headers: Mapping[str, str]) -> dict[str, str]:

@@ -1,0 +1,222 @@
+"""Pools that leave: who stops the sandboxes, and when."""
+
+import asyncio
+import itertools
+
+import pytest
+from fleet_bed import GRACE_MS, RECONCILE_MS, TTL_MS, Fleet, crash, hang
+from sandbox_bed import ID, PAIR, warm
+
+from tenure import InvalidError
+from virtual_time import Fault
+
+pytestmark = pytest.mark.pure
+
+DEFAULTS = {"ttl_ms": 30_000, "grace_ms": 30_000, "reconcile_interval_ms": 10_000}
+BOB = ("bob", "thread-1")
+
+
+@pytest.fixture
+def fleet(world):
+    with Fleet(world) as made:
+        yield made
+
+
+async def gateways(fleet, count, **settings):
+    """Each has a warm sandbox."""
+    pools = [await fleet.pool(**settings) for _ in range(count)]
+    for number, pool in enumerate(pools):
+        await warm(pool, "alice", str(number))
+    return pools
+
+
+# --- stop="last" ---
+
+
+async def test_a_rollout_keeps_the_sandboxes_and_the_full_stop_leaves_none(world, fleet, caplog):
+    pools = await gateways(fleet, 3, **DEFAULTS)
+    before = dict(fleet.backend.instances)
+    for number in range(3):
+        assert await pools[number].shutdown(stop="last") == 0
+        pools[number] = await fleet.pool(**DEFAULTS)
+    assert fleet.backend.instances == before and world.ms < 500
+    for pool in pools:
+        assert await pool.shutdown(stop="last") == 0
+    assert not fleet.backend.instances and (await fleet.peer.count()).count == 0
+    assert world.ms < 1000 and not caplog.text
+
+
+async def test_a_pool_without_sandboxes_counts_as_serving(world, fleet):
+    [leaving], _ = await gateways(fleet, 1), await fleet.pool()
+    assert await leaving.shutdown(stop="last") == 0 and not fleet.stops
+
+
+async def test_a_pool_of_another_fleet_does_not_count(world, fleet):
+    [leaving], _ = await gateways(fleet, 1), await fleet.pool(namespace="staging")
+    assert await leaving.shutdown(stop="last") == 0 and not fleet.backend.instances
+
+
+@pytest.mark.parametrize("stops", [("last",) * 3, ("last", "last", True), (True, "last", "last")])
+@pytest.mark.parametrize("delays_ms", list(itertools.product([0, 1, 60, 40_000], repeat=2)))
+async def test_a_joint_stop_leaves_none_in_any_order(world, fleet, stops, delays_ms):
+    pools = await gateways(fleet, 3, **DEFAULTS)
+    world.node.fault = lambda method: 1
+
+    async def leave(pool, stop, delay_ms):
+        await asyncio.sleep(delay_ms / 1000)
+        return await pool.shutdown(stop=stop, timeout_ms=8000)
+    assert await asyncio.gather(*map(leave, pools, stops, (0, *delays_ms))) == [0] * 3
+    assert not fleet.backend.instances
+
+
+async def test_the_pools_of_a_joint_stop_share_the_work(world, fleet):
+    pools = [await fleet.pool(**DEFAULTS) for _ in range(3)]
+    for number in range(96):
+        await warm(pools[number % 3], "alice", str(number))
+    fleet.backend.before["stop"] = lambda _: asyncio.sleep(1)
+    await asyncio.gather(*(pool.shutdown(stop="last", timeout_ms=8000) for pool in pools))
+    assert not fleet.backend.instances and world.ms < 6000
+
+
+@pytest.mark.parametrize("stop, left", [(True, 1), ("last", 0)])
+async def test_only_last_stops_what_was_left_with_false(world, fleet, stop, left):
+    first, second = await gateways(fleet, 2, **DEFAULTS)
+    await first.shutdown(stop=False)
+    assert await second.shutdown(stop=stop) == 0 and len(fleet.backend.instances) == left
+
+
+async def test_a_pool_that_was_just_killed_does_not_count_as_serving(world, fleet, caplog):
+    killed, last = await gateways(fleet, 2, **DEFAULTS)
+    await crash(killed)
+    await last.shutdown(stop="last", timeout_ms=8000)
+    assert len(fleet.backend.instances) == 1 and world.ms == 4000
+    assert f"count as dead: {killed.owner_id}" in caplog.text
+
+
+@pytest.mark.parametrize("killed_ms, timeout_ms, left", [
+    (0, 30_000, 0), (TTL_MS + 1, 30_000, 0), (TTL_MS + 1, GRACE_MS, 1),
+])
+async def test_the_last_waits_for_the_orphans_of_a_killed_pool_if_it_has_the_time(
+        world, fleet, killed_ms, timeout_ms, left):
+    killed, last = await gateways(fleet, 2)
+    await crash(killed)
+    await world.at(killed_ms)
+    assert await last.shutdown(stop="last", timeout_ms=timeout_ms) == left
+    assert len(fleet.backend.instances) == left
+    assert world.ms == killed_ms if left else fleet.stops[-1][0] >= TTL_MS + GRACE_MS
+
+
+async def test_the_last_leaves_a_live_owner_its_sandbox_and_does_not_wait_long(world, fleet):
+    await fleet.backend.plant()
+    last = await fleet.pool()
+
+    async def renew():  # as a pool of an older release does
+        while await fleet.peer.claim(ID, ttl_ms=TTL_MS):
+            await asyncio.sleep(1)
+    asyncio.create_task(renew())
+    await world.at(1)
+    assert await last.shutdown(stop="last") == 0 and not fleet.stops and world.ms < 2000
+
+
+async def test_a_slow_peer_keeps_the_sandboxes_alive(world, fleet):
+    leaving, _ = await gateways(fleet, 2, **DEFAULTS)
+    world.node.fault = lambda method: 3000 if method == "claim" and world.ms == 0 else None
+    assert await leaving.shutdown(stop="last", timeout_ms=8000) == 0 and not fleet.stops
+
+
+async def test_a_peer_counts_again_after_an_outage_that_outlasted_its_lease(world, fleet):
+    leaving, _ = await gateways(fleet, 2)
+    world.node.fault = lambda _: Fault.REFUSE
+    await world.at(3 * TTL_MS)
+    world.node.fault = lambda _: None
+    await world.at(3 * TTL_MS + GRACE_MS + 2 * RECONCILE_MS)
+    await leaving.shutdown(stop="last")
+    assert not fleet.stops
+
+
+async def test_without_an_answer_from_the_node_nothing_is_stopped(world, fleet):
+    [pool] = await gateways(fleet, 1)
+    world.node.fault = lambda _: Fault.REFUSE
+    assert await pool.shutdown(stop="last") == 1 and not fleet.stops
+
+
+async def test_a_sandbox_without_a_thread_is_not_handed_over(world, fleet):
+    leaving, _ = await fleet.pool(), await fleet.pool()
+    await leaving.acquire("alice")
+    assert await leaving.shutdown(stop="last") == 0 and not fleet.backend.instances
+
+
+async def test_a_misspelt_stop_is_refused_and_the_pool_goes_on(world, fleet):
+    pool = await fleet.pool()
+    with pytest.raises(InvalidError, match='True, False or "last"'):
+        await pool.shutdown(stop="Last")
+    assert await warm(pool)
+
+
+# --- idle time ---
+
+
+@pytest.mark.parametrize("stop", [False, "last"])
+@pytest.mark.parametrize("life_ms", [900, 2500, 7000])
+async def test_an_idle_sandbox_is_stopped_although_no_worker_lives_that_long(
+        world, fleet, stop, life_ms):
+    pool = await fleet.pool(idle_timeout_ms=20_000)
+    await warm(pool)
+    while world.ms < 40_000:
+        await world.at(world.ms + life_ms)
+        leaving, pool = pool, await fleet.pool(idle_timeout_ms=20_000)
+        await leaving.shutdown(stop=stop)
+    [(stopped_ms, _)] = fleet.stops
+    assert 20_000 <= stopped_ms <= 20_000 + GRACE_MS + RECONCILE_MS
+    assert not (await fleet.peer.count(prefix="idle/")).count
+
+
+async def test_a_turn_that_the_shutdown_ends_counts_as_use(world, fleet):
+    leaving, _ = await fleet.pool(), await fleet.pool(idle_timeout_ms=20_000)
+    await leaving.acquire(*PAIR)
+    await world.at(50_000)
+    await leaving.shutdown(stop=False)
+    await world.at(90_000)
+    assert fleet.stops == [(70_000, ID)]
+
+
+@pytest.mark.parametrize("is_older", [False, True], ids=["new", "older-release"])
+async def test_a_turn_after_the_handover_restarts_the_idle_time(world, fleet, is_older):
+    leaving, other = await fleet.pool(), await fleet.pool()
+    await warm(leaving)
+    await world.at(50_000)
+    await leaving.shutdown(stop=False)
+    await (fleet.peer.take(ID, ttl_ms=TTL_MS) if is_older else warm(other))
+    await crash(other)
+    await world.at(50_000 if is_older else 50_001 + TTL_MS)
+    await fleet.pool(idle_timeout_ms=20_000)
+    await world.at(70_000)
+    assert await fleet.owner() and not fleet.stops
+
+
+async def test_the_record_of_a_sandbox_that_is_gone_is_released(world, fleet):
+    leaving, _ = await gateways(fleet, 2)
+    await leaving.shutdown(stop=False)
+    assert (await fleet.peer.count(prefix="idle/")).count == 1
+    fleet.backend.instances.clear()
+    await world.at(2 * RECONCILE_MS)
+    assert (await fleet.peer.count(prefix="idle/")).count == 0
+
+
+@pytest.mark.parametrize("limit", ["fleet_capacity", "user_capacity"])
+async def test_a_sandbox_that_was_handed_over_can_be_evicted_at_once(world, fleet, limit):
+    leaving, other = [await fleet.pool(**DEFAULTS, **{limit: 1}) for _ in range(2)]
+    await warm(leaving)
+    await leaving.shutdown(stop=False)
+    assert await other.acquire("alice", "thread-2") and world.ms < 100
+
+
+# --- slow stops ---
+
+
+async def test_a_shutdown_that_runs_out_of_time_names_the_slow_call(world, fleet, caplog):
+    pool = await fleet.pool()
+    await warm(pool)
+    fleet.backend.before["stop"] = hang
+    assert await pool.shutdown(stop="last", timeout_ms=8000) == 1 and world.ms == 8000
+    assert f"has been trying to stop {ID} for 8 s" in caplog.text
