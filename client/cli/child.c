@@ -23,6 +23,10 @@
 /* Where execvp() searches if PATH is unset. */
 #define PATH_DEFAULT "/bin:/usr/bin"
 
+/* The dispositions that this process inherited. */
+static sighandler_t inherited_sigpipe;
+static sighandler_t inherited_sigchld;
+
 /* --- finding the program ---------------------------------------------------------------------- */
 
 static int code_of_exec_error(int error)
@@ -93,6 +97,18 @@ static void passed_signals(sigset_t *out_signals)
     }
 }
 
+void child_override_signals(void)
+{
+    inherited_sigpipe = signal(SIGPIPE, SIG_IGN);
+    inherited_sigchld = signal(SIGCHLD, SIG_DFL);
+}
+
+void child_restore_signals(void)
+{
+    (void)signal(SIGPIPE, inherited_sigpipe);
+    (void)signal(SIGCHLD, inherited_sigchld);
+}
+
 void block_passed_signals(void)
 {
     sigset_t signals;
@@ -150,7 +166,6 @@ __attribute__((noreturn)) static void exec_command(char *const *argv, int gate_f
     sigset_t none;
     (void)sigemptyset(&none);
     (void)setpgid(0, 0);
-    (void)signal(SIGPIPE, SIG_DFL);
     (void)sigprocmask(SIG_SETMASK, &none, NULL);
     if (recv(gate_fd, &go, sizeof go, 0) != sizeof go) {
         _exit(CODE_UNRUNNABLE);
@@ -170,6 +185,7 @@ bool child_fork(struct child *child, void (*prepare)(void))
     pid_t pid = fork();
     if (pid == 0) {
         (void)close(ends[0]);
+        (void)signal(SIGPIPE, SIG_DFL);
         if (prepare != NULL) {
             prepare();
         }
@@ -188,6 +204,16 @@ bool child_fork(struct child *child, void (*prepare)(void))
 void child_lend_terminal(struct child *child)
 {
     child->reads = terminal_lend(&child->terminal, child->pid);
+}
+
+bool child_resume_at_terminal(struct child *child)
+{
+    if (!terminal_lend(&child->terminal, child->pid)) {
+        return false;
+    }
+    child->reads = true;
+    child_signal_group(child, SIGCONT);
+    return true;
 }
 
 /* Points standard input and output at /dev/null. A reader of the command's output sees its end only
@@ -269,7 +295,8 @@ bool child_next_signal(struct child *child, struct child_signal *out_signal)
         if (number == SIGCONT) {
             resume(child);
         } else if (number != SIGCHLD && !own) {
-            *out_signal = (struct child_signal){.number = number, .from_kernel = from_kernel};
+            *out_signal = (struct child_signal){
+                .number = number, .from_kernel = from_kernel, .sender = (pid_t)info.ssi_pid};
             return true;
         }
     }
@@ -299,9 +326,7 @@ static void note_stop(struct child *child, int signal_number)
     if (child->terminal.fd < 0 || (signal_number == SIGSTOP && !child->terminal.lent)) {
         return; /* the process that stopped it will also resume it */
     }
-    if (wants_terminal && terminal_lend(&child->terminal, child->pid)) {
-        child->reads = true;
-        child_signal_group(child, SIGCONT);
+    if (wants_terminal && child_resume_at_terminal(child)) {
         return;
     }
     terminal_take_back(&child->terminal, false);

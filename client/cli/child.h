@@ -34,11 +34,17 @@ struct child {
 struct child_signal {
     int number;
     bool from_kernel; /* true if no process sent it, as with ^C at a terminal */
+    pid_t sender;     /* 0 if it is the kernel, or outside this PID namespace */
 };
 
 /* Returns 0 if `program` names an executable file, directly or in PATH. Otherwise prints why not,
  * and returns the exit code that a shell would: 126 or 127. */
 int child_check_program(const char *program);
+
+/* Ignores SIGPIPE, and stops ignoring SIGCHLD, which would hide the exit codes of children. The
+ * second function restores what this process had inherited; it is meant for a forked child. */
+void child_override_signals(void);
+void child_restore_signals(void);
 
 /* Blocks the signals that are passed on to the command, except the job control signals, so that
  * none of them kills this process before the command starts. */
@@ -57,6 +63,10 @@ bool child_fork(struct child *child, void (*prepare)(void));
 /* Gives the command the terminal now, if this process has it. Without this call the command gets
  * the terminal when it first needs it. */
 void child_lend_terminal(struct child *child);
+
+/* Gives the terminal to a command that has tried to use it, and resumes the command's group.
+ * Returns false if this process does not have the terminal. */
+bool child_resume_at_terminal(struct child *child);
 
 /* Lets the child execute the command. Unless `keeps_files`, this process gives up its standard
  * input and output. */

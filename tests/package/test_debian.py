@@ -17,6 +17,9 @@ INIT = """until [ -e /run/boot ]; do sleep 0.2; done
 mount -t cgroup2 cgroup2 /sys/fs/cgroup && exec /lib/systemd/systemd --unit=basic.target"""
 # These would configure the kernel, which is the host's.
 MASKED = "systemd-sysctl systemd-binfmt systemd-modules-load proc-sys-fs-binfmt_misc.automount"
+# systemd mounts file systems to confine a service.
+FOR_SYSTEMD = ("--cgroupns=private", "--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined",
+               "--tmpfs", "/sys/fs/cgroup")
 
 
 def run(*command):
@@ -49,6 +52,13 @@ class Machine:
 
     def service(self, name):
         return self.sh(f"systemctl show --value -p {name} tenured")
+
+
+def require_image(image):
+    if subprocess.run(["sh", "-c", "docker info"], capture_output=True, check=False).returncode:
+        raise Skip("`docker info` fails")
+    if subprocess.run([ROOT / "tests" / "container" / "base", image], check=False).returncode:
+        raise Skip(f"there is no image {image}, and none could be made")
 
 
 def build(suite, image):
@@ -206,14 +216,8 @@ def check_restore(machine):
 @pytest.mark.parametrize("suite", ["bookworm", "trixie"])
 def case_debian(suite):
     image = f"debian:{suite}-slim"
-    if subprocess.run(["sh", "-c", "docker info"], capture_output=True, check=False).returncode:
-        raise Skip("`docker info` fails")
-    if subprocess.run([ROOT / "tests" / "container" / "base", image], check=False).returncode:
-        raise Skip(f"there is no image {image}, and none could be made")
-    # systemd mounts file systems to confine a service.
-    options = ("--cgroupns=private", "--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined",
-               "--tmpfs", "/sys/fs/cgroup")
-    with contextlib.closing(Machine(image, build(suite, image), *options)) as machine:
+    require_image(image)
+    with contextlib.closing(Machine(image, build(suite, image), *FOR_SYSTEMD)) as machine:
         token = check_without_init(machine)
         machine.sh(f"{APT} install lintian systemd")
         findings = machine.sh("runuser -u stranger -- lintian --fail-on error /mnt/*.deb")

@@ -14,6 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "client/cli/child.h"
 #include "client/cli/help.h"
 #include "client/cli/hold/run_child.h"
 #include "client/cli/interrupt.h"
@@ -76,14 +77,12 @@ static bool open_standard_files(void)
     return true;
 }
 
-/* Resets the signal state inherited from the parent: blocked signals, and an ignored SIGCHLD, which
- * would hide the exit codes of children. As PID 1 it also installs handlers that exit, because the
- * kernel does not kill PID 1 by a signal's default action. */
+/* Resets the signal state inherited from the parent. As PID 1 it also installs handlers that exit,
+ * because the kernel does not kill PID 1 by a signal's default action. */
 static void reset_signals(void)
 {
     sigset_t signals;
-    (void)signal(SIGPIPE, SIG_IGN);
-    (void)signal(SIGCHLD, SIG_DFL);
+    child_override_signals();
     ending_signals(&signals);
     for (int number = 1; number < NSIG && getpid() == 1; number++) {
         if (sigismember(&signals, number) == 1) {

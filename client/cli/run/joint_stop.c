@@ -1,12 +1,18 @@
 /* The lease's key is the client's owner name, which is unique to this process. */
 #include "client/cli/run/joint_stop.h"
 
+#include <poll.h>
 #include <string.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 #define NAMESPACE "tenure.run"
 /* A voter stays at least this long after its shutdown began, because the signals of a joint stop do
  * not arrive at the same instant. */
 #define STAY_NS_MIN NS_PER_S
+/* The same from the start of a node that was restarted during the shutdown. The other nodes may be
+ * restarting too, and their shutdowns are announced only once they have a leader again. */
+#define RESTART_STAY_NS (5 * NS_PER_S)
 /* A voter stops waiting when it has seen no quorum for this long, which outlasts an election. */
 #define NO_QUORUM_NS (5 * NS_PER_S)
 /* The TTL is short, so that a process that is killed during its shutdown delays nobody for long. */
@@ -14,6 +20,19 @@
 #define RENEW_NS NS_PER_S
 #define RETRY_NS (100 * NS_PER_MS)
 #define CALL_MS  1000u
+/* How long a write may take in a cluster with slow disks. */
+#define WRITE_MS_MAX 4000u
+
+/* The `reason` in the status of a node that has received a stop signal. */
+#define REASON_STOPPING "this node is shutting down"
+
+/* What the node's status says about its stay. */
+enum node_state {
+    NODE_STATE_NOT_NEEDED, /* no other member depends on its vote */
+    NODE_STATE_RESTARTING, /* it is stopping, is down, or has just started */
+    NODE_STATE_NO_QUORUM,
+    NODE_STATE_WRITABLE,
+};
 
 void joint_stop_begin(struct joint_stop *stop)
 {
@@ -27,23 +46,19 @@ bool joint_stop_is_active(const struct joint_stop *stop)
     return stop->begin_ns != 0 && tenure_now_ns() - stop->begin_ns < stop->limit_ns;
 }
 
-uint64_t joint_stop_announce(struct joint_stop *stop)
+/* Claims or extends the lease. Returns the time of the next claim. */
+static uint64_t claim(struct joint_stop *stop)
 {
-    if (!joint_stop_is_active(stop) || stop->refused) {
-        return UINT64_MAX;
-    }
-    if (tenure_now_ns() < stop->renew_ns) {
-        return stop->renew_ns;
-    }
     const struct tenure_item item = {.key = tenure_client_owner(stop->client)};
     const struct tenure_call call = {.ns = NAMESPACE,
                                      .ttl_ms = TTL_MS,
-                                     .deadline_ms = CALL_MS,
-                                     .cancel_fd = stop->cancel_fd,
+                                     .deadline_ms = WRITE_MS_MAX,
+                                     .cancel_fd = stop->end_fd,
                                      .items = &item,
                                      .item_count = 1};
     struct tenure_reply *reply = NULL;
     struct tenure_failure failure;
+    uint64_t began_ns = tenure_now_ns();
     enum tenure_error error = tenure_claim(stop->client, &call, &reply, &failure);
     bool granted = error == TENURE_ERROR_NONE && reply->outcomes[0].kind == TENURE_OUTCOME_GRANTED;
     tenure_reply_free(reply);
@@ -51,14 +66,60 @@ uint64_t joint_stop_announce(struct joint_stop *stop)
     if (stop->refused) {
         complain("the voters will not wait for this shutdown", failure.message);
     }
-    stop->renew_ns = tenure_now_ns() + (granted ? RENEW_NS : RETRY_NS);
-    return stop->renew_ns;
+    return granted ? began_ns + RENEW_NS : tenure_now_ns() + RETRY_NS;
+}
+
+/* The announcer's thread. The node undoes a claim that is cancelled or times out, so the claims
+ * cannot run in the main thread, whose calls give way to every signal. */
+static void *announce(void *ctx)
+{
+    struct joint_stop *stop = ctx;
+    struct pollfd end = {.fd = stop->end_fd, .events = POLLIN};
+    while (!stop->refused && poll(&end, 1, (int)ms_until(claim(stop))) <= 0) {
+    }
+    return NULL;
+}
+
+static void start_announcer(struct joint_stop *stop)
+{
+    stop->end_fd = eventfd(0, EFD_CLOEXEC);
+    if (stop->end_fd >= 0) {
+        stop->is_announcing = pthread_create(&stop->announcer, NULL, announce, stop) == 0;
+        if (!stop->is_announcing) {
+            (void)close(stop->end_fd);
+        }
+    }
+}
+
+static void end_announcer(struct joint_stop *stop)
+{
+    if (stop->is_announcing) {
+        (void)eventfd_write(stop->end_fd, 1);
+        (void)pthread_join(stop->announcer, NULL);
+        (void)close(stop->end_fd);
+        stop->is_announcing = false;
+    }
+}
+
+uint64_t joint_stop_announce(struct joint_stop *stop)
+{
+    if (!joint_stop_is_active(stop)) {
+        end_announcer(stop);
+        return UINT64_MAX;
+    }
+    if (!stop->is_announcing) {
+        start_announcer(stop);
+    }
+    return stop->is_announcing ? stop->begin_ns + stop->limit_ns : tenure_now_ns() + RETRY_NS;
 }
 
 void joint_stop_withdraw(struct joint_stop *stop)
 {
+    bool was_announcing = stop->is_announcing;
+    end_announcer(stop);
     stop->quorum_ns = tenure_now_ns();
-    if (stop->renew_ns != 0 && !stop->refused) {
+    stop->barrier_ms = CALL_MS;
+    if (was_announcing && !stop->refused) {
         const struct tenure_call call = {.ns = NAMESPACE, .deadline_ms = CALL_MS};
         struct tenure_reply *reply = NULL;
         (void)tenure_release_all(stop->client, &call, &reply, NULL);
@@ -66,27 +127,56 @@ void joint_stop_withdraw(struct joint_stop *stop)
     }
 }
 
-/* Returns false if the node says that no other member depends on its vote. Notes whether it sees a
- * quorum. */
-static bool may_vote_for_others(struct joint_stop *stop)
+/* Asks the node for its state, and notes whether it sees a quorum. A restart counts as a quorum, so
+ * that the node has the whole NO_QUORUM_NS to find one afterwards. */
+static enum node_state probe_node(struct joint_stop *stop)
 {
     const struct tenure_call call = {.deadline_ms = CALL_MS, .cancel_fd = stop->cancel_fd};
     struct tenure_reply *status = NULL;
     if (tenure_status(stop->client, &call, &status, NULL) != TENURE_ERROR_NONE) {
-        return true;
+        return NODE_STATE_RESTARTING;
     }
-    if (reply_number(status, "write") != 0) {
-        stop->quorum_ns = tenure_now_ns();
+    uint64_t now_ns = tenure_now_ns();
+    uint64_t start_ns = now_ns - reply_number(status, "uptime_ms") * NS_PER_MS;
+    bool is_stopping = strcmp(reply_text(status, "reason"), REASON_STOPPING) == 0;
+    bool is_restarted = start_ns > stop->begin_ns && now_ns - start_ns < RESTART_STAY_NS;
+    bool writes = reply_number(status, "write") != 0;
+    if (writes || is_stopping || is_restarted) {
+        stop->quorum_ns = now_ns;
     }
     bool is_alone = reply_number(status, "voters") == 1 && reply_number(status, "members") == 1;
     bool votes = strcmp(reply_text(status, "role"), "voter") == 0;
     tenure_reply_free(status);
-    return votes && !is_alone;
+    if (is_alone || !votes) {
+        return NODE_STATE_NOT_NEEDED;
+    }
+    return is_stopping || is_restarted ? NODE_STATE_RESTARTING
+           : writes                    ? NODE_STATE_WRITABLE
+                                       : NODE_STATE_NO_QUORUM;
+}
+
+/* Makes a write that changes nothing, and notes its index. The announcements that other nodes have
+ * sent by now precede it in the log, however slow the disks are. Returns false to be called again.
+ */
+static bool pass_barrier(struct joint_stop *stop)
+{
+    uint64_t left_ms = deadline_left_ms(stop->begin_ns + stop->limit_ns);
+    uint64_t deadline_ms = left_ms < stop->barrier_ms ? left_ms : stop->barrier_ms;
+    const struct tenure_call call = {
+        .ns = NAMESPACE, .deadline_ms = deadline_ms, .cancel_fd = stop->cancel_fd};
+    struct tenure_reply *reply = NULL;
+    enum tenure_error error = tenure_release_all(stop->client, &call, &reply, NULL);
+    /* The first try is short, since the other voters may leave during it and take the quorum. */
+    stop->barrier_ms = WRITE_MS_MAX;
+    stop->index = error == TENURE_ERROR_NONE ? reply->index : 0;
+    stop->past_barrier = error != TENURE_ERROR_UNAVAILABLE && error != TENURE_ERROR_UNKNOWN;
+    tenure_reply_free(reply);
+    return stop->past_barrier;
 }
 
 /* Returns false if the node knows of no other shutdown. It reads the node's own table, because the
- * last voter to look has no quorum left. */
-static bool others_may_be_stopping(struct joint_stop *stop)
+ * last voter to look has no quorum left. With a quorum, that table must include the barrier. */
+static bool others_may_be_stopping(struct joint_stop *stop, bool has_quorum)
 {
     const struct tenure_call call = {.ns = NAMESPACE,
                                      .stale = true,
@@ -101,17 +191,25 @@ static bool others_may_be_stopping(struct joint_stop *stop)
     for (size_t i = 0; i < reply->lease_count; i++) {
         found = found || strcmp(reply->leases[i].key, tenure_client_owner(stop->client)) != 0;
     }
+    bool lags = has_quorum && reply->index < stop->index;
     tenure_reply_free(reply);
     if (found && !stop->reported) {
         stop->reported = true;
         complain("the node stays while the commands of other nodes shut down", NULL);
     }
-    return found;
+    return found || lags;
 }
 
 bool joint_stop_needs_node(struct joint_stop *stop)
 {
-    return joint_stop_is_active(stop) && may_vote_for_others(stop) &&
-           tenure_now_ns() - stop->quorum_ns < NO_QUORUM_NS &&
-           (tenure_now_ns() - stop->begin_ns < STAY_NS_MIN || others_may_be_stopping(stop));
+    enum node_state state = joint_stop_is_active(stop) ? probe_node(stop) : NODE_STATE_NOT_NEEDED;
+    if (state == NODE_STATE_NOT_NEEDED || tenure_now_ns() - stop->quorum_ns >= NO_QUORUM_NS) {
+        return false;
+    }
+    if (state == NODE_STATE_RESTARTING || tenure_now_ns() - stop->begin_ns < STAY_NS_MIN) {
+        return true;
+    }
+    bool has_quorum = state == NODE_STATE_WRITABLE;
+    return (has_quorum && !stop->past_barrier && !pass_barrier(stop)) ||
+           others_may_be_stopping(stop, has_quorum);
 }

@@ -2,6 +2,7 @@
 import contextlib
 import os
 import re
+import select
 import shlex
 import signal
 import socket
@@ -12,8 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from disk_faults import slow_disks
 from ephemeral_nodes import Sidecar, invite
-from harness import Cluster, Skip, check_time, wait_until
+from harness import Cluster, Skip, check_time, free_port, wait_until
 from held_commands import PASSED, REPORTING, inherited
 from run_command import Run, run_line, shell
 from terminal import Typist
@@ -29,6 +31,32 @@ wait
 # Shuts down when its standard input ends.
 PATIENT = "trap 'echo stopping; cat; exit 7' TERM; sleep 1000 & echo started $$ $!; wait"
 DEAF_WORKER = "(trap '' TERM; echo started; exec sleep 1000) & wait"
+# Holds a lease. After SIGTERM it needs argv[1] seconds, and then that lease and a quorum.
+HOLDER = """
+import os, signal, subprocess, sys, time
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+key = f"box-{os.getpid()}"
+subprocess.run(["tenure", "take", key, "--owner", key, "--ttl", "1m"], check=True)
+print("started", os.getpid(), flush=True)
+signal.sigwait([signal.SIGTERM])
+time.sleep(float(sys.argv[1]))
+for words in (["renew", key], ["teardown", key, "--", "echo", "torn down"]):
+    subprocess.run(["tenure", "--owner", key, "--deadline", "10s", *words], check=True)
+"""
+# Like gunicorn, it handles the signals of job control, and its worker uses the terminal.
+DEBUGGED = """
+import os, signal
+for number in (signal.SIGTTIN, signal.SIGTTOU):
+    signal.signal(number, lambda *_: os.write(2, b"job " b"control\\n"))
+signal.signal(signal.SIGINT, lambda *_: os.write(2, b"inter" b"rupted\\n"))
+if os.fork() == 0:
+    for number in (signal.SIGTTIN, signal.SIGTTOU):
+        signal.signal(number, signal.SIG_DFL)
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    breakpoint()
+    os._exit(0)
+os.wait()
+"""
 
 
 @contextlib.contextmanager
@@ -40,14 +68,14 @@ def stopped_node():
 
 
 @contextlib.contextmanager
-def fleet(*commands, **how):
+def fleet(*commands, start=Run, **how):
     """Three gateways that form a cluster by their options alone."""
     with Cluster(3, ready=False) as cluster:
         secret = f"{cluster.folder}/secret"
         assert tenure(cluster, "cluster", "secret", secret).returncode == 0
         cluster.options += ["--bootstrap-expect", "3", "--bootstrap-secret-file", secret,
                             "--join", ",".join(node.address for node in cluster.nodes)]
-        runs = [Run(node, command, **how) for node, command in zip(cluster.nodes, commands)]
+        runs = [start(node, command, **how) for node, command in zip(cluster.nodes, commands)]
         for run in runs:
             run.prints("started")
             wait_until(lambda: run.node.status()["ready_voter"], "the node votes")
@@ -225,6 +253,168 @@ def case_run_terminal():
         assert node.status() is None
 
 
+@pytest.mark.parametrize("tail", ["", " | cat"], ids=["alone", "pipeline"])
+def case_run_debugger(tail):
+    """A worker's debugger answers, although the command never stops to ask for the terminal. ^C
+    then reaches the command once, and announces a shutdown."""
+    with stopped_node() as node, Typist({"PYTHONUNBUFFERED": "1"}) as typist:
+        script = Path(node.folder, "debugged.py")
+        script.write_text(DEBUGGED)
+        line = shlex.join(run_line(node, [sys.executable, str(script)]))
+        typist.type(line + tail.replace("cat", "(trap '' INT; cat)") + "\n")
+        typist.expect("(Pdb) ")
+        assert tail or "job control" not in typist.seen
+        typist.type("p 6 * 7000\n")
+        typist.expect("42000")
+        typist.type("\x03")
+        typist.expect("interrupted")
+        await_announcement(node)
+        later = typist.seen
+        typist.type("continue\n")
+        wait_until(lambda: node.status() is None, "the node stops")
+        later += os.read(typist.terminal, 65536).decode()
+        assert "interrupted" not in later and "that it left" not in later
+
+
+def case_run_in_script():
+    """^C also reaches the script that calls `run`, while the command has the terminal."""
+    with stopped_node() as node, Typist({}) as typist:
+        line = run_line(node, shell("echo re''ady; read _; echo go''t; exec sleep 1000"))
+        typist.type(shlex.join(shell('trap "echo sc""ript" INT; "$@"; echo code=$?', *line)) + "\n")
+        typist.expect("\nready")
+        typist.type("\n")
+        typist.expect("got")
+        typist.type("\x03")
+        typist.expect("script")
+        typist.expect("code=130")
+
+
+@pytest.mark.parametrize("ignored", [[], [signal.SIGPIPE, signal.SIGCHLD, signal.SIGHUP]],
+                         ids=["none", "some"])
+def case_run_ignored_signals(ignored):
+    """The command ignores the signals that it would ignore without `run`."""
+    prefix = ["env", *(f"--ignore-signal={int(number)}" for number in ignored)]
+    command = ["grep", "SigIgn", "/proc/self/status"]
+    with stopped_node() as node:
+        run = Run(node, command, prefix=prefix)
+        assert run.code() == 0
+        assert run.out.read_text() == subprocess.check_output([*prefix, *command], text=True)
+
+
+@pytest.mark.quick
+def case_run_closed_files():
+    """A listening socket, a pipe and standard output end when the command closes them."""
+    with stopped_node() as node, socket.create_server(("127.0.0.1", 0)) as server:
+        address = server.getsockname()
+        reader, writer = os.pipe()
+        fds = [server.fileno(), writer]
+        script = "import os, sys; [os.close(int(fd)) for fd in sys.argv[1:]]; os.read(0, 1)"
+        run = Run(node, [sys.executable, "-c", script, *map(str, fds), "1"], pass_fds=fds,
+                  stdout=subprocess.PIPE)
+        server.close()
+        os.close(writer)
+        with open(reader, "rb") as pipe, run.process.stdout as out:
+            for file in (out, pipe):
+                assert select.select([file], [], [], 20)[0] and file.read() == b""
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection(address).close()
+        assert run.code() == 0
+
+
+@pytest.mark.parametrize("script", [
+    '"$@" --bootstrap-secret-file <(cat secret) -- CMD',
+    '"$@" --bootstrap-secret-file=/dev/stdin -- CMD < <(cat secret)',
+    '"$@" --bootstrap-secret-file /proc/self/fd/3 -- CMD 3<secret',
+    '"$@" --bootstrap-secret-file /dev/fd/7/secret -- CMD 7<.',
+    '"$@" --bootstrap-secret-file fifo -- CMD',
+    '"$@" --config /dev/stdin -- CMD <conf 9< <(cat secret) 3<password',
+], ids=["substitution", "stdin", "file", "directory", "fifo", "config"])
+def case_run_files_by_descriptor(script):
+    """The node gets a file that is a pipe or an inherited descriptor, also after a crash."""
+    with Cluster(3, ready=False) as cluster:
+        node, *others = cluster.nodes
+        assert tenure(cluster, "cluster", "secret", "secret").returncode == 0
+        Path(cluster.folder, "password").write_text("a long enough password\n")
+        Path(cluster.folder, "conf").write_text(
+            '# bootstrap_secret_file = "old"\n/* " */ bootstrap_secret_file =\n "/dev/fd/9";\n'
+            f'http = "127.0.0.1:{free_port()}"; http_password_file: "/dev/fd/3"\n')
+        cluster.options += ["--bootstrap-expect", "3",
+                            "--join", ",".join(node.address for node in cluster.nodes)]
+        feed = "mkfifo fifo; cat secret >fifo & " if "fifo" in script else ""
+        script = 'set -- "${@:1:$#-1}"; ' + feed + "exec " + script.replace("CMD", "echo ran")
+        run = Run(node, [], prefix=["bash", "-c", script, "bash"], cwd=cluster.folder)
+        os.kill(run.node_pid(), signal.SIGKILL)
+        run.says("restarting it")
+        for other in others:
+            other.options = ["--bootstrap-secret-file", f"{cluster.folder}/secret"]
+            other.start()
+        run.prints("ran")
+
+
+def case_run_token_from_pipe():
+    """An ephemeral node needs its join token again after a crash."""
+    with Cluster(1) as cluster:
+        token = invite(cluster, cluster.nodes[0])
+        node = Sidecar(cluster, token)
+        reader, writer = os.pipe()
+        os.write(writer, token.encode())
+        os.close(writer)
+        node.options = ["--ephemeral", "--join-file", f"/dev/fd/{reader}"]
+        run = Run(node, shell(PATIENT), pass_fds=[reader])
+        os.close(reader)
+        run.prints("started")
+        os.kill(run.node_pid(), signal.SIGKILL)
+        run.says("restarting it")
+        wait_until(node.is_ready, "the next node has joined")
+        run.process.terminate()
+        assert run.code() == 7
+
+
+def case_run_hung_log():
+    """While nobody reads the log, the node is restarted and signals are passed on."""
+    reader, writer = os.pipe()
+    with stopped_node() as node, open(reader, "rb"), open(writer, "wb", buffering=0) as log:
+        run = Run(node, shell(PATIENT), stderr=log)
+        run.prints("started")
+        with open(f"/proc/self/fd/{writer}", "wb", buffering=0) as filler:
+            os.set_blocking(filler.fileno(), False)
+            while filler.write(b"x"):
+                pass
+        for _ in range(2):
+            pid = run.node_pid()
+            os.kill(pid, signal.SIGKILL)
+            wait_until(lambda: is_gone(pid) and node.is_ready(), "another node is ready")
+        run.process.terminate()
+        run.prints("stopping")
+        assert run.code() == 7 and os.get_blocking(writer)
+
+
+def case_run_node_stopped():
+    """A node that is stopped outside a shutdown has ended permanently."""
+    with stopped_node() as node:
+        run = Run(node, shell(PATIENT))
+        run.prints("started")
+        os.kill(run.node_pid(), signal.SIGTERM)
+        run.prints("stopping")
+        assert run.code() == 123 and "permanently (exit code 0)" in run.log()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("order", ["run node command", "node command run", "command node run"])
+def case_run_all_signalled(order):
+    """Every process of three gateways gets SIGTERM. Each command keeps its lease and a quorum."""
+    with fleet(*([sys.executable, "-c", HOLDER, seconds] for seconds in "017")) as runs:
+        pids = [{"run": run.process.pid, "node": run.node_pid(),
+                 "command": run.prints("started")[0]} for run in runs]
+        for name in order.split():
+            for each in pids:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(each[name], signal.SIGTERM)
+            time.sleep(0.3)
+        assert [run.code() for run in runs] == [0, 0, 0]
+        assert all("torn down" in run.out.read_text() for run in runs)
+
+
 def case_run_workers():
     """A worker that outlives the command is asked to stop, and has the node until it has."""
     with stopped_node() as node:
@@ -309,6 +499,32 @@ def case_run_joint_stop():
         alone = Run(runs[0].node, ["echo", "started"])
         alone.says("waiting for the node")
         assert not alone.out.read_text()
+
+
+def run_on_slow_disk(node, command):
+    """The node's syncs take 0.6 s once slow_disks() is called."""
+    return Run(node, ["env", "-u", "LD_PRELOAD", *command], env={
+        "LD_PRELOAD": node.cluster.preload("disk_trap.so"), "TRAP_FOLDER": node.data,
+        "ASAN_OPTIONS": f"{os.environ.get('ASAN_OPTIONS', '')}:verify_asan_link_order=0",
+        "TRAP_FAULT": "stall/log,sync@1+", "TRAP_STALL_MS": "600",
+        "TRAP_SWITCH": f"{node.folder}/slow", "TRAP_COUNT": f"{node.folder}/syncs"})
+
+
+@pytest.mark.slow
+def case_run_joint_stop_slow_disks():
+    """Voters wait for an announcement that takes longer to commit than their commands to end."""
+    quick = shell("echo started; exec sleep 1000")
+    with fleet(quick, quick, shell(GATEWAY, 7), start=run_on_slow_disk) as runs:
+        nodes = [run.node for run in runs]
+        for node in nodes:
+            Path(node.folder, "slow").touch()
+        nodes[0].cluster.cli(nodes[0], "take", "k")
+        slow_disks(*nodes)
+        for run in runs:
+            run.process.terminate()
+            time.sleep(0.25)
+        assert [run.code() for run in runs] == [143, 143, 0]
+        assert "torn down" in runs[2].out.read_text()
 
 
 @pytest.mark.slow

@@ -12,16 +12,17 @@ def shell(script, *arguments):
 
 
 def run_line(node, command, options=()):
-    return [node.cluster.program("tenure"), "run", *options, *node.command(None)[1:], "--", *command]
+    words = [*options, *node.command(None)[1:]]
+    return [node.cluster.program("tenure"), "run", *words, "--", *command]
 
 
 class Run:
     """`tenure run` in the place of a node of the harness, which also ends it."""
 
-    def __init__(self, node, command, prefix=(), options=(), **popen):
+    def __init__(self, node, command, prefix=(), options=(), env=None, **popen):
         self.node, self.out = node, Path(node.folder, "out")
         environment = {**os.environ, "PATH": f"{node.cluster.build}:{os.environ['PATH']}",
-                       "TENURE_SOCKET": f"{node.folder}/elsewhere"}
+                       "TENURE_SOCKET": f"{node.folder}/elsewhere", **(env or {})}
         with self.out.open("w") as out, open(node.log_path, "w") as log:
             self.process = node.process = subprocess.Popen(
                 [*prefix, *run_line(node, command, options)], env=environment,

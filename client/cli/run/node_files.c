@@ -1,0 +1,260 @@
+/* This file only looks for paths. It is left to tenured to refuse bad options and bad syntax. */
+#include "client/cli/run/node_files.h"
+
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define FIRST_FD (STDERR_FILENO + 1)
+/* More than tenured accepts as a secret or a token, and less than a pipe holds. */
+#define CONTENTS_LEN_MAX 32768u
+#define CONFIG_LEN_MAX   (1u << 20)
+#define NAME_LETTERS     "abcdefghijklmnopqrstuvwxyz_"
+
+/* The options of tenured that name a file to read. */
+static const struct file_option {
+    const char *name;
+    bool takes_pipe;
+} file_options[] = {
+    {"config", false},
+    {"data", false},
+    {"join-file", true},
+    {"bootstrap-secret-file", true},
+    {"http-password-file", false},
+    {"redis-password-file", false},
+    {"api-tls-cert", false},
+    {"api-tls-key", false},
+    {"http-tls-cert", false},
+    {"http-tls-key", false},
+    {"redis-tls-cert", false},
+    {"redis-tls-key", false},
+};
+#define FILE_OPTION_COUNT (sizeof file_options / sizeof file_options[0])
+_Static_assert(FILE_OPTION_COUNT <= NODE_FILES_MAX, "each option may need a file");
+
+struct node_file {
+    int fd; /* the copy of an inherited descriptor, or -1 if the node gets `contents` in a pipe */
+    char contents[CONTENTS_LEN_MAX];
+    size_t len;
+    char option[PATH_MAX]; /* --NAME=/dev/fd/N */
+};
+
+struct node_files {
+    bool seen[FILE_OPTION_COUNT]; /* element i is true once file_options[i] has had a value */
+    struct node_file each[FILE_OPTION_COUNT];
+    int count;
+    size_t option_count;
+    const char *options[];
+};
+
+/* Returns the option with this name, in the spelling of the command line or the file, or NULL. */
+static const struct file_option *find_option(const char *name, size_t len)
+{
+    for (size_t i = 0; i < FILE_OPTION_COUNT; i++) {
+        const char *known = file_options[i].name;
+        size_t at = 0;
+        while (at < len && known[at] == (name[at] == '_' ? '-' : name[at])) {
+            at++;
+        }
+        if (at == len && known[at] == '\0') {
+            return &file_options[i];
+        }
+    }
+    return NULL;
+}
+
+/* Returns the descriptor that the path leads through, or -1. Sets *out_rest to what follows it. */
+static int descriptor_in(const char *path, char **out_rest)
+{
+    static const char *const directories[] = {"/dev/fd/", "/proc/self/fd/"};
+    path = strcmp(path, "/dev/stdin") == 0 ? "/dev/fd/0" : path;
+    for (size_t i = 0; i < sizeof directories / sizeof directories[0]; i++) {
+        size_t len = strlen(directories[i]);
+        if (strncmp(path, directories[i], len) == 0) {
+            long fd = strtol(path + len, out_rest, 10);
+            bool is_number = *out_rest > path + len && (**out_rest == '\0' || **out_rest == '/');
+            return is_number && fd >= 0 && fd <= INT_MAX ? (int)fd : -1;
+        }
+    }
+    return -1;
+}
+
+/* Reads at most `capacity` bytes of the file. Returns false if it cannot be opened. */
+static bool read_file(const char *path, char *out_text, size_t capacity, size_t *out_len)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    if (fd < 0) {
+        return false;
+    }
+    *out_len = 0;
+    for (ssize_t len; (len = read(fd, out_text + *out_len, capacity - *out_len)) > 0;) {
+        *out_len += (size_t)len;
+    }
+    (void)close(fd);
+    return true;
+}
+
+/* If the node cannot open `path` at each start, keeps the file, adds the option that names it for
+ * the node, and returns true. Only an option's first value counts. */
+static bool add_file(struct node_files *files, const struct file_option *option, const char *path)
+{
+    bool *seen = &files->seen[option - file_options];
+    bool is_first = !*seen;
+    *seen = true;
+    struct stat about;
+    if (!is_first || stat(path, &about) != 0) {
+        return false;
+    }
+    struct node_file *file = &files->each[files->count];
+    char *rest = NULL;
+    file->fd = -1;
+    if (option->takes_pipe && (S_ISFIFO(about.st_mode) || S_ISCHR(about.st_mode))) {
+        if (!read_file(path, file->contents, sizeof file->contents, &file->len)) {
+            return false;
+        }
+    } else {
+        file->fd = fcntl(descriptor_in(path, &rest), F_DUPFD_CLOEXEC, FIRST_FD);
+        if (file->fd < 0) {
+            return false;
+        }
+    }
+    (void)snprintf(file->option, sizeof file->option, "--%s=/dev/fd/%d%s", option->name,
+                   FIRST_FD + files->count++, rest == NULL ? "" : rest);
+    files->options[files->option_count++] = file->option;
+    return true;
+}
+
+/* Unescapes and terminates, in place, the string that begins at `at`, behind its opening quote.
+ * Returns the position behind its closing quote. */
+static char *cut_string(char *at)
+{
+    char *to = at;
+    for (; *at != '"' && *at != '\0'; at++) {
+        at += at[0] == '\\' && (at[1] == '"' || at[1] == '\\');
+        *to++ = *at;
+    }
+    at += *at == '"';
+    *to = '\0';
+    return at;
+}
+
+/* Adds the files of the settings `NAME = "PATH"` in the text of a configuration file. */
+static void add_files_of_settings(struct node_files *files, char *at)
+{
+    const struct file_option *option = NULL;
+    while (*at != '\0') {
+        size_t name_len = strspn(at, NAME_LETTERS);
+        if (name_len > 0) {
+            option = find_option(at, name_len);
+            at += name_len;
+        } else if (*at == '#' || strncmp(at, "//", 2) == 0) {
+            at += strcspn(at, "\n");
+        } else if (strncmp(at, "/*", 2) == 0) {
+            char *end = strstr(at + 2, "*/");
+            at = end != NULL ? end + 2 : at + strlen(at);
+        } else if (*at++ == '"') {
+            const char *path = at;
+            at = cut_string(at);
+            if (option != NULL) {
+                (void)add_file(files, option, path);
+            }
+        }
+    }
+}
+
+/* Returns false if out of memory. */
+static bool add_files_of_config(struct node_files *files, const char *path)
+{
+    char *text = calloc(1, CONFIG_LEN_MAX + 1);
+    if (text == NULL) {
+        return false;
+    }
+    struct stat about;
+    size_t len = 0;
+    if (stat(path, &about) == 0 && S_ISREG(about.st_mode) &&
+        read_file(path, text, CONFIG_LEN_MAX, &len)) {
+        add_files_of_settings(files, text);
+    }
+    free(text);
+    return true;
+}
+
+struct node_files *node_files_create(const char *const *options, size_t count)
+{
+    struct node_files *files =
+        calloc(1, sizeof *files + (count + NODE_FILES_MAX + 1) * sizeof *files->options);
+    if (files == NULL) {
+        return NULL;
+    }
+    const char *config = NULL;
+    for (size_t i = 0; i < count; i++) {
+        const char *word = options[i];
+        size_t len = strcspn(word, "=");
+        const struct file_option *option =
+            strncmp(word, "--", 2) == 0 ? find_option(word + 2, len - 2) : NULL;
+        bool is_joined = word[len] == '=';
+        const char *path = is_joined ? word + len + 1 : i + 1 < count ? options[i + 1] : NULL;
+        config = option == &file_options[0] ? path : config;
+        if (option != NULL && path != NULL && add_file(files, option, path)) {
+            i += is_joined ? 0 : 1;
+        } else {
+            files->options[files->option_count++] = word;
+        }
+    }
+    if (config != NULL && !add_files_of_config(files, config)) {
+        node_files_destroy(files);
+        return NULL;
+    }
+    return files;
+}
+
+void node_files_destroy(struct node_files *files)
+{
+    for (int i = 0; i < files->count; i++) {
+        if (files->each[i].fd >= 0) {
+            (void)close(files->each[i].fd);
+        }
+        explicit_bzero(files->each[i].contents, files->each[i].len);
+    }
+    free(files);
+}
+
+const char *const *node_files_options(const struct node_files *files)
+{
+    return files->options;
+}
+
+/* Returns the read end of a new pipe that has the file's contents and no writer, or -1. */
+static int fill_pipe(const struct node_file *file)
+{
+    int ends[2];
+    if (pipe2(ends, O_NONBLOCK) != 0) {
+        return -1;
+    }
+    (void)!write(ends[1], file->contents, file->len);
+    (void)close(ends[1]);
+    return ends[0];
+}
+
+bool node_files_inherit(const struct node_files *files)
+{
+    /* A file may now have the number that another one will get, so all move out of the way first.
+     */
+    int end_fd = FIRST_FD + files->count;
+    int moved[FILE_OPTION_COUNT];
+    for (int i = 0; i < files->count; i++) {
+        const struct node_file *file = &files->each[i];
+        moved[i] = fcntl(file->fd >= 0 ? file->fd : fill_pipe(file), F_DUPFD, end_fd);
+    }
+    for (int i = 0; i < files->count; i++) {
+        if (dup2(moved[i], FIRST_FD + i) < 0) {
+            return false;
+        }
+    }
+    closefrom(end_fd);
+    return true;
+}
