@@ -547,7 +547,7 @@ def case_run_short_grace():
         os.kill(run.node_pid(), signal.SIGSTOP)
         began_s = time.monotonic()
         run.process.terminate()
-        assert run.code() == 143
+        assert run.process.wait(20) == 143  # with the default grace it takes 30 s
         assert "so they are killed" in run.log() and "so it is killed" in run.log()
         assert time.monotonic() - began_s >= 3
         check_time(time.monotonic() - began_s < 8, "it ends with the grace")
