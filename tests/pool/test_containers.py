@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import threading
 import urllib.request
 
 import pytest
@@ -15,7 +16,7 @@ from engines import DockerEngine, docker, environment
 from harness import Skip, TestFailure, check, wait_until
 from tenure import derive_id
 from tenure.sandbox import (
-    BackendError, Config, DockerBackend, Layout, Mount, NotReadyError, Pool, Spec,
+    BackendError, Config, DockerBackend, IdentityError, Layout, Mount, NotReadyError, Pool, Spec,
 )
 from tenure.testing import ManualClock, MemoryNode
 
@@ -282,3 +283,36 @@ def case_a_gateway_on_the_network_gets_names_that_are_never_reused():
              sys.executable, "-B", "-c", program,
              json.dumps({**bed.engine.options, "network": network}), bed.node.socket_path],
             env=environment(), check=True)
+
+
+@pytest.mark.engine
+def case_two_fleets_share_an_engine():
+    with Bed() as bed, MemoryNode(clock=bed.clock) as staging_node:
+        production = bed.pool()
+        with production.turn("alice", "chat") as turn, Pool(
+                bed.backend(), Config(idle_timeout_ms=0),
+                socket_path=staging_node.socket_path) as staging:
+            by_hand = bed.make_by_hand(["run", "--detach"], "bob")
+            for _ in range(4):  # the grace passes, and no lease expires
+                bed.clock.advance(10_000)
+                production.acquire("alice", "chat")
+            staging.reconcile()
+            staging.reap()
+            message = error_of(IdentityError, lambda: staging.acquire("alice", "chat"))
+            check("another fleet" in message, message)
+            staging.shutdown(stop="last")
+            check(state_of(turn.instance.incarnation) == "running", "staging has stopped it")
+            check(by_hand[:12] not in bed.engine.containers(), "an unmarked orphan was not stopped")
+
+
+@pytest.mark.engine
+def case_a_turn_waits_for_an_engine_that_is_away():
+    """The docker command finds no socket for 6 s, which is longer than other errors are retried."""
+    with Bed() as bed:
+        socket = docker("context", "inspect", "--format={{.Endpoints.docker.Host}}").strip()
+        link = os.path.join(bed.folder, "docker.sock")
+        with bed.pool().turn("alice", "chat") as first:
+            comes_back = threading.Timer(6, os.symlink, (socket.removeprefix("unix://"), link))
+            comes_back.start()
+            with bed.pool(docker=["docker", f"--host=unix://{link}"]).turn("alice", "chat") as turn:
+                check(turn.instance == first.instance, "another sandbox")
