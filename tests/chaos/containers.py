@@ -241,10 +241,13 @@ def remove(folder):
     devices = [line.split(":")[0] for line in attached if f"{folder}/disk-" in line]
     for device in devices:
         thaw(folder, device)
-    for listed, removed in ((("ps", "-aq"), ("rm", "-f", "-v")),
-                            (("volume", "ls", "-q"), ("volume", "rm", "-f")),
-                            (("network", "ls", "-q"), ("network", "rm"))):
-        found = run("docker", *listed, "--filter", label).split()
+    for listed, which, removed in (
+            (("ps", "-aq"), label, ("rm", "-f", "-v")),
+            (("ps", "-aq"), f"label=tenure.pool={name}", ("rm", "-f", "-v")),
+            (("images", "--format={{.Repository}}"), f"reference={name}[_\\-]*", ("rmi",)),
+            (("volume", "ls", "-q"), label, ("volume", "rm", "-f")),
+            (("network", "ls", "-q"), label, ("network", "rm"))):
+        found = run("docker", *listed, "--filter", which).split()
         if found:
             run("docker", *removed, *found)
     for point in glob.glob(f"{folder}/mount-*"):

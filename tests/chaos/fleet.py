@@ -1,30 +1,39 @@
-"""The case `fleet`: the gateways of deploy/compose/gateways under `tenure run`, and no other node.
+"""The case `fleet`: the example of deploy/compose/gateways under load, with its Docker sandboxes.
 
-Each runs fleet_gateway.py as its command. A seed plays every step once, and decides their order and
-their victims. The verdict:
+First the example's own rollout runs, and then `down`:
 
-- No sandbox is stopped during a turn that has its lease.
-- Only a gateway that was itself hurt loses a turn's lease.
+- No turn fails or is cut short, and only one gateway at a time does not answer.
+- No warm sandbox is lost, whether it is used meanwhile or not.
+
+Then the same cluster comes up with a short idle timeout, so that sandboxes are stopped all the
+time. A seed plays every step once, and decides their order and their victims:
+
+- Only at a gateway that was itself hurt does a turn lose its sandbox.
 - The others adopt and stop the sandbox of a gateway that is dead, paused or cut off.
-- No sandbox is left after `down`, and `up` brings back the same cluster.
+
+No sandbox is left after either `down`.
 """
 import collections
 import contextlib
+import itertools
 import json
 import os
 import random
 import shutil
 import signal
+import subprocess
+import threading
 import time
+import uuid
 from pathlib import Path
 
-from containers import COMPOSE, HERE, PREFIX, USER, Container, remove, run
+from containers import COMPOSE, PREFIX, USER, Container, remove, run
 from faults import cut, cut_from_one, cut_one_way
-from harness import check, leader_of, wait_until
+from fleet_load import Load
+from harness import check, free_port, leader_of, wait_until
 
-EXAMPLE = Path(HERE, "../../deploy/compose/gateways/compose.yml")
-DRAIN_S = {1: 0, 2: 1, 3: 4, 4: 0, 5: 0}  # by gateway
-WAIT = {"deadline_s": 60, "pause_s": 0.1}
+ADOPTION_S = 15  # of the example's Config
+WAIT = {"deadline_s": 90, "pause_s": 0.3}
 
 
 class Gateway(Container):
@@ -36,6 +45,7 @@ class Gateway(Container):
         self.name = f"{folder.name}-{self.service}"
         self.folder = folder / f"run-{number}"
         self.socket_path = str(self.folder / "api.sock")
+        self.port = free_port()
         self.earlier_log = b""
 
     def inspect(self, template):
@@ -45,139 +55,157 @@ class Gateway(Container):
     def address(self):
         return self.inspect("{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}")
 
-    def pid_of(self, program):
-        """As this machine numbers it."""
-        rows = map(str.split, run("docker", "top", self.name, "-o", "pid,comm").splitlines())
-        return next(int(pid) for pid, name, *_ in rows if name == program)
+    def pid_of(self, command):
+        """Of the first process with that in its command line, as this machine numbers it."""
+        rows = run("docker", "top", self.name, "-o", "pid,args").splitlines()[1:]
+        return next(int(row.split()[0]) for row in rows if command in row.partition(" -- ")[0])
 
-    def describe(self, first):
-        """Its service, made from the example's first one."""
-        options = first["command"].partition(" -- ")[0].replace("gateway-1", self.service)
-        shared = self.folder.parent
-        return {
-            **{key: value for key, value in first.items() if key not in ("build", "ports")},
-            "image": "tenure-example", "container_name": self.name,
-            "command": f"{options} -- python3 /chaos/fleet_gateway.py",
-            "environment": {"GATEWAY": self.service, "DRAIN_S": DRAIN_S[self.number],
-                            "PYTHONPATH": "/app"},
-            "volumes": [f"data-{self.number}:/var/lib/tenure", "secret:/etc/tenure",
-                        f"{self.folder}:/run/tenure", f"{shared}/sandboxes:/sandboxes",
-                        f"{shared}/chaos:/chaos"]}
+    def overrides(self):
+        """Gives its container a name, and this machine its socket."""
+        return {"container_name": self.name, "volumes": [f"{self.folder}:/run/tenure"]}
+
+    def copy_of(self, first):
+        """A further service, as the example's header says to make one."""
+        text = json.dumps({key: first[key] for key in ("command", "volumes", "healthcheck")})
+        text = text.replace("gateway-1", self.service).replace("data-1", f"data-{self.number}")
+        service = first | json.loads(text.replace(" --voter", ""))
+        del service["build"]
+        return service | {"image": "tenure-example", "container_name": self.name,
+                          "ports": [f"127.0.0.1:{self.port}:8000"],
+                          "volumes": service["volumes"] + self.overrides()["volumes"]}
 
 
 class Fleet:
-    """Three gateways in `nodes`, two more in `extra`, and what they have recorded."""
+    """Three gateways in `nodes`, two more in `extra`, and their users."""
 
-    def __init__(self):
+    def __init__(self, seed):
         self.folder = Path(f"{PREFIX}{os.getpid()}")
-        self.all = [Gateway(self.folder, number) for number in DRAIN_S]
+        self.all = [Gateway(self.folder, number) for number in range(1, 6)]
         self.nodes, self.extra = self.all[:3], self.all[3:]
-        self.excuses = []  # (service, from, until): when that gateway may lose leases
+        self.load = Load(seed)
+        self.excuses = []  # (service, from, until): when turns may fail at that gateway
 
     def create(self):
         import yaml  # only this case needs it
-        shared = self.folder / "chaos"
-        for folder in (shared, self.folder / "sandboxes", *(one.folder for one in self.all)):
-            folder.mkdir(parents=True)
-            os.chown(folder, USER, USER)
-        (shared / "events").touch()
-        for path in (shared / "events", shutil.copy(Path(HERE, "fleet_gateway.py"), shared)):
-            os.chown(path, USER, USER)
-        first = yaml.safe_load(EXAMPLE.read_text())["services"]["gateway-1"]
-        (self.folder / "compose.yml").write_text(json.dumps({
-            "services": {one.service: one.describe(first) for one in self.all},
-            "volumes": {"secret": {}, **{f"data-{one.number}": {} for one in self.all}}}))
+        shutil.copytree(Path(os.environ["TENURE_BUILD"], "example-gateways"), self.folder)
+        for one in self.all:
+            one.folder.mkdir()
+            os.chown(one.folder, USER, USER)
+        override = self.folder / "compose.override.yml"
+        builds = yaml.safe_load(override.read_text())["services"]
+        override.write_text(json.dumps({"services": builds | {
+            one.service: builds[one.service] | one.overrides() for one in self.nodes}}))
+        first = yaml.safe_load((self.folder / "compose.yml").read_text())["services"]["gateway-1"]
+        (self.folder / "extra.yml").write_text(json.dumps({
+            "services": {one.service: one.copy_of(first) for one in self.extra},
+            "volumes": {f"data-{one.number}": {} for one in self.extra}}))
+        self.set(COMPOSE_PROJECT_NAME=self.folder.name,
+                 DOCKER_GID=os.stat("/var/run/docker.sock").st_gid,
+                 **{f"GATEWAY_{one.number}_PORT": one.port for one in self.nodes})
         self.compose("run", "-T", "--rm", "--entrypoint", "tenure", "gateway-1",
                      "cluster", "secret", "/etc/tenure/secret")
 
+    def set(self, **variables):
+        with open(self.folder / ".env", "a", encoding="ascii") as file:
+            file.writelines(f"{name}={value}\n" for name, value in variables.items())
+
+    def run(self, *command):
+        done = subprocess.run(command, cwd=self.folder, input="", capture_output=True, text=True,
+                              env={**os.environ, "TENURE_COMPOSE_FILE": "compose.yml"},
+                              timeout=600, check=False)
+        check(done.returncode == 0, f"{command}: exit {done.returncode}: {done.stderr}")
+
     def compose(self, *command):
-        run(COMPOSE, "-p", self.folder.name, *command, input="",
-            env={**os.environ, "TENURE_COMPOSE_FILE": str(self.folder / "compose.yml")})
+        self.run(COMPOSE, "-f", "compose.override.yml", *command)
 
     def up(self, gateways):
-        self.compose("up", "-d", *(one.service for one in gateways))
+        self.compose("-f", "extra.yml", "up", "-d", *(one.service for one in gateways))
         self.wait_for_turns(gateways)
 
     def retire(self, gateways):
         """Stops them together, and removes their containers."""
-        self.compose("stop", *(one.service for one in gateways))
+        self.compose("-f", "extra.yml", "stop", *(one.service for one in gateways))
         for one in gateways:
             code = one.inspect("{{.State.ExitCode}}")
             check(code == "0", f"{one.service} ended with {code}")
             one.earlier_log = one.log()
         run("docker", "rm", *(one.name for one in gateways))
 
-    def events(self, **wanted):
-        lines = (self.folder / "chaos/events").read_text().split("\n")[:-1]
-        return [event for event in map(json.loads, lines) if wanted.items() <= event.items()]
-
     def sandboxes(self):
-        return sorted(path.parent.name for path in self.folder.glob("sandboxes/[!.]*/*"))
+        return run("docker", "ps", "-aq", f"--filter=label=tenure.pool={self.folder.name}").split()
+
+    def cluster_ids(self, gateways):
+        return {wait_until(one.status, "a status")["cluster_id"] for one in gateways}
 
     def wait_for_turns(self, gateways):
-        """Until each finishes another turn, and has a long one."""
         since_s = time.monotonic()
         for one in gateways:
-            def works():
-                turns = self.events(kind="finished", gateway=one.service)
-                return turns and turns[-1]["at_s"] > since_s and self.long_turn(one)
-            wait_until(works, f"{one.service} finishes a turn", **WAIT)
+            wait_until(lambda: any(turn.gateway == one.service and turn.status == 200
+                                   and turn.began_s > since_s for turn in self.load.turns),
+                       f"{one.service} finishes a turn", **WAIT)
 
-    def long_turn(self, gateway):
-        """The sandbox of that turn, if it is running."""
-        began = self.events(kind="began", gateway=gateway.service)
-        sandbox = began and began[-1]["sandbox"]
-        return sandbox and len(self.events(sandbox=sandbox)) == 1 and sandbox
-
-    def wait_for_stop(self, sandbox):
-        wait_until(lambda: self.events(kind="stopped", sandbox=sandbox),
-                   f"the orphan {sandbox} is adopted and stopped", **WAIT)
+    def begin_long_turn(self, gateway):
+        """Returns its sandbox, once the turn has reached it."""
+        thread = uuid.uuid4().hex
+        threading.Thread(target=self.load.ask, args=(gateway, thread, 50), daemon=True).start()
+        for asked in range(1, 100):
+            turn = self.load.ask(gateway, thread)
+            check(turn.status == 200, f"a healthy fleet has refused {turn}")
+            if turn.number > asked:
+                return turn.sandbox
+        check(False, "the long turn has not begun")
 
     @contextlib.contextmanager
+    def hurting(self, *gateways):
+        """Turns may fail at these until all work again."""
+        since_s = time.monotonic()
+        yield
+        self.wait_for_turns(self.nodes)
+        self.excuses += [(one.service, since_s, time.monotonic()) for one in gateways]
+
     def victim(self, rng):
-        """A gateway, mostly the leader. It may lose leases until it works again."""
+        """A gateway, mostly the leader."""
         leader = wait_until(lambda: leader_of(self.nodes), "a leader", **WAIT)
         gateway = rng.choice([leader, leader, *self.nodes])
         print(f"        {gateway.service}{', the leader' if gateway is leader else ''}")
-        since_s = time.monotonic()
-        yield gateway
-        self.wait_for_turns(self.nodes)
-        self.excuses.append((gateway.service, since_s, time.monotonic()))
+        return gateway
 
     def judge(self):
-        harmed = self.events(kind="harmed")
-        check(not harmed, f"sandboxes were stopped during turns with a lease: {harmed[:3]}")
-        for lost in self.events(kind="lost"):
-            check(any(service == lost["gateway"] and since_s <= lost["at_s"] <= until_s
-                      for service, since_s, until_s in self.excuses),
-                  f"a gateway that was not hurt lost a lease: {lost}")
+        """A status of 503 is no harm: without a quorum, no turn begins."""
+        for turn in self.load.turns:
+            check(turn.status in (200, 503) or any(
+                service == turn.gateway and turn.began_s <= until_s and since_s <= turn.ended_s
+                for service, since_s, until_s in self.excuses),
+                f"a turn failed at a gateway that was not hurt: {turn}")
 
     def save(self, stem):
-        shutil.copy(self.folder / "chaos/events", f"{stem}-events.jsonl")
+        Path(f"{stem}-turns.jsonl").write_text(
+            "".join(json.dumps(turn._asdict()) + "\n" for turn in self.load.turns))
         for one in self.all:
             Path(f"{stem}-{one.service}.log").write_bytes(one.log())
 
 
 def kill_each(fleet, rng):
-    """One gateway loses `tenure run`, one its node, and one its command. Each returns by itself."""
-    for gateway, program in zip(rng.sample(fleet.nodes, 3), ("tenure", "tenured", "python3")):
-        print(f"        {program} of {gateway.service}")
-        sandbox = fleet.long_turn(gateway)
-        os.kill(gateway.pid_of(program), signal.SIGKILL)
-        if program != "tenured":
-            wait_until(lambda: fleet.long_turn(gateway) != sandbox, "a new command", **WAIT)
-        wait_until(gateway.is_ready, f"the node of {gateway.service} is back", **WAIT)
-        fleet.wait_for_turns(fleet.nodes)
-        check(program != "tenured" or fleet.long_turn(gateway) == sandbox,
-              "a turn did not outlast the restart of its node")
+    """One gateway loses `tenure run`, one its node, one uvicorn, and one a worker. Each returns by
+    itself, and no turn may fail for the restart of a node."""
+    for command in ("tenure run", "tenured", "uvicorn app:app", "spawn_main"):
+        gateway = rng.choice(fleet.nodes)
+        print(f"        {command} of {gateway.service}")
+        started_s = gateway.started_s()
+        with fleet.hurting(*[gateway] * (command != "tenured")):
+            os.kill(gateway.pid_of(command), signal.SIGKILL)
+            if command in ("tenure run", "uvicorn app:app"):
+                wait_until(lambda: gateway.started_s() > started_s, "a new container", **WAIT)
+            wait_until(gateway.is_ready, f"the node of {gateway.service} is back", **WAIT)
 
 
 def outlast(fleet, rng, fault):
     """The fault lasts until the others have stopped the sandbox of the victim's long turn."""
-    with fleet.victim(rng) as gateway:
-        sandbox = fleet.long_turn(gateway)
-        with fault(gateway):
-            fleet.wait_for_stop(sandbox)
+    gateway = fleet.victim(rng)
+    sandbox = fleet.begin_long_turn(gateway)
+    with fleet.hurting(gateway), fault(gateway):
+        wait_until(lambda: sandbox not in fleet.sandboxes(),
+                   f"the orphan {sandbox} is adopted and stopped", deadline_s=45, pause_s=0.5)
 
 
 @contextlib.contextmanager
@@ -202,66 +230,103 @@ def cut_until_adopted(fleet, rng):
 
 
 def cut_partly(fleet, rng):
-    with fleet.victim(rng) as gateway, rng.choice((cut_one_way, cut_from_one))(fleet, gateway, rng):
+    gateway = fleet.victim(rng)
+    with fleet.hurting(gateway), rng.choice((cut_one_way, cut_from_one))(fleet, gateway, rng):
         time.sleep(1.5)
 
 
-def roll_out(fleet, rng):
-    """Each container is replaced as soon as the one before works. The first loses its volume."""
-    order = rng.sample(fleet.nodes, 3)
-    for gateway in order:
+def lose_a_volume(fleet, rng):
+    gateway = fleet.victim(rng)
+    with fleet.hurting(gateway):
         fleet.retire([gateway])
-        if gateway is order[0]:
-            run("docker", "volume", "rm", f"{fleet.folder.name}_data-{gateway.number}")
+        run("docker", "volume", "rm", f"{fleet.folder.name}_data-{gateway.number}")
         fleet.up([gateway])
+        wait_until(lambda: gateway.inspect("{{.State.Health.Status}}") == "healthy",
+                   f"{gateway.service} votes again", **WAIT)
 
 
 def scale_to_five_and_back(fleet, _rng):
-    fleet.up(fleet.extra)
-    clusters = {wait_until(one.status, "a status")["cluster_id"] for one in fleet.all}
-    check(len(clusters) == 1, f"five gateways have the clusters {clusters}")
-    fleet.retire(fleet.extra)
+    with fleet.hurting(*fleet.extra), fleet.load.on(fleet.extra):
+        fleet.up(fleet.extra)
+        check(len(fleet.cluster_ids(fleet.all)) == 1, "five gateways have several clusters")
+        fleet.retire(fleet.extra)
 
 
 def go_down(fleet):
     """Under load. Only what an earlier fault has orphaned needs to be adopted first."""
-    for began in fleet.events(kind="began"):
-        if began["sandbox"] not in map(fleet.long_turn, fleet.nodes):
-            fleet.wait_for_stop(began["sandbox"])
+    healed_s = max((until_s for *_, until_s in fleet.excuses), default=0)
+    time.sleep(max(0, healed_s + ADOPTION_S - time.monotonic()))
     check(len(fleet.sandboxes()) >= len(fleet.nodes), "there are no sandboxes to stop")
+    fleet.excuses += [(one.service, time.monotonic(), float("inf")) for one in fleet.nodes]
     fleet.retire(fleet.nodes)  # the first half of `down`, which would discard logs and exit codes
-    fleet.compose("down")
     check(not fleet.sandboxes(), f"sandboxes are left after `down`: {fleet.sandboxes()}")
+    fleet.compose("down")
 
 
-def down_and_up(fleet, _rng):
-    cluster = wait_until(fleet.nodes[0].status, "a status")["cluster_id"]
+def judge_rollout(turns):
+    """A sandbox counts its turns, so a gap shows one that was begun and not answered."""
+    failed = [turn for turn in turns if turn.status not in (200, None)]
+    check(not failed, f"{len(failed)} turns failed in the rollout: {failed[:3]}")
+    threads, unanswered = collections.defaultdict(list), collections.defaultdict(list)
+    for turn in turns:
+        (threads[turn.thread] if turn.status else unanswered[turn.gateway]).append(turn)
+    for thread, served in threads.items():
+        check(len({turn.sandbox for turn in served}) == 1, f"{thread} has lost its warm sandbox")
+        check(sorted(turn.number for turn in served) == list(range(1, len(served) + 1)),
+              f"a turn of {thread} was cut short")
+    gaps = sorted((min(turn.ended_s for turn in missed), max(turn.ended_s for turn in missed))
+                  for missed in unanswered.values())
+    check(len(gaps) == 3 and all(one[1] < later[0] for one, later in itertools.pairwise(gaps)),
+          f"the gateways were not away one at a time: {gaps}")
+    return (f"{sum(map(len, threads.values()))} turns, none failed; {len(threads)} sandboxes, none "
+            f"lost; a gateway was away for at most {max(end - start for start, end in gaps):.0f} s")
+
+
+def play_rollout(fleet):
+    """Returns the id of the cluster."""
+    fleet.compose("up", "-d")
+    idle = [f"idle-{number}" for number in range(6)]
+    for thread, gateway in zip(idle, itertools.cycle(fleet.nodes)):
+        fleet.load.ask(gateway, thread)
+    with fleet.load.on(fleet.nodes):
+        fleet.wait_for_turns(fleet.nodes)
+        with open(fleet.folder / "app.py", "a", encoding="ascii") as app:
+            app.write("# a change\n")
+        fleet.run("./rollout")
+        fleet.wait_for_turns(fleet.nodes)
+    for thread in idle:
+        fleet.load.ask(fleet.nodes[0], thread)
+    print(f"    rollout: {judge_rollout(fleet.load.turns)}")
+    cluster = fleet.cluster_ids(fleet.nodes)
     go_down(fleet)
-    fleet.up(fleet.nodes)
-    for one in fleet.nodes:
-        check(wait_until(one.status, "a status")["cluster_id"] == cluster,
-              f"{one.service} is in another cluster")
+    fleet.load.turns.clear()
+    fleet.excuses.clear()
+    return cluster
 
 
 STEPS = (kill_each, kill_until_adopted, pause_until_adopted, cut_until_adopted, cut_partly,
-         roll_out, scale_to_five_and_back, down_and_up)
+         lose_a_volume, scale_to_five_and_back)
 
 
 def play_fleet(seed, stem):
-    """Returns a summary. Leaves the events and the logs in files that begin with `stem`."""
-    rng, fleet, began_s = random.Random(seed), Fleet(), time.monotonic()
+    """Returns a summary. Leaves the turns and the logs in files that begin with `stem`."""
+    rng, fleet, began_s = random.Random(seed), Fleet(seed), time.monotonic()
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(remove, str(fleet.folder))
         fleet.create()
         cleanup.callback(fleet.save, stem)
-        fleet.up(fleet.nodes)
-        for step in rng.sample(STEPS, len(STEPS)):
-            print(f"    {time.monotonic() - began_s:.0f} s: {step.__name__.replace('_', ' ')}")
-            step(fleet, rng)
-            fleet.wait_for_turns(fleet.nodes)
-            fleet.judge()
-        go_down(fleet)
+        cluster = play_rollout(fleet)
+        fleet.set(IDLE_TIMEOUT_MS=1000)
+        fleet.compose("up", "-d")
+        check(fleet.cluster_ids(fleet.nodes) == cluster, "`up` has made another cluster")
+        with fleet.load.on(fleet.nodes):
+            for step in rng.sample(STEPS, len(STEPS)):
+                print(f"    {time.monotonic() - began_s:.0f} s: {step.__name__.replace('_', ' ')}")
+                step(fleet, rng)
+                fleet.judge()
+            go_down(fleet)
         fleet.judge()
-        counts = collections.Counter(event["kind"] for event in fleet.events())
-    return (f"{counts['finished']} turns finished, {counts['lost']} lost their lease to a fault; "
-            f"{counts['stopped']} sandboxes stopped")
+    counts = collections.Counter(turn.status for turn in fleet.load.turns)
+    sandboxes = {turn.sandbox for turn in fleet.load.turns if turn.status == 200}
+    return (f"faults: {counts[200]} turns finished in {len(sandboxes)} sandboxes, {counts[503]} "
+            f"were refused, {counts[502]} lost their sandbox at a hurt gateway")

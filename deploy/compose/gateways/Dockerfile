@@ -1,11 +1,21 @@
-# The image of a gateway: Python, Tenure's two wheels, and the application.
 ARG BASE=python:3.13-slim
-FROM ${BASE}
+ARG DOCKER_CLI=docker:28-cli
+FROM ${DOCKER_CLI} AS cli
 
+# The image of a sandbox.
+FROM ${BASE} AS sandbox
+COPY --chown=65534 sandbox.py /
+USER 65534
+CMD ["python3", "/sandbox.py"]
+
+# The image of a gateway. Only DockerBackend needs the docker command.
+FROM ${BASE}
 COPY *.whl /wheels/
+COPY --from=cli /usr/local/bin/docker /usr/local/bin/
 RUN pip install --no-cache-dir /wheels/tenure-*.whl /wheels/tenure_bin-*"$(uname -m)".whl \
+        "uvicorn>=0.30" starlette httpx \
  && useradd --uid 1000 gateway \
- && install -d -o gateway -m 700 /var/lib/tenure /run/tenure /etc/tenure /sandboxes
+ && install -d -o gateway -m 700 /var/lib/tenure /run/tenure /etc/tenure
 WORKDIR /app
-COPY --chown=gateway *.py ./
-USER gateway
+USER 1000
+COPY --chown=gateway app.py ./

@@ -1,0 +1,27 @@
+"""The program in each sandbox; put yours in its place. It counts its turns in memory.
+
+A GET is the pool's check that it is ready. `POST /?seconds=N` is a turn that takes that long.
+"""
+
+import itertools
+import socket
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qsl, urlsplit
+
+turns = itertools.count(1)
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.send_response(200)
+        self.end_headers()
+
+    def do_POST(self) -> None:
+        number = next(turns)
+        time.sleep(float(dict(parse_qsl(urlsplit(self.path).query)).get("seconds", 0)))
+        self.do_GET()
+        self.wfile.write(f"turn {number} in sandbox {socket.gethostname()}\n".encode())
+
+
+ThreadingHTTPServer(("", 8080), Handler).serve_forever()
