@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import subprocess
+import time
 
 NAMESPACE = "leases"
 
@@ -17,6 +18,13 @@ def docker(*arguments):
     if done.returncode != 0:
         raise RuntimeError(f"docker {' '.join(arguments)}: {done.stdout}{done.stderr}")
     return done.stdout.strip()
+
+
+def wait_for(what, condition):
+    end = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < end, f"not in time: {what}"
+        time.sleep(0.1)
 
 
 def selects(selector, template):
@@ -195,6 +203,10 @@ class Pod:
         return {entry["name"]: entry["containerPort"] for entry in container["ports"]}[port]
 
     def passes(self, container, probe):
+        if "exec" in container[probe]:
+            return subprocess.run(["docker", "exec", f"{self.sandbox}-{container['name']}",
+                                   *container[probe]["exec"]["command"]],
+                                  capture_output=True, timeout=120).returncode == 0
         get = container[probe]["httpGet"]
         connection = http.client.HTTPConnection(self.address, self.port(container, get["port"]),
                                                 timeout=container[probe].get("timeoutSeconds", 1))

@@ -246,6 +246,26 @@ def case_release_first_lock(native: Release, tmp_path: pathlib.Path) -> None:
         check(all(text in said for text in expected), said)
 
 
+def case_release_wheels(native: Release, tmp_path: pathlib.Path) -> None:
+    """The manual's shortest ways to the wheels, in a checkout that shares this one's build."""
+    shutil.copytree(ROOT / "client/python", tmp_path / "client/python",
+                    ignore=shutil.ignore_patterns("build", "tests", "*.egg-info"))
+    (tmp_path / "build").mkdir()
+    for shared in ("scripts", f"build/portable-{native.arch}"):
+        (tmp_path / shared).symlink_to(ROOT / shared)
+    os.chdir(tmp_path)
+    # pip reads the second variable as "build isolation: no".
+    shell = ("env", f"PATH={os.defpath}", "PIP_NO_INDEX=1", "PIP_NO_BUILD_ISOLATION=0",
+             "PIP_NO_CACHE_DIR=1")
+    run(*shell, "bash", "-ec", code_block("Only the wheels").replace("amd64", native.arch))
+    wheels = sorted(path.name.split("-")[0] for path in tmp_path.glob("build/wheels/*"))
+    check(wheels == ["tenure", "tenure_bin"], f"the wheels are {wheels}")
+    if (ROOT / ".git").exists():
+        [install] = re.findall(r'pip install "git.*', (ROOT / "docs/installing.md").read_text())
+        run(*shell, f"URL=file://{ROOT}", "PIP_TARGET=site", "PIP_NO_DEPS=1", "sh", "-c", install)
+        check((tmp_path / "site/tenure/sandbox/pool.py").exists(), "git gave no client")
+
+
 def case_release_docker_run(native: Release, tmp_path: pathlib.Path) -> None:
     """The manual's way with Docker. The printed URL serves the host, but only with the token."""
     require_engine()

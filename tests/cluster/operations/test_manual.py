@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import shutil
+import subprocess
 
 import pytest
 
@@ -59,13 +60,30 @@ def case_manual_hold():
     return f"{follow_tour('docs/hold.md', 'build/hold')} commands"
 
 
-@pytest.mark.timeout(180)
+def sandboxes_of_tour():
+    return subprocess.check_output(["docker", "ps", "-aq", "--filter=label=tenure.pool=tour"],
+                                   text=True).split()
+
+
+@pytest.mark.engine
+@pytest.mark.timeout(600)
 def case_manual_gateways():
     """The gateways have a network of their own, since the page uses fixed ports."""
-    if not shutil.which("gunicorn", path=os.defpath):
-        raise Skip("no gunicorn; `scripts/setup --all` installs it")
-    with Network(2) as network, checkout("none", network.on(0)) as shell:
-        return f"{Reader({'$': shell}).follow('docs/gateways.md')} commands"
+    if not shutil.which("uvicorn", path=os.defpath):
+        raise Skip("no uvicorn; `scripts/setup --all` installs it")
+    if subprocess.run([f"{ROOT}/tests/container/base", "debian:trixie-slim"]).returncode != 0:
+        raise Skip("there is no engine, or no image of Debian")
+    if sandboxes_of_tour():
+        raise Skip("the page's sandboxes are there already")
+    page = pathlib.Path(ROOT, "docs/gateways.md").read_text("utf-8")
+    check("need the same container engine or" in page, "the page lets each host have an engine")
+    try:
+        with Network(2) as network, checkout("none", network.on(0)) as shell:
+            shell.run(f"PATH=$PATH:{os.path.dirname(shutil.which('docker'))}")
+            return f"{Reader({'$': shell}).follow('docs/gateways.md')} commands"
+    finally:
+        for sandbox in sandboxes_of_tour():
+            subprocess.run(["docker", "rm", "-f", sandbox], capture_output=True)
 
 
 def anchors_of(page):
