@@ -8,13 +8,13 @@
 /* Blocks the signals that are meant for the command, except those that ask for a stop. */
 void supervisor_block_signals(void);
 
-/* Returns when both the command `argv` and the node have ended. `client` is for the node's socket.
- * `grace_ms` is the value of --stop-grace, from which the time limits of a stop follow.
+/* Returns when both the command in `options` and the node have ended. `client` is for the node's
+ * socket. The time limits of a stop follow from options->stop_grace_ms, which must be set.
  *
  * Returns EXIT_CODE_DONE and sets *out_code to the command's exit code, or to 128 + N if signal N
  * asked for a stop before the command started. Returns EXIT_CODE_UNAVAILABLE if the node ended
  * permanently, and EXIT_CODE_INTERNAL if a process or a descriptor could not be created. */
 enum exit_code supervisor_run(struct node_process *node, struct tenure_client *client,
-                              char *const *argv, uint64_t grace_ms, int *out_code);
+                              const struct options *options, int *out_code);
 
 #endif

@@ -289,6 +289,22 @@ def case_run_in_script():
         typist.expect("code=130")
 
 
+def case_run_beside_launcher():
+    """A program that starts `run` and goes on keeps its terminal."""
+    launcher = ("import subprocess, sys; run = subprocess.Popen(sys.argv[1:]); "
+                "open('started').read(); print(input('pro' 'mpt').upper()); "
+                "run.terminate(); print(f'code={run.wait()}')")
+    with stopped_node() as node, Typist({}) as typist:
+        os.mkfifo(f"{node.folder}/started")
+        line = run_line(node, shell(": >started; exec sleep 1000"))
+        words = shlex.join([sys.executable, "-c", launcher, *line])
+        typist.type(f"cd {node.folder}; {words}\n")
+        typist.expect("prompt")
+        typist.type("typed\n")
+        typist.expect("TYPED")
+        typist.expect("code=143")
+
+
 @pytest.mark.parametrize("ignored", [[], [signal.SIGPIPE, signal.SIGCHLD, signal.SIGHUP]],
                          ids=["none", "some"])
 def case_run_ignored_signals(ignored):
@@ -397,6 +413,20 @@ def case_run_node_stopped():
         os.kill(run.node_pid(), signal.SIGTERM)
         run.prints("stopping")
         assert run.code() == 123 and "permanently (exit code 0)" in run.log()
+
+
+@pytest.mark.xfail(strict=True, reason="tenured exits with 0 after a leave, as after SIGTERM")
+def case_run_leave_during_shutdown():
+    """A node that has left the cluster is not started again."""
+    with Cluster(1) as cluster:
+        node = Sidecar(cluster, invite(cluster, cluster.nodes[0]))
+        run = Run(node, shell(PATIENT))
+        run.prints("started")
+        run.process.terminate()
+        run.prints("stopping")
+        assert cluster.cli(node, "cluster", "leave", "--yes")[0] == 0
+        wait_until(lambda: re.search("restarting it|permanently", run.log()), "`run` decides")
+        assert run.code() == 7 and "restarting it" not in run.log()
 
 
 @pytest.mark.slow
@@ -551,6 +581,36 @@ def case_run_short_grace():
         assert "so they are killed" in run.log() and "so it is killed" in run.log()
         assert time.monotonic() - began_s >= 3
         check_time(time.monotonic() - began_s < 8, "it ends with the grace")
+
+
+@pytest.mark.slow
+@pytest.mark.time_bound
+def case_run_grace_is_one_budget():
+    """A worker gets only what a slow command has left of its share."""
+    script = f"trap 'sleep 5; exit 7' TERM; {DEAF_WORKER}"
+    with stopped_node() as node:
+        run = Run(node, shell(script), options=["--stop-grace", "12s"])
+        run.prints("started")
+        began_s = time.monotonic()
+        run.process.terminate()
+        assert run.code() == 7 and "so they are killed" in run.log()
+        assert time.monotonic() - began_s >= 8
+        check_time(time.monotonic() - began_s < 12, "it ends within the grace")
+
+
+@pytest.mark.slow
+@pytest.mark.time_bound
+def case_run_grace_with_hung_node():
+    """The calls that a node does not answer count towards its share."""
+    with stopped_node() as node:
+        run = Run(node, shell(PATIENT), options=["--stop-grace", "6s"])
+        run.prints("started")
+        os.kill(run.node_pid(), signal.SIGSTOP)
+        began_s = time.monotonic()
+        run.process.terminate()
+        time.sleep(3.8)
+        assert run.code() == 7 and "so it is killed" in run.log()
+        check_time(time.monotonic() - began_s < 6.5, "it ends with the grace")
 
 
 def case_run_bounded_stay():
