@@ -254,15 +254,14 @@ def case_release_wheels(native: Release, tmp_path: pathlib.Path) -> None:
     for shared in ("scripts", f"build/portable-{native.arch}"):
         (tmp_path / shared).symlink_to(ROOT / shared)
     os.chdir(tmp_path)
-    # pip reads the second variable as "build isolation: no".
-    shell = ("env", f"PATH={os.defpath}", "PIP_NO_INDEX=1", "PIP_NO_BUILD_ISOLATION=0",
-             "PIP_NO_CACHE_DIR=1")
-    run(*shell, "bash", "-ec", code_block("Only the wheels").replace("amd64", native.arch))
+    pip = (f'pip() {{ {sys.executable} -m pip "$@" '
+           "--no-index --no-build-isolation --no-cache-dir; }\n")
+    run("sh", "-ec", pip + code_block("Only the wheels").replace("amd64", native.arch))
     wheels = sorted(path.name.split("-")[0] for path in tmp_path.glob("build/wheels/*"))
     check(wheels == ["tenure", "tenure_bin"], f"the wheels are {wheels}")
     if (ROOT / ".git").exists():
         [install] = re.findall(r'pip install "git.*', (ROOT / "docs/installing.md").read_text())
-        run(*shell, f"URL=file://{ROOT}", "PIP_TARGET=site", "PIP_NO_DEPS=1", "sh", "-c", install)
+        run("env", f"URL=file://{ROOT}", "sh", "-c", f"{pip}{install} --no-deps --target site")
         check((tmp_path / "site/tenure/sandbox/pool.py").exists(), "git gave no client")
 
 
