@@ -378,6 +378,7 @@ void roster_turn(struct roster *roster)
         return;
     }
     if (known.left) {
+        context->has_left = true;
         log_event(context->log, LOG_LEVEL_INFO, "left");
     } else {
         LOG_EVENT(context->log, LOG_LEVEL_ERROR, "removed",

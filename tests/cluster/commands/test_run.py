@@ -415,7 +415,6 @@ def case_run_node_stopped():
         assert run.code() == 123 and "permanently (exit code 0)" in run.log()
 
 
-@pytest.mark.xfail(strict=True, reason="tenured exits with 0 after a leave, as after SIGTERM")
 def case_run_leave_during_shutdown():
     """A node that has left the cluster is not started again."""
     with Cluster(1) as cluster:
