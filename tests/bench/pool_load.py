@@ -6,6 +6,7 @@ standard input names, and prints the rate and this process's processor time for 
     warm      on a sandbox of its own
     takeover  on one that another pool has used last
     create    of a new thread; if LIMITED is 1, it is at `fleet_capacity` and evicts a sandbox
+    evict     the same at a pool that has no warm sandbox, and evicts the other pool's
 
 The timers are so slow that no renewal or reconciliation falls into a measurement.
 """
@@ -17,6 +18,7 @@ import sys
 import time
 
 TURNS = 300
+EVICTIONS = 20
 FILLERS = 32
 HOUR_MS = 3_600_000
 
@@ -41,15 +43,19 @@ async def main(package, path, namespace, size, is_limited):
     print(flush=True)
     while kind := (await asyncio.to_thread(sys.stdin.readline)).strip():
         threads = newest
-        if kind == "create":
-            threads = list(itertools.islice(new_threads, TURNS))
-            newest = threads if is_limited else newest
+        if kind in ("create", "evict"):
+            threads = list(itertools.islice(new_threads, TURNS if kind == "create" else EVICTIONS))
+            newest = threads if is_limited and kind == "create" else newest
         else:
             await play(other if kind == "takeover" else pool, threads)
         began_s, began_cpu_s = time.perf_counter(), time.process_time()
-        await play(pool, threads)
-        figures = {"per_s": TURNS / (time.perf_counter() - began_s),
-                   "client_us": (time.process_time() - began_cpu_s) * 1e6 / TURNS}
+        if kind == "evict":
+            for thread in threads:
+                await other.acquire("evicting", str(thread))  # its turn never ends
+        else:
+            await play(pool, threads)
+        figures = {"per_s": len(threads) / (time.perf_counter() - began_s),
+                   "client_us": (time.process_time() - began_cpu_s) * 1e6 / len(threads)}
         if kind == "create" and not is_limited:
             for thread in threads:
                 await pool.destroy(f"user-{thread % 100}", str(thread))

@@ -44,7 +44,7 @@ def case_pool_size(trial):
     for is_limited in (False, True):
         gateways = {name: start_gateway(trial, cluster, package, size, is_limited)
                     for name, size in sizes.items()}
-        for kind in KINDS:
+        for kind in (*KINDS, "evict") if is_limited else KINDS:
             rows[kind + "/limit" * is_limited] = {name: functools.partial(play, kind)
                                                   for name, play in gateways.items()}
     trial.interleave(rows)

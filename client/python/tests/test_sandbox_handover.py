@@ -220,3 +220,89 @@ async def test_a_shutdown_that_runs_out_of_time_names_the_slow_call(world, fleet
     fleet.backend.before["stop"] = hang
     assert await pool.shutdown(stop="last", timeout_ms=8000) == 1 and world.ms == 8000
     assert f"has been trying to stop {ID} for 8 s" in caplog.text
+
+
+# --- trouble during a joint stop ---
+
+
+async def leave_in_turn(pools, gap_ms=0, timeout_ms=8000):
+    async def leave(number, pool):
+        await asyncio.sleep(number * gap_ms / 1000)
+        return await pool.shutdown(stop="last", timeout_ms=timeout_ms)
+    return await asyncio.gather(*itertools.starmap(leave, enumerate(pools)))
+
+
+async def test_a_joint_stop_outlasts_an_outage_of_the_cluster(world, fleet):
+    pools = await gateways(fleet, 3, **DEFAULTS)
+    world.node.fault = lambda _: Fault.IGNORE if world.ms < 6000 else None
+    assert await leave_in_turn(pools, timeout_ms=30_000) == [0] * 3 and not fleet.backend.instances
+
+
+@pytest.mark.parametrize("method", ["listed", "find", "stop"])
+async def test_a_joint_stop_outlasts_an_outage_of_the_backend(world, fleet, method):
+    async def away(*_):
+        if world.ms < 3000:
+            raise ConnectionRefusedError
+    pools = await gateways(fleet, 3, **DEFAULTS)
+    fleet.backend.before[method] = away
+    assert await leave_in_turn(pools, 100) == [0] * 3 and not fleet.backend.instances
+
+
+async def test_a_stop_that_the_backend_refuses_is_counted_and_not_repeated_for_long(world, fleet):
+    pools = await gateways(fleet, 2, **DEFAULTS)
+    fleet.stuck.update(fleet.backend.instances)
+    assert await leave_in_turn(pools, 100) == [0, 2] and world.ms < 1000
+
+
+async def test_a_slow_create_does_not_keep_the_last_from_the_others_sandboxes(world, fleet):
+    pools = await gateways(fleet, 2, **DEFAULTS)
+    fleet.backend.before["create"] = hang
+    acquire = asyncio.create_task(pools[1].acquire(*BOB))
+    await leave_in_turn(pools, 100)
+    await asyncio.gather(acquire, return_exceptions=True)
+    assert not fleet.backend.instances
+
+
+@pytest.mark.parametrize("count, stop_s", [(3, 4.5), (96, 1)])
+async def test_the_last_has_time_for_the_work_of_three(world, fleet, count, stop_s):
+    pools = [await fleet.pool(**DEFAULTS) for _ in range(3)]
+    for number in range(count):
+        await warm(pools[number % 3], "alice", str(number))
+    fleet.backend.before["stop"] = lambda _: asyncio.sleep(stop_s)
+    assert await leave_in_turn(pools, 100) == [0] * 3 and not fleet.backend.instances
+
+
+async def test_a_distant_node_does_not_stretch_the_wait_for_a_killed_pool(world, fleet):
+    killed, last = await fleet.pool(**DEFAULTS), *await gateways(fleet, 1, **DEFAULTS)
+    await crash(killed)
+    world.node.fault = lambda _: 50
+    assert await leave_in_turn([last]) == [0] and not fleet.backend.instances
+
+
+async def test_an_acquire_that_is_rolled_back_keeps_no_sandbox_alive(world, fleet):
+    async def slow_once(_):
+        del fleet.backend.before["find"]
+        await asyncio.sleep(0.3)
+    pools = [await fleet.pool(**DEFAULTS) for _ in range(2)]
+    await warm(pools[1])
+    fleet.backend.before["find"] = slow_once
+    acquire = asyncio.create_task(pools[0].acquire(*PAIR))
+    await world.at(10)
+    await warm(pools[1])
+    await leave_in_turn(pools)
+    await asyncio.gather(acquire, return_exceptions=True)
+    assert not fleet.backend.instances
+
+
+async def test_a_peer_that_cannot_watch_still_counts_as_serving(world, fleet):
+    world.node.fault = lambda method: Fault.REFUSE if method == "watch" else None
+    leaving, _ = await gateways(fleet, 2, **DEFAULTS)
+    await world.at(5000)
+    assert await leave_in_turn([leaving]) == [0] and not fleet.stops
+
+
+@pytest.mark.parametrize("stop", [False, True])
+async def test_a_pool_without_sandboxes_waits_only_a_second_for_its_node(world, fleet, stop):
+    pool = await fleet.pool()
+    world.node.fault = lambda _: Fault.IGNORE
+    assert await pool.shutdown(stop=stop) == 0 and world.ms <= 1100
