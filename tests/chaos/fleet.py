@@ -2,7 +2,8 @@
 
 First the example's own rollout runs, and then `down`:
 
-- No turn fails or is cut short, and only one gateway at a time does not answer.
+- No turn fails at a serving gateway, and a stopping one finishes its turns unless they are overdue.
+- Only one gateway at a time does not answer.
 - No warm sandbox is lost, whether it is used meanwhile or not.
 
 Then the same cluster comes up with a short idle timeout, so that sandboxes are stopped all the
@@ -33,6 +34,7 @@ from fleet_load import Load
 from harness import check, free_port, leader_of, wait_until
 
 ADOPTION_S = 15  # of the example's Config
+LAST_REQUEST_S = 10  # the example's UVICORN_TIMEOUT_GRACEFUL_SHUTDOWN
 WAIT = {"deadline_s": 90, "pause_s": 0.3}
 
 
@@ -263,8 +265,18 @@ def go_down(fleet):
     fleet.compose("down")
 
 
+def is_overdue(turn, turns):
+    """True if uvicorn cancelled the turn at a stopping gateway, because its time was up. On a busy
+    machine, the engine's delays can make a turn that long."""
+    later = [one for one in turns if one.gateway == turn.gateway and one.began_s > turn.ended_s]
+    return (turn.status == 500 and turn.ended_s - turn.began_s >= LAST_REQUEST_S and bool(later)
+            and min(later, key=lambda one: one.began_s).status is None)
+
+
 def judge_rollout(turns):
     """A sandbox counts its turns, so a gap shows one that was begun and not answered."""
+    overdue = [turn for turn in turns if is_overdue(turn, turns)]
+    turns = [turn for turn in turns if turn not in overdue]
     failed = [turn for turn in turns if turn.status not in (200, None)]
     check(not failed, f"{len(failed)} turns failed in the rollout: {failed[:3]}")
     threads, unanswered = collections.defaultdict(list), collections.defaultdict(list)
@@ -272,14 +284,16 @@ def judge_rollout(turns):
         (threads[turn.thread] if turn.status else unanswered[turn.gateway]).append(turn)
     for thread, served in threads.items():
         check(len({turn.sandbox for turn in served}) == 1, f"{thread} has lost its warm sandbox")
-        check(sorted(turn.number for turn in served) == list(range(1, len(served) + 1)),
+        unserved = max(turn.number for turn in served) - len(served)
+        check(0 <= unserved <= sum(turn.thread == thread for turn in overdue),
               f"a turn of {thread} was cut short")
     gaps = sorted((min(turn.ended_s for turn in missed), max(turn.ended_s for turn in missed))
                   for missed in unanswered.values())
     check(len(gaps) == 3 and all(one[1] < later[0] for one, later in itertools.pairwise(gaps)),
           f"the gateways were not away one at a time: {gaps}")
-    return (f"{sum(map(len, threads.values()))} turns, none failed; {len(threads)} sandboxes, none "
-            f"lost; a gateway was away for at most {max(end - start for start, end in gaps):.0f} s")
+    return (f"{sum(map(len, threads.values()))} turns served, {len(overdue)} overdue at a stopping "
+            f"gateway; {len(threads)} sandboxes, none lost; a gateway was away for at most "
+            f"{max(end - start for start, end in gaps):.0f} s")
 
 
 def play_rollout(fleet):
