@@ -101,7 +101,11 @@ static void print_options(FILE *out, const struct cli_command *command)
         (void)snprintf(label, sizeof label, "%s%s%s %s", option->letter ? option->letter : "",
                        option->letter ? ", " : "", option->name,
                        option->value ? option->value : "");
-        fprintf(out, "  %-*s", OPTION_COLUMN - 2, label);
+        if (option->value != NULL && strlen(label) >= OPTION_COLUMN - 2) {
+            fprintf(out, "  %s\n%*s", label, OPTION_COLUMN, "");
+        } else {
+            fprintf(out, "  %-*s", OPTION_COLUMN - 2, label);
+        }
         screen_wrap(out, option->help, OPTION_COLUMN);
     }
 }

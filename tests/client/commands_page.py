@@ -6,7 +6,7 @@ import textwrap
 HELP = re.compile(r"Usage: (?P<usage>[^\n]*)\n\n(?P<about>.*?)\nOptions:\n(?P<options>.*?)"
                   r"\nExample:\n(?P<example>.*?)\nExit codes:\n(?P<exits>.*)", re.DOTALL)
 # Only one blank may follow a long option, so a capitalized word is its meaning and not its value.
-OPTION = re.compile(r"^  ((?:-., )?--\S+(?: (?![A-Z][a-z])\S+)?) +(.*(?:\n   .*)*)", re.MULTILINE)
+OPTION = re.compile(r"^  ((?:-., )?--\S+(?: (?![A-Z][a-z])\S+)?)\s+(.*(?:\n   .*)*)", re.MULTILINE)
 # The page explains these once, and only names them under each command.
 SHARED = ("--owner NAME", "--ttl DURATION", "--permit KEY=LIMIT", "--meta TEXT", "--identity TEXT",
           "--namespace NAME", "--socket FILE", "--deadline DURATION", "--json", "-h, --help")

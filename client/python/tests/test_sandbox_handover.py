@@ -88,7 +88,7 @@ async def test_only_last_stops_what_was_left_with_false(world, fleet, stop, left
 async def test_a_pool_that_was_just_killed_does_not_count_as_serving(world, fleet, caplog):
     killed, last = await gateways(fleet, 2, **DEFAULTS)
     await crash(killed)
-    await last.shutdown(stop="last", timeout_ms=8000)
+    assert await last.shutdown(stop="last", timeout_ms=8000) == 1
     assert len(fleet.backend.instances) == 1 and world.ms == 4000
     assert f"count as dead: {killed.owner_id}" in caplog.text
 

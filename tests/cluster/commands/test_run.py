@@ -584,9 +584,10 @@ def case_run_short_grace():
 
 @pytest.mark.slow
 @pytest.mark.time_bound
-def case_run_grace_is_one_budget():
-    """A worker gets only what a slow command has left of its share."""
-    script = f"trap 'sleep 5; exit 7' TERM; {DEAF_WORKER}"
+@pytest.mark.parametrize("command_s", [5, 9])
+def case_run_grace_is_one_budget(command_s):
+    """A worker gets only what a slow command has left of its share, which may be nothing."""
+    script = f"trap 'sleep {command_s}; exit 7' TERM; {DEAF_WORKER}"
     with stopped_node() as node:
         run = Run(node, shell(script), options=["--stop-grace", "12s"])
         run.prints("started")
