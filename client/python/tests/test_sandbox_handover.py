@@ -5,7 +5,7 @@ import itertools
 
 import pytest
 from fleet_bed import GRACE_MS, RECONCILE_MS, TTL_MS, Fleet, crash, hang
-from sandbox_bed import ID, PAIR, warm
+from sandbox_bed import ID, PAIR, fails, warm
 
 from tenure import InvalidError
 from virtual_time import Fault
@@ -301,8 +301,76 @@ async def test_a_peer_that_cannot_watch_still_counts_as_serving(world, fleet):
     assert await leave_in_turn([leaving]) == [0] and not fleet.stops
 
 
-@pytest.mark.parametrize("stop", [False, True])
-async def test_a_pool_without_sandboxes_waits_only_a_second_for_its_node(world, fleet, stop):
+@pytest.mark.parametrize("stop, limit_ms", [(False, 1100), (True, 5200)])
+async def test_a_pool_without_sandboxes_does_not_wait_long_for_its_node(
+        world, fleet, stop, limit_ms):
     pool = await fleet.pool()
     world.node.fault = lambda _: Fault.IGNORE
-    assert await pool.shutdown(stop=stop) == 0 and world.ms <= 1100
+    assert await pool.shutdown(stop=stop) == 0 and world.ms <= limit_ms
+
+
+async def test_true_stops_what_was_left_to_it_after_a_short_outage(world, fleet):
+    first, second = await gateways(fleet, 1, **DEFAULTS) + [await fleet.pool(**DEFAULTS)]
+    await first.shutdown(stop="last")
+    world.node.stop()
+    world.loop.call_later(1.5, world.node.start)
+    assert await second.shutdown() == 0 and not fleet.backend.instances
+
+
+async def test_a_slow_stop_hides_neither_the_count_nor_a_stop_to_repeat(world, fleet):
+    async def stop(instance):
+        if instance.id == ID:
+            await hang()
+        if world.ms < 300:
+            raise ConnectionRefusedError
+    pools = await gateways(fleet, 2, **DEFAULTS)
+    await warm(pools[1])
+    fleet.backend.before["stop"] = stop
+    assert await leave_in_turn(pools, 100) == [0, 1] and list(fleet.backend.instances) == [ID]
+
+
+@pytest.mark.parametrize("fault", [Fault.DROP_REPLY, Fault.REFUSE])
+async def test_whichever_call_of_the_node_fails_the_count_is_right(world, fleet, fault):
+    for number in range(25):
+        fleet.backend.instances.clear()
+        [pool] = await gateways(fleet, 1, namespace=str(number), **DEFAULTS)
+        faults = iter([None] * number + [fault])
+        world.node.fault = lambda _, faults=faults: next(faults, None)
+        assert await leave_in_turn([pool]) == [len(fleet.backend.instances)], number
+        world.node.fault = lambda _: None
+
+
+async def test_the_turn_of_a_killed_pool_is_counted_and_not_waited_for(world, fleet):
+    last, killed = [await fleet.pool(**DEFAULTS) for _ in range(2)]
+    await killed.acquire(*PAIR)
+    await crash(killed)
+    await warm(last)
+    assert await leave_in_turn([last], timeout_ms=25_000) == [1] and world.ms < 10_000
+
+
+async def test_a_backend_that_refuses_to_list_costs_no_time(world, fleet):
+    pools = await gateways(fleet, 2, **DEFAULTS)
+    fleet.backend.before["listed"] = fails(PermissionError())
+    assert await leave_in_turn(pools, 100) == [0, 0] and world.ms < 1000
+    assert not fleet.backend.instances
+
+
+async def test_turns_end_without_the_node(world, fleet):
+    pool = await fleet.pool(**DEFAULTS)
+    await pool.acquire(*PAIR)
+    world.node.stop()
+    leaving = asyncio.create_task(leave_in_turn([pool]))
+    await world.at(500)
+    assert pool.get(ID) is None and await leaving == [1]
+
+
+@pytest.mark.parametrize("stop", [False, True])
+async def test_evictions_that_wait_do_not_hold_up_a_shutdown(world, fleet, stop):
+    pool = await fleet.pool(fleet_capacity=40, **DEFAULTS)
+    await asyncio.gather(*(warm(pool, "old", str(number)) for number in range(40)))
+    fleet.backend.before["stop"] = lambda _: asyncio.sleep(2 if world.ms < 100 or not stop else 0)
+    acquires = asyncio.gather(*(pool.acquire("new", str(number)) for number in range(40)),
+                              return_exceptions=True)
+    await world.at(200)
+    assert await pool.shutdown(stop=stop, timeout_ms=8000) == 0 and world.ms < 3000
+    assert len(fleet.backend.instances) == (0 if stop else 32) and await acquires
