@@ -30,6 +30,7 @@ struct dispatch_health {
     uint64_t lag_entries;
     uint64_t lag_ms;
     unsigned conditions;        /* this node's own problems, as bits of enum frame_condition */
+    unsigned leader_conditions; /* those of the leader, which also speak of the cluster */
     const struct health *peers; /* borrowed: the peers' latest health reports */
 };
 

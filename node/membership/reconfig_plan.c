@@ -253,10 +253,7 @@ static void validate_stop(const struct reconfig_request *request, const struct r
     for (unsigned i = 0; i < view->count; i++) {
         const struct roles_member *other = &view->members[i];
         voters += other->role == ROLE_VOTER ? 1 : 0;
-        /* A newcomer counts as undialable until the leader's first dial has ended. */
-        struct roles_member dialled = *other;
-        dialled.one_way = false;
-        has_successor |= other->reachable && roles_may_come(view, &dialled);
+        has_successor |= roles_is_on_its_way(view, other);
         can_transfer |= roles_may_lead(view, other);
     }
     if (voters % 2 != 0 && !(roles_hands_over(member) && has_successor)) {

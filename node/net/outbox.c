@@ -106,3 +106,9 @@ void outbox_send_probe(struct outbox *outbox, uint64_t peer_id, uint64_t ticket,
     frame_query_encode(&probe, outbox_frame(outbox));
     (void)outbox_send(outbox, peer_id, FRAME_TYPE_QUERY, false);
 }
+
+bool outbox_has_dial_failed(const struct outbox *outbox, uint64_t peer_id)
+{
+    const struct transport *transport = &outbox->transport;
+    return transport->dial_failed != NULL && transport->dial_failed(transport->ctx, peer_id);
+}

@@ -41,6 +41,9 @@ bool outbox_is_backlogged(const struct outbox *outbox, uint64_t peer_id);
  * address. */
 bool outbox_is_one_way(const struct outbox *outbox, uint64_t peer_id);
 
+/* Returns true if, in addition, an attempt to reach the peer has failed. */
+bool outbox_has_dial_failed(const struct outbox *outbox, uint64_t peer_id);
+
 /* Sends a QUERY that asks nothing. Every release refuses it with a QUERY_REPLY of the same ticket,
  * which shows that the peer is alive and that its earlier frames have arrived. */
 void outbox_send_probe(struct outbox *outbox, uint64_t peer_id, uint64_t ticket, uint64_t term);

@@ -84,6 +84,9 @@ struct transport {
     /* Returns true if the peer has connected to this node, but this node has not yet reached the
      * peer at its advertised address. May be NULL if every linked peer is reachable. */
     bool (*one_way)(void *ctx, uint64_t peer_id);
+
+    /* Returns true if, in addition, an attempt to reach the peer has failed. May be NULL too. */
+    bool (*dial_failed)(void *ctx, uint64_t peer_id);
 };
 
 #endif

@@ -87,6 +87,11 @@ static bool are_settled(const struct sim *sim, unsigned nodes)
            (first_nodes(sim->config.listed) & ~voting_nodes(sim)) == 0;
 }
 
+static bool are_the_voters(const struct sim *sim, unsigned nodes)
+{
+    return voting_nodes(sim) == nodes;
+}
+
 static bool is_any_stopping(const struct sim *sim)
 {
     bool found = false;
@@ -258,6 +263,7 @@ void sim_stops_run(struct sim *sim, uint64_t seconds)
 {
     struct script script = {
         .sim = sim, .voters_min = voter_count(sim), .must_vote = first_nodes(sim->config.listed)};
+    unsigned first_voters = voting_nodes(sim);
     if (rng_chance(&sim->rng, 500)) {
         draw_distances(sim);
     }
@@ -270,5 +276,8 @@ void sim_stops_run(struct sim *sim, uint64_t seconds)
             run_wave(&script);
         }
         expect(&script, are_settled, first_nodes(sim->config.nodes), "do not serve again");
+        if (!sim->config.faults && (rng_chance(&sim->rng, 200) || sim->clock.now_ns >= end_ns)) {
+            expect(&script, are_the_voters, first_voters, "do not get their votes back");
+        }
     }
 }

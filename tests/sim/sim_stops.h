@@ -8,7 +8,9 @@
  *     --bootstrap-expect they also have one if they are as many as a majority of the voters.
  *   - The number of voters never shrinks.
  *   - A listed voter keeps its vote, and the listed nodes are enough to start again.
- *   - A listed node that was emptied votes when it is ready. */
+ *   - A listed node that was emptied votes when it is ready.
+ *   - Soon after all nodes run again, the first voters have their votes back. Some waves do not
+ *     wait for that, so that votes are lent on, and several at once. */
 #ifndef TESTS_SIM_SIM_STOPS_H_
 #define TESTS_SIM_SIM_STOPS_H_
 

@@ -5,10 +5,15 @@
 
 #include "fsm/base/alloc.h"
 #include "fsm/base/units.h"
+#include "node/membership/view.h"
 
 /* The timeout of a request to remove the id that this node had before it lost its data. After the
  * timeout the request is repeated. */
 #define RECONFIG_NS (10 * NS_PER_S)
+
+/* The longest that a new node waits to be made a standby. The leader may never do that, as when the
+ * node's disk is full. */
+#define STANDBY_NS_MAX (5 * NS_PER_S)
 
 struct succession {
     struct context *context;
@@ -18,9 +23,11 @@ struct succession {
     bool complete;
     bool began_empty; /* this process started with an empty data directory */
     bool was_ready;
+    uint64_t admitted_ns; /* when this process first knew that it is a member; 0: not yet */
 };
 
 static bool awaits_role(const struct succession *succession);
+static bool awaits_table(const struct succession *succession);
 static uint64_t find_predecessor(const struct succession *succession, enum role role_min);
 static bool is_predecessor(const struct context *context, const struct member_about *about);
 static void on_done(void *call, enum status status, const char *text);
@@ -61,6 +68,9 @@ void succession_turn(struct succession *succession)
     struct dispatch_view known;
     dispatch_view(context->dispatch, &known);
     succession->began_empty |= context->view.state == REPLICA_STATE_EMPTY;
+    if (succession->admitted_ns == 0 && roster_is_admitted(succession->roster)) {
+        succession->admitted_ns = loop_now_ns(context->loop);
+    }
     succession->was_ready |= known.ready && !succession_is_pending(succession);
     /* The log of a spare may end before the entry that took its vote. */
     if (succession->complete && context->view.role == ROLE_VOTER && !known.spare) {
@@ -96,7 +106,30 @@ bool succession_is_pending(const struct succession *succession)
         return false;
     }
     return (config->bootstrap_expect > 0 && find_predecessor(succession, ROLE_VOTER) != 0) ||
-           (succession->began_empty && awaits_role(succession));
+           (succession->began_empty && awaits_role(succession)) || awaits_table(succession);
+}
+
+/* Returns true if this node has no table although the leader has made it a standby, or is about to
+ * because the node is new and standbys are lacking. Until it has one, it can take over no vote. */
+static bool awaits_table(const struct succession *succession)
+{
+    const struct context *context = succession->context;
+    struct dispatch_view known;
+    dispatch_view(context->dispatch, &known);
+    if (context->view.role >= ROLE_STANDBY && !known.spare) {
+        return false;
+    }
+    struct replica_member members[REPLICA_MEMBERS_MAX];
+    unsigned count = roster_announced(succession->roster, members);
+    if (view_role_of(members, count, context->view.node_id) >= ROLE_STANDBY) {
+        return true;
+    }
+    struct dispatch_health health;
+    dispatch_health(context->dispatch, &health);
+    bool is_new = succession->began_empty && !roster_is_excluded(succession->roster) &&
+                  (succession->admitted_ns == 0 ||
+                   loop_now_ns(context->loop) - succession->admitted_ns < STANDBY_NS_MAX);
+    return is_new && (health.leader_conditions & FRAME_CONDITION_LACKS_STANDBY) != 0;
 }
 
 static bool is_listed(const struct members_view *view, uint64_t id)

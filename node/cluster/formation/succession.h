@@ -30,8 +30,8 @@ void succession_turn(struct succession *succession);
 bool succession_is_complete(const struct succession *succession);
 
 /* Returns true while this node must not call itself ready, because a rollout would then stop the
- * next voter too early: its predecessor still votes, or it is new and waits for its admission or
- * its vote. Once a node has been ready, this stays false. */
+ * next voter too early: its predecessor still votes, or it is new and waits for its admission, its
+ * table or its vote. Once a node has been ready, this stays false. */
 bool succession_is_pending(const struct succession *succession);
 
 #endif

@@ -21,8 +21,13 @@ void packet_write(const struct packet *packet, struct buf *out)
 
 static void write_about(const struct member_about *about, struct buf *out)
 {
-    uint32_t flag_count = about->listed ? 2 : about->isolated ? 1 : 0;
-    mp_write_array(out, ABOUT_FIELDS + flag_count);
+    const uint64_t optional[] = {about->isolated ? 1 : 0, about->listed ? 1 : 0, about->voter.since,
+                                 about->voter.lent_at};
+    uint32_t optional_count = sizeof optional / sizeof optional[0];
+    while (optional_count > 0 && optional[optional_count - 1] == 0) {
+        optional_count--;
+    }
+    mp_write_array(out, ABOUT_FIELDS + optional_count);
     mp_write_bin(out, slice_text(about->address));
     mp_write_bin(out, slice_text(about->name));
     mp_write_bin(out, slice_text(about->version));
@@ -30,11 +35,8 @@ static void write_about(const struct member_about *about, struct buf *out)
     mp_write_u64(out, (uint64_t)about->preference);
     mp_write_u64(out, about->format_min);
     mp_write_u64(out, about->format_max);
-    if (flag_count > 0) {
-        mp_write_u64(out, about->isolated ? 1 : 0);
-    }
-    if (about->listed) {
-        mp_write_u64(out, 1);
+    for (uint32_t i = 0; i < optional_count; i++) {
+        mp_write_u64(out, optional[i]);
     }
 }
 
@@ -87,7 +89,9 @@ static void read_about(struct mp_reader *reader, struct member_about *out_about)
     out_about->format_max = (uint16_t)mp_read_u64_within(reader, out_about->format_min, UINT16_MAX);
     out_about->isolated = count > ABOUT_FIELDS && mp_read_u64_within(reader, 0, 1) == 1;
     out_about->listed = count > ABOUT_FIELDS + 1 && mp_read_u64(reader) == 1;
-    for (uint32_t more = ABOUT_FIELDS + 2; more < count && !reader->failed; more++) {
+    out_about->voter.since = count > ABOUT_FIELDS + 2 ? mp_read_u64(reader) : 0;
+    out_about->voter.lent_at = count > ABOUT_FIELDS + 3 ? mp_read_u64(reader) : 0;
+    for (uint32_t more = ABOUT_FIELDS + 4; more < count && !reader->failed; more++) {
         (void)mp_read_u64(reader);
     }
     if (count < ABOUT_FIELDS || out_about->address[0] == '\0') {

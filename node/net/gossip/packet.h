@@ -4,10 +4,10 @@
  *            that it fits one datagram of 1,400 bytes once encrypted
  *   table    rumours up to the end: all that a node knows, sent over a peer link
  *   rumour   [state, member, incarnation, by, age in seconds, about]
- *   about    [address, name, version, zone, preference, min and max format, isolated, listed];
- *            the last two are 0 or 1, and zeros at the end are left out. Nil where nothing new is
- *            said of the member itself. Later versions may add numbers, which older ones do not
- *            pass on
+ *   about    [address, name, version, zone, preference, min and max format, isolated, listed,
+ *            voter since, lent at]; isolated and listed are 0 or 1, and zeros among the last four
+ *            are left out at the end. Nil where nothing new is said of the member itself. Later
+ *            versions may add numbers, which older ones do not pass on
  *
  * MessagePack as written by fsm/base/mp_codec.h. Decoding trusts nothing: one invalid rumour fails
  * the whole packet. */
@@ -50,6 +50,21 @@ enum member_preference {
     MEMBER_PREFERENCE_LEAVE = 2,
 };
 
+#define VOTER_SINCE_NEVER UINT64_MAX
+
+/* A member's title to a vote (node/cluster/seniority.h). Both numbers are log indexes. */
+struct voter_record {
+    /* When the member got the vote that it has or has lent. VOTER_SINCE_NEVER: it has none. 0: it
+     * does not say, since it may not vote or is older than 0.8.0. */
+    uint64_t since;
+    uint64_t lent_at; /* when it began the stop at which it lent its vote; 0: it has lent none */
+};
+
+static inline bool voter_record_equal(struct voter_record a, struct voter_record b)
+{
+    return a.since == b.since && a.lent_at == b.lent_at;
+}
+
 /* What a member announces about itself. Only the member may change it, by raising its incarnation.
  * The strings are printable ASCII without spaces. */
 struct member_about {
@@ -68,6 +83,7 @@ struct member_about {
     /* True if the member was started with --bootstrap-expect (to form a new cluster) and its own
      * --join list includes it. */
     bool listed;
+    struct voter_record voter;
 };
 
 struct rumour {

@@ -36,7 +36,12 @@ static void draw(struct picture *picture, const char *text)
         } else if (*at == 'V' || *at == 'S') {
             member->role = *at == 'V' ? ROLE_VOTER : ROLE_STANDBY;
         } else if (*at == '<') {
+            member->dial_failed = member->one_way; /* the second mark */
             member->one_way = true;
+        } else if (*at == 'U') {
+            member->unfit = true;
+        } else if (*at == '/') {
+            member->isolated = true;
         } else if (*at == 'T') {
             member->stopping = true;
         } else if (*at == 'L') {
@@ -121,6 +126,7 @@ UNIT(test_reconfig_plan__stop)
         {"1V* 2V 3V", ORDER(STOP, 9, ), DONE, "has no vote"},
         {"1V* 2VT 3V", ORDER(STOP, 2, ), DONE, "no other member can take it"},
         {"1V* 2VT 3V 4ST 5S-", ORDER(STOP, 2, ), DONE, "no other member can take it"},
+        {"1V* 2VT 3V 4S<< 5SU 6S/", ORDER(STOP, 2, ), DONE, "no other member can take it"},
         {"1V*L 2VLT 3VL 4S", ORDER(STOP, 2, ), DONE, "bootstrap_expect lists it"},
         {"1V* 2VT 3V 4S", ORDER(STOP, 2, ), UNDER_WAY, RECONFIG_STEP_NONE, "waits"},
         {"1V* 2VT 3V 4s", ORDER(STOP, 2, ), UNDER_WAY, RECONFIG_STEP_NONE, "waits"},

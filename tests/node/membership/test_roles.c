@@ -4,6 +4,7 @@
  *     - gone for long   ~ gone a moment ago   ! behind for long   x may not vote   @N in zone N
  *     / isolated for long   L listed by --bootstrap-expect   T stopping
  *     ? well since a moment ago, and ill for long before
+ *     U unfit   #N has its vote since index N   =N has lent it at index N
  *     < there, but not found by the leader, since a moment ago   << for long
  *
  * and the first one leads. What is expected is the next step: "4V" makes 4 a voter, "" nothing. */
@@ -46,6 +47,12 @@ static struct roles_member parse_member(const char **text)
             member.listed = true;
         } else if (*end == 'T') {
             member.stopping = true;
+        } else if (*end == 'U') {
+            member.unfit = true;
+        } else if (*end == '#' || *end == '=') {
+            uint64_t *index = *end == '#' ? &member.voter_since : &member.lent_at;
+            *index = strtoull(end + 1, &end, 10);
+            end--;
         } else if (*end == 'x') {
             member.may_vote = false;
         } else {
@@ -96,6 +103,102 @@ static void expect(unsigned voters_wanted, const char *picture, const char *expe
     struct roles roles = {0};
     view.voters_wanted = voters_wanted;
     expect_step(&roles, &view, picture, expected);
+}
+
+static void expect_transfer(unsigned voters_wanted, const char *picture, uint64_t target_id)
+{
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse(picture, members);
+    view.voters_wanted = voters_wanted;
+    assert_int_equal(roles_transfer_target(&view, 0), target_id);
+}
+
+static struct roles_outlook outlook_of(const char *picture)
+{
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse(picture, members);
+    return roles_outlook(&view);
+}
+
+UNIT(test_roles__a_lent_vote_returns)
+{
+    expect(3, "1V#1 2V#2 4V#51 5S 9S#3=50", "9V");
+    expect(3, "1V#1 2V#2 4V#51 5S 9V#3=50", "4S");
+    expect(3, "1V#1 2V#2 4V#51 5S 9S#3=50?", "");
+    expect(3, "1V#1 2V#2 4V#51 5S 9S#3", "");       /* it had crashed */
+    expect(3, "1V#1 2V#2~ 4V#51 5S 9S#3=50", "");   /* not while another voter is missed */
+    expect(3, "1V#1 2V#2 4V#51~ 5S 9S#3=50", "9V"); /* but at once if the borrower is */
+    expect(3, "1V#1 2V#2 4V#51 5S 6S 7o 9o#3=50", "9S");
+    expect(3, "1V#1 2V#2 4V#51 5S 6S 9S#3=50?", "6o");
+}
+
+UNIT(test_roles__a_borrower_has_no_claim_against_an_earlier_voter)
+{
+    expect(3, "1V#1 2V#2 5V#61 4S#51=60 9S#3=50", "9V");
+    expect(3, "1V#1 2V#2 9V#3 4S#51=60 5S", "");
+    expect(3, "1V#1 2V#2 5V#61 4S#51=60 9S#3=50~", "4V");
+    expect(3, "1V#1 8V#2 4V#41 5S 9S#3=50", "9V"); /* 8 has taken the vote that 9 had lent */
+}
+
+UNIT(test_roles__lists_zones_and_no_vote_go_before_a_lender)
+{
+    expect(3, "1V#1 2V#2 4V#51L 5S 9S#1=50", "");
+    expect(3, "1V#1@1 2V#2@2 4V#51@3 5S@1 9S#1=50@2", "");
+    expect(3, "1V#1@1 2V#2@2 4V#51@2 5S@1 9S#3=50@2", "9V");
+    expect(3, "1V#1@1 2V#2@2 4V#51@3 5S@1 9S#3=50@3", "9V");
+    expect(3, "1V#1 2V#2 4V#51 5S 9S#3=50x", "9o");
+    expect(3, "1V#1 2V#2 4V#51 5SL 9S#3=50", "5V");
+}
+
+UNIT(test_roles__no_vote_is_taken_from_or_because_of_an_older_release)
+{
+    expect(3, "1V#1 2V#2 4V 5S 9S#1=50", "");
+    expect(3, "1V#1 2V 4V#51 5S 9S#3=50", "9V");
+    expect(3, "1V#1 2V#2 3V#3T 4S 5S#999", "5V");
+}
+
+UNIT(test_roles__a_leader_that_has_borrowed_hands_over_first)
+{
+    expect(3, "4V#51 1V#1 2V#2 5S 9S#3=50", "");
+    expect_transfer(3, "4V#51 1V#1 2V#2 5S 9S#3=50", 1);
+    expect_transfer(3, "4V#51 1V#1 2V#2 5S 9S#3=50?", 0);
+    expect(3, "4V#51 1V#1 2V#2 5S 9V#3=50", "");
+    expect_transfer(3, "4V#51 1V#1 2V#2 5S 9V#3=50", 1);
+    expect(3, "4V#51 1V#1 2V#2=70T 5S 9V#3=50", "2S");
+    expect(1, "4V#51 9S#3=50", "9V");
+    expect_transfer(1, "4V#51 9V#3=50", 9);
+    expect_transfer(3, "4V#51 1V#1 2V#2 3V#3 5V#4", 0); /* the cluster only shrinks */
+}
+
+UNIT(test_roles__an_unfit_member_gets_neither_vote_nor_log)
+{
+    expect(3, "1V 2V 3VT 4SU 5SU", "");
+    expect(3, "1V 2V 3V- 4SU 5S", "5V");
+    expect(3, "1V 2V 3V 4SU 5S 6oU 7o", "7S");
+    expect(3, "1V#1 2V#2 4V#51 5S 9S#3=50U", "");
+}
+
+UNIT(test_roles__a_spare_gets_the_log_while_no_standby_is_reachable)
+{
+    expect(3, "1V 2V 3V 4S~ 5S~ 6o", "6S");
+    expect(3, "1V 2V 3V 4S~ 5S~ 6s", "5o");
+    expect(3, "1V 2V 3V 4S~ 5S 6o", "");
+    assert_true(outlook_of("1V 2V 3V 4S~ 5S~").lacks_standby);
+    assert_true(outlook_of("1V 2V 3V 4S").lacks_standby);
+    assert_false(outlook_of("1V 2V 3V 4S~ 5S").lacks_standby);
+}
+
+UNIT(test_roles__votes_have_settled_only_when_none_is_due_to_move)
+{
+    assert_false(outlook_of("1V#1 2V#2 4V#51 5S 9S#3=50~").votes_move);
+    assert_true(outlook_of("1V#1 2V#2 4V#51 5S 9s#3=50<").votes_move);
+    assert_true(outlook_of("1V#1 2V#2 4V#51 5S 9o#3=50").votes_move);
+    assert_false(outlook_of("1V#1 2V#2 4V#51L 5S 9S#3=50").votes_move);
+    assert_true(outlook_of("1VL 2VL 3V 4SL?").votes_move);
+    assert_true(outlook_of("1V@1 2V@1 3V@2 4S@3?").votes_move);
+    assert_true(outlook_of("1V 2V 3VT").votes_move);
+    assert_true(outlook_of("1V 2V 3V 4V").votes_move);
+    assert_false(outlook_of("1V 2V 3V 4S 5ST").votes_move);
 }
 
 UNIT(test_roles__votes_return_to_listed_members)
