@@ -62,7 +62,7 @@ static const struct item offline_options[] = {
                        "`tenure snapshot inspect`."},
     {"--recover DIR", "After a lost quorum, turn the stopped node in DIR into a cluster of one. "
                       "Preview with --dry-run, confirm with --yes-i-know; --force skips the check "
-                      "that the other voters are down. Same as `tenure cluster recover`."},
+                      "that the quorum is really lost. Same as `tenure cluster recover`."},
     {"--restore FILE", "Bootstrap a new cluster from a snapshot, in an empty data directory. Same "
                        "as `tenure snapshot restore`."},
     {"--token-floor N", "Issue fencing tokens above N after a recovery or restore. By default the "
