@@ -3,12 +3,12 @@
 export TENURE_NAMESPACE=tenure.stop TENURE_OWNER=$POD_NAME
 exec >/dev/null
 
-# A slow voter does not count as redundancy, but may stop itself if the others are well.
+# A slow or full voter is no redundancy, but may stop itself if the others are well.
 is_dispensable() {
     tenure status --ready --redundant && return
     facts=$(tenure status --all | grep -E '^(voters:|names_)' |
         grep -Ev '_(others_down|format_held|wall_clocks):' | sort | xargs)
-    [[ $facts =~ ^names_(disk_slow|behind):\ $POD_NAME\ voters:\ [35]$ ]]
+    [[ $facts =~ ^names_(disk_slow|disk_full|behind):\ $POD_NAME\ voters:\ [35]$ ]]
 }
 
 # Two waiting voters may see the same redundancy, so only the holder of a lease may use it. The

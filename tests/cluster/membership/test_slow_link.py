@@ -1,11 +1,9 @@
 """A follower whose link carries a snapshot more slowly than the leader compacts its log."""
-import shutil
-import subprocess
 import time
 
 import pytest
 
-from harness import Cluster, Skip, check
+from harness import Cluster, check
 from hosts import Network
 from node_reports import metric
 
@@ -14,31 +12,16 @@ WRITES_PER_S = 200
 LEASES = 4000  # with their long keys 1.8 MB, which take the link four seconds
 
 
-def limit_rate(network, from_node, to_node):
-    """4 Mbit/s from one node to the other; its other links stay as they are."""
-    on = network.on(from_node.number - 1)
-    route = subprocess.run([*on, "ip", "route", "get", to_node.host], capture_output=True,
-                           text=True, check=True).stdout.split()
-    device = route[route.index("dev") + 1]
-    for words in (f"qdisc add dev {device} root handle 1: htb",
-                  f"class add dev {device} parent 1: classid 1:1 htb rate 4mbit",
-                  f"filter add dev {device} parent 1: u32 match ip dst {to_node.host} flowid 1:1"):
-        if subprocess.run([*on, "tc", *words.split()], capture_output=True, check=False).returncode:
-            raise Skip("this kernel can't limit the rate of a link")
-
-
 @pytest.mark.rounds(1, long=4)
 @pytest.mark.timeout(180)
 def case_slow_link(rounds):
     """It catches up by one snapshot while the writes go on; the table grows with the rounds."""
-    if not shutil.which("tc"):
-        raise Skip("needs tc")
     options = ["--snapshot-entries", "300", "--reserve", "1MiB"]
     with Network(3) as network, Cluster(3, options=options, network=network) as cluster:
         slow = cluster.followers()[0]
         slow.kill()
         leader = cluster.leader()
-        limit_rate(network, leader, slow)
+        network.limit_rate(leader.number - 1, [slow.number - 1], "4mbit")
         with leader.api(60.0) as api:
             for first in range(0, rounds * LEASES, 50):
                 api.many("claim", [f"{number:0400}" for number in range(first, first + 50)],

@@ -7,6 +7,7 @@ command that runs on that host. It needs root, and skips the case where it can't
 import contextlib
 import ctypes
 import os
+import shutil
 import subprocess
 
 from harness import Skip, check
@@ -82,6 +83,23 @@ class Network:
         for other in others:
             self.way(host, other, **faults)
             self.way(other, host, **faults)
+
+    def limit_rate(self, from_host, to_hosts, rate):
+        """Limits what one host sends to these, in all, to a rate such as "4mbit". Once per host."""
+        if not shutil.which("tc"):
+            raise Skip("needs tc")
+        on = self.on(from_host)
+        addresses = [self.address(host) for host in to_hosts if host != from_host]
+        route = subprocess.run([*on, "ip", "route", "get", addresses[0]], capture_output=True,
+                               text=True, check=True).stdout.split()
+        device = route[route.index("dev") + 1]
+        for words in (f"qdisc add dev {device} root handle 1: htb",
+                      f"class add dev {device} parent 1: classid 1:1 htb rate {rate}",
+                      *(f"filter add dev {device} parent 1: u32 match ip dst {address} flowid 1:1"
+                        for address in addresses)):
+            done = subprocess.run([*on, "tc", *words.split()], capture_output=True, check=False)
+            if done.returncode != 0:
+                raise Skip("this kernel can't limit the rate of a link")
 
     def heal(self):
         for host in range(self.count):

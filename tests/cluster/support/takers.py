@@ -13,7 +13,8 @@ TTL_MS = 600_000
 class Takers:
     """A thread for each of these nodes takes new keys there, and notes each grant and its time."""
 
-    def __init__(self, nodes):
+    def __init__(self, nodes, pause_s=0.02):
+        self.pause_s = pause_s
         self.tokens, self.times = {}, {node: [] for node in nodes}
         self.is_over = threading.Event()
         self.threads = [threading.Thread(target=self.take, args=[node]) for node in nodes]
@@ -31,7 +32,7 @@ class Takers:
 
     def take(self, node):
         for number in itertools.count():
-            if self.is_over.wait(0.02):
+            if self.is_over.wait(self.pause_s):
                 return
             with contextlib.suppress(ApiError), node.api() as api:
                 key = f"{node.number}-{number}"
