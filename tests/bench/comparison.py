@@ -61,6 +61,7 @@ def rows(figures, build):
         **{f"Failover, {fault}, ms": each(fault, "outage_ms") for fault in FAULTS},
         "Longest time without a grant, leader's disk paused, ms": each("paused disk", "gap_ms"),
         **{f"Longest time without a grant, `{row}`, ms": each(row, "gap_ms") for row in SCENARIOS},
+        "Longest time without a grant, rolling restart, ms": each("restarts", "gap_ms"),
         f"Longest wait over snapshots, {leases:,} leases, ms": each(f"wait/{leases}", "wait_ms"),
         f"Memory at rest, {leases:,} leases, MB": each(f"memory/{leases}", "rss_mb"),
         f"Peak memory, {leases:,} leases, MB": each(f"memory/{leases}", "peak_mb"),

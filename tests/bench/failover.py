@@ -13,11 +13,13 @@ import signal
 import subprocess
 import time
 
+import rolling_restarts
 import sick_node
 from bed import Nodes
 from harness import Cluster, check
 from hosts import CUT, Network
 from peers import Etcd, holders_program
+from takers import Takers
 from trial import ETCD, RELEASE, TENURE
 
 SETTLE_S = 1.5  # of renewals before the fault: what the start has cost is over
@@ -141,6 +143,30 @@ def case_sick_node(trial):
             trial.bound(ours < 1000 or ours <= 1.5 * theirs,
                         f"{row}: the median ({ours:.0f} ms) is under 1 s, or at most 1.5 times "
                         f"the release's ({theirs:.0f} ms)", judged_from=3)
+
+
+def case_restarts(trial):
+    """The longest wait for a grant at two sidecars, while three servers restart in turn."""
+    def measure(programs):
+        with rolling_restarts.fleet(build=programs) as (cluster, servers, sidecars):
+            time.sleep(SETTLE_S)
+            with Takers(sidecars, pause_s=0.001) as takers:
+                rolling_restarts.restart_in_turn(servers)  # each wait includes the vote's return
+                takers.await_grants()
+            takers.check_tokens(servers[0])
+            voters = rolling_restarts.with_role(cluster, "voter")
+        return {"gap_ms": takers.longest_gap_s() * 1000,
+                "servers_voting": len({*voters} & {*servers})}
+
+    trial.interleave({"restarts": {name: functools.partial(measure, programs)
+                                   for name, programs in trial.builds.items()}})
+    trial.bound(set(trial.values("restarts", TENURE, "servers_voting")) == {3},
+                "the votes have returned within the time that is measured")
+    if RELEASE in trial.builds:
+        ours, theirs = (trial.median("restarts", name, "gap_ms") for name in (TENURE, RELEASE))
+        trial.bound(ours < 100 or ours <= 1.5 * theirs,
+                    f"the median ({ours:.0f} ms) is under 100 ms, or at most 1.5 times the "
+                    f"release's ({theirs:.0f} ms)", judged_from=3)
 
 
 def case_slow_disk(trial):
