@@ -116,8 +116,8 @@ static bool awaits_table(const struct succession *succession)
     const struct context *context = succession->context;
     struct dispatch_view known;
     dispatch_view(context->dispatch, &known);
-    if (context->view.role >= ROLE_STANDBY && !known.spare) {
-        return false;
+    if ((context->view.role >= ROLE_STANDBY && !known.spare) || context->view.disk_stalled) {
+        return false; /* with a stalled disk it serves through the others, as a sidecar does */
     }
     struct replica_member members[REPLICA_MEMBERS_MAX];
     unsigned count = roster_announced(succession->roster, members);

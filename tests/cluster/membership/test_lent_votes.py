@@ -158,7 +158,6 @@ def case_full_sidecars_get_no_vote():
         expect_held(servers[0], "box", token)
 
 
-@pytest.mark.xfail(strict=False, reason="the flag `redundant` follows a report up to 100 ms late")
 def case_full_voter_is_no_redundancy():
     """Beside a voter with a full disk no other voter may stop, but that one may."""
     with Cluster(3, OPTIONS, ready=False) as cluster, \
@@ -198,7 +197,6 @@ def case_stop_beside_sidecar_behind_nat():
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.xfail(strict=False, reason="a standby that awaits its table counts as quarantined")
 def case_rollout_with_slow_table():
     """Each old node stops as soon as a new one is ready. The table takes 15 s to reach that one."""
     keys = [f"{number:0400}" for number in range(16_000)]

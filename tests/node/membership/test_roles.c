@@ -4,7 +4,7 @@
  *     - gone for long   ~ gone a moment ago   ! behind for long   x may not vote   @N in zone N
  *     / isolated for long   L listed by --bootstrap-expect   T stopping
  *     ? well since a moment ago, and ill for long before
- *     U unfit   #N has its vote since index N   =N has lent it at index N
+ *     D slow disk   U unfit   #N has its vote since index N   =N has lent it at index N
  *     < there, but not found by the leader, since a moment ago   << for long
  *
  * and the first one leads. What is expected is the next step: "4V" makes 4 a voter, "" nothing. */
@@ -47,6 +47,8 @@ static struct roles_member parse_member(const char **text)
             member.listed = true;
         } else if (*end == 'T') {
             member.stopping = true;
+        } else if (*end == 'D') {
+            member.disk_slow = true;
         } else if (*end == 'U') {
             member.unfit = true;
         } else if (*end == '#' || *end == '=') {
@@ -170,6 +172,39 @@ UNIT(test_roles__a_leader_that_has_borrowed_hands_over_first)
     expect_transfer(3, "4V#51 1V#1 2V#2 3V#3 5V#4", 0); /* the cluster only shrinks */
 }
 
+UNIT(test_roles__the_borrower_gives_the_vote_back_and_not_a_later_voter)
+{
+    expect(3, "1V#1 4V#51 5V#70 9S#3=50", "9V");
+    expect(3, "1V#1 4V#51 5V#70 9V#3=50", "4S");
+    expect_transfer(3, "5V#70 1V#1 4V#51 9S#3=50", 0);
+}
+
+UNIT(test_roles__a_slow_disk_gets_a_vote_or_leadership_only_for_lack_of_another)
+{
+    expect(1, "4V#51 9S#3=50D", "");
+    expect(1, "4V#51D 9S#3=50D", "9V");
+    expect(1, "4V#51 9V#3=50D", "9S");
+    expect_transfer(3, "4V#51 1V#1D 2V#2 5S 9S#3=50", 2);
+    expect_transfer(3, "4V#51 1V#1D 2V#2D 5S 9S#3=50", 1);
+}
+
+UNIT(test_roles__a_lender_that_has_not_taken_over_is_passed_over)
+{
+    struct roles_member members[MEMBERS_MAX];
+    struct roles_view view = parse("4V#51 9V#3=50", members);
+    struct roles roles = {0};
+    view.voters_wanted = 1;
+    expect_step(&roles, &view, "the leader tries to hand over", "");
+    view.now_ns += ROLES_PAIR_NS;
+    expect_step(&roles, &view, "in vain", "9S");
+    members[1].role = ROLE_STANDBY;
+    members[0].unhealthy_since_ns = members[1].unhealthy_since_ns = view.now_ns + 59 * SECOND_NS;
+    view.now_ns += ROLES_LENDER_PASSED_NS - 1;
+    expect_step(&roles, &view, "a moment too early", "");
+    view.now_ns++;
+    expect_step(&roles, &view, "the next try", "9V");
+}
+
 UNIT(test_roles__an_unfit_member_gets_neither_vote_nor_log)
 {
     expect(3, "1V 2V 3VT 4SU 5SU", "");
@@ -195,6 +230,7 @@ UNIT(test_roles__votes_have_settled_only_when_none_is_due_to_move)
     assert_true(outlook_of("1V#1 2V#2 4V#51 5S 9o#3=50").votes_move);
     assert_false(outlook_of("1V#1 2V#2 4V#51L 5S 9S#3=50").votes_move);
     assert_true(outlook_of("1VL 2VL 3V 4SL?").votes_move);
+    assert_true(outlook_of("3V 1VL 2VL 4SL?").votes_move);
     assert_true(outlook_of("1V@1 2V@1 3V@2 4S@3?").votes_move);
     assert_true(outlook_of("1V 2V 3VT").votes_move);
     assert_true(outlook_of("1V 2V 3V 4V").votes_move);
