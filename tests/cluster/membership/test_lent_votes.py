@@ -67,6 +67,27 @@ def case_sole_voter_votes_again():
         expect_held(server, "box", token)
 
 
+def case_lender_with_hung_disk_stays_standby():
+    """The log is idle when the disk begins to hang, so the lender looks as healthy as ever."""
+    with Cluster(2, OPTIONS, ready=False) as cluster:
+        server, sidecar = cluster.nodes
+        cluster.found("--voters", "1")
+        sidecar.start(join=cluster.entrance(server))
+        wait_until(lambda: sidecar.is_ready() and with_role(cluster, "standby"), "a standby")
+        token = take(sidecar, "box")
+        lend(cluster, server)
+        switch = os.path.join(server.folder, "hang")
+        server.start(traps={"TRAP_FAULT": "stall/log,sync@1+", "TRAP_SWITCH": switch})
+        cluster.wait_ready([server])
+        time.sleep(RETURN_S / 2)
+        open(switch, "w").close()
+        time.sleep(2 * RETURN_S)
+        expect_held(sidecar, "box", token)
+        take(sidecar, "other")
+        os.remove(switch)
+        await_voters(cluster, [server])
+
+
 @pytest.mark.parametrize("how", ["stop", "kill"])
 def case_borrower_restarts_first(how):
     """The borrower restarts while the lender is away, and again after the lender has returned."""
