@@ -119,43 +119,30 @@ void patience_count(struct patience *patience, const struct command *command)
     slot->count = ++patience->count;
 }
 
-bool patience_receive(struct patience *patience, uint64_t peer_id, struct slice payload)
+void patience_receive_answer(struct patience *patience, uint64_t peer_id, struct slice answer)
 {
-    struct frame_query_reply frame;
-    if (frame_query_reply_decode(payload, &frame) != STATUS_OK ||
-        frame.ticket != FRAME_NOTICE_TICKET_COUNT) {
-        return false;
+    if (answer.len >= ANSWER_LEN && peer_id == view_route(patience->deps.view)->peer_id) {
+        patience->heard_term = bytes_load_u64(answer.base);
+        patience->heard_count = bytes_load_u64(answer.base + COUNT_AT);
+        answer_queries(patience, bytes_load_u64(answer.base + NUMBER_AT),
+                       bytes_load_u64(answer.base + INDEX_AT));
     }
-    if (frame.reply.len >= ANSWER_LEN && peer_id == view_route(patience->deps.view)->peer_id) {
-        const uint8_t *answer = frame.reply.base;
-        patience->heard_term = bytes_load_u64(answer);
-        patience->heard_count = bytes_load_u64(answer + COUNT_AT);
-        answer_queries(patience, bytes_load_u64(answer + NUMBER_AT),
-                       bytes_load_u64(answer + INDEX_AT));
-    }
-    return true;
 }
 
-bool patience_receive_query(struct patience *patience, uint64_t peer_id, struct slice payload)
+void patience_receive_question(struct patience *patience, uint64_t peer_id, struct slice question)
 {
     struct outbox *outbox = patience->deps.outbox;
-    struct frame_query query;
-    if (frame_query_decode(payload, &query) != STATUS_OK ||
-        query.ticket != FRAME_NOTICE_TICKET_COUNT) {
-        return false;
-    }
     const struct fsm *fsm = replica_fsm(patience->deps.replica);
-    if (query.request.len >= QUESTION_LEN && fsm != NULL) {
+    if (question.len >= QUESTION_LEN && fsm != NULL) {
         struct buf *message = outbox_message(outbox);
-        buf_append(message, query.request.base, QUESTION_LEN);
+        buf_append(message, question.base, QUESTION_LEN);
         buf_append_u64(message, patience->count);
         buf_append_u64(message, fsm_index(fsm));
-        const struct frame_query_reply answer = {.ticket = query.ticket,
+        const struct frame_query_reply answer = {.ticket = FRAME_NOTICE_TICKET_COUNT,
                                                  .reply = buf_slice(message)};
         frame_query_reply_encode(&answer, outbox_frame(outbox));
         (void)outbox_send(outbox, peer_id, FRAME_TYPE_QUERY_REPLY, false);
     }
-    return true;
 }
 
 void patience_turn(struct patience *patience)

@@ -41,10 +41,9 @@ bool patience_is_prompt(const struct patience *patience, const struct command *c
 /* Call it on the leader for every command that it queues. */
 void patience_count(struct patience *patience, const struct command *command);
 
-/* Returns true if the payload of this QUERY_REPLY frame was about the count, and is dealt with. */
-bool patience_receive(struct patience *patience, uint64_t peer_id, struct slice payload);
-/* The same for a QUERY frame. */
-bool patience_receive_query(struct patience *patience, uint64_t peer_id, struct slice payload);
+/* Handle a peer's question for the count, and the leader's answer. */
+void patience_receive_question(struct patience *patience, uint64_t peer_id, struct slice question);
+void patience_receive_answer(struct patience *patience, uint64_t peer_id, struct slice answer);
 
 void patience_turn(struct patience *patience);
 uint64_t patience_next_timer_ns(const struct patience *patience);

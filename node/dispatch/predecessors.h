@@ -42,9 +42,9 @@ void predecessors_note_forward(struct predecessors *predecessors, struct pending
 bool predecessors_block_write(const struct predecessors *predecessors, uint64_t peer_id);
 bool predecessors_block_read(const struct predecessors *predecessors, uint64_t peer_id);
 
-/* Returns true if the payload of this QUERY_REPLY frame answers a probe, and is dealt with. */
-bool predecessors_receive(struct predecessors *predecessors, uint64_t peer_id,
-                          struct slice payload);
+/* Returns true if the ticket of a QUERY_REPLY frame is that of one of this module's probes. */
+bool predecessors_probe_answered(struct predecessors *predecessors, uint64_t peer_id,
+                                 uint64_t ticket);
 
 void predecessors_turn(struct predecessors *predecessors);
 uint64_t predecessors_next_timer_ns(const struct predecessors *predecessors);

@@ -34,11 +34,13 @@ void reader_run_effect(struct reader *reader, const struct read_effect *effect);
 void reader_reply(struct reader *reader, struct request *request,
                   const struct proto_reply *content);
 
-/* Handles a READ_POINT frame, in which a peer asks for a read index. The three functions below
- * handle its reply, a QUERY (a forwarded read) and a query's reply. All drop malformed frames. */
+/* Handle a READ_POINT frame, in which a peer asks for a read index, and its reply. Both drop
+ * malformed frames. */
 void reader_receive_point(struct reader *reader, uint64_t peer_id, struct slice payload);
 void reader_receive_point_reply(struct reader *reader, struct slice payload);
-void reader_receive_query(struct reader *reader, uint64_t peer_id, struct slice payload);
-void reader_receive_query_reply(struct reader *reader, uint64_t peer_id, struct slice payload);
+
+/* Handle a forwarded read, and the reply to one. */
+void reader_receive_query(struct reader *reader, uint64_t peer_id, const struct frame_query *frame);
+void reader_receive_query_reply(struct reader *reader, const struct frame_query_reply *frame);
 
 #endif

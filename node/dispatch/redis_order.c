@@ -103,20 +103,14 @@ void redis_order_applied(struct redis_order *order, uint64_t count)
     order->applied_count = max_u64(order->applied_count, count);
 }
 
-bool redis_order_receive(struct redis_order *order, uint64_t peer_id, struct slice payload)
+void redis_order_receive_count(struct redis_order *order, uint64_t peer_id, struct slice notice)
 {
-    struct frame_query_reply frame;
-    if (frame_query_reply_decode(payload, &frame) != STATUS_OK ||
-        frame.ticket != FRAME_NOTICE_TICKET_REDIS_COUNT) {
-        return false;
-    }
     view_sync(order->deps.view);
     const struct route *route = view_route(order->deps.view);
-    if (frame.reply.len >= sizeof(uint64_t) &&
+    if (notice.len >= sizeof(uint64_t) &&
         (peer_id == route->peer_id || route->kind == ROUTE_KIND_NONE)) {
-        order->counts.leader = bytes_load_u64(frame.reply.base);
+        order->counts.leader = bytes_load_u64(notice.base);
     }
-    return true;
 }
 
 void redis_order_peer_up(struct redis_order *order)

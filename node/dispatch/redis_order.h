@@ -35,8 +35,8 @@ uint64_t redis_order_queue(struct redis_order *order, const struct op *op, uint6
                            uint64_t count);
 void redis_order_applied(struct redis_order *order, uint64_t count);
 
-/* Returns true if the payload of this QUERY_REPLY frame was the count, and is dealt with. */
-bool redis_order_receive(struct redis_order *order, uint64_t peer_id, struct slice payload);
+/* Handles the leader's notice of its count. */
+void redis_order_receive_count(struct redis_order *order, uint64_t peer_id, struct slice notice);
 
 void redis_order_peer_up(struct redis_order *order);
 
