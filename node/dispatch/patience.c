@@ -8,6 +8,7 @@
 #include "fsm/base/bytes.h"
 #include "fsm/base/hash.h"
 #include "fsm/fsm.h"
+#include "node/net/peer_frame.h"
 
 #define NUMBER_AT    8u
 #define QUESTION_LEN 16u
@@ -26,8 +27,9 @@ struct owner_slot {
 };
 
 struct patience {
-    struct dispatch_deps deps;
-    const struct policy_sync *policy;
+    struct replica *replica;
+    struct outbox *outbox;
+    struct view *view;
 
     /* As the node that asks. */
     bool follows_leader;
@@ -47,14 +49,14 @@ struct patience {
 
 static void answer_queries(struct patience *patience, uint64_t number, uint64_t index);
 static size_t slot_idx(const struct op *op);
-static bool must_raise_format(const struct patience *patience, const struct op *op);
 
-struct patience *patience_create(const struct dispatch_deps *deps, const struct policy_sync *policy,
+struct patience *patience_create(struct replica *replica, struct outbox *outbox, struct view *view,
                                  uint64_t random)
 {
     struct patience *patience = xcalloc(1, sizeof *patience);
-    patience->deps = *deps;
-    patience->policy = policy;
+    patience->replica = replica;
+    patience->outbox = outbox;
+    patience->view = view;
     patience->first_count = random + 1;
     patience->count = patience->first_count;
     list_init(&patience->queries);
@@ -74,21 +76,17 @@ void patience_follow_leader(struct patience *patience)
     patience->follows_leader = true;
 }
 
-bool patience_ask(struct patience *patience, struct dispatch_index_query *query)
+void patience_ask(struct patience *patience, struct dispatch_index_query *query)
 {
-    if (!policy_sync_leader_checks_callers(patience->policy)) {
-        return false;
-    }
     query->number = patience->asked_number + 1;
     list_append(&patience->queries, &query->link);
     patience->follows_leader = true;
     patience->must_ask = true;
-    return true;
 }
 
 uint64_t patience_leader_count(const struct patience *patience)
 {
-    const struct route *route = view_route(patience->deps.view);
+    const struct route *route = view_route(patience->view);
     if (route->kind != ROUTE_KIND_PEER) {
         return patience->count;
     }
@@ -98,8 +96,7 @@ uint64_t patience_leader_count(const struct patience *patience)
 bool patience_is_prompt(const struct patience *patience, const struct command *command,
                         uint64_t count)
 {
-    if (count < patience->first_count || count > patience->count ||
-        must_raise_format(patience, &command->op)) {
+    if (count < patience->first_count || count > patience->count) {
         return false;
     }
     const struct owner_slot *slot = &patience->slots[slot_idx(&command->op)];
@@ -121,7 +118,7 @@ void patience_count(struct patience *patience, const struct command *command)
 
 void patience_receive_answer(struct patience *patience, uint64_t peer_id, struct slice answer)
 {
-    if (answer.len >= ANSWER_LEN && peer_id == view_route(patience->deps.view)->peer_id) {
+    if (answer.len >= ANSWER_LEN && peer_id == view_route(patience->view)->peer_id) {
         patience->heard_term = bytes_load_u64(answer.base);
         patience->heard_count = bytes_load_u64(answer.base + COUNT_AT);
         answer_queries(patience, bytes_load_u64(answer.base + NUMBER_AT),
@@ -131,8 +128,8 @@ void patience_receive_answer(struct patience *patience, uint64_t peer_id, struct
 
 void patience_receive_question(struct patience *patience, uint64_t peer_id, struct slice question)
 {
-    struct outbox *outbox = patience->deps.outbox;
-    const struct fsm *fsm = replica_fsm(patience->deps.replica);
+    struct outbox *outbox = patience->outbox;
+    const struct fsm *fsm = replica_fsm(patience->replica);
     if (question.len >= QUESTION_LEN && fsm != NULL) {
         struct buf *message = outbox_message(outbox);
         buf_append(message, question.base, QUESTION_LEN);
@@ -147,12 +144,12 @@ void patience_receive_question(struct patience *patience, uint64_t peer_id, stru
 
 void patience_turn(struct patience *patience)
 {
-    uint64_t now_ns = view_now_ns(patience->deps.view);
+    uint64_t now_ns = view_now_ns(patience->view);
     if (now_ns < patience_next_timer_ns(patience)) {
         return;
     }
-    const struct route *route = view_route(patience->deps.view);
-    struct outbox *outbox = patience->deps.outbox;
+    const struct route *route = view_route(patience->view);
+    struct outbox *outbox = patience->outbox;
     struct buf *message = outbox_message(outbox);
     buf_append_u64(message, route->term);
     buf_append_u64(message, ++patience->asked_number);
@@ -167,10 +164,10 @@ void patience_turn(struct patience *patience)
 
 uint64_t patience_next_timer_ns(const struct patience *patience)
 {
-    if (!patience->follows_leader || !policy_sync_leader_checks_callers(patience->policy)) {
+    if (!patience->follows_leader) {
         return UINT64_MAX;
     }
-    bool is_new_leader = patience->asked_term != view_route(patience->deps.view)->term;
+    bool is_new_leader = patience->asked_term != view_route(patience->view)->term;
     return is_new_leader || patience->must_ask ? 0 : patience->asked_ns + ASK_NS;
 }
 
@@ -191,12 +188,4 @@ static void answer_queries(struct patience *patience, uint64_t number, uint64_t 
 static size_t slot_idx(const struct op *op)
 {
     return hash64(0, op->owner.base, op->owner.len) % SLOT_COUNT;
-}
-
-/* A ticket stores its position only from format 6 on. Returns true if the operation may write one,
- * and only its order would raise the state to that format. */
-static bool must_raise_format(const struct patience *patience, const struct op *op)
-{
-    return op->ticket && !op->may_extend &&
-           policy_sync_format(patience->policy) < OP_FLAG_ORDERED_FORMAT;
 }

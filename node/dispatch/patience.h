@@ -14,13 +14,23 @@
 #ifndef NODE_DISPATCH_PATIENCE_H_
 #define NODE_DISPATCH_PATIENCE_H_
 
-#include "node/dispatch/call.h"
-#include "node/dispatch/policy_sync.h"
+#include "fsm/base/list.h"
+#include "fsm/codec/command.h"
+#include "node/membership/view.h"
 
 struct patience;
 
+/* A question for the leader's applied index. The caller initializes `link`, and cancels the
+ * question by removing it from its list. */
+struct dispatch_index_query {
+    struct list link;
+    /* Called at most once. It must not submit a call. */
+    void (*on_index)(struct dispatch_index_query *query, uint64_t index);
+    uint64_t number; /* private to this module */
+};
+
 /* The count starts above `random`, so that this process accepts no count of an earlier one. */
-struct patience *patience_create(const struct dispatch_deps *deps, const struct policy_sync *policy,
+struct patience *patience_create(struct replica *replica, struct outbox *outbox, struct view *view,
                                  uint64_t random);
 void patience_destroy(struct patience *patience);
 
@@ -28,7 +38,7 @@ void patience_destroy(struct patience *patience);
 void patience_follow_leader(struct patience *patience);
 
 /* See dispatch_ask_leader_index(). */
-bool patience_ask(struct patience *patience, struct dispatch_index_query *query);
+void patience_ask(struct patience *patience, struct dispatch_index_query *query);
 
 /* Returns the last count that this node knows of the present leader, or 0 if it knows none. */
 uint64_t patience_leader_count(const struct patience *patience);
@@ -45,6 +55,7 @@ void patience_count(struct patience *patience, const struct command *command);
 void patience_receive_question(struct patience *patience, uint64_t peer_id, struct slice question);
 void patience_receive_answer(struct patience *patience, uint64_t peer_id, struct slice answer);
 
+/* These ask the leader. Call them only while it is new enough to answer. */
 void patience_turn(struct patience *patience);
 uint64_t patience_next_timer_ns(const struct patience *patience);
 

@@ -9,6 +9,8 @@
 #include "fsm/base/bytes.h"
 #include "fsm/fsm.h"
 #include "node/dispatch/recent_writes.h"
+#include "node/net/peer_frame.h"
+#include "node/router/router.h"
 
 #define TERM_SHIFT 40u
 #define INDEX_MAX  ((UINT64_C(1) << TERM_SHIFT) - 1)
@@ -23,7 +25,9 @@
 #define REFUSALS_MAX 2u
 
 struct redis_order {
-    struct dispatch_deps deps;
+    struct replica *replica;
+    struct outbox *outbox;
+    struct view *view;
     struct redis_counts counts;
     struct recent_writes sent;   /* this node's writes, by connection */
     struct recent_writes queued; /* the leader's writes, by peer */
@@ -40,17 +44,21 @@ struct redis_order {
     uint64_t entries_appended;
 };
 
-static uint64_t count_for(const struct redis_order *order, const struct router_effect *effect);
+static uint64_t count_for(const struct redis_order *order, const struct router_effect *effect,
+                          const struct redis_call *call, bool has_hung_up);
 static bool is_in_order(const struct redis_order *order, const struct op *op, uint64_t peer_id,
                         uint64_t count);
 static void notify_all(struct redis_order *order);
 static void notify_followers(struct redis_order *order);
 static void send_count(struct redis_order *order, uint64_t peer_id);
 
-struct redis_order *redis_order_create(const struct dispatch_deps *deps)
+struct redis_order *redis_order_create(struct replica *replica, struct outbox *outbox,
+                                       struct view *view)
 {
     struct redis_order *order = xcalloc(1, sizeof *order);
-    order->deps = *deps;
+    order->replica = replica;
+    order->outbox = outbox;
+    order->view = view;
     return order;
 }
 
@@ -64,21 +72,20 @@ void redis_order_destroy(struct redis_order *order)
 struct redis_counts redis_order_counts(const struct redis_order *order)
 {
     struct redis_counts counts = order->counts;
-    uint64_t term = view_route(order->deps.view)->term % (UINT64_MAX >> TERM_SHIFT) + 1;
+    uint64_t term = view_route(order->view)->term % (UINT64_MAX >> TERM_SHIFT) + 1;
     if (counts.leader >> TERM_SHIFT != term) {
         counts.leader = term << TERM_SHIFT;
     }
     return counts;
 }
 
-uint64_t redis_order_send(struct redis_order *order, const struct router_effect *effect)
+uint64_t redis_order_send(struct redis_order *order, const struct router_effect *effect,
+                          struct redis_call *call, bool has_hung_up)
 {
-    struct dispatch_call *call = effect->request->owner;
-    uint64_t count = call->redis.known != NULL ? count_for(order, effect) : 0;
-    recent_writes_add(&order->sent, &effect->command.op, call->redis.connection,
-                      ++order->counts.node);
+    uint64_t count = call->known != NULL ? count_for(order, effect, call, has_hung_up) : 0;
+    recent_writes_add(&order->sent, &effect->command.op, call->connection, ++order->counts.node);
     if (effect->ticket.attempt == 0) {
-        call->redis.when_sent = redis_order_counts(order);
+        call->when_sent = redis_order_counts(order);
     }
     return count;
 }
@@ -105,8 +112,8 @@ void redis_order_applied(struct redis_order *order, uint64_t count)
 
 void redis_order_receive_count(struct redis_order *order, uint64_t peer_id, struct slice notice)
 {
-    view_sync(order->deps.view);
-    const struct route *route = view_route(order->deps.view);
+    view_sync(order->view);
+    const struct route *route = view_route(order->view);
     if (notice.len >= sizeof(uint64_t) &&
         (peer_id == route->peer_id || route->kind == ROUTE_KIND_NONE)) {
         order->counts.leader = bytes_load_u64(notice.base);
@@ -120,30 +127,30 @@ void redis_order_peer_up(struct redis_order *order)
 
 void redis_order_turn(struct redis_order *order)
 {
-    if (order->queued.slots == NULL || view_route(order->deps.view)->kind != ROUTE_KIND_SELF) {
+    if (order->queued.slots == NULL || view_route(order->view)->kind != ROUTE_KIND_SELF) {
         return;
     }
     if (order->all_count != order->counts.leader &&
-        view_now_ns(order->deps.view) >= order->all_ns + NOTIFY_ALL_NS) {
+        view_now_ns(order->view) >= order->all_ns + NOTIFY_ALL_NS) {
         notify_all(order);
     } else if (order->followers_count != order->counts.leader) {
         notify_followers(order);
     }
 }
 
-static uint64_t count_for(const struct redis_order *order, const struct router_effect *effect)
+static uint64_t count_for(const struct redis_order *order, const struct router_effect *effect,
+                          const struct redis_call *call, bool has_hung_up)
 {
-    const struct dispatch_call *call = effect->request->owner;
-    const struct redis_counts *known = call->redis.known;
+    const struct redis_counts *known = call->known;
     uint32_t refusals = effect->request->overtaken_count;
-    if (call->hang_up == HANG_UP_NONE) {
+    if (!has_hung_up) {
         /* The client was connected when this turn began, so only a forward can become late. */
         return effect->kind == ROUTER_EFFECT_KIND_FORWARD && refusals < REFUSALS_MAX ? known->leader
                                                                                      : 0;
     }
     bool is_in_doubt =
         refusals > 0 || known->leader == 0 ||
-        recent_writes_last(&order->sent, &effect->command.op, call->redis.connection) > known->node;
+        recent_writes_last(&order->sent, &effect->command.op, call->connection) > known->node;
     return is_in_doubt ? min_u64(max_u64(known->index, 1), INDEX_MAX) : known->leader;
 }
 
@@ -154,7 +161,7 @@ static bool is_in_order(const struct redis_order *order, const struct op *op, ui
     if (count > INDEX_MAX) {
         return count >= first_count && recent_writes_last(&order->queued, op, peer_id) <= count;
     }
-    const struct fsm *fsm = replica_fsm(order->deps.replica);
+    const struct fsm *fsm = replica_fsm(order->replica);
     if (fsm == NULL || op->key_count != 1 ||
         recent_writes_last(&order->queued, op, RECENT_WRITES_NOBODY) >
             max_u64(order->applied_count, first_count)) {
@@ -168,12 +175,12 @@ static bool is_in_order(const struct redis_order *order, const struct op *op, ui
 static void notify_all(struct redis_order *order)
 {
     order->all_count = order->followers_count = order->counts.leader;
-    order->all_ns = view_now_ns(order->deps.view);
+    order->all_ns = view_now_ns(order->view);
     struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned member_count = replica_members(order->deps.replica, members);
+    unsigned member_count = replica_members(order->replica, members);
     order->followers_len = 0;
-    for (uint32_t i = 0; i < outbox_peer_count(order->deps.outbox); i++) {
-        uint64_t id = outbox_peer(order->deps.outbox, i);
+    for (uint32_t i = 0; i < outbox_peer_count(order->outbox); i++) {
+        uint64_t id = outbox_peer(order->outbox, i);
         enum role role = view_role_of(members, member_count, id);
         if (role == ROLE_VOTER || role == ROLE_STANDBY) {
             order->followers[order->followers_len++] = id;
@@ -186,7 +193,7 @@ static void notify_all(struct redis_order *order)
 static void notify_followers(struct redis_order *order)
 {
     struct replica_stats stats;
-    replica_stats(order->deps.replica, &stats);
+    replica_stats(order->replica, &stats);
     if (stats.entries_appended != order->entries_appended) {
         order->entries_appended = stats.entries_appended;
         order->followers_count = order->counts.leader;
@@ -198,10 +205,10 @@ static void notify_followers(struct redis_order *order)
 
 static void send_count(struct redis_order *order, uint64_t peer_id)
 {
-    struct buf *message = outbox_message(order->deps.outbox);
+    struct buf *message = outbox_message(order->outbox);
     buf_append_u64(message, order->counts.leader);
     const struct frame_query_reply notice = {.ticket = FRAME_NOTICE_TICKET_REDIS_COUNT,
                                              .reply = buf_slice(message)};
-    frame_query_reply_encode(&notice, outbox_frame(order->deps.outbox));
-    (void)outbox_send(order->deps.outbox, peer_id, FRAME_TYPE_QUERY_REPLY, false);
+    frame_query_reply_encode(&notice, outbox_frame(order->outbox));
+    (void)outbox_send(order->outbox, peer_id, FRAME_TYPE_QUERY_REPLY, false);
 }

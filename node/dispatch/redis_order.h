@@ -16,18 +16,38 @@
 #ifndef NODE_DISPATCH_REDIS_ORDER_H_
 #define NODE_DISPATCH_REDIS_ORDER_H_
 
-#include "node/dispatch/deps.h"
+#include "fsm/codec/command.h"
+#include "node/membership/view.h"
 
 struct redis_order;
+struct router_effect;
 
-struct redis_order *redis_order_create(const struct dispatch_deps *deps);
+/* What a node knows of the Redis port's writes at one moment. Zeros mean nothing. */
+struct redis_counts {
+    uint64_t node;   /* how many it has sent */
+    uint64_t leader; /* how many the leader has queued */
+    uint64_t index;  /* a log index that is committed */
+};
+
+/* The part of a call that only writes of the Redis port use. */
+struct redis_call {
+    uint64_t connection;
+    /* From a moment when the connection was still open. It is read at each attempt to send the
+     * write. NULL means that the write needs no check. */
+    const struct redis_counts *known;
+    struct redis_counts when_sent; /* set at the first attempt */
+};
+
+struct redis_order *redis_order_create(struct replica *replica, struct outbox *outbox,
+                                       struct view *view);
 void redis_order_destroy(struct redis_order *order);
 
 struct redis_counts redis_order_counts(const struct redis_order *order);
 
 /* Call it before each attempt to send a write of the Redis port. Returns the count that the leader
  * needs with it, which is 0 if it needs no check. */
-uint64_t redis_order_send(struct redis_order *order, const struct router_effect *effect);
+uint64_t redis_order_send(struct redis_order *order, const struct router_effect *effect,
+                          struct redis_call *call, bool has_hung_up);
 
 /* Call it on the leader before queuing such a write. `peer_id` is 0 for its own. Returns 0 if the
  * write is OVERTAKEN, and otherwise its count. Pass that on once the write is applied. */
