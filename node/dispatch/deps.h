@@ -5,7 +5,7 @@
 
 #include "node/dispatch/call.h"
 #include "node/dispatch/forward_gate.h"
-#include "node/dispatch/predecessors.h"
+#include "node/dispatch/order/predecessors.h"
 #include "node/membership/view.h"
 #include "node/router/router.h"
 

@@ -1,7 +1,7 @@
 /* Remembers in fixed memory when each Redis lock was last written, and by which source. A lock is a
  * key with a value. The caller numbers the writes with a growing count. Pure. */
-#ifndef NODE_DISPATCH_RECENT_WRITES_H_
-#define NODE_DISPATCH_RECENT_WRITES_H_
+#ifndef NODE_DISPATCH_ORDER_RECENT_WRITES_H_
+#define NODE_DISPATCH_ORDER_RECENT_WRITES_H_
 
 #include "fsm/codec/types.h"
 

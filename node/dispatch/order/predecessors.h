@@ -13,8 +13,8 @@
  * until the forwards that it has accepted before are complete.
  *
  * A forward is valid in one term only, so each term begins without any of this. */
-#ifndef NODE_DISPATCH_PREDECESSORS_H_
-#define NODE_DISPATCH_PREDECESSORS_H_
+#ifndef NODE_DISPATCH_ORDER_PREDECESSORS_H_
+#define NODE_DISPATCH_ORDER_PREDECESSORS_H_
 
 #include "fsm/base/list.h"
 #include "node/membership/view.h"

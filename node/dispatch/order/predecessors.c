@@ -1,5 +1,5 @@
 /* A probe's ticket is the number of its round. One round runs at a time. */
-#include "node/dispatch/predecessors.h"
+#include "node/dispatch/order/predecessors.h"
 
 #include <stdlib.h>
 

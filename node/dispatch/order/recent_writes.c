@@ -1,5 +1,5 @@
 /* Each write is stored under two names, the hashes of its key and of its lock. */
-#include "node/dispatch/recent_writes.h"
+#include "node/dispatch/order/recent_writes.h"
 
 #include <stdlib.h>
 
