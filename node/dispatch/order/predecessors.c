@@ -6,11 +6,16 @@
 #include "fsm/base/alloc.h"
 #include "raft/timing/timeouts.h"
 
+/* For this long after a slow answer, rounds wait for TIMEOUT_DEAD. If each ended before a distant
+ * peer's answer, a series of newcomers would keep that peer refused until its leases expire. */
+#define SLOW_PEER_NS (10 * NS_PER_S)
+
 /* A linked peer that waits for something, or owes an answer. Other peers have no record. */
 struct peer {
     struct list link;
     uint64_t id;
     uint64_t answered_round;
+    uint64_t silent_since_ns; /* if it owes an answer: when it was asked, or last gave one */
     uint64_t awaited_round;   /* it is served when this round has ended */
     uint64_t awaited_forward; /* it may read when the forwards up to this number are complete */
 };
@@ -28,17 +33,19 @@ struct predecessors {
     uint64_t wanted_round;
     uint64_t begun_round;
     uint64_t ended_round;
-    uint64_t due_ns; /* when the round ends at the latest, and silent peers are asked again */
+    uint64_t begun_ns;
+    uint64_t due_ns;          /* when silent peers are asked again */
+    uint64_t slow_until_ns;   /* see SLOW_PEER_NS */
     uint64_t recent_until_ns; /* a handshake that ends before this may be older than a round */
 };
 
 static bool follow_term(struct predecessors *predecessors);
-static bool all_have_answered(const struct predecessors *predecessors);
+static bool awaits_answer(const struct predecessors *predecessors);
 static void end_round(struct predecessors *predecessors);
 static void begin_round(struct predecessors *predecessors);
 static void send_probe(struct predecessors *predecessors, const struct peer *peer);
 static bool must_wait_to_read(const struct predecessors *predecessors, const struct peer *peer);
-static uint64_t after_timeout_ns(const struct predecessors *predecessors, enum timeout timeout);
+static uint64_t timeout_ns(const struct predecessors *predecessors, enum timeout timeout);
 static struct peer *find_peer(const struct predecessors *predecessors, uint64_t id);
 static struct peer *find_or_add_peer(struct predecessors *predecessors, uint64_t id);
 static void forget_peer(struct peer *peer);
@@ -81,6 +88,7 @@ void predecessors_peer_up(struct predecessors *predecessors, uint64_t peer_id, b
     peer->awaited_forward = predecessors->forward_count;
     if (view_now_ns(predecessors->view) < predecessors->recent_until_ns) {
         peer->answered_round = 0;
+        peer->silent_since_ns = view_now_ns(predecessors->view);
         send_probe(predecessors, peer);
     }
 }
@@ -119,8 +127,13 @@ bool predecessors_probe_answered(struct predecessors *predecessors, uint64_t pee
         return false;
     }
     struct peer *peer = find_peer(predecessors, peer_id);
-    if (peer != NULL) {
-        peer->answered_round = max_u64(peer->answered_round, ticket);
+    if (peer != NULL && ticket > peer->answered_round) {
+        uint64_t now_ns = view_now_ns(predecessors->view);
+        if (now_ns - peer->silent_since_ns >= timeout_ns(predecessors, TIMEOUT_ANSWER)) {
+            predecessors->slow_until_ns = now_ns + SLOW_PEER_NS;
+        }
+        peer->answered_round = ticket;
+        peer->silent_since_ns = now_ns;
     }
     return true;
 }
@@ -130,9 +143,9 @@ void predecessors_turn(struct predecessors *predecessors)
     if (list_empty(&predecessors->peers) || !follow_term(predecessors)) {
         return;
     }
-    bool is_due = view_now_ns(predecessors->view) >= predecessors->due_ns;
-    if (predecessors->ended_round < predecessors->begun_round &&
-        (is_due || all_have_answered(predecessors))) {
+    uint64_t now_ns = view_now_ns(predecessors->view);
+    bool is_due = now_ns >= predecessors->due_ns;
+    if (predecessors->ended_round < predecessors->begun_round && !awaits_answer(predecessors)) {
         end_round(predecessors);
     }
     if (predecessors->ended_round == predecessors->begun_round &&
@@ -141,7 +154,7 @@ void predecessors_turn(struct predecessors *predecessors)
         is_due = true;
     }
     if (is_due) {
-        predecessors->due_ns = after_timeout_ns(predecessors, TIMEOUT_ANSWER);
+        predecessors->due_ns = now_ns + timeout_ns(predecessors, TIMEOUT_ANSWER);
     }
     struct list *link;
     struct list *after;
@@ -177,22 +190,29 @@ static bool follow_term(struct predecessors *predecessors)
     return replica->leader;
 }
 
-static bool all_have_answered(const struct predecessors *predecessors)
+/* A peer's time counts from when it fell silent, so one that hangs delays only one round. */
+static bool awaits_answer(const struct predecessors *predecessors)
 {
+    uint64_t now_ns = view_now_ns(predecessors->view);
+    uint64_t wait_ns = timeout_ns(
+        predecessors, now_ns < predecessors->slow_until_ns ? TIMEOUT_DEAD : TIMEOUT_ANSWER);
     const struct list *peers = &predecessors->peers;
     for (struct list *link = peers->next; link != peers; link = link->next) {
-        if (CONTAINER_OF(link, struct peer, link)->answered_round < predecessors->begun_round) {
-            return false;
+        const struct peer *peer = CONTAINER_OF(link, struct peer, link);
+        if (peer->answered_round < predecessors->begun_round &&
+            now_ns < min_u64(peer->silent_since_ns, predecessors->begun_ns) + wait_ns) {
+            return true;
         }
     }
-    return true;
+    return false;
 }
 
 /* A predecessor's forwards were accepted until now, so its successor's reads wait for them all. */
 static void end_round(struct predecessors *predecessors)
 {
     predecessors->ended_round = predecessors->begun_round;
-    predecessors->recent_until_ns = after_timeout_ns(predecessors, TIMEOUT_DEAD);
+    predecessors->recent_until_ns =
+        view_now_ns(predecessors->view) + timeout_ns(predecessors, TIMEOUT_DEAD);
     const struct list *peers = &predecessors->peers;
     for (struct list *link = peers->next; link != peers; link = link->next) {
         struct peer *peer = CONTAINER_OF(link, struct peer, link);
@@ -204,8 +224,12 @@ static void end_round(struct predecessors *predecessors)
 
 static void begin_round(struct predecessors *predecessors)
 {
+    predecessors->begun_ns = view_now_ns(predecessors->view);
     for (uint32_t i = 0; i < outbox_peer_count(predecessors->outbox); i++) {
-        (void)find_or_add_peer(predecessors, outbox_peer(predecessors->outbox, i));
+        struct peer *peer = find_or_add_peer(predecessors, outbox_peer(predecessors->outbox, i));
+        if (peer->answered_round == predecessors->begun_round) {
+            peer->silent_since_ns = predecessors->begun_ns;
+        }
     }
     predecessors->begun_round++;
     predecessors->recent_until_ns = UINT64_MAX;
@@ -225,10 +249,9 @@ static bool must_wait_to_read(const struct predecessors *predecessors, const str
             CONTAINER_OF(oldest, struct pending_forward, link)->number <= peer->awaited_forward);
 }
 
-static uint64_t after_timeout_ns(const struct predecessors *predecessors, enum timeout timeout)
+static uint64_t timeout_ns(const struct predecessors *predecessors, enum timeout timeout)
 {
-    return view_now_ns(predecessors->view) +
-           timeouts_ns(replica_timeouts(predecessors->replica), timeout);
+    return timeouts_ns(replica_timeouts(predecessors->replica), timeout);
 }
 
 static struct peer *find_peer(const struct predecessors *predecessors, uint64_t id)

@@ -7,7 +7,8 @@
  * node, may succeed any peer. So when such a newcomer connects, the leader sends a probe to every
  * peer. One that answers has outlived the newcomer's start, and is not its predecessor. The leader
  * serves the newcomer once all have answered or lost their links, or after TIMEOUT_ANSWER. From
- * then on it refuses the forwards of a silent peer, until that one answers.
+ * then on it refuses the forwards of a silent peer, until that one answers. After an answer that
+ * took longer, the leader waits for TIMEOUT_DEAD instead, so that a distant peer stays served.
  *
  * A read does not wait for uncommitted entries. So the leader also refuses the reads on a new link
  * until the forwards that it has accepted before are complete.
