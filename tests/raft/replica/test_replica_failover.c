@@ -274,6 +274,51 @@ UNIT(test_replica_failover__only_one_campaign_for_each_broken_link)
     world_deinit(&world);
 }
 
+/* Cuts every link, for so long that the followers' campaigns have ended. */
+static unsigned cut_all(struct world *world, uint64_t seed)
+{
+    world_init(world, 3, seed);
+    world_form(world, 3);
+    unsigned leader = (unsigned)world_leader(world);
+    for (unsigned i = 0; i < 3; i++) {
+        world_cut(world, i, (i + 1) % 3, true);
+    }
+    world_run(world, 4000 + rng_below(&world->rng, 1000));
+    assert_false(world_has_leader(world));
+    return leader;
+}
+
+UNIT(test_replica_failover__a_link_that_restores_the_majority_starts_a_campaign)
+{
+    for (uint64_t seed = 1; seed <= 30; seed++) {
+        struct world world;
+        unsigned first = (cut_all(&world, seed) + (unsigned)seed) % 3;
+        world_cut(&world, first, (first + 1) % 3, false);
+        assert_true(world_run_until(&world, world_has_leader, 100));
+        world_deinit(&world);
+    }
+}
+
+UNIT(test_replica_failover__a_voter_that_returns_to_a_living_leader_changes_no_term)
+{
+    for (uint64_t seed = 1; seed <= 30; seed++) {
+        struct world world;
+        world_init(&world, 3, seed);
+        world_form(&world, 3);
+        unsigned leader = (unsigned)world_leader(&world);
+        uint64_t term = world.nodes[leader].view.term;
+        unsigned away = (leader + 1 + (unsigned)(seed % 2)) % 3;
+        for (unsigned step = 0; step < 4; step++) { /* both links break, and return in turn */
+            world_cut(&world, away, (away + 1 + step % 2) % 3, step < 2);
+            world_run(&world, rng_below(&world.rng, 2000));
+        }
+        world_run(&world, 1000);
+        assert_int_equal(world.nodes[leader].view.term, term);
+        assert_int_equal(world.nodes[away].view.leader_id, world.nodes[leader].node_id);
+        world_deinit(&world);
+    }
+}
+
 UNIT(test_replica_failover__renewals_survive_it_and_the_clock_goes_on)
 {
     struct world world;
