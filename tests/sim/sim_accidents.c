@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "fsm/base/check.h"
+#include "tests/sim/sim_candidate.h"
 #include "tests/sim/sim_dates.h"
 #include "tests/sim/sim_logs.h"
 #include "tests/sim/sim_snapshot_damage.h"
@@ -29,9 +30,10 @@ static void draw_accident(struct sim_node *any);
 static void on_step(void *arg);
 
 static const struct accident accidents[] = {
-    {"damaged_log", sim_logs_damage}, {"torn_logs", sim_logs_tear_all},
-    {"rollback", sim_logs_roll_back}, {"snapshot", sim_snapshot_damage_begin},
-    {"twin", sim_twin_begin},         {"dates", sim_dates_begin},
+    {"damaged_log", sim_logs_damage},   {"torn_logs", sim_logs_tear_all},
+    {"rollback", sim_logs_roll_back},   {"snapshot", sim_snapshot_damage_begin},
+    {"twin", sim_twin_begin},           {"dates", sim_dates_begin},
+    {"candidate", sim_candidate_begin},
 };
 
 #define ACCIDENT_COUNT (sizeof accidents / sizeof accidents[0])

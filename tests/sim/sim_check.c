@@ -145,6 +145,12 @@ void sim_check_view(struct sim *sim, unsigned node, const struct replica_view *v
         sim_fail(sim, "P6: nodes %u and %u both lead in term %llu", *leader - 1, node,
                  (unsigned long long)view->term);
     }
+    unsigned gone;
+    if (*leader == 0 && fake_disk_term(sim->nodes[node].disk) < view->term &&
+        sim_voters(&sim->nodes[node], &gone) > 1) {
+        sim_fail(sim, "P6: node %u leads in term %llu before its own vote is on its disk", node,
+                 (unsigned long long)view->term);
+    }
     *leader = node + 1;
 }
 

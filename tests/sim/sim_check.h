@@ -46,7 +46,8 @@ void sim_check_applied(struct sim *sim, unsigned node, uint64_t index,
  * entries nothing is known but their end. */
 void sim_check_booted(struct sim *sim, unsigned node);
 
-/* What a node says of itself at the end of a turn: a term has one leader. */
+/* What a node says of itself at the end of a turn: a term has one leader, which has stored that
+ * term. */
 void sim_check_view(struct sim *sim, unsigned node, const struct replica_view *view);
 
 /* The index that an answer given from now on must have reached. */
