@@ -108,3 +108,23 @@ def case_short_waits_over_restart(fault):
         queues.cli("release", "k", "--owner", "peer")
         check(claim.line().startswith("k GRANTED"), "the claim")
         leave(first)
+
+
+@pytest.mark.parametrize("verb, options", [("hold", ()), ("hold", ("--fair",)), ("teardown", ())],
+                         ids=["plain", "fair", "teardown"])
+def case_hold_old_grant(verb, options):
+    """A waiter that reads its grant shortly before it expires runs the command after a renewal."""
+    with one_node() as queues, queues.node.api() as api:
+        api.claim("k", owner="peer", ttl_ms=60_000)
+        held = queues.start("k", "--ttl", "3s", "--wait", "60s", *options, *WAITS, verb=verb)
+        wait_until(lambda: metric(queues.node, "waiting") == 1, "it waits at the node")
+        held.process.send_signal(signal.SIGSTOP)
+        api.one("release", "k", owner="peer")
+        lease = wait_until(lambda: api.owner_of("k"), "it is granted the key")
+        time.sleep(max(0, lease["ms_left"] - 450) / 1000)
+        queues.node.pause()  # so that the renewal cannot come before the watchdog starts
+        held.process.send_signal(signal.SIGCONT)
+        time.sleep(0.15)
+        queues.node.resume()
+        check(held.line().startswith("in "), "the command did not run")
+        leave(held)
