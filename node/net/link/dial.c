@@ -19,6 +19,11 @@
 #define UNAUTHENTICATED_MAX 64u
 #define NOTSENT_LEN         (128u * 1024u)
 
+/* The most connections accepted in one loop turn. Before version 1.45 libuv accepts until the
+ * backlog is empty, which in a storm of connections it never is. This is well below
+ * UNAUTHENTICATED_MAX, so that connections which close at once displace no peer's handshake. */
+#define TURN_ACCEPTS 16u
+
 /* A node without a link has measured no delay, so its timeouts know nothing of a peer's distance.
  * After this many failures, a dial therefore also waits through what would be its back-off, and
  * gives its handshake HELLO_NS. Every handshake gets further time for its round trips, each as long
@@ -35,6 +40,7 @@
 static enum status refuse_open(char *out_why, enum status status, const char *what,
                                const char *why);
 static void on_connection(uv_stream_t *server, int st);
+static void accept_link(struct links *links);
 static void on_connect(uv_connect_t *connect, int st);
 static struct link *create_link(struct links *links, enum link_state state, struct tls *tls);
 static void set_socket_options(struct link *link);
@@ -105,6 +111,15 @@ enum status links_bind_server(struct links *links, const struct address *address
     return STATUS_OK;
 }
 
+void links_resume_accepting(struct links *links)
+{
+    bool waits = links->turn_accepts > TURN_ACCEPTS;
+    links->turn_accepts = 0;
+    if (waits && !links->closing) {
+        accept_link(links);
+    }
+}
+
 void links_step_targets(struct links *links, uint64_t now_ns)
 {
     struct link_targets *targets = &links->targets;
@@ -150,12 +165,17 @@ static enum status refuse_open(char *out_why, enum status status, const char *wh
     return status;
 }
 
+/* libuv holds a connection that is not accepted here, and offers no other until it is. */
 static void on_connection(uv_stream_t *server, int st)
 {
     struct links *links = server->data;
-    if (st != 0 || links->closing) {
-        return;
+    if (st == 0 && !links->closing && ++links->turn_accepts <= TURN_ACCEPTS) {
+        accept_link(links);
     }
+}
+
+static void accept_link(struct links *links)
+{
     if (links->unauthenticated_count >= UNAUTHENTICATED_MAX) {
         drop_oldest_unauthenticated(links);
     }
@@ -175,7 +195,7 @@ static void on_connection(uv_stream_t *server, int st)
     }
     list_append(&links->unauthenticated, &link->unauthenticated_link);
     links->unauthenticated_count++;
-    if (uv_accept(server, channel_stream(link->channel)) != 0) {
+    if (uv_accept((uv_stream_t *)&links->server, channel_stream(link->channel)) != 0) {
         link_close(link, false);
         return;
     }
