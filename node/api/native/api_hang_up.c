@@ -11,6 +11,8 @@ static void end_conn(struct api_conn *conn);
 
 void api_find_hang_ups(struct api *api)
 {
+    /* Those who have hung up get no later turn, so their messages have a budget of their own. */
+    api->turn_messages = 0;
     if (api->has_socket_input) {
         port_find_hang_ups(api->port);
     }
@@ -34,6 +36,16 @@ void api_find_hang_ups(struct api *api)
 }
 
 void api_conn_on_hang_up(struct port_client *client)
+{
+    struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
+    if (list_linked(&conn->held)) {
+        api_conn_resume(conn);
+        conn_read_now(client->conn);
+    }
+    api_conn_on_closing(client);
+}
+
+void api_conn_on_closing(struct port_client *client)
 {
     struct api_conn *conn = CONTAINER_OF(client, struct api_conn, client);
     if (!list_linked(&conn->hung_up)) {

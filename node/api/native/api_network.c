@@ -28,7 +28,7 @@ void api_listen(struct api *api, const struct api_network *network)
         .on_written = api_conn_on_written,
         .on_drop = on_network_drop,
         .on_hang_up = api_conn_on_hang_up,
-        .on_closing = api_conn_on_hang_up,
+        .on_closing = api_conn_on_closing,
         .on_closed = api_conn_on_closed,
         .on_listening = on_network_listening,
     };

@@ -13,6 +13,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "node/api/port/listener.h"
+
 /* The permissions of a directory that is created for the socket. They can be this open because the
  * socket file's own mode controls access. */
 #define DIRECTORY_MODE 0755u
@@ -385,7 +387,7 @@ static enum status bind_and_listen(struct api_socket *own, const struct place *p
     struct stat about = {0};
     bool known = fstatat(place->directory, place->name, &about, AT_SYMLINK_NOFOLLOW) == 0 &&
                  S_ISSOCK(about.st_mode);
-    if (!known || !set_access(own, place) || listen(fd, SOMAXCONN) != 0) {
+    if (!known || !set_access(own, place) || listen(fd, LISTENER_BACKLOG) != 0) {
         (void)refuse_socket_path(out_why, STATUS_IO, own->path, strerror(errno));
         if (known) {
             (void)unlinkat(place->directory, place->name, 0);

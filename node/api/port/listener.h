@@ -6,6 +6,9 @@
 
 #define LISTENER_WHY_LEN 256u
 
+/* The backlog of a port (port.h). Its search for hang-ups relies on this bound. */
+#define LISTENER_BACKLOG 1024
+
 /* Binds a TCP socket to *address and listens. If the port is 0, stores the port that the kernel
  * picked in *address. On failure returns STATUS_IN_USE or STATUS_IO with the message "cannot listen
  * for PURPOSE on ..." in `out_why`. */

@@ -4,6 +4,7 @@ import contextlib
 import socket
 import time
 
+import msgpack
 import pytest
 
 from cuts import set_cut
@@ -69,7 +70,7 @@ def result_of(api, wanted):
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize("connection", ["open", "new", "flooded"])
+@pytest.mark.parametrize("connection", ["open", "new", "flooded", "in_a_storm"])
 @pytest.mark.slow
 def case_abandoned_at_the_socket(connection):
     """A paused node gets a write, its hang-up and the next request, and reads that one first."""
@@ -85,8 +86,10 @@ def case_abandoned_at_the_socket(connection):
                         flood.socket.sendall(1100 * b"\x94\x00\x01\xa5hello\x80")
                         for _ in range(40):  # more than its share of such a turn
                             first.send("owner", key="other")
+                    for _ in range(300 if connection == "in_a_storm" else 0):
+                        node.api().close()  # more than a turn accepts
                     api.send("hello")
-                    with node.api() if connection == "new" else first as given_up:
+                    with first if connection in ("open", "flooded") else node.api() as given_up:
                         given_up.send(late, **ABANDONED[late], **names)
                     number = api.send(verb, **NEXT[verb], **names)
                 believes = says_held(verb, result_of(api, number))
@@ -118,6 +121,27 @@ def case_release_and_exit():
                 with asking:
                     check("count" in result_of(asking, 1), "the stale read is answered")
                 wait_until(lambda: api.owner_of(key) is None, "the lease is released", 5)
+
+
+@pytest.mark.parametrize("beside", ["one_call", "a_flood", "a_storm"])
+@pytest.mark.parametrize("connection", ["open", "new"])
+def case_many_releases_and_exit(connection, beside):
+    """900 releases in one write are served after a close, although they need several reads."""
+    keys = [f"{number:0100}" for number in range(900)]
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        with node.api() as api, node.api() as neighbour, node.api() as first:
+            api.retry(lambda: api.result("claim", keys=keys, owner="a", ttl_ms=TTL_MS))
+            with paused(node):
+                hellos = 1100 if beside == "a_flood" else 1
+                neighbour.socket.sendall(hellos * b"\x94\x00\x01\xa5hello\x80")
+                for _ in range(300 if beside == "a_storm" else 0):
+                    node.api().close()
+                with first if connection == "open" else node.api() as exiting:
+                    exiting.socket.sendall(b"".join(
+                        msgpack.packb([0, number, "release", {"key": key, "owner": "a"}])
+                        for number, key in enumerate(keys, 1)))
+            wait_until(lambda: api.result("count")["count"] == 0, "all leases are released", 5)
 
 
 def case_abandoned_by_a_killed_remote_client():
