@@ -53,10 +53,12 @@ def case_servers_outlive_application_hosts():
             expect_held(node, "box", token)
 
 
-def case_sole_voter_votes_again():
+@pytest.mark.parametrize("voters", ["1", "3"])
+def case_sole_voter_votes_again(voters):
+    """Two nodes have one voter, also if three are wanted."""
     with Cluster(2, OPTIONS, ready=False) as cluster:
         server, sidecar = cluster.nodes
-        cluster.found("--voters", "1")
+        cluster.found("--voters", voters)
         sidecar.start(join=cluster.entrance(server))
         wait_until(lambda: sidecar.is_ready() and with_role(cluster, "standby"), "a standby")
         token = take(sidecar, "box")

@@ -134,6 +134,17 @@ UNIT(test_roles__a_lent_vote_returns)
     expect(3, "1V#1 2V#2 4V#51 5S 6S 9S#3=50?", "6o");
 }
 
+UNIT(test_roles__a_lent_vote_returns_although_voters_are_lacking)
+{
+    expect(3, "4V#51 9S#3=50", "9V");
+    expect(3, "4V#51 9S#3=50 5ox", "9V");
+    expect_transfer(3, "4V#51 9V#3=50", 9);
+    expect(3, "9V#3=50 4V#51", "4S");
+    expect(5, "1V#1 2V#2 4V#51 9S#3=50", "9V");
+    expect_transfer(5, "4V#51 1V#1 2V#2 9S#3=50", 1);
+    expect_transfer(3, "4V#51 9V#3=50 5S", 0); /* the cluster grows, so both keep their votes */
+}
+
 UNIT(test_roles__a_borrower_has_no_claim_against_an_earlier_voter)
 {
     expect(3, "1V#1 2V#2 5V#61 4S#51=60 9S#3=50", "9V");
