@@ -107,7 +107,7 @@ class Gateway:
         await self.process.wait()
         await asyncio.wait([self.reader])
         for turn, granted_until in self.running.values():
-            turn.held_until = max(turn.began, min(killed, granted_until))
+            turn.held_until = max(turn.held_until, min(killed, granted_until))
         self.running.clear()
         while self.pending:
             self.finish(next(iter(self.pending)))
@@ -143,9 +143,9 @@ class Gateway:
             elif kind == "call":
                 self.fleet.spawn(self.answer(process, number, values))
             elif kind == "began":
-                turn = Turn(self.node.number, values[0], values[1], values[1], self.version)
+                turn = Turn(self.node.number, *values[:3], self.version)
                 self.history.turns.append(turn)
-                self.running[number] = (turn, values[2])
+                self.running[number] = (turn, values[3])
             elif kind == "ended":
                 self.running.pop(number)[0].held_until = values[0]
                 self.history.finished += 1

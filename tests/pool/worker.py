@@ -128,14 +128,19 @@ class PipeBackend:
 
 
 async def play_turn(pool, number, thread, length_s):
-    """The turn's lease lasts at least 99 % of a TTL from the call, and while `is_protected`."""
+    """The turn's lease lasts at least 99 % of a TTL from the call, and while `is_protected`.
+
+    A pause can fall between the pool's last check and the first line of the turn. So even the
+    beginning counts as held only if one of those two says so.
+    """
     granted_until = time.time() + 0.99 * SETTINGS["config"]["ttl_ms"] / 1000
     try:
         async with pool.turn("user", thread) as sandbox:
-            began = held_until = time.time()
-            send("began", number, sandbox.instance.incarnation, began, granted_until)
+            began = time.time()
+            is_held = sandbox.is_protected()
+            held_until = began if is_held else min(began, granted_until)
+            send("began", number, sandbox.instance.incarnation, began, held_until, granted_until)
             TURN_BEGAN.set()
-            is_held = True
             while (left_s := began + length_s - time.time()) > 0:
                 await asyncio.sleep(min(left_s, 0.05))
                 now = time.time()
