@@ -9,17 +9,19 @@
 
 /* All zero when it is empty. */
 struct recent_writes {
-    struct write_slot *slots; /* owned; NULL until the first write */
+    struct write_bucket *buckets; /* owned; NULL until the first write */
 };
 
+/* Leaves it empty. */
 void recent_writes_deinit(struct recent_writes *writes);
 
 void recent_writes_add(struct recent_writes *writes, const struct op *op, uint64_t source,
                        uint64_t count);
 
 /* Returns the count of the last write that `op` could undo, among those of all sources but
- * `except`. That is a write of the same lock or, if `op` replaces a value, of the same key. After a
- * collision of hashes the result is too high, but it is never too low. */
+ * `except`. That is a write of the same lock or, if `op` replaces a value, of the same key. The
+ * result is never too low. It may be too high once thousands of other locks have been written since
+ * that count. */
 uint64_t recent_writes_last(const struct recent_writes *writes, const struct op *op,
                             uint64_t except);
 

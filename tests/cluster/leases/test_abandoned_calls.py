@@ -247,6 +247,24 @@ def send_and_finish(node, *commands):
     return wire
 
 
+def case_redis_pipeline_beside_other_locks():
+    """Commands behind a hang-up are all served while other clients lock other keys."""
+    keys = [f"key-{number}" for number in range(600)]
+    with redis_cluster(1) as cluster, contextlib.ExitStack() as stack:
+        node = cluster.nodes[0]
+        await_port(node.redis_port)
+        others = [stack.enter_context(Wire(node.redis_port, timeout_s=60)) for _ in range(8)]
+        with paused(node):
+            for other in others:
+                other.socket.sendall(b"".join(
+                    encode("SET", f"{id(other)}-{key}", "v", "NX", "PX", TTL_MS) for key in keys))
+            exiting = send_and_finish(node, *[command for key in keys for command in (
+                ("SET", key, "v", "PX", TTL_MS), ("DEL", key))])
+        replies = [exiting.reply() for _ in range(2 * len(keys))]
+        refused = [reply for reply in replies if reply not in ("OK", 1)]
+        check(not refused, f"{len(refused)} of {len(replies)} were refused: {refused[:2]}")
+
+
 def case_redis_release_that_only_seems_late():
     """Neither a new leader nor a rival's failed write keeps a release from being served."""
     with redis_cluster(3) as cluster:
