@@ -4,6 +4,7 @@
  * reading a request finds every connection that its caller has given up, whatever the order in
  * which the sockets were read. The calls of those connections get the rest of this loop turn, in
  * which the dispatcher starts them first. That serves a program that sends a release and exits. */
+#include "fsm/base/check.h"
 #include "node/api/native/api_internal.h"
 
 static bool report_hang_up(struct api_conn *conn);
@@ -77,6 +78,7 @@ static bool report_hang_up(struct api_conn *conn)
 
 static void end_conn(struct api_conn *conn)
 {
+    CHECK(list_linked(&conn->hung_up));
     port_client_close(&conn->client);
     list_remove(&conn->hung_up);
     api_conn_give_up_calls(conn);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/check.h"
 #include "raft/timing/timeouts.h"
 
 /* For this long after a slow answer, rounds wait for TIMEOUT_DEAD. If each ended before a distant
@@ -161,6 +162,8 @@ void predecessors_turn(struct predecessors *predecessors)
     LIST_FOR_EACH(link, after, &predecessors->peers)
     {
         struct peer *peer = CONTAINER_OF(link, struct peer, link);
+        CHECK(peer->answered_round <= predecessors->begun_round);
+        CHECK(peer->awaited_round <= predecessors->wanted_round);
         bool has_answered = peer->answered_round == predecessors->begun_round;
         if (!has_answered && is_due) {
             send_probe(predecessors, peer);
@@ -210,6 +213,7 @@ static bool awaits_answer(const struct predecessors *predecessors)
 /* A predecessor's forwards were accepted until now, so its successor's reads wait for them all. */
 static void end_round(struct predecessors *predecessors)
 {
+    CHECK(predecessors->begun_round == predecessors->ended_round + 1);
     predecessors->ended_round = predecessors->begun_round;
     predecessors->recent_until_ns =
         view_now_ns(predecessors->view) + timeout_ns(predecessors, TIMEOUT_DEAD);
@@ -224,6 +228,8 @@ static void end_round(struct predecessors *predecessors)
 
 static void begin_round(struct predecessors *predecessors)
 {
+    CHECK(predecessors->ended_round == predecessors->begun_round);
+    CHECK(predecessors->wanted_round == predecessors->begun_round + 1);
     predecessors->begun_ns = view_now_ns(predecessors->view);
     for (uint32_t i = 0; i < outbox_peer_count(predecessors->outbox); i++) {
         struct peer *peer = find_or_add_peer(predecessors, outbox_peer(predecessors->outbox, i));
@@ -237,6 +243,7 @@ static void begin_round(struct predecessors *predecessors)
 
 static void send_probe(struct predecessors *predecessors, const struct peer *peer)
 {
+    CHECK(predecessors->term != 0); /* only a leader probes */
     outbox_send_probe(predecessors->outbox, peer->id, predecessors->begun_round,
                       predecessors->term);
 }
