@@ -67,6 +67,7 @@ static void configure(struct config *config, struct sim_node *sim_node)
     const struct sim *sim = sim_node->sim;
     bool listed = sim_node->idx < sim->config.listed;
     bool joins = sim_node->node_id == 0 && sim->founded && !listed;
+    config->ephemeral = sim_is_ephemeral(sim_node);
     config->tls = sim->config.sealed;
     config->join_count = sim_node->node_id != 0 || (joins && !config->tls) ? 1 : 0;
     (void)snprintf(config->name, sizeof config->name, "gateway-%u", sim_node->idx);
