@@ -32,9 +32,9 @@ struct caller {
     uint64_t index; /* of the last reply */
     bool must_release;
 
-    struct position granted; /* its last grant; zero from when it sends a release */
+    struct position granted; /* its last grant */
     struct position ended;   /* the last release or settle of its lease in the log */
-    uint64_t until_ns;       /* its local deadline */
+    uint64_t until_ns;       /* its local deadline; 0 from when it sends a release */
     uint64_t served_ns;      /* when it sent the write of its last grant */
     bool is_unchecked;       /* the Redis port has skipped its check of the present write */
     uint64_t exposed_ns;     /* until then, such a release that it has given up may still arrive */
@@ -55,9 +55,11 @@ static void send_after(struct caller *caller, uint64_t after_ns)
     fake_clock_schedule(clock, clock->now_ns + 1 + after_ns, send_write, caller);
 }
 
+/* After its local deadline the lease may have expired, and a settle may end a later one. */
 static void check_order(struct caller *caller)
 {
-    if (caller->granted.index == 0 || !position_before(caller->granted, caller->ended)) {
+    if (caller->sim->clock.now_ns >= caller->until_ns || caller->granted.index == 0 ||
+        !position_before(caller->granted, caller->ended)) {
         return;
     }
     if (caller->served_ns < caller->exposed_ns) {
@@ -188,7 +190,6 @@ static void send_write(void *arg)
         write.method = PROTO_METHOD_RELEASE;
         write.ttl_ms = 0;
         caller->must_release = false;
-        caller->granted = (struct position){0};
         caller->until_ns = 0;
     }
     sim_note(sim, caller->owner, node->idx, (uint64_t)write.method << 32);
