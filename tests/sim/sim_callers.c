@@ -171,6 +171,8 @@ static void send_write(void *arg)
         return;
     }
     bool is_redis = caller->port == SIM_PORT_REDIS;
+    /* As in the clients, a renewal may take all the time that the lease has left. */
+    uint64_t left_ms = sub_or_zero_u64(caller->until_ns, sim->clock.now_ns) / SIM_MS;
     struct sim_write write = {
         .port = caller->port,
         .method = is_redis && (caller->is_holder || rng_chance(&sim->rng, 700))
@@ -179,7 +181,7 @@ static void send_write(void *arg)
         .key = caller->key,
         .owner = caller->owner,
         .ttl_ms = caller->is_holder ? HOLDER_TTL_MS : TTL_MS,
-        .timeout_ms = is_redis ? REDIS_MS : DEADLINE_MS,
+        .timeout_ms = is_redis ? REDIS_MS : max_u64(left_ms, DEADLINE_MS),
         .has_index = caller->sends_index,
         .index = caller->sends_index ? caller->index : 0,
         .on_reply = on_reply,
