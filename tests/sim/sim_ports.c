@@ -78,9 +78,10 @@ int http_client_fd(const struct http_request *request)
     return 0;
 }
 
-int getsockopt(int fd, int level, int name, void *out_value, socklen_t *len)
+int getsockopt(int fd, int level, int optname, void *optval, socklen_t *optlen)
 {
-    CHECK(fd == 0 && level == IPPROTO_TCP && name == TCP_INFO && *len >= sizeof(struct tcp_info));
+    CHECK(fd == 0 && level == IPPROTO_TCP && optname == TCP_INFO &&
+          *optlen >= sizeof(struct tcp_info));
     uint32_t age_ms = (uint32_t)((asked->node->sim->clock.now_ns - asked->opened_ns) / SIM_MS);
     const struct tcp_info info = {
         .tcpi_state = asked->has_hung_up ? TCP_CLOSE_WAIT : TCP_ESTABLISHED,
@@ -88,14 +89,15 @@ int getsockopt(int fd, int level, int name, void *out_value, socklen_t *len)
         .tcpi_last_data_recv = age_ms,
         .tcpi_rtt = RTT_US,
     };
-    memcpy(out_value, &info, sizeof info);
-    *len = sizeof info;
+    memcpy(optval, &info, sizeof info);
+    *optlen = sizeof info;
     return 0;
 }
 
-int setsockopt(int fd, int level, int name, const void *value, socklen_t len)
+int setsockopt(int fd, int level, int optname, const void *optval, socklen_t optlen)
 {
-    CHECK(fd == 0 && level == IPPROTO_TCP && name == TCP_QUICKACK && value != NULL && len > 0);
+    CHECK(fd == 0 && level == IPPROTO_TCP && optname == TCP_QUICKACK && optval != NULL &&
+          optlen > 0);
     return 0;
 }
 
