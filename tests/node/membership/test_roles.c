@@ -145,6 +145,13 @@ UNIT(test_roles__a_lent_vote_returns_although_voters_are_lacking)
     expect_transfer(3, "4V#51 9V#3=50 5S", 0); /* the cluster grows, so both keep their votes */
 }
 
+UNIT(test_roles__a_listed_member_gets_its_vote_although_voters_are_lacking)
+{
+    expect(5, "1VL 2VL 4V 3SL", "3V");
+    expect(5, "1VL 2VL 4V 3VL", "4S");
+    expect_transfer(5, "4V 1VL 2VL 3SL", 1);
+}
+
 UNIT(test_roles__a_borrower_has_no_claim_against_an_earlier_voter)
 {
     expect(3, "1V#1 2V#2 5V#61 4S#51=60 9S#3=50", "9V");
