@@ -190,6 +190,14 @@ UNIT(test_roles__a_leader_that_has_borrowed_hands_over_first)
     expect_transfer(3, "4V#51 1V#1 2V#2 3V#3 5V#4", 0); /* the cluster only shrinks */
 }
 
+UNIT(test_roles__two_borrowers_do_not_pass_leadership_back_and_forth)
+{
+    expect(3, "3V#54 5V#60 6V#40 1S#2=56 2S#12=50", "1V");
+    expect_transfer(3, "3V#54 5V#60 6V#40 1S#2=56 2S#12=50", 0);
+    expect(3, "5V#60 3V#54 6V#40 1S#2=56 2S#12=50", "");
+    expect_transfer(3, "5V#60 3V#54 6V#40 1S#2=56 2S#12=50", 3);
+}
+
 UNIT(test_roles__the_borrower_gives_the_vote_back_and_not_a_later_voter)
 {
     expect(3, "1V#1 4V#51 5V#70 9S#3=50", "9V");
