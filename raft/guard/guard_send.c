@@ -187,6 +187,21 @@ static bool guard_answer_is_needless(struct guard *guard, const struct raft_mess
     return false;
 }
 
+/* Returns true if this TimeoutNow must be dropped, because its receiver has not acknowledged the
+ * whole log. Libraft then sends another at the next acknowledgement. */
+static bool guard_postpones_transfer(struct guard *guard, const struct raft_message *message)
+{
+    struct raft *raft = guard_raft(guard);
+    raft_index match = 0;
+    bool is_early = guard_has_workaround(guard, GUARD_WORKAROUND_TRANSFER) &&
+                    raft_match_index(raft, message->server_id, &match) == 0 &&
+                    match < message->timeout_now.last_log_index;
+    if (is_early) {
+        raft->leader_state.transferring = false;
+    }
+    return is_early;
+}
+
 static void guard_queue_send(struct guard *guard, struct raft_io_send *req)
 {
     if (guard->send_count == guard->send_cap) {
@@ -235,6 +250,9 @@ int guard_io_send(struct raft_io *io, struct raft_io_send *req, const struct raf
         return 0;
     }
     if (message->type == RAFT_APPEND_ENTRIES_RESULT && guard_answer_is_needless(guard, message)) {
+        return 0;
+    }
+    if (message->type == RAFT_TIMEOUT_NOW && guard_postpones_transfer(guard, message)) {
         return 0;
     }
     struct raft_message corrected = *message;

@@ -1,6 +1,6 @@
 /* Votes: of a node that libraft believes to have none, answers that come late, terms that come
- * twice or that nobody is told of; the cures "votes", "removed", "results", "terms" and "hidden".
- */
+ * twice or that nobody is told of; the cures "votes", "removed", "results", "terms", "transfer" and
+ * "hidden". */
 #include "raft/guard/guard.h"
 
 #include "tests/raft/one_node.h"
@@ -256,4 +256,34 @@ UNIT(test_guard_votes__who_asks_in_an_old_term_is_told_of_the_new_one)
     assert_int_equal(term_after_refusal(GUARD_WORKAROUNDS_ALL), 9);
     assert_int_equal(term_after_refusal(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_HIDDEN),
                      1);
+}
+
+/* Node 1 begins a transfer to node 2 with two entries in flight. Returns the number of the
+ * acknowledgement after which it tells node 2 to campaign. */
+static unsigned acks_before_transfer(unsigned cures)
+{
+    struct one_node *node = one_node_create(1, cures);
+    one_node_boot(node, 3, 0);
+    one_node_elect(node, 2);
+    one_node_run_ms(node, 20);
+    raft_index last = raft_last_index(&node->raft);
+    (void)one_node_ack(node, 2, 0, last);
+    assert_int_equal(one_node_propose(node, 1), 0);
+    assert_int_equal(one_node_propose(node, 2), 0);
+    struct raft_transfer transfer = {0};
+    assert_int_equal(raft_transfer(&node->raft, &transfer, 2, NULL), 0);
+    unsigned acks = 0;
+    struct raft_message sent;
+    while (acks < 3 && one_node_count_sent(node, 0, RAFT_TIMEOUT_NOW, &sent) == 0) {
+        (void)one_node_ack(node, 2, 0, last + ++acks);
+    }
+    one_node_destroy(node);
+    return acks;
+}
+
+UNIT(test_guard_votes__a_successor_campaigns_only_with_the_whole_log)
+{
+    assert_int_equal(acks_before_transfer(GUARD_WORKAROUNDS_ALL), 2);
+    assert_int_equal(
+        acks_before_transfer(GUARD_WORKAROUNDS_ALL & ~(unsigned)GUARD_WORKAROUND_TRANSFER), 1);
 }
