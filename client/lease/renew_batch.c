@@ -179,8 +179,9 @@ unsigned lease_set_late(struct lease_set *lease_set, struct lease_set_entry **ou
         bool fits =
             count == 0 || (count < entries_max && slice_equal(entry->ns, out_entry[0]->ns) &&
                            len + entry->id.len <= LEASE_SET_BATCH_LEN_MAX);
-        if (fits && entry->acquires == 0) {
+        if (fits && entry->acquires == 0 && !entry->leaving) {
             list_remove(link);
+            entry->leaving = true;
             len += entry->id.len;
             out_entry[count++] = entry;
         }

@@ -216,6 +216,21 @@ def test_what_may_have_come_back_unheard_is_let_go_unless_it_is_acquired(table: 
     assert table.late(15 * S) is None and kept.holding.is_held
 
 
+def test_a_leftover_that_is_found_again_is_let_go_by_one_call_at_a_time(table: Table) -> None:
+    """A renewal that is sent beside the release still finds the lease."""
+    kept, number = table.acquire(NS, "a", 10 * S, TTL_MS)
+    table.not_acquired(kept, number, True, 10 * S)
+    assert table.due(10 * S) is not None
+    table.renewed(kept, answer_of(kept.renewal, 10 * S, stale(9)), 10 * S)
+    kept.leftover, table._late[NS] = 9, {kept: None}  # as after an answer out of order
+    assert table.due(10 * S) is not None and table.late(10 * S) is not None
+    table.renewed(kept, answer_of(kept.renewal, 10 * S, outcome_of(Kind.RENEWED, 9)), 30 * S)
+    assert table.late(30 * S) is None and table.must_wait(NS, "a")
+    table.late_ended(kept)
+    table.released(table.release(NS, "a"), is_refused=False)
+    assert not table.all and table.late(30 * S) is None
+
+
 def test_what_is_renewed_too_late_is_let_go(table: Table) -> None:
     """It was drawn by an acquire without an answer, and heard of in time."""
     kept, number = table.acquire(NS, "a", 5 * S, TTL_MS)
