@@ -300,6 +300,7 @@ void admission_on_admit(struct admission *admission, uint64_t peer_id, struct sl
     if (!links_verify_peer(admission->context->links, peer_id)) {
         return;
     }
+    dispatch_peer_joins(admission->context->dispatch, peer_id);
     struct replica_view view;
     replica_view(admission->context->replica, &view);
     if (!view.leader) {

@@ -308,19 +308,24 @@ static void finish(struct reconfig *reconfig, struct reconfig_call *call, enum s
 
 /* --- the leader */
 
-void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struct slice payload)
+bool reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struct slice payload)
 {
     struct frame_reconfig frame;
     if (frame_reconfig_decode(payload, &frame) != STATUS_OK ||
         (is_about_sender(&frame.request) && frame.request.id != peer_id)) {
-        return;
+        return false;
     }
     if (frame.request.kind == RECONFIG_KIND_STOP && frame.ticket == TICKET_NOTICE) {
         autopilot_expect_stop(reconfig->deps.autopilot, peer_id);
-        return;
+        return false;
     }
     struct reconfig_verdict verdict = {.status = STATUS_DENIED};
-    if (frame.request.kind == RECONFIG_KIND_LEAVE || !node_id_is_ephemeral(peer_id)) {
+    bool leaves = frame.request.kind == RECONFIG_KIND_LEAVE;
+    if (!is_about_sender(&frame.request) && !replica_has_member(reconfig->deps.replica, peer_id) &&
+        view_replica(reconfig->deps.view)->leader) {
+        verdict = (struct reconfig_verdict){.status = STATUS_HINDERED,
+                                            .text = "this node is not a member: run it on one"};
+    } else if (leaves || !node_id_is_ephemeral(peer_id)) {
         validate_request(reconfig, &frame.request, &verdict);
     }
     struct frame_reconfig_reply reply = {
@@ -331,6 +336,7 @@ void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struc
     };
     frame_reconfig_reply_encode(&reply, outbox_frame(reconfig->deps.outbox));
     (void)outbox_send(reconfig->deps.outbox, peer_id, FRAME_TYPE_RECONFIG_REPLY, false);
+    return leaves && !frame.request.dry_run && verdict.status == STATUS_OK;
 }
 
 uint64_t reconfig_eviction_candidate(struct reconfig *reconfig, uint64_t joiner_id)

@@ -73,9 +73,10 @@ void reconfig_on_removed(struct reconfig *reconfig);
 bool reconfig_has_left(const struct reconfig *reconfig);
 
 /* Handles the leader's reply to a reconfiguration request (a RECONFIG_REPLY frame). The function
- * below handles the request itself. Both drop malformed frames. */
+ * below handles the request itself. Both drop malformed frames. The second returns true
+ * if the peer is leaving the cluster. */
 void reconfig_receive_reply(struct reconfig *reconfig, struct slice payload);
-void reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struct slice payload);
+bool reconfig_receive_request(struct reconfig *reconfig, uint64_t peer_id, struct slice payload);
 
 /* Returns the member to remove from a full cluster so that `joiner_id` can join
  * (reconfig_member_to_evict). Returns 0 if none qualifies, or this node is not the serving

@@ -52,6 +52,22 @@ unsigned replica_members(const struct replica *replica, struct replica_member *o
     return count;
 }
 
+bool replica_has_member(const struct replica *replica, uint64_t node_id)
+{
+    const struct raft_configuration *configuration = &replica->raft.configuration;
+    for (unsigned i = 0; replica_running(replica) && i < configuration->n; i++) {
+        if (configuration->servers[i].id == node_id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool replica_has_removed(const struct replica *replica, uint64_t node_id)
+{
+    return node_id != 0 && was_removed(&replica->removed, node_id);
+}
+
 enum status replica_admit(struct replica *replica, uint64_t node_id, replica_change_cb cb,
                           void *ctx)
 {

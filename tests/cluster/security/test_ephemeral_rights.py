@@ -181,6 +181,7 @@ def case_ephemeral_rights():
 
         guest = Guest(cluster, leader, cluster.entrance(leader))
         guest.greet(leader)
+        guest.admit()
         said = answers(guest, leader)
         check(DENIED not in said.values() and said["purge"] == OK, f"an ordinary node: {said}")
         check(reaches_raft(guest, leader), "Raft hears an ordinary node")
