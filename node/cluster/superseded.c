@@ -59,9 +59,12 @@ const char *superseded_why(enum superseded how)
 {
     return how == SUPERSEDED_TWICE
                ? "the cluster was recovered twice, here and elsewhere: choose one of the two and "
-                 "recover that once more; empty the directories of all others and let them join"
-               : "the cluster was recovered without this node, whose data must not be used again: "
-                 "empty its directory and let it join";
+                 "recover that once more. When `tenure list` there shows your leases, empty the "
+                 "directories of all others and let them join"
+               : "the cluster was recovered without this node, whose data must not be used beside "
+                 "it. If `tenure list` on the recovered node shows your leases, empty this "
+                 "directory and let the node join. If the recovery was a mistake, see "
+                 "troubleshooting.md, A recovery by mistake";
 }
 
 bool superseded_forget(const char *dir)

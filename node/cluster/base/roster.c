@@ -180,6 +180,13 @@ void roster_forget_announced(struct roster *roster)
     roster->announced_count = 0;
 }
 
+unsigned roster_members(const struct roster *roster,
+                        struct replica_member out_members[REPLICA_MEMBERS_MAX])
+{
+    unsigned count = roster_configuration(roster, out_members);
+    return count > 0 ? count : roster_announced(roster, out_members);
+}
+
 enum role roster_role_of(const struct roster *roster, uint64_t id)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
@@ -209,8 +216,7 @@ bool roster_has_role(const struct roster *roster, uint64_t id)
 bool roster_is_full(const struct roster *roster)
 {
     struct replica_member members[REPLICA_MEMBERS_MAX];
-    unsigned count = roster_configuration(roster, members);
-    count = count == 0 ? roster->announced_count : count; /* a log is newer than the announcement */
+    unsigned count = roster_members(roster, members);
     return (roster->excluded && !roster->admitted) || count >= REPLICA_MEMBERS_MAX;
 }
 
@@ -383,7 +389,8 @@ void roster_turn(struct roster *roster)
     } else {
         LOG_EVENT(context->log, LOG_LEVEL_ERROR, "removed",
                   log_text("why", "the cluster has removed this node, and its id can't be reused: "
-                                  "join again with an empty data directory"));
+                                  "if `tenure cluster members` on another host shows a leader and "
+                                  "not this node, join again with an empty data directory"));
     }
     context_stop(context, known.left ? NODE_EXIT_STOPPED : NODE_EXIT_REFUSED);
 }

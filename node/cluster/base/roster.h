@@ -45,6 +45,10 @@ unsigned roster_announced(const struct roster *roster,
                           struct replica_member out_members[REPLICA_MEMBERS_MAX]);
 void roster_forget_announced(struct roster *roster);
 
+/* Copies the members of the configuration or, without one, those that were announced. */
+unsigned roster_members(const struct roster *roster,
+                        struct replica_member out_members[REPLICA_MEMBERS_MAX]);
+
 /* Returns the role of node `id` in the Raft configuration of this node's own log, or ROLE_NONE if
  * it is not in it. Like the membership test below, it ignores the roles that the leader
  * announces. */

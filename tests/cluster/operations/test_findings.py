@@ -238,7 +238,7 @@ def recover_as_printed(cluster, tokens, by_token):
     """Without `by_token` the nodes have --bootstrap-expect, and return on their usual line."""
     steps = cut_power_and_tear(cluster)["log_incomplete"]
     check("may lose" in steps and "(1) Stop tenured on every node" in steps, steps)
-    inspect, recover, admit, join = re.findall("`(.*?)`", steps)
+    inspect, recover, admit, listing, join = re.findall("`(.*?)`", steps)
     survivors = cluster.up()
     for node in survivors:
         check(node.stop() == 0, f"node {node.number} stops")
@@ -252,6 +252,8 @@ def recover_as_printed(cluster, tokens, by_token):
     best.start()
     wait_until(best.status, "the recovered node answers")
     token = run_printed(cluster, best, admit).strip()
+    listed = run_printed(cluster, best, listing)
+    check(all(key in listed for key in tokens), f"{listing}: {listed}")
     for node in cluster.nodes:
         if node is not best:
             shutil.rmtree(node.data)

@@ -127,11 +127,11 @@ static void on_joined(void *ctx, const char *address, struct slice payload)
     (void)snprintf(node->met_address, sizeof node->met_address, "%s", address);
 }
 
-static void on_generation(void *ctx, const struct cluster_identity *identity)
+static void on_generation(void *ctx, const struct link_hello *hello)
 {
     struct bed_node *node = ctx;
     node->generations++;
-    node->generation_met = identity->generation;
+    node->generation_met = hello->identity.generation;
 }
 
 static void on_refused(void *ctx, const char *address, const char *why, bool dialled)
@@ -326,9 +326,9 @@ bool bed_send(struct bed_node *from, const struct bed_node *to, bool bulk, uint6
     CHECK(bytes != NULL && len >= sizeof sequence);
     memcpy(bytes, &sequence, sizeof sequence);
     struct transport transport = links_transport(from->links);
-    bool sent = transport.send(transport.ctx, to->id,
-                               bulk ? FRAME_TYPE_REPLICA : FRAME_TYPE_QUERY_REPLY, bulk,
-                               slice_from(bytes, len));
+    bool sent =
+        transport.send(transport.ctx, to->id, bulk ? FRAME_TYPE_REPLICA : FRAME_TYPE_QUERY_REPLY,
+                       bulk, slice_from(bytes, len));
     free(bytes);
     return sent;
 }
@@ -348,11 +348,11 @@ int bed_connect(const struct bed_node *node)
 struct link_hello bed_greeting(void)
 {
     return (struct link_hello){.version_min = 1,
-                                  .version_max = 1,
-                                  .identity = bed_identity,
-                                  .node_id = BED_STRANGER,
-                                  .instance = 4711,
-                                  .address = "127.0.0.1:1"};
+                               .version_max = 1,
+                               .identity = bed_identity,
+                               .node_id = BED_STRANGER,
+                               .instance = 4711,
+                               .address = "127.0.0.1:1"};
 }
 
 static bool stranger_is_up(void *ctx)
