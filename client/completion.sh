@@ -64,7 +64,7 @@ _tenure_words()
         'cluster settings') echo ;;
         'cluster set') echo ;;
         'cluster rotate-keys') echo ;;
-        'cluster rotate-authority') echo ;;
+        'cluster rotate-authority') echo --new-root ;;
         'cluster recover') echo --data=DIR --token-floor= --dry-run --force --yes-i-know ;;
         'cluster dev') echo --dir=DIR --no-tls --redis --api --remote= \
             --stop ;;

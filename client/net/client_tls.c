@@ -302,7 +302,7 @@ static struct client_tls_failure describe_failure(const SSL *ssl, int error)
         verdict == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
         verdict == X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT) {
         why = "its certificate is not trusted: it is of another cluster, needs another ca_file, "
-              "or the token file lacks the root";
+              "or the token file lacks the root or has an old one";
     } else if (verdict == X509_V_ERR_HOSTNAME_MISMATCH ||
                verdict == X509_V_ERR_IP_ADDRESS_MISMATCH) {
         why = "its certificate is not trusted: a mismatch with the host in the URL";

@@ -151,7 +151,7 @@ static const struct root_leaf *on_leaf(void *ctx)
 {
     struct api_port *port = ctx;
     struct context *context = port->cluster->context;
-    const struct root_leaf *leaf = keyring_port_certificate(port->cluster->keyring);
+    const struct root_leaf *leaf = keyring_present_port_certificate(port->cluster->keyring);
     uint64_t now_ns = loop_now_ns(context->loop);
     if (leaf == NULL && now_ns >= port->warn_ns) {
         port->warn_ns = now_ns + WARN_NS;

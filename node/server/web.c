@@ -192,7 +192,7 @@ static struct server_tls *on_tls(void *ctx)
 static const struct root_leaf *on_leaf(void *ctx)
 {
     struct web *web = ctx;
-    return keyring_port_certificate(web->cluster->keyring);
+    return keyring_present_port_certificate(web->cluster->keyring);
 }
 
 static void on_http_closed(void *ctx)

@@ -156,7 +156,13 @@ enum exit_code command_cluster_transfer(struct cli *cli)
 
 enum exit_code command_cluster_remove(struct cli *cli)
 {
-    return reconfigure(cli, tenure_cluster_remove, 1, 1);
+    enum exit_code code = reconfigure(cli, tenure_cluster_remove, 1, 1);
+    if (code == EXIT_CODE_DONE && !cli->options.dry_run && !cli->options.json) {
+        (void)fflush(stdout);
+        fputs("Its keys stay valid until `tenure cluster rotate-authority`: see security.md.\n",
+              stderr);
+    }
+    return code;
 }
 
 enum exit_code command_cluster_replace(struct cli *cli)

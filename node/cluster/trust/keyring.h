@@ -48,7 +48,8 @@ NODISCARD enum status keyring_bootstrap(struct keyring *keyring, struct slice ca
 
 /* Appends, in PEM, the root by which clients recognise the cluster (root.h), for a new token's
  * file. Returns NO_TLS if the cluster runs in plaintext and so has no root. Returns HINDERED on a
- * spare and during a CA rotation. *out_detail is then a static string with the reason. */
+ * spare, and during a CA rotation that may yet change the root. *out_detail is then a static string
+ * with the reason. */
 NODISCARD enum status keyring_write_root(const struct keyring *keyring, struct buf *out_root,
                                          const char **out_detail);
 
@@ -56,6 +57,11 @@ NODISCARD enum status keyring_write_root(const struct keyring *keyring, struct b
  * spare, in a plaintext cluster, and before the node is in a cluster. It is cheap enough to call
  * for each new connection. */
 const struct root_leaf *keyring_port_certificate(struct keyring *keyring);
+
+/* The same, for a client's handshake. The second function returns true if a client has ever got the
+ * certificate from this process, or has lately asked for it in vain. */
+const struct root_leaf *keyring_present_port_certificate(struct keyring *keyring);
+bool keyring_port_certificate_is_wanted(const struct keyring *keyring);
 
 /* Makes the TLS connections to peers, and gossip, use the current certificates and keys. */
 void keyring_use(struct keyring *keyring);
@@ -69,7 +75,7 @@ void keyring_retry_save(struct keyring *keyring);
 
 /* Called on each tick while the replica runs. Detects jumps of the wall clock, renews the
  * certificate if this node has the CA's key, and tells peers which version of the CA certificates
- * and gossip keys this node has on disk. */
+ * and gossip keys this node has on disk. Closes the links of non-members whose CA was dropped. */
 void keyring_tick(struct keyring *keyring, const struct replica_view *view);
 
 /* Sends a peer a TRUST frame with the CA certificates and gossip keys, and with the CA's key if

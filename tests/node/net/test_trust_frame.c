@@ -19,7 +19,8 @@ static const struct frame_join_reply reply = {
 };
 static const struct frame_join_reply refusal = {
     .status = STATUS_DENIED, .leader_id = 4, .why = {(const uint8_t *)"it has expired", 14}};
-static const struct frame_trust_ask ask = {3, true, true, false, {(const uint8_t *)"request", 7}};
+static const struct frame_trust_ask ask = {
+    .version = 3, .signs = true, .other_key = true, .request = {(const uint8_t *)"request", 7}};
 static const struct frame_trust trust = {{(const uint8_t *)"certificate", 11},
                                          {(const uint8_t *)"trust", 5}};
 

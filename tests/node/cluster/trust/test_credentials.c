@@ -383,6 +383,64 @@ UNIT(test_credentials__both_keys_go_together_while_both_authorities_count)
     credentials_deinit(&member);
 }
 
+UNIT(test_credentials__a_first_step_that_is_undone_takes_its_anchor_along)
+{
+    struct credentials lost;
+    struct credentials next;
+    struct credentials trust;
+    uint8_t anchors[2][ANCHOR_LEN];
+    found(&lost);
+    hand_on(&lost, CREDENTIALS_PART_ALL, &next);
+    credentials_rotate_ca(&lost, people_cluster, people_now_s(), 7);
+    assert_false(credentials_anchor_is_settled(&lost));
+    credentials_replace_anchor(&lost);
+    assert_true(credentials_anchor_is_settled(&lost));
+    assert_true(credentials_anchor(&lost, anchors[0]) && credentials_anchor(&next, anchors[1]));
+    assert_memory_not_equal(anchors[0], anchors[1], ANCHOR_LEN);
+
+    assert_true(credentials_claim(&next, 8));
+    hand_on(&next, CREDENTIALS_PART_TRUST | CREDENTIALS_PART_SIGNING, &trust);
+    assert_true(credentials_take(&lost, &trust));
+    expect_same_text(&lost, &next);
+    credentials_deinit(&trust);
+    credentials_deinit(&next);
+    credentials_deinit(&lost);
+}
+
+static bool passes_id_check(const struct credentials *credentials, struct slice certificate)
+{
+    struct certificate_why why;
+    struct tls_options options = {.key = buf_slice(&credentials->key),
+                                  .certificate = certificate,
+                                  .ca_certs = buf_slice(&credentials->ca_certs),
+                                  .checks_id = true};
+    memcpy(options.cluster_id, people_cluster, CLUSTER_ID_LEN);
+    return tls_try_handshake(&options, &why);
+}
+
+UNIT(test_credentials__a_certificate_names_the_id_of_its_own_key)
+{
+    struct credentials node;
+    found(&node);
+    uint64_t own_id = credentials_node_id(&node);
+    const uint64_t ids[] = {own_id, node_id_ephemeral(own_id), own_id ^ 1,
+                            node_id_ephemeral(own_id ^ 1)};
+    for (unsigned i = 0; i < 4; i++) {
+        struct certificate_subject subject = {.node_id = ids[i]};
+        memcpy(subject.cluster_id, people_cluster, CLUSTER_ID_LEN);
+        struct buf request = {.len_max = CERTIFICATE_TEXT_LEN_MAX};
+        struct buf certificate = {.len_max = CERTIFICATE_TEXT_LEN_MAX};
+        credentials_request(&node, &request);
+        assert_int_equal(
+            credentials_sign(&node, buf_slice(&request), &subject, people_now_s(), &certificate),
+            STATUS_OK);
+        assert_int_equal(passes_id_check(&node, buf_slice(&certificate)), i < 2);
+        buf_deinit(&request);
+        buf_deinit(&certificate);
+    }
+    credentials_deinit(&node);
+}
+
 /* A spare heard of the next authority from a leader that was lost with the key, and leads now. */
 UNIT(test_credentials__the_only_key_is_not_given_up_for_trust_without_one)
 {
