@@ -191,3 +191,46 @@ def case_manual_backup():
         check_voters(reader, everybody)
         check(held and leases(reader, "node3") == held, f"{held} is not kept")
     return f"{count} commands"
+
+
+def prepare_to_shut_out(reader):
+    """Adds the standby, with a network port, and sets the page's variables to the tokens' ids."""
+    node1 = reader.shells["node1#"]
+    known, = ask(reader, "node1", "cluster invites")["invites"]  # node3 has joined with it
+    token = node1.run("tenure cluster invite")[1][0]
+    joined = reader.shells["node4#"].run(
+        """echo 'name = "node4"; advertise = "10.77.0.4:7420"; api = "10.77.0.4:7422";"""
+        """ join_file = "/etc/tenure/join-token"' >> /etc/tenure/tenured.conf;"""
+        f" (umask 077; echo {token} > /etc/tenure/join-token); systemctl restart tenured")
+    check(joined == (0, []), f"node4 does not start: {joined}")
+    wait_until(lambda: ("node4", "standby") in [
+        (member["name"], member["role"])
+        for member in ask(reader, "node1", "cluster members")["members"]], "node4 is a standby")
+    ask(reader, "node1", "access grant workers lock default")
+    access_id = ask(reader, "node1", "access token workers workers.token")["token_id"]
+    ask(reader, "node1", "cluster invite --ephemeral")
+    ephemeral, = (row for row in ask(reader, "node1", "cluster invites")["invites"]
+                  if row["ephemeral"])
+    node1.run(f"cp workers.token old.token; OLD_ACCESS_ID={access_id}; "
+              f"KNOWN_ID={known['invite_id']}; OLD_EPHEMERAL_ID={ephemeral['invite_id']}")
+
+
+@pytest.mark.timeout(180)
+def case_manual_shut_out():
+    """The lease of the getting-started page stays, and only the new token file is of use."""
+    def read_with(file):
+        return reader.shells["node1#"].run(
+            f"tenure owner report --socket 'tenure://10.77.0.4?token_file={file}'")
+
+    with getting_started(4) as reader:
+        prepare_to_shut_out(reader)
+        wait_until(lambda: read_with("old.token")[0] == 0, "the old file works at first")
+        held = leases(reader, "node1")
+        lose(reader, "node3")
+        count = reader.follow("docs/security.md")
+        check_voters(reader, ["node1", "node2", "node4"])
+        check(held and leases(reader, "node4") == held, f"{held} is not kept")
+        new, old = read_with("workers.token"), read_with("old.token")
+        check(new[0] == 0, f"with the new file: {new}")
+        check(old[0] != 0 and "is not trusted" in old[1][0], f"with the old file: {old}")
+    return f"{count} commands"
