@@ -113,11 +113,13 @@ def case_nodes_that_joined_a_drill_stop():
         misled = Sidecar(cluster, cluster.invitation)
         misled.join()
         check(misled.status()["generation"] == 2, "it has joined the drill")
+        stray_token = take(misled, "other")
         for node in members:
             node.resume()
         check(exit_code_of(old) == STOPPED and exit_code_of(misled) == STOPPED, misled.tail())
         misled.join()
         expect_held(misled, "box", token)
+        check(take(misled, "other") > stray_token, "tokens have gone back")
 
 
 def case_real_recovery_met_through_a_newcomer():
