@@ -7,7 +7,6 @@ import inspect
 import random
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -82,29 +81,15 @@ def test_both_clients_have_the_same_verbs():
 
 
 @pytest.fixture
-def stalls(node):
-    """The periods of over 0.4 s in which a thread with its own client got no write done. A
-    cancelled call has one second for two writes: its claim and the release."""
-    def probe():
-        with tenure.Client(node.socket_path, namespace="stalls") as client:
-            last_s = time.monotonic()
-            while not done.wait(0.02):
-                client.take("probe", ttl_ms=KEPT_MS, deadline_ms=60_000)
-                began_s, last_s = last_s, time.monotonic()
-                if last_s - began_s > 0.4:
-                    found.append((began_s, last_s))
-
-    found, done = [], threading.Event()
-    with ThreadPoolExecutor(1) as pool:
-        probing = pool.submit(probe)
-        yield found
-        done.set()
-        probing.result()
+def unhurried(monkeypatch):
+    """Lifts the limit on the cleanup of a cancelled call, which test_cancel_timing.py tests."""
+    monkeypatch.setattr("tenure._internal.rpc.driver._RELEASE_NS_MAX", int(WAIT_S * 10**9))
 
 
+@pytest.mark.usefixtures("unhurried")
 @on_loop
-async def test_of_a_thousand_cancelled_claims_none_holds_its_key(client, keeper, stalls):
-    cancelled, granted, slow = [], [], {}
+async def test_of_a_thousand_cancelled_claims_none_holds_its_key(client, keeper):
+    cancelled, granted = [], []
 
     async def work(worker):
         span_s = 0.01
@@ -114,23 +99,14 @@ async def test_of_a_thousand_cancelled_claims_none_holds_its_key(client, keeper,
             task = asyncio.create_task(acquire(how, client, keeper, key))
             await asyncio.sleep(random.uniform(0, span_s))
             task.cancel()
-            began_s = time.monotonic()
             is_cancelled = await was_cancelled(task)
-            if is_cancelled and time.monotonic() - began_s > 0.9:
-                slow[key] = began_s
             (cancelled if is_cancelled else granted).append(key)
             span_s *= 1.05 if is_cancelled else 0.8  # follows how long a claim takes here
 
     await asyncio.gather(*map(work, range(16)))
     await asyncio.sleep(1)
-    held = {lease.key async for lease in client.leases()}
-    stalled = {key for key, began_s in slow.items()
-               if any(from_s < began_s + 1 and began_s < to_s for from_s, to_s in stalls)}
-    assert held - stalled == set(granted)
+    assert {lease.key async for lease in client.leases()} == set(granted)
     assert granted and not any(map(keeper.holds, cancelled))
-    if held & stalled:
-        assert len(stalled) <= 3 * 16, "more slow cancellations than three stalls explain"
-        pytest.xfail("a cancelled call gives its release one second, and the machine stalled")
 
 
 @pytest.mark.parametrize("again", [False, True], ids=["once", "at_every_await"])

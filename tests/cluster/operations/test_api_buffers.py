@@ -3,6 +3,8 @@ import contextlib
 import pathlib
 import resource
 import select
+import socket
+import threading
 import time
 
 import msgpack
@@ -48,15 +50,34 @@ def case_paced_requests():
     return f"16 requests of {len(request) / 1e6:.0f} MB"
 
 
+@contextlib.contextmanager
+def reading_slowly(apis):
+    """Empties each socket's buffer every 2 s. A node closes a connection that reads nothing for
+    5 s, so without this a slow node would never reach its limit on memory."""
+    def read():
+        while not done.wait(2):
+            for connection in select.select([api.socket for api in apis], [], [], 0)[0]:
+                with contextlib.suppress(ConnectionError):
+                    connection.recv(MIB // 4, socket.MSG_DONTWAIT)
+
+    done, reader = threading.Event(), threading.Thread(target=read)
+    reader.start()
+    try:
+        yield
+    finally:
+        done.set()
+        reader.join()
+
+
 def case_unread_memory():
-    """Replies of 1 GB that nobody reads take 256 MiB, also where the node can have little more."""
+    """Replies of 4 GB that nobody reads take 256 MiB, also where the node can have little more."""
     with Cluster(1) as cluster, contextlib.ExitStack() as stack:
         node = cluster.nodes[0]
         keys = [f"{number:04d}" + "k" * 500 for number in range(1000)]
         with node.api() as api:
             api.pipelined("take", keys, 200, owner="o" * 250, ttl_ms=600000, meta=b"m" * 1000)
             api.result("list", limit=1000)
-        apis = [stack.enter_context(node.api()) for _ in range(40)]
+        apis = [stack.enter_context(node.api()) for _ in range(160)]
         time.sleep(0.1)
         before_kib = memory_kib(node, "VmRSS:")
         if "libasan" not in pathlib.Path(f"/proc/{node.process.pid}/maps").read_text("ascii"):
@@ -65,19 +86,21 @@ def case_unread_memory():
         node.pause()  # so that it finds all requests in one turn of its loop
         for api in apis:
             api.socket.sendall(msgpack.packb([0, 1, "list", {"limit": 1000}]) * 15)
-        resumed_s = time.monotonic()
         node.resume()
+
+        def grown_kib():
+            check(node.process.poll() is None, f"exit {node.process.returncode} under the cap")
+            return memory_kib(node, "VmHWM:") - before_kib
 
         def closed():
             check(node.process.poll() is None, f"exit {node.process.returncode} under the cap")
             with contextlib.suppress(ApiError), node.api() as api:
                 return api.result("metrics")["fields"]["tenure_api_connections_unread_total"]
             return 0
+
+        with reading_slowly(apis):
+            wait_until(lambda: grown_kib() > 250 * 1024, "the replies reach the limit", 60)
         wait_until(closed, "connections are closed")
-        took_s = time.monotonic() - resumed_s
         serves(node)
-        grown_kib = memory_kib(node, "VmHWM:") - before_kib
-        # After 5 s a node closes the connections for their age, even below the cap.
-        check(grown_kib > 200 * 1024 or took_s >= 5, f"the replies took only {grown_kib} KiB")
-        judge_memory(node, grown_kib, (256 + 16) * 1024, "unread replies")
-    return f"{grown_kib / 1024:.0f} MiB"
+        judge_memory(node, grown_kib(), (256 + 16) * 1024, "unread replies")
+        return f"{grown_kib() / 1024:.0f} MiB"

@@ -3,6 +3,7 @@ one is never refused."""
 import collections
 import contextlib
 import ctypes
+import os
 import random
 import shutil
 import subprocess
@@ -200,10 +201,14 @@ def case_shared_ticket() -> None:
         check(not waiter.possessions(api), "the ticket is left, and keeps others from the key")
 
 
-def is_served(end: str, took_s: float) -> bool:
-    """Fails for a refusal, unless it took so long that the node may have stalled for 250 ms."""
-    check(end == "200" or took_s > 0.2, f"a prompt write ends with {end} after {took_s:.3f} s")
-    return end == "200"
+def prioritize(nodes: list[Node]) -> None:
+    """A write is prompt only if its node reads it within 250 ms, so the nodes' loops must not wait
+    for the other tests on this machine."""
+    try:
+        for node in nodes:
+            os.setpriority(os.PRIO_PROCESS, node.process.pid, -20)
+    except PermissionError:
+        raise Skip("this needs the right to raise a priority") from None
 
 
 def case_slow_commit() -> None:
@@ -212,22 +217,17 @@ def case_slow_commit() -> None:
     with Cluster(3, options=HTTP) as cluster, contextlib.ExitStack() as stack:
         token_file, lease = cluster.token_file(), {"key": "k", "owner": "a"}
         wait_reported(cluster)
-
-        def release() -> bool:
-            leader, node = cluster.leader(), cluster.followers()[0]
-            api, renewer = (connect(stack, node, token_file) for _ in range(2))
-            outcome(api, "acquire", ttl_ms=TTL_MS, **lease)
-            outcome(renewer, "renew", ttl_ms=TTL_MS, **lease)
+        prioritize(cluster.nodes)
+        leader, node = cluster.leader(), cluster.followers()[0]
+        api, renewer = (connect(stack, node, token_file) for _ in range(2))
+        outcome(api, "acquire", ttl_ms=TTL_MS, **lease)
+        outcome(renewer, "renew", ttl_ms=TTL_MS, **lease)
+        time.sleep(GIVE_UP_S)
+        with delayed("frozen_leader", cluster, leader):
+            api.send_post("release", **PATIENT, **lease)
             time.sleep(GIVE_UP_S)
-            with delayed("frozen_leader", cluster, leader):
-                sent = time.monotonic()
-                api.send_post("release", **PATIENT, **lease)
-                renewer.get("count", stale="true")  # now the node has read the release too
-                read_s = time.monotonic() - sent
-                time.sleep(GIVE_UP_S)
-            return is_served(end_of(api), read_s)
-
-        wait_until(release, "a release is served", 60)
+        end = end_of(api)
+        check(end == "200", f"a prompt release ends with {end}")
 
 
 def node_counter(node: Node, name: str) -> int:
@@ -290,8 +290,8 @@ def is_held(api: HttpApi) -> bool:
 @pytest.mark.timeout(300)
 def case_prompt_writes(seed: int) -> str:
     """One owner writes through all nodes and a sidecar: on idle, new and half-closed connections,
-    and beside renewals. Without `index`, a write may be refused only if it is half-closed, crosses
-    another call, or meets a stall of 250 ms."""
+    and beside renewals. Without `index`, a write may be refused only if it is half-closed, or
+    crosses another call."""
     rng, done = random.Random(seed), threading.Event()
     with Cluster(4, options=HTTP, ready=False) as cluster, contextlib.ExitStack() as stack:
         *voters, sidecar = cluster.nodes
@@ -301,6 +301,7 @@ def case_prompt_writes(seed: int) -> str:
         cluster.wait_ready()
         token_file = cluster.token_file()
         wait_reported(cluster)
+        prioritize(cluster.nodes)
         pool = [connect(stack, node, token_file, tls=False) for node in 25 * cluster.nodes]
         lease = {"key": "k", "owner": "a"}
         cycle = [("acquire", {"ttl_ms": TTL_MS, **lease}), ("claim", {"ttl_ms": TTL_MS, **lease}),
@@ -333,7 +334,8 @@ def case_prompt_writes(seed: int) -> str:
                 api.send_post(verb, **PATIENT, **params)
                 end = end_of(api)
                 if renewed_s < sent_s and not was_dropped:
-                    is_served(end, time.monotonic() - sent_s)
+                    check(end == "200", f"a prompt {verb} ends with {end} after "
+                                        f"{time.monotonic() - sent_s:.3f} s")
                 ends[end] += 1
                 continue
             with HttpApi(rng.choice(cluster.nodes), token_file, tls=False) as new:
@@ -347,16 +349,12 @@ def case_prompt_writes(seed: int) -> str:
             ends[end] += 1
         check(ends["200"] > 900, f"prompt writes are refused: {ends}")
         keys = [f"{number:030}" for number in range(3000)]  # these become several commands
-
-        def release_many() -> bool:
-            for half, reader in (keys[:1500], pool[0]), (keys[1500:], pool[4]):  # both at node 1
-                outcome(pool[1], "claim", keys=half, owner="a", ttl_ms=TTL_MS)
-                reader.post("count")
-            time.sleep(GIVE_UP_S)
-            sent_s = time.monotonic()
-            pool[0].send_post("release", keys=keys, owner="a", **PATIENT)
-            return is_served(end_of(pool[0]), time.monotonic() - sent_s)
-
-        wait_until(release_many, "a large release is served", 60)
+        for half, reader in (keys[:1500], pool[0]), (keys[1500:], pool[4]):  # both at node 1
+            outcome(pool[1], "claim", keys=half, owner="a", ttl_ms=TTL_MS)
+            reader.post("count")
+        time.sleep(GIVE_UP_S)
+        pool[0].send_post("release", keys=keys, owner="a", **PATIENT)
+        end = end_of(pool[0])
+        check(end == "200", f"a large prompt release ends with {end}")
         equal_digests(voters)
     return f"1,000 writes without index: {dict(ends)}; 200 with it: all done"
