@@ -9,6 +9,7 @@
 #define STEP_MS           10u
 #define ROUND_TRIP_MS_MAX 1900u /* from TIMEOUT_DEAD on, a sidecar can be shut out */
 #define FAULT_MS_MAX      3000u
+#define LAST_FRAMES_MS    200u
 #define SERVED_MS_MAX     20000u
 
 /* A machine has one fault at a time. */
@@ -57,6 +58,19 @@ static void kill_node(struct sim_node *node)
     sim_kill(node);
 }
 
+/* The network holds up what the node sends in its last moments, until after its death. */
+static void delay_last_frames(struct scene *scene, const struct sim_node *node)
+{
+    struct sim *sim = scene->sim;
+    struct machine *machine = &scene->machines[node->idx];
+    uint64_t lasts_ms = LAST_FRAMES_MS + rng_below(&sim->rng, FAULT_MS_MAX);
+    sim_note(sim, "last frames", node->idx, lasts_ms);
+    machine->fault_ends_ns = sim->clock.now_ns + lasts_ms * SIM_MS;
+    machine->cut_to = (1u << SIM_NODES_MAX) - 1;
+    update_ways(scene);
+    sim_steps(sim, LAST_FRAMES_MS);
+}
+
 /* Does nothing while a link to the vacant machine's last process remains. */
 static void replace_sidecar(struct scene *scene, unsigned host)
 {
@@ -65,6 +79,9 @@ static void replace_sidecar(struct scene *scene, unsigned host)
         if (scene->hosts[i]->replica != NULL && scene->hosts[i]->link[successor->idx] != 0) {
             return;
         }
+    }
+    if (rng_chance(&scene->sim->rng, 300)) {
+        delay_last_frames(scene, scene->hosts[host]);
     }
     scene->vacant = scene->hosts[host];
     scene->hosts[host] = successor;
