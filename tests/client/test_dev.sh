@@ -101,4 +101,10 @@ grep -q 'Not a directory' "$folder/err" || fail "a file as a parent: $(cat "$fol
 long=$folder/$(printf '%0110d' 0)
 "$tenure" cluster dev 1 --dir "$long" 2>"$folder/err" && fail "a long path was taken"
 grep -q '107 bytes' "$folder/err" || fail "a long path: $(cat "$folder/err")"
+# Such a path works where it is given as a short relative one, and can be stopped by either.
+(mkdir -p "$long" && cd "$long" && "$tenure" cluster dev 1 --dir near) >"$folder/out" ||
+    fail "a short path in a long directory"
+stopped=$("$tenure" cluster dev --stop --dir "$long/near")
+grep -q 'socket near/1/api.sock ' "$folder/out" || fail "$(cat "$folder/out")"
+expect "a stop by the long path" "stopped 1 nodes" "$stopped"
 echo "cluster dev: all as expected; three voters with TLS after $took ms"

@@ -72,7 +72,8 @@ struct dev_node {
 };
 
 struct dev {
-    char dir[PATH_MAX];
+    char dir[PATH_MAX];    /* absolute */
+    const char *given_dir; /* as on the command line */
     bool no_tls;
     bool redis;
     bool api;
@@ -92,6 +93,7 @@ static enum exit_code stop(struct cli *cli, struct dev *dev);
 static bool dev_open(struct dev *dev, const char *dir, bool create);
 static bool make_directories(const char *dir);
 static bool node_open(struct dev *dev, unsigned number, bool create);
+static bool choose_socket(const struct dev *dev, struct dev_node *node, unsigned number);
 static bool path_of(char *out, const char *directory, const char *name);
 static bool warn_of_stopped_members(struct dev *dev);
 static bool nodes_start(struct dev *dev, bool joining);
@@ -335,6 +337,7 @@ static bool dev_open(struct dev *dev, const char *dir, bool create)
         complain(dir, strerror(errno));
         return false;
     }
+    dev->given_dir = dir;
     unsigned count = create ? dev->count : NODES_MAX;
     for (unsigned i = 0; i < count; i++) {
         if (!node_open(dev, i + 1, create)) {
@@ -371,7 +374,6 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
     (void)snprintf(name, sizeof name, "%u", number);
     if (!path_of(node->directory, dev->dir, name) ||
         !path_of(node->data, node->directory, "data") ||
-        !path_of(node->socket, node->directory, "api.sock") ||
         !path_of(node->log, node->directory, "log") ||
         !path_of(node->pid_file, node->directory, "pid") ||
         !path_of(node->address_file, node->directory, "address") ||
@@ -385,17 +387,19 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
     if (!create && access(node->directory, F_OK) != 0) {
         return true; /* number stays 0: there is no such node */
     }
-    if (strlen(node->socket) > SOCKET_LEN_MAX) {
-        complain("--dir must be shorter: a socket's path has at most 107 bytes", node->socket);
+    node->number = number;
+    node->joins = number > 1 && access(node->identity, F_OK) != 0;
+    if (!create) {
+        return true; /* such a node is not called, so its socket's path may have any length */
+    }
+    if (!choose_socket(dev, node, number)) {
         return false;
     }
-    if (create && ((mkdir(node->directory, 0700) != 0 && errno != EEXIST) ||
-                   (mkdir(node->data, 0700) != 0 && errno != EEXIST))) {
+    if ((mkdir(node->directory, 0700) != 0 && errno != EEXIST) ||
+        (mkdir(node->data, 0700) != 0 && errno != EEXIST)) {
         complain(node->directory, strerror(errno));
         return false;
     }
-    node->number = number;
-    node->joins = number > 1 && access(node->identity, F_OK) != 0;
     struct tenure_options options = {.socket = node->socket, .deadline_ms = WRITE_MS_MAX};
     struct tenure_failure failure;
     if (tenure_client_create(&options, &node->client, &failure) != TENURE_ERROR_NONE) {
@@ -403,6 +407,21 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
         return false;
     }
     return true;
+}
+
+/* The absolute path works from any directory. Where it is too long for a socket, the path as it was
+ * given may still fit. Prints an error and returns false if neither does. */
+static bool choose_socket(const struct dev *dev, struct dev_node *node, unsigned number)
+{
+    const char *dirs[] = {dev->dir, dev->given_dir};
+    for (size_t i = 0; i < sizeof dirs / sizeof dirs[0]; i++) {
+        int len = snprintf(node->socket, sizeof node->socket, "%s/%u/api.sock", dirs[i], number);
+        if (len > 0 && (size_t)len <= SOCKET_LEN_MAX) {
+            return true;
+        }
+    }
+    complain("--dir must be shorter: a socket's path has at most 107 bytes", node->socket);
+    return false;
 }
 
 static bool path_of(char *out, const char *directory, const char *name)

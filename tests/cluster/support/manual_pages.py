@@ -9,8 +9,8 @@ import tempfile
 from console import ROOT, Reader, Shell
 
 
-def temporary_folder():
-    return tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", "/var/tmp"))
+def temporary_folder(name=None):
+    return tempfile.TemporaryDirectory(prefix=name, dir=os.environ.get("TMPDIR", "/var/tmp"))
 
 
 @contextlib.contextmanager
@@ -18,10 +18,11 @@ def checkout(cluster_folder, prefix=(), installed=True):
     """A shell in a checkout that has nothing but the Python package and what scripts/demo builds.
 
     With `installed`, it has run the line of installing.md that puts both on its paths, and has
-    moved to an empty directory, as a reader without a checkout would have.
+    moved to an empty directory, as a reader without a checkout would have. The checkout's path is
+    longer than a socket's may be.
     """
     build = os.environ["TENURE_BUILD"]
-    with temporary_folder() as source, temporary_folder() as empty:
+    with temporary_folder(108 * "x") as source, temporary_folder() as empty:
         for link, target in (("build/dev", build), ("client/python", f"{ROOT}/client/python")):
             pathlib.Path(source, link).parent.mkdir()
             pathlib.Path(source, link).symlink_to(target)
