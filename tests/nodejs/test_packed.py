@@ -1,4 +1,5 @@
 """Each way to load the packed Node.js client, in a project outside the checkout."""
+import json
 import os
 import runpy
 import shutil
@@ -122,3 +123,20 @@ def case_packed_file_is_program_and_library(path, run, tmp_path):
     check(said.startswith("started ") and said.endswith("stopped\n"), said)
     (tmp_path / "main.mjs").write_text(PROGRAM.replace("tenure-client", path))
     check(run("node", "main.mjs") == "true\n", "the second hold was not refused")
+
+
+def case_packs_with_its_own_node_modules(archive, tmp_path):
+    """Outside a checkout, with only the development dependencies that package.json names. Debian's
+    copies stand for what npm would install."""
+    package = shutil.copytree(ROOT / "client/node", tmp_path / "elsewhere/client/node",
+                              ignore=shutil.ignore_patterns("node_modules"))
+    pack = [TOOLS / "bin/npm", "pack", "--offline", "--loglevel=error"]
+    refusal = subprocess.run(pack, cwd=package, text=True, capture_output=True, check=False)
+    check(refusal.returncode != 0 and "run `npm install`" in refusal.stderr, refusal.stderr)
+    for name in json.loads((package / "package.json").read_text())["devDependencies"]:
+        link = package / "node_modules" / name
+        link.parent.mkdir(exist_ok=True, parents=True)
+        link.symlink_to(next(path for folder in (TOOLS, TOOLS / "share")
+                             if (path := folder / "node_modules" / name).exists()))
+    subprocess.run(pack, cwd=package, check=True)
+    check(next(package.glob("*.tgz")).read_bytes() == archive.read_bytes(), "the packages differ")
