@@ -9,8 +9,8 @@ import pytest
 pytestmark = [pytest.mark.pure, pytest.mark.quick]
 
 SCRIPTS = pathlib.Path(__file__).resolve().parents[2] / "scripts"
-TOOLS = ("awk basename cat cp dirname env grep mkdir mktemp nproc rm sed sort stat tail tar "
-         "tee true").split()
+TOOLS = ("awk basename bash cat cp dirname env grep mkdir mktemp nproc rm sed sort stat tail "
+         "tar tee true").split()
 # `has/NAME` and `offers/PACKAGE` hold versions. What has no such file is there, and new enough.
 STUBS = {
     "id": "echo 1000",
@@ -117,6 +117,33 @@ def test_a_moved_checkout_keeps_only_the_builds_that_no_preset_names(run, tmp_pa
               for name in ("dev", "quick", "release", "mine")}
     assert run("setup --build", caches).returncode == 0
     assert [one.parent.name for one in tmp_path.glob("build/*/CMakeCache.txt")] == ["mine"]
+
+
+@pytest.mark.parametrize("script", ["demo", "check", "container"])
+def test_a_script_can_be_given_to_sh(run, tmp_path, script):
+    run("../start", {"has/liblz4": "", "start": f"#!/bin/sh\n/bin/sh scripts/{script}"},
+        {"apt-get": None})
+    assert (tmp_path / "docker-run").exists()
+
+
+def test_the_compiler_in_cc_stands_in_for_gcc(run):
+    assert run("setup --demo", stubs={"gcc": None, "mycc": STUBS["gcc"], "apt-get": None},
+               CC="mycc -pipe").returncode == 0
+
+
+def test_a_compiler_that_is_not_installed_is_named(run):
+    done = run("setup --demo", CC="mycc")
+    assert done.returncode == 1 and "CC names mycc" in done.stderr
+
+
+@pytest.mark.parametrize("compiler, kept", [("", {"dev", "quick"}), ("gcc", {"dev", "quick"}),
+                                            ("mycc", {"quick"})])
+def test_another_compiler_resets_the_builds_that_use_cc(run, tmp_path, compiler, kept):
+    (tmp_path / "build").mkdir()
+    cache = f"CMAKE_HOME_DIRECTORY:INTERNAL={tmp_path}\nCMAKE_C_COMPILER:STRING={tmp_path}/bin/gcc"
+    run("setup --build", {f"build/{name}/CMakeCache.txt": cache for name in ("dev", "quick")},
+        {"mycc": STUBS["gcc"]}, CC=compiler)
+    assert {one.parent.name for one in tmp_path.glob("build/*/CMakeCache.txt")} == kept
 
 
 def test_ctrl_c_ends_the_check_though_the_running_step_handles_it(run):

@@ -33,15 +33,27 @@ def test_the_demo_starts_with_a_long_tmpdir_and_ends_cleanly_on_ctrl_c(tmp_path)
     assert folder not in pathlib.Path("/proc/net/unix").read_text(errors="replace")
 
 
-@pytest.mark.slow
-def test_a_space_in_the_path_of_the_checkout_splits_no_option_of_the_compiler(tmp_path):
-    checkout = tmp_path / "my checkouts"
+def configure(checkout, *options, **environment):
+    """Returns the compiler's commands for a new checkout at that path, as lists of words."""
     checkout.mkdir()
     for entry in pathlib.Path(ROOT).iterdir():
         if entry.name != "build":
             (checkout / entry.name).symlink_to(entry)
-    subprocess.run(["cmake", "--preset", "dev"], cwd=checkout, check=True)
+    subprocess.run(["cmake", "--preset", "dev", *options], cwd=checkout, check=True,
+                   env={**os.environ, **environment})
     units = json.loads((checkout / "build/dev/compile_commands.json").read_text())
-    words = {word for unit in units for word in shlex.split(unit["command"])}
+    return [shlex.split(unit["command"]) for unit in units]
+
+
+@pytest.mark.slow
+def test_the_build_uses_the_compiler_in_cc(tmp_path):
+    commands = configure(tmp_path / "tenure", "-DTENURE_TESTS=OFF", CC="clang")
+    assert {os.path.basename(words[0]) for words in commands} == {"clang"}
+
+
+@pytest.mark.slow
+def test_a_space_in_the_path_of_the_checkout_splits_no_option_of_the_compiler(tmp_path):
+    checkout = tmp_path / "my checkouts"
+    words = {word for command in configure(checkout) for word in command}
     assert str(checkout) in words
     assert [word for word in words if word.startswith("checkouts")] == []
