@@ -1,6 +1,7 @@
 """Writes benchmarks.md and its plots from the published rows. The fixed text is page.txt."""
 import os
 import re
+import statistics
 import string
 import textwrap
 
@@ -16,11 +17,11 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 NAMES = {TENURE: "Tenure", ETCD: "etcd", REPLICATED: "Replicated Redis", REDIS: "One Redis"}
 # Why Tenure can be behind in a group of rows. The page says so only where it is.
 CAUSES = {
-    "Writes": "Three nodes check, encrypt and sync each write, on shared cores.",
-    "Reads": "A majority must confirm a linearizable read.",
-    "Large tables": "A lease needs memory for its fencing token and two indexes.",
-    "Python": "A few Python threads make only small batches.",
-    "Renewals": "Tenure syncs every renewal on a majority.",
+    "Writes": "Takes: three nodes check, encrypt and sync each write, on shared cores.",
+    "Reads": "Reads: a majority must confirm a linearizable read.",
+    "Large tables": "Memory: a lease needs memory for its fencing token and two indexes.",
+    "Python": "Python: a few threads make only small batches.",
+    "Renewals": "Renewals: Tenure syncs each on a majority.",
 }
 
 
@@ -51,11 +52,11 @@ class Page:
         return [[line.label, *(entry["cells"].get(column, "") for column in columns)]
                 for line, entry in self.entries(lines)]
 
-    def compared(self, lines):
+    def compared(self, lines, columns=tuple(NAMES)):
         ratios = [factor(min(entry["leads"].values())) if entry["leads"] else ""
                   for _, entry in self.entries(lines)]
-        return table(["", *NAMES.values(), "Ratio"], (
-            [*cells, ratio] for cells, ratio in zip(self.cells(lines, NAMES), ratios)))
+        return table(["", *map(NAMES.get, columns), "Ratio"], (
+            [*cells, ratio] for cells, ratio in zip(self.cells(lines, columns), ratios)))
 
     def headline(self):
         port, socket = (self.rows.get(line.label) for line in (rows.REMOTE, rows.SYNCED))
@@ -76,7 +77,8 @@ class Page:
     def outlasted(self):
         def cell(name, system):
             lengths_ms = self.outlast[name][system]
-            return spread(lengths_ms) + " or more" * (min(lengths_ms) == LADDERS[name].steps_ms[-1])
+            is_last_step = statistics.median(lengths_ms) == LADDERS[name].steps_ms[-1]
+            return "at least " * is_last_step + spread(lengths_ms)
 
         if not self.outlast:
             return "No figures are published yet."
@@ -130,6 +132,7 @@ def write(published, folder):
             headline=page.headline(), results=page.compared(rows.MAIN), losses=page.losses(),
             port=table([rows.PORT_HEAD, ""], page.cells(rows.AT_PORT)),
             sidecars=table([rows.SIDECARS_HEAD, ""], page.cells(rows.WITH_SIDECARS)),
+            one_voter=page.compared(rows.ONE_VOTER, (TENURE, REDIS)),
             further=page.compared([rows.SET, *rows.FURTHER]),
             alone=table(["Tenure alone", ""], page.cells(rows.ALONE)), machine=page.machine(),
             outlasted=page.outlasted(),

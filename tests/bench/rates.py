@@ -80,6 +80,14 @@ def case_reads(trial):
     trial.at_least("a follower's reads over the leader's", ratio, 0.8, goal=1)
 
 
+def case_one_voter(trial):
+    """Takes and reads at 1 and 64 connections, of one voter beside one Redis."""
+    systems = {TENURE: trial.start(Cluster, 1), REDIS: trial.start(Redis)}
+    trial.warm(*systems.values())
+    trial.interleave({f"alone/{workload}/{count}": trial.cells(systems, workload, count)
+                      for workload in ("take", "owner") for count in (1, 64)})
+
+
 def case_shapes(trial):
     """The mixed load at 16 and 256 connections, and contention (W2, W3)."""
     systems = three_systems(trial)
@@ -89,14 +97,12 @@ def case_shapes(trial):
 
 
 def case_variants(trial):
-    """Tenure with one voter, and etcd with its defaults or with renewals that it replicates."""
+    """etcd with its defaults, and with renewals that it replicates."""
     systems = {TENURE: trial.cluster(), ETCD: trial.start(Etcd),
                "etcd defaults": trial.start(Etcd, tuned=False)}
-    alone = trial.start(Cluster, 1)
-    trial.warm(alone, *systems.values())
+    trial.warm(*systems.values())
     trial.interleave({
         "take/64": trial.cells(systems, "take", 64),
-        "take/1": trial.cells({TENURE: systems[TENURE], "one voter": alone}, "take", 1),
         "mixed/64": (trial.cells(systems, "mixed", 64) |
                      trial.cells({"etcd Txn": systems[ETCD]}, "mixed_txn", 64)),
     })

@@ -98,6 +98,9 @@ MAIN = [
     Line(f"Memory of a node with {LEASES:,} leases, MB", f"memory/{LEASES}", "rss_mb",
          "Large tables"),
 ]
+ONE_VOTER = [Line(f"{what} per s, {connections}", f"alone/{workload}/{count}", "per_s", "One voter")
+             for what, workload in (("One voter's takes", "take"), ("One voter's reads", "owner"))
+             for connections, count in (("one connection", 1), ("64 connections", 64))]
 FURTHER = [
     Line("Python, 8 threads, calls per s", "threads", "per_s", "Python"),
     Line("Python, 32 threads, calls per s", "threads/32", "per_s", "Python"),
@@ -146,7 +149,7 @@ MACHINE = [
     SYNC,
     single("Round trip between distant nodes, ms", "round trip", "p50_ms", "network"),
 ]
-ALL = [*MAIN, SET, *FURTHER, *AT_PORT, *WITH_SIDECARS, *ALONE, *MACHINE]
+ALL = [*MAIN, *ONE_VOTER, SET, *FURTHER, *AT_PORT, *WITH_SIDECARS, *ALONE, *MACHINE]
 
 
 def measured(figures, line):
