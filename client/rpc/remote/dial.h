@@ -66,8 +66,9 @@ NODISCARD enum status dial_run(struct dial *dial, uint64_t deadline_ns, const in
 /* Returns true if the search has dialled an address again more often than a narrow one may. */
 bool dial_was_wide(const struct dial *dial);
 
-/* Returns when a connection of the search last ended after a long silence, or 0. A balancer ends
- * one so when it gives up on a dead node, and the search then goes on as a failover. */
+/* Returns when a connection of the search last ended after a long silence, or 0. A balancer closes
+ * a silent connection when it gives up on a dead node, and the search then goes on as a
+ * failover. */
 uint64_t dial_dead_node_ns(const struct dial *dial);
 
 /* Says what became of each node so far, such as "a:7422: Connection refused; b:7422: ...". */
