@@ -1,6 +1,6 @@
 # Tenure for a DeerFlow that its own scripts/deploy.sh runs: an overlay for our docker-compose.yml,
-# not for theirs. docs/deerflow.md has the steps. That script runs one gateway; three or more can
-# each run a replica instead, as the same page shows.
+# not for theirs. README.md has the steps. That script runs one gateway; three or more can
+# each run a replica instead, as docs/deerflow.md shows.
 #
 # That script takes no further file and removes orphans, and its `down` removes its network. So the
 # nodes are a project of their own, and share only a folder with it: DEER_FLOW_HOME, which the

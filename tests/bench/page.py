@@ -136,7 +136,7 @@ def write(published, folder):
             further=page.compared([rows.SET, *rows.FURTHER]),
             alone=table(["Tenure alone", ""], page.cells(rows.ALONE)), machine=page.machine(),
             outlasted=page.outlasted(),
-            before_kill=BEFORE_KILL_S, trouble=BEFORE_KILL_S + AFTER_KILL_S,
+            trouble=BEFORE_KILL_S + AFTER_KILL_S,
             depth=DEPTH, others=round(disturbance.OTHERS_MAX * 100),
             sync_factor=disturbance.SYNC_FACTOR_MAX, rounds_min=disturbance.ROUNDS_MIN)
     with open(os.path.join(folder, "benchmarks.md"), "w", encoding="utf-8") as file:

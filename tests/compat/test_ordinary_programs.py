@@ -1,7 +1,7 @@
 """Ordinary programs, without faults, against earlier releases and today's nodes. A kind of call
 that a release always served must be served today. A refusal such as HELD counts as served.
 
-The one exception is AMBIGUOUS, which docs/upgrading.md describes."""
+The one exception is AMBIGUOUS, which the changelog describes under 0.5.0."""
 import collections
 import contextlib
 import http.client

@@ -136,9 +136,10 @@ def case_go_shares_a_semaphore(tmp_path):
 
 
 def blocks(language):
-    page = (ROOT / "docs" / "go.md").read_text("utf-8")
+    page = "".join((ROOT / name).read_text("utf-8")
+                   for name in ("docs/go.md", "client/go/kubelock/README.md"))
     found = re.findall(rf"^```{language}\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-    check(len(found) == 2, "docs/go.md has a block that no test runs")
+    check(len(found) == 2, "the pages have a block that no test runs")
     return found
 
 

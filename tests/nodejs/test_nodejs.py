@@ -156,14 +156,15 @@ def need_tools():
 
 
 def build_server(cluster, urls, port):
-    """Follows docs/node.md outside the checkout. An export lasts until the server gets SIGUSR2."""
+    """Follows the manual outside the checkout. An export lasts until the server gets SIGUSR2."""
     project = pathlib.Path(cluster.folder, "project")
     project.mkdir()
     (project / "package.json").write_text("{}")
     (project.parent / "node_modules/@types").mkdir(parents=True)
     (project.parent / "node_modules/@types/node").symlink_to(TOOLS / "share/nodejs/@types/node")
     runpy.run_path(str(ROOT / "scripts/release.py"))["pack_node_client"](project)
-    page = (ROOT / "docs/node.md").read_text("utf-8")
+    page = "".join((ROOT / name).read_text("utf-8")
+                   for name in ("docs/node.md", "client/node/README.md"))
     source = re.search(r"```ts\n(.*?)```", page, re.DOTALL)[1].replace("8000", str(port))
     source = re.sub(r"https://node(\d):7421", lambda found: urls[int(found[1]) - 1], source)
     (project / "server.ts").write_text(source.replace("sleep(4000, null, { signal })", "done") + """

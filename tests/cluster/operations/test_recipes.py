@@ -126,7 +126,7 @@ def follow(shell, section):
 @pytest.mark.parametrize("section", [FASTAPI, STREAM], ids=["handler", "stream"])
 def case_recipes_fastapi(section):
     """The server has a network of its own, since the page uses a fixed port."""
-    require_modules("fastapi", "uvicorn", "httpx")
+    require_modules("fastapi", "uvicorn")
     with Network(2) as network, checkout("build/recipes", network.on(0)) as shell:
         count = follow(shell, section)
         if section == STREAM:
