@@ -4,22 +4,22 @@ Safety is judged without a clock, so load cannot fake a finding. A look first re
 leases, and then asks the clients what they believe. A hold that was in before the look, and is
 believed in after the read, was believed in at the instant of the read.
 
-Survival is a race against the TTL, which a starved process must lose. So a cell whose only findings
-are of that kind is skipped, and says why, if the kernel's counters show that it was starved.
+Survival is a race against the TTL, which a starved process must lose. So a failure also says how
+long a process has waited for a processor, by the kernel's counters.
 """
 import collections
 import time
 
 from holders_bed import HANG_S
 from clients import KINDS, Driver
-from harness import Skip, TestFailure, check_time
+from harness import TestFailure, check_time
 
 TTL_S = 10
 PLACES = 2  # of a semaphore
 WAITS_MS = (50_000, 600_000)  # of the first waiter and the second: one request, and many
 LOOK_S = 0.25
 RELEASE_S = 1  # A client that cannot reach the cluster tries to release for longer than this.
-STARVED_S = 3  # of any TTL_S that one process was ready to run and did not get a processor
+OVERRUN_S_MAX = 3  # by which load may delay the stop of an example's work
 
 
 class Hold:
@@ -121,12 +121,10 @@ class Trial:
         self.promised = self.library_queues if is_promised else []  # keep leases and places
         self.holds = [hold for queue in self.queues for hold in queue.holds]
         self.findings = {}  # the first of each subject
-        self.has_certain_finding = False  # one that no lack of processor time explains
         self.starvation = Starvation()
         self.fault_s = time.monotonic()
 
-    def find(self, subject, text, is_race=False):
-        self.has_certain_finding |= not is_race
+    def find(self, subject, text):
         self.findings.setdefault(subject, f"{time.monotonic() - self.fault_s:+.1f} s: {text}")
 
     def conclude(self):
@@ -136,8 +134,6 @@ class Trial:
             f"{len(self.findings)} findings; a process waited {self.starvation.worst_s:.1f} s of "
             f"{TTL_S} for a processor",
             *(f"{subject} at {text}" for subject, text in self.findings.items())])
-        if self.starvation.worst_s > STARVED_S and not self.has_certain_finding:
-            raise Skip(f"too starved to judge survival: {report}")
         raise TestFailure(report)
 
     def look(self):
@@ -178,23 +174,22 @@ class Trial:
         late_s = read_s - hold.overrun_s
         text = f"{hold.id} works on, over {late_s:.1f} s after its lease"
         check_time(False, text)  # an idle machine allows no delay at all
-        if late_s > STARVED_S:
-            self.find(f"{hold.id} does NOT STOP", text, is_race=True)
+        if late_s > OVERRUN_S_MAX:
+            self.find(f"{hold.id} does NOT STOP", text)
 
     def judge_unreleased(self, hold, is_promised):
         """A client that was cut off may still be looking for the cluster, and try in vain."""
         has_tried = hold.done_s - hold.ending_s > RELEASE_S
         if is_promised or not has_tried:
-            self.find(f"{hold.id} is NOT RELEASED", hold.loss or "its lease is still there",
-                      is_race=has_tried)
+            self.find(f"{hold.id} is NOT RELEASED", hold.loss or "its lease is still there")
 
     def judge(self, hold, is_promised):
         if hold.state == "lost" and is_promised:
-            self.find(f"{hold.id} lost its lease", hold.loss or "", is_race=True)
+            self.find(f"{hold.id} lost its lease", hold.loss or "")
         if hold.state == "lost" and hold.loss:
             hold.end()
         if hold.failure and not hold.client.is_example and not hold.has_waited_enough():
-            self.find(f"{hold.id} gave up", hold.failure, is_race=True)
+            self.find(f"{hold.id} gave up", hold.failure)
 
     def watch_until(self, pending, what):
         """Looks until `pending` returns nothing. It returns the holds that are waited for."""
@@ -244,7 +239,7 @@ class Trial:
                         if lease["ttl_ms"] == TTL_S * 1000)
         self.watch(left_s[len(left_s) // 4] - TTL_S * 2 / 3 - 2 * LOOK_S)
         self.conclude()
-        self.starvation = Starvation()  # a slow start excuses nothing from here on
+        self.starvation = Starvation()  # a slow start explains nothing from here on
         self.look()
         self.fault_s = time.monotonic()
 
@@ -259,8 +254,7 @@ class Trial:
                 if hold.ticket and hold.ticket not in tickets and not hold.has_waited_enough():
                     self.look()
                     if hold.state == "waiting" and not queue.having("lost", "ending", "done"):
-                        self.find(f"{hold.id} lost its place", f"{hold.ticket} not in {tickets}",
-                                  is_race=True)
+                        self.find(f"{hold.id} lost its place", f"{hold.ticket} not in {tickets}")
 
     def await_notices(self):
         """Each holder whose lease has ended is told so while the fault lasts."""
@@ -296,7 +290,7 @@ class Trial:
         for queue in self.promised:
             tokens = [hold.token for hold in queue.waiters if hold.ticket and hold.token]
             if tokens != sorted(tokens):
-                self.find(f"{queue.key} is out of order", queue.waiters, is_race=True)
+                self.find(f"{queue.key} is out of order", queue.waiters)
 
     def check_nothing_left(self):
         """The drivers still run, so a forgotten renewal or wait would go on for ever."""

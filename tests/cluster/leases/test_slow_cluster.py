@@ -66,7 +66,9 @@ def pause_repeatedly(nodes, pause_s, run_s):
         time.sleep(run_s)
 
 
-@pytest.mark.parametrize("name", sick_node.SCENARIOS)
+@pytest.mark.parametrize("name", [
+    pytest.param(name, marks=[pytest.mark.time_bound] if name == "stale_candidate" else [])
+    for name in sick_node.SCENARIOS])
 def case_sick_node(name):
     """One node's trouble costs no lock of 5 s at a healthy node."""
     gap_s = sick_node.play(name, holders=lambda node: holds_at([node] * 6, ttl_s=5))

@@ -10,15 +10,10 @@ import time
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from harness import Cluster, Node, Skip, wait_until
+from harness import Cluster, Node, check_time, wait_until
 from takers import Takers
 
 SYNC_S = 0.8  # of a slow disk; a write may wait for two syncs, and after 2 s the disk is paused
-STAGINGS_MAX = 5
-
-
-class NotStaged(Skip):
-    """A scenario has not reached the state that it is about."""
 
 
 class Voters(NamedTuple):
@@ -99,8 +94,8 @@ def stale_candidate(voters: Voters) -> None:
     leader.resume()
     with other.api() as api:
         api.call("take", key="missed", owner="a", ttl_ms=60_000, deadline_ms=500)
-    if field(other, "term") != term:  # after slow syncs, a candidate asks before it has stored
-        raise NotStaged("the candidate has not fallen behind")
+    # The take must come before the candidate's sync ends, or the candidate misses nothing.
+    check_time(field(other, "term") == term, "the candidate has not fallen behind")
     leader.kill()
     disk_switch(candidate).unlink()
     time.sleep(1)
@@ -113,10 +108,8 @@ SCENARIOS = {scenario.__name__: scenario for scenario in (
 def play(name: str, build: str | None = None, holders: Callable = contextlib.nullcontext) -> float:
     """Plays a scenario on a new cluster, inside `with holders(healthy node)`. Returns the longest
     time between two grants at that node, in seconds."""
-    for _ in range(STAGINGS_MAX):
-        with contextlib.suppress(NotStaged), sick_cluster(build) as voters, holders(voters.healthy):
-            with Takers([voters.healthy]) as takers:
-                SCENARIOS[name](voters)
-                takers.await_grants()
-            return takers.longest_gap_s()
-    raise Skip(f"the machine is too busy to stage {name}")
+    with sick_cluster(build) as voters, holders(voters.healthy):
+        with Takers([voters.healthy]) as takers:
+            SCENARIOS[name](voters)
+            takers.await_grants()
+        return takers.longest_gap_s()
