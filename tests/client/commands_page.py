@@ -10,7 +10,7 @@ OPTION = re.compile(r"^  ((?:-., )?--\S+(?: (?![A-Z][a-z])\S+)?)\s+(.*(?:\n   .*
 # The page explains these once, and only names them under each command.
 SHARED = ("--owner NAME", "--ttl DURATION", "--permit KEY=LIMIT", "--meta TEXT", "--identity TEXT",
           "--namespace NAME", "--socket FILE", "--deadline DURATION", "--json", "-h, --help")
-# Every command that asks a node has these, so the page does not name them again.
+# Nearly every command has these, so the page does not name them again.
 USUAL = ("--socket FILE", "--deadline DURATION", "--json", "-h, --help")
 
 
@@ -61,7 +61,8 @@ def commands_page(helps):
     shared = [option for option in OPTION.findall(parsed["claim"]["options"])
               if option[0] in SHARED]
     paragraphs = ["\n".join(contents(parsed)), "## Common options", table(shared),
-                  "Every command that asks a node has the last four."]
+                  "Every command that asks a node has `--socket` and `--deadline`. All but `hold`, "
+                  "`elect`, `teardown` and `run` have `--json`."]
     for name, parts in parsed.items():
         paragraphs += section(name, parts, shared)
     return "\n" + "\n\n".join(paragraphs) + "\n\n"

@@ -1,4 +1,4 @@
-"""Runs the tests of the Go client under the race detector, and the programs of docs/go.md."""
+"""Runs the tests of the Go client under the race detector, and the programs of its manual."""
 import json
 import os
 import pathlib

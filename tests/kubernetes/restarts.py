@@ -37,7 +37,7 @@ def check_manifests(headless, for_clients, stateful_set, budget):
 
 
 def check_manual():
-    for page in (ROOT / "README.md", *(ROOT / "docs").glob("*.md")):
+    for page in (ROOT / "README.md", ROOT / "CHANGELOG.md", *(ROOT / "docs").glob("*.md")):
         for block in re.findall(r"^```\w*\n(.*?)^```", page.read_text(), re.M | re.S):
             assert not UNSAFE.search(block), (page, block)
 

@@ -19,6 +19,7 @@ PRIVATE = ("/etc", "/var/lib", "/var/log", "/run")
 # A block of code in Markdown: between fences, or indented after an empty line.
 BLOCK = re.compile(r"^ *(?P<fence>```|~~~)(?P<language>[^\n]*)\n(?P<body>.*?)^ *(?P=fence)"
                    r"|(?<=\n\n) {4}[^\n]*", re.MULTILINE | re.DOTALL)
+SOURCES = ("client", "deploy", "docs", "fsm", "node", "raft", "tests")
 MODULE = re.compile(r"(?:uvicorn|gunicorn|celery -A) (\w+)")
 
 
@@ -97,7 +98,9 @@ def case_manual_links():
     index = root / "docs/README.md"
     faults = [f"the index lacks {page.name}" for page in root.glob("docs/*.md")
               if page != index and f"({page.name})" not in index.read_text("utf-8")]
-    for page in (*root.glob("*.md"), *root.glob("docs/*.md")):
+    for page in (*root.glob("*.md"), *(page for folder in SOURCES
+                                       for page in root.glob(f"{folder}/**/*.md")
+                                       if "node_modules" not in page.parts)):
         prose = BLOCK.sub("", page.read_text("utf-8"))
         for path, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", prose):
             target = page.parent / path if path else page
