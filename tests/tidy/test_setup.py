@@ -131,13 +131,16 @@ def test_the_compiler_in_cc_stands_in_for_gcc(run):
                CC="mycc -pipe").returncode == 0
 
 
-def test_a_compiler_that_is_not_installed_is_named(run):
-    done = run("setup --demo", CC="mycc")
-    assert done.returncode == 1 and "CC names mycc" in done.stderr
+@pytest.mark.parametrize("script", ["demo", "check"])
+@pytest.mark.parametrize("stub", [None, "exit 1"])
+def test_a_compiler_that_does_not_work_ends_the_script(run, tmp_path, script, stub):
+    done = run(script, stubs={"mycc": stub}, CC="mycc -bogus")
+    assert done.returncode == 64 and 'CC is "mycc -bogus"' in done.stderr
+    assert not (tmp_path / "installed").exists() and not (tmp_path / "docker-run").exists()
 
 
 @pytest.mark.parametrize("compiler, kept", [("", {"dev", "quick"}), ("gcc", {"dev", "quick"}),
-                                            ("mycc", {"quick"})])
+                                            ("mycc", {"quick"}), ("gcc -m32", {"quick"})])
 def test_another_compiler_resets_the_builds_that_use_cc(run, tmp_path, compiler, kept):
     (tmp_path / "build").mkdir()
     cache = f"CMAKE_HOME_DIRECTORY:INTERNAL={tmp_path}\nCMAKE_C_COMPILER:STRING={tmp_path}/bin/gcc"

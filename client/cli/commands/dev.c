@@ -420,7 +420,8 @@ static bool choose_socket(const struct dev *dev, struct dev_node *node, unsigned
             return true;
         }
     }
-    complain("--dir must be shorter: a socket's path has at most 107 bytes", node->socket);
+    complain("--dir must be shorter, or relative: a socket's path has at most 107 bytes",
+             node->socket);
     return false;
 }
 
