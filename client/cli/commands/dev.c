@@ -93,7 +93,7 @@ static enum exit_code stop(struct cli *cli, struct dev *dev);
 static bool dev_open(struct dev *dev, const char *dir, bool create);
 static bool make_directories(const char *dir);
 static bool node_open(struct dev *dev, unsigned number, bool create);
-static bool choose_socket(const struct dev *dev, struct dev_node *node, unsigned number);
+static bool choose_socket(const struct dev *dev, struct dev_node *node);
 static bool path_of(char *out, const char *directory, const char *name);
 static bool warn_of_stopped_members(struct dev *dev);
 static bool nodes_start(struct dev *dev, bool joining);
@@ -392,7 +392,7 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
     if (!create) {
         return true; /* such a node is not called, so its socket's path may have any length */
     }
-    if (!choose_socket(dev, node, number)) {
+    if (!choose_socket(dev, node)) {
         return false;
     }
     if ((mkdir(node->directory, 0700) != 0 && errno != EEXIST) ||
@@ -411,18 +411,20 @@ static bool node_open(struct dev *dev, unsigned number, bool create)
 
 /* The absolute path works from any directory. Where it is too long for a socket, the path as it was
  * given may still fit. Prints an error and returns false if neither does. */
-static bool choose_socket(const struct dev *dev, struct dev_node *node, unsigned number)
+static bool choose_socket(const struct dev *dev, struct dev_node *node)
 {
-    const char *dirs[] = {dev->dir, dev->given_dir};
-    for (size_t i = 0; i < sizeof dirs / sizeof dirs[0]; i++) {
-        int len = snprintf(node->socket, sizeof node->socket, "%s/%u/api.sock", dirs[i], number);
-        if (len > 0 && (size_t)len <= SOCKET_LEN_MAX) {
-            return true;
-        }
+    char name[32];
+    (void)snprintf(name, sizeof name, "%u/api.sock", node->number);
+    bool absolute_fits = strlen(dev->dir) + 1 + strlen(name) <= SOCKET_LEN_MAX;
+    if (!path_of(node->socket, absolute_fits ? dev->dir : dev->given_dir, name)) {
+        return false;
     }
-    complain("--dir must be shorter, or relative: a socket's path has at most 107 bytes",
-             node->socket);
-    return false;
+    if (strlen(node->socket) > SOCKET_LEN_MAX) {
+        complain("--dir must be shorter, or relative: a socket's path has at most 107 bytes",
+                 node->socket);
+        return false;
+    }
+    return true;
 }
 
 static bool path_of(char *out, const char *directory, const char *name)
