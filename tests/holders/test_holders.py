@@ -39,12 +39,19 @@ QUICK = [("socket", "restarted"), ("list", "frozen"), ("list", "isolated")]
 SEARCHING = [("source", fault) for fault in OUTAGES]
 MARKS = {**dict.fromkeys(QUICK, pytest.mark.quick),
          **dict.fromkeys(SEARCHING, pytest.mark.xdist_group("searching"))}
-CELLS = [pytest.param(*cell, marks=MARKS.get(cell, ()))
+
+
+def marks_of(cell):
+    """Only the examples over HTTP have a bound on a time."""
+    marks = [MARKS[cell]] if cell in MARKS else []
+    return [*marks, pytest.mark.time_bound] if PATHS[cell[0]].has_http else marks
+
+
+CELLS = [pytest.param(*cell, marks=marks_of(cell))
          for cell in [*itertools.product(EVERY_PATH, EVERY_FAULT), *MORE]
          if cell not in MEANINGLESS]
 
 
-@pytest.mark.time_bound
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("path_name, fault_name", CELLS)
 def case_holders(path_name, fault_name, pytestconfig):

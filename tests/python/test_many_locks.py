@@ -3,6 +3,8 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 import tenure
 from harness import Cluster, check, check_time, wait_until
 
@@ -10,6 +12,7 @@ LOCKS = 5000
 TTL_S = 10
 
 
+@pytest.mark.time_bound
 def case_many_locks() -> str:
     lost: list[tenure.LockLease] = []
     with Cluster(3, with_api=True) as cluster:

@@ -191,7 +191,6 @@ def play_checks(cluster, node):
 
 @pytest.mark.quick
 @pytest.mark.time_bound
-@pytest.mark.time_bound
 @pytest.mark.slow
 def case_queue_commands():
     with Cluster(1) as cluster:
