@@ -10,6 +10,8 @@ from harness import Cluster, TestFailure, check, wait_until
 from node_process import judge_memory, memory_kib
 
 PATIENT = {"timeout_ms": 60_000}
+# The log in memory stays until the next snapshot. Its length depends on where the last one fell.
+LOG_KIB_MAX = 32 * 1024
 
 
 @pytest.mark.timeout(300)
@@ -26,11 +28,12 @@ def case_memory_returns() -> str:
         grown_kib = memory_kib(node, "VmRSS:") - before_kib
         check(cluster.cli(node, "cluster", "set", "tombstone_retention", "1s")[0] == 0, "set")
         wait_until(lambda: node.status()["tombstones"] == 0, "all are forgotten", 120, 0.2)
+        most_kib = LOG_KIB_MAX + (grown_kib - LOG_KIB_MAX) // 8
         try:  # a node keeps the memory of its compacted log for up to a minute
-            wait_until(lambda: memory_kib(node, "VmRSS:") - before_kib < grown_kib / 4,
-                       "three quarters are back", 80, 0.2)
+            wait_until(lambda: memory_kib(node, "VmRSS:") - before_kib < most_kib,
+                       "seven eighths of the table's memory are back", 80, 0.2)
         except TestFailure:
-            judge_memory(node, memory_kib(node, "VmRSS:") - before_kib, grown_kib // 4, "no leases")
+            judge_memory(node, memory_kib(node, "VmRSS:") - before_kib, most_kib, "no leases")
         left_kib = memory_kib(node, "VmRSS:") - before_kib
     return f"grew by {grown_kib // 1024} MiB, of which {left_kib // 1024} MiB stay"
 
