@@ -41,6 +41,9 @@ def expect_service(cluster, node, what):
 
 def expect_refusal_and_return(cluster):
     """Two full disks of three: UNAVAILABLE, naming the disk; reads go on; and all comes back."""
+    # A leader whose disk was full hands over, and only a leader with room names the others' disks.
+    wait_until(lambda: not any("disk" in node.status()["warnings"] for node in cluster.nodes),
+               "no node warns of its disk")
     serving, *others = cluster.leader(), *cluster.followers()
     with full(*others):
         with serving.api() as api:
