@@ -88,6 +88,8 @@ def case_drill_during_an_outage():
         token = take(alone, "box")
         for node in others:
             node.kill()
+        # Until it steps down, a leader that has lost its majority still tells the drill to stop.
+        wait_until(lambda: alone.status()["leader_id"] == "", "the voter has no leader")
         recover(old)
         began_s = time.monotonic()
         old.start()
