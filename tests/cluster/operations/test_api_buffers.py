@@ -83,9 +83,11 @@ def case_unread_memory():
         if "libasan" not in pathlib.Path(f"/proc/{node.process.pid}/maps").read_text("ascii"):
             cap = memory_kib(node, "VmData:") * 1024 + 320 * MIB
             resource.prlimit(node.process.pid, resource.RLIMIT_DATA, (cap, cap))
+        # A request that waits past its timeout gets only a short error.
+        request = msgpack.packb([0, 1, "list", {"limit": 1000, "timeout_ms": 60_000}])
         node.pause()  # so that it finds all requests in one turn of its loop
         for api in apis:
-            api.socket.sendall(msgpack.packb([0, 1, "list", {"limit": 1000}]) * 15)
+            api.socket.sendall(request * 15)
         node.resume()
 
         def grown_kib():
