@@ -1,4 +1,4 @@
-"""What one gateway knows about its sandboxes and the turns on them. No I/O but closing handles.
+"""What one gateway knows about its sandboxes and the turns on them. Its only I/O is to let go.
 
 An entry is *active* while it has turns and *warm* otherwise. It is one record, so it cannot be
 both. A verdict about a sandbox names its entry, and says nothing about a newer one of the same id.
@@ -14,7 +14,7 @@ from collections import OrderedDict
 from dataclasses import dataclass, field
 from typing import Any, AsyncIterator, Coroutine, Iterator, TypeVar
 
-from tenure import aio, now_ns
+from tenure import TenureError, aio, now_ns
 from tenure.sandbox.backend import Instance
 from tenure.sandbox.errors import BackendError, ClosedError
 from tenure.sandbox.spec import Spec
@@ -22,6 +22,7 @@ from tenure.sandbox.turn import TurnLease
 
 NS_PER_MS = 1_000_000
 _SCAN_AGE_MS = 10  # for which a scan stays valid, per 100 entries
+_LOST_RELEASE_MS = 250  # the deadline for releasing a lease that is not held
 _T = TypeVar("_T")
 _log = logging.getLogger("tenure.sandbox")
 
@@ -211,6 +212,17 @@ class Registry:
         if self.is_current(entry):
             self.discard(entry.instance.id)
             self.abandoned.add(entry.instance.id)
+
+    async def release_unused(self, sandbox_id: str) -> None:
+        """Releases the id's lease unless an entry answers for it. Call it with the id locked.
+
+        A lease that is not held needs its release too, or the keeper renews it after an outage.
+        Even a release that fails prevents that, so the caller does not wait long for this one.
+        """
+        if sandbox_id not in self.entries:
+            deadline_ms = None if self.keeper.holds(sandbox_id) else _LOST_RELEASE_MS
+            with contextlib.suppress(TenureError):  # its TTL ends it
+                await self.keeper.release(sandbox_id, deadline_ms=deadline_ms)
 
     async def end_turns(self, entry: Entry) -> None:
         await asyncio.gather(*(turn.release() for turn in tuple(entry.turns)))

@@ -1,0 +1,98 @@
+"""A pool renews no lease that it has no use for, however the work under that lease has ended."""
+
+import asyncio
+
+import pytest
+from fleet_bed import GRACE_MS, TTL_MS, Fleet
+from sandbox_bed import ID, PAIR, warm
+from virtual_time import NS_PER_MS, Fault
+
+from tenure import TenureError
+from tenure.sandbox import Config
+
+
+@pytest.fixture
+def fleet(world):
+    with Fleet(world) as made:
+        yield made
+
+
+async def fail_late_in_an_outage(world, fleet, method, call):
+    """The quorum goes during the backend's `method`, which fails when no lease is held any more.
+    The leases outlast the outage, since the cluster's clock stands still."""
+    async def fail(sandbox_id):
+        if sandbox_id == ID:
+            del fleet.backend.before[method]
+            world.node.stop()
+            await asyncio.sleep(TTL_MS / 1000)
+            fleet.backend.instances.clear()
+            raise OSError("no space left on device")
+
+    fleet.backend.before[method] = fail
+    with pytest.raises(TenureError):
+        await call
+    world.node.start()
+    assert await fleet.owner() is not None
+
+
+@pytest.mark.parametrize("steps", range(8))
+async def test_a_turn_ends_although_a_handler_blocks_the_loop(world, fleet, steps):
+    ttl_ms = Config().ttl_ms
+    first, second = [await fleet.pool(ttl_ms=ttl_ms, grace_ms=ttl_ms, user_capacity=1)
+                     for _ in range(2)]
+    release = asyncio.create_task((await first.acquire(*PAIR)).release())
+    for _ in range(steps):
+        await asyncio.sleep(0)
+    world.now_ns += 6000 * NS_PER_MS
+    await release
+    await world.at(world.ms + ttl_ms)
+    assert await fleet.turns() == 0
+    await second.acquire(PAIR[0], "another thread")
+    assert ID not in fleet.backend.instances
+
+
+async def test_an_acquire_that_fails_late_in_an_outage_leaves_no_lease(world, fleet):
+    pool = await fleet.pool()
+    await fail_late_in_an_outage(world, fleet, "create", pool.acquire(*PAIR))
+    await world.at(world.ms + 2 * TTL_MS)
+    assert await fleet.owner() is None and await fleet.turns() == 0
+
+
+async def test_an_eviction_that_fails_late_in_an_outage_leaves_no_lease(world, fleet):
+    first, second = await fleet.pool(fleet_capacity=1), await fleet.pool(fleet_capacity=1)
+    await warm(first)
+    await fail_late_in_an_outage(world, fleet, "find", second.acquire("bob", "thread-1"))
+    await world.at(world.ms + 2 * TTL_MS)
+    assert await fleet.owner() is None
+
+
+@pytest.mark.parametrize("is_gone", [False, True])
+async def test_a_stop_that_gets_no_marker_still_answers_for_the_lease(world, fleet, is_gone):
+    pool = await fleet.pool()
+    instance = (await warm(pool)).instance
+    world.node.fail_next("claim", Fault.REFUSE)
+    with pytest.raises(TenureError):
+        await pool.destroy(instance)
+    if is_gone:
+        fleet.backend.instances.clear()
+        await world.at(world.ms + 2 * TTL_MS)
+    else:
+        assert await pool.destroy(instance)
+    assert await fleet.owner() is None
+
+
+async def test_an_adoption_that_gives_way_to_other_work_leaves_no_lease(world, fleet):
+    first = await fleet.pool(fleet_capacity=1)
+    second = await fleet.pool(fleet_capacity=1, reconcile_interval_ms=60_000)
+    await warm(first)
+    await first.shutdown(stop=False)
+    await world.at(world.ms + GRACE_MS + 100)
+    world.node.fail_next("claim", 100)
+    adoption = asyncio.create_task(second.reconcile())
+    await world.at(world.ms + 50)
+    async with second._registry.locked(ID):  # as an eviction does while it waits for its place
+        await adoption
+        assert await fleet.owner() == second.owner_id
+    fleet.backend.instances.clear()
+    await world.at(world.ms + 2 * TTL_MS)
+    assert await fleet.owner() is None
