@@ -1,0 +1,213 @@
+"""A seeded simulator of the holders of Python's lock, in virtual time.
+
+Drawn programs use the real asyncio client, with its lock and renewer, on a node in memory. Whenever
+the clock is about to move, these promises are checked against the node's table:
+
+1. No holder believes longer than the table grants, short of a take, purge or restore.
+2. No healthy lease is lost.
+3. Each loss is told.
+4. A lease that its program has let go of is gone within two TTLs after the cluster serves again.
+5. Nothing crashes or hangs, and nothing is left at the end.
+
+This runs the seeds from 0 to 9,999, and prints the history of the first that fails:
+
+    PYTHONPATH=client/python python3 client/python/tests/lock_sim.py 0 10000
+"""
+
+import argparse
+import asyncio
+import collections
+import contextlib
+import logging
+import math
+import random
+import sys
+import threading
+import time
+from unittest import mock
+
+from lock_sim_faults import HARMLESS, TROUBLES, SlowNode, rival
+from lock_sim_programs import TTLS_MS, DrawnLock, Job, sleep_ms
+from tenure._internal.keeper import lock_errors
+from tenure._internal.keeper.renewer import held_rows
+from tenure._internal.rpc.process import private_random
+from virtual_time import NS_PER_MS, World
+
+RECOVERY_MS = 60  # After a trouble, the renewer has so long to get through.
+LEFTOVERS_MS = 10_000  # A ticket whose withdrawal has failed stays so long.
+HANG_MS = 200_000
+
+
+class History(World):
+    """The jobs, faults and checks of one seed."""
+
+    def __init__(self, seed):
+        super().__init__()
+        self.draw = random.Random(seed)
+        self.log, self.clients, self.tasks = [], [], []
+        self.jobs = {}  # Their tasks, by name.
+        self.holds = {}  # By token.
+        self.robbed = {}  # By token: when a take, purge or restore ended the lease.
+        self.serves_since_ms = -math.inf
+        self.harm_ends_ms = -math.inf
+        self.is_over = False
+
+    # --- playing ---
+
+    async def play(self):
+        draw = self.draw
+        self.node = SlowNode(self).__enter__()
+        self.nodes.append(self.node)
+        latency_ms = draw.choice([0, 0, 5])
+        self.node.reply_ms = lambda: latency_ms
+        self.clients = [self.client(name, deadline_ms=draw.choice([30, 200, 900])) for name in "xy"]
+        locks = [DrawnLock(self), DrawnLock(self)]
+        for number in range(draw.choice([1, 2, 2, 3, 4])):
+            job = Job(self, f"job {number}", draw.choice(locks))
+            self.jobs[job.name] = self.spawn(job.run())
+        for _ in range(draw.randrange(3)):
+            self.spawn(rival(self))
+        await sleep_ms(draw.randrange(200))
+        for _ in range(draw.randint(1, 3)):
+            await self.suffer(draw.choice(TROUBLES), draw.randrange(10, 400))
+            await sleep_ms(draw.randrange(250))
+        for task in self.tasks:
+            await asyncio.wait([task])
+            if not task.cancelled():
+                task.result()
+        await sleep_ms(2 * max(TTLS_MS))
+        assert not self.leases(), "a lease is left"
+        await sleep_ms(LEFTOVERS_MS)
+        self.node._tick()
+        assert not self.node._table.queues.tickets, "a ticket is left"
+        assert not [row for row in held_rows() if row._client in self.clients], "a row is left"
+
+    async def suffer(self, trouble, length_ms):
+        self.note(f"{trouble.__name__} begins")
+        is_harmful = trouble not in HARMLESS or not self.has_recovered()
+        self.serves_since_ms = math.inf
+        if is_harmful:
+            self.harm_ends_ms = self.ms + length_ms + RECOVERY_MS
+            for hold in self.holds.values():
+                hold.may_be_lost = True
+        await trouble(self, length_ms)
+        self.serves_since_ms = self.ms
+        self.note(f"{trouble.__name__} ends")
+
+    def has_recovered(self):
+        return self.ms > self.serves_since_ms + RECOVERY_MS
+
+    def spawn(self, coroutine):
+        self.tasks.append(asyncio.create_task(coroutine))
+        return self.tasks[-1]
+
+    # --- recording ---
+
+    def note(self, text):
+        if not self.is_over:
+            self.log.append(f"{self.ms:7.0f} ms  {text}")
+
+    def add(self, hold):
+        self.note(f"{hold.name} acquires")
+        hold.may_be_lost = self.ms <= self.harm_ends_ms
+        self.holds[hold.lease.token] = hold
+
+    def on_lost(self, lease):
+        hold = self.holds[lease.token]
+        hold.on_lost_calls += 1
+        self.note(f"{hold.name} gets on_lost")
+
+    @contextlib.contextmanager
+    def robbing(self):
+        before = self.leases()
+        yield
+        self.robbed |= dict.fromkeys(before.keys() - self.leases().keys(), self.ms)
+
+    def leases(self):
+        """Those in the table, by token."""
+        self.node._tick()
+        spaces = self.node._table._spaces.values()
+        return {lease.token: lease for space in spaces for lease in space.leases.values()}
+
+    def find(self, lease):
+        return self.leases().get(lease.token)
+
+    # --- checking ---
+
+    def select(self, timeout=None):
+        if timeout != 0 and not self.is_over:
+            self.check()
+        return super().select(timeout)
+
+    def check(self):
+        assert not self.reported, f"background work raised {self.reported}"
+        assert self.ms < HANG_MS, "a job hangs"
+        leases = self.leases()
+        for token, hold in self.holds.items():
+            assert hold.on_lost_calls <= 1, f"{hold.name} got on_lost twice"
+            if hold.left_ms is None:
+                self.check_working(hold, leases.get(token))
+            elif token in leases:
+                due_ms = max(hold.left_ms, self.serves_since_ms) + 2 * hold.ttl_ms
+                assert self.ms <= due_ms, f"{hold.name} has let go, and its lease stays"
+
+    def check_working(self, hold, listed):
+        core = hold.lease._core  # `hold.lease.holds()` would count as the program's question.
+        believed_ms = (core.until_ns - self.now_ns) / NS_PER_MS
+        if core.token in self.robbed:
+            is_overdue = self.ms > self.robbed[core.token] + hold.ttl_ms
+            assert not (is_overdue and core.holds()), f"{hold.name} does not notice its loss"
+        else:
+            granted_ms = listed.expiry_ms - self.node._table.clock_ms if listed else 0
+            assert believed_ms <= granted_ms, f"{hold.name} believes longer than the table grants"
+            is_kept = listed and (core.holds() or not self.has_recovered())
+            assert is_kept or hold.may_be_lost, f"{hold.name} has lost a healthy lease"
+        if hold.has_on_lost and believed_ms < -1:
+            assert hold.on_lost_calls, f"{hold.name} is not told of its loss"
+
+    def finish(self):
+        """Closing the loop also ends the renewers that a failed history has left running."""
+        self.is_over = True
+        self.loop.run_until_complete(self.end())
+        self.node.__exit__(None, None, None)
+        self.loop.close()
+
+
+def run_seed(seed):
+    """Returns the history. If it breaks a promise, raises an AssertionError that shows it."""
+    history, thread, real_clock = History(seed), threading.get_ident(), time.clock_gettime_ns
+
+    def clock(which):
+        return history.now_ns if threading.get_ident() == thread else real_clock(which)
+
+    # What an earlier history did to the process must not change this one.
+    private_random().seed(seed)
+    asked_ns = collections.deque([-math.inf] * 20, 20)
+    with (mock.patch.object(time, "clock_gettime_ns", clock),
+          mock.patch.object(lock_errors, "_asked_ns", asked_ns)):
+        try:
+            history.loop.run_until_complete(history.play())
+        except Exception as error:
+            history.note(repr(error))
+            raise AssertionError("\n".join([f"seed {seed}", *history.log])) from error
+        finally:
+            history.finish()
+    return history.log
+
+
+def main():
+    parser = argparse.ArgumentParser(description="Simulates the holders of Python's lock.")
+    parser.add_argument("first", type=int, help="the first seed")
+    parser.add_argument("count", type=int, help="the number of histories")
+    arguments = parser.parse_args()
+    logging.getLogger("tenure").disabled = True
+    try:
+        for seed in range(arguments.first, arguments.first + arguments.count):
+            run_seed(seed)
+    except AssertionError as failure:
+        sys.exit(str(failure))
+    print(f"{arguments.count} histories from seed {arguments.first} kept every promise")
+
+
+if __name__ == "__main__":
+    main()
