@@ -142,6 +142,13 @@ def test_an_interrupted_promote_leaves_the_lease_or_nothing(gateway):
     assert given.pop().end()
 
 
+def test_an_interrupted_release_lets_go_once_the_keeper_has_the_call(gateway):
+    keeper = gateway.keeper
+    held = [key for key in sweep(keeper.release, gateway.claim) if keeper.holds(key)]
+    # No `try` covers the entries of the blocking method, of `run` and of the coroutine.
+    assert held == ["key-0", "key-1", "key-2"]
+
+
 def test_an_interrupted_release_of_another_token_leaves_the_lease(gateway):
     for key in sweep(lambda key: gateway.keeper.release(key, if_token=1), gateway.claim):
         assert gateway.keeper.holds(key), key

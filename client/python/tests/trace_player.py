@@ -142,6 +142,9 @@ class Player:
             return ["wait"]
         return send() if release.outcome is None else ["refused"]
 
+    def abandon(self, key, token=None):
+        Release(self.keeping, OWNER, place_of(key), token and int(token)).end(self.now_ns)
+
     def holds(self, key):
         kept = self.keeping.all.get(place_of(key))
         until_ns = 0 if kept is None else kept.shown[0]

@@ -26,7 +26,7 @@ class Acquiring:
         self._ttl_ms = request.ttl_ms or 0
         self._permits = request.permits
         self._parts: list[tuple[Item, Kept, int, int]] = []  # with number and time of the write
-        self._answered: list[tuple[Kept, int]] = []  # with the number of the write
+        self._granted: list[tuple[Kept, int]] = []  # with the epoch of the acquire's end
         self._reserved: list[bool] = []
         self.outcomes = Outcomes()  # one for each key that was asked for, once they are known
 
@@ -53,10 +53,11 @@ class Acquiring:
         """Enters ``outcomes`` in the table."""
         parts, self._parts = self._parts, []
         for (item, kept, number, sent_ns), outcome in zip(parts, self.outcomes):
-            self._answered.append((kept, number))
             sent_ns = sent_ns_of(outcome, self._ttl_ms, sent_ns)
             answer = Answer(number, sent_ns, self._ttl_ms, self._engine.owner, outcome)
             self._engine.keeping.acquired(kept, answer, item, now_ns(), self._permits)
+            if outcome.kind is Kind.GRANTED:
+                self._granted.append((kept, kept.epoch))
 
     def fail(self, is_unknown: bool, is_interrupted: bool) -> None:
         """The caller gets no outcomes, whether they are in the table already or not."""
@@ -64,8 +65,8 @@ class Acquiring:
         for _, kept, number, _ in parts:
             kept.may_be_overtaken |= is_interrupted and not self.outcomes
             self._engine.keeping.not_acquired(kept, number, is_unknown, now_ns())
-        for kept, number in self._answered:
-            self._engine.keeping.disown(kept, number)
+        while self._granted:
+            self._engine.keeping.disown(*self._granted.pop())
 
     def join(self) -> Outcomes:
         """The node's answers, and between them our own."""
