@@ -156,14 +156,34 @@ def libraries(bed, address, is_quick):
     yield driver("c", KINDS[:4], f"{os.environ['TENURE_BUILD']}/holder_driver",
                  LD_LIBRARY_PATH=bed.build)
     for name, command in python_commands(bed, is_quick):
-        yield driver(name, KINDS, *command, PYTHONPATH=f"{bed.source}/client/python:{HERE}",
-                     PYTHONDONTWRITEBYTECODE="",
-                     PYTHONPYCACHEPREFIX=f"{os.environ['TENURE_BUILD']}/holders/pycache")
+        yield driver(name, KINDS, *command, **python_environment(bed))
     if os.path.isdir(f"{bed.source}/client/go"):
         try:  # Its locks are always fair, and it has no keeper.
             yield driver("go", KINDS[1:5], go_program(f"{HERE}/go_driver", ".", "driver"))
         except Unusable as reason:
             warnings.warn(f"the Go client takes no part: {reason}")
+
+
+def embedded(bed):
+    """Restarts the victim inside the C driver."""
+    node = bed.victim
+    node.stop(HANG_S)
+    node.program = f"{os.environ['TENURE_BUILD']}/embedded_holder_driver"
+    process = Process(bed, "embedded", node.command(join=None), {"LD_LIBRARY_PATH": bed.build})
+    node.process = process.popen
+    bed.cluster.wait_ready(deadline_s=HANG_S)
+    return Driver("embedded", KINDS[:4], process)
+
+
+def pool(bed, address):
+    command = [sys.executable, f"{HERE}/pool_driver.py", address]
+    process = Process(bed, "pool", command, python_environment(bed))
+    return Driver("pool", ("turn", "create"), process)
+
+
+def python_environment(bed):
+    return {"PYTHONPATH": f"{bed.source}/client/python:{HERE}", "PYTHONDONTWRITEBYTECODE": "",
+            "PYTHONPYCACHEPREFIX": f"{os.environ['TENURE_BUILD']}/holders/pycache"}
 
 
 def python_commands(bed, is_quick):

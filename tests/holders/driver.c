@@ -1,5 +1,6 @@
 /* The driver of the C library; README.md has its protocol. One keeper renews all holds, and each
- * wait and each release has a thread. */
+ * wait and each release has a thread. With EMBEDDED, its arguments are those of tenured, and it
+ * calls that node in process. */
 #include <inttypes.h>
 #include <poll.h>
 #include <pthread.h>
@@ -10,10 +11,12 @@
 #include <unistd.h>
 
 #include "client/tenure.h"
+#include "node/tenure_node.h"
 
 #define TTL_MS            10000u
 #define CLAIM_WAIT_MS_MAX 50000u /* a claim's deadline, at most a minute, must cover its wait */
 #define PAUSE_MS          100
+#define HASTY_MS          100u /* the deadline of a release that is to time out unsent */
 #define HOLDS_MAX         32u
 #define NS_PER_MS         1000000u
 
@@ -25,6 +28,7 @@ struct hold {
     uint64_t limit;
     uint64_t wait_ms;
     struct tenure_item item; /* of its lease */
+    uint64_t release_deadline_ms;
     atomic_bool is_in;
 };
 
@@ -116,7 +120,8 @@ static void *wait_for_hold(void *ctx)
 static void *release_hold(void *ctx)
 {
     struct hold *hold = ctx;
-    const struct tenure_call call = {.items = &hold->item, .item_count = 1};
+    const struct tenure_call call = {
+        .deadline_ms = hold->release_deadline_ms, .items = &hold->item, .item_count = 1};
     struct tenure_reply *reply = NULL;
     if (tenure_keeper_release(hold->keeper, &call, &reply, NULL) == TENURE_ERROR_NONE) {
         tenure_reply_free(reply);
@@ -129,6 +134,15 @@ static void start_thread(void *(*run)(void *ctx), struct hold *hold)
 {
     pthread_t thread;
     require(pthread_create(&thread, NULL, run, hold) == 0 && pthread_detach(thread) == 0);
+}
+
+static void *take_in_vain(void *ctx)
+{
+    struct hold *hold = ctx;
+    const struct tenure_call call = {.ttl_ms = TTL_MS, .items = &hold->item, .item_count = 1};
+    struct tenure_reply *reply = NULL;
+    require(tenure_keeper_take(hold->keeper, &call, &reply, NULL) != TENURE_ERROR_NONE);
+    return NULL;
 }
 
 static void start_hold(struct driver *driver, const char *order)
@@ -147,14 +161,23 @@ static void start_hold(struct driver *driver, const char *order)
     start_thread(wait_for_hold, hold);
 }
 
-static void end_hold(struct driver *driver, const char *id)
+/* Returns the hold whose ID is the order's second word. */
+static struct hold *hold_of(struct driver *driver, const char *order)
 {
-    for (unsigned i = 0; i < driver->count; i++) {
-        if (strcmp(driver->holds[i].id, id) == 0) {
-            driver->holds[i].is_in = false;
-            start_thread(release_hold, &driver->holds[i]);
+    const char *space = strchr(order, ' ');
+    for (unsigned i = 0; space != NULL && i < driver->count; i++) {
+        if (strcmp(driver->holds[i].id, space + 1) == 0) {
+            return &driver->holds[i];
         }
     }
+    abort();
+}
+
+static void end_hold(struct hold *hold, uint64_t deadline_ms)
+{
+    hold->is_in = false;
+    hold->release_deadline_ms = deadline_ms;
+    start_thread(release_hold, hold);
 }
 
 static void check_holds(struct driver *driver)
@@ -170,15 +193,28 @@ static void check_holds(struct driver *driver)
     (void)printf("holds%s\n", line);
 }
 
+static struct tenure_client *create_client(const char *const *arguments)
+{
+    struct tenure_client *client = NULL;
+#ifdef EMBEDDED
+    struct tenure_node *node =
+        tenure_node_start(&(struct tenure_node_options){.arguments = arguments}, NULL);
+    require(node != NULL);
+    client = tenure_node_client(node, NULL, NULL);
+#else
+    (void)tenure_client_create(&(struct tenure_options){.socket = arguments[0]}, &client, NULL);
+#endif
+    require(client != NULL);
+    return client;
+}
+
 int main(int argc, char **argv)
 {
-    require(argc == 2);
+    require(argc >= 2);
     struct driver driver = {0};
-    struct tenure_client *client = NULL;
-    const struct tenure_options options = {.socket = argv[1]};
+    struct tenure_client *client = create_client((const char *const *)argv + 1);
     const struct tenure_keeper_options listener = {.on_event = on_event, .ctx = &driver};
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
-    require(tenure_client_create(&options, &client, NULL) == TENURE_ERROR_NONE);
     require(tenure_keeper_create(client, &listener, &driver.keeper, NULL) == TENURE_ERROR_NONE);
     char order[256];
     while (fgets(order, sizeof order, stdin) != NULL) {
@@ -186,7 +222,11 @@ int main(int argc, char **argv)
         if (strncmp(order, "hold ", strlen("hold ")) == 0) {
             start_hold(&driver, order);
         } else if (strncmp(order, "end ", strlen("end ")) == 0) {
-            end_hold(&driver, order + strlen("end "));
+            end_hold(hold_of(&driver, order), TENURE_DEADLINE_MS_DEFAULT);
+        } else if (strncmp(order, "end_hastily ", strlen("end_hastily ")) == 0) {
+            end_hold(hold_of(&driver, order), HASTY_MS);
+        } else if (strncmp(order, "take ", strlen("take ")) == 0) {
+            start_thread(take_in_vain, hold_of(&driver, order));
         } else {
             check_holds(&driver);
         }

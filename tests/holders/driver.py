@@ -5,15 +5,18 @@ these never suspend, so each wait and release gets a thread in place of a task. 
 `python -m gevent.monkey` those threads are greenlets.
 """
 import contextlib
+import functools
 import inspect
 import os
 import select
 import sys
 import threading
+import time
 
 import tenure
 
 TTL_MS = 10_000
+HASTY_MS = 100  # the deadline of a release that is to time out unsent
 
 
 def say(*words):
@@ -45,7 +48,8 @@ class Driver:
         outcome = await call(self.keeper.acquire, key, **options)
         if not outcome:
             return say("failed", name, outcome.kind.name)
-        self.holds[name] = lambda: self.keeper.holds(key), lambda: call(self.keeper.release, key)
+        self.holds[name] = (functools.partial(self.keeper.holds, key),
+                            functools.partial(call, self.keeper.release, key))
         say("in", name, outcome.token)
 
     async def enter(self, name, kind, key, limit, wait_ms):
@@ -76,9 +80,22 @@ class Driver:
     async def check(self):
         say("holds", *(name for name, (holds, _) in list(self.holds.items()) if holds()))
 
-    async def end(self, name):
+    async def take(self, name):
+        key = next(key for key in self.kept if self.kept[key] == name)
         with contextlib.suppress(tenure.TenureError):
-            await self.holds.pop(name)[1]()
+            await call(self.keeper.take, key, ttl_ms=TTL_MS)
+
+    async def end_hastily(self, name):
+        await self.end(name, deadline_ms=HASTY_MS)
+
+    async def end_blocked(self, name):
+        import asyncio
+        asyncio.get_running_loop().call_soon(time.sleep, 2 * HASTY_MS / 1000)
+        await self.end_hastily(name)
+
+    async def end(self, name, **options):
+        with contextlib.suppress(tenure.TenureError):
+            await self.holds.pop(name)[1](**options)
         say("out", name)
 
 
@@ -98,14 +115,14 @@ def obey_in_threads(client):
                 threading.Thread(target=run, args=(driver.obey(line),), daemon=True).start()
 
 
-def obey_in_tasks(flavour, address):
+def obey_in_tasks(flavour, address, driver_class=Driver):
     import asyncio
     import tenure.aio
 
     async def serve():
         loop, orders = asyncio.get_running_loop(), asyncio.StreamReader()
         await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(orders), sys.stdin)
-        driver = Driver(tenure.aio, tenure.aio.Client(address))
+        driver = driver_class(tenure.aio, tenure.aio.Client(address))
         async with asyncio.TaskGroup() as tasks:
             async for line in orders:
                 tasks.create_task(driver.obey(line))

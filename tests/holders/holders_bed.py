@@ -25,7 +25,7 @@ def tree_under_test():
 class Bed(contextlib.ExitStack):
     """The nodes have the first hosts, then come the spare ones, and the clients have the last."""
 
-    def start(self, node_count, spare_count, has_volumes):
+    def start(self, node_count, spare_count, has_volumes, role="lock"):
         self.source, self.build = tree_under_test()
         self.network = self.enter_context(Network(node_count + spare_count + 1))
         self.clients_host = node_count + spare_count
@@ -43,7 +43,7 @@ class Bed(contextlib.ExitStack):
         self.victim = next(node for node in self.cluster.followers()
                            if node.status()["role"] == "voter")
         self.token_file, self.token_id = f"{self.folder}/token", None
-        self.cluster.token_file("holders", "lock", "default")
+        self.cluster.token_file("holders", role, "default")
         self.rotate_token()
         with self.network.inside(self.clients_host):
             self.names = NameServer()
