@@ -126,7 +126,9 @@ async def test_takes_that_are_cancelled_together_leave_no_lease(world):
     async with holding_box(world) as (keeper, _):
         for turns in TURNS:
             key = f"key-{turns}"
+            world.node.fail_next("take", 50, 50)  # Both answers come in one turn.
             takes = [asyncio.create_task(keeper.take(key, ttl_ms=TTL_MS)) for _ in range(2)]
+            await asyncio.sleep(0.05)
             await pass_turns(turns)
             await cancel(*takes)
             is_unwanted = all(take.cancelled() for take in takes)
