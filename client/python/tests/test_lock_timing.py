@@ -222,3 +222,17 @@ async def test_a_late_release_spares_the_lock_that_took_over_its_owner(world, ki
         await world.at(20_000)
         [listed] = (await client.list()).leases
         assert old.owner == new.owner and listed.token == new.token
+
+
+async def test_unanswered_renewals_of_earlier_locks_do_not_starve_a_new_one(world):
+    client = world.client()
+    lasting = await client.lock("other", ttl_ms=60_000).acquire()  # It keeps the renewer running.
+    world.node.fault = lambda method: Fault.IGNORE if method == "renew" else None
+    for _ in range(2):
+        async with client.lock("box", ttl_ms=900):
+            await asyncio.sleep(0.8)
+    world.node.fault = lambda method: None
+    async with client.lock("box", ttl_ms=900) as lease:
+        await asyncio.sleep(2)
+        assert lease.holds()
+    await lasting.release()

@@ -29,10 +29,6 @@ class Place(Row):
     has_stand_ins = False  # The release that ended it may have been another holder's.
     is_covered = False  # Its holder may go on working under the leases that stand in.
 
-    def is_valid(self) -> bool:
-        """True while this very lease keeps others out."""
-        return not self.is_ending and now_ns() < self.until_ns
-
 
 _P = TypeVar("_P", bound=Place)
 
