@@ -8,7 +8,19 @@ static uint64_t held_token(const struct lease_set_entry *entry)
     if (entry == NULL) {
         return 0;
     }
-    return entry->leftover != 0 ? entry->leftover : entry->token;
+    return max_u64(entry->leftover, entry->token);
+}
+
+/* Returns true if the release means the keeper's own lease. The caller may still know that lease by
+ * its last confirmed token. After an acquire that ended UNKNOWN, it may have any later one. */
+static bool is_ours(const struct lease_set_entry *entry, const struct release *release)
+{
+    uint64_t held = held_token(entry);
+    if (!release->named || release->token == held) {
+        return true;
+    }
+    return entry != NULL && (release->token == entry->lease.token ||
+                             (entry->unsettled != 0 && release->token > held));
 }
 
 bool release_begin(struct lease_set *lease_set, struct release *release)
@@ -17,13 +29,24 @@ bool release_begin(struct lease_set *lease_set, struct release *release)
         return false;
     }
     const struct lease_set_entry *entry = lease_set_find(lease_set, release->ns, release->key);
-    uint64_t held = held_token(entry);
-    release->token = release->named ? release->token : held;
+    release->token = release->named ? release->token : held_token(entry);
     release->unsettled = entry != NULL && entry->unsettled != 0;
-    bool ours = release->token == held || (release->unsettled && release->token > held);
-    bool closes = ours && !lease_set_busy(lease_set, release->ns, release->key);
+    bool closes = is_ours(entry, release) && !lease_set_busy(lease_set, release->ns, release->key);
     release->entry = closes ? lease_set_release(lease_set, release->ns, release->key) : NULL;
     return true;
+}
+
+void release_abandon(struct lease_set *lease_set, const struct release *release)
+{
+    struct lease_set_entry *entry = lease_set_find(lease_set, release->ns, release->key);
+    if (entry == NULL || !is_ours(entry, release)) {
+        return;
+    }
+    if (lease_set_busy(lease_set, release->ns, release->key)) {
+        lease_set_give_up(lease_set, entry);
+    } else {
+        lease_set_released(lease_set, entry, false);
+    }
 }
 
 bool release_retarget(struct release *release, const struct outcome *outcome)

@@ -33,6 +33,11 @@ struct release {
  * (lease_set_is_claimed()); the caller then sends nothing and does not call release_end(). */
 bool release_begin(struct lease_set *lease_set, struct release *release);
 
+/* Takes the place of release_begin() for a release that has timed out or was cancelled while it
+ * waited. If the release concerns the keeper's own lease, the renewals stop, and the TTL ends it.
+ */
+void release_abandon(struct lease_set *lease_set, const struct release *release);
+
 /* Returns true if the release was refused because our own lease has a later token, from an acquire
  * that ended UNKNOWN. release->token is then that token, and the caller sends the release once
  * more. Does not touch the lease set. */

@@ -283,6 +283,15 @@ static void play_release(struct player *player, const char *const *words, const 
     }
 }
 
+static void play_abandon(struct player *player, const char *const *words, const struct place *place)
+{
+    const struct release release = {.ns = place->ns,
+                                    .key = place->key,
+                                    .named = words[1][0] != '\0',
+                                    .token = number_of(words[1])};
+    release_abandon(&player->keeping, &release);
+}
+
 static void play_holds(struct player *player, const char *const *words, const struct place *place)
 {
     (void)words;
@@ -430,6 +439,7 @@ static const struct event {
     {"due", play_due, 0},
     {"next", play_next, 0},
     {"release", play_release, 1},
+    {"abandon", play_abandon, 1},
     {"holds", play_holds, 1},
     {"news", play_news, 0},
     {"drop", play_drop, 1},
