@@ -249,9 +249,10 @@ class History:
     def may_hold(self, key, token):
         """After a write that ended UNKNOWN, the keeper's lease may have any later token."""
         kept = self.keeping.all.get((NAMESPACE, key))
-        if kept is None or token < kept.token:
+        if kept is None:
             return False
-        return token in (kept.token, kept.leftover) or kept.unsettled != 0
+        newest = max(kept.token, kept.leftover)
+        return token in (kept.holding.token, newest) or (kept.unsettled != 0 and token > newest)
 
     def tear_down(self, key):
         kept = self.keeping.ask_idle(NAMESPACE, key)
