@@ -40,16 +40,16 @@ struct world {
 static void draw_conditions(struct world *world)
 {
     struct history *history = &world->history;
-    history->is_healthy = history_draw(history, 3) == 0;
+    history->is_healthy = history_draw(history, 4) == 0;
     history->key_count = history_draw(history, 5) == 0 ? HISTORY_KEYS : 1;
     history->caller_count =
         history_draw(history, 8) == 0 ? HISTORY_CALLERS : 1 + history_draw(history, 3);
-    history->failure_per_mille = 50u << history_draw(history, 4);
-    history->short_ttl_per_mille = 125u << history_draw(history, 4);
+    history->failure_per_mille = 100 * (1 + history_draw(history, 5));
+    history->short_ttl_per_mille = 200 * (1 + history_draw(history, 5));
     for (unsigned step = 0; step < STEP_KINDS; step++) {
         unsigned weight = 1u << history_draw(history, 3);
         if (step <= STEP_TIME) {
-            weight *= step == STEP_CALLER ? 12 : step == STEP_RENEWER ? 6 : 3;
+            weight *= step == STEP_TIME ? 1 : 3;
         } else if (history_draw(history, 3) != 0 ||
                    (step >= STEP_RIVAL_TAKE && history->is_healthy)) {
             weight = 0;
@@ -74,9 +74,20 @@ static void pass_time(struct world *world)
     struct history *history = &world->history;
     uint64_t span = history->now_ms / HEALTHY_SPAN_MS;
     unsigned longest_ms = history->is_healthy ? HEALTHY_SPAN_MS / 2 : SHORT_TTL_MS;
-    service_pass(&world->service, history_draw(history, longest_ms));
+    /* At the keeper's deadline the table still has the lease, so the two disagree most. */
+    uint64_t believed_ms = history->is_healthy ? 0 : threads_believed_ms(&world->threads, 0);
+    bool meets_deadline = believed_ms > 0 && history_draw(history, 2) == 0;
+    service_pass(&world->service, meets_deadline ? believed_ms : history_draw(history, longest_ms));
     if (history->is_healthy && history->now_ms / HEALTHY_SPAN_MS != span) {
         threads_drain(&world->threads);
+    }
+}
+
+/* A thread that gets the processor often makes several steps. */
+static void run_thread(struct world *world, bool (*step)(struct threads *threads))
+{
+    while (step(&world->threads) && history_draw(&world->history, 4) != 0) {
+        promises_check(&world->threads.promises);
     }
 }
 
@@ -89,19 +100,19 @@ static void play_step(struct world *world)
         threads_start(threads, TASK_ACQUIRE);
         break;
     case STEP_CALLER:
-        (void)threads_step_caller(threads);
+        run_thread(world, threads_step_caller);
         break;
     case STEP_RENEWER:
-        (void)threads_step_renewer(threads);
+        run_thread(world, threads_step_renewer);
         break;
     case STEP_TIME:
         pass_time(world);
         break;
     case STEP_NOTIFIER:
-        (void)threads_step_notifier(threads);
+        run_thread(world, threads_step_notifier);
         break;
     case STEP_WATCHER:
-        (void)threads_step_watcher(threads);
+        run_thread(world, threads_step_watcher);
         break;
     case STEP_RELEASE:
         threads_start(threads, TASK_RELEASE);

@@ -316,6 +316,13 @@ bool threads_step_watcher(struct threads *threads)
     return true;
 }
 
+uint64_t threads_believed_ms(const struct threads *threads, unsigned key)
+{
+    const struct lease_set_entry *entry = find(threads, key);
+    uint64_t until_ns = entry != NULL ? held_lease_until_ns(&entry->lease) : 0;
+    return sub_or_zero_u64(ns_to_ms_floor(until_ns), threads->history->now_ms);
+}
+
 void threads_drain(struct threads *threads)
 {
     unsigned failure_per_mille = threads->history->failure_per_mille;

@@ -59,6 +59,9 @@ bool threads_step_renewer(struct threads *threads);
 bool threads_step_notifier(struct threads *threads);
 bool threads_step_watcher(struct threads *threads);
 
+/* Returns the time from now until the keeper stops believing in the key's lease; 0 if it has. */
+uint64_t threads_believed_ms(const struct threads *threads, unsigned key);
+
 /* Runs all threads, without failures, until none has anything to do at this time. */
 void threads_drain(struct threads *threads);
 
