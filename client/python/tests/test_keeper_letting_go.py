@@ -67,6 +67,17 @@ async def test_a_release_that_ends_behind_a_failing_take_loses_only_its_lease(wo
         assert keeper.holds("other")
 
 
+async def test_a_cancelled_release_lets_go_long_before_its_deadline(world):
+    async with holding_box(world) as (keeper, _):
+        world.node.fail_next("take", Fault.IGNORE)
+        take = asyncio.create_task(keeper.take("box", ttl_ms=TTL_MS, deadline_ms=60_000))
+        await world.at(world.ms + 10)
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(keeper.release("box", deadline_ms=60_000), 0.05)
+        assert not keeper.holds("box") and await is_free_in_two_ttls(world)
+        await cancel(take)
+
+
 async def test_a_take_that_is_granted_after_the_release_timed_out_holds_the_key(world):
     async with holding_box(world) as (keeper, losses):
         take = await begin_take(world, keeper, 300)
