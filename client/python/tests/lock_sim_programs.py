@@ -197,7 +197,9 @@ async def acquires_again_beside_a_monitor(job, lock):
         lease = await job.lock().acquire()
         try:
             with job.working(lease):
-                job.history.spawn(job.monitor(lease))
+                # Where several may hold, this program looks like a dispatcher with a worker.
+                if not lease._core.spec.admits_several():
+                    job.history.spawn(job.monitor(lease))
                 await job.work(lease.holds)
         except asyncio.CancelledError:
             await lease.release()

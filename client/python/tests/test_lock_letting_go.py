@@ -192,3 +192,24 @@ async def test_it_is_kept_for_a_worker_whose_dispatcher_waits_again(world, new_l
     await outage(world)
     assert not await lock.acquire(timeout=3 * TTL_MS / 1000)
     await check_kept(world, lease)
+
+
+@pytest.mark.parametrize("is_told", [False, True])
+async def test_an_unnamed_release_leaves_the_other_holder_a_renewed_place(world, is_told):
+    semaphore = world.client().semaphore("box", limit=2, ttl_ms=TTL_MS)
+    stays, leaves = [await asyncio.create_task(semaphore.acquire()) for _ in range(2)]
+    await outage(world, leaves, *[stays] * is_told)
+    await pass_ttls(0.3)
+    await asyncio.create_task(semaphore.release())
+    if is_told:
+        assert stays.holds()
+    assert len(await tokens_after(world, 4)) == 1 and stays.holds()
+
+
+async def test_a_dispatcher_that_waits_for_a_place_leaves_its_workers_theirs(world):
+    semaphore = world.client().semaphore("box", limit=2, ttl_ms=TTL_MS)
+    leases = [await semaphore.acquire() for _ in range(2)]
+    await outage(world, *leases)
+    await asyncio.gather(*map(pause_until_held, leases))
+    assert not await semaphore.acquire(blocking=False)
+    assert len(await tokens_after(world, 4)) == 2

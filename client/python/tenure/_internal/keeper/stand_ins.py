@@ -56,7 +56,8 @@ class StandIns(Generic[_P]):
         """``shares`` says that several leases can be valid at once. Returns None if another thread
         has just chosen the same one."""
         own = min(held, key=lambda one: (
-            shares and one.is_valid(), shares and one.awaits_exit != is_exit, one.token
+            shares and one.is_valid(), shares and not one.is_written_off,
+            shares and one.awaits_exit != is_exit, one.token
         ))
         if own.is_chosen or (own.is_ending and not (is_exit and own.awaits_exit)):
             return None
