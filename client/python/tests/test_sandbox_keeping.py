@@ -271,15 +271,15 @@ async def test_a_find_that_is_wrong_once_ends_no_turn(bed):
 
 @both_faces
 async def test_orphans_are_evicted_before_the_gateways_own_sandboxes(bed):
-    pool = bed.pool(capacity=1)
+    pool = bed.pool(capacity=2)
     await warm(pool)
     await bed.backend.plant("orphan")
     for _ in range(2):  # the grace passes, and the gateway's own lease does not expire
         bed.clock.advance(TTL_MS // 2 + 1)
         await warm(pool)
     await pool.reconcile()
-    await pool.reap()
-    assert list(bed.backend.instances) == [ID]
+    newest = await warm(pool, "bob", "thread-1")
+    assert list(bed.backend.instances) == [ID, newest.id]
 
 
 # --- limits on waiting ---

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from typing import Iterable
 
 from tenure import Blocked, Kind, Outcome, Permit, TenureError, aio
 from tenure.sandbox.config import DAY_MS, Config
@@ -115,11 +116,13 @@ class Quota:
             except TenureError as error:
                 _log.warning("cannot renew the slots of the sandboxes: %s", error)
 
-    async def renew(self) -> None:
-        """Renews the slots of the sandboxes that this gateway knows or is creating. One that it
-        owns and that has no slot is counted from now on."""
+    async def renew(self, orphan_ids: Iterable[str] = ()) -> None:
+        """Renews the slots of the sandboxes that this gateway knows or is creating, and of orphans
+        that wait for room. One that it owns and that has no slot is counted from now on."""
+        if not self.is_on:
+            return
         registry = self._registry
-        ids = list({*registry.entries, *registry.queues, *registry.stopping} if self.is_on else ())
+        ids = list({*registry.entries, *registry.queues, *registry.stopping, *orphan_ids})
         lapsed = []
         for batch in batches(ids):
             keys = [SLOT_PREFIX + one for one in batch]

@@ -1,0 +1,104 @@
+"""Pools with a `capacity` share the orphans, and stop none for which the fleet has room."""
+
+import asyncio
+
+import pytest
+from fleet_bed import GRACE_MS, RECONCILE_MS, TTL_MS, Fleet, crash
+from sandbox_bed import fails, warm
+
+pytestmark = pytest.mark.pure
+
+SETTLED_S = (TTL_MS + GRACE_MS + 6 * RECONCILE_MS) / 1000
+
+
+@pytest.fixture
+def fleet(world):
+    with Fleet(world) as made:
+        yield made
+
+
+async def gateway(fleet, sandboxes, **settings):
+    pool = await fleet.pool(**settings)
+    for thread in range(sandboxes):
+        await warm(pool, f"user-{len(fleet.pools)}", str(thread))
+    return pool
+
+
+async def owned(fleet, pools):
+    leases = await fleet.peer.owners(list(fleet.backend.instances))
+    owners = [lease.owner for lease in leases if lease]
+    return [owners.count(pool.owner_id) for pool in pools]
+
+
+async def leave(pool):
+    await pool.shutdown(stop="last")
+
+
+@pytest.mark.parametrize("end, pause_s", [(leave, 0), (leave, 2), (leave, 6), (crash, 0)])
+async def test_a_rollout_stops_nothing_and_fills_no_gateway(fleet, end, pause_s):
+    pools = [await gateway(fleet, 4, capacity=6) for _ in range(3)]
+    for _ in range(3):
+        await end(pools.pop(0))
+        pools.append(await fleet.pool(capacity=6))
+        await asyncio.sleep(pause_s)
+    await asyncio.sleep(SETTLED_S)
+    assert not fleet.stops and await owned(fleet, pools) == [4, 4, 4]
+
+
+@pytest.mark.parametrize("end", [leave, crash])
+async def test_unequal_gateways_use_all_their_room(fleet, end):
+    pools = [await fleet.pool(capacity=capacity) for capacity in (1, 2, 7)]
+    await end(await gateway(fleet, 10))
+    await asyncio.sleep(SETTLED_S)
+    assert not fleet.stops and await owned(fleet, pools) == [1, 2, 7]
+
+
+async def test_a_full_gateway_leaves_a_recycled_workers_sandboxes_to_its_successors(fleet):
+    full, worker = [await gateway(fleet, 2, capacity=2) for _ in range(2)]
+    for _ in range(4):
+        await leave(worker)
+        worker = await fleet.pool(capacity=2)
+        await asyncio.sleep(GRACE_MS / 1000 + 0.1)
+    assert not fleet.stops and await owned(fleet, [full, worker]) == [2, 2]
+
+
+async def test_the_first_gateway_after_a_long_stop_waits_for_the_second(fleet):
+    await (await gateway(fleet, 4)).shutdown(stop=False)
+    await asyncio.sleep(600)
+    pools = []
+    for _ in range(2):
+        pools.append(await fleet.pool(capacity=2))
+        await asyncio.sleep(GRACE_MS / 1000)
+    assert not fleet.stops and await owned(fleet, pools) == [2, 2]
+
+
+async def test_an_outage_of_the_backend_does_not_use_up_the_wait(fleet):
+    pools = [await fleet.pool(capacity=2) for _ in range(2)]
+    await leave(await gateway(fleet, 4))
+    await asyncio.sleep(2)
+    fleet.backend.before["list"] = fails(ConnectionRefusedError())
+    await asyncio.sleep(SETTLED_S)
+    del fleet.backend.before["list"]
+    await asyncio.sleep(3)
+    assert not fleet.stops and await owned(fleet, pools) == [2, 2]
+
+
+async def test_an_orphan_that_fits_nowhere_keeps_its_slot_until_it_is_stopped(world, fleet):
+    interval_ms = 2 * TTL_MS
+    settings = {"capacity": 1, "fleet_capacity": 2, "reconcile_interval_ms": interval_ms}
+    _, leaving = [await gateway(fleet, 1, **settings) for _ in range(2)]
+    kept, _ = fleet.backend.instances
+    await leave(leaving)
+    await world.at(GRACE_MS + 3 * interval_ms)
+    assert not fleet.stops and (await fleet.peer.count(prefix="slot/")).count == 2
+    await world.at(GRACE_MS + 6 * interval_ms)
+    assert list(fleet.backend.instances) == [kept]
+
+
+async def test_a_nearly_full_pool_makes_one_claim_for_many_orphans(world, fleet):
+    pool = await gateway(fleet, 1, capacity=2)
+    await leave(await gateway(fleet, 20))
+    await world.at(world.ms + 100)
+    world.node.requests.clear()
+    await pool.reconcile()
+    assert len(world.node.times("claim")) == 1
