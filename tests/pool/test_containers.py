@@ -20,6 +20,8 @@ from tenure.sandbox import (
 )
 from tenure.testing import ManualClock, MemoryNode
 
+FOREIGN = "--label=tenure.fleet=another"
+
 
 class Bed(contextlib.ExitStack):
     def __enter__(self):
@@ -303,6 +305,38 @@ def case_two_fleets_share_an_engine():
             staging.shutdown(stop="last")
             check(state_of(turn.instance.incarnation) == "running", "staging has stopped it")
             check(by_hand[:12] not in bed.engine.containers(), "an unmarked orphan was not stopped")
+
+
+@pytest.mark.engine
+def case_an_exited_container_of_another_fleet_is_replaced():
+    with Bed() as bed:
+        docker("kill", exited := bed.make_by_hand(["run", "--detach", FOREIGN], "alice"))
+        with bed.pool().turn("alice", "chat") as turn:
+            check(answers(turn.url) and turn.instance.incarnation != exited, "it was not replaced")
+
+
+@pytest.mark.engine
+def case_only_its_own_fleet_starts_a_container():
+    with Bed() as bed:
+        pool = bed.pool()
+        created = bed.make_by_hand(["create", FOREIGN], "alice")
+        docker("pause", paused := bed.make_by_hand(["run", "--detach", FOREIGN], "bob"))
+        for user, container, state in (("alice", created, "created"), ("bob", paused, "paused")):
+            error_of(IdentityError, lambda: pool.acquire(user, "chat"))
+            check(state_of(container) == state, f"the container is no longer {state}")
+        mark = pool.acquire("carol", "chat").instance.fleet
+        own = bed.make_by_hand(["create", f"--label=tenure.fleet={mark}"], "dave")
+        check(pool.acquire("dave", "chat").instance.incarnation == own, "it was not started")
+
+
+@pytest.mark.engine
+def case_another_fleets_container_that_starts_just_before_its_removal_stays():
+    with Bed() as bed:
+        docker("kill", container := bed.make_by_hand(["run", "--detach", FOREIGN], "alice"))
+        script = f'case $1 in stop | rm) docker start {container};; esac; exec docker "$@"'
+        pool = bed.pool(docker=["sh", "-c", script, "docker"], stop_timeout_ms=1000)
+        error_of(BackendError, lambda: pool.acquire("alice", "chat"))
+        check(state_of(container) == "running", "the pool has stopped it")
 
 
 @pytest.mark.engine

@@ -8,7 +8,8 @@ from fleet_bed import GRACE_MS, RECONCILE_MS, TTL_MS, Fleet, crash
 from sandbox_bed import ID, IDENTITY, PAIR, warm
 
 from tenure import InvalidError
-from tenure.sandbox import Config, IdentityError, Instance, MemoryBackend, fleet_mark
+from tenure.sandbox import Config, Health, IdentityError, Instance, MemoryBackend, fleet_mark
+from tenure.sandbox.backend import NO_INCARNATION
 from tenure.sandbox.config import DAY_MS
 from tenure.testing import Limits
 
@@ -65,6 +66,55 @@ async def test_of_two_fleets_that_create_one_id_together_one_gets_it(world, flee
     results = await asyncio.gather(*(one.acquire(*PAIR) for one in pools), return_exceptions=True)
     [loser] = [one for one, result in zip(pools, results) if isinstance(result, IdentityError)]
     assert not fleet.stops and await loser.acquire(*BOB) and world.ms == 200
+
+
+async def leftover(fleet, **fields):
+    """The sandbox of a fleet that no longer runs."""
+    await fleet.backend.plant()
+    return fleet.backend.change(fleet="another", **fields)
+
+
+@pytest.mark.parametrize("limit", [None, 1])
+async def test_a_dead_sandbox_of_another_fleet_is_replaced(world, fleet, limit):
+    dead = await leftover(fleet, health=Health.DEAD)
+    pools = [await fleet.pool(capacity=limit, fleet_capacity=limit) for _ in range(2)]
+    await world.at(ADOPTION_MS)
+    assert not fleet.stops
+    first, second = await asyncio.gather(*(pool.acquire(*PAIR) for pool in pools))
+    assert first.instance == second.instance == fleet.backend.instances[ID]
+    assert first.instance.incarnation != dead.incarnation
+
+
+@pytest.mark.parametrize("fields", [
+    {"health": Health.STARTING}, {"health": Health.DEAD, "incarnation": NO_INCARNATION}])
+async def test_another_fleets_sandbox_stays_if_a_stop_could_hit_a_live_one(world, fleet, fields):
+    await leftover(fleet, **fields)
+    with pytest.raises(IdentityError, match="another fleet"):
+        await (await fleet.pool()).acquire(*PAIR)
+    assert not fleet.stops and not await fleet.owner()
+
+
+async def test_another_fleets_sandbox_that_seemed_dead_once_stays(world, fleet):
+    answers = iter([Health.DEAD])
+
+    async def answer(_):
+        fleet.backend.change(health=next(answers, Health.STARTING))
+    await leftover(fleet)
+    fleet.backend.before["find"] = answer
+    pool = await fleet.pool(fleet_capacity=1)
+    with pytest.raises(IdentityError, match="another fleet"):
+        await pool.acquire(*PAIR)
+    assert not fleet.stops and await pool.acquire(*BOB)
+
+
+async def test_a_fleet_that_replaces_its_dead_sandbox_first_keeps_the_new_one(world, fleet):
+    async def replace(_):
+        fleet.backend.change(incarnation="new", health=Health.READY)
+    await leftover(fleet, health=Health.DEAD)
+    fleet.backend.before["stop"] = replace
+    with pytest.raises(IdentityError, match="another fleet"):
+        await (await fleet.pool()).acquire(*PAIR)
+    assert fleet.backend.instances[ID].incarnation == "new"
 
 
 async def test_the_advised_record_takes_the_sandboxes_over(world, fleet, caplog):
