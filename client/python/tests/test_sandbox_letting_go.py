@@ -96,3 +96,11 @@ async def test_an_adoption_that_gives_way_to_other_work_leaves_no_lease(world, f
     fleet.backend.instances.clear()
     await world.at(world.ms + 2 * TTL_MS)
     assert await fleet.owner() is None
+
+
+async def test_the_last_pool_outwaits_a_turn_whose_release_was_not_sent(world, fleet):
+    pool = await fleet.pool()
+    await warm(pool)
+    await fleet.peer.claim(f"turn/{ID}/unreleased", ttl_ms=10_000)
+    assert await pool.shutdown(stop="last", timeout_ms=30_000) == 0
+    assert not fleet.backend.instances and fleet.stops[0][0] >= 10_000
