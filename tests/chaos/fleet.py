@@ -3,8 +3,9 @@
 First the example's own rollout runs, and then `down`:
 
 - No turn fails at a serving gateway, and a stopping one finishes its turns unless they are overdue.
+  Only one turn of each gateway may be, and none on a quiet machine.
 - Only one gateway at a time does not answer.
-- No warm sandbox is lost, whether it is used meanwhile or not.
+- No warm sandbox is lost, whether it is used meanwhile or not, though no pool has room for all.
 
 Then the same cluster comes up with a short idle timeout, so that sandboxes are stopped all the
 time. A seed plays every step once, and decides their order and their victims:
@@ -31,10 +32,14 @@ from pathlib import Path
 from containers import COMPOSE, PREFIX, USER, Container, remove, run
 from faults import cut, cut_from_one, cut_one_way
 from fleet_load import Load
-from harness import check, free_port, leader_of, wait_until
+from harness import check, check_time, free_port, leader_of, wait_until
 
 ADOPTION_S = 15  # of the example's Config
 LAST_REQUEST_S = 10  # the example's UVICORN_TIMEOUT_GRACEFUL_SHUTDOWN
+IDLE_THREADS = 6  # of each gateway, in the rollout
+BUSY_THREADS = 3  # that all gateways share, in the rollout
+# A worker has room for all threads of its gateway, with that of the long turns, and for no more.
+CAPACITY = IDLE_THREADS + BUSY_THREADS + 1
 WAIT = {"deadline_s": 90, "pause_s": 0.3}
 
 
@@ -93,6 +98,9 @@ class Fleet:
         for one in self.all:
             one.folder.mkdir()
             os.chown(one.folder, USER, USER)
+        app = self.folder / "app.py"
+        head, tail = app.read_text().split("Config(")
+        app.write_text(f"{head}Config(capacity={CAPACITY},{tail}")
         override = self.folder / "compose.override.yml"
         builds = yaml.safe_load(override.read_text())["services"]
         override.write_text(json.dumps({"services": builds | {
@@ -276,6 +284,9 @@ def is_overdue(turn, turns):
 def judge_rollout(turns):
     """A sandbox counts its turns, so a gap shows one that was begun and not answered."""
     overdue = [turn for turn in turns if is_overdue(turn, turns)]
+    check(len({turn.gateway for turn in overdue}) == len(overdue),
+          f"several turns were overdue at one gateway: {overdue}")
+    check_time(not overdue, f"turns were overdue: {overdue}")
     turns = [turn for turn in turns if turn not in overdue]
     failed = [turn for turn in turns if turn.status not in (200, None)]
     check(not failed, f"{len(failed)} turns failed in the rollout: {failed[:3]}")
@@ -299,17 +310,18 @@ def judge_rollout(turns):
 def play_rollout(fleet):
     """Returns the id of the cluster."""
     fleet.compose("up", "-d")
-    idle = [f"idle-{number}" for number in range(6)]
-    for thread, gateway in zip(idle, itertools.cycle(fleet.nodes)):
-        fleet.load.ask(gateway, thread)
-    with fleet.load.on(fleet.nodes):
+    idle = [fleet.load.ask(gateway, f"idle-{number}")
+            for number, gateway in enumerate(fleet.nodes * IDLE_THREADS)]
+    with fleet.load.on(fleet.nodes, BUSY_THREADS):
         fleet.wait_for_turns(fleet.nodes)
         with open(fleet.folder / "app.py", "a", encoding="ascii") as app:
             app.write("# a change\n")
         fleet.run("./rollout")
         fleet.wait_for_turns(fleet.nodes)
-    for thread in idle:
-        fleet.load.ask(fleet.nodes[0], thread)
+    time.sleep(ADOPTION_S)  # a pool stops its excess only after it has adopted it
+    lost = {turn.sandbox for turn in fleet.load.turns if turn.status == 200} - {*fleet.sandboxes()}
+    check(not lost, f"the rollout has lost {len(lost)} warm sandboxes: {lost}")
+    fleet.load.ask(fleet.nodes[0], idle[0].thread)  # more would exceed that gateway's capacity
     print(f"    rollout: {judge_rollout(fleet.load.turns)}")
     cluster = fleet.cluster_ids(fleet.nodes)
     go_down(fleet)

@@ -1,5 +1,6 @@
 """The users of the case `fleet`: HTTP requests to the example's gateways, and what came of each."""
 import contextlib
+import functools
 import http.client
 import itertools
 import random
@@ -52,15 +53,15 @@ class Load:
         self.turns.append(turn)
         return turn
 
-    def short_turn(self, gateway):
-        thread = f"shared-{self.rng.randrange(SHARED_THREADS)}"
+    def short_turn(self, shared_threads, gateway):
+        thread = f"shared-{self.rng.randrange(shared_threads)}"
         self.ask(gateway, thread, self.rng.choice((0, 0, 0.3, 1.5)))
 
     def long_turn(self, gateway):
         self.ask(gateway, gateway.service, LONG_S)
 
     @contextlib.contextmanager
-    def on(self, gateways):
+    def on(self, gateways, shared_threads=SHARED_THREADS):
         """Goes on asking a gateway that is down, as a load balancer without health checks would."""
         over = threading.Event()
 
@@ -68,8 +69,9 @@ class Load:
             while not over.wait(0.2):
                 turn(gateway)
 
+        short_turn = functools.partial(self.short_turn, shared_threads)
         users = [threading.Thread(target=repeat, args=pair, daemon=True)
-                 for pair in itertools.product((self.short_turn, self.long_turn), gateways)]
+                 for pair in itertools.product((short_turn, self.long_turn), gateways)]
         for user in users:
             user.start()
         try:
