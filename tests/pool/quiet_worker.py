@@ -1,12 +1,15 @@
 """One worker of test_quiet_fleet.py: a pool that takes JSON lines on standard input, and answers
-each. It uses only what 0.7.0 released."""
+each. It also runs on 0.7.0, whose sandboxes have no mark."""
 import json
 import os
 import pathlib
 import sys
 import uuid
 
+import tenure.sandbox
 from tenure.sandbox import Config, Instance, Pool
+
+HAS_MARKS = hasattr(tenure.sandbox, "fleet_mark")
 
 
 class LinkBackend:
@@ -18,15 +21,17 @@ class LinkBackend:
         self.directory = pathlib.Path(directory)
 
     async def create(self, sandbox_id, identity):
-        (self.directory / sandbox_id).symlink_to(f"{uuid.uuid4().hex} {identity}")
+        mark = tenure.sandbox.fleet_mark() if HAS_MARKS else ""
+        (self.directory / sandbox_id).symlink_to(f"{uuid.uuid4().hex} {identity} {mark}")
         return await self.find(sandbox_id)
 
     async def find(self, sandbox_id):
         try:
-            incarnation, identity = os.readlink(self.directory / sandbox_id).split()
+            incarnation, identity, mark = os.readlink(self.directory / sandbox_id).split(" ")
         except FileNotFoundError:
             return None
-        return Instance(self.scope, sandbox_id, incarnation, identity)
+        marked = {"fleet": mark or None} if HAS_MARKS else {}
+        return Instance(self.scope, sandbox_id, incarnation, identity, **marked)
 
     async def list(self):
         found = [await self.find(name) for name in os.listdir(self.directory)]
