@@ -28,14 +28,16 @@ def build(targets=PROGRAMS, setup=()):
 
 
 def build_release(commit):
-    """The folder of that commit's node and command line, built by its own release preset. A folder
-    that has both stands for itself."""
+    """The folder of that commit's node, command line and programs that link its libraries, built
+    by its own release preset. A folder that has a node stands for itself."""
     if os.path.isfile(os.path.join(commit, "tenured")):
         return os.path.abspath(commit)
     source = release.unpack(commit)
     folder = os.path.join(os.path.dirname(source), "optimised")
-    run_steps(["cmake", "--preset", "release", "-DTENURE_TESTS=OFF", "-S", source, "-B", folder],
-              ["cmake", "--build", folder, "--target", "tenured", "tenure"])
+    linked = [f"bench_{name}" for name in ("keeper", "threads")
+              if os.path.exists(os.path.join(source, f"tests/bench/{name}.c"))]
+    run_steps(["cmake", "--preset", "release", "-S", source, "-B", folder],
+              ["cmake", "--build", folder, "--target", "tenured", "tenure", *linked])
     return folder
 
 

@@ -53,6 +53,8 @@ def rows(figures, build):
         **{f"Python, {label}, over redis-py": quotients(each(row, "per_s"),
                                                         each(row, "per_s", REDIS))
            for label, row in PYTHON.items()},
+        "Takes through an embedded node, per s": each("embedded/64", "per_s"),
+        "A keeper's claims and renewals, per s of its time": each("keeper/50000", "per_s"),
         "Go, takes per s": each("go/take", "per_s"),
         "Go, locks per s": each("go/lock", "per_s"),
         "Go, the client's processor time per lock, µs": each("go/lock", "client_us"),

@@ -6,7 +6,7 @@ import subprocess
 import sys
 import uuid
 
-from bed import ROOT, Cluster
+from bed import ROOT, Cluster, run_json
 from rates import python_packages
 from trial import TENURE
 
@@ -47,10 +47,29 @@ def case_pool_size(trial):
         for kind in (*KINDS, "evict") if is_limited else KINDS:
             rows[kind + "/limit" * is_limited] = {name: functools.partial(play, kind)
                                                   for name, play in gateways.items()}
+    compare_sizes(trial, rows, 1.2)
+
+
+def case_adoption(trial):
+    """A gateway's processor time for adopting 1,000 and 10,000 sandboxes."""
+    package, cluster = python_packages(trial)[TENURE], trial.start(Cluster, 3)
+    sizes = {"small": SMALL, "large": SMALL if trial.is_short else LARGE}
+
+    def play(size, room):
+        return run_json(sys.executable, "-X", f"pycache_prefix={trial.folder}/pycache",
+                        os.path.join(ROOT, "tests/bench/pool_adoption.py"), package,
+                        cluster.leader_socket(), uuid.uuid4().hex, str(size), room)
+
+    compare_sizes(trial, {f"adopt/{room}": {name: functools.partial(play, size, room)
+                                            for name, size in sizes.items()}
+                          for room in ("unlimited", "exact", "one")}, 15)
+
+
+def compare_sizes(trial, rows, most):
     trial.interleave(rows)
     for row in rows:
         ratio = trial.ratio(row, "large", "small", "client_us")
-        trial.bound(ratio <= 1.5, f"{row} with 10,000 over 1,000: {ratio:.3g}, at most 1.5")
+        trial.bound(ratio <= most, f"{row} with 10,000 over 1,000: {ratio:.3g}, at most {most}")
 
 
 def case_warm_turns(trial):

@@ -10,7 +10,7 @@ from bed import ROOT, Cluster, Nodes, measure, memory_mb, python_command
 from harness import check, wait_until
 from peers import Etcd, Redis, ReplicatedRedis
 from remote import Ports
-from trial import ETCD, PORT, REDIS, RELEASE, REPLICATED, TENURE, WAITAOF
+from trial import ETCD, PORT, REDIS, REPLICATED, TENURE, WAITAOF
 
 KEYS = 10000  # of bench_load
 DEPTH = 16  # of a pipeline
@@ -181,9 +181,8 @@ def case_python_locks(trial):
     trial.interleave({row: {name: functools.partial(play, package, callers)
                             for name, package in packages.items()}
                       for row, callers in loads.items()})
-    for row in loads if RELEASE in packages else ():
-        ratio = trial.ratio(row, TENURE, RELEASE, "per_s")
-        trial.at_least(f"Python's {row} over the release's", ratio, 0.9)
+    for row in loads:
+        trial.keeps_rate(row)
 
 
 def case_python(trial):
@@ -218,8 +217,11 @@ def case_embedded(trial):
     trial.warm(Nodes(trial.programs, [node.socket_path for node in cluster.nodes]))
     node = cluster.followers()[0]
     node.stop()
-    command = [os.path.join(trial.programs, "bench_threads"), "64", "1", *node.command(None)[1:]]
-    trial.interleave({"embedded/64": {TENURE: lambda: measure(command, [])}})
+    arguments = ["64", "1", *node.command(None)[1:]]
+    trial.interleave({"embedded/64": {
+        name: functools.partial(measure, [os.path.join(programs, "bench_threads"), *arguments], [])
+        for name, programs in trial.builds.items()}})
+    trial.keeps_rate("embedded/64")
 
 
 def case_tls(trial):

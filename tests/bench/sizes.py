@@ -171,6 +171,22 @@ def case_losses(trial):
         gateway.look()
 
 
+def case_keeper_rate(trial):
+    """Claims and renewals by a keeper of 50,000 leases, per second of its processor time."""
+    cluster, leases, ttl_s = trial.cluster(), 50000, 6
+
+    def play(programs):
+        cluster.clean()
+        with ManyLeases(programs, *cluster.followers(), leases, ttl_s * 1000, 0) as gateway:
+            time.sleep(ttl_s * 7 / 6)  # midway between the third renewal and the fourth
+            used_s, told = cpu_s(gateway.process.pid), gateway.look()
+        return {"per_s": 4 * leases / used_s, "errors": told["changed"] + told["lost"]}
+
+    trial.interleave({"keeper/50000": {name: functools.partial(play, programs)
+                                       for name, programs in trial.builds.items()}})
+    trial.keeps_rate("keeper/50000")
+
+
 def case_keeper(trial):
     """A keeper of 50,000 leases of 20 s for COUNT minutes, and how soon it hears of a loss (W8)."""
     # A take waits for the disks: on a busy machine they alone miss the bound.
