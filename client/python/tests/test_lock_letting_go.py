@@ -67,6 +67,19 @@ async def test_it_is_freed_after_on_lost(world, new_lock):
     assert lost.is_set() and await tokens_after(world, 2) == [] and not lease.holds()
 
 
+async def test_it_is_freed_after_on_lost_although_a_short_loss_came_before(world, new_lock):
+    lost = asyncio.Event()
+    lease = await new_lock(on_lost=lambda _: lost.set()).acquire()
+    world.node.fail_next("renew", 20)
+    await asyncio.sleep(TTL_MS / 3000 + 0.02)
+    world.now_ns += TTL_MS * 7 // 10 * NS_PER_MS  # The answer waits for the blocked loop.
+    assert not lease.holds()
+    await pass_ttls(2 / 10)
+    assert lease.holds() and not lost.is_set()
+    await outage(world)
+    assert lost.is_set() and await tokens_after(world, 2) == []
+
+
 async def test_it_is_freed_after_a_second_outage_that_ends_a_resumed_job(world, new_lock):
     await outage(world, lease := await new_lock().acquire())
     await pause_until_held(lease)
@@ -213,3 +226,23 @@ async def test_a_dispatcher_that_waits_for_a_place_leaves_its_workers_theirs(wor
     await asyncio.gather(*map(pause_until_held, leases))
     assert not await semaphore.acquire(blocking=False)
     assert len(await tokens_after(world, 4)) == 2
+
+
+async def test_a_block_acquires_again_after_its_task_has_ended_and_another_lock_is_lost(world):
+    async def stream():
+        async with lock:
+            yield
+            await lock.release()
+            yield await lock.acquire()
+
+    async def step():
+        return await anext(steps, None)
+
+    gc.collect()  # The lost leases of earlier tests would hide the fault.
+    lock, steps = world.client().lock("box", ttl_ms=10 * TTL_MS), stream()
+    other = await world.client().lock("other", ttl_ms=TTL_MS).acquire()
+    await asyncio.create_task(step())
+    await outage(world, other)
+    assert (await asyncio.create_task(step())).holds()
+    await asyncio.create_task(step())
+    assert await tokens_after(world, 2) == []
