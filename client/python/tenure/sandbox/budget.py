@@ -1,8 +1,11 @@
 """The time that one acquire has. A throttle may delay the acquire, but must not make it fail.
 
 So its timeouts stand still while a throttle holds up this acquire, or one for which it may be
-waiting. A ``total_timeout_ms`` that the program has set never moves. The pool cannot know how long
-a create will take, so the throttles then get only the time that the other timeouts leave over.
+waiting. They do so for at most the default total, because an overload may never end. After that,
+no throttle holds the acquire up.
+
+A ``total_timeout_ms`` that the program has set never moves. The pool cannot know how long a create
+will take, so the throttles then get only the time that the other timeouts leave over.
 """
 
 from __future__ import annotations
@@ -54,7 +57,8 @@ class Budget:
         self.total_ms = config.total_timeout_ms or steps_ms
         self._wait_ns = config.acquire_timeout_ms * NS_PER_MS
         self._is_fixed = config.total_timeout_ms is not None
-        self._spare_ns = max(self.total_ms - steps_ms, 0) * NS_PER_MS
+        spare_ms = max(self.total_ms - steps_ms, 0) if self._is_fixed else steps_ms
+        self._spare_ns = spare_ms * NS_PER_MS
         self._delay = delay
         self._earlier_delay_ns = delay.read_ns()
 
@@ -73,10 +77,9 @@ class Budget:
 
     async def wait_if_spare(self, admission: asyncio.Future[None]) -> None:
         """Waits for a throttle, for as long as that cannot make the acquire fail."""
-        spare_s = (self._spare_ns - self._delay_ns()) / 1e9 if self._is_fixed else None
+        spare_s = (self._spare_ns - self._delay_ns()) / 1e9
         with self._delay.running():
             await asyncio.wait([admission], timeout=spare_s)
 
     def _delay_ns(self) -> int:
-        delay_ns = self._delay.read_ns() - self._earlier_delay_ns
-        return min(delay_ns, self._spare_ns) if self._is_fixed else delay_ns
+        return min(self._delay.read_ns() - self._earlier_delay_ns, self._spare_ns)

@@ -40,7 +40,7 @@ class Config:
         ready_timeout_ms: how long a sandbox may take to become ready.
         backend_timeout_ms: for each call of the backend.
         total_timeout_ms: for a whole acquire. None: the sum of the three limits above, and the
-            time for which the bound on creates and evictions delays it.
+            time for which the bound on creates and evictions delays it, up to that sum again.
         deadline_ms: for each call of the node, at most 60000.
         version: a part of every sandbox id, or a function that returns the current one.
         fleet: a name that marks the sandboxes in place of the cluster's id, for a fleet that must
