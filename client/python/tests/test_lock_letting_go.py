@@ -191,6 +191,32 @@ async def test_it_is_kept_for_a_paused_job_whose_renewal_is_answered_late(world)
     await check_kept(world, lease)
 
 
+async def lose_to_overdue_replies(world):
+    """The node goes on renewing the lease, but each reply comes after the deadline that it sets."""
+    world.node = SlowNode(world).__enter__()
+    world.nodes.append(world.node)
+    lease = await world.client().lock("box", ttl_ms=TTL_MS).acquire()
+    world.node.reply_ms = lambda: TTL_MS * 1.02
+    await pass_ttls(1.1)
+    assert not lease.holds()
+    return lease
+
+
+async def test_it_is_freed_although_the_replies_stay_overdue(world):
+    lease = await lose_to_overdue_replies(world)
+    await pass_ttls(5)
+    assert world.node.times("renew")[-1] < world.ms - TTL_MS and not lease.holds()
+
+
+async def test_it_is_kept_for_a_job_that_pauses_while_the_replies_are_overdue(world):
+    lease = await lose_to_overdue_replies(world)
+    pause = asyncio.create_task(pause_until_held(lease))
+    await pass_ttls(10)
+    world.node.reply_ms = lambda: 0
+    await asyncio.wait_for(pause, 3 * TTL_MS / 1000)
+    await check_kept(world, lease)
+
+
 async def test_it_is_kept_for_a_paused_job_that_has_tried_for_a_new_lease(world, new_lock):
     await outage(world, lease := await new_lock().acquire())
     assert not await new_lock().acquire(blocking=False)

@@ -6,6 +6,8 @@ import pytest
 from fleet_bed import GRACE_MS, RECONCILE_MS, TTL_MS, Fleet, crash
 from sandbox_bed import fails, warm
 
+from tenure.sandbox import Health
+
 pytestmark = pytest.mark.pure
 
 SETTLED_S = (TTL_MS + GRACE_MS + 6 * RECONCILE_MS) / 1000
@@ -102,3 +104,45 @@ async def test_a_nearly_full_pool_makes_one_claim_for_many_orphans(world, fleet)
     world.node.requests.clear()
     await pool.reconcile()
     assert len(world.node.times("claim")) == 1
+
+
+async def test_a_short_lived_pool_stops_all_orphans_that_are_idle_for_too_long(fleet):
+    await (await gateway(fleet, 10)).shutdown(stop=False)
+    await asyncio.sleep(100)
+    pool = await fleet.pool(capacity=2, idle_timeout_ms=60_000)
+    await pool.reconcile()
+    await pool.reap()
+    await pool.shutdown(stop=False)
+    assert not fleet.backend.instances
+
+
+@pytest.mark.parametrize("is_dead", [False, True])
+async def test_idle_or_dead_orphans_take_no_room_from_warm_ones(fleet, is_dead):
+    first = await gateway(fleet, 30)
+    useless = set(fleet.backend.instances)
+    await asyncio.sleep(0 if is_dead else 10)
+    second = await gateway(fleet, 4)
+    pools = [await fleet.pool(capacity=2, idle_timeout_ms=None if is_dead else 14_000)
+             for _ in range(2)]
+    await leave(first)
+    await asyncio.sleep(0.01)
+    await leave(second)
+    for key in useless if is_dead else ():
+        fleet.backend.change(key, health=Health.DEAD)
+    await asyncio.sleep(SETTLED_S - 1)
+    assert {key for _, key in fleet.stops} == useless and await owned(fleet, pools) == [2, 2]
+
+
+async def test_an_acquire_evicts_an_idle_orphan_before_a_warm_one(world, fleet):
+    leaving = await gateway(fleet, 20)
+    idle = set(fleet.backend.instances)
+    await asyncio.sleep(100)
+    pool = await fleet.pool(capacity=2, idle_timeout_ms=60_000)
+    await leave(await gateway(fleet, 1))
+    await asyncio.sleep(GRACE_MS / 1000 + 2)
+    fleet.backend.before["stop"] = lambda _: asyncio.sleep(1)
+    (kept,) = set(fleet.backend.instances) - idle
+    await leave(leaving)
+    await asyncio.sleep(GRACE_MS / 1000 + 0.5)
+    await warm(pool)
+    assert kept in fleet.backend.instances

@@ -6,6 +6,8 @@ it leaves orphans to the pools with more room. It cannot see their room, so it g
 1. When the grace ends, it adopts up to an equal share of the fleet's sandboxes.
 2. At its next pass, it adopts up to its capacity.
 3. An orphan that is left three intervals after its grace fits nowhere. The pool adopts it anyway.
+
+An orphan whose idle timeout is over needs no room, since the pool stops it at once.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ from dataclasses import dataclass
 from typing import Mapping, Sequence
 
 from tenure import now_ns
-from tenure.sandbox.backend import Instance
+from tenure.sandbox.backend import Health, Instance
 from tenure.sandbox.config import Config
 from tenure.sandbox.handover import Handover
 from tenure.sandbox.registry import NS_PER_MS, Registry
@@ -46,7 +48,9 @@ class Adoption:
         self._registry = registry
         self._grace_ns = config.grace_ms * NS_PER_MS
         self._interval_ns = config.reconcile_interval_ms * NS_PER_MS
+        self._idle_ms = config.idle_timeout_ms
         self._orphans: dict[str, _Orphan] = {}
+        self._expired: set[str] = set()  # the orphans whose idle timeout is over
         self._pass_ns = now_ns()
 
     def observe(self, orphans: Sequence[Instance], handovers: Mapping[str, Handover]) -> None:
@@ -57,11 +61,12 @@ class Adoption:
         for orphan in self._orphans.values():
             orphan.wait_ns -= passed_ns
         self._orphans = {one.id: self._recall(one.id, handovers.get(one.id)) for one in orphans}
+        self._expired = {one.id for one in orphans if self._is_expired(one, handovers.get(one.id))}
 
     def choose(self, orphans: Sequence[Instance], capacity: int, share: float) -> list[Instance]:
         """Those of the observed orphans that the pool is to claim now."""
         chosen = [one for one in orphans if self._is_due(one)]
-        used = self._count_places()
+        used = self._count_places() - len(self._expired)  # they are chosen, but take no place
         for one in sorted((one for one in orphans if not self._is_due(one)), key=self._order):
             is_left_over = self._pass_ns - self._orphans[one.id].free_ns > self._interval_ns // 2
             if used + len(chosen) < (capacity if is_left_over else min(capacity, math.ceil(share))):
@@ -86,16 +91,23 @@ class Adoption:
             wait_ns=self._grace_ns + _WAIT_INTERVALS * self._interval_ns,
         )
 
+    def _is_expired(self, instance: Instance, handover: Handover | None) -> bool:
+        if self._idle_ms is None or not handover or handover.incarnation != instance.incarnation:
+            return False
+        return self._pass_ns - handover.used_ns >= self._idle_ms * NS_PER_MS
+
     def _is_due(self, instance: Instance) -> bool:
         """True if it needs no room: it counts here already, is of no use, or has reached step 3."""
         is_counted = instance.id in self._registry.stuck or instance.id in self._registry.expected
-        return is_counted or instance.identity is None or self._orphans[instance.id].wait_ns <= 0
+        is_useless = instance.identity is None or instance.id in self._expired
+        return is_counted or is_useless or self._orphans[instance.id].wait_ns <= 0
 
-    def _order(self, instance: Instance) -> tuple[int, int]:
-        """First the orphans whose grace is over, then those whose grace may be, then the rest."""
+    def _order(self, instance: Instance) -> tuple[bool, int, int]:
+        """First the orphans whose grace is over, then those whose grace may be, then the rest.
+        Those that the backend lists as dead come after all others."""
         orphan = self._orphans[instance.id]
         rank = 0 if orphan.free_ns <= self._pass_ns else 2 if orphan.is_exact else 1
-        return rank, orphan.free_ns
+        return instance.health is Health.DEAD, rank, orphan.free_ns
 
     def _count_places(self) -> int:
         """An acquire that is under way will need a place too."""
