@@ -133,16 +133,16 @@ async def test_idle_or_dead_orphans_take_no_room_from_warm_ones(fleet, is_dead):
     assert {key for _, key in fleet.stops} == useless and await owned(fleet, pools) == [2, 2]
 
 
-async def test_an_acquire_evicts_an_idle_orphan_before_a_warm_one(world, fleet):
-    leaving = await gateway(fleet, 20)
+async def test_an_acquire_evicts_an_idle_orphan_before_a_warm_one(fleet):
+    leaving = await gateway(fleet, 20, capacity=20)
     idle = set(fleet.backend.instances)
     await asyncio.sleep(100)
     pool = await fleet.pool(capacity=2, idle_timeout_ms=60_000)
     await leave(await gateway(fleet, 1))
     await asyncio.sleep(GRACE_MS / 1000 + 2)
-    fleet.backend.before["stop"] = lambda _: asyncio.sleep(1)
-    (kept,) = set(fleet.backend.instances) - idle
+    stopped = []
+    fleet.backend.before["stop"] = lambda one: asyncio.sleep(1, stopped.append(one.id))
     await leave(leaving)
     await asyncio.sleep(GRACE_MS / 1000 + 0.5)
     await warm(pool)
-    assert kept in fleet.backend.instances
+    assert set(stopped[:len(idle)]) == idle
