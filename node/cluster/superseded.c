@@ -1,4 +1,5 @@
-/* The file contains `GENERATION` or `GENERATION twice`. An empty file also counts as a marker. */
+/* The file contains the generation that was met, and then the reason's word if it has one. An empty
+ * file or an unknown word counts as SUPERSEDED_OLDER, also in earlier releases. */
 #include "node/cluster/superseded.h"
 
 #include <errno.h>
@@ -8,7 +9,35 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fsm/base/check.h"
+
 #define PATH_LEN 4096u
+#define UNDO     "see troubleshooting.md, A recovery by mistake"
+
+/* The log cuts a text at 320 bytes, of which a refusal to start needs 30 for the generation. */
+static const struct {
+    const char *word;
+    const char *why;
+} reasons[] = {
+    [SUPERSEDED_OLDER] = {"", "the cluster was recovered without this node, whose data must not be "
+                              "used beside it. If `tenure list` on the recovered node shows your "
+                              "leases, empty this directory and let the node join. If the recovery "
+                              "was a mistake, " UNDO},
+    [SUPERSEDED_TWICE] = {"twice",
+                          "the cluster was recovered twice, here and elsewhere: choose one of the "
+                          "two and recover that once more. When `tenure list` there shows your "
+                          "leases, empty the directories of all others and let them join"},
+    [SUPERSEDED_LEADERLESS] = {"leaderless",
+                               "this node had no leader, and met a recovery of a node that it does "
+                               "not know as a member; its data is unchanged. If `tenure list` on "
+                               "that node shows your leases, replace this one. If that was a drill "
+                               "or a mistake, " UNDO},
+    [SUPERSEDED_DISOWNED] =
+        {"disowned", "this node belongs to a recovery of a removed node, as in a drill, and "
+                     "the cluster has gone on with a leader. If `tenure list` there shows "
+                     "your leases, erase or replace this node; restart an ephemeral one. If "
+                     "not, " UNDO},
+};
 
 static void path_of(const char *dir, char out_path[PATH_LEN])
 {
@@ -27,11 +56,13 @@ static bool sync_directory(const char *dir)
 
 void superseded_mark(const char *dir, enum superseded how, uint64_t generation)
 {
+    CHECK(how != SUPERSEDED_NOT);
     char path[PATH_LEN];
     path_of(dir, path);
     int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (fd >= 0) {
-        (void)dprintf(fd, "%" PRIu64 "%s\n", generation, how == SUPERSEDED_TWICE ? " twice" : "");
+        const char *word = reasons[how].word;
+        (void)dprintf(fd, "%" PRIu64 "%s%s\n", generation, word[0] != '\0' ? " " : "", word);
         (void)fsync(fd);
         (void)close(fd);
         (void)sync_directory(dir);
@@ -41,7 +72,7 @@ void superseded_mark(const char *dir, enum superseded how, uint64_t generation)
 enum superseded superseded_read(const char *dir, uint64_t *out_generation)
 {
     char path[PATH_LEN];
-    char word[8] = "";
+    char word[16] = "";
     path_of(dir, path);
     *out_generation = 0;
     if (access(path, F_OK) != 0) {
@@ -49,22 +80,21 @@ enum superseded superseded_read(const char *dir, uint64_t *out_generation)
     }
     FILE *file = fopen(path, "re");
     if (file != NULL) {
-        (void)!fscanf(file, "%" SCNu64 " %7s", out_generation, word);
+        (void)!fscanf(file, "%" SCNu64 " %15s", out_generation, word);
         (void)fclose(file);
     }
-    return strcmp(word, "twice") == 0 ? SUPERSEDED_TWICE : SUPERSEDED_OLDER;
+    for (size_t how = SUPERSEDED_TWICE; how < sizeof reasons / sizeof reasons[0]; how++) {
+        if (strcmp(word, reasons[how].word) == 0) {
+            return (enum superseded)how;
+        }
+    }
+    return SUPERSEDED_OLDER;
 }
 
 const char *superseded_why(enum superseded how)
 {
-    return how == SUPERSEDED_TWICE
-               ? "the cluster was recovered twice, here and elsewhere: choose one of the two and "
-                 "recover that once more. When `tenure list` there shows your leases, empty the "
-                 "directories of all others and let them join"
-               : "the cluster was recovered without this node, whose data must not be used beside "
-                 "it. If `tenure list` on the recovered node shows your leases, empty this "
-                 "directory and let the node join. If the recovery was a mistake, see "
-                 "troubleshooting.md, A recovery by mistake";
+    CHECK(how != SUPERSEDED_NOT);
+    return reasons[how].why;
 }
 
 bool superseded_forget(const char *dir)

@@ -1,9 +1,8 @@
-/* The marker file `superseded` in a data directory says that the cluster was recovered without this
- * node.
+/* The marker file `superseded` in a data directory says that a recovery has stopped this node.
  *
- * The nodes that a recovery left behind may still be a majority of the old cluster. If a supervisor
- * restarted them, they would serve the old lease table until they met the new cluster. With the
- * marker they do not start at all. */
+ * The nodes that stop (meeting.h) may be a majority of their own generation. If a supervisor
+ * restarted them, they would serve their lease table until they met the other generation again.
+ * With the marker they do not start at all. */
 #ifndef NODE_CLUSTER_SUPERSEDED_H_
 #define NODE_CLUSTER_SUPERSEDED_H_
 
@@ -18,16 +17,18 @@ enum superseded {
     SUPERSEDED_OLDER,
     /* The cluster was recovered both here and elsewhere; an operator must choose one. */
     SUPERSEDED_TWICE,
+    /* This node had no leader when it met a recovery that was made on no member that it knows. */
+    SUPERSEDED_LEADERLESS,
+    /* This node belongs to a recovery on a removed node, and the cluster has gone on without it. */
+    SUPERSEDED_DISOWNED,
 };
 
-/* Writes the file `superseded` in `dir`, which keeps a node from starting after the cluster was
- * recovered without it. `generation` is the recovered cluster's generation, a number that each
- * recovery raises. Errors are ignored, since the node stops in any case. Blocks. */
+/* Writes the file `superseded` in `dir`, which keeps the node from starting. `generation` is that of
+ * the peer that it met. Errors are ignored, since the node stops in any case. Blocks. */
 void superseded_mark(const char *dir, enum superseded how, uint64_t generation);
 
-/* Reads the file `superseded` in `dir`, and returns whether the cluster was recovered without this
- * node. Sets *out_generation to the recovered cluster's generation (a number that each recovery
- * raises), or to 0 if the file is missing or names none. */
+/* Reads the file `superseded` in `dir`, and returns why the node has stopped. Sets *out_generation
+ * to the generation that it met, or to 0 if the file is missing or names none. */
 enum superseded superseded_read(const char *dir, uint64_t *out_generation);
 
 /* Deletes the file `superseded`, which keeps the node from starting, after a recovery or restore

@@ -47,6 +47,7 @@ def case_drill_on_a_removed_voter(recoveries):
         for node in members:
             check(exit_code_of(old) == STOPPED, old.tail())
             node.kill()
+            os.remove(os.path.join(old.data, "superseded"))
             old.start()
             cluster.restart(node)
         check("gone on with a leader" in lines_of(old, "superseded")[0], old.tail())
@@ -97,6 +98,7 @@ def case_drill_during_an_outage():
               f"it has not waited for a leader: {alone.tail()}")
         check("its data is unchanged" in lines_of(alone, "superseded")[0], alone.tail())
         old.kill()
+        os.remove(os.path.join(alone.data, "superseded"))
         for node in (alone, *others):
             node.start()
         cluster.wait_ready([alone])
@@ -149,7 +151,7 @@ def case_real_recovery_met_through_a_newcomer():
 
 
 def case_mistaken_recovery_is_undone():
-    """A member's recovery stops the others. They go on as troubleshooting.md says."""
+    """A member's recovery stops the others. Without their markers they start again."""
     with Cluster(3) as cluster:
         mistaken, *others = cluster.nodes
         mistaken.kill()
