@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "fsm/base/alloc.h"
+#include "fsm/base/check.h"
 #include "fsm/base/units.h"
 #include "node/net/link/link_frame.h"
 
@@ -27,6 +28,13 @@
 
 /* The leader reports each change within 100 ms, but needs this node's gossip first. */
 #define OPINION_NS NS_PER_S
+
+enum record_state {
+    RECORD_STATE_NO_VOTE,
+    RECORD_STATE_VOTER,
+    RECORD_STATE_LENDER,
+    RECORD_STATE_INVALID,
+};
 
 struct seniority {
     struct context *context;
@@ -50,6 +58,31 @@ struct seniority *seniority_create(struct context *context, struct discovery *di
 void seniority_destroy(struct seniority *seniority)
 {
     free(seniority);
+}
+
+/* A node can lend only a vote that it has, and only after it has got it. */
+static enum record_state state_of(struct voter_record record)
+{
+    if (record.since == 0 || (record.lent_at != 0 && record.lent_at < record.since)) {
+        return RECORD_STATE_INVALID;
+    }
+    if (record.since == VOTER_SINCE_NEVER) {
+        return record.lent_at == 0 ? RECORD_STATE_NO_VOTE : RECORD_STATE_INVALID;
+    }
+    return record.lent_at == 0 ? RECORD_STATE_VOTER : RECORD_STATE_LENDER;
+}
+
+/* Checks that a record stays as it is, or follows an arrow of the diagram above. A node keeps its
+ * seniority for as long as it has its vote or has lent it. */
+static void check_step(struct voter_record before, struct voter_record after)
+{
+    enum record_state from = state_of(before);
+    enum record_state to = state_of(after);
+    CHECK(from != RECORD_STATE_INVALID && to != RECORD_STATE_INVALID);
+    CHECK(from != to || voter_record_equal(before, after));
+    CHECK(from != RECORD_STATE_NO_VOTE || to != RECORD_STATE_LENDER);
+    CHECK(from == RECORD_STATE_NO_VOTE || to == RECORD_STATE_NO_VOTE ||
+          before.since == after.since);
 }
 
 static bool may_vote(const struct context *context)
@@ -86,7 +119,7 @@ static bool read_record(const struct context *context, const char *path,
                                   .lent_at = strtoull(&found[NUMBER_LEN], NULL, 16)};
     char expected[FILE_LEN_MAX];
     format_record(context, record, expected);
-    if (record.since == 0 || strcmp(found, expected) != 0) {
+    if (state_of(record) == RECORD_STATE_INVALID || strcmp(found, expected) != 0) {
         return false;
     }
     *out_record = record;
@@ -186,6 +219,7 @@ void seniority_turn(struct seniority *seniority)
         seniority->ready_ns = loop_now_ns(context->loop);
     }
     struct voter_record record = next_record(seniority, &known);
+    check_step(seniority->record, record);
     /* A node without a log needs no file. Once it has one, a missing file would make it senior. */
     bool needs_file = !seniority->is_saved && context->view.role >= ROLE_STANDBY;
     if (!needs_file && voter_record_equal(record, seniority->record)) {
