@@ -196,6 +196,28 @@ def case_manual_backup():
     return f"{count} commands"
 
 
+@pytest.mark.timeout(180)
+def case_manual_keep_one_side():
+    """A mistaken recovery is undone. The old lease stays, and the first token is the largest."""
+    def take(host, key):
+        return ask(reader, host, f"take {key} --owner gateway-a --ttl 10m")["outcomes"][0]["token"]
+
+    def is_stopped(host):
+        return reader.shells[f"{host}#"].run("test -e /var/lib/tenure/superseded")[0] == 0
+
+    with getting_started(3) as reader:
+        held = leases(reader, "node1")
+        reader.shells["node3#"].run("systemctl stop tenured; tenure cluster recover --yes-i-know "
+                                    "--force; systemctl start tenured")
+        stray = take("node3", "stray")
+        wait_until(lambda: is_stopped("node1") and is_stopped("node2"), "the others stop")
+        count = reader.follow("docs/troubleshooting.md", wanted="Keep one side".__eq__)
+        first = take("node2", "first")
+        check(first > stray, f"the token {first} follows {stray}")
+        check(held and {*held} <= {*leases(reader, "node2")}, f"{held} is not kept")
+    return f"{count} commands"
+
+
 def prepare_to_shut_out(reader):
     """Adds the standby, with a network port, and sets the page's variables to the tokens' ids."""
     node1 = reader.shells["node1#"]
