@@ -18,7 +18,8 @@ NAMES = {TENURE: "Tenure", ETCD: "etcd", REPLICATED: "Replicated Redis", REDIS: 
 # Why Tenure can be behind in a group of rows. The page says so only where it is.
 CAUSES = {
     "Writes": "Takes: three nodes check, encrypt and sync each write, on shared cores.",
-    "Reads": "Reads: a majority must confirm a linearizable read.",
+    "Reads": "Reads: a majority must confirm a linearizable read. That explains most of the gap, "
+             "but not all: [one voter](#one-voter-beside-one-redis) is behind too.",
     "Large tables": "Memory: a lease needs memory for its fencing token and two indexes.",
     "Python": "Python: a few threads make only small batches.",
     "Renewals": "Renewals: Tenure syncs each on a majority.",
