@@ -26,8 +26,9 @@ struct ends {
         uint64_t turned_ns;   /* when the newer half was begun */
         uint64_t known_ns;    /* no end since this time is missing */
     } losses, releases;
-    uint64_t released_tokens[RELEASED_SLOTS]; /* the last one with each remainder */
-    /* The last expiry among the owners whose owner_tag() has each remainder. */
+    /* Indexed by the token modulo the size. A later release overwrites the slot. */
+    uint64_t released_tokens[RELEASED_SLOTS];
+    /* Indexed by owner_tag() modulo the size. A later expiry overwrites the slot. */
     struct expiry {
         uint64_t owner_tag, at_ns;
     } expiries[EXPIRY_SLOTS];

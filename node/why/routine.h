@@ -11,8 +11,8 @@
 
 /* The owners that are a pool's workers. All zeros is a valid state. */
 struct routine {
-    /* A hash of namespace and owner, at its remainder. If another worker overwrites a slot, the
-     * next turn of the first one restores it. */
+    /* Each worker's owner_tag(), indexed by that hash modulo the size. If another worker overwrites
+     * a slot, the next turn of the first one restores it. */
     uint64_t workers[ROUTINE_WORKER_SLOTS];
 };
 

@@ -10,13 +10,14 @@ Looks at the files that git knows or would add. Rules:
   length       functions of at most 70 lines, 5 parameters; lines of at most 100 columns
   header       every source file and script starts with a comment that says what it is for
   guard        a header's include guard is its path
-  top          nothing stands at the top but what the README's picture of the tree has
+  top          nothing stands at the top but what `TOP` lists
   cmake        every .c file is listed in the CMakeLists.txt of its folder
   support      no file imports a test of tests/cluster; what tests share is in its support/
   readme       commands in the README's blocks exist and can be run
   place        no path of somebody's machine, no address of a package registry
   leftover     nothing marked as still to be done, no tabs, no spaces at line ends
 """
+import argparse
 import os
 import re
 import subprocess
@@ -225,9 +226,9 @@ def check_file(tree, path):
 
 
 def main():
-    root = sys.argv[1] if len(sys.argv) > 1 else \
-        os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
-    tree = Tree(os.path.abspath(root))
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("root", nargs="?", default=os.path.join(os.path.dirname(__file__), "../.."))
+    tree = Tree(os.path.abspath(parser.parse_args().root))
     for path in tree.paths:
         check_file(tree, path)
     check_top(tree)

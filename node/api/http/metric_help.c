@@ -1,5 +1,5 @@
-/* The help strings of all metrics. A new metric needs a row here; the test cluster/metrics fails
- * without one. */
+/* The help strings of all metrics. A new metric needs a row here; without one,
+ * `pytest tests/cluster -k case_metrics` fails. */
 #include "node/api/http/metric_help.h"
 
 #include <stddef.h>
