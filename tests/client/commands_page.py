@@ -47,7 +47,7 @@ def section(name, parts, shared):
     options = OPTION.findall(parts["options"])
     yield f"## {name}"
     yield f"`{parts['usage']}`"
-    yield wrapped(prose(re.match(r".*?\.(?=\s)", parts["about"], re.DOTALL)[0]))
+    yield from (wrapped(prose(paragraph)) for paragraph in parts["about"].split("\n\n"))
     if own := [option for option in options if option not in shared]:
         yield table(own)
     if named := [f"`{label.split()[0]}`" for label, meaning in options
