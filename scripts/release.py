@@ -120,7 +120,7 @@ def build_programs(arch: str, sysroot: pathlib.Path, work: pathlib.Path) -> Tree
                 tail = (work / "log").read_text().splitlines()[-40:]
                 sys.exit("\n".join([*tail, "release: the build failed, see above"]))
     files = {str(path.relative_to(stage)): path for path in stage.rglob("*") if path.is_file()}
-    return {name: Entry(path.read_bytes(), 0o755 if name in PROGRAMS else 0o644)
+    return {name: Entry(path.read_bytes(), 0o755 if path.stat().st_mode & 0o100 else 0o644)
             for name, path in files.items()}
 
 

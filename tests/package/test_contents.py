@@ -1,7 +1,6 @@
 """The packages, unpacked into a folder: that needs no container, and installs none of them."""
 import os
 import pathlib
-import re
 import subprocess
 import tempfile
 
@@ -10,17 +9,8 @@ import pytest
 from harness import check, wait_until
 from redis_port import Wire
 from test_debian import run
+from test_installed_manual import check_manual
 from test_unit import ROOT
-
-
-def check_manual(root):
-    """Every file of docs/ is there under its own name, so that the links between them work."""
-    for source in (ROOT / "docs").rglob("*"):
-        copy = root / "usr/share/doc/tenure" / source.relative_to(ROOT / "docs")
-        check(copy.exists(), f"no package has {copy.relative_to(root)}")
-        if copy.suffix == ".md":
-            for target in re.findall(r"\]\(([^)#:]+)[)#]", copy.read_text(encoding="utf-8")):
-                check((copy.parent / target).exists(), f"{copy.name} links to {target}")
 
 
 def check_lease(root, wheel):
@@ -61,8 +51,10 @@ def case_contents():
     folder = pathlib.Path(os.environ.get("TENURE_PACKAGES", ROOT / "build" / "packages")).resolve()
     packages, [wheel] = list(folder.glob("*.deb")), folder.glob("*.whl")
     with tempfile.TemporaryDirectory() as root:
-        for package in packages:
+        [server] = folder.glob("tenure_*.deb")
+        run("dpkg-deb", "-x", server, root)
+        check_manual(pathlib.Path(root, "usr/share/doc/tenure"))
+        for package in set(packages) - {server}:
             run("dpkg-deb", "-x", package, root)
-        check_manual(pathlib.Path(root))
         check_lease(pathlib.Path(root), wheel)
     return f"a lease served from {len(packages)} packages and the wheel"

@@ -20,6 +20,7 @@ from node_reports import metric
 from release_files import (MACHINES, PROGRAMS, Release, build_release, container, load_image,
                            require_debian, require_engine, unpack_packages)
 from test_debian import APT, Machine, boot, run
+from test_installed_manual import check_manual
 from test_unit import ROOT
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(1800)]
@@ -74,6 +75,7 @@ def case_release_files(native: Release, foreign: Release) -> str:
                      "share/tenure/tenured.conf", "share/doc/tenure/licenses/LGPL-2.1",
                      "share/doc/tenure/licenses/libraft-dev.copyright"):
             check((release.prefix / name).is_file(), f"no {name} for {release.arch}")
+        check_manual(release.prefix / "share/doc/tenure")
         unit = (release.prefix / "lib/systemd/system/tenured.service").read_text()
         check("\nExecStart=/usr/local/bin/tenured " in unit, unit)
         tar, image = release.file("*-linux-*").stat().st_size, release.layer.stat().st_size
