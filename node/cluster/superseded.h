@@ -23,8 +23,8 @@ enum superseded {
     SUPERSEDED_DISOWNED,
 };
 
-/* Writes the file `superseded` in `dir`, which keeps the node from starting. `generation` is that of
- * the peer that it met. Errors are ignored, since the node stops in any case. Blocks. */
+/* Writes the file `superseded` in `dir`, which keeps the node from starting. `generation` is that
+ * of the peer that it met. Errors are ignored, since the node stops in any case. Blocks. */
 void superseded_mark(const char *dir, enum superseded how, uint64_t generation);
 
 /* Reads the file `superseded` in `dir`, and returns why the node has stopped. Sets *out_generation

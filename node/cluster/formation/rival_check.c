@@ -107,7 +107,7 @@ void rival_check_update(struct rival_check *check)
     } else if (fence != STATUS_QUARANTINED && was_fenced) {
         log_event(context->log, LOG_LEVEL_INFO, "granting_resumed");
     }
-    dispatch_set_fence(context->dispatch, fence);
+    dispatch_set_fence(context->dispatch, context->is_disowned ? STATUS_QUARANTINED : fence);
 }
 
 /* Returns the number of non-ephemeral members if exactly one member is a voter, and 0 otherwise. */

@@ -6,8 +6,9 @@ import shutil
 
 import pytest
 
-from forming import LEASE, expect_held, take
-from harness import Cluster, check, wait_until
+from api import ApiError
+from forming import LEASE, expect_held, take, voters, wait_formed
+from harness import Cluster, check, check_time, wait_until
 from node_reports import lines_of
 from old_disks import recover, with_removed_voter
 from rolling_restarts import await_redundant
@@ -74,6 +75,7 @@ def case_restarted_drill_grants_nothing():
         check(code == STOPPED and "remove the file `superseded`" in said, f"exit {code}: {said}")
 
 
+@pytest.mark.time_bound
 def case_drill_that_is_killed_while_it_stops():
     """It dials for another second after it was disowned."""
     with with_removed_voter() as (cluster, old):
@@ -82,10 +84,40 @@ def case_drill_that_is_killed_while_it_stops():
         old.start()
         wait_until(lambda: os.path.exists(f"{old.data}/superseded"), "the marker", pause_s=0.005)
         old.kill()
+        check_time(not lines_of(old, "superseded"), "the marker came only at the exit")
         for node in members:
             node.pause()
         with Supervisor(old) as supervisor:
             supervisor.expect_stays_stopped()
+
+
+def case_listed_drill_grants_nothing_while_it_stops():
+    """With automatic bootstrap it also looks for rival clusters, and finds none."""
+    with voters(3, others=1) as cluster:
+        *listed, old = cluster.nodes
+        for node in listed:
+            node.start()
+        wait_formed(listed)
+        emptied = cluster.followers()[0]
+        emptied.kill()
+        os.rmdir(old.data)
+        os.rename(emptied.data, old.data)
+        os.mkdir(emptied.data)
+        emptied.start()
+        wait_formed(listed)
+        take(listed[0], "box")
+        recover(old)
+        old.options = emptied.options
+        old.start()
+        wait_until(lambda: os.path.exists(f"{old.data}/superseded"), "the marker", pause_s=0.005)
+
+        def has_exited():
+            with contextlib.suppress(ApiError, OSError), old.api() as api:
+                answer = api.claim("box", **{**LEASE, "owner": "rival"}, deadline_ms=100)
+                check(answer["outcome"] != "GRANTED", f"the key has two holders: {answer}")
+            return old.process.poll() is not None
+        wait_until(has_exited, "the drill stops", pause_s=0.002)
+        old.process = None
 
 
 def case_voter_that_missed_the_survivors_join_stays_stopped():
