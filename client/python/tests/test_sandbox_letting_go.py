@@ -104,3 +104,12 @@ async def test_the_last_pool_outwaits_a_turn_whose_release_was_not_sent(world, f
     await fleet.peer.claim(f"turn/{ID}/unreleased", ttl_ms=10_000)
     assert await pool.shutdown(stop="last", timeout_ms=30_000) == 0
     assert not fleet.backend.instances and fleet.stops[0][0] >= 10_000
+
+
+@pytest.mark.parametrize("stop", [True, "last", False])
+async def test_a_shutdown_does_not_count_a_sandbox_whose_stop_it_has_awaited(world, fleet, stop):
+    pool = await fleet.pool(idle_timeout_ms=100)
+    fleet.backend.before["stop"] = lambda _: asyncio.sleep(1)
+    await warm(pool)
+    await world.at(world.ms + 500)
+    assert await pool.shutdown(stop=stop) == 0 and not fleet.backend.instances
