@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "client/cli/screen.h"
+#include "fsm/base/suggest.h"
 
 #define SETTINGS_MAX 32u /* the most settings in one call; more than exist */
 
@@ -22,6 +23,7 @@ static const struct {
 };
 
 static void print_settings(const struct tenure_reply *reply);
+static void suggest_setting(const char *typed);
 static enum exit_code read_setting(const struct cli *cli, const char *name, const char *value,
                                    struct tenure_setting *out_setting);
 
@@ -63,7 +65,11 @@ enum exit_code command_cluster_set(struct cli *cli)
         }
     }
     if (tenure_cluster_set(cli->client, &call, &reply, &failure) != TENURE_ERROR_NONE) {
-        return report_failure(cli, &failure);
+        enum exit_code code = report_failure(cli, &failure);
+        if (strcmp(failure.field, "settings") == 0) {
+            suggest_setting(failure.value);
+        }
+        return code;
     }
     tenure_reply_free(reply);
     struct tenure_field fields[SETTINGS_MAX] = {0};
@@ -94,6 +100,18 @@ static void print_settings(const struct tenure_reply *reply)
         }
         putchar('\n');
     }
+}
+
+static void suggest_setting(const char *typed)
+{
+    struct suggestion suggestion = {.typed = typed};
+    for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
+        suggestion_consider(&suggestion, words[i].word, words[i].word);
+    }
+    if (suggestion.best != NULL) {
+        fprintf(stderr, "Did you mean %s?\n", suggestion.best);
+    }
+    fputs("`tenure cluster settings` lists the settings.\n", stderr);
 }
 
 static enum exit_code read_setting(const struct cli *cli, const char *name, const char *value,
