@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include "fsm/base/digits.h"
 #include "fsm/base/duration.h"
@@ -34,6 +35,7 @@ static const struct unit duration_units[] = {
 static const struct unit size_units[] = {
     {"B", 1}, {"KiB", KIB}, {"MiB", MIB}, {"GiB", 1024 * MIB}, {NULL, 0}};
 
+static bool is_word(struct slice text, const char *word);
 static const char *const *words_of(const struct spec *spec);
 static bool set_text(void *field, const struct spec *spec, struct slice text);
 static bool set_number(void *field, const struct spec *spec, const struct value *value);
@@ -79,15 +81,14 @@ enum status config_value_set(struct config *config, const struct spec *spec,
         done = text && parse_mode(value->text, field);
         break;
     case KIND_SWITCH:
-        done = value->kind == VALUE_KIND_BOOL ||
-               (value->from_line && slice_equal(value->text, slice_text("true")));
+        done = value->kind == VALUE_KIND_BOOL || (value->from_line && is_word(value->text, "true"));
         if (done) {
             *(bool *)field = value->kind == VALUE_KIND_BOOL ? value->truth : true;
         }
         break;
     case KIND_WORD:
         for (uint32_t i = 0; text && words_of(spec)[i] != NULL; i++) {
-            if (slice_equal(value->text, slice_text(words_of(spec)[i]))) {
+            if (is_word(value->text, words_of(spec)[i])) {
                 *(uint32_t *)field = i;
                 done = true;
             }
@@ -160,6 +161,12 @@ void config_value_print(const struct config *config, const struct spec *spec, st
 void config_append(struct buf *out, const char *text)
 {
     buf_append(out, text, strlen(text));
+}
+
+/* A fixed word may be written in any letter case. */
+static bool is_word(struct slice text, const char *word)
+{
+    return text.len == strlen(word) && strncasecmp((const char *)text.base, word, text.len) == 0;
 }
 
 static const char *const *words_of(const struct spec *spec)

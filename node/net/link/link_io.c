@@ -235,6 +235,7 @@ static size_t on_bytes(void *ctx, struct slice bytes)
         }
         if (verdict == LINK_FRAME_VERDICT_REFUSED) {
             links->stats.malformed++;
+            link_report_wrong_protocol(link);
             link_close(link, true);
             return bytes.len;
         }
