@@ -7,6 +7,7 @@ Everything is asked through the command line, as a person would: `tenure cluster
 nodes, the verbs are run with --json and their exit codes are part of what is expected. Only to kill
 nodes are their process ids needed; the kernel names them for each socket.
 """
+import argparse
 import contextlib
 import json
 import os
@@ -418,10 +419,11 @@ def equal_digests(nodes, everybody):
 
 
 def main():
-    if len(sys.argv) != 2:
-        sys.exit(__doc__)
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("build")
+    build = parser.parse_args().build
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    story, nodes = Story(), Nodes(sys.argv[1])
+    story, nodes = Story(), Nodes(build)
     began_s = time.monotonic()
     try:
         story.step(f"three nodes start on this machine, data below {nodes.folder}")
@@ -447,7 +449,7 @@ def main():
     if not story.differences:
         print(SUMMARY)
     enter = "  scripts/container\n" if "TENURE_IN_CONTAINER" in os.environ else ""
-    print(NEXT.format(enter=enter, build=shlex.quote(os.path.abspath(sys.argv[1]))))
+    print(NEXT.format(enter=enter, build=shlex.quote(os.path.abspath(build))))
     print(f"demo: {story.steps} steps in {time.monotonic() - began_s:.0f} s, "
           f"{story.differences} differences")
     sys.exit(1 if story.differences else 0)

@@ -6,6 +6,7 @@ Usage: test_manual.py BUILD_DIRECTORY [--update]
 It walks the commands that `tenure --help` and the help of each group list. --update first rewrites
 the parts of tenure.1, completion.sh and docs/commands.md that are generated from the command table.
 """
+import argparse
 import functools
 import os
 import re
@@ -176,16 +177,18 @@ def check_format():
 
 
 def main():
-    if len(sys.argv) < 2 or sys.argv[2:] not in ([], ["--update"]):
-        sys.exit(__doc__)
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("build")
+    parser.add_argument("--update", action="store_true")
+    options = parser.parse_args()
     # The leak check at exit is most of the cost of a short process, and this starts a thousand.
     os.environ["ASAN_OPTIONS"] = "detect_leaks=0"
-    tenure = f"{sys.argv[1]}/tenure"
+    tenure = f"{options.build}/tenure"
     known = commands(tenure)
     shared = set().union(*known.values())
-    errors = [*check_generated(tenure, known, "--update" in sys.argv), *check_help(tenure, known),
+    errors = [*check_generated(tenure, known, options.update), *check_help(tenure, known),
               *check_zsh(known),
-              *check_completion(tenure, known), *check_pages(sys.argv[1], known, shared),
+              *check_completion(tenure, known), *check_pages(options.build, known, shared),
               *check_functions("libtenure.3", ["tenure.h", "tenure_admin.h"]),
               *check_functions("libtenure-node.3", ["../node/tenure_node.h"]), *check_format()]
     print("\n".join(errors + [f"{len(known)} commands, {len(errors)} findings"]))

@@ -3,6 +3,7 @@
 
 Usage: headers.py COMPILER [OPTION...]
 """
+import argparse
 import concurrent.futures
 import os
 import subprocess
@@ -29,8 +30,10 @@ def error_of(header):
 
 
 def main():
-    if len(sys.argv) < 2:
-        sys.exit(__doc__)
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("compiler")
+    parser.add_argument("options", nargs=argparse.REMAINDER)
+    parser.parse_args()
     failed = 0
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
         names = list(headers())

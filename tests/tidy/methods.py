@@ -5,6 +5,7 @@ A method of `enum proto_method` needs its row in the table, its entry in the lis
 docs/protocol.md (with a star if it is for administrators), and its call in the C and the Python
 client. An operation needs its row. Each of these is then taken away once, and must be missed.
 """
+import argparse
 import os
 import re
 import sys
@@ -91,6 +92,7 @@ def findings(sources):
 
 
 def main():
+    argparse.ArgumentParser(usage=__doc__).parse_args()
     sources = read_sources()
     found = findings(sources)
     for source, old, new, wanted in FAULTS:

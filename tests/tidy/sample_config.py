@@ -6,6 +6,7 @@ Usage: sample_config.py TENURED
 The one block marked `conf` must pass `--check-config`, and the table below it must name every
 option there is, so that the documentation cannot fall behind the parser.
 """
+import argparse
 import os
 import re
 import subprocess
@@ -17,7 +18,9 @@ DOCUMENT = os.path.join(os.path.dirname(os.path.abspath(__file__)),
 
 
 def main():
-    tenured = sys.argv[1]
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("tenured")
+    tenured = parser.parse_args().tenured
     with open(DOCUMENT, encoding="utf-8") as file:
         sample, rest = re.search(r"^```conf\n(.*?)^```(.*?)^## ", file.read(), re.M | re.S).groups()
     with tempfile.NamedTemporaryFile("w", suffix=".conf") as file:

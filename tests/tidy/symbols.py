@@ -7,6 +7,7 @@ The state machine must give the same state from the same log on every machine, s
 clock, a file, a socket, an environment or a random source. What an archive leaves undefined must be
 defined by another one of those given, or stand in the list below.
 """
+import argparse
 import re
 import subprocess
 import sys
@@ -31,9 +32,9 @@ def symbols(archive, option):
 
 
 def main():
-    archives = sys.argv[1:]
-    if not archives:
-        sys.exit(__doc__)
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("archives", nargs="+")
+    archives = parser.parse_args().archives
     defined = set()
     for archive in archives:
         defined |= symbols(archive, "--defined-only")

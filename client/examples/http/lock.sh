@@ -7,6 +7,11 @@
 # The command gets the fencing token as TENURE_TOKEN.
 # It outlives a kill -9 of this script: `tenure hold` does better.
 set -u
+case ${1-} in
+    lock | campaign | observe) ;;
+    -h | --help) sed -n '1d; /^#/!q; s/^# \{0,1\}//p' "$0"; exit ;;
+    *) echo "usage: lock KEY CMD... | campaign KEY ADDRESS CMD... | observe KEY" >&2 && exit 2 ;;
+esac
 ttl_ms=5000 worker='' token='' index=0 roots=''
 read -r secret <"$TENURE_TOKEN_FILE"
 # curl reads its CA file for each call, so it gets a copy that outlasts a replacement of the file.
@@ -89,5 +94,4 @@ case ${1-} in
                 sed -un 's/^data: //p' |
                 jq --unbuffered -r 'select(.leases) | "leader \(.leases[0].meta // "")"'
         done ;;
-    *) echo "usage: lock KEY CMD... | campaign KEY ADDRESS CMD... | observe KEY" >&2 && exit 2 ;;
 esac
