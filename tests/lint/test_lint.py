@@ -35,6 +35,8 @@ CASES = [
     ("go-vet", "tests/go/x.go", "package x\n\nfunc f(a int) { a = a }\n", "self-assignment"),
     ("go-vet", "tests/go/x.go", "package x\n\nvar a  = 1\n", "+var a = 1"),
     ("eslint", "tests/x/x.mjs", "const unused = 1;\n", "no-unused-vars"),
+    ("eslint", "node/x.js", "document.title = process.title;\n", "'process' is not defined"),
+    ("eslint", "node/y.js", "document.title = 1;\n", None),
     ("tsc", "client/node/x.mjs", "export const same = (untyped) => untyped;\n", "TS7006"),
     ("javac", "client/examples/X.java", "class X { java.util.List raw; }\n", "rawtypes"),
 ]
