@@ -45,8 +45,8 @@ def holds_at(nodes, ttl_s):
         holds = []
         for number, node in enumerate(nodes):
             holds.append(stack.enter_context(subprocess.Popen(
-                [node.cluster.program("tenure"), "hold", f"job{number}", "--ttl", f"{ttl_s}s",
-                 "--socket", node.socket_path, "--", "sh", "-c", "echo in; cat"],
+                [node.cluster.program("tenure"), "hold", f"job{number}-{ttl_s}", "--ttl",
+                 f"{ttl_s}s", "--socket", node.socket_path, "--", "sh", "-c", "echo in; cat"],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)))
             check(holds[-1].stdout.readline() == "in\n", "the lock is taken")
             time.sleep(0.3)
@@ -207,24 +207,31 @@ def case_distant_failover(options):
         check(term_of(followers) == before + 1, "the first vote failed")
 
 
-@pytest.mark.parametrize("hold_ttl_s", [15, pytest.param(10, marks=pytest.mark.xfail(
-    strict=False, reason="in some runs TCP delays the first renewal beyond the margin of `hold`"))])
-def case_sudden_distance(hold_ttl_s):
-    """Round trips jump to 1.2 s, far above `election`. The leader stays, and so do the locks.
+class Elected(Exception):
+    """Leaves a block of holders without checking them."""
 
-    TCP first takes the delay for a loss, so a renewal at a follower can take 5 s. With a TTL of
-    10 s, `hold` stops its command after 4.9 s. Sometimes both followers take TCP's bursts for a
-    silent leader. docs/sizing.md states both limits, and both are expected failures."""
+
+def case_sudden_distance():
+    """Round trips jump to 1.2 s, far above `election`. Locks last as docs/sizing.md promises.
+
+    TCP first takes the delay for a loss, so a renewal can take four round trips. Sometimes both
+    followers take TCP's bursts for a silent leader, and the election adds five. Those nine fit into
+    a third of 33 s, so such a lock must last in any case, and the shorter ones if the leader stays.
+    `tests/bench/run sudden_distance` counts the elections."""
     with (Network(4) as network, Cluster(network=network, with_api=True) as cluster,
-          holds_at(cluster.nodes, hold_ttl_s), holders_at(cluster.nodes, with_cli=False)):
-        before = term_of(cluster.nodes)
-        for host in range(3):
-            network.ways(host, range(host), delay_ms=600)
-        time.sleep(TROUBLE_S)
-        has_stayed = term_of(cluster.nodes) == before
+          holds_at(cluster.nodes, ttl_s=33)):
+        with (contextlib.suppress(Elected), holds_at(cluster.nodes, ttl_s=15),
+              holders_at(cluster.nodes, with_cli=False)):
+            before = term_of(cluster.nodes)
+            for host in range(3):
+                network.ways(host, range(host), delay_ms=600)
+            end_s = time.monotonic() + 33
+            time.sleep(TROUBLE_S)
+            if elections := term_of(cluster.nodes) - before:
+                raise Elected
+        time.sleep(max(0, end_s - time.monotonic()))
         network.heal()
-        if not has_stayed:
-            pytest.xfail("the sudden distance has cost an election")
+    return f"{elections} elections"
 
 
 def case_sudden_distance_failover():
