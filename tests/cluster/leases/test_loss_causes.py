@@ -16,7 +16,7 @@ import pytest
 import tenure
 import tenure.aio
 from access_bed import metric
-from harness import Cluster, check, wait_until
+from harness import Cluster, Skip, check, check_time, wait_until
 
 HERE = pathlib.Path(__file__).resolve().parent
 SHORT_MS, LONG_MS = 4000, 300_000
@@ -156,6 +156,7 @@ def case_cause_blocked_loop():
     check(lost.value.cause == "paused", str(lost.value))
 
 
+@pytest.mark.time_bound
 def case_cause_late_renewal():
     """The watchdog ends the command before the lease ends. A busy machine may miss that window."""
     with Cluster(1) as cluster, running(
@@ -165,7 +166,10 @@ def case_cause_late_renewal():
         line_with(held, "holds")
         with stopped({"hold": held}):
             line_with(held, "ends")
-        return line_with(held, "cause: (a renewal came too late|this process was paused|expired)")
+        line = line_with(held, "cause: (a renewal came too late|this process was paused|expired)")
+    if "a renewal came too late" not in line:
+        check_time(False, f"another cause: {line}")
+        raise Skip(f"the lease ended before `hold` ran again: {line}")
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause"])

@@ -326,8 +326,8 @@ def check_replaced_token(cluster):
 
 
 def check_cancelled(cluster, token_file):
-    """A cancelled claim returns its grant or leaves no lease."""
-    node = cluster.nodes[0]
+    """A cancelled claim returns its grant or leaves no lease. Returns how many were checked."""
+    node, checked = cluster.nodes[0], 0
     with Client(cluster, cluster.url(token_file=token_file)) as client, node.api() as api:
         for number in range(5):
             key = f"cancelled{number}"
@@ -336,13 +336,16 @@ def check_cancelled(cluster, token_file):
             answer = client.ask("cancel", key, TTL_MS, PATIENT_MS, 20_000)
             gave_up = time.monotonic() - began >= 1  # on closing the channel, on a busy machine
             check(gave_up or answer.startswith("GRANTED") == bool(owner_of(node, key)), answer)
+            checked += not gave_up
         api.result("take", key="busy", owner="peer", ttl_ms=600_000)
         client.expect("GRANTED", "take", "other", TTL_MS, PATIENT_MS)
         client.expect("UN", "cancel", "busy", TTL_MS, PATIENT_MS, 20_000)
+    return checked
 
 
 @pytest.mark.quick
 @pytest.mark.slow
+@pytest.mark.time_bound
 def case_remote_client():
     """Token files, errors, threads and forks, a large message, and a token on a unix socket."""
     with Cluster(1, with_api=True) as cluster:
@@ -360,8 +363,11 @@ def case_remote_client():
         check(tenure(cluster, local, "count")[0] == 0, "a token on the socket cannot read")
         check("lacks the role take" in tenure(cluster, local, "take", "k", "--ttl", "1s")[1],
               "a token on the socket is not held to its role")
-        check_cancelled(cluster, token_file)
+        checked = check_cancelled(cluster, token_file)
         check_replaced_token(cluster)
+    if not checked:
+        check_time(False, "each cancellation took a second or more")
+        raise Skip("no cancellation was checked, because each took a second or more")
     return "all answers as documented"
 
 

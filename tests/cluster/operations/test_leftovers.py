@@ -16,7 +16,9 @@ LOG_KIB_MAX = 32 * 1024
 
 @pytest.mark.timeout(300)
 def case_memory_returns() -> str:
-    """Once the cluster has forgotten 300,000 ended leases, their memory is the kernel's again."""
+    """Once the cluster has forgotten 300,000 ended leases, the kernel has most of the table's
+    memory again. The bound allows for a whole log, so it does not show that a compacted one
+    returns."""
     with Cluster(1) as cluster, cluster.nodes[0].api(70) as api:
         node = cluster.nodes[0]
         before_kib = memory_kib(node, "VmRSS:")

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from harness import Cluster, Node, check_time, wait_until
+from harness import Cluster, Node, Skip, check_time, wait_until
 from takers import Takers
 
 SYNC_S = 0.8  # of a slow disk; a write may wait for two syncs, and after 2 s the disk is paused
@@ -95,7 +95,9 @@ def stale_candidate(voters: Voters) -> None:
     with other.api() as api:
         api.call("take", key="missed", owner="a", ttl_ms=60_000, deadline_ms=500)
     # The take must come before the candidate's sync ends, or the candidate misses nothing.
-    check_time(field(other, "term") == term, "the candidate has not fallen behind")
+    if field(other, "term") != term:
+        check_time(False, "the candidate has not fallen behind")
+        raise Skip("the machine is too busy: the candidate has not fallen behind")
     leader.kill()
     disk_switch(candidate).unlink()
     time.sleep(1)
