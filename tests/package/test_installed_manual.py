@@ -48,6 +48,10 @@ def check_manual(manual: pathlib.Path) -> None:
             if (not target.is_relative_to(manual.resolve()) or not target.exists()
                     or (anchor and anchor not in anchors_of(target))):
                 faults.append(f"{page.relative_to(manual)} links to {path}#{anchor}")
+        if page.name not in ("design.md", "benchmarks.md"):  # which describe the code
+            faults += [f"{page.name} sends a user to {path} in the source"
+                       for path in re.findall(r"`([^`]*)` in the source", prose)
+                       if not path.startswith(("tests/", "CONTRIBUTING.md"))]
     for link in (("upgrading.md", "CHANGELOG.md"), ("CHANGELOG.md", "upgrading.md")):
         if link not in links:
             faults.append(f"{link[0]} has no link to {link[1]}")

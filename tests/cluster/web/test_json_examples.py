@@ -155,8 +155,8 @@ def case_json_example_node_imported():
     """The program of docs/node.md with a node that is down, and then the errors of each call."""
     needs("node")
     with open(os.path.join(EXAMPLES, "../../../docs/node.md"), encoding="utf-8") as page:
-        program = page.read().split("```js\n")[1].split("```")[0]
-    program = program.replace("tenure-client", "./lock.mjs")
+        first, _, semaphore = (part.split("```")[0] for part in page.read().split("```js\n")[1:])
+    program = (first + semaphore).replace("tenure-client", "./lock.mjs")
     with Cluster(1, options=HTTP) as cluster, cluster.nodes[0].api() as api:
         ports = free_port(), free_port(), port_of(cluster.nodes[0])
         for number, port in enumerate(ports, 1):
@@ -170,6 +170,7 @@ def case_json_example_node_imported():
         with Example(cluster, command, {"PATH": os.environ["PATH"]}) as example:
             example.token()
             check(example.lines("deploying"), "the page's program runs")
+            check(example.lines("exporting"), "the page's semaphore runs")
             check(not api.result("describe", key="taken")["waiting"], "a ticket is left")
             check(not api.owner_of("job") and not api.owner_of("deploy"), "a lease is left")
             api.take("lost", owner="other", ttl_ms=600000)
