@@ -25,8 +25,9 @@ static const struct {
                               "was a mistake, " UNDO},
     [SUPERSEDED_TWICE] = {"twice",
                           "the cluster was recovered twice, here and elsewhere: choose one of the "
-                          "two and recover that once more. When `tenure list` there shows your "
-                          "leases, empty the directories of all others and let them join"},
+                          "two and recover that once more, as in troubleshooting.md, Keep one "
+                          "side. When `tenure list` there shows your leases, empty the directories "
+                          "of all others and let them join"},
     [SUPERSEDED_LEADERLESS] = {"leaderless",
                                "this node had no leader, and met a recovery of a node that it does "
                                "not know as a member; its data is unchanged. If `tenure list` on "
