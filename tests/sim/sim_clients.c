@@ -169,7 +169,9 @@ void sim_clients_node_died(struct sim *sim, unsigned node)
         if (client->asked) {
             client->asked = false;
             sim_waits_end(sim, client->idx);
-            learn_nothing(client, API_ERROR_UNKNOWN, false);
+            if (!client->answered) { /* otherwise on_done() has ended the call already */
+                learn_nothing(client, API_ERROR_UNKNOWN, false);
+            }
         }
         client->answered = false;
         client->busy = false;
