@@ -16,6 +16,7 @@ import logging
 from typing import Iterable
 
 from tenure import Blocked, Kind, Outcome, Permit, TenureError, aio
+from tenure.sandbox.backend import CHECK_TIMEOUT_MS, BoundedBackend
 from tenure.sandbox.config import DAY_MS, Config
 from tenure.sandbox.errors import CapacityError
 from tenure.sandbox.handover import batches
@@ -98,13 +99,17 @@ class Quota:
                 key = SLOT_PREFIX + sandbox_id
                 await self._client.release(key, if_token=token, owner=RECORD_OWNER)
 
-    async def release_unused(self, sandbox_id: str) -> None:
-        """Frees the slot of a sandbox that does not exist, unless another gateway is about to
-        create it. That gateway either has its turn already, or will change the slot's token."""
+    async def release_unused(self, sandbox_id: str, backend: BoundedBackend) -> None:
+        """Frees the slot of a sandbox that was not found, unless another gateway is about to create
+        it. That gateway either has its turn already, or will change the slot's token. If it has
+        taken the sandbox's lease, it may also have finished, which only the backend can tell."""
         if self.is_on:
             with contextlib.suppress(TenureError):
                 slot = await self._client.owner(SLOT_PREFIX + sandbox_id)
-                if slot is not None and not await has_turns_elsewhere(self._client, sandbox_id):
+                if slot is None or await has_turns_elsewhere(self._client, sandbox_id):
+                    return
+                is_ours = self._registry.keeper.holds(sandbox_id)
+                if is_ours or await backend.find(sandbox_id, CHECK_TIMEOUT_MS) is None:
                     await self.release(sandbox_id, slot.token)
 
     async def renew_forever(self) -> None:
