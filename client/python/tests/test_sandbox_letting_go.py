@@ -115,7 +115,7 @@ async def test_a_shutdown_does_not_count_a_sandbox_whose_stop_it_has_awaited(wor
     assert await pool.shutdown(stop=stop) == 0 and not fleet.backend.instances
 
 
-async def test_a_failed_acquire_keeps_the_slot_of_a_sandbox_that_another_pool_has_made(world, fleet):
+async def test_a_failed_acquire_keeps_the_slot_of_a_sandbox_that_a_peer_has_made(world, fleet):
     limits = {"fleet_capacity": 5, "ttl_ms": 30_000, "grace_ms": 30_000}
     full = await fleet.pool(capacity=1, acquire_timeout_ms=1000, **limits)
     other = await fleet.pool(**limits)
