@@ -36,3 +36,13 @@ def test_only_checked_histories_pass(tmp_path, case, environment, code):
     assert done.returncode == code, done.stdout + done.stderr
     assert ("every promise kept" in done.stdout) == (code == 0)
     assert ("linearizability was not checked" in done.stdout) == (code == 77)
+
+
+@pytest.mark.parametrize("options", ["--orders", "--nodes 5 --reads", "--seed 7", "--minutes 1"])
+def test_each_option_of_the_simulator_is_passed_on(tmp_path, options):
+    for name, text in {**STUBS, "sim": 'echo "sim $*"; : >"$3/sim-1.jsonl"'}.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / name).chmod(0o755)
+    said = subprocess.check_output([RUN, *options.split()], text=True, env={
+        "PATH": f"{tmp_path}:{os.environ['PATH']}", "TENURE_BUILD": str(tmp_path)})
+    assert f" {options}\n" in said
