@@ -63,6 +63,9 @@ const char *url_advice_for(const struct tenure_failure *failure)
     if (strstr(failure->message, "only for root") != NULL) {
         return "Administration is local: run this on a node's host, without the URL.\n";
     }
+    if (strstr(failure->message, "it is of another cluster") != NULL) {
+        return "Also check that the URL names the port of --api, not the one of --listen.\n";
+    }
     return failure->error == TENURE_ERROR_DENIED ? "" : NULL;
 }
 

@@ -122,6 +122,11 @@ bool channel_claimed(const struct channel *channel, uint8_t out_cluster_id[CLUST
     return channel->session != NULL && tls_session_claimed(channel->session, out_cluster_id);
 }
 
+bool channel_is_of_client(const struct channel *channel)
+{
+    return channel->session != NULL && tls_session_is_of_client(channel->session);
+}
+
 bool channel_met_other_cluster(const struct channel *channel)
 {
     return channel->session != NULL && tls_session_met_other_cluster(channel->session);

@@ -57,6 +57,9 @@ void channel_claim(struct channel *channel, const uint8_t cluster_id[CLUSTER_ID_
  * cluster expects a member at this address. Returns false in plaintext. */
 bool channel_claimed(const struct channel *channel, uint8_t out_cluster_id[CLUSTER_ID_LEN]);
 
+/* See tls_session_is_of_client(). Returns false in plaintext. */
+bool channel_is_of_client(const struct channel *channel);
+
 /* Returns true if the TLS handshake failed because the other end's certificate names another
  * cluster. Returns false in plaintext. */
 bool channel_met_other_cluster(const struct channel *channel);

@@ -3,6 +3,7 @@ import grp
 import os
 import re
 import socket
+import ssl
 import subprocess
 
 import pytest
@@ -43,7 +44,7 @@ def case_run_knows_every_switch_of_the_node():
     switches = re.findall(r"--[a-z-]+", " ".join(
         re.findall(r"^  (--[a-z, -]+)$", run("tenured", "--help")[1], re.MULTILINE)))
     check("--ephemeral" in switches and "--no-tls" in switches, f"the switches are {switches}")
-    for switch in {*switches} - {"--check-config", "--version", "--keep-access-tokens", "--json"}:
+    for switch in {*switches} - {"--version", "--keep-access-tokens", "--json"}:
         expect_missing_dashes("run", switch, "df", "-h")
 
 
@@ -75,6 +76,20 @@ def case_a_client_at_the_port_for_peers_is_logged_once(caller, tls):
                     connection.recv(1000)
         line, = wait_until(lambda: lines_of(node, "wrong_protocol"), "the line")
         check(f"api={node.api_address if tls else 'off'} " in line, line)
+
+
+@pytest.mark.slow
+def case_a_client_that_refuses_the_peers_certificate_is_logged():
+    """The node can tell it from a node of another cluster by the name that it asks for."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.set_ecdh_curve("X25519")  # with another, the handshake ends before the certificate
+    with Cluster(1) as cluster:
+        node, = cluster.nodes
+        with socket.create_connection((node.host, node.port), timeout=10) as connection, \
+                pytest.raises(ssl.SSLCertVerificationError):
+            context.wrap_socket(connection, server_hostname="api.tenure.invalid")
+        wait_until(lambda: lines_of(node, "wrong_protocol"), "the line", 10)
+        check(not lines_of(node, "link_refused"), "the client is taken for a node")
 
 
 @pytest.mark.slow
