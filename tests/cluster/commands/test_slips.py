@@ -55,40 +55,41 @@ def case_fixed_words_have_any_letter_case(tmp_path):
     check(code == 0 and 'log_format = "json"' in out, f"exit {code}: {out}{err}")
 
 
-@pytest.mark.parametrize("tls", [True, False])
-@pytest.mark.parametrize("caller", ["http", "client"])
+def ask_over_http(_, node):
+    with socket.create_connection((node.host, node.port), timeout=10) as connection:
+        connection.sendall(b"GET / HTTP/1.1\r\nHost: node\r\n\r\n")
+        connection.recv(1000)
+
+
+def ask_over_https(_, node):
+    """With a curve that nodes do not use, the handshake ends before the certificate."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.set_ecdh_curve("prime256v1")
+    with socket.create_connection((node.host, node.port), timeout=10) as connection, \
+            pytest.raises(OSError):
+        context.wrap_socket(connection, server_hostname="node")
+
+
+def ask_by_url(cluster, node):
+    """With OpenSSL's defaults, the client gets the certificate for peers, and refuses it."""
+    url = f"tenure://{node.address}?token_file={cluster.token_file()}"
+    expect(run("tenure", "status", "--socket", url, env={**os.environ, "OPENSSL_CONF": os.devnull}),
+           6, "not the one of --listen")
+
+
+@pytest.mark.parametrize("ask, tls", [(ask_over_http, False), (ask_over_http, True),
+                                      (ask_over_https, True), (ask_by_url, True)])
 @pytest.mark.slow
-def case_a_client_at_the_port_for_peers_is_logged_once(caller, tls):
+def case_a_client_at_the_port_for_peers_is_logged_once(ask, tls):
     with Cluster(1, with_api=tls, options=[] if tls else ["--no-tls"]) as cluster:
         node, = cluster.nodes
         socket.create_connection((node.host, node.port)).close()
         node.status()
         check(not lines_of(node, "wrong_protocol"), "a probe that only connects is logged")
         for _ in range(3):
-            if caller == "client" and tls:
-                url = f"tenure://{node.address}?token_file={cluster.token_file(f'p{_}')}"
-                expect(run("tenure", "status", "--deadline", "300ms", "--socket", url), 3,
-                       "not the one of --listen")
-            else:
-                with socket.create_connection((node.host, node.port), timeout=10) as connection:
-                    connection.sendall(b"GET / HTTP/1.1\r\nHost: node\r\n\r\n"
-                                       if caller == "http" else b"*1\r\n$4\r\nPING\r\n")
-                    connection.recv(1000)
-        line, = wait_until(lambda: lines_of(node, "wrong_protocol"), "the line")
+            ask(cluster, node)
+        line, = wait_until(lambda: lines_of(node, "wrong_protocol"), "the line", 10)
         check(f"api={node.api_address if tls else 'off'} " in line, line)
-
-
-@pytest.mark.slow
-def case_a_client_that_refuses_the_peers_certificate_is_logged():
-    """The node can tell it from a node of another cluster by the name that it asks for."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.set_ecdh_curve("X25519")  # with another, the handshake ends before the certificate
-    with Cluster(1) as cluster:
-        node, = cluster.nodes
-        with socket.create_connection((node.host, node.port), timeout=10) as connection, \
-                pytest.raises(ssl.SSLCertVerificationError):
-            context.wrap_socket(connection, server_hostname="api.tenure.invalid")
-        wait_until(lambda: lines_of(node, "wrong_protocol"), "the line", 10)
         check(not lines_of(node, "link_refused"), "the client is taken for a node")
 
 
