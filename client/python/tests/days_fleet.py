@@ -26,6 +26,7 @@ CHOICES = {
     "fleet": [None, "production"],
 }
 USERS, THREADS = 2, 5
+CHECK_MS = 60_000  # for the reads of a check, while the other fleet may block the loop
 
 
 class Fleet:
@@ -162,7 +163,7 @@ class Fleet:
             if self.world.ms > max(began_ms, self.calm_ms) + wait_ms + 2000:
                 break
             await self.pause(2000)
-            adopted |= {one.key for one in await client.owners(orphans)
+            adopted |= {one.key for one in await client.owners(orphans, deadline_ms=CHECK_MS)
                         if one and one.owner in owners}
         self.engine.check(not orphans, "an orphan was not adopted in time")
 
@@ -178,6 +179,6 @@ class Fleet:
         """The expiries of all turns, and of the slots and leases of missing sandboxes."""
         running = {one.id for one in self.engine.of(self)}
         return {one.key: one.position.clock_ms + one.ms_left
-                async for one in self.gateways[0].pool._client.leases()
+                async for one in self.gateways[0].pool._client.leases(deadline_ms=CHECK_MS)
                 if not one.key.startswith(("pool/", "fleet/", "ready/", "stopping/", "idle/"))
                 and one.key.removeprefix("slot/") not in running}
