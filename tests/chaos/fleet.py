@@ -99,8 +99,8 @@ class Fleet:
             one.folder.mkdir()
             os.chown(one.folder, USER, USER)
         app = self.folder / "app.py"
-        head, tail = app.read_text().split("Config(")
-        app.write_text(f"{head}Config(capacity={CAPACITY},{tail}")
+        head, tail = app.read_text().split("= Config(")
+        app.write_text(f"{head}= Config(capacity={CAPACITY},{tail}")
         override = self.folder / "compose.override.yml"
         builds = yaml.safe_load(override.read_text())["services"]
         override.write_text(json.dumps({"services": builds | {
