@@ -88,6 +88,7 @@ class Gateway:
 
     async def list(self):
         listed = await self.engine.backend.list()
+        await asyncio.sleep(self.fleet.list_s)
         await self.reach()
         return listed
 

@@ -37,6 +37,7 @@ class Fleet:
         self.config = Config(**{**drawn, "fleet": drawn["fleet"] and f"{drawn['fleet']}-{name}"})
         self.capacities = self.rng.choice([[drawn["capacity"]]] * 3 + [CHOICES["capacity"]])
         self.create_s = self.rng.choice([0, 1, 6])
+        self.list_s = self.rng.choice([0, 0, 0, 3])
         self.blocking_share = self.rng.choice([0, 0, 0.15])  # of the turns
         self.pairs = [(f"{name}-{user}", str(thread))
                       for user in range(USERS) for thread in range(THREADS)] + [(SHARED_USER, "0")]
@@ -157,6 +158,7 @@ class Fleet:
         config, client = self.config, self.gateways[0].pool._client
         intervals = 6 if any(gateway.config.capacity for gateway in self.gateways) else 1
         wait_ms = config.ttl_ms + config.grace_ms + intervals * config.reconcile_interval_ms
+        wait_ms += 2 * self.list_s * 1000  # one list finds the orphan, and one follows its grace
         began_ms, owners = self.world.ms, {gateway.pool.owner_id for gateway in self.gateways}
         adopted = set()
         while orphans := sorted({one.id for one in self.engine.of(self)} - adopted):

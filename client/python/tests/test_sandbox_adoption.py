@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from fleet_bed import GRACE_MS, RECONCILE_MS, TTL_MS, Fleet, crash
 from sandbox_bed import fails, warm
+from virtual_time import NS_PER_MS
 
 from tenure.sandbox import Health
 
@@ -78,9 +79,9 @@ async def test_an_outage_of_the_backend_does_not_use_up_the_wait(fleet):
     pools = [await fleet.pool(capacity=2) for _ in range(2)]
     await leave(await gateway(fleet, 4))
     await asyncio.sleep(2)
-    fleet.backend.before["list"] = fails(ConnectionRefusedError())
+    fleet.backend.before["listed"] = fails(ConnectionRefusedError())
     await asyncio.sleep(SETTLED_S)
-    del fleet.backend.before["list"]
+    del fleet.backend.before["listed"]
     await asyncio.sleep(3)
     assert not fleet.stops and await owned(fleet, pools) == [2, 2]
 
@@ -146,3 +147,28 @@ async def test_an_acquire_evicts_an_idle_orphan_before_a_warm_one(fleet):
     await asyncio.sleep(GRACE_MS / 1000 + 0.5)
     await warm(pool)
     assert set(stopped[:len(idle)]) == idle
+
+
+async def slow_lists(fleet):
+    fleet.backend.before["listed"] = lambda: asyncio.sleep(0.7 * RECONCILE_MS / 1000)
+
+
+async def outage_as_the_grace_ends(fleet):
+    await asyncio.sleep(GRACE_MS / 1000 - 0.1)
+    fleet.backend.before["listed"] = fails(ConnectionRefusedError())
+    await asyncio.sleep(2 * RECONCILE_MS / 1000)
+    del fleet.backend.before["listed"]
+
+
+async def pause_as_the_grace_ends(fleet):
+    await asyncio.sleep(GRACE_MS / 1000 - 0.1)
+    fleet.world.now_ns += RECONCILE_MS * NS_PER_MS
+
+
+@pytest.mark.parametrize("delay", [slow_lists, outage_as_the_grace_ends, pause_as_the_grace_ends])
+async def test_pools_that_are_all_late_still_share_the_orphans(fleet, delay):
+    pools = [await fleet.pool(capacity=6) for _ in range(3)]
+    await leave(await gateway(fleet, 9))
+    await delay(fleet)
+    await asyncio.sleep(SETTLED_S)
+    assert not fleet.stops and await owned(fleet, pools) == [3, 3, 3]

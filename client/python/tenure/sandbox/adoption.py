@@ -3,9 +3,11 @@
 A pool stops what it owns beyond its capacity, and a full one stops a sandbox for each new one. So
 it leaves orphans to the pools with more room. It cannot see their room, so it gives them time:
 
-1. When the grace ends, it adopts up to an equal share of the fleet's sandboxes.
+1. At its first pass after the grace, it adopts up to an equal share of the fleet's sandboxes.
 2. At its next pass, it adopts up to its capacity.
-3. An orphan that is left three intervals after its grace fits nowhere. The pool adopts it anyway.
+3. An orphan that is left three intervals after step 1 fits nowhere. The pool adopts it anyway.
+
+A late pass skips no step, because what has delayed this pool may have delayed the others too.
 
 An orphan whose idle timeout is over needs no room, since the pool stops it at once.
 """
@@ -33,12 +35,14 @@ class _Orphan:
         token: of its idle record. Another token shows that it had an owner between two passes.
         free_ns: when its grace ends; at the latest, unless ``is_exact``.
         wait_ns: how much longer this pool waits before step 3.
+        seen_free_ns: the time of this pool's first pass after the grace.
     """
 
     token: int | None
     free_ns: int
     is_exact: bool
     wait_ns: int
+    seen_free_ns: int | None = None
 
 
 class Adoption:
@@ -61,6 +65,10 @@ class Adoption:
         for orphan in self._orphans.values():
             orphan.wait_ns -= passed_ns
         self._orphans = {one.id: self._recall(one.id, handovers.get(one.id)) for one in orphans}
+        for orphan in self._orphans.values():
+            if orphan.seen_free_ns is None and orphan.free_ns <= self._pass_ns:
+                orphan.seen_free_ns = self._pass_ns
+                orphan.wait_ns = max(orphan.wait_ns, _WAIT_INTERVALS * self._interval_ns)
         self._expired = {one.id for one in orphans if self._is_expired(one, handovers.get(one.id))}
 
     def choose(self, orphans: Sequence[Instance], capacity: int, share: float) -> list[Instance]:
@@ -68,15 +76,15 @@ class Adoption:
         chosen = [one for one in orphans if self._is_due(one)]
         used = self._count_places() - len(self._expired)  # they are chosen, but take no place
         for one in sorted((one for one in orphans if not self._is_due(one)), key=self._order):
-            is_left_over = self._pass_ns - self._orphans[one.id].free_ns > self._interval_ns // 2
-            if used + len(chosen) < (capacity if is_left_over else min(capacity, math.ceil(share))):
+            limit = capacity if self._is_left_over(one) else min(capacity, math.ceil(share))
+            if used + len(chosen) < limit:
                 chosen.append(one)
         return chosen
 
     def note_grace(self, sandbox_id: str, end_ns: int) -> None:
         """Stores what the node has said in refusing a claim."""
         if (orphan := self._orphans.get(sandbox_id)) is not None:
-            orphan.free_ns, orphan.is_exact = end_ns, True
+            orphan.free_ns, orphan.is_exact, orphan.seen_free_ns = end_ns, True, None
             orphan.wait_ns = end_ns - self._pass_ns + _WAIT_INTERVALS * self._interval_ns
 
     def _recall(self, sandbox_id: str, handover: Handover | None) -> _Orphan:
@@ -95,6 +103,11 @@ class Adoption:
         if self._idle_ms is None or not handover or handover.incarnation != instance.incarnation:
             return False
         return self._pass_ns - handover.used_ns >= self._idle_ms * NS_PER_MS
+
+    def _is_left_over(self, instance: Instance) -> bool:
+        """True from step 2 on. Half an interval tells the next pass from a prompt retry."""
+        seen_free_ns = self._orphans[instance.id].seen_free_ns
+        return seen_free_ns is not None and self._pass_ns - seen_free_ns > self._interval_ns // 2
 
     def _is_due(self, instance: Instance) -> bool:
         """True if it needs no room: it counts here already, is of no use, or has reached step 3."""
