@@ -126,3 +126,19 @@ async def test_a_failed_acquire_keeps_the_slot_of_a_sandbox_that_a_peer_has_made
     with pytest.raises(TenureError):
         await waiting
     assert ID in fleet.backend.instances and await fleet.peer.owner(f"slot/{ID}")
+
+
+@pytest.mark.parametrize("cancel_ms", [200, 2300], ids=["in the wait", "in the take"])
+async def test_a_cancelled_acquire_keeps_that_slot_too(world, fleet, cancel_ms):
+    limits = {"fleet_capacity": 5, "ttl_ms": 30_000, "grace_ms": 30_000}
+    full, other = await fleet.pool(capacity=1, **limits), await fleet.pool(**limits)
+    await warm(full, "bob", "thread-1")
+    fleet.backend.before["stop"] = lambda _: asyncio.sleep(2)
+    began_ms, waiting = world.ms, asyncio.create_task(full.acquire(*PAIR))
+    await world.at(began_ms + 100)
+    await warm(other)
+    world.node.fault = lambda method: 600 if method == "take" else None
+    await world.at(began_ms + cancel_ms)
+    waiting.cancel()
+    await asyncio.sleep(5)
+    assert ID in fleet.backend.instances and await fleet.peer.owner(f"slot/{ID}")
