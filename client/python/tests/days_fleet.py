@@ -156,7 +156,7 @@ class Fleet:
 
     async def check_adoption(self):
         config, client = self.config, self.gateways[0].pool._client
-        intervals = 6 if any(gateway.config.capacity for gateway in self.gateways) else 1
+        intervals = 7 if any(gateway.config.capacity for gateway in self.gateways) else 1
         wait_ms = config.ttl_ms + config.grace_ms + intervals * config.reconcile_interval_ms
         wait_ms += 2 * self.list_s * 1000  # one list finds the orphan, and one follows its grace
         began_ms, owners = self.world.ms, {gateway.pool.owner_id for gateway in self.gateways}

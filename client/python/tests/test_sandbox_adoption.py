@@ -11,7 +11,7 @@ from tenure.sandbox import Health
 
 pytestmark = pytest.mark.pure
 
-SETTLED_S = (TTL_MS + GRACE_MS + 6 * RECONCILE_MS) / 1000
+SETTLED_S = (TTL_MS + GRACE_MS + 7 * RECONCILE_MS) / 1000
 
 
 @pytest.fixture
@@ -92,9 +92,9 @@ async def test_an_orphan_that_fits_nowhere_keeps_its_slot_until_it_is_stopped(wo
     _, leaving = [await gateway(fleet, 1, **settings) for _ in range(2)]
     kept, _ = fleet.backend.instances
     await leave(leaving)
-    await world.at(GRACE_MS + 3 * interval_ms)
+    await world.at(GRACE_MS + 4 * interval_ms)
     assert not fleet.stops and (await fleet.peer.count(prefix="slot/")).count == 2
-    await world.at(GRACE_MS + 6 * interval_ms)
+    await world.at(GRACE_MS + 7 * interval_ms)
     assert list(fleet.backend.instances) == [kept]
 
 
@@ -130,7 +130,7 @@ async def test_idle_or_dead_orphans_take_no_room_from_warm_ones(fleet, is_dead):
     await leave(second)
     for key in useless if is_dead else ():
         fleet.backend.change(key, health=Health.DEAD)
-    await asyncio.sleep(SETTLED_S - 1)
+    await asyncio.sleep(SETTLED_S - 2)  # the warm ones are not idle yet
     assert {key for _, key in fleet.stops} == useless and await owned(fleet, pools) == [2, 2]
 
 
@@ -172,3 +172,13 @@ async def test_pools_that_are_all_late_still_share_the_orphans(fleet, delay):
     await delay(fleet)
     await asyncio.sleep(SETTLED_S)
     assert not fleet.stops and await owned(fleet, pools) == [3, 3, 3]
+
+
+async def test_a_gateway_that_is_back_within_three_intervals_loses_nothing(world, fleet):
+    full, big = await gateway(fleet, 2, capacity=2), await gateway(fleet, 8, capacity=8)
+    await world.at(950)
+    await leave(big)
+    await asyncio.sleep((GRACE_MS + 2.9 * RECONCILE_MS) / 1000)
+    big = await fleet.pool(capacity=8)
+    await asyncio.sleep(SETTLED_S)
+    assert not fleet.stops and await owned(fleet, [full, big]) == [2, 8]

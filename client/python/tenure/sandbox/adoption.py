@@ -5,7 +5,7 @@ it leaves orphans to the pools with more room. It cannot see their room, so it g
 
 1. At its first pass after the grace, it adopts up to an equal share of the fleet's sandboxes.
 2. At its next pass, it adopts up to its capacity.
-3. An orphan that is left three intervals after step 1 fits nowhere. The pool adopts it anyway.
+3. An orphan that is left four intervals after step 1 fits nowhere. The pool adopts it anyway.
 
 A late pass skips no step, because what has delayed this pool may have delayed the others too.
 
@@ -24,7 +24,7 @@ from tenure.sandbox.config import Config
 from tenure.sandbox.handover import Handover
 from tenure.sandbox.registry import NS_PER_MS, Registry
 
-_WAIT_INTERVALS = 3  # another pool needs up to two for step 2, and an outage can use up one
+_WAIT_INTERVALS = 4  # another pool needs up to two for step 2, and may be two late
 
 
 @dataclass
