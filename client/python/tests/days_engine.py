@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import functools
 import math
 
 from virtual_time import NS_PER_MS
@@ -20,6 +21,7 @@ class Record:
     fleet: object
     ready_ms: float
     used_ms: float = -math.inf
+    is_condemned: bool = False  # a gateway had a reason to stop it, and any other may finish that
     turns: list = dataclasses.field(default_factory=list)
 
 
@@ -64,6 +66,12 @@ class Gateway:
         self.requests = set()
         self.evictions_due = 0  # one for each acquire that has found this gateway full
 
+    async def start(self):
+        self.pool._start()
+        stopper = self.pool._stopper
+        stopper._write_record = functools.partial(self.begin_stop, stopper._write_record)
+        await self.pool._peers.wait_announced()
+
     # --- the backend ---
 
     async def reach(self):
@@ -95,11 +103,16 @@ class Gateway:
     async def stop(self, instance):
         engine, record = self.engine, self.engine.records[instance.incarnation]
         engine.check(record.fleet is self.fleet, "another fleet's sandbox was stopped")
-        engine.check(self.may_stop(record), "a warm sandbox was stopped although there was room")
+        engine.check(record.is_condemned, "a warm sandbox was stopped although there was room")
         await self.reach()
         engine.check(not any(turn.is_protected() for turn in record.turns),
                      "a sandbox was stopped in use")
         await engine.backend.stop(instance)
+
+    async def begin_stop(self, write_record, instance, place):
+        record = self.engine.records[instance.incarnation]
+        record.is_condemned = record.is_condemned or self.may_stop(record)
+        return await write_record(instance, place)
 
     def may_stop(self, record):
         """Restarts and kills are not among the reasons."""

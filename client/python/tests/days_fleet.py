@@ -75,7 +75,7 @@ class Fleet:
         while len(self.gateways) < self.size:
             config = dataclasses.replace(self.config, capacity=self.rng.choice(self.capacities))
             gateway = Gateway(self, config)
-            await gateway.pool.start()
+            await gateway.start()
             self.gateways.append(gateway)
 
     async def stop(self, stop="last"):

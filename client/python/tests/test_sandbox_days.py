@@ -1,7 +1,7 @@
 """Seeded days of a fleet with drawn settings, on some days beside another fleet on its backend.
 
-`TENURE_DAYS=500 pytest test_sandbox_days.py` plays more seeds. A pool iterates over sets, so set
-`PYTHONHASHSEED` to repeat a day.
+`TENURE_DAYS=500 pytest test_sandbox_days.py` plays more seeds. A seed fixes a day's settings. Its
+course still varies between runs, because a pool iterates over sets of tasks.
 """
 
 import asyncio
