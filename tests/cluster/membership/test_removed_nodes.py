@@ -4,13 +4,12 @@ import time
 
 import pytest
 
-import forming
 from api import ApiError
 from ephemeral_nodes import Sidecar, invite
 from forming import LEASE, expect_held, take
 from harness import Cluster, check, wait_until
 from node_reports import findings, lines_of
-from old_disks import recover, remove, with_removed_voter
+from old_disks import recover, remove, with_removed_voter, with_replaced_listed_voter
 from rolling_restarts import await_redundant, with_role
 
 LEADERLESS_S = 10  # for which a node without a leader ignores such a recovery
@@ -58,23 +57,11 @@ def case_drill_on_a_removed_voter(recoveries):
 
 def case_drill_beside_listed_voters():
     """The old disk keeps its options, and its successor has its name. An ephemeral node stays."""
-    with forming.voters(3, others=1) as cluster:
-        *listed, old = cluster.nodes
-        for node in listed:
-            node.start()
-        forming.wait_formed(listed)
-        emptied = cluster.followers()[0]
-        emptied.kill()
-        os.rmdir(old.data)
-        os.rename(emptied.data, old.data)
-        os.mkdir(emptied.data)
-        emptied.start()
-        forming.wait_formed(listed)
+    with with_replaced_listed_voter() as (cluster, listed, old, emptied):
         sidecar = Sidecar(cluster, invite(cluster, cluster.leader()))
         sidecar.join()
         token = take(sidecar, "box")
         recover(old)
-        old.options = emptied.options
         old.start()
         await_ignored(cluster, [node for node in listed if node is not emptied], old)
         for node in (*listed, sidecar):

@@ -7,10 +7,10 @@ import shutil
 import pytest
 
 from api import ApiError
-from forming import LEASE, expect_held, take, voters, wait_formed
+from forming import LEASE, expect_held, take
 from harness import Cluster, check, check_time, wait_until
 from node_reports import lines_of
-from old_disks import recover, with_removed_voter
+from old_disks import recover, with_removed_voter, with_replaced_listed_voter
 from rolling_restarts import await_redundant
 from supervisor import STOPPED, Supervisor
 
@@ -93,21 +93,9 @@ def case_drill_that_is_killed_while_it_stops():
 
 def case_listed_drill_grants_nothing_while_it_stops():
     """With automatic bootstrap it also looks for rival clusters, and finds none."""
-    with voters(3, others=1) as cluster:
-        *listed, old = cluster.nodes
-        for node in listed:
-            node.start()
-        wait_formed(listed)
-        emptied = cluster.followers()[0]
-        emptied.kill()
-        os.rmdir(old.data)
-        os.rename(emptied.data, old.data)
-        os.mkdir(emptied.data)
-        emptied.start()
-        wait_formed(listed)
+    with with_replaced_listed_voter() as (_, listed, old, _):
         take(listed[0], "box")
         recover(old)
-        old.options = emptied.options
         old.start()
         wait_until(lambda: os.path.exists(f"{old.data}/superseded"), "the marker", pause_s=0.005)
 

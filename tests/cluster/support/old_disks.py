@@ -1,11 +1,12 @@
 """A node that the cluster has removed, and its data directory afterwards."""
 import contextlib
+import os
 import subprocess
 
 from api import ApiError
 from credentials_file import credentials_of
 from ephemeral_nodes import invite
-from forming import LEASE
+from forming import LEASE, voters, wait_formed
 from harness import Cluster, check, wait_until
 from node_reports import id_of
 from rolling_restarts import await_redundant, with_role
@@ -22,6 +23,26 @@ def with_removed_voter(count=4, invites=False, **keywords):
             cluster.invitation = invite(cluster, old)
         remove(cluster, old)
         yield cluster, old
+
+
+@contextlib.contextmanager
+def with_replaced_listed_voter():
+    """Yields the cluster, its three listed voters, a node that has the old disk and the options of
+    one of them, and that voter, which has joined again with an empty disk."""
+    with voters(3, others=1) as cluster:
+        *listed, old = cluster.nodes
+        for node in listed:
+            node.start()
+        wait_formed(listed)
+        emptied = cluster.followers()[0]
+        emptied.kill()
+        os.rmdir(old.data)
+        os.rename(emptied.data, old.data)
+        os.mkdir(emptied.data)
+        emptied.start()
+        wait_formed(listed)
+        old.options = emptied.options
+        yield cluster, listed, old, emptied
 
 
 def remove(cluster, node):
