@@ -35,6 +35,7 @@ from fleet_load import Load
 from harness import check, check_time, free_port, leader_of, wait_until
 
 ADOPTION_S = 15  # of the example's Config
+EXCESS_S = 30  # by then, a full pool has adopted and stopped what a shutdown has left
 LAST_REQUEST_S = 10  # the example's UVICORN_TIMEOUT_GRACEFUL_SHUTDOWN
 IDLE_THREADS = 6  # of each gateway, in the rollout
 BUSY_THREADS = 3  # that all gateways share, in the rollout
@@ -318,7 +319,7 @@ def play_rollout(fleet):
             app.write("# a change\n")
         fleet.run("./rollout")
         fleet.wait_for_turns(fleet.nodes)
-    time.sleep(ADOPTION_S)  # a pool stops its excess only after it has adopted it
+    time.sleep(EXCESS_S)
     lost = {turn.sandbox for turn in fleet.load.turns if turn.status == 200} - {*fleet.sandboxes()}
     check(not lost, f"the rollout has lost {len(lost)} warm sandboxes: {lost}")
     fleet.load.ask(fleet.nodes[0], idle[0].thread)  # more would exceed that gateway's capacity

@@ -160,7 +160,7 @@ class Gateway:
         engine.check(turn.instance in engine.backend.instances.values(),
                      "a sandbox was handed out that is stopped or not ready")
         record.turns.append(turn)
-        record.used_ms = max(record.used_ms, began_ms)
+        record.used_ms, record.is_condemned = max(record.used_ms, began_ms), False
         self.fleet.served += 1
         await asyncio.sleep(self.rng.choice([0.01, 0.5, 4]))
         if self.rng.random() < self.fleet.blocking_share:
