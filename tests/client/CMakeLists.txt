@@ -61,5 +61,6 @@ tenure_register(test_manual COMMAND ${Python3_EXECUTABLE}
     LABELS unit pure slow TIMEOUT 900)
 
 tenure_slow(test_cli test_client test_crowds test_dev test_doctor test_examples test_keeper
-    test_keeper_hazards test_keeper_latency test_keeper_release test_libtenure test_protocol_message
-    test_reserve test_shutdown test_teardown_claim)
+    test_keeper_hazards test_keeper_latency test_keeper_permits test_keeper_release
+    test_lease_set_races test_libtenure test_protocol_message test_reserve test_shutdown
+    test_teardown_claim test_watch)
