@@ -182,3 +182,16 @@ async def test_a_gateway_that_is_back_within_three_intervals_loses_nothing(world
     big = await fleet.pool(capacity=8)
     await asyncio.sleep(SETTLED_S)
     assert not fleet.stops and await owned(fleet, [full, big]) == [2, 8]
+
+
+async def test_an_outage_after_the_grace_does_not_use_up_the_wait_either(fleet):
+    full = await gateway(fleet, 2, capacity=2)
+    await leave(await gateway(fleet, 2))
+    await asyncio.sleep((GRACE_MS + 1.5 * RECONCILE_MS) / 1000)
+    fleet.backend.before["listed"] = fails(ConnectionRefusedError())
+    await asyncio.sleep(SETTLED_S)
+    del fleet.backend.before["listed"]
+    await asyncio.sleep(1.1 * RECONCILE_MS / 1000)
+    late = await fleet.pool(capacity=2)
+    await asyncio.sleep(SETTLED_S)
+    assert not fleet.stops and await owned(fleet, [full, late]) == [2, 2]
