@@ -1,4 +1,5 @@
 """What measurements share: the release build, clusters of processes, programs that print JSON."""
+import ctypes
 import json
 import os
 import subprocess
@@ -70,10 +71,12 @@ def run_json(*command):
 
 
 def cpu_s(pid):
-    """What a process has used of the processors."""
-    with open(f"/proc/{pid}/stat", encoding="ascii") as stat:
-        fields = stat.read().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    """What a process has used of the processors. /proc counts in steps of 10 ms, which is too
+    coarse for a bound of 5 % on half a second, so this reads the process's own clock."""
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, os.strerror(error))
+    return time.clock_gettime(clock.value)
 
 
 def proc_number(path, name):
