@@ -8,7 +8,7 @@ import pytest
 
 from harness import check
 
-pytestmark = [pytest.mark.pure, pytest.mark.quick]
+pytestmark = [pytest.mark.pure, pytest.mark.quick, pytest.mark.slow]
 
 ROLLOUT = pathlib.Path(__file__).resolve().parents[2] / "deploy/compose/gateways/rollout"
 WELL, ILL, CRASHING, ABSENT = "running healthy", "running unhealthy", "restarting unhealthy", ""

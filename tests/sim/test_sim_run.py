@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-pytestmark = [pytest.mark.pure, pytest.mark.quick]
+pytestmark = [pytest.mark.pure, pytest.mark.quick, pytest.mark.slow]
 
 RUN = pathlib.Path(__file__).with_name("run")
 STUBS = {

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-pytestmark = [pytest.mark.pure, pytest.mark.quick]
+pytestmark = [pytest.mark.pure, pytest.mark.quick, pytest.mark.slow]
 
 SCRIPTS = pathlib.Path(__file__).resolve().parents[2] / "scripts"
 TOOLS = ("awk basename bash cat cp dirname env grep mkdir mktemp nproc rm sed sort stat tail "

@@ -89,6 +89,7 @@ async def test_a_remote_sandbox_is_validated_before_each_reuse(bed):
         assert ID in server.sandboxes
 
 
+@pytest.mark.slow
 @both_faces
 async def test_an_unverifiable_answer_is_no_discovery(bed):
     with provisioner() as (server, backend):

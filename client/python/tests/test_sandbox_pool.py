@@ -169,6 +169,7 @@ async def test_a_failing_health_check_is_not_a_death(bed):
     assert (await pool.acquire(*PAIR)).instance == old.instance
 
 
+@pytest.mark.slow
 @both_faces
 async def test_a_sandbox_that_was_elsewhere_meanwhile_needs_its_health_check(bed):
     pool = bed.pool()
