@@ -184,6 +184,22 @@ async def test_a_gateway_that_is_back_within_three_intervals_loses_nothing(world
     assert not fleet.stops and await owned(fleet, [full, big]) == [2, 8]
 
 
+@pytest.mark.parametrize("started_ms", [50, 500, 950])
+async def test_a_killed_gateway_has_three_intervals_after_its_leases(world, fleet, started_ms):
+    """The grace is three intervals, as by default. That of the other tests hides this limit."""
+    settings = {"grace_ms": 3 * RECONCILE_MS}
+    full = await gateway(fleet, 2, capacity=2, **settings)
+    await world.at(started_ms)
+    big = await gateway(fleet, 8, capacity=8, **settings)
+    await crash(big)
+    while await owned(fleet, [big]) != [0]:
+        await asyncio.sleep(0.01)
+    await asyncio.sleep(2.9 * RECONCILE_MS / 1000)
+    big = await fleet.pool(capacity=8, **settings)
+    await asyncio.sleep(SETTLED_S)
+    assert not fleet.stops and await owned(fleet, [full, big]) == [2, 8]
+
+
 async def test_an_outage_after_the_grace_does_not_use_up_the_wait_either(fleet):
     full = await gateway(fleet, 2, capacity=2)
     await leave(await gateway(fleet, 2))
