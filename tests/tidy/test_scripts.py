@@ -1,5 +1,6 @@
 """Each script answers -h and --help with its header, and refuses an unknown option, before it does
-anything. They run without the programs that they could do something with."""
+anything. They run without the programs that they could do something with, and without Python's
+packages, as before the set-up."""
 import fnmatch
 import os
 import pathlib
@@ -32,7 +33,10 @@ def find_scripts():
 def test_a_script_helps_and_refuses_before_it_acts(name, tmp_path):
     for tool in ("dirname", "nproc", "sed"):
         (tmp_path / tool).symlink_to(shutil.which(tool))
-    environment = {"PATH": str(tmp_path), "PYTHONDONTWRITEBYTECODE": "1", "SOURCE_DATE_EPOCH": "0"}
+    (tmp_path / "sitecustomize.py").write_text(
+        "import sys\nsys.path[:] = [one for one in sys.path if not one.endswith('-packages')]\n")
+    environment = {"PATH": str(tmp_path), "PYTHONPATH": str(tmp_path),
+                   "PYTHONDONTWRITEBYTECODE": "1", "SOURCE_DATE_EPOCH": "0"}
 
     def run(option):
         return subprocess.run([ROOT / name, option], cwd=tmp_path, input="", capture_output=True,

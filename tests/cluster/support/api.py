@@ -10,8 +10,6 @@ import ssl
 import struct
 import time
 
-import msgpack
-
 
 def boot_ns():
     """Now on the clock that deadlines travel in."""
@@ -42,6 +40,8 @@ class Api:
     """A connection. `call` asks and waits; `send` and `receive` keep many in flight."""
 
     def __init__(self, path, timeout_s=10.0):
+        import msgpack  # only now, so that a script can answer --help before the set-up
+        self.pack = msgpack.packb
         self.timeout_s = timeout_s
         self.next_id = 1
         self.sent_s = {}
@@ -85,7 +85,7 @@ class Api:
             parameters.update(self._deadline(deadline_ms))
         self.sent_s[number] = time.monotonic()
         try:
-            self.socket.sendall(msgpack.packb([0, number, method, parameters]))
+            self.socket.sendall(self.pack([0, number, method, parameters]))
         except OSError as error:
             raise ApiError("CONNECTION", str(error)) from error
         return number
