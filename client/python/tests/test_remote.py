@@ -207,6 +207,12 @@ def test_a_node_of_another_cluster_is_skipped(url):
         client.hello()
 
 
+def test_the_port_for_peers_gets_its_remedy(served, token):
+    """OpenSSL's defaults decide whether the handshake gets as far as the certificate."""
+    with pytest.raises((DeniedError, UnavailableError), match="not the one of --listen"):
+        Client(f"tenure://{served.nodes[0].address}?token_file={token}", deadline_ms=1000).hello()
+
+
 def test_nodes_that_are_down_are_passed_over_or_named(served, token):
     down = f"127.0.0.1:{free_port()}"
     with pytest.raises(UnavailableError, match=f"{down}: Connection refused"):
