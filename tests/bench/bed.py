@@ -1,5 +1,4 @@
 """What measurements share: the release build, clusters of processes, programs that print JSON."""
-import ctypes
 import json
 import os
 import subprocess
@@ -9,6 +8,7 @@ import time
 
 import release
 from api import Api
+from node_process import cpu_s
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 READY_DEADLINE_S = 30.0
@@ -68,15 +68,6 @@ def run_json(*command):
     if not done.stdout.strip():
         raise SystemExit(f"bench: {' '.join(command)} said nothing (exit {done.returncode})")
     return json.loads(done.stdout.strip().splitlines()[-1])
-
-
-def cpu_s(pid):
-    """What a process has used of the processors. /proc counts in steps of 10 ms, which is too
-    coarse for a bound of 5 % on half a second, so this reads the process's own clock."""
-    clock = ctypes.c_int()
-    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
-        raise OSError(error, os.strerror(error))
-    return time.clock_gettime(clock.value)
 
 
 def proc_number(path, name):

@@ -5,9 +5,10 @@ import statistics
 import time
 
 import large
-from bed import Nodes, cpu_s, memory_mb, run_json
+from bed import Nodes, memory_mb, run_json
 from harness import Cluster, check, wait_until
 from many_leases import ManyLeases, most_calls
+from node_process import cpu_s
 from peers import Redis
 from trial import REDIS, TENURE
 

@@ -1,4 +1,5 @@
 """A node as a process under strain: its memory, its processor time, and whether it serves."""
+import ctypes
 import os
 import pathlib
 import time
@@ -21,10 +22,12 @@ def judge_memory(node, kib, kib_max, what):
 
 
 def cpu_s(pid):
-    """Processor time that the process has used."""
-    with open(f"/proc/{pid}/stat", encoding="ascii") as stat:
-        columns = stat.read().rsplit(")", 1)[1].split()
-    return (int(columns[11]) + int(columns[12])) / os.sysconf("SC_CLK_TCK")
+    """Processor time that the process has used, by its own clock. /proc counts in steps of 10 ms,
+    which is too coarse for the benchmarks."""
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, os.strerror(error))
+    return time.clock_gettime(clock.value)
 
 
 def noise(rng, length):
