@@ -186,7 +186,7 @@ async def test_a_gateway_that_is_back_within_three_intervals_loses_nothing(world
 
 @pytest.mark.parametrize("started_ms", [50, 500, 950])
 async def test_a_killed_gateway_has_three_intervals_after_its_leases(world, fleet, started_ms):
-    """The grace is three intervals, as by default. That of the other tests hides this limit."""
+    """The grace is three intervals, as by default. A longer one can hide this limit."""
     settings = {"grace_ms": 3 * RECONCILE_MS}
     full = await gateway(fleet, 2, capacity=2, **settings)
     await world.at(started_ms)
