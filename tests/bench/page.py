@@ -83,10 +83,11 @@ class Page:
 
         if not self.outlast:
             return "No figures are published yet."
+        rounds = len(self.outlast["pause"][TENURE])
         return table(["In ms: median (range)", NAMES[TENURE], NAMES[ETCD], "Steps tried"], (
             [ladder.label, cell(name, TENURE), cell(name, ETCD),
              " ".join(map(str, ladder.steps_ms))] for name, ladder in LADDERS.items()
-        )) + f"\n\nMeasured with {self.outlast['measured']}."
+        )) + f"\n\nMeasured with {self.outlast['measured']}, in {rounds} rounds."
 
     def rounds(self):
         entries = self.rows.values()
