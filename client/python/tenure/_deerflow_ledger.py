@@ -19,6 +19,7 @@ import hashlib
 from collections.abc import Iterator, Mapping
 from typing import Any, Callable
 
+from tenure._deerflow_breaker import Breaker
 from tenure._internal.protocol import rules
 from tenure.client import Client
 from tenure.errors import TenureError
@@ -61,6 +62,7 @@ class CapacityLedger:
     ) -> None:
         rules.check_number("hard_limit", hard_limit, 1, rules.U32_MAX, rules.RULE_WEIGHT)
         self._client = client
+        self._breaker = Breaker(client, _TTL_MS)
         self._hard_limit = hard_limit
         self._status = status
         self._error = error
@@ -135,6 +137,7 @@ class CapacityLedger:
 
     def close(self) -> None:
         """Closes idle connections. The ledger stays."""
+        self._breaker.reset()
         self._client.close()
 
     def check_cluster(self) -> None:
@@ -144,7 +147,8 @@ class CapacityLedger:
     @contextlib.contextmanager
     def _failing_as(self, verb: str) -> Iterator[None]:
         try:
-            yield
+            with self._breaker.guard(is_turn=verb == "reserve"):
+                yield
         except TenureError as cause:
             raise self._error(
                 f"tenure could not {verb} E2B capacity: {cause.code} ({cause.status}): {cause}"

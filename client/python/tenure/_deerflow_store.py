@@ -15,6 +15,7 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Callable, NoReturn
 
+from tenure._deerflow_breaker import Breaker
 from tenure._internal.protocol.rules import DEADLINE_MS_MIN
 from tenure._internal.rpc.process import NS_PER_MS, now_ns
 from tenure.client import Client
@@ -97,7 +98,8 @@ class RaftOwnershipStore(SandboxOwnershipStore):
     """Which gateway answers for which sandbox, kept in a Tenure cluster.
 
     Construction connects to nothing. Calls block, at most ``deadline_ms`` in all, and may come from
-    any thread, from signal handlers and after a fork.
+    any thread, from signal handlers and after a fork. Once they have waited that long without an
+    answer, they fail at once until the cluster is back; only one ``take`` at a time still waits.
 
     Args:
         owner_id: this gateway instance; other text than any other instance's, 1..255 bytes.
@@ -142,6 +144,7 @@ class RaftOwnershipStore(SandboxOwnershipStore):
             owner=owner_id,
             deadline_ms=deadline_ms - CALL_OVERRUN_MS,
         )
+        self._breaker = Breaker(self._client, self._ttl_ms)
 
     @property
     def owner_id(self) -> str:
@@ -151,10 +154,11 @@ class RaftOwnershipStore(SandboxOwnershipStore):
     def take(self, sandbox_id: str) -> bool:
         """Makes it ours, also from a live peer. False: it is being torn down, by whomever."""
         try:
-            outcome = self._resolve(
-                lambda: self._client.take(sandbox_id, ttl_ms=self._ttl_ms),
-                partial(self._take_again, sandbox_id, now_ns()),
-            )
+            with self._breaker.guard(is_turn=True):
+                outcome = self._resolve(
+                    lambda: self._client.take(sandbox_id, ttl_ms=self._ttl_ms),
+                    partial(self._take_again, sandbox_id, now_ns()),
+                )
         except TenureError as error:
             _raise_unknown("take", sandbox_id, error)
         return _is_granted(outcome, "take", (Kind.TEARDOWN,))
@@ -165,9 +169,10 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         False: a peer has it, or without ``for_destroy`` we are tearing it down ourselves.
         """
         try:
-            outcome = self._client.claim(
-                sandbox_id, ttl_ms=self._ttl_ms, destroy=bool(for_destroy)
-            )
+            with self._breaker.guard():
+                outcome = self._client.claim(
+                    sandbox_id, ttl_ms=self._ttl_ms, destroy=bool(for_destroy)
+                )
         except TenureError as error:
             _raise_unknown("claim", sandbox_id, error)
         return _is_granted(outcome, "claim", (Kind.HELD, Kind.TEARDOWN))
@@ -178,8 +183,10 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         Never makes a lease; turning LAPSED into a claim is the caller's decision.
         """
         try:
-            outcome = self._client.renew(sandbox_id, ttl_ms=self._ttl_ms)
+            with self._breaker.guard():
+                outcome = self._client.renew(sandbox_id, ttl_ms=self._ttl_ms)
         except TenureError as error:
+            self._breaker.renew_later(sandbox_id)
             _raise_unknown("renew", sandbox_id, error)
         if outcome.kind not in _RENEWED:
             _raise_unexpected("renew", outcome)
@@ -188,11 +195,13 @@ class RaftOwnershipStore(SandboxOwnershipStore):
 
     def release(self, sandbox_id: str) -> None:
         """Ends our lease in either state; somebody else's, or none, is left as it is."""
+        self._breaker.forget(sandbox_id)
         try:
-            outcome = self._resolve(
-                lambda: self._client.release(sandbox_id),
-                lambda left_ms: self._client.release(sandbox_id, deadline_ms=left_ms()),
-            )
+            with self._breaker.guard():
+                outcome = self._resolve(
+                    lambda: self._client.release(sandbox_id),
+                    lambda left_ms: self._client.release(sandbox_id, deadline_ms=left_ms()),
+                )
         except TenureError as error:
             _raise_unknown("release", sandbox_id, error)
         if outcome.kind not in (Kind.RELEASED, Kind.NOT_OWNER):
@@ -201,13 +210,15 @@ class RaftOwnershipStore(SandboxOwnershipStore):
     def owner(self, sandbox_id: str) -> str | None:
         """Who has it, also if it is being torn down; None: nobody. Sees every earlier write."""
         try:
-            lease = self._client.owner(sandbox_id)
+            with self._breaker.guard():
+                lease = self._client.owner(sandbox_id)
         except TenureError as error:
             _raise_unknown("owner", sandbox_id, error)
         return None if lease is None else lease.owner
 
     def close(self) -> None:
         """Closes idle connections. Leases stay, and a later call connects again."""
+        self._breaker.reset()
         self._client.close()
 
     def _resolve(
