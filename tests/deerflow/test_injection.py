@@ -125,9 +125,16 @@ def test_gateway_boots_where_its_store_can_be_built_or_none_is_needed(monkeypatc
     assert boot(monkeypatch, None).field == "redis_url"
 
 
+def test_gateway_that_keeps_ownership_in_memory_says_so_at_boot(monkeypatch, caplog):
+    assert boot(monkeypatch, section(type="memory")) == []
+    assert "sandbox ownership is NOT in Tenure" in caplog.text
+
+
 def test_missing_socket_is_a_warning_at_boot(monkeypatch, tmp_path, caplog):
+    caplog.set_level("INFO")
     assert boot(monkeypatch, section(redis_url=f"tenure+unix://{tmp_path}/none.sock")) == []
     assert f"no socket at {tmp_path}/none.sock" in caplog.text
+    assert "sandbox ownership is in Tenure" in caplog.text
 
 
 E2B = "deerflow.community.e2b_sandbox"
@@ -213,7 +220,6 @@ def test_ttl_that_no_node_takes_is_refused_at_construction():
 
 
 def test_other_urls_get_deerflows_own_store_when_asked_for():
-    pytest.importorskip("redis")
     plugin.install(allow_other_urls=True)
     store = ownership.make_sandbox_ownership_store(section(redis_url="redis://127.0.0.1:1/0"))
     assert type(store).__name__ == "RedisOwnershipStore"

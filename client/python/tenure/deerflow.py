@@ -9,7 +9,7 @@ of ours under that name, which builds a `RaftOwnershipStore` for URLs of the for
 
 and refuses every other URL, so that a gateway that was moved cannot fall back to Redis unnoticed.
 The E2B provider's capacity ledger gets the same URL, and is replaced in the same way.
-In config.yaml that is (docs/deerflow.md has the whole story)::
+``deerflow extensions install`` writes the first section of this config.yaml (see deerflow.md)::
 
     plugins:
       - name: tenure
@@ -293,26 +293,20 @@ def build_store(
     url: StoreUrl, *, owner_id: str, ttl_seconds: float, key_prefix: str
 ) -> RaftOwnershipStore:
     """The store that a URL of ours names; ``key_prefix`` without trailing ':' is the namespace."""
-    store = _new_store(url, owner_id, ttl_seconds, key_prefix)
-    logger.info(
-        "sandbox ownership is in Tenure: socket %s, namespace %s",
-        url.socket_path,
-        key_prefix.rstrip(":"),
-    )
-    return store
-
-
-def _new_store(
-    url: StoreUrl, owner_id: str, ttl_seconds: float, key_prefix: str
-) -> RaftOwnershipStore:
     options = {} if url.deadline_ms is None else {"deadline_ms": url.deadline_ms}
-    return _store_class()(
+    store = _store_class()(
         owner_id=owner_id,
         socket_path=url.socket_path,
         ttl_seconds=ttl_seconds,
         namespace=key_prefix.rstrip(":"),
         **options,
     )
+    logger.info(
+        "sandbox ownership is in Tenure: socket %s, namespace %s",
+        url.socket_path,
+        key_prefix.rstrip(":"),
+    )
+    return store
 
 
 # --- The class in the place of DeerFlow's E2B ledger ----------------------------------------------
@@ -403,6 +397,10 @@ def _configured_store() -> tuple[str, float, str, bool] | None:
     factory = importlib.import_module(f"{_PACKAGE}.factory")
     section = factory.resolve_ownership_config(section, stream_bridge=config.stream_bridge)
     if section.type != "redis":
+        logger.warning(
+            "sandbox ownership is NOT in Tenure: set sandbox.ownership.type to redis, and its "
+            "redis_url to a URL of Tenure"
+        )
         return None
     url = factory.resolve_ownership_redis_url(section)
     is_e2b = config.sandbox.use.startswith(_E2B)
@@ -410,7 +408,8 @@ def _configured_store() -> tuple[str, float, str, bool] | None:
 
 
 def _check_configuration() -> None:
-    """DeerFlow builds its store at the first sandbox. This raises at boot what that would."""
+    """DeerFlow builds its store at the first sandbox. This raises and logs at boot what that
+    would."""
     try:
         configured = _configured_store()
     except (ImportError, AttributeError) as error:
@@ -427,7 +426,7 @@ def _check_configuration() -> None:
     if ours is None:
         sys.modules[_REDIS_MODULE].check_other_url(url)
         return
-    _new_store(ours, "configuration-check", ttl_seconds, key_prefix).close()
+    build_store(ours, owner_id="boot-check", ttl_seconds=ttl_seconds, key_prefix=key_prefix).close()
     if client_url.is_url(encoded := os.fsencode(ours.socket_path)):
         found = TokenFile(client_url.parse_url(encoded).token_file).read()
         if isinstance(found, TenureError):

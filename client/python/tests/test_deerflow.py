@@ -10,6 +10,7 @@ import importlib
 import logging
 import os
 import pathlib
+import pkgutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -255,16 +256,26 @@ def test_bad_plugin_config_is_refused_and_nothing_is_installed(config: dict[str,
     assert deerflow_shape.REDIS not in sys.modules
 
 
+def test_package_names_the_plugin_to_deerflows_installer() -> None:
+    tomllib = pytest.importorskip("tomllib")
+    text = (pathlib.Path(__file__).resolve().parents[1] / "pyproject.toml").read_text("utf-8")
+    (target,) = tomllib.loads(text)["project"]["entry-points"]["deerflow.extensions"].values()
+    assert pkgutil.resolve_name(target) is plugin.install_extension
+
+
 # --- What it leaves alone -------------------------------------------------------------------------
 
 
 def run(program: str, *, with_deerflow: bool) -> subprocess.CompletedProcess[str]:
+    """With -S, no .pth file puts an installed DeerFlow on the path again."""
+
     def has_deerflow(path: str) -> bool:
         return os.path.isdir(os.path.join(path, "deerflow"))
 
     paths = [path for path in sys.path if path and (with_deerflow or not has_deerflow(path))]
     return subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False,
+        [sys.executable, "-S", "-c", program],
+        capture_output=True, text=True, timeout=60, check=False,
         env={**os.environ, "PYTHONPATH": os.pathsep.join(paths)})
 
 
@@ -304,8 +315,8 @@ def test_without_deerflow_its_factory_gets_a_clear_error() -> None:
 
 def test_store_made_before_deerflow_could_be_imported_is_not_given_to_it() -> None:
     done = run(
-        "import sys\n"
-        "path, sys.path = sys.path, [p for p in sys.path if 'deerflow-shape' not in p]\n"
+        "import os, sys\n"
+        "path, sys.path = sys.path, [p for p in sys.path if not os.path.isdir(p + '/deerflow')]\n"
         "import tenure.deerflow as plugin\n"
         "plugin.RaftOwnershipStore\n"
         "sys.path = path\n"
@@ -314,8 +325,6 @@ def test_store_made_before_deerflow_could_be_imported_is_not_given_to_it() -> No
         "factory(owner_id='A', redis_url='tenure+unix:///none', ttl_seconds=1)",
         with_deerflow=True)
     last = done.stderr.strip().splitlines()[-1]
-    if not any("deerflow-shape" in path for path in sys.path):
-        pytest.skip("DeerFlow itself stands in the place of its shape")
     assert last.startswith("ImportError: tenure.deerflow was first used when"), done.stderr
 
 
