@@ -62,7 +62,7 @@ class Breaker:
             self._next_turn_ns = began_ns + (self._client.deadline_ms + _TURN_GAP_MS) * NS_PER_MS
         elif began_ns < self._open_until_ns:
             raise UnavailableError(
-                f"not tried, because the cluster has not answered since this error: {self._failure}",
+                f"not tried, because Tenure has not answered since this error: {self._failure}",
                 status=self._failure.status,
             )
         try:
@@ -132,7 +132,7 @@ class Breaker:
         for first in range(0, len(keys), KEYS_MAX):
             with contextlib.suppress(TenureError):  # DeerFlow's next pass tries again.
                 self._client.renew_many(
-                    keys[first : first + KEYS_MAX],
+                    keys[first:first + KEYS_MAX],
                     ttl_ms=self._ttl_ms,
                     deadline_ms=_PROBE_DEADLINE_MS,
                 )
