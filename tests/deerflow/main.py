@@ -10,7 +10,6 @@ import re
 import shutil
 import subprocess
 import sys
-import tarfile
 import threading
 import time
 import xml.etree.ElementTree
@@ -25,9 +24,10 @@ sys.path.append(str(ROOT / "tests" / "cluster/support"))
 import harness  # noqa: E402
 import redis_port  # noqa: E402
 
-NEEDED_FOLDERS = ("backend", "docker", "scripts")
-NEEDED_MODULES = ("pytest", "pydantic", "httpx", "anyio", "requests", "yaml", "dotenv",
-                  "packaging", "msgpack")
+NEEDED = ("deerflow", "pytest", "redis", "asyncpg", "msgpack")
+# DeerFlow's defaults reach out to the internet, so its gateways get a network with only loopback.
+OFFLINE = ("unshare", "--net", *(("--map-current-user", "--keep-caps") if os.geteuid() else ()),
+           "sh", "-c", 'PATH=$PATH:/usr/sbin ip link set lo up && exec "$@"', "sh")
 SUITES = ("store", "provider", "ledger", "extra", "gateways", "sequences")
 SUITES_OVER_REDIS = ("store", "sequences")
 SUITES_UNDER_KILLS = ("store", "provider", "sequences")
@@ -58,10 +58,8 @@ class Counts:
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="tests/deerflow/run", description=__doc__,
-        epilog="Arguments after -- go to pytest for DeerFlow's suites.")
-    parser.add_argument("checkout", nargs="?", metavar="CHECKOUT",
-                        help="a DeerFlow work tree, or its bare git directory")
-    parser.add_argument("--ref", default="HEAD", help="commit of a bare git directory (HEAD)")
+        epilog="Arguments after -- go to pytest, except in the suite `extra`.")
+    parser.add_argument("checkout", nargs="?", metavar="CHECKOUT", help="a DeerFlow work tree")
     parser.add_argument("--suite", action="append", choices=SUITES, help="only these; repeatable")
     parser.add_argument("--kill-leader", type=float, metavar="SECONDS",
                         help="kill -9 and restart the leader that often; leaves out, by name, the "
@@ -78,10 +76,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--repeat", type=int, default=1, help="run the suites that often (1)")
     parser.add_argument("--sequences", type=int, default=40, help="how many random sequences (40)")
     parser.add_argument("--seed", type=int, default=1, help="of the random sequences (1)")
-    parser.add_argument("--python", help="a Python >= 3.12; default: one that is found")
-    parser.add_argument("--packages", choices=("installed", "debian"),
-                        help="use what that Python has, or Debian's packages, unpacked; default: "
-                        "installed, if all is there that is needed")
+    parser.add_argument("--python", help="of DeerFlow's environment (backend/.venv/bin/python)")
     parser.add_argument("--work", type=pathlib.Path, default=ROOT / "build" / "deerflow",
                         help="scratch folder (build/deerflow)")
     arguments = sys.argv[1:]
@@ -92,8 +87,7 @@ def parse_arguments() -> argparse.Namespace:
     options = parser.parse_args(arguments)
     options.for_pytest = for_pytest
     if options.checkout is None:
-        raise Unusable("needs a DeerFlow checkout as argument: a work tree, or its bare git "
-                       "directory; nothing of DeerFlow is kept here")
+        raise Unusable("needs a DeerFlow work tree as argument; nothing of DeerFlow is kept here")
     if options.redis and (options.kill_leader or set(options.suite or ()) - {*SUITES_OVER_REDIS}):
         raise Unusable("--redis goes with the suites store and sequences, without --kill-leader")
     if options.port and (options.redis or "extra" in (options.suite or ())):
@@ -103,106 +97,26 @@ def parse_arguments() -> argparse.Namespace:
     return options
 
 
-def work_tree(given: str, ref: str, work: pathlib.Path) -> tuple[pathlib.Path, str]:
-    """(folder, commit) of DeerFlow's source; of a bare git directory it is unpacked once."""
-    checkout = pathlib.Path(given).resolve()
-    if not checkout.is_dir():
-        raise Unusable(f"{given} is no folder")
-
-    def git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
-        return subprocess.run(["git", "-c", "safe.directory=*", "-C", str(checkout), *arguments],
-                              capture_output=True, check=False)
-
-    named = git("rev-parse", "--verify", f"{ref}^{{commit}}")
-    commit = named.stdout.decode().strip()
-    if (checkout / "backend" / "tests").is_dir():
-        return checkout, commit or "not in git"
-    if named.returncode != 0:
-        raise Unusable(f"{given} is neither a DeerFlow work tree nor a git directory with {ref}: "
-                       f"{named.stderr.decode().strip()}")
-    tree = work / f"deerflow-{commit}"
-    if not tree.is_dir():
-        unpack(git("archive", commit, *NEEDED_FOLDERS), tree)
-    return tree, commit
+def commit_of(checkout: pathlib.Path) -> str:
+    return subprocess.run(["git", "-C", checkout, "rev-parse", "--short", "HEAD"], text=True,
+                          capture_output=True, check=False).stdout.strip() or "not in git"
 
 
-def unpack(archive: subprocess.CompletedProcess[bytes], tree: pathlib.Path) -> None:
-    if archive.returncode != 0:
-        raise Unusable(f"git archive: {archive.stderr.decode().strip()}")
-    part = tree.with_suffix(".part")
-    shutil.rmtree(part, ignore_errors=True)
-    part.mkdir(parents=True)
-    packed = part / "archive.tar"
-    packed.write_bytes(archive.stdout)
-    with tarfile.open(packed) as tar:
-        tar.extractall(part)
-    packed.unlink()
-    part.rename(tree)
-
-
-# --- The Python that DeerFlow runs on -------------------------------------------------------------
-
-
-def is_new_enough(python: str) -> bool:
-    try:
-        return subprocess.run(
-            [python, "-c", "import sys; sys.exit(sys.version_info < (3, 12))"],
-            capture_output=True, check=False).returncode == 0
-    except OSError:
-        return False
-
-
-def find_python(given: str | None) -> str:
-    versions = pathlib.Path(os.environ.get("PYENV_ROOT", pathlib.Path.home() / ".pyenv"))
-    candidates = [given] if given else [
-        "python3.12", "python3.13", "python3",
-        *map(str, sorted(versions.glob("versions/3.1[23]*/bin/python")))]
-    for candidate in candidates:
-        if is_new_enough(candidate):
-            return candidate
-    raise Unusable(f"no Python >= 3.12 among {', '.join(candidates)}; name one with --python")
-
-
-def missing_modules(python: str) -> list[str]:
-    """What that Python cannot import of what is needed; a pydantic 1 counts as missing."""
-    program = (
-        "import importlib, sys\n"
-        "for name in sys.argv[1:]:\n"
-        "    try:\n"
-        "        module = importlib.import_module(name)\n"
-        "        if name == 'pydantic' and not module.VERSION.startswith('2.'): print(name)\n"
-        "    except ImportError: print(name)\n")
-    done = subprocess.run([python, "-c", program, *NEEDED_MODULES], capture_output=True, text=True,
-                          check=True)
-    return done.stdout.split()
-
-
-def debian_packages(work: pathlib.Path) -> pathlib.Path:
-    """The folder with Debian's packages, unpacked once; nothing is installed."""
-    folder = work / "debian"
-    if not (folder / "ready").exists():
-        shutil.rmtree(folder, ignore_errors=True)
-        folder.mkdir(parents=True)
-        lines = (HERE / "debian_packages.txt").read_text(encoding="utf-8").splitlines()
-        names = [line for line in lines if line and not line.startswith("#")]
-        done = subprocess.run(["apt-get", "download", "-qq", *names], cwd=folder,
-                              capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            raise Unusable(f"apt-get download: {done.stderr.strip()}")
-        for package in folder.glob("*.deb"):
-            subprocess.run(["dpkg-deb", "-x", str(package), str(folder / "root")], check=True)
-        (folder / "ready").touch()
-    return folder / "root" / "usr" / "lib" / "python3" / "dist-packages"
-
-
-def packages_path(options: argparse.Namespace, python: str) -> list[str]:
-    """What goes on the path beside DeerFlow and ourselves."""
-    missing = missing_modules(python)
-    if options.packages == "installed" and missing:
-        raise Unusable(f"{python} lacks {', '.join(missing)}; try --packages debian")
-    if options.packages == "installed" or not missing:
-        return []
-    return [str(debian_packages(options.work))]
+def find_python(checkout: pathlib.Path, given: str | None) -> str:
+    """The Python of DeerFlow's own environment."""
+    if not (checkout / "backend" / "tests").is_dir():
+        raise Unusable(f"{checkout} is no work tree of DeerFlow")
+    python = os.path.abspath(given or checkout / "backend/.venv/bin/python")
+    lacks = f"there is no {python}"
+    if os.access(python, os.X_OK):
+        program = f"import importlib.util as u; print(*[m for m in {NEEDED} if not u.find_spec(m)])"
+        missing = subprocess.check_output([python, "-I", "-c", program], text=True).split()
+        if not missing:
+            return python
+        lacks = f"{python} lacks {', '.join(missing)}"
+    raise Unusable(f"{lacks}. Make DeerFlow's environment, and add the plugin's one dependency:\n"
+                   f"    cd {checkout}/backend\n"
+                   "    uv sync --locked --extra redis --extra postgres && uv pip install msgpack")
 
 
 # --- Running --------------------------------------------------------------------------------------
@@ -248,14 +162,14 @@ class Runner:
         self.tree = tree
         self.python = python
         self.tests = tree / "backend" / "tests"
-        path = [HERE / "plugin", HERE / "replacements", CLIENT,
-                tree / "backend" / "packages" / "harness",
-                tree / "backend" / "packages" / "extension-api", tree / "backend",
-                *packages_path(options, python)]
+        path = [HERE / "plugin", CLIENT, tree / "backend"]
         self.environment = {
             **os.environ,
             "PYTHONPATH": os.pathsep.join(map(str, path)),
-            "PYTHONDONTWRITEBYTECODE": "1",
+            "PYTHONDONTWRITEBYTECODE": "",
+            "PYTHONPYCACHEPREFIX": str(options.work / "bytecode"),
+            "UV_PROJECT_ENVIRONMENT": str(pathlib.Path(python).parents[1]),
+            "TENURE_TEST_DEERFLOW": str(tree),
             "TENURE_TEST_SOCKETS": ",".join(node.socket_path for node in cluster.nodes),
             # Nobody listens there: whether a Redis runs on this machine makes no difference.
             "DEER_FLOW_TEST_REDIS_URL": "redis://127.0.0.1:1/15",
@@ -283,7 +197,10 @@ class Runner:
                                 str(CLIENT / "tests" / "test_store_contract.py"),
                                 str(CLIENT / "tests" / "test_deerflow.py"))
         if suite == "gateways":
-            return self._pytest(suite, HERE, str(HERE / "test_gateways.py"))
+            if not shutil.which("uv"):
+                raise Unusable("the suite gateways starts them with uv, which is not in PATH")
+            return self._pytest(suite, HERE, str(HERE / "gateways"), *self.options.for_pytest,
+                                prefix=OFFLINE)
         if suite == "ledger":
             return self._pytest(suite, self.tree / "backend", "-p", "tenure_for_ledger",
                                 str(self.tests / "test_e2b_capacity_store_redis.py"),
@@ -300,10 +217,11 @@ class Runner:
             counts.notes.append("skipped counts as failed: DeerFlow skips what finds no Redis")
         return counts
 
-    def _start(self, folder: pathlib.Path, *arguments: str) -> tuple[int, str]:
+    def _start(self, folder: pathlib.Path, *arguments: str,
+               prefix: tuple[str, ...] = ()) -> tuple[int, str]:
         """Runs it, shows what it prints, and returns (exit status, that)."""
-        with subprocess.Popen([self.python, "-W", "ignore", *arguments], cwd=folder, text=True,
-                              env=self.environment, stdout=subprocess.PIPE,
+        with subprocess.Popen([*prefix, self.python, "-W", "ignore", *arguments], cwd=folder,
+                              text=True, env=self.environment, stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, errors="replace") as process:
             lines = []
             for line in process.stdout or ():
@@ -311,12 +229,13 @@ class Runner:
                 lines.append(line)
         return process.returncode, "".join(lines)
 
-    def _pytest(self, suite: str, folder: pathlib.Path, *arguments: str) -> Counts:
+    def _pytest(self, suite: str, folder: pathlib.Path, *arguments: str,
+                prefix: tuple[str, ...] = ()) -> Counts:
         report = self.options.work / f"{suite}.xml"
         report.unlink(missing_ok=True)
         status, said = self._start(
-            folder, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-p", "deerflow_replacements",
-            f"--junitxml={report}", *arguments)
+            folder, "-m", "pytest", "-q", "-p", "no:cacheprovider", f"--junitxml={report}",
+            *arguments, prefix=prefix)
         counts = Counts(suite)
         if not report.exists():
             counts.failed = 1
@@ -380,9 +299,9 @@ def print_summary(results: list[Counts], title: str, killer: LeaderKiller | None
 
 def main() -> int:
     options = parse_arguments()
+    tree, options.work = pathlib.Path(options.checkout).resolve(), options.work.resolve()
+    python, commit = find_python(tree, options.python), commit_of(tree)
     options.work.mkdir(parents=True, exist_ok=True)
-    tree, commit = work_tree(options.checkout, options.ref, options.work)
-    python = find_python(options.python)
     os.environ["TENURE_BUILD"] = subprocess.run(
         [str(ROOT / "tests" / "ensure-built")], stdout=subprocess.PIPE, text=True,
         check=True).stdout.strip()

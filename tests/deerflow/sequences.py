@@ -18,7 +18,6 @@ import threading
 import time
 import uuid
 
-import deerflow_replacements  # noqa: F401  (first: what follows imports DeerFlow)
 from model import Caller, Model, Moment, Undecided
 
 from tenure.deerflow import OwnershipBackendError, RaftOwnershipStore, RenewOutcome

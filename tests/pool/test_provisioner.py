@@ -5,55 +5,23 @@ names the stand-in, so it reaches nothing else. Nothing of DeerFlow is kept here
 """
 import contextlib
 import json
-import os
 import pathlib
 import subprocess
-import sys
 import tempfile
 import urllib.request
 
 import pytest
 
 from test_containers import error_of
-from harness import Cluster, TestFailure, check, free_port, wait_until
+from harness import Cluster, check, free_port, wait_until
 from kubernetes_api import KubernetesApi
 from tenure.sandbox import (
     BackendError, Config, DeerFlowBackend, Layout, Mount, Pool, Spec, Support,
 )
 
-HERE = pathlib.Path(__file__).resolve().parent
 PROGRAM = "docker/provisioner/app.py"
 API_KEY = "key-of-this-test"
-# Debian 12 has FastAPI 0.92, which ignores the `lifespan` that the program passes to it.
-LAUNCHER = """
-import sys, app, uvicorn
-app.app.router.lifespan_context = app.lifespan
-uvicorn.run(app.app, host="127.0.0.1", port=int(sys.argv[1]))
-"""
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-
-
-def source_of(checkout, ref):
-    if ref is None and os.path.isfile(path := os.path.join(checkout, PROGRAM)):
-        return pathlib.Path(path).read_bytes()
-    shown = subprocess.run(["git", "-C", checkout, "show", f"{ref or 'HEAD'}:{PROGRAM}"],
-                           capture_output=True)
-    if shown.returncode != 0:
-        raise TestFailure(f"{checkout} has no {PROGRAM}: {shown.stderr.decode().strip()}")
-    return shown.stdout
-
-
-def debian_packages():
-    folder = HERE.parents[1] / "build" / "provisioner"
-    if not (folder / "ready").exists():
-        folder.mkdir(parents=True, exist_ok=True)
-        names = [line for line in (HERE / "provisioner_packages.txt").read_text().splitlines()
-                 if not line.startswith("#")]
-        subprocess.run(["apt-get", "download", "-qq", *names], cwd=folder, check=True)
-        for package in folder.glob("*.deb"):
-            subprocess.run(["dpkg-deb", "-x", package, folder], check=True)
-        (folder / "ready").touch()
-    return folder / "usr" / "lib" / "python3" / "dist-packages"
 
 
 def get(url, body=None):
@@ -64,18 +32,18 @@ def get(url, body=None):
 
 
 @contextlib.contextmanager
-def running(source, api, folder):
-    (folder / "app.py").write_bytes(source)
+def running(checkout, api, folder):
+    (folder / "app.py").write_bytes((checkout / PROGRAM).read_bytes())
     (folder / "kubeconfig").write_text(json.dumps({
         "current-context": "test", "users": [],
         "contexts": [{"name": "test", "context": {"cluster": "test"}}],
         "clusters": [{"name": "test", "cluster": {"server": api.url}}]}))
-    environment = {"PYTHONPATH": debian_packages(), "KUBECONFIG_PATH": folder / "kubeconfig",
+    environment = {"KUBECONFIG_PATH": folder / "kubeconfig",
                    "NODE_HOST": "127.0.0.1", "PROVISIONER_API_KEY": API_KEY,
                    "SANDBOX_IMAGE": "never-pulled", "USERDATA_PVC_NAME": "files",
                    "DEER_FLOW_HOST_BASE_DIR": folder / "deer-flow", "LARK_CLI_INIT_IMAGE": "init"}
     port = free_port()
-    command = [sys.executable, "-c", LAUNCHER, str(port)]
+    command = [checkout / "backend/.venv/bin/python", "-m", "uvicorn", "app:app", f"--port={port}"]
     with open(folder / "log", "wb") as log, subprocess.Popen(
             command, cwd=folder, env=environment, stdout=log, stderr=log) as process:
         try:
@@ -157,11 +125,10 @@ def case_provisioner(pytestconfig):
     checkout = pytestconfig.getoption("deerflow", None)
     if not checkout:
         pytest.skip("needs --deerflow CHECKOUT")
-    source = source_of(os.path.abspath(checkout), pytestconfig.getoption("ref", None))
     with contextlib.ExitStack() as stack:
         folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
         api, cluster = stack.enter_context(KubernetesApi()), stack.enter_context(Cluster(1))
-        url = stack.enter_context(running(source, api, folder))
+        url = stack.enter_context(running(pathlib.Path(checkout).resolve(), api, folder))
 
         def make_pool(spec=None, mounts=False, **settings):
             config = Config(grace_ms=3000, reconcile_interval_ms=1000, **settings)

@@ -1,6 +1,4 @@
 """docs/recipes.md works as written. A recipe that needs more than a shell has its own case."""
-import contextlib
-import glob
 import importlib.util
 import json
 import os
@@ -16,6 +14,7 @@ from console import ROOT, Reader
 from harness import Cluster, Skip, check, wait_until
 from hosts import Network
 from manual_pages import checkout, temporary_folder
+from postgres import postgresql
 from redis_port import redis_server
 
 PAGE = "docs/recipes.md"
@@ -25,10 +24,10 @@ FENCING = "Fence writes to a database"
 FASTAPI = "A FastAPI handler with a limit for each user"
 CELERY = "A Celery task that runs once"
 STREAM = "A streamed response"
+USE_POSTGRESQL = "export PATH={}:$PATH PGHOST={} PGUSER=postgres PSQL_PAGER="
 DJANGO_STREAM = "A streamed response in Django"
 DJANGO = "A transaction under a lock"
 OWN_CASES = (ELECTION, FENCING, FASTAPI, CELERY, DJANGO)
-SERVERS = f"{ROOT}/build/servers"
 # A reader that leaves while a write waits for it, so that the generator stands at its `yield`.
 STALLED_READER = """
 import asyncio, stream
@@ -166,38 +165,11 @@ def case_recipes_election():
         return f"{reader.follow(PAGE, wanted=lambda at: at == ELECTION)} commands"
 
 
-@contextlib.contextmanager
-def postgresql():
-    """Runs a server that has only a unix socket; yields the command that points a shell at it."""
-    if not glob.glob(f"{SERVERS}/usr/lib/postgresql/*/bin/postgres"):
-        raise Skip("no PostgreSQL in build/servers; `scripts/setup --all` unpacks it")
-    with temporary_folder() as folder:
-        # PostgreSQL refuses to run as root, and another user may not be able to read the checkout.
-        user = "nobody" if os.geteuid() == 0 else None
-        for part in ("usr/lib/postgresql", "usr/share/postgresql"):
-            shutil.copytree(f"{SERVERS}/{part}", f"{folder}/{part}", symlinks=True,
-                            ignore=shutil.ignore_patterns("bitcode", "man"))
-        if user:
-            shutil.chown(folder, user)
-        programs = max(glob.glob(f"{folder}/usr/lib/postgresql/*/bin"))
-        options = {"user": user, "cwd": folder, "env": {}, "stdout": subprocess.DEVNULL}
-        subprocess.run([f"{programs}/initdb", "--no-sync", "--auth=trust", "-U", "postgres",
-                        "data"], timeout=120, check=True, **options)
-        with subprocess.Popen([f"{programs}/postgres", "-D", "data", "-F", "-h", "", "-k", folder,
-                               "-c", "log_min_messages=panic"], **options) as server:
-            try:
-                ready = [f"{programs}/pg_isready", "-h", folder, "-U", "postgres"]
-                wait_until(lambda: subprocess.call(ready, **options) == 0, "PostgreSQL answers")
-                yield f"export PATH={programs}:$PATH PGHOST={folder} PGUSER=postgres PSQL_PAGER="
-            finally:
-                server.terminate()
-
-
 @pytest.mark.timeout(180)
 def case_recipes_fencing():
     """The page's last command shows that the stale holder's write was refused."""
-    with postgresql() as connect, checkout("build/recipes") as shell:
-        shell.run(connect)
+    with postgresql() as server, checkout("build/recipes") as shell:
+        shell.run(USE_POSTGRESQL.format(*server))
         count = follow(shell, FENCING)
         stored = shell.run('psql -Atc "SELECT body FROM reports"')
         check(stored == (0, ["fresh"]), f"the row has {stored}")
@@ -231,9 +203,9 @@ assert added == statuses.count(200) and set(statuses) == {200, 503}, (added, sta
 def case_recipes_django():
     """No deposit is lost, even if every lock is. The SQL of concepts.md runs on the same table."""
     require_modules("django", "psycopg2", "gunicorn")
-    with postgresql() as connect, Network(2) as network, \
+    with postgresql() as server, Network(2) as network, \
             checkout("build/recipes", network.on(0)) as shell:
-        shell.run(connect)
+        shell.run(USE_POSTGRESQL.format(*server))
         follow(shell, DJANGO)
         stored = shell.run('psql -Atc "SELECT balance FROM accounts"')
         check(stored == (0, ["60"]), f"60 deposits have left {stored}")

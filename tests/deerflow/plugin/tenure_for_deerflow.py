@@ -197,10 +197,3 @@ def pytest_collection_modifyitems(config, items) -> None:
     if out:
         config.hook.pytest_deselected(items=out)
         items[:] = [item for item in items if item not in out]
-    try:
-        importlib.import_module("redis")
-    except ImportError:
-        reason = pytest.mark.skip(reason="tests the redis package, which is not installed")
-        for item in items:
-            if item.name == "test_redis_backend_error_is_wrapped_not_leaked":
-                item.add_marker(reason)

@@ -1,0 +1,147 @@
+"""What an outage costs a gateway with many sandboxes, and that no lesser fault fails a turn.
+
+One wait and fifty are so far apart that a busy machine cannot blur them. `-s` shows the figures.
+"""
+import contextlib
+import importlib
+import time
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
+
+import pytest
+from deerflow.config.sandbox_config import SandboxConfig, SandboxOwnershipConfig
+
+import tenure.deerflow
+from chats import Turn
+from distant_clusters import DelayingProxy
+from gateway_fleet import Fleet
+from harness import Cluster, wait_until
+from redis_port import Wire
+from stand_ins import Provisioner
+from ways import NetworkPort, Plugin, RedisPort, is_serving
+
+SANDBOXES = 50
+LIMIT_S = 30  # Fifty waits are 245 s with the plugin, and 125 s at the Redis port.
+LOOPS = {
+    "reconcile": lambda provider: provider._reconcile_orphans(),
+    "renew": lambda provider: provider._renew_owned_leases(),
+    "reap": lambda provider: provider._cleanup_idle_sandboxes(0.001),
+    "evict": lambda provider: provider._evict_oldest_warm(),
+    "shut_down": lambda provider: provider.shutdown(),
+}
+
+
+@contextlib.contextmanager
+def provider_with_sandboxes(url, monkeypatch):
+    """DeerFlow's provider alone, so that a test can run one loop. Half its sandboxes are warm."""
+    aio = importlib.import_module("deerflow.community.aio_sandbox.aio_sandbox_provider")
+    with Provisioner() as provisioner:
+        ownership = SandboxOwnershipConfig(type="redis", redis_url=url,
+                                           renewal_interval_seconds=600)
+        sandbox = SandboxConfig(use="deerflow.community.aio_sandbox:AioSandboxProvider",
+                                ownership=ownership, provisioner_url=provisioner.url)
+        monkeypatch.setattr(aio, "get_app_config",
+                            lambda: SimpleNamespace(sandbox=sandbox, stream_bridge=None))
+        monkeypatch.setattr(aio.AioSandboxProvider, "_register_signal_handlers", lambda self: None)
+        provider = aio.AioSandboxProvider()
+        for number in range(SANDBOXES):
+            about = provisioner.create(f"box-{number}")
+            provider._register_created_sandbox(None, about["sandbox_id"], aio.SandboxInfo(
+                sandbox_id=about["sandbox_id"], sandbox_url=about["sandbox_url"]))
+            if number % 2:
+                provider.release(about["sandbox_id"])
+        try:
+            yield provider, provisioner
+        finally:
+            provider.shutdown()
+
+
+def seconds_of(function, *arguments):
+    began_s = time.monotonic()
+    function(*arguments)
+    return time.monotonic() - began_s
+
+
+@pytest.mark.parametrize("loop", LOOPS)
+@pytest.mark.parametrize("kind", [Plugin, NetworkPort])
+def test_loop_waits_once(kind, loop, tmp_path, monkeypatch):
+    tenure.deerflow.install()
+    with contextlib.ExitStack() as stack:
+        way = kind(stack, tmp_path)
+        provider, provisioner = stack.enter_context(
+            provider_with_sandboxes(way.variables(1)["TENURE_URL"], monkeypatch))
+        with way.outage(()):
+            took_s = seconds_of(LOOPS[loop], provider)
+        print(f"{kind.__name__}, {loop}: {took_s:.1f} s")
+        assert took_s < LIMIT_S and len(provisioner.running()) == SANDBOXES
+
+
+def test_balancer_spares_the_waits_of_the_redis_port(tmp_path, monkeypatch):
+    tenure.deerflow.install(allow_other_urls=True)
+    with contextlib.ExitStack() as stack:
+        way = RedisPort(stack, tmp_path)
+        provider, _ = stack.enter_context(
+            provider_with_sandboxes(way.variables(1)["TENURE_REDIS_URL"], monkeypatch))
+        with way.outage((), survivors=1), Wire(way.cluster.nodes[0].redis_port) as wire:
+            took_s = seconds_of(LOOPS["reconcile"], provider)
+            direct_s = seconds_of(wire.ask, "GET", "box")
+            assert not is_serving(way.port)
+        print(f"behind HAProxy, reconcile: {took_s:.1f} s; one call at the node: {direct_s:.1f} s")
+        assert took_s < LIMIT_S and direct_s > 2
+
+
+@pytest.mark.parametrize("kind", [Plugin, NetworkPort])
+def test_gateway_that_starts_in_an_outage(kind):
+    with Fleet(kind, 1) as fleet, ThreadPoolExecutor(1) as pool:
+        for number in range(SANDBOXES):
+            fleet.provisioner.create(f"box-{number}")
+        with fleet.way.outage(()):
+            (gateway,) = fleet.start().gateways
+            assert "sandbox ownership is in Tenure" in gateway.log()
+            first, health_s = pool.submit(Turn(gateway).end), []
+            while not first.done():
+                health_s.append(gateway.health_s())
+            assert first.result().sandbox is None
+            crowd = [Turn(gateway) for _ in range(20)]
+            chat_s = seconds_of(lambda: Turn(gateway, commands=0).end())
+            assert not any(turn.end().sandbox for turn in crowd)
+        time.sleep(1)
+        Turn(gateway).served()
+        print(f"{kind.__name__}: /health takes up to {max(health_s):.1f} s, and a chat without a "
+              f"sandbox {chat_s:.1f} s beside 20 failing turns")
+        assert max(health_s) < LIMIT_S
+
+
+class Distant(Plugin):
+    """The nodes are 300 ms from each other, there and back."""
+
+    def __init__(self, stack, folder):
+        self.cluster = stack.enter_context(Cluster(3, ready=False))
+        for node in self.cluster.nodes:
+            node.proxy = DelayingProxy(node.port, self.cluster.source_of)
+        self.cluster.start()
+        for node in self.cluster.nodes:
+            node.proxy.delay_s = 0.15
+
+
+def users_turns(gateways, end_s):
+    """One user's turns, at each gateway in turn. Returns whether each had a sandbox."""
+    turns = [Turn(gateways[0]).end()]
+    while time.monotonic() < end_s:
+        turns.append(Turn(gateways[len(turns) % len(gateways)], turns[0].thread).end())
+    return [turn.sandbox is not None for turn in turns]
+
+
+@pytest.mark.parametrize("kind, kills", [(Distant, False), (NetworkPort, True)],
+                         ids=["distant", "leader_kills"])
+def test_lesser_fault_fails_no_turn(kind, kills):
+    with Fleet(kind) as fleet, ThreadPoolExecutor(3) as pool:
+        gateways, end_s = fleet.start().gateways, time.monotonic() + 40
+        users = [pool.submit(users_turns, gateways, end_s) for _ in range(3)]
+        while kills and time.monotonic() < end_s:
+            time.sleep(max(0, 5 - seconds_of(fleet.way.kill_leader, gateways)))
+        served = [one for user in users for one in user.result()]
+        print(f"{kind.__name__}: {served.count(False)} of {len(served)} turns had no sandbox")
+        assert all(served)
+        assert not any("Tenure does not answer" in gateway.log() for gateway in gateways)
+        wait_until(lambda: not fleet.provisioner.running(), "no sandbox is left", 60)
