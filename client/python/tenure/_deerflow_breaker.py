@@ -17,8 +17,14 @@ import threading
 import time
 from collections.abc import Iterator
 
-from tenure._internal.protocol.rules import KEYS_MAX
-from tenure._internal.rpc.process import NS_PER_MS, now_ns
+from tenure._internal.protocol.rules import (
+    DEADLINE_MS_MIN,
+    KEY_LEN_MAX,
+    KEYS_MAX,
+    RULE_KEY,
+    check_text,
+)
+from tenure._internal.rpc.process import NS_PER_MS, now_ns, process_stamp
 from tenure._internal.rpc.threads import start_thread
 from tenure.client import Client
 from tenure.errors import TenureError, UnavailableError, UnknownError
@@ -26,7 +32,8 @@ from tenure.errors import TenureError, UnavailableError, UnknownError
 logger = logging.getLogger("tenure.deerflow")
 
 _SILENCE_MS_MIN = 1500  # A failover is no outage, even if it outlasts a short deadline.
-_TURN_GAP_MS = 500  # between the deadline of one waiting turn and the start of the next
+_DOUBT_MS = 800  # for the probe's first answer: a write through a distant follower takes that
+_GAP_MS = 500  # between the deadline of one single call and the start of the next
 _PROBE_KEY = "outage-probe"  # Nobody holds it, so its renewal changes nothing.
 _PROBE_DEADLINE_MS = 5000  # The longest of any caller, so that a slow cluster can answer.
 _PROBE_PAUSE_S = 0.1  # after an error that the client does not retry by itself
@@ -40,70 +47,94 @@ class Breaker:
     def __init__(self, client: Client, ttl_ms: int) -> None:
         self._client = client
         self._ttl_ms = ttl_ms
-        # Calls fail at once until then. Only the probe extends it, so a process without that
-        # thread, such as a forked child or one that is exiting, soon tries again by itself.
+        # Calls fail at once until then. Only the probe extends it, so a process that cannot
+        # start that thread, such as one that is exiting, soon tries again by itself.
         self._open_until_ns = 0
         self._silence_ns = 0  # how long at least one call has waited since the last answer
         self._counted_ns = 0  # the instant up to which `_silence_ns` is counted
-        self._next_turn_ns = 0
-        self._called_ns = 0
+        self._opened_ns = self._next_try_ns = self._called_ns = self._reset_ns = 0
+        self._stamp: object = None  # of the process that has opened it
         self._failure: TenureError = UnavailableError("no answer")
         self._missed: set[str] = set()
 
     @contextlib.contextmanager
-    def guard(self, *, is_turn: bool = False) -> Iterator[None]:
-        """Surrounds a call. In an outage it raises UnavailableError in place of making it.
+    def guard(self, *, is_single: bool = False, renews: str | None = None) -> Iterator[int]:
+        """Surrounds a call, and gives its ``deadline_ms``. In an outage it raises UnavailableError
+        in place of making the call.
 
-        ``is_turn``: a user's turn fails with this call. One such call at a time is made in an
-        outage too, since a distant cluster may be back for seconds before the probe has its answer.
+        Args:
+            is_single: the call is in no loop, and a user's turn depends on it.
+            renews: the key, if the call is a renewal. The probe makes it later if it fails in an
+                outage, so that a slow cluster cannot cut each pass short at the same sandboxes.
         """
         began_ns = self._called_ns = now_ns()
-        if is_turn and began_ns >= self._next_turn_ns:
-            self._next_turn_ns = began_ns + (self._client.deadline_ms + _TURN_GAP_MS) * NS_PER_MS
-        elif began_ns < self._open_until_ns:
-            raise UnavailableError(
-                f"not tried, because Tenure has not answered since this error: {self._failure}",
-                status=self._failure.status,
-            )
+        deadline_ms = self._client.deadline_ms
         try:
-            yield
-        except (UnavailableError, UnknownError) as error:
-            self._count_failure(began_ns, error)
+            if not (is_single and self._admit(began_ns)) and self._is_open():
+                deadline_ms = self._wait_for_probe(began_ns + deadline_ms * NS_PER_MS)
+            try:
+                yield deadline_ms
+            except (UnavailableError, UnknownError) as error:
+                self._count_failure(began_ns, error)
+                raise
+        except (UnavailableError, UnknownError):
+            if renews is not None and self._is_open() and began_ns > self._reset_ns:
+                self._missed.add(check_text("key", renews, KEY_LEN_MAX, RULE_KEY))
             raise
         self._note_answer()
 
-    def renew_later(self, key: str) -> None:
-        """Has the probe make a renewal that has failed in an outage, as soon as that is over.
-        Otherwise a slow cluster could cut each of DeerFlow's passes short at the same sandboxes."""
-        if self._is_open():
-            self._missed.add(key)
-
     def forget(self, key: str) -> None:
-        """Undoes ``renew_later``."""
+        """The probe is not to renew that key."""
         self._missed.discard(key)
 
     def reset(self) -> None:
         """Ends the probe, which renews nothing. The next call is made as usual."""
-        self._missed = set()
+        self._missed, self._reset_ns = set(), now_ns()
         self._open_until_ns = self._silence_ns = 0
 
     def _is_open(self) -> bool:
-        return now_ns() < self._open_until_ns
+        return now_ns() < self._open_until_ns and self._stamp == process_stamp()
+
+    def _admit(self, at_ns: int) -> bool:
+        """True if a single call is made even in an outage. For one more deadline all are, so that
+        they outlast a node's restart. Later only one at a time is, because each blocks a thread
+        that other chats need. That one can reach a distant cluster before the probe has."""
+        deadline_ms = self._client.deadline_ms
+        if self._opened_ns + deadline_ms * NS_PER_MS <= at_ns < self._next_try_ns:
+            return False
+        self._next_try_ns = at_ns + (deadline_ms + _GAP_MS) * NS_PER_MS
+        return True
+
+    def _wait_for_probe(self, end_ns: int) -> int:
+        """Returns the milliseconds that are left to a call, if the probe is answered at once. One
+        lost request would otherwise end a whole loop, though the cluster is well."""
+        until_ns = min(self._opened_ns + _DOUBT_MS * NS_PER_MS, end_ns)
+        while self._is_open():
+            if now_ns() >= until_ns:
+                raise UnavailableError(
+                    f"not tried, because Tenure has not answered since this error: {self._failure}",
+                    status=self._failure.status,
+                )
+            time.sleep(0.005)
+        return max((end_ns - now_ns()) // NS_PER_MS, DEADLINE_MS_MIN)
 
     def _note_answer(self) -> None:
         if self._is_open():
             logger.info("Tenure answers again")
-        self._open_until_ns = self._silence_ns = self._next_turn_ns = 0
+        self._open_until_ns = self._silence_ns = self._next_try_ns = 0
         self._counted_ns = now_ns()
 
     def _count_failure(self, began_ns: int, error: TenureError) -> None:
+        if began_ns <= self._reset_ns:
+            return
         at_ns = now_ns()
         self._silence_ns += at_ns - max(began_ns, self._counted_ns)
         self._counted_ns, self._failure = at_ns, error
         # A call makes its last attempt a little before its deadline.
         limit_ms = max(self._client.deadline_ms * 9 // 10, _SILENCE_MS_MIN)
         if self._silence_ns >= limit_ms * NS_PER_MS and not self._is_open():
-            self._open_until_ns, self._missed = at_ns + _EXTENSION_NS, set()
+            self._opened_ns, self._stamp, self._missed = at_ns, process_stamp(), set()
+            self._open_until_ns = at_ns + _EXTENSION_NS
             logger.warning("Tenure does not answer; calls fail at once until it does: %s", error)
             with contextlib.suppress(UnavailableError):
                 start_thread(threading.Thread(target=self._probe, name="tenure-probe", daemon=True))

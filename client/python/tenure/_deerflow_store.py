@@ -99,7 +99,7 @@ class RaftOwnershipStore(SandboxOwnershipStore):
 
     Construction connects to nothing. Calls block, at most ``deadline_ms`` in all, and may come from
     any thread, from signal handlers and after a fork. Once they have waited that long without an
-    answer, they fail at once until the cluster is back; only one ``take`` at a time still waits.
+    answer, they fail at once until the cluster is back; a ``take`` or ``release`` may still wait.
 
     Args:
         owner_id: this gateway instance; other text than any other instance's, 1..255 bytes.
@@ -154,11 +154,10 @@ class RaftOwnershipStore(SandboxOwnershipStore):
     def take(self, sandbox_id: str) -> bool:
         """Makes it ours, also from a live peer. False: it is being torn down, by whomever."""
         try:
-            with self._breaker.guard(is_turn=True):
-                outcome = self._resolve(
-                    lambda: self._client.take(sandbox_id, ttl_ms=self._ttl_ms),
-                    partial(self._take_again, sandbox_id, now_ns()),
-                )
+            outcome = self._resolve(
+                partial(self._client.take, sandbox_id, ttl_ms=self._ttl_ms),
+                partial(self._take_again, sandbox_id, now_ns()),
+            )
         except TenureError as error:
             _raise_unknown("take", sandbox_id, error)
         return _is_granted(outcome, "take", (Kind.TEARDOWN,))
@@ -169,9 +168,9 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         False: a peer has it, or without ``for_destroy`` we are tearing it down ourselves.
         """
         try:
-            with self._breaker.guard():
+            with self._breaker.guard() as left_ms:
                 outcome = self._client.claim(
-                    sandbox_id, ttl_ms=self._ttl_ms, destroy=bool(for_destroy)
+                    sandbox_id, ttl_ms=self._ttl_ms, destroy=bool(for_destroy), deadline_ms=left_ms
                 )
         except TenureError as error:
             _raise_unknown("claim", sandbox_id, error)
@@ -183,10 +182,9 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         Never makes a lease; turning LAPSED into a claim is the caller's decision.
         """
         try:
-            with self._breaker.guard():
-                outcome = self._client.renew(sandbox_id, ttl_ms=self._ttl_ms)
+            with self._breaker.guard(renews=sandbox_id) as left_ms:
+                outcome = self._client.renew(sandbox_id, ttl_ms=self._ttl_ms, deadline_ms=left_ms)
         except TenureError as error:
-            self._breaker.renew_later(sandbox_id)
             _raise_unknown("renew", sandbox_id, error)
         if outcome.kind not in _RENEWED:
             _raise_unexpected("renew", outcome)
@@ -197,11 +195,10 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         """Ends our lease in either state; somebody else's, or none, is left as it is."""
         self._breaker.forget(sandbox_id)
         try:
-            with self._breaker.guard():
-                outcome = self._resolve(
-                    lambda: self._client.release(sandbox_id),
-                    lambda left_ms: self._client.release(sandbox_id, deadline_ms=left_ms()),
-                )
+            outcome = self._resolve(
+                partial(self._client.release, sandbox_id),
+                lambda left_ms: self._client.release(sandbox_id, deadline_ms=left_ms()),
+            )
         except TenureError as error:
             _raise_unknown("release", sandbox_id, error)
         if outcome.kind not in (Kind.RELEASED, Kind.NOT_OWNER):
@@ -210,8 +207,8 @@ class RaftOwnershipStore(SandboxOwnershipStore):
     def owner(self, sandbox_id: str) -> str | None:
         """Who has it, also if it is being torn down; None: nobody. Sees every earlier write."""
         try:
-            with self._breaker.guard():
-                lease = self._client.owner(sandbox_id)
+            with self._breaker.guard() as left_ms:
+                lease = self._client.owner(sandbox_id, deadline_ms=left_ms)
         except TenureError as error:
             _raise_unknown("owner", sandbox_id, error)
         return None if lease is None else lease.owner
@@ -222,30 +219,31 @@ class RaftOwnershipStore(SandboxOwnershipStore):
         self._client.close()
 
     def _resolve(
-        self, call: Callable[[], Outcome], again: Callable[[Callable[[], int]], Outcome | None]
+        self, call: Callable[..., Outcome], again: Callable[[Callable[[], int]], Outcome | None]
     ) -> Outcome:
         """Makes the call. If a failover leaves it UNKNOWN, ``again`` goes on in the time that is
         left, or returns None if it cannot. The client has ruled out a late first call by then."""
         end_ns = now_ns() + self._client.deadline_ms * NS_PER_MS
-        try:
-            return call()
-        except UnknownError as error:
-            unknown = error
 
         def left_ms() -> int:
             return max((end_ns - now_ns()) // NS_PER_MS, DEADLINE_MS_MIN)
 
-        while self._client._core._pool.remote is not None and left_ms() > DEADLINE_MS_MIN:
+        with self._breaker.guard(is_single=True) as first_ms:
             try:
-                outcome = again(left_ms)
-            except UnknownError:
-                continue
-            except TenureError:
-                break
-            if outcome is None:
-                break
-            return outcome
-        raise unknown
+                return call(deadline_ms=first_ms)
+            except UnknownError as error:
+                unknown = error
+            while self._client._core._pool.remote is not None and left_ms() > DEADLINE_MS_MIN:
+                try:
+                    outcome = again(left_ms)
+                except UnknownError:
+                    continue
+                except TenureError:
+                    break
+                if outcome is None:
+                    break
+                return outcome
+            raise unknown
 
     def _take_again(
         self, sandbox_id: str, began_ns: int, left_ms: Callable[[], int]

@@ -247,6 +247,7 @@ class _Shim(types.ModuleType):
                     )
                 if any(value is not None for value in options.values()):
                     raise _bad_url(redis_url, f"cannot be used together with {sorted(options)}")
+                logger.info("this process is the sandbox owner %s", owner_id)
                 return build_store(
                     ours, owner_id=owner_id, ttl_seconds=ttl_seconds, key_prefix=key_prefix
                 )

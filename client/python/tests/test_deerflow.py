@@ -136,6 +136,7 @@ def test_our_url_gives_our_store_in_the_prefix_as_namespace(
     assert isinstance(store, plugin.RaftOwnershipStore)
     assert store.owner_id == "gateway:1"
     assert "socket /run/tenure/api.sock, namespace deerflow:sandbox:owner" in caplog.text
+    assert "sandbox owner gateway:1" in caplog.text
 
 
 def test_key_prefix_may_be_left_out() -> None:

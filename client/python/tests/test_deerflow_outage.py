@@ -27,10 +27,8 @@ pytestmark = pytest.mark.slow
 DEADLINE_MS = 2000
 SANDBOXES = [f"box-{number}" for number in range(50)]
 CALLS = {
-    "take": lambda store, key: store.take(key),
     "claim": lambda store, key: store.claim(key, for_destroy=True),
     "renew": lambda store, key: store.renew(key),
-    "release": lambda store, key: store.release(key),
     "owner": lambda store, key: store.owner(key),
 }
 
@@ -96,9 +94,38 @@ def test_slow_loop_waits_once(node, store):
         assert not has_waited(store.owner, key)
 
 
-def test_one_turn_of_a_crowd_waits_and_is_served_when_the_node_returns(node, store):
+@pytest.mark.parametrize("verb", ["take", "release"])
+def test_single_calls_in_a_row_wait_only_at_first(node, store, verb):
+    node.stop()
+    assert sum(has_waited(getattr(store, verb), key) for key in SANDBOXES) <= 3
+
+
+def test_single_calls_outlast_a_restart_that_takes_over_a_deadline(node, store):
+    assert store.claim("stopped", for_destroy=True)
     node.stop()
     assert has_waited(store.owner, "first")
+    with ThreadPoolExecutor(11) as pool:
+        released = pool.submit(store.release, "stopped")
+        turns = [pool.submit(store.take, key) for key in SANDBOXES[:10]]
+        time.sleep(1)
+        node.start()
+    assert all(turn.result() for turn in turns) and not released.result() and store.take("stopped")
+
+
+def test_one_lost_request_does_not_end_a_loop(node, store, monkeypatch):
+    monkeypatch.setattr(_deerflow_breaker, "_DOUBT_MS", DEADLINE_MS)  # for a busy machine
+    opened, start = threading.Event(), _deerflow_breaker.start_thread
+    monkeypatch.setattr(_deerflow_breaker, "start_thread", lambda thread: (
+        threading.Timer(0.2, start, [thread]).start(), opened.set()))
+    with node.silent():
+        assert has_waited(store.owner, "first")
+    assert opened.is_set() and all(store.claim(key) for key in SANDBOXES)
+
+
+def test_one_turn_of_a_later_crowd_waits_and_is_served_when_the_node_returns(node, store):
+    node.stop()
+    assert has_waited(store.owner, "first")
+    time.sleep(DEADLINE_MS / 1000)
     with ThreadPoolExecutor(10) as pool:
         turns = [pool.submit(store.take, key) for key in SANDBOXES[:10]]
         wait_until(lambda: sum(turn.done() for turn in turns) >= 9, "nine turns fail")
@@ -109,26 +136,58 @@ def test_one_turn_of_a_crowd_waits_and_is_served_when_the_node_returns(node, sto
 def test_turn_is_served_before_the_probe_has_its_answer(node, store, monkeypatch):
     monkeypatch.setattr(_deerflow_breaker, "start_thread", lambda thread: None)
     node.stop()
-    assert has_waited(store.take, "first")
+    while has_waited(store.take, "first"):
+        pass
     node.start()
     time.sleep(1)
     assert store.take("next") is True
     assert store.owner("next") == "gateway"
 
 
-def test_renewals_that_were_not_tried_are_made_when_the_node_returns(node, store):
+def test_renewals_that_were_not_tried_are_made_when_the_node_returns(node, store, monkeypatch):
+    monkeypatch.setattr(_deerflow_breaker, "KEYS_MAX", 20)
     with tenure.Client(node.socket_path) as client:
         client.claim_many(SANDBOXES, ttl_ms=60_000, owner="gateway")
         client.take(taken := SANDBOXES[1], ttl_ms=60_000, owner="peer")
         client.release(lapsed := SANDBOXES[2], owner="gateway")
         node.stop()
         assert [has_waited(store.renew, key) for key in SANDBOXES] == [True] + 49 * [False]
-        assert not has_waited(store.release, released := SANDBOXES[3])
+        has_waited(store.release, released := SANDBOXES[3])
+        with pytest.raises(OwnershipBackendError, match="INVALID"):
+            store.renew("")
         node.start()
         wait_until(lambda: not probes(), "the probe ends")
         renewed = {lease.key for lease in client.leases() if lease.ms_left > 60_000}
         assert renewed == set(SANDBOXES) - {taken, lapsed, released}
         assert (client.owner(taken).owner, client.count().count) == ("peer", 49)
+
+
+@pytest.mark.parametrize("is_in_flight", [False, True])
+def test_closed_store_renews_nothing(node, store, is_in_flight):
+    with tenure.Client(node.socket_path) as client, ThreadPoolExecutor(1) as pool:
+        client.claim("box", ttl_ms=60_000, owner="gateway")
+        node.stop()
+        renewal = pool.submit(has_waited, store.renew, "box")
+        time.sleep(1) if is_in_flight else renewal.result()
+        store.close()
+        assert renewal.result()
+        node.start()
+        wait_until(lambda: not probes(), "the probe ends")
+        assert client.owner("box").ms_left <= 60_000
+
+
+@pytest.mark.parametrize("error, is_over", [(tenure.UnknownError, False),
+                                            (tenure.DeniedError, True)])
+def test_only_an_answer_to_a_write_ends_the_outage(node, store, error, is_over):
+    """A refusal is an answer. A node whose disk hangs may answer reads alone."""
+    def renew(*_, **__):
+        raise error("said the node")
+
+    store._client.renew = renew
+    with node.unavailable():
+        assert has_waited(store.owner, "first")
+    time.sleep(1)
+    assert bool(answers(store)) == is_over
 
 
 def test_failover_that_outlasts_a_short_deadline_is_no_outage(node):
@@ -159,13 +218,13 @@ def test_cluster_that_is_slower_than_before_is_not_shut_out(node, tmp_path):
         wait_until(lambda: answers(store), "the store notices the node")
 
 
-def test_forked_child_has_no_probe_and_tries_again_by_itself(node, store):
+def test_forked_child_is_served_at_once(node, store):
     node.stop()
     assert has_waited(store.owner, "first")
     if (child := os.fork()) == 0:
         try:
-            wait_until(lambda: answers(store), "the child notices the node")
-            os._exit(0)
+            time.sleep(1)
+            os._exit(0 if answers(store) else 1)
         finally:
             os._exit(1)
     node.start()

@@ -1,6 +1,6 @@
 """What an outage costs a gateway with many sandboxes, and that no lesser fault fails a turn.
 
-One wait and fifty are so far apart that a busy machine cannot blur them. `-s` shows the figures.
+`-s` shows the figures.
 """
 import contextlib
 import importlib
@@ -21,7 +21,7 @@ from stand_ins import Provisioner
 from ways import NetworkPort, Plugin, RedisPort, is_serving
 
 SANDBOXES = 50
-LIMIT_S = 30  # Fifty waits are 245 s with the plugin, and 125 s at the Redis port.
+LIMIT_S = 10  # Two waits of the plugin are longer.
 LOOPS = {
     "reconcile": lambda provider: provider._reconcile_orphans(),
     "renew": lambda provider: provider._renew_owned_leases(),
@@ -109,7 +109,7 @@ def test_gateway_that_starts_in_an_outage(kind):
         Turn(gateway).served()
         print(f"{kind.__name__}: /health takes up to {max(health_s):.1f} s, and a chat without a "
               f"sandbox {chat_s:.1f} s beside 20 failing turns")
-        assert max(health_s) < LIMIT_S
+        assert max(health_s) < 2 * LIMIT_S  # A gateway's first turn also loads its tools.
 
 
 class Distant(Plugin):
