@@ -2,11 +2,10 @@
 
 from collections import deque
 
-from tenure import Change, ChangeKind, Holder, Outcome, Position
+from tenure import Change, Holder, Kind, ListAgain, Outcome, Position
 from tenure.testing.table import Ask, KeyItem, LeaseTable, Verb
 
 NAMESPACE, OWNER = "default", "me"
-LIST_AGAIN = "list again"
 
 
 class Cluster:
@@ -16,6 +15,7 @@ class Cluster:
         self.markers = {}  # By key, the token of its latest teardown marker.
         self._seized = {}  # By key, the last token before its latest take, purge or restore.
         self._wiped = 0  # The same for all keys.
+        self._refused = {}  # By key, the last token before the latest verdict against our owner.
         self._start(token_floor=0)
 
     def pass_time(self, ms):
@@ -29,6 +29,9 @@ class Cluster:
         [decision] = self.table.decide(ask, [KeyItem(key.encode(), token)])
         if verb is Verb.DESTROY and decision.ok:
             self.markers[key] = decision.token
+        is_absent = verb is not Verb.REESTABLISH and decision.kind in (Kind.LAPSED, Kind.GRACE)
+        if not (is_absent or decision.ok):
+            self._refused[key] = self.table.token
         lease = decision.holder
         holder = lease and Holder(lease.owner.decode(), lease.state, lease.token, self._left(lease))
         outcome = Outcome(key, decision.kind, Position(self.table.index, 0, 0), decision.token,
@@ -44,6 +47,10 @@ class Cluster:
         """True if a take, purge or restore may have ended that grant before its time."""
         return token <= max(self._wiped, self._seized.get(key, 0))
 
+    def was_refused(self, key, token):
+        """True if the keeper may have learned that this grant cannot be re-established."""
+        return token <= max(self._refused.get(key, 0), self._seized.get(key, 0))
+
     def take(self, key, ttl_ms, owner):
         outcome, _ = self.decide(Verb.TAKE, key, ttl_ms, owner=owner)
         self._seized[key] = self.table.token
@@ -57,7 +64,7 @@ class Cluster:
         """Becomes a new cluster without leases. Its log begins again, and its tokens go on."""
         self._wiped = self.table.token
         self._start(token_floor=self._wiped)
-        self.watch.append(LIST_AGAIN)
+        self.watch.append(ListAgain())
 
     def _start(self, token_floor):
         self.table = LeaseTable(token_floor=token_floor)
@@ -68,8 +75,7 @@ class Cluster:
 
     def _note_change(self, changed):
         lease, before = changed.lease, changed.previous_owner or changed.lease.owner
-        is_gain = changed.kind in (ChangeKind.GRANTED, ChangeKind.REESTABLISHED)
-        if before == OWNER.encode() and not is_gain:
+        if OWNER.encode() in (before, lease.owner):
             self.watch.append(Change(
-                changed.kind, NAMESPACE, lease.key.decode(), lease.owner.decode(), OWNER,
+                changed.kind, NAMESPACE, lease.key.decode(), lease.owner.decode(), before.decode(),
                 lease.state, lease.token, changed.index, 0))
