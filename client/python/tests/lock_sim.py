@@ -3,11 +3,13 @@
 Drawn programs use the real asyncio client, with its lock and renewer, on a node in memory. Whenever
 the clock is about to move, these promises are checked against the node's table:
 
-1. No holder believes longer than the table grants, short of a take, purge or restore.
-2. No healthy lease is lost.
+1. A holder believes for at most 99 % of what the table grants, short of a take, purge or restore.
+   It holds its lease on entry, and never again after a refused renewal.
+2. No healthy lease is lost, or renewed late.
 3. Each loss is told.
 4. A lease that its program has let go of is gone within two TTLs after the cluster serves again.
 5. Nothing crashes or hangs, and nothing is left at the end.
+6. The flags of each lease agree with `lock_sim_states`.
 
 This runs the seeds from 0 to 9,999, and prints the history of the first that fails:
 
@@ -18,6 +20,7 @@ import argparse
 import asyncio
 import collections
 import contextlib
+import functools
 import logging
 import math
 import random
@@ -28,13 +31,16 @@ from unittest import mock
 
 from lock_sim_faults import HARMLESS, TROUBLES, SlowNode, rival
 from lock_sim_programs import TTLS_MS, DrawnLock, Job, sleep_ms
+from lock_sim_states import check_flags
+from tenure import Kind
 from tenure._internal.keeper import lock_errors
-from tenure._internal.keeper.renewer import held_rows
+from tenure._internal.keeper.renewer import _renewers, held_rows
 from tenure._internal.rpc.process import private_random
 from virtual_time import NS_PER_MS, World
 
 RECOVERY_MS = 60  # After a trouble, the renewer has so long to get through.
 LEFTOVERS_MS = 10_000  # A ticket whose withdrawal has failed stays so long.
+RENEWAL_PART = 1 / 3 + 1 / 12  # Of the TTL. A renewal may have joined an earlier batch.
 HANG_MS = 200_000
 
 
@@ -48,6 +54,9 @@ class History(World):
         self.jobs = {}  # Their tasks, by name.
         self.holds = {}  # By token.
         self.robbed = {}  # By token: when a take, purge or restore ended the lease.
+        self.late_entries = []  # The jobs that were given a lease that had expired.
+        self.refused = set()  # The tokens whose renewal a client has seen refused.
+        self.rows = set()  # The acquisitions that were under way or held at the last check.
         self.serves_since_ms = -math.inf
         self.harm_ends_ms = -math.inf
         self.is_over = False
@@ -58,9 +67,11 @@ class History(World):
         draw = self.draw
         self.node = SlowNode(self).__enter__()
         self.nodes.append(self.node)
-        latency_ms = draw.choice([0, 0, 5])
-        self.node.reply_ms = lambda: latency_ms
+        self.latency_ms = draw.choice([0, 0, 5])
+        self.node.reply_ms = lambda: self.latency_ms
         self.clients = [self.client(name, deadline_ms=draw.choice([30, 200, 900])) for name in "xy"]
+        for client in self.clients:
+            client.run_jobs = functools.partial(self.run_jobs, client.run_jobs)
         locks = [DrawnLock(self), DrawnLock(self)]
         for number in range(draw.choice([1, 2, 2, 3, 4])):
             job = Job(self, f"job {number}", draw.choice(locks))
@@ -109,13 +120,27 @@ class History(World):
 
     def add(self, hold):
         self.note(f"{hold.name} acquires")
+        if not hold.lease._core.holds():
+            self.late_entries.append(hold.name)
         hold.may_be_lost = self.ms <= self.harm_ends_ms
         self.holds[hold.lease.token] = hold
 
     def on_lost(self, lease):
         hold = self.holds[lease.token]
         hold.on_lost_calls += 1
+        check_flags(lease._core)
         self.note(f"{hold.name} gets on_lost")
+
+    async def run_jobs(self, run_jobs, jobs, on_ended, *rest):
+        """Notes the refusals that a renewer receives."""
+        def note_refusals(ended):
+            for job in ended:
+                if job.request.method == "renew" and not job.error:
+                    if job.result[0].kind not in (Kind.RENEWED, Kind.UNKNOWN, Kind.UNAVAILABLE):
+                        self.refused.add(job.request.items[0].if_token)
+            on_ended(ended)
+
+        await run_jobs(jobs, note_refusals, *rest)
 
     @contextlib.contextmanager
     def robbing(self):
@@ -141,6 +166,7 @@ class History(World):
 
     def check(self):
         assert not self.reported, f"background work raised {self.reported}"
+        assert not self.late_entries, f"{self.late_entries[0]} enters with an expired lease"
         assert self.ms < HANG_MS, "a job hangs"
         leases = self.leases()
         for token, hold in self.holds.items():
@@ -160,10 +186,36 @@ class History(World):
         else:
             granted_ms = listed.expiry_ms - self.node._table.clock_ms if listed else 0
             assert believed_ms <= granted_ms, f"{hold.name} believes longer than the table grants"
+            # The table counts whole milliseconds.
+            assert believed_ms <= 0 or believed_ms < 0.99 * granted_ms + 1, (
+                f"{hold.name} leaves no margin for a clock that is 1 % slow")
             is_kept = listed and (core.holds() or not self.has_recovered())
             assert is_kept or hold.may_be_lost, f"{hold.name} has lost a healthy lease"
+        assert not (core.token in self.refused and core.is_valid()), (
+            f"{hold.name} holds after a refused renewal")
         if hold.has_on_lost and believed_ms < -1:
             assert hold.on_lost_calls, f"{hold.name} is not told of its loss"
+
+    def on_idle(self):
+        if self.is_over:
+            return
+        renewers = filter(None, [known() for known in _renewers.copy().values()])
+        rows = {row for one in renewers if one._client in self.clients for row in one._users}
+        for row in rows | self.rows | {hold.lease._core for hold in self.holds.values()}:
+            check_flags(row)
+        self.rows = rows
+        for hold in self.holds.values():
+            if hold.left_ms is None:
+                self.check_timing(hold)
+
+    def check_timing(self, hold):
+        core = hold.lease._core
+        believed_ms = (core.until_ns - self.now_ns) / NS_PER_MS
+        if believed_ms <= 0:
+            assert core._is_loss_reported, f"the loss of {hold.name} is not logged at once"
+        elif self.has_recovered() and not hold.may_be_lost and not core.is_written_off:
+            due_ms = hold.ttl_ms * (0.99 - RENEWAL_PART) - 2 * self.latency_ms
+            assert believed_ms >= due_ms, f"the renewal of {hold.name} is late"
 
     def finish(self):
         """Closing the loop also ends the renewers that a failed history has left running."""

@@ -124,6 +124,14 @@ class Node(MemoryNode):
             self._attend(connection, 0)
 
 
+class Loop(asyncio.SelectorEventLoop):
+    has_new_timer = False
+
+    def call_at(self, *arguments, **options):
+        self.has_new_timer = True
+        return super().call_at(*arguments, **options)
+
+
 class World(selectors.DefaultSelector):
     """The clock, which is also the loop's selector, and the node."""
 
@@ -131,7 +139,7 @@ class World(selectors.DefaultSelector):
         super().__init__()
         # It begins at a whole millisecond, like the node's clock.
         self.now_ns = self._began_ns = tenure.now_ns() // NS_PER_MS * NS_PER_MS
-        self.loop = asyncio.SelectorEventLoop(self)
+        self.loop = Loop(self)
         self.loop.time = lambda: (self.now_ns - self._began_ns) / 1e9
         self.reported = []
         """What background work has raised. A test that expects something must remove it."""
@@ -162,16 +170,21 @@ class World(selectors.DefaultSelector):
         await asyncio.sleep((ms - self.ms) / 1000 + 1e-8)
 
     def select(self, timeout=None):
+        self.loop.has_new_timer = False  # `timeout` knows nothing of one that a node sets here.
         while any([node.step() for node in self.nodes]):
             pass
         ready = super().select(0)
-        if not ready and timeout != 0:
+        if not ready and timeout != 0 and not self.loop.has_new_timer:
             assert self.ms < HANG_MS, "the test hangs"
+            self.on_idle()
             step_ns = HANG_MS * NS_PER_MS if timeout is None else max(round(timeout * 1e9), 1)
             looks_ns = [ns + (self._began_ns - ns) % LOOK_NS
                         for node in self.nodes for ns in node.due_ns()]
             self.now_ns = min([self.now_ns + step_ns, *(ns for ns in looks_ns if ns > self.now_ns)])
         return ready
+
+    def on_idle(self):
+        """Called when all that is due has happened, and the clock is about to move."""
 
     async def end(self):
         while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
