@@ -1,4 +1,7 @@
-"""The one worker that touches a table. Others hand it steps, which it does one after the other."""
+"""The desk: the only worker that changes a keeper's ``Keeping`` table, which so needs no mutex.
+
+Callers and the other workers send it functions, called steps. It runs them one at a time.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,13 @@
-"""The workers of a keeper. One has the table and decides, and waits for nobody; one renews, and
-waits for the node; one tells, and waits for whoever listens; one watches, and waits for whoever
-takes a lease away. While a pass of renewals is slow, further passes get short-lived workers."""
+"""The four workers of a keeper. They are threads, or tasks on an event loop.
+
+- The desk, ``tenure-keeper``, owns the ``Keeping`` table. It decides which leases are due and which
+  events to send, and waits for neither the node nor the program.
+- The renewer, ``tenure-renewer``, sends each pass of renewals, and hands the answers to the desk.
+  While it waits for a slow pass, each further pass gets a short-lived worker.
+- The notifier, ``tenure-events``, calls the program's ``on_event`` with one event at a time.
+- The watcher, ``tenure-watcher``, runs ``Losses``, which hands the desk each change that may have
+  ended a lease.
+"""
 
 from __future__ import annotations
 
@@ -41,8 +48,7 @@ _KINDS = {
 
 
 class Engine:
-    """``keeping`` belongs to the worker of ``desk``; others read ``shown`` of its entries at most.
-    """
+    """Only the desk uses ``keeping``. Other threads read at most ``Kept.shown`` of its entries."""
 
     def __init__(self, client: BaseClient, on_event: Listener | None) -> None:
         self.client = client

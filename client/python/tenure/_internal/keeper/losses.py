@@ -1,10 +1,12 @@
-"""Hears of a loss when it happens. Without that a lease which somebody has taken is missed when it
-is renewed the next time, a third of its TTL later.
+"""The keeper's watcher, which follows the node's changes to the leases of the keeper's owner.
 
-Whom a change names as the next holder has the lease: that is told at once, and no renewal is waited
-for, which may be behind one of thousands of leases. Where a change leaves open whether the lease is
-ours it is renewed at once, and the answer counts like any other. So a node that shows no changes
-costs time and nothing else.
+Without it, the keeper would notice a takeover only at the next renewal, up to a third of the TTL
+later. The watcher hands each change that may have ended a lease to the desk.
+
+If the change names another owner as the new holder, the desk reports the loss at once. It does not
+wait for a renewal, which may queue behind thousands of others. After any other such change the desk
+renews the lease at once, and that answer decides. So if a node refuses the watch, the keeper only
+notices its losses later.
 """
 
 from __future__ import annotations
@@ -30,9 +32,11 @@ _GAINS = frozenset((ChangeKind.GRANTED, ChangeKind.REESTABLISHED))
 
 
 class Losses:
-    """Of that owner, in all namespaces. ``hear`` is called by the worker of ``start``, with
-    changes that may have cost a lease, REGRANTED among them, for another process may have our name;
-    and with ListAgain: any may be lost."""
+    """Watches the leases of ``owner`` in all namespaces.
+
+    The watcher calls ``hear`` with each change that may have ended one. That includes REGRANTED,
+    since another process may use the same owner. It also passes on ``ListAgain``, which means that
+    changes were missed, so that any lease may be lost."""
 
     def __init__(self, client: BaseClient, owner: str, hear: Callable[[Told], object]) -> None:
         self._owner = owner
@@ -44,11 +48,12 @@ class Losses:
         self._is_begun = False
 
     def start(self) -> None:
-        """Starts the worker. It decides nothing: nobody need wait for its end."""
+        """Starts the watcher. It changes no state itself, so ``Engine.stop`` does not await it."""
         self._cancel = self._runtime.spawn(self._run, "tenure-watcher", self._watch.close)
 
     def begin(self) -> None:
-        """There is something to lose; for one thread, and harmless once more."""
+        """Makes the watcher open its watch. The desk calls this whenever it has a lease to renew;
+        only the first call has an effect."""
         if not self._is_begun:
             self._is_begun = True
             self._orders.put(True)
