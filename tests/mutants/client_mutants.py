@@ -5,7 +5,7 @@ import re
 import subprocess
 import sys
 
-from plant import Change, place_of, read_list, read_tree, write_tree
+from plant import Change, read_list, read_tree, replaced, write_tree
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
@@ -13,16 +13,14 @@ TREE = os.path.join(ROOT, "build", "client_mutants")
 TARGETS = ("tenured", "tenure", "holder_driver", "caller_driver", "virtual_hosts")
 
 
-def read_mutants() -> dict[str, Change]:
-    names, changes = read_list(os.path.join(HERE, "client_list"))
+def read_mutants(list_name: str) -> dict[str, Change]:
+    names, changes = read_list(os.path.join(HERE, list_name))
     return dict(zip(names, changes, strict=True))
 
 
 def build_with(change: Change) -> None:
     contents = read_tree(ROOT)
-    source = contents[change.path].decode()
-    at, old = place_of(source, change)
-    contents[change.path] = (source[:at] + "\n".join(change.new) + source[at + len(old):]).encode()
+    contents[change.path] = replaced(contents[change.path].decode(), change).encode()
     write_tree(ROOT, TREE, contents)
     for command in (["cmake", "--preset", "dev"],
                     ["cmake", "--build", "--preset", "dev", "-j", str(os.cpu_count()), "--target",

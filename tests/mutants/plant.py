@@ -1,5 +1,5 @@
 """Makes a copy of the source tree with all planted bugs of `list` in it: `plant.py ROOT TREE`.
-Without TREE it only looks whether each of them, and of `client_list`, still has its place.
+Without TREE it only looks whether each of them, and of the other lists, still has its place.
 
 TENURE_MUTANT, a number, chooses the one that is on while a program runs; 0 or nothing: none. Files
 that did not change keep their time, so that the tree is built again as little as possible.
@@ -75,6 +75,12 @@ def place_of(source, change):
     return found[0].start(), found[0][0]
 
 
+def replaced(source: str, change: Change) -> str:
+    """The file with this one change always on."""
+    at, old = place_of(source, change)
+    return source[:at] + "\n".join(change.new) + source[at + len(old):]
+
+
 def planted(source, changes):
     """The file with all its changes, each behind its number."""
     places = {}
@@ -131,8 +137,9 @@ def write_tree(root, tree, contents):
 def main():
     root, tree = sys.argv[1], sys.argv[2] if len(sys.argv) > 2 else None
     contents = {HEADER: GUARD.encode(), **read_tree(root)}
-    for change in read_list(os.path.join(root, "tests/mutants/client_list"))[1]:
-        place_of(contents[change.path].decode(), change)
+    for name in ("client_list", "python_list"):
+        for change in read_list(os.path.join(root, "tests/mutants", name))[1]:
+            place_of(contents[change.path].decode(), change)
     _, changes = read_list(os.path.join(root, "tests/mutants/list"))
     for path in {change.path for change in changes}:
         here = [change for change in changes if change.path == path]
