@@ -5,6 +5,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "fsm/base/rng.h"
 #include "fsm/codec/types.h"
@@ -14,6 +15,9 @@
 #define SHORT_TTL_MS    1200u
 #define LONG_TTL_MS     3600u
 #define OUR_OWNER       "me"
+#define OUR_META        "meta"
+#define OUR_IDENTITY    "identity"
+#define OUR_PERMIT      "permit"
 
 struct history {
     struct rng rng;
@@ -22,6 +26,9 @@ struct history {
     unsigned caller_count;
     unsigned failure_per_mille;   /* how often a step of a call is its failure */
     unsigned short_ttl_per_mille; /* how many calls ask for the short TTL */
+    /* What each acquire of the history asks for. */
+    bool is_described; /* it has metadata, an identity and, for a single key, a permit */
+    bool never_reestablishes;
     /* Calls fail and overtake each other, but nothing happens that may cost a lease. */
     bool is_healthy;
     bool is_printed;
@@ -40,6 +47,11 @@ struct history {
 static inline unsigned history_draw(struct history *history, unsigned bound)
 {
     return (unsigned)rng_below(&history->rng, bound);
+}
+
+static inline bool history_fails(struct history *history)
+{
+    return rng_chance(&history->rng, history->failure_per_mille);
 }
 
 static inline uint64_t history_now_ns(const struct history *history)
@@ -63,6 +75,16 @@ static inline struct slice key_slice(unsigned key)
 static inline unsigned key_number(struct slice name)
 {
     return slice_equal(name, key_slice(0)) ? 0 : 1;
+}
+
+/* Ends the process with exit code 1 if a promise is not kept. */
+static inline void history_require(const struct history *history, bool is_kept, unsigned key,
+                                   const char *otherwise)
+{
+    if (!is_kept) {
+        NOTE(history, "BROKEN for %s: %s", key_name(key), otherwise);
+        _exit(1);
+    }
 }
 
 #endif

@@ -1,5 +1,8 @@
 /* The simulator of C's keeper: `keeper_sim SEEDS [FIRST]` plays a history for each seed.
  *
+ * The files of client/keeper run as they ship, between a program (program.h) and the state machine
+ * (service.h). Only the clock, the threads and the calls to the node are stand-ins (seams.h).
+ *
  * The first history that breaks a promise (promises.h) or crashes is cut down to the steps that it
  * needs for that, and printed. Histories run in a child process, so that a crash is a failure like
  * any other. */

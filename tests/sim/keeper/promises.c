@@ -1,76 +1,302 @@
-/* See promises.h. */
+/* See promises.h. The figures are those of docs/protocol.md, and not taken from the product. */
 #include "tests/sim/keeper/promises.h"
 
-#include <unistd.h>
+#include "tests/sim/keeper/threads.h"
 
-void promises_require(const struct promises *promises, bool is_kept, unsigned key,
-                      const char *otherwise)
+#define RENEWAL_PARTS 3u  /* a renewal is due after each third of the TTL */
+#define EARLY_PARTS   12u /* but the last one may have joined a batch this much early */
+#define RETRY_PARTS   20u
+
+#define REQUIRE(is_kept, otherwise) history_require(promises->history, is_kept, key, otherwise)
+
+static const struct lease_set_entry *entry_of(const struct promises *promises, unsigned key)
 {
-    if (!is_kept) {
-        NOTE(promises->history, "BROKEN for %s: %s", key_name(key), otherwise);
-        _exit(1);
-    }
+    return lease_set_find(&promises->keeper->lease_set, KEY_NAMESPACE, key_slice(key));
 }
 
-void promises_on_grant(struct promises *promises, unsigned key, uint64_t token)
+static bool holds(const struct promises *promises, unsigned key)
 {
-    struct knowledge *known = &promises->keys[key];
-    known->is_wanted = true;
-    known->is_relied_on = true;
-    known->token = max_u64(known->token, token);
+    return tenure_keeper_holds(promises->keeper, NULL, key_name(key));
 }
+
+uint64_t promises_token(const struct promises *promises, unsigned key)
+{
+    const struct lease_set_entry *entry = entry_of(promises, key);
+    return entry != NULL ? entry->lease.token : 0;
+}
+
+/* --- releases --------------------------------------------------------------------------------- */
 
 void promises_on_let_go(struct promises *promises, unsigned key)
 {
     struct knowledge *known = &promises->keys[key];
-    const struct lease_set_entry *entry =
-        lease_set_find(promises->lease_set, KEY_NAMESPACE, key_slice(key));
+    const struct lease_set_entry *entry = entry_of(promises, key);
     known->is_wanted = false;
     known->is_relied_on = false;
+    known->is_owed = false;
     known->released_token = max_u64(known->token, entry != NULL ? entry->token : 0);
 }
 
-void promises_on_event(struct promises *promises, const struct lease_set_event *event)
+static void aim_release(const struct promises *promises, struct release_record *record)
 {
-    unsigned key = key_number(event->entry->key);
-    struct knowledge *known = &promises->keys[key];
-    bool is_lost = event->state == HELD_LEASE_STATE_LOST;
-    bool may_be_lost = !promises->history->is_healthy || event->token <= known->released_token;
-    promises_require(promises, !is_lost || may_be_lost, key, "a healthy lease is lost");
-    promises_require(promises, is_lost || known->is_wanted, key,
-                     "a lease is reported as held after the program has let go");
-    promises_require(promises,
-                     is_lost || (event->state != HELD_LEASE_STATE_NONE && !event->is_final), key,
-                     "an event is none of SAFE, JEOPARDY and LOST");
-    known->is_relied_on = !is_lost;
-    known->token = max_u64(known->token, event->token);
+    record->lets_go = !record->item->has_if_token ||
+                      record->item->if_token == promises_token(promises, record->key);
 }
 
-void promises_on_renewal(const struct promises *promises, unsigned key)
+void promises_on_release(struct promises *promises, struct release_record *record,
+                         const struct tenure_item *item)
 {
-    promises_require(promises, promises->keys[key].is_wanted, key,
-                     "a lease is renewed after the program has let go");
+    *record = (struct release_record){
+        .item = item, .key = key_number(slice_text(item->key)), .thread = threads_self()};
+    aim_release(promises, record);
+    list_init(&record->link);
+    list_append(&promises->releases, &record->link);
 }
 
-void promises_check(const struct promises *promises)
+void promises_on_call(struct promises *promises)
 {
-    uint64_t now_ns = history_now_ns(promises->history);
-    for (unsigned key = 0; key < promises->history->key_count; key++) {
-        const struct lease_set_entry *entry =
-            lease_set_find(promises->lease_set, KEY_NAMESPACE, key_slice(key));
-        if (entry == NULL || !lease_set_believes(entry, now_ns)) {
-            bool is_pending = entry != NULL &&
-                              (entry->closed || lease_set_news_ns(promises->lease_set) <= now_ns);
-            promises_require(promises, !promises->keys[key].is_relied_on || is_pending, key,
-                             "a loss is not reported");
-        } else if (!service_has_revoked(promises->service, key, entry->lease.token)) {
-            uint64_t end_ms = 0;
-            bool is_covered = service_grants(promises->service, key, &end_ms) &&
-                              held_lease_until_ns(&entry->lease) <= ms_to_ns(end_ms);
-            promises_require(promises, is_covered, key,
-                             "the keeper believes longer than the table grants");
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &promises->releases)
+    {
+        struct release_record *record = CONTAINER_OF(link, struct release_record, link);
+        record->has_begun |= record->thread == threads_self();
+    }
+}
+
+void promises_on_released(struct promises *promises, struct release_record *record,
+                          const struct tenure_outcome *outcome)
+{
+    list_remove(&record->link);
+    /* STALE tells a caller that has named a token that the key's lease is another. */
+    bool is_stale = outcome != NULL && outcome->kind == TENURE_OUTCOME_STALE;
+    unsigned key = record->key;
+    REQUIRE(!is_stale || record->item->has_if_token, "a release without a token is STALE");
+    if (record->lets_go && !is_stale) {
+        REQUIRE(!holds(promises, key), "a lease is held after its release");
+        promises_on_let_go(promises, key);
+    }
+}
+
+/* Returns true if a release that has begun is giving up the key's lease. With `is_overtaken`, a
+ * grant has followed it, which it no longer concerns. */
+static bool is_releasing(struct promises *promises, unsigned key, bool is_overtaken)
+{
+    bool is_found = false;
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &promises->releases)
+    {
+        struct release_record *record = CONTAINER_OF(link, struct release_record, link);
+        if (record->key == key && record->has_begun && record->lets_go) {
+            is_found = true;
+            record->lets_go = !is_overtaken;
         }
     }
+    return is_found;
+}
+
+/* --- what else the program does and learns ---------------------------------------------------- */
+
+void promises_on_grant(struct promises *promises, unsigned key, uint64_t token, uint64_t ttl_ms)
+{
+    struct knowledge *known = &promises->keys[key];
+    REQUIRE(!known->is_reserved, "a reserved key is granted");
+    if (is_releasing(promises, key, true)) {
+        promises_on_let_go(promises, key);
+    }
+    known->is_wanted = true;
+    known->is_relied_on = true;
+    known->is_owed = false;
+    known->is_final = false;
+    known->is_regranted = true;
+    known->has_lapsed = false;
+    known->token = max_u64(known->token, token);
+    known->renewal_ms =
+        max_u64(known->renewal_ms, promises->history->now_ms + ttl_ms / RENEWAL_PARTS);
+}
+
+void promises_on_reusable(const struct promises *promises, unsigned key)
+{
+    REQUIRE(holds(promises, key) && !promises->keys[key].is_reserved,
+            "a key is reusable, though it is reserved or not held");
+}
+
+void promises_on_event(struct promises *promises, const struct tenure_event *event)
+{
+    static const char *const kinds[] = {"", "SAFE", "JEOPARDY", "LOST"};
+    unsigned key = key_number(slice_text(event->verdict.key));
+    uint64_t token = event->verdict.token;
+    struct knowledge *known = &promises->keys[key];
+    NOTE(promises->history, "the program learns: %s is %s%s, token %" PRIu64, key_name(key),
+         event->final ? "finally " : "", kinds[event->kind], token);
+    bool is_lost = event->kind == TENURE_EVENT_LOST;
+    REQUIRE(token != 0, "an event has no token");
+    if (is_lost) {
+        REQUIRE(!promises->history->is_healthy || token <= known->released_token,
+                "a healthy lease is lost");
+        known->lost_epoch = event->verdict.epoch;
+        known->is_regranted = false;
+    } else {
+        REQUIRE(known->is_wanted, "a lease is reported as held after the program has let go");
+        REQUIRE(!known->is_final && !event->final, "a lease returns after its final loss");
+        REQUIRE(!known->is_owed, "a loss that is over is not reported");
+        REQUIRE(holds(promises, key), "a lease is reported as held, but is not");
+    }
+    known->is_relied_on = !is_lost;
+    known->is_owed = false;
+    known->is_final = event->final;
+    known->token = max_u64(known->token, token);
+    known->event_kind = event->kind;
+    known->event_token = token;
+}
+
+void promises_on_drop(struct promises *promises, unsigned key)
+{
+    const struct knowledge *known = &promises->keys[key];
+    NOTE(promises->history, "the program drops %s", key_name(key));
+    REQUIRE(!known->was_held && !known->is_regranted, "an obsolete verdict drops a lease");
+    promises_on_let_go(promises, key);
+}
+
+/* --- renewals --------------------------------------------------------------------------------- */
+
+static bool is_text(const void *bytes, size_t len, const char *text)
+{
+    return bytes != NULL && slice_equal(slice_from(bytes, len), slice_text(text));
+}
+
+void promises_on_renewal(struct promises *promises, const struct pipeline_call *call,
+                         const struct tenure_item *item)
+{
+    unsigned key = key_number(slice_text(item->key));
+    struct knowledge *known = &promises->keys[key];
+    bool is_held = holds(promises, key);
+    REQUIRE(known->is_wanted, "a lease is renewed after the program has let go");
+    REQUIRE(item->has_if_token, "a renewal names no token");
+    if (call->call.reestablish) {
+        bool is_described = is_text(item->meta, item->meta_len, OUR_META) &&
+                            is_text(item->identity, item->identity_len, OUR_IDENTITY) &&
+                            call->permit_count == 1 && call->permits[0].limit == 0 &&
+                            strcmp(call->permits[0].key, OUR_PERMIT) == 0;
+        REQUIRE(is_held && !promises->history->never_reestablishes,
+                "a lease is re-established against the program's will");
+        REQUIRE(is_described == promises->history->is_described,
+                "a lease is re-established without its metadata, identity or permit");
+    } else {
+        REQUIRE(!is_held || !known->has_lapsed, "a lapsed lease is not re-established");
+    }
+    known->has_lapsed = false;
+    known->renewal_ms = 0;
+}
+
+static void require_jeopardy(const struct promises *promises, unsigned key)
+{
+    REQUIRE(!holds(promises, key) || entry_of(promises, key)->lease.state != HELD_LEASE_STATE_SAFE,
+            "a lease is safe, though its renewal has failed or is overdue");
+}
+
+void promises_on_overdue(const struct promises *promises, const struct tenure_call *call)
+{
+    for (size_t i = 0; i < call->item_count; i++) {
+        require_jeopardy(promises, key_number(slice_text(call->items[i].key)));
+    }
+}
+
+void promises_on_renewed(struct promises *promises, const struct write *write)
+{
+    unsigned key = key_number(slice_text(write->ask.key));
+    struct knowledge *known = &promises->keys[key];
+    enum outcome_kind kind = write->answer.outcome.kind;
+    uint64_t ttl_ms = write->ask.ttl_ms;
+    known->retry_ms = promises->history->now_ms + ttl_ms / RETRY_PARTS;
+    if (kind == OUTCOME_KIND_UNKNOWN || kind == OUTCOME_KIND_UNAVAILABLE) {
+        require_jeopardy(promises, key);
+        known->renewal_ms = max_u64(known->renewal_ms, known->retry_ms);
+    } else if (kind == OUTCOME_KIND_LAPSED && known->was_held && !write->ask.reestablish &&
+               !promises->history->never_reestablishes) {
+        REQUIRE(holds(promises, key), "a lapsed lease is not re-established");
+        known->has_lapsed = true;
+        known->renewal_ms = 0;
+    } else {
+        uint64_t next_ms = write->sent_ms + ttl_ms / RENEWAL_PARTS + ttl_ms / EARLY_PARTS;
+        known->renewal_ms = max_u64(known->renewal_ms, next_ms);
+    }
+}
+
+/* --- checks ----------------------------------------------------------------------------------- */
+
+/* The holder's clock may be 1 % slower than the cluster's. */
+static void require_covered(const struct promises *promises, unsigned key, uint64_t token,
+                            uint64_t until_ns)
+{
+    if (until_ns != 0 && !service_has_revoked(promises->service, key, token)) {
+        uint64_t now_ns = history_now_ns(promises->history);
+        uint64_t end_ms = 0;
+        REQUIRE(service_grants(promises->service, key, &end_ms) && until_ns <= ms_to_ns(end_ms),
+                "the keeper believes longer than the table grants");
+        REQUIRE(until_ns > now_ns, "a lease is held after its deadline");
+        REQUIRE(100 * (until_ns - now_ns) <= 99 * (ms_to_ns(end_ms) - now_ns),
+                "the keeper leaves no margin of 1 %");
+    }
+}
+
+static void check_key(struct promises *promises, unsigned key, bool all_sleep)
+{
+    struct knowledge *known = &promises->keys[key];
+    uint64_t now_ms = promises->history->now_ms;
+    const struct lease_set_entry *entry = entry_of(promises, key);
+    uint64_t until_ns = tenure_keeper_until_ns(promises->keeper, NULL, key_name(key));
+    bool notifier_sleeps = threads_sleep(THREAD_KIND_NOTIFIER);
+    known->was_held = until_ns != 0;
+    if (!known->was_held) {
+        bool is_leaving = (entry != NULL && entry->closed) || is_releasing(promises, key, false);
+        known->is_owed |= known->is_relied_on && !is_leaving;
+        known->has_lapsed = false;
+        REQUIRE(!known->is_relied_on || is_leaving || !notifier_sleeps, "a loss is not reported");
+        return;
+    }
+    uint64_t end_ms = 0;
+    REQUIRE(known->is_wanted, "a lease is held after the program has let go");
+    require_covered(promises, key, entry->lease.token, until_ns);
+    REQUIRE(!notifier_sleeps || !known->is_owed, "a loss that is over is not reported");
+    REQUIRE(!notifier_sleeps || ((unsigned)known->event_kind == entry->lease.state &&
+                                 known->event_token == entry->lease.token),
+            "a new state or token is not reported");
+    REQUIRE(!threads_sleep(THREAD_KIND_RENEWER) || now_ms < known->renewal_ms,
+            "the renewer sleeps through a renewal");
+    REQUIRE(!all_sleep || now_ms < known->retry_ms ||
+                service_grants(promises->service, key, &end_ms),
+            "the keeper ignores that its lease has ended");
+}
+
+void promises_check(struct promises *promises)
+{
+    bool all_sleep = threads_sleep(THREAD_KIND_RENEWER) && threads_sleep(THREAD_KIND_WATCHER) &&
+                     threads_sleep(THREAD_KIND_CALLER);
+    bool may_pause = false; /* a teardown does, before it repeats a request */
+    for (unsigned key = 0; key < promises->history->key_count; key++) {
+        check_key(promises, key, all_sleep);
+        may_pause |= promises->keys[key].is_reserved;
+    }
+    history_require(promises->history, !all_sleep || may_pause || !threads_await_change(), 0,
+                    "a call waits for another that has ended");
+    struct list *link;
+    struct list *after;
+    LIST_FOR_EACH(link, after, &promises->releases)
+    {
+        struct release_record *record = CONTAINER_OF(link, struct release_record, link);
+        if (!record->has_begun) {
+            aim_release(promises, record);
+        }
+    }
+}
+
+void promises_check_marker(const struct promises *promises, const struct tenure_outcome *granted,
+                           struct tenure_teardown *teardown)
+{
+    require_covered(promises, key_number(slice_text(granted->key)), granted->token,
+                    tenure_teardown_until_ns(teardown));
 }
 
 void promises_check_at_rest(const struct promises *promises)
@@ -78,8 +304,17 @@ void promises_check_at_rest(const struct promises *promises)
     for (unsigned key = 0; key < promises->history->key_count; key++) {
         uint64_t end_ms = 0;
         bool is_granted = service_grants(promises->service, key, &end_ms);
-        promises_require(promises, is_granted == promises->keys[key].is_relied_on, key,
-                         is_granted ? "the key is not free, though nobody works under it"
-                                    : "the program relies on a lease that the table lacks");
+        REQUIRE(is_granted == promises->keys[key].is_relied_on,
+                is_granted ? "the key is not free, though nobody works under it"
+                           : "the program relies on a lease that the table lacks");
+    }
+}
+
+void promises_check_released(const struct promises *promises)
+{
+    for (unsigned key = 0; key < promises->history->key_count; key++) {
+        uint64_t end_ms = 0;
+        REQUIRE(entry_of(promises, key) == NULL && !service_grants(promises->service, key, &end_ms),
+                "a lease stays after its release");
     }
 }

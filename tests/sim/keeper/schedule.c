@@ -2,6 +2,7 @@
  * some threads to be slow and most faults to be absent, which one fixed mix would seldom give. */
 #include "tests/sim/keeper/schedule.h"
 
+#include "tests/sim/keeper/program.h"
 #include "tests/sim/keeper/threads.h"
 
 enum step {
@@ -32,7 +33,7 @@ enum step {
 struct world {
     struct history history;
     struct service service;
-    struct threads threads;
+    struct program program;
     unsigned weights[STEP_KINDS];
     unsigned weight_sum;
 };
@@ -46,6 +47,8 @@ static void draw_conditions(struct world *world)
         history_draw(history, 8) == 0 ? HISTORY_CALLERS : 1 + history_draw(history, 3);
     history->failure_per_mille = 100 * (1 + history_draw(history, 5));
     history->short_ttl_per_mille = 200 * (1 + history_draw(history, 5));
+    history->is_described = history_draw(history, 2) == 0;
+    history->never_reestablishes = history_draw(history, 8) == 0;
     for (unsigned step = 0; step < STEP_KINDS; step++) {
         unsigned weight = 1u << history_draw(history, 3);
         if (step <= STEP_TIME) {
@@ -75,50 +78,51 @@ static void pass_time(struct world *world)
     uint64_t span = history->now_ms / HEALTHY_SPAN_MS;
     unsigned longest_ms = history->is_healthy ? HEALTHY_SPAN_MS / 2 : SHORT_TTL_MS;
     /* At the keeper's deadline the table still has the lease, so the two disagree most. */
-    uint64_t believed_ms = history->is_healthy ? 0 : threads_believed_ms(&world->threads, 0);
+    uint64_t believed_ms = history->is_healthy ? 0 : program_believed_ms(&world->program, 0);
     bool meets_deadline = believed_ms > 0 && history_draw(history, 2) == 0;
     service_pass(&world->service, meets_deadline ? believed_ms : history_draw(history, longest_ms));
+    promises_check(&world->program.promises);
     if (history->is_healthy && history->now_ms / HEALTHY_SPAN_MS != span) {
-        threads_drain(&world->threads);
+        program_drain(&world->program);
     }
 }
 
 /* A thread that gets the processor often makes several steps. */
-static void run_thread(struct world *world, bool (*step)(struct threads *threads))
+static void run_thread(struct world *world, enum thread_kind kind)
 {
-    while (step(&world->threads) && history_draw(&world->history, 4) != 0) {
-        promises_check(&world->threads.promises);
+    while (threads_step(kind) && history_draw(&world->history, 4) != 0) {
+        promises_check(&world->program.promises);
     }
 }
 
 static void play_step(struct world *world)
 {
-    struct threads *threads = &world->threads;
+    struct program *program = &world->program;
     struct service *service = &world->service;
     switch (draw_step(world)) {
     case STEP_ACQUIRE:
-        threads_start(threads, TASK_ACQUIRE);
+        program_start(program, TASK_ACQUIRE);
         break;
     case STEP_CALLER:
-        run_thread(world, threads_step_caller);
+        run_thread(world, THREAD_KIND_CALLER);
         break;
     case STEP_RENEWER:
-        run_thread(world, threads_step_renewer);
+        run_thread(world, THREAD_KIND_RENEWER);
         break;
     case STEP_TIME:
         pass_time(world);
         break;
     case STEP_NOTIFIER:
-        run_thread(world, threads_step_notifier);
+        run_thread(world, THREAD_KIND_NOTIFIER);
         break;
     case STEP_WATCHER:
-        run_thread(world, threads_step_watcher);
+        run_thread(world, THREAD_KIND_WATCHER);
         break;
     case STEP_RELEASE:
-        threads_start(threads, TASK_RELEASE);
+        program_start(program, TASK_RELEASE);
         break;
     case STEP_DROP:
-        threads_start(threads, TASK_DROP);
+        program_start(program, TASK_DROP);
         break;
     case STEP_GIVEN_UP_WRITE:
         service_execute_given_up(service);
@@ -131,7 +135,7 @@ static void play_step(struct world *world)
         service_rival(service, OP_KIND_TAKE);
         break;
     case STEP_TEARDOWN:
-        threads_start(threads, TASK_TEARDOWN);
+        program_start(program, TASK_TEARDOWN);
         break;
     case STEP_OUTAGE:
         service_set_down(service, history_draw(&world->history, 2) == 0);
@@ -143,7 +147,7 @@ static void play_step(struct world *world)
         service_restore(service);
         break;
     }
-    promises_check(&threads->promises);
+    promises_check(&program->promises);
 }
 
 /* The cluster serves for two TTLs, in which the program starts nothing. */
@@ -153,12 +157,12 @@ static void rest(struct world *world)
     uint64_t ttl_ms = history->short_ttl_per_mille < 1000 ? LONG_TTL_MS : SHORT_TTL_MS;
     NOTE(history, "the faults end");
     service_set_down(&world->service, false);
-    threads_drain(&world->threads);
+    program_drain(&world->program);
     for (uint64_t end_ms = history->now_ms + 2 * ttl_ms; history->now_ms < end_ms;) {
         service_pass(&world->service, SHORT_TTL_MS / 3);
-        threads_drain(&world->threads);
+        program_drain(&world->program);
     }
-    promises_check_at_rest(&world->threads.promises);
+    promises_check_at_rest(&world->program.promises);
 }
 
 void schedule_play(const struct schedule *schedule)
@@ -169,7 +173,7 @@ void schedule_play(const struct schedule *schedule)
     rng_init(&world.history.rng, rng_next(&steps));
     draw_conditions(&world);
     service_init(&world.service, &world.history);
-    threads_init(&world.threads, &world.history, &world.service);
+    program_init(&world.program, &world.history, &world.service);
     for (unsigned i = 0; i < SCHEDULE_STEPS; i++) {
         rng_init(&world.history.rng, rng_next(&steps));
         if (!schedule->is_skipped[i]) {
@@ -177,6 +181,6 @@ void schedule_play(const struct schedule *schedule)
         }
     }
     rest(&world);
-    threads_deinit(&world.threads);
+    program_deinit(&world.program);
     service_deinit(&world.service);
 }

@@ -1,350 +1,311 @@
-/* See threads.h. */
+/* Each thread is a coroutine with a stack of its own, which the next history uses again. They
+ * switch by _longjmp(), since swapcontext() makes a system call each time. */
+#undef _FORTIFY_SOURCE /* it refuses a jump to another stack */
 #include "tests/sim/keeper/threads.h"
 
-#define DRAIN_STEPS_MAX 1000u
+#include <setjmp.h>
+#include <ucontext.h>
 
-void threads_init(struct threads *threads, struct history *history, struct service *service)
+#include "client/rpc/base/io.h"
+#include "client/rpc/base/sleeper.h"
+#include "client/tenure.h"
+
+#define THREADS_MAX (THREAD_KIND_CALLER + HISTORY_CALLERS + HISTORY_KEYS) /* a teardown a key */
+#define STACK_LEN   (64u * 1024u)
+
+/* The address sanitizer must know which stack is in use. Without it, these are NULL. */
+__attribute__((weak)) void __sanitizer_start_switch_fiber(void **saved, const void *stack,
+                                                          size_t len);
+__attribute__((weak)) void __sanitizer_finish_switch_fiber(void *saved, const void **out_stack,
+                                                           size_t *out_len);
+
+struct thread {
+    jmp_buf place;
+    const void *stack; /* NULL until the thread first runs */
+    size_t stack_len;
+    void *(*run)(void *ctx); /* NULL once the thread has ended */
+    void *ctx;
+    bool is_joinable;
+    bool (*is_ready)(const void *ctx);
+    const void *awaited;
+    uint64_t until_ns;
+};
+
+static struct history *history;
+static struct thread threads[THREADS_MAX];
+static struct thread scheduler;
+static struct thread *running;
+static unsigned broadcast_count;
+
+/* --- switching -------------------------------------------------------------------------------- */
+
+static void arrive(void *saved)
 {
-    *threads = (struct threads){
-        .history = history,
-        .service = service,
-        .promises = {.history = history, .service = service, .lease_set = &threads->lease_set},
-    };
-    lease_set_init(&threads->lease_set);
+    if (__sanitizer_finish_switch_fiber != NULL) {
+        bool has_left_scheduler = running != &scheduler;
+        __sanitizer_finish_switch_fiber(saved, has_left_scheduler ? &scheduler.stack : NULL,
+                                        has_left_scheduler ? &scheduler.stack_len : NULL);
+    }
 }
 
-static struct lease_set_entry *find(const struct threads *threads, unsigned key)
+/* `start` is NULL unless the thread runs for the first time. */
+static void switch_to(struct thread *thread, const ucontext_t *start)
 {
-    return lease_set_find(&threads->lease_set, KEY_NAMESPACE, key_slice(key));
-}
-
-static void send_write(struct threads *threads, struct call *call, enum op_kind kind,
-                       struct ask ask)
-{
-    call->is_waiting = false;
-    call->write.kind = kind;
-    call->write.ask = ask;
-    call->write.ask.key = key_name(call->key);
-    service_send(threads->service, &call->write);
-}
-
-static void send_release(struct threads *threads, struct call *call, uint64_t token)
-{
-    send_write(threads, call, OP_KIND_RELEASE, (struct ask){.guarded = true, .if_token = token});
-}
-
-static uint64_t draw_ttl_ms(struct history *history)
-{
-    return rng_chance(&history->rng, history->short_ttl_per_mille) ? SHORT_TTL_MS : LONG_TTL_MS;
-}
-
-/* --- how calls begin -------------------------------------------------------------------------- */
-
-static void begin_acquire(struct threads *threads, struct call *call)
-{
-    struct history *history = threads->history;
-    const struct lease_set_request request = {.ns = KEY_NAMESPACE,
-                                              .key = key_slice(call->key),
-                                              .sent_ns = history_now_ns(history),
-                                              .ttl_ms = draw_ttl_ms(history)};
-    if (lease_set_admission(&threads->lease_set, request.ns, request.key) !=
-        LEASE_SET_ADMISSION_FREE) {
-        call->task = TASK_NONE; /* one that waits is no different from one that starts later */
+    void *saved = NULL;
+    if (_setjmp(running->place) != 0) {
+        arrive(saved);
         return;
     }
-    call->entry = lease_set_acquire(&threads->lease_set, &request, &call->write.answer.number);
-    bool takes = history_draw(history, 2) == 0;
-    bool adopts = !takes && history_draw(history, 4) == 0;
-    const struct ask ask = {
-        .ttl_ms = request.ttl_ms, .adopt = adopts, .grace_ms = adopts ? SHORT_TTL_MS : 0};
-    send_write(threads, call, takes ? OP_KIND_TAKE : OP_KIND_CLAIM, ask);
+    running = thread;
+    if (__sanitizer_start_switch_fiber != NULL) {
+        __sanitizer_start_switch_fiber(&saved, thread->stack, thread->stack_len);
+    }
+    if (start != NULL) {
+        (void)setcontext(start);
+    }
+    _longjmp(thread->place, 1);
 }
 
-/* A release may also time out while its own key is free, since it waits for all keys of its call.
- */
-static void begin_release(struct threads *threads, struct call *call)
+static void run_forever(void)
 {
-    struct history *history = threads->history;
-    struct release *release = &call->release;
-    const struct lease_set_entry *entry = find(threads, call->key);
-    call->lets_go = !release->named || (entry != NULL && release->token == entry->lease.token);
-    if (rng_chance(&history->rng, history->failure_per_mille)) {
-        NOTE(history, "a release of %s, token %" PRIu64 ", times out before it is sent",
-             key_name(call->key), release->token);
-        release_abandon(&threads->lease_set, release);
-        if (call->lets_go) {
-            promises_on_let_go(&threads->promises, call->key);
-        }
-        call->task = TASK_NONE;
-    } else if (lease_set_busy(&threads->lease_set, release->ns, release->key)) {
-        call->is_waiting = true;
-    } else if (release_begin(&threads->lease_set, release)) {
-        call->entry = release->entry;
-        send_release(threads, call, release->token);
-    } else {
-        call->task = TASK_NONE;
+    arrive(NULL);
+    for (;;) {
+        switch_to(&scheduler, NULL);
+        (void)running->run(running->ctx);
+        running->run = NULL;
     }
 }
 
-static void begin_drop(struct threads *threads, struct call *call)
+static void create_stack(unsigned idx)
 {
-    uint64_t epoch = threads->lost_epoch[call->key];
-    if (epoch != 0) {
-        call->entry =
-            lease_set_drop(&threads->lease_set, KEY_NAMESPACE, key_slice(call->key), epoch);
-    }
-    if (call->entry == NULL) {
-        call->task = TASK_NONE;
-        return;
-    }
-    NOTE(threads->history, "the program drops %s", key_name(call->key));
-    promises_on_let_go(&threads->promises, call->key);
+    static char stacks[THREADS_MAX][STACK_LEN];
+    ucontext_t start;
+    CHECK(getcontext(&start) == 0);
+    start.uc_stack = (stack_t){.ss_sp = stacks[idx], .ss_size = STACK_LEN};
+    makecontext(&start, run_forever, 0);
+    threads[idx] = (struct thread){.stack = stacks[idx], .stack_len = STACK_LEN};
+    switch_to(&threads[idx], &start);
 }
 
-static void begin_teardown(struct threads *threads, struct call *call)
-{
-    struct lease_set *lease_set = &threads->lease_set;
-    if (!call->is_waiting) {
-        call->entry = lease_set_ask_idle(lease_set, KEY_NAMESPACE, key_slice(call->key));
-        if (call->entry == NULL) {
-            call->task = TASK_NONE;
-            return;
-        }
-        lease_set_reserve(lease_set, call->entry);
-        call->is_waiting = true;
-    } else if (!lease_set_busy(lease_set, call->entry->ns, call->entry->key)) {
-        (void)lease_set_release(lease_set, call->entry->ns, call->entry->key);
-        send_write(threads, call, OP_KIND_CLAIM,
-                   (struct ask){.ttl_ms = draw_ttl_ms(threads->history), .destroy = true});
-    }
-}
+/* --- scheduling ------------------------------------------------------------------------------- */
 
-static void begin(struct threads *threads, struct call *call)
+void threads_init(struct history *played)
 {
-    static void (*const beginnings[])(struct threads *, struct call *) = {
-        [TASK_ACQUIRE] = begin_acquire,
-        [TASK_RELEASE] = begin_release,
-        [TASK_DROP] = begin_drop,
-        [TASK_TEARDOWN] = begin_teardown,
-    };
-    beginnings[call->task](threads, call);
-}
-
-static struct call call_of(enum task task, unsigned key)
-{
-    return (struct call){
-        .task = task, .key = key, .release = {.ns = KEY_NAMESPACE, .key = key_slice(key)}};
-}
-
-void threads_start(struct threads *threads, enum task task)
-{
-    struct history *history = threads->history;
-    for (struct call *call = threads->callers; call < threads->callers + history->caller_count;
-         call++) {
-        if (call->task == TASK_NONE) {
-            *call = call_of(task, history_draw(history, history->key_count));
-            if (task == TASK_RELEASE && history_draw(history, 3) == 0) {
-                /* It names the lease's present token, which may change while the call waits. */
-                const struct lease_set_entry *entry = find(threads, call->key);
-                call->release.token = entry != NULL ? entry->lease.token : 0;
-                call->release.named = call->release.token != 0;
-            }
-            begin(threads, call);
-            return;
+    history = played;
+    running = &scheduler;
+    for (unsigned i = 0; i < THREADS_MAX; i++) {
+        CHECK(threads[i].run == NULL);
+        if (threads[i].stack == NULL) {
+            create_stack(i);
         }
     }
 }
 
-/* Returns true if anything was due. */
-static bool begin_pass(struct threads *threads)
+void threads_run(void *(*run)(void *ctx), void *ctx)
 {
-    struct call *call = threads->pass;
-    struct lease_set_entry *entry = NULL;
-    struct lease_set_batch batch = {.entries = &entry};
-    while (lease_set_due(&threads->lease_set, history_now_ns(threads->history), 1, &batch) > 0) {
-        *call = call_of(TASK_RENEW, key_number(entry->key));
-        call->entry = entry;
-        call->write.answer.number = entry->renewal;
-        const struct ask ask = {.ttl_ms = batch.ttl_ms,
-                                .reestablish = batch.reestablish,
-                                .guarded = true,
-                                .if_token = entry->token};
-        send_write(threads, call, OP_KIND_RENEW, ask);
-        promises_on_renewal(&threads->promises, call->key);
-        batch = (struct lease_set_batch){.entries = &entry, .joins = true};
-        call++;
-    }
-    while (lease_set_late(&threads->lease_set, &entry, 1) > 0) {
-        *call = call_of(TASK_RELEASE_LEFTOVER, key_number(entry->key));
-        call->entry = entry;
-        send_release(threads, call, entry->leftover);
-        promises_require(&threads->promises, entry->leftover != 0 && entry->group != NULL,
-                         call->key, "a leftover is released without its token or TTL");
-        call++;
-    }
-    return call != threads->pass;
+    pthread_t idx = 0;
+    CHECK(sleeper_thread(&idx, run, ctx));
+    threads[idx].is_joinable = false;
+    switch_to(&threads[idx], NULL);
 }
 
-/* --- how calls end ---------------------------------------------------------------------------- */
-
-/* Applies the call's answer. Returns the task with which its thread goes on. */
-static enum task finish(struct threads *threads, struct call *call)
+static bool can_run(const struct thread *thread)
 {
-    struct lease_set *lease_set = &threads->lease_set;
-    const struct held_lease_answer *answer = &call->write.answer;
-    const struct outcome *outcome = &call->write.outcome;
-    uint64_t now_ns = history_now_ns(threads->history);
-    switch (call->task) {
-    case TASK_ACQUIRE:
-        lease_set_acquired(lease_set, call->entry, answer, NULL, now_ns);
-        if (outcome->kind == OUTCOME_KIND_GRANTED) {
-            promises_on_grant(&threads->promises, call->key, outcome->token);
-        }
-        break;
-    case TASK_RELEASE:
-        if (release_retarget(&call->release, outcome)) {
-            send_release(threads, call, call->release.token);
-            return TASK_RELEASE;
-        }
-        release_end(lease_set, &call->release, answer, now_ns);
-        /* STALE tells a caller that has named a token that the key's lease is another. */
-        if (call->lets_go && !(call->release.named && outcome->kind == OUTCOME_KIND_STALE)) {
-            promises_on_let_go(&threads->promises, call->key);
-        }
-        break;
-    case TASK_DROP:
-        lease_set_dropped(lease_set, call->entry);
-        break;
-    case TASK_TEARDOWN:
-        lease_set_claimed(lease_set, call->entry, answer, now_ns);
-        if (outcome->kind == OUTCOME_KIND_GRANTED) {
-            promises_on_let_go(&threads->promises, call->key);
-            send_release(threads, call, outcome->token);
-            return TASK_END_TEARDOWN;
-        }
-        __attribute__((fallthrough));
-    case TASK_END_TEARDOWN:
-        lease_set_unreserve(lease_set, call->entry);
-        break;
-    case TASK_RENEW:
-        lease_set_renewed(lease_set, call->entry, answer, now_ns);
-        break;
-    case TASK_RELEASE_LEFTOVER:
-        lease_set_late_ended(lease_set, call->entry);
-        break;
-    case TASK_NONE:
-        break;
-    }
-    return TASK_NONE;
+    return thread->run != NULL && (thread->until_ns <= history_now_ns(history) ||
+                                   (thread->is_ready != NULL && thread->is_ready(thread->awaited)));
 }
 
-/* --- steps ------------------------------------------------------------------------------------ */
-
-/* Lets one of these calls go on, if any is under way. */
-static bool step_any(struct threads *threads, struct call *calls, unsigned count)
+/* Stores the threads of this kind that can run, and returns their number. */
+static unsigned find_ready(enum thread_kind kind, struct thread **out_ready)
 {
-    unsigned first = history_draw(threads->history, count);
-    for (unsigned i = 0; i < count; i++) {
-        struct call *call = &calls[(first + i) % count];
-        if (call->task == TASK_NONE) {
-            continue;
+    unsigned count = 0;
+    unsigned end = kind + (kind == THREAD_KIND_CALLER ? history->caller_count + HISTORY_KEYS : 1);
+    for (unsigned i = kind; i < end; i++) {
+        if (can_run(&threads[i])) {
+            out_ready[count++] = &threads[i];
         }
-        if (call->is_waiting) {
-            begin(threads, call);
-        } else if (call->task == TASK_DROP || service_advance(threads->service, &call->write)) {
-            promises_require(&threads->promises,
-                             call->entry == NULL || call->entry == find(threads, call->key),
-                             call->key, "an entry was freed during a call that uses it");
-            call->task = finish(threads, call);
-        } else if (call->task == TASK_RENEW && !call->write.ask.reestablish &&
-                   rng_chance(&threads->history->rng, threads->history->failure_per_mille)) {
-            (void)lease_set_overdue(&threads->lease_set, call->entry);
+    }
+    return count;
+}
+
+bool threads_step(enum thread_kind kind)
+{
+    struct thread *ready[THREADS_MAX];
+    unsigned count = find_ready(kind, ready);
+    if (count > 0) {
+        switch_to(ready[history_draw(history, count)], NULL);
+    }
+    return count > 0;
+}
+
+const void *threads_self(void)
+{
+    return running;
+}
+
+bool threads_sleep(enum thread_kind kind)
+{
+    struct thread *ready[THREADS_MAX];
+    return find_ready(kind, ready) == 0;
+}
+
+static bool has_broadcast(const void *seen_count)
+{
+    return broadcast_count != *(const unsigned *)seen_count;
+}
+
+bool threads_await_change(void)
+{
+    for (unsigned i = 0; i < THREADS_MAX; i++) {
+        if (threads[i].is_ready == has_broadcast) {
+            return true;
         }
-        return true;
     }
     return false;
 }
 
-bool threads_step_caller(struct threads *threads)
+void threads_wait(bool (*is_ready)(const void *ctx), const void *ctx, uint64_t until_ns)
 {
-    return step_any(threads, threads->callers, threads->history->caller_count);
+    CHECK(running != &scheduler);
+    running->is_ready = is_ready;
+    running->awaited = ctx;
+    running->until_ns = until_ns;
+    switch_to(&scheduler, NULL);
+    running->is_ready = NULL;
 }
 
-bool threads_step_renewer(struct threads *threads)
+/* --- the clock -------------------------------------------------------------------------------- */
+
+uint64_t tenure_now_ns(void)
 {
-    return step_any(threads, threads->pass, 2 * threads->history->key_count) || begin_pass(threads);
+    return history_now_ns(history);
 }
 
-bool threads_step_notifier(struct threads *threads)
+int clock_gettime(clockid_t clock_id, struct timespec *tp)
 {
-    static const char *const states[] = {"NONE", "SAFE", "JEOPARDY", "LOST"};
-    struct lease_set_event event;
-    if (!lease_set_news(&threads->lease_set, history_now_ns(threads->history), &event)) {
-        return false;
+    (void)clock_id;
+    *tp = (struct timespec){.tv_sec = (time_t)(tenure_now_ns() / NS_PER_S),
+                            .tv_nsec = (long)(tenure_now_ns() % NS_PER_S)};
+    return 0;
+}
+
+/* A call that has a `cancel_fd` is cancelled as often as a request fails. */
+static enum io_event await_time(void *ctx, int conn, int cancel_fd, uint64_t until_ns)
+{
+    (void)ctx;
+    (void)conn;
+    if (cancel_fd > 0 && history_fails(history)) {
+        return IO_EVENT_CANCELLED;
     }
-    unsigned key = key_number(event.entry->key);
-    NOTE(threads->history, "the program learns: %s is %s%s, token %" PRIu64, key_name(key),
-         event.is_final ? "finally " : "", states[event.state], event.token);
-    promises_on_event(&threads->promises, &event);
-    if (event.state == HELD_LEASE_STATE_LOST) {
-        threads->lost_epoch[key] = event.epoch;
+    if (until_ns > tenure_now_ns()) {
+        threads_wait(NULL, NULL, until_ns);
     }
+    return IO_EVENT_TIME;
+}
+
+const struct io *io_system(void)
+{
+    static const struct io io = {.await = await_time};
+    return &io;
+}
+
+/* --- sleepers: `timer_fd` is 1 while a wakeup is pending -------------------------------------- */
+
+bool sleeper_init(struct sleeper *sleeper)
+{
+    *sleeper = (struct sleeper){.event_fd = 1};
     return true;
 }
 
-bool threads_step_watcher(struct threads *threads)
+void sleeper_deinit(struct sleeper *sleeper)
 {
-    struct lease_set *lease_set = &threads->lease_set;
-    uint64_t now_ns = history_now_ns(threads->history);
-    struct change change;
-    if (!service_next_change(threads->service, &change)) {
-        return false;
+    (void)sleeper;
+}
+
+/* The alarm only cancels a request, and any request may fail anyway. */
+void sleeper_alarm(struct sleeper *sleeper, uint64_t at_ns)
+{
+    (void)sleeper;
+    (void)at_ns;
+}
+
+bool threads_is_woken(const void *sleeper)
+{
+    return ((const struct sleeper *)sleeper)->timer_fd != 0;
+}
+
+void sleeper_wait(struct sleeper *sleeper, uint64_t until_ns)
+{
+    threads_wait(threads_is_woken, sleeper, until_ns);
+    sleeper->timer_fd = 0;
+}
+
+void sleeper_wake(struct sleeper *sleeper)
+{
+    sleeper->timer_fd = 1;
+}
+
+bool sleeper_thread(pthread_t *out_thread, void *(*run)(void *ctx), void *ctx)
+{
+    unsigned idx = 0;
+    while (threads[idx].run != NULL || threads[idx].is_joinable) {
+        CHECK(++idx < THREADS_MAX);
     }
-    NOTE(threads->history, "the watch reports: %s, token %" PRIu64,
-         change.kind != 0 ? change_kind_name(change.kind) : "list again", change.token);
-    if (change.kind == 0) {
-        lease_set_suspect_all(lease_set, now_ns);
-    } else if (change.kind == CHANGE_KIND_REGRANTED) {
-        lease_set_regranted(lease_set, change.ns, change.key, change.position, now_ns);
-    } else if (change.kind >= CHANGE_KIND_TEARDOWN) {
-        lease_set_suspect(lease_set, change.ns, change.key, change.position, now_ns);
-    } else if (!slice_equal(change.owner, slice_text(OUR_OWNER))) {
-        const struct lease_set_loss loss = {change.ns, change.key, change.owner, change.token,
-                                            change.position};
-        lease_set_taken(lease_set, &loss, now_ns);
-    }
+    threads[idx].run = run;
+    threads[idx].ctx = ctx;
+    threads[idx].until_ns = 0;
+    threads[idx].is_joinable = true;
+    *out_thread = idx;
     return true;
 }
 
-uint64_t threads_believed_ms(const struct threads *threads, unsigned key)
+/* --- pthreads --------------------------------------------------------------------------------- */
+
+static bool has_ended(const void *thread)
 {
-    const struct lease_set_entry *entry = find(threads, key);
-    uint64_t until_ns = entry != NULL ? held_lease_until_ns(&entry->lease) : 0;
-    return sub_or_zero_u64(ns_to_ms_floor(until_ns), threads->history->now_ms);
+    return ((const struct thread *)thread)->run == NULL;
 }
 
-void threads_drain(struct threads *threads)
+int pthread_join(pthread_t th, void **thread_return)
 {
-    unsigned failure_per_mille = threads->history->failure_per_mille;
-    threads->history->failure_per_mille = 0;
-    for (unsigned steps = 0; threads_step_watcher(threads) || threads_step_renewer(threads) ||
-                             threads_step_caller(threads) || threads_step_notifier(threads);
-         steps++) {
-        promises_check(&threads->promises);
-        promises_require(&threads->promises, steps < DRAIN_STEPS_MAX, 0, "the keeper never rests");
-    }
-    threads->history->failure_per_mille = failure_per_mille;
+    (void)thread_return;
+    threads_wait(has_ended, &threads[th], UINT64_MAX);
+    threads[th].is_joinable = false;
+    return 0;
 }
 
-void threads_deinit(struct threads *threads)
+/* A thread is never interrupted, so a mutex is free unless its holder waits or has forgotten it. */
+int pthread_mutex_lock(pthread_mutex_t *mutex)
 {
-    for (unsigned key = 0; key < threads->history->key_count; key++) {
-        uint64_t end_ms = 0;
-        threads->callers[0] = call_of(TASK_RELEASE, key);
-        threads->callers[0].is_waiting = true;
-        threads_drain(threads);
-        bool stays = find(threads, key) != NULL || service_grants(threads->service, key, &end_ms);
-        promises_require(&threads->promises, !stays, key, "a lease stays after its release");
-    }
-    lease_set_deinit(&threads->lease_set);
+    history_require(history, pthread_mutex_trylock(mutex) == 0, 0, "a thread waits with a lock");
+    return 0;
+}
+
+static int await_broadcast(pthread_mutex_t *mutex, uint64_t until_ns)
+{
+    const unsigned seen_count = broadcast_count;
+    CHECK(pthread_mutex_unlock(mutex) == 0);
+    threads_wait(has_broadcast, &seen_count, until_ns);
+    return pthread_mutex_lock(mutex);
+}
+
+int pthread_cond_wait(pthread_cond_t *cond, pthread_mutex_t *mutex)
+{
+    (void)cond;
+    return await_broadcast(mutex, UINT64_MAX);
+}
+
+int pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
+                           const struct timespec *abstime)
+{
+    (void)cond;
+    uint64_t until_ns = (uint64_t)abstime->tv_sec * NS_PER_S + (uint64_t)abstime->tv_nsec;
+    return await_broadcast(mutex, until_ns);
+}
+
+int pthread_cond_broadcast(pthread_cond_t *cond)
+{
+    (void)cond;
+    broadcast_count++;
+    return 0;
 }

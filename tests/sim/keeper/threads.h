@@ -1,68 +1,48 @@
-/* The threads of a program and of its keeper, around the product's state machine (client/lease).
- *
- * Each function is one step of one thread: what client/keeper does between taking the keeper's lock
- * and releasing it. So every order of these steps is one that real threads can produce. A function
- * that returns a bool returns false if its thread had nothing to do. */
+/* Threads that take turns in virtual time. A thread runs only in threads_step(), until it next
+ * waits: for a time, a wakeup, a condition variable, another thread or the node. So the seed alone
+ * decides the order, and a thread that nobody wakes stays asleep. */
 #ifndef TESTS_SIM_KEEPER_THREADS_H_
 #define TESTS_SIM_KEEPER_THREADS_H_
 
-#include "client/lease/lease_release.h"
-#include "tests/sim/keeper/promises.h"
+#include "tests/sim/keeper/history.h"
 
-#define PASS_CALLS (2 * HISTORY_KEYS) /* a renewal and the release of a leftover for each key */
-
-enum task {
-    TASK_NONE,
-    TASK_ACQUIRE,
-    TASK_RELEASE,
-    TASK_DROP,
-    TASK_TEARDOWN, /* reserves the key, and claims its marker */
-    TASK_END_TEARDOWN,
-    TASK_RENEW,
-    TASK_RELEASE_LEFTOVER,
+/* The keeper's threads, in the order in which it starts them. THREAD_KIND_CALLER stands for all
+ * later ones: the program's, and those of its teardowns. */
+enum thread_kind {
+    THREAD_KIND_RENEWER,
+    THREAD_KIND_WATCHER,
+    THREAD_KIND_NOTIFIER,
+    THREAD_KIND_CALLER,
 };
 
-struct call {
-    enum task task;
-    unsigned key;
-    bool is_waiting; /* it has not begun, since another call occupies the key */
-    bool lets_go;    /* it is a release that means the keeper's own lease */
-    struct lease_set_entry *entry;
-    struct release release;
-    struct write write;
-};
+/* Begins a history. All threads of the last one must have ended. */
+void threads_init(struct history *played);
 
-struct threads {
-    struct history *history;
-    struct service *service;
-    struct lease_set lease_set;
-    struct promises promises;
-    struct call callers[HISTORY_CALLERS];
-    struct call pass[PASS_CALLS];
-    uint64_t lost_epoch[HISTORY_KEYS]; /* of the last LOST event */
-};
+/* Starts a thread, and runs it until it first waits. */
+void threads_run(void *(*run)(void *ctx), void *ctx);
 
-void threads_init(struct threads *threads, struct history *history, struct service *service);
+/* Runs one thread of this kind until it next waits. Returns false if all of them sleep. */
+bool threads_step(enum thread_kind kind);
 
-/* Releases every key, and checks that the keeper has forgotten it. No call may be under way. */
-void threads_deinit(struct threads *threads);
+/* Returns a value that identifies the calling thread. */
+const void *threads_self(void);
 
-/* An idle caller, if there is one, starts to acquire, release, drop or tear down some key. */
-void threads_start(struct threads *threads, enum task task);
+/* Returns true if no thread of this kind can run. */
+bool threads_sleep(enum thread_kind kind);
 
-/* One of the callers goes on with its call. */
-bool threads_step_caller(struct threads *threads);
+/* Returns true if a thread waits for the keeper's condition variable. */
+bool threads_await_change(void);
 
-/* One call of the renewer's pass goes on. If all have ended, the renewer begins the next pass. */
-bool threads_step_renewer(struct threads *threads);
+/* The calling thread sleeps until `until_ns`, or until `is_ready`, which may be NULL, holds. */
+void threads_wait(bool (*is_ready)(const void *ctx), const void *ctx, uint64_t until_ns);
 
-bool threads_step_notifier(struct threads *threads);
-bool threads_step_watcher(struct threads *threads);
+/* Returns true if a wakeup is pending for this struct sleeper. */
+bool threads_is_woken(const void *sleeper);
 
-/* Returns the time from now until the keeper stops believing in the key's lease; 0 if it has. */
-uint64_t threads_believed_ms(const struct threads *threads, unsigned key);
-
-/* Runs all threads, without failures, until none has anything to do at this time. */
-void threads_drain(struct threads *threads);
+/* The calling thread lets the others run, and goes on at its next step. */
+static inline void threads_yield(void)
+{
+    threads_wait(NULL, NULL, 0);
+}
 
 #endif
