@@ -25,7 +25,7 @@ class Place(Row):
     lease: weakref.ref[Any] | None = None  # The object that the program was given.
     awaits_exit: bool  # An exit will follow, even after a release.
     vacated_in: tuple[Caller, ...] = ()  # The block that runs on after ``Lock.release``.
-    is_chosen = False  # A release is about to end it.
+    is_chosen: object = False  # True while a release is about to end it.
     has_stand_ins = False  # The release that ended it may have been another holder's.
     is_covered = False  # Its holder may go on working under the leases that stand in.
 
@@ -59,10 +59,14 @@ class StandIns(Generic[_P]):
             shares and one.is_valid(), shares and not one.is_written_off,
             shares and one.awaits_exit != is_exit, one.token
         ))
-        if own.is_chosen or (own.is_ending and not (is_exit and own.awaits_exit)):
-            return None
-        own.is_chosen = True
+        mine = object()
         try:
+            # It tests and sets in one step, since without the GIL two threads can get here at once.
+            if vars(own).setdefault("is_chosen", mine) is not mine:
+                return None
+            if own.is_ending and not (is_exit and own.awaits_exit):
+                del own.is_chosen
+                return None
             if len(held) > 1 and not own.is_ending:
                 self._is_mixed |= own.awaits_exit != is_exit and any(
                     one.awaits_exit == is_exit for one in held
@@ -80,7 +84,8 @@ class StandIns(Generic[_P]):
                 is_inside = len(held) > 1 or caller.own([own.caller])
                 own.vacated_in = (own.caller, caller) if is_inside else (own.caller,)
         except BaseException:  # Of a signal handler. The program may repeat the release.
-            own.is_chosen = False
+            if own.is_chosen is mine:
+                del own.is_chosen
             raise
         return own
 

@@ -28,6 +28,7 @@ _stamps: dict[int, tuple[int, int]] = {}  # by pid
 _fork_locks: dict[tuple[int, int], threading.RLock] = {}  # by stamp
 _generators: dict[tuple[int, int], random.Random] = {}  # by stamp
 _clock_offset_ns = 0
+_pid_namespace = _HOST_PID_NAMESPACE
 
 
 def after_fork(function: Callable[[], object]) -> None:
@@ -47,7 +48,9 @@ def process_stamp() -> tuple[int, int]:
 def _start_process(pid: int) -> tuple[int, int]:
     """Returns the stamp. A child may be in another time namespace than its parent, and one of the
     parent's threads may have held the lock of ``fork_guard``."""
-    global _clock_offset_ns  # values of the whole process are what this is about
+    global _clock_offset_ns, _pid_namespace  # values of the whole process are what this is about
+    with contextlib.suppress(OSError):  # It is read here so that no event loop has to.
+        _pid_namespace = os.stat("/proc/self/ns/pid").st_ino
     with contextlib.suppress(OSError):  # no /proc, or a kernel without time namespaces
         # The file describes the namespace of our children, which is ours unless we have unshared.
         if os.readlink("/proc/self/ns/time") == os.readlink("/proc/self/ns/time_for_children"):
@@ -100,9 +103,8 @@ def introduction() -> dict[str, object]:
     program = module or os.path.basename(getattr(main, "__file__", None) or sys.executable or "")
     host, name = (text.encode(errors="replace")[:255] for text in (socket.gethostname(), program))
     names = {"client_host": host, "client_pid": os.getpid(), "client_program": name}
-    with contextlib.suppress(OSError):
-        if (inode := os.stat("/proc/self/ns/pid").st_ino) != _HOST_PID_NAMESPACE:
-            names["client_pid_namespace"] = inode
+    if _pid_namespace != _HOST_PID_NAMESPACE:
+        names["client_pid_namespace"] = _pid_namespace
     return names
 
 

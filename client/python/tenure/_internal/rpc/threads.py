@@ -7,6 +7,7 @@ any moment, and which no handler interrupts.
 
 from __future__ import annotations
 
+import contextvars
 import queue
 import socket
 import sys
@@ -48,7 +49,9 @@ def start_thread(thread: threading.Thread) -> None:
     if sys.is_finalizing():  # Thread.start would wait for ever.
         raise UnavailableError(f"{failure}: the interpreter is exiting")
     try:
-        wait_in_process(thread.start)
+        # Without the GIL a thread inherits its starter's context. It would then keep that request's
+        # objects alive, such as a generator that holds a lock until it is collected.
+        wait_in_process(contextvars.Context().run, thread.start)
     except RuntimeError as error:
         if error.__context__ is not None and error.__context__ is not handled:
             raise error.__context__ from None

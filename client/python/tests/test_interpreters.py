@@ -1,0 +1,196 @@
+"""What differs between interpreters, and under tools that change them. test_lock_callers.py and
+test_interrupts.py have more of the kind; tests/python/matrix runs them on each version."""
+
+import asyncio
+import copy
+import inspect
+import multiprocessing
+import pickle
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import tenure
+from keeper_bed import LONG_MS, WAIT_S
+from tenure._internal.keeper import callers
+from tenure._internal.keeper.acquisition import Acquisition
+from tenure._internal.keeper.stand_ins import StandIns
+
+
+def run(program, node, environment):
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True,
+                          timeout=60, env={**environment, "TENURE_SOCKET": node.socket_path})
+    assert done.returncode == 0, done.stderr
+    return done
+
+
+def test_this_interpreter_binds_every_block(node, environment):
+    done = run("import sys, tenure; tenure.Client().lock('a', ttl_ms=1000)\n"
+               "print(sys._getframe().f_trace)", node, environment)
+    assert (done.stdout, done.stderr) == ("None\n", "")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("change", [
+    "_WITH = ()", "_WITH = ('BEFORE_ASYNC_WITH',)", "_STACKS = callers._STACKS[:1]",
+    "_STACKS = callers._STACKS[1:]"])
+def test_an_interpreter_that_cannot_bind_warns_once(node, environment, change):
+    said = run(f"""
+import tenure, warnings
+from tenure._internal.keeper import callers
+callers.{change}
+warnings.simplefilter("always", RuntimeWarning)
+for _ in range(2):
+    with tenure.Client().lock("a", ttl_ms=60_000):
+        pass
+""", node, environment).stderr
+    assert said.count("RuntimeWarning") == 1 and "lease.release()" in said
+    assert said.startswith("<string>:7:")
+
+
+@pytest.mark.parametrize("lines", [1, 300])
+def test_a_block_of_any_length_is_bound(client, lines):
+    source = "with lock as lease:\n" + lines * "    is_bound = lease._core.caller.is_bound()\n"
+    exec(source, names := {"lock": client.lock("box", ttl_ms=LONG_MS)})
+    assert names["is_bound"]
+
+
+def test_frames_that_refuse_a_trace_function_can_lock(client, monkeypatch):
+    """As those of Nuitka, which tests/python/matrix runs itself."""
+    class Frame:
+        f_lasti, f_trace = 0, property(lambda self: None)
+
+        def __setattr__(self, name, value):
+            raise RuntimeError("f_trace is not writable in Nuitka")
+
+    monkeypatch.setattr(callers, "walk_stack", lambda first: [(Frame(), 1)])
+    lock = client.lock("box", ttl_ms=LONG_MS)
+    assert lock.acquire().holds()
+    lock.release()
+    assert not lock.locked()
+
+
+def acquire_in_child(lock):
+    sys.exit(lock.acquire(blocking=False) is not False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["forkserver", "spawn"])
+def test_a_held_lock_can_be_passed_to_a_new_process(client, method):
+    with (lock := client.lock("box", ttl_ms=LONG_MS)) as lease:
+        child = multiprocessing.get_context(method).Process(target=acquire_in_child, args=(lock,))
+        child.start()
+        child.join(60)
+        assert child.exitcode == 0 and lease.holds()
+
+
+@pytest.mark.parametrize("duplicate", [lambda one: pickle.loads(pickle.dumps(one)), copy.deepcopy])
+def test_the_duplicate_of_a_held_semaphore_holds_nothing(client, duplicate):
+    with (semaphore := client.semaphore("pool", limit=2, ttl_ms=LONG_MS)) as lease:
+        with pytest.raises(tenure.LockNotHeldError):
+            duplicate(semaphore).release()
+        with duplicate(semaphore) as second:
+            assert lease.holds() and second.owner != lease.owner
+
+
+async def test_tasks_that_asyncio_does_not_name_are_told_apart(world, monkeypatch, caplog):
+    """As under nest_asyncio on Python 3.14."""
+    client = world.client()
+    monkeypatch.setattr(type(client.runtime), "current", lambda self: None)
+    lock = client.lock("box", ttl_ms=LONG_MS)
+
+    async def block():
+        async with lock:
+            await world.at(100)
+            await lock.release()
+            await world.at(300)
+
+    async def acquire_at(ms):
+        await world.at(ms)
+        return await lock.acquire()
+
+    async def release_after(acquiring):
+        await (await acquiring).release()
+
+    _, _, lease = await asyncio.gather(block(), release_after(acquire_at(50)), acquire_at(200))
+    assert lease.holds() and "not reentrant" not in caplog.text
+    await lease.release()
+    async with lock:
+        await lock.release()
+        await lock.acquire()
+        assert not await lock.acquire(timeout=0.1) and "not reentrant" in caplog.text
+    assert not await lock.locked()
+
+
+def test_waiters_under_nest_asyncio_get_no_warning(node, environment):
+    pytest.importorskip("nest_asyncio")
+    assert "not reentrant" not in run("""
+import asyncio, nest_asyncio, tenure.aio
+nest_asyncio.apply()
+async def work(client):
+    async with client.lock("a", ttl_ms=60_000):
+        await asyncio.sleep(0.1)
+async def main():
+    async with tenure.aio.Client() as client:
+        await asyncio.gather(*(work(client) for _ in range(3)))
+asyncio.run(main())
+""", node, environment).stderr
+
+
+def test_first_calls_do_not_block_the_event_loop(node, environment):
+    pytest.importorskip("blockbuster")
+    run("""
+import asyncio, blockbuster, tenure.aio
+async def main():
+    with blockbuster.blockbuster_ctx():
+        async with tenure.aio.Client() as client, tenure.aio.Keeper(client) as keeper:
+            async with client.lock("a", ttl_ms=1000), client.semaphore("b", limit=2, ttl_ms=1000):
+                await keeper.claim("c", ttl_ms=1000)
+                await asyncio.sleep(0.5)
+asyncio.run(main())
+""", node, environment)
+
+
+def at_once(call, function, *texts):
+    """Makes the call in two threads, which wait for each other before the function's first line
+    that has one of the texts. Without the GIL, two threads can be there at once by themselves."""
+    source, first = inspect.getsourcelines(function)
+    line = first + next(number for number, one in enumerate(source) if any(map(one.count, texts)))
+    barrier, met = threading.Barrier(2, timeout=WAIT_S), set()
+
+    def trace(frame, event, _):
+        if frame.f_code is function.__code__:
+            if event == "line" and frame.f_lineno == line and threading.get_ident() not in met:
+                met.add(threading.get_ident())
+                barrier.wait()
+            return trace
+
+    def traced():
+        sys.settrace(trace)
+        call()
+
+    with ThreadPoolExecutor(2) as pool:
+        for future in [pool.submit(traced) for _ in range(2)]:
+            future.result()
+    assert len(met) == 2
+
+
+def test_two_releases_at_once_choose_two_leases(client, monkeypatch):
+    semaphore, chosen = client.semaphore("pool", limit=2, ttl_ms=LONG_MS), []
+    release = Acquisition.release
+    monkeypatch.setattr(Acquisition, "release", lambda one: chosen.append(one) or release(one))
+    for _ in range(2):
+        semaphore.acquire()
+    at_once(semaphore.release, StandIns.choose, "is_chosen = True", "setdefault")
+    assert len(chosen) == len(set(chosen)) == 2 and client.count().count == 0
+
+
+def test_two_releases_of_one_lease_at_once_are_one(client):
+    """A second one would report a loss, and could pass the owner on to two later locks."""
+    at_once(client.lock("box", ttl_ms=LONG_MS).acquire().release, Acquisition.release,
+            "is_ending = True")
+    with client.lock("box", ttl_ms=LONG_MS):
+        assert client.lock("box", ttl_ms=LONG_MS).acquire(blocking=False) is False
