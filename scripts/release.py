@@ -254,7 +254,10 @@ def make_wheel(arch: str, installed: Tree, sysroot: pathlib.Path) -> bytes:
         f"{info}/METADATA": Entry(
             f"Metadata-Version: 2.1\nName: tenure-bin\nVersion: {VERSION}\n"
             "Summary: The node and the command line of Tenure, as static programs\n"
-            "License: Apache-2.0, with libraries under the LGPL and other licences\n".encode()),
+            "License: Apache-2.0, with libraries under the LGPL and other licences\n"
+            "Description-Content-Type: text/markdown\n\n"
+            "`tenured` and `tenure`, of the lease service Tenure. The Python client is the package "
+            "`tenure`.\n".encode()),
         f"{info}/WHEEL": Entry("Wheel-Version: 1.0\nGenerator: scripts/release\n"
                                f"Root-Is-Purelib: false\n{tags}".encode()),
     }

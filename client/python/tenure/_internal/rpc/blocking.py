@@ -8,29 +8,43 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, overload
 
 from tenure._internal.rpc.threads import run
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
+_Result = TypeVar("_Result", covariant=True)
 
 
-def blocking(
-    verb: Callable[Concatenate[Any, _P], Coroutine[Any, Any, _T]]
-) -> Callable[Concatenate[Any, _P], _T]:
+class Method(Protocol[_P, _Result]):
+    """The type of a function in a class. Not every type checker binds a ``Callable`` to self."""
+
+    @overload
+    def __get__(
+        self, instance: None, owner: type, /
+    ) -> Callable[Concatenate[Any, _P], _Result]: ...
+
+    @overload
+    def __get__(self, instance: object, owner: type | None = None, /) -> Callable[_P, _Result]: ...
+
+    def __call__(self, *arguments: _P.args, **options: _P.kwargs) -> _Result:
+        """pyright compares this, and not ``__get__``, with the method of a program's protocol."""
+
+
+def blocking(verb: Callable[Concatenate[Any, _P], Coroutine[Any, Any, _T]]) -> Method[_P, _T]:
     """A method that runs the coroutine to its end."""
 
     def method(self: Any, /, *arguments: _P.args, **options: _P.kwargs) -> _T:
         return run(verb(self._core, *arguments, **options))
 
     _describe(method, verb)
-    return method
+    return cast("Method[_P, _T]", method)
 
 
 def blocking_iterator(
     verb: Callable[Concatenate[Any, _P], AsyncIterator[_T]]
-) -> Callable[Concatenate[Any, _P], Iterator[_T]]:
+) -> Method[_P, Iterator[_T]]:
     """A method that yields what the asynchronous generator does."""
 
     def method(self: Any, /, *arguments: _P.args, **options: _P.kwargs) -> Iterator[_T]:
@@ -43,7 +57,7 @@ def blocking_iterator(
             yield item
 
     _describe(method, verb)
-    return method
+    return cast("Method[_P, Iterator[_T]]", method)
 
 
 def _describe(method: Any, verb: Any) -> None:
