@@ -32,7 +32,7 @@ jobs:
   all:
     if: github.ref_type == 'tag' || contains('schedule workflow_dispatch', github.event_name)
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 240
     # The tests mount their own files into containers, so the engine must run inside this one.
     container:
       image: debian:bookworm
@@ -54,6 +54,20 @@ jobs:
       - if: failure()
         uses: actions/upload-artifact@v4
         with: {name: logs, path: build/check}
+
+  # The next Python, and the newest release of each library. A failure holds up no release.
+  next:
+    if: contains('schedule workflow_dispatch', github.event_name)
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container: {image: "debian:bookworm", options: --init --privileged}
+    steps:
+      - name: Install git
+        run: |
+          apt-get update && apt-get install -y --no-install-recommends ca-certificates git
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+      - run: scripts/setup --all && tests/python/matrix --tags next
 
   release:
     if: github.ref_type == 'tag'

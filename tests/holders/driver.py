@@ -130,8 +130,9 @@ def obey_in_tasks(flavour, address, driver_class=Driver):
 
     if flavour == "uvloop":
         import uvloop
-        asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())
-    asyncio.run(serve())
+        uvloop.new_event_loop().run_until_complete(serve())
+    else:
+        asyncio.run(serve())
 
 
 def main(flavour, address):

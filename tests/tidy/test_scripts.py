@@ -16,8 +16,8 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 # Only dpkg, ctest or a test runs these.
 NOT_FOR_PEOPLE = ("deploy/debian/rules", "tests/*/test_*.sh", "tests/client/check_library.sh",
                   "tests/cluster/support/*")
-# These hand their options to tenured, Compose and pytest, which refuse unknown ones.
-WRAPPERS = ("deploy/image/tenure-dev", "tests/container/compose", "tests/python/newest")
+# These hand their options to tenured, Compose and nox, which refuse unknown ones.
+WRAPPERS = ("deploy/image/tenure-dev", "tests/container/compose", "tests/python/matrix")
 
 
 def find_scripts():

@@ -66,19 +66,15 @@ def drop_repeats(items):
     items[:] = [item for item in items if not is_repeat(item)]
 
 
-def loop_policy(name):
-    """That of "uvloop", else asyncio's own."""
-    if name == "uvloop":
-        return pytest.importorskip("uvloop").EventLoopPolicy()
-    return asyncio.DefaultEventLoopPolicy()
+def loops_of(name):
+    """The module that makes loops of "uvloop", else asyncio."""
+    return pytest.importorskip("uvloop") if name == "uvloop" else asyncio
 
 
 @pytest.fixture(params=["asyncio", "uvloop"])
-def each_loop(request):
+def each_loop(request, monkeypatch):
     """`asyncio.run` makes a loop of that kind."""
-    asyncio.set_event_loop_policy(loop_policy(request.param))
-    yield
-    asyncio.set_event_loop_policy(None)
+    monkeypatch.setattr("asyncio.events.new_event_loop", loops_of(request.param).new_event_loop)
 
 
 @pytest.fixture(autouse=True)
@@ -86,7 +82,7 @@ def face(request):
     if getattr(request, "param", "blocking") == "blocking":
         yield
         return
-    loop, failures = loop_policy(request.param).new_event_loop(), []
+    loop, failures = loops_of(request.param).new_event_loop(), []
     loop.set_exception_handler(lambda _, context: failures.append(context))
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import pickle
-import select
 import signal
 import subprocess
 import sys
@@ -11,6 +10,7 @@ import sys
 import pytest
 
 import tenure
+from keeper_bed import wait_for
 from tenure import Client, InvalidError, UnavailableError, WrongTypeError, aio
 from tenure.testing import RealNode
 
@@ -89,6 +89,15 @@ def test_a_real_node_keeps_its_leases_over_a_restart_and_leaves_nothing(installe
     assert not os.path.exists(os.path.dirname(node.socket_path))
 
 
+def has_ended(pid):
+    """Not by a pidfd, which conda-forge's Pythons lack."""
+    try:
+        with open(f"/proc/{pid}/stat") as stat:
+            return stat.read().rpartition(")")[2].split()[0] == "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+
+
 def test_a_real_node_outlasts_its_thread_but_not_its_process(installed):
     code = ("import threading, tenure.testing; node = tenure.testing.RealNode(); "
             "thread = threading.Thread(target=node.start); thread.start(); thread.join(); "
@@ -96,15 +105,14 @@ def test_a_real_node_outlasts_its_thread_but_not_its_process(installed):
     with subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, text=True,
                           stdout=subprocess.PIPE, cwd=os.path.dirname(tenure.__path__[0])) as test:
         path, pid = test.stdout.readline().split()
-        node = os.pidfd_open(int(pid))
         with Client(path) as client:
             assert client.claim("box", ttl_ms=60_000).ok
         test.kill()
-    has_ended = select.select([node], [], [], 10)[0]
-    if not has_ended:
-        signal.pidfd_send_signal(node, signal.SIGKILL)
-    os.close(node)
-    assert has_ended
+    try:
+        wait_for(lambda: has_ended(pid), "the node ends")
+    finally:
+        if not has_ended(pid):
+            os.kill(int(pid), signal.SIGKILL)
 
 
 def test_a_real_node_that_does_not_start_says_why(installed, tmp_path):

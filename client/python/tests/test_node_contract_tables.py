@@ -35,7 +35,7 @@ def _cells() -> Iterator[Any]:
             yield pytest.param(op, guard, identity, state, literal, id=name)
 
 
-@pytest.mark.parametrize(("op", "guard", "identity", "state", "literal"), _cells())
+@pytest.mark.parametrize(("op", "guard", "identity", "state", "literal"), [*_cells()])
 def test_cell(
     player: Any, op: str, guard: str, identity: str, state: str, literal: str
 ) -> None:
@@ -54,7 +54,7 @@ def _stories() -> Iterator[Any]:
     yield pytest.param(steps, id=name)
 
 
-@pytest.mark.parametrize("steps", _stories())
+@pytest.mark.parametrize("steps", [*_stories()])
 def test_story(player: Any, steps: list[Any]) -> None:
     player.story(steps)
 
@@ -64,13 +64,13 @@ def _rows(name: str) -> Iterator[Any]:
         yield pytest.param(words, id=f"{where} {' '.join(words[:3])}")
 
 
-@pytest.mark.parametrize("words", _rows("invalid.txt"))
+@pytest.mark.parametrize("words", [*_rows("invalid.txt")])
 def test_what_is_invalid(player: Any, words: list[str]) -> None:
     op, name, value, field, _, *rule = words
     player.invalid(op, name, contract.parse(value), field, " ".join(rule))
 
 
-@pytest.mark.parametrize("words", _rows("edges.txt"))
+@pytest.mark.parametrize("words", [*_rows("edges.txt")])
 def test_what_is_just_inside(player: Any, words: list[str]) -> None:
     op, name, value, outcome = words
     player.edge(op, name, contract.parse(value), outcome)

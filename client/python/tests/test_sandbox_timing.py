@@ -200,7 +200,7 @@ async def test_shutdown_logs_why_it_left_a_sandbox(world, fleet, caplog):
 # --- eviction and capacity ---
 
 
-@pytest.mark.parametrize("limit, poll_ms", zip(LIMITS, (250, 500, 500)))
+@pytest.mark.parametrize("limit, poll_ms", [*zip(LIMITS, (250, 500, 500))])
 async def test_an_acquire_gets_the_room_of_a_released_sandbox_within_a_poll(
         world, fleet, limit, poll_ms):
     pool = await fleet.pool(**{limit: 1})
@@ -212,7 +212,7 @@ async def test_an_acquire_gets_the_room_of_a_released_sandbox_within_a_poll(
     assert fleet.stops[0][0] >= 20_000 and world.ms <= 20_000 + poll_ms
 
 
-@pytest.mark.parametrize("limit, poll_ms", zip(LIMITS, (250, 0, 0)))
+@pytest.mark.parametrize("limit, poll_ms", [*zip(LIMITS, (250, 0, 0))])
 async def test_an_acquire_waits_for_room_for_acquire_timeout_ms(world, fleet, limit, poll_ms):
     pool = await fleet.pool(acquire_timeout_ms=7000, **{limit: 1})
     await pool.acquire(*PAIR)

@@ -4,6 +4,7 @@ import os
 import pathlib
 import re
 import subprocess
+import sys
 import tempfile
 
 from console import ROOT, Reader, Shell
@@ -27,7 +28,9 @@ def checkout(cluster_folder, prefix=(), installed=True):
             pathlib.Path(source, link).parent.mkdir()
             pathlib.Path(source, link).symlink_to(target)
         folder = empty if installed else source
-        shell = Shell(prefix, folder, os.defpath)
+        # Under tests/python/matrix, the pages' `python3` is that of the virtual environment.
+        is_virtual = sys.prefix != sys.base_prefix
+        shell = Shell(prefix, folder, is_virtual * f"{sys.prefix}/bin:" + os.defpath)
         try:
             if installed:
                 page = pathlib.Path(ROOT, "docs/installing.md").read_text("utf-8")

@@ -1,0 +1,74 @@
+"""The sessions that tests/python/matrix runs."""
+import os
+import pathlib
+import re
+
+import nox
+
+HERE = pathlib.Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+CLAIMED = re.findall(r"Python :: (3\.\d+)", (ROOT / "client/python/pyproject.toml").read_text())
+NEXT = f"3.{int(CLAIMED[-1].split('.')[1]) + 1}"
+WITHOUT_GIL = "3.14t"
+FOR_FRAMEWORKS = "3.14"  # the newest for which all of them have wheels
+
+PYTEST = ("pytest", "pytest-timeout", "pytest-xdist", "msgpack")
+CLIENT = ("blockbuster", "nest-asyncio", "uvloop")
+FRAMEWORKS = ("celery[redis]", "django", "eventlet", "fastapi", "gevent", "gunicorn", "nuitka",
+              "psycopg2-binary", "uvicorn")
+TOOLS = ("build", "mypy", "pip", "pyright[nodejs]", "setuptools", "twine", "ty", "uv")
+# These depend on bytecode, frames, the collector, signals or the standard library's internals.
+BY_INTERPRETER = ("interpreters", "lock", "lock_callers", "lock_idioms", "lock_letting_go",
+                  "lock_letting_go_threads", "lock_methods", "lock_rules", "interrupts", "endings",
+                  "client_signals", "first_use", "cancel_timing", "wrong_with", "layout")
+
+nox.options.default_venv_backend = "uv"
+nox.options.error_on_missing_interpreters = True
+
+
+def pytest(session, packages, *arguments, is_pinned=True):
+    pins = ("--constraint", str(HERE / "constraints.txt")) if is_pinned else ("--refresh",)
+    session.install(*pins, *PYTEST, *packages)
+    session.chdir(ROOT)
+    reports = os.environ.get("TENURE_REPORTS", session.cache_dir)  # scripts/check counts them
+    session.run("python", "-m", "pytest", "-q", "-n", str(2 * os.cpu_count()), "--rounds", "quick",
+                "-W", "error::pytest.PytestDeprecationWarning",
+                "--junitxml", f"{reports}/matrix-{session.name}.xml", *arguments, *session.posargs)
+
+
+@nox.session(python=[CLAIMED[0], CLAIMED[-1], WITHOUT_GIL], tags=["ci"])
+def interpreter(session):
+    """The client's tests that depend on the interpreter."""
+    pytest(session, CLIENT, *(f"client/python/tests/test_{name}.py" for name in BY_INTERPRETER))
+
+
+@nox.session(python=[*CLAIMED, WITHOUT_GIL], tags=["all"])
+def client(session):
+    """All tests of the client."""
+    pytest(session, CLIENT, "client/python/tests")
+
+
+@nox.session(python=FOR_FRAMEWORKS, tags=["all"])
+def frameworks(session, is_pinned=True):
+    """The manual's recipes, and the client under gevent, eventlet and Nuitka."""
+    pytest(session, FRAMEWORKS, "tests/cluster/operations/test_recipes.py", "-k", "not dev_remote",
+           "tests/python/test_hosted.py", "tests/python/with_nuitka.py", is_pinned=is_pinned)
+
+
+@nox.session(python=FOR_FRAMEWORKS, tags=["ci", "all"])
+def tools(session, is_pinned=True):
+    """The package under setuptools, pip and uv, and the manual's examples under type checkers."""
+    pytest(session, TOOLS, "tests/python/with_tools.py", is_pinned=is_pinned)
+
+
+@nox.session(python=NEXT, tags=["next"])
+def next_python(session):
+    """All tests of the client on a version that it does not claim yet."""
+    pytest(session, (), "client/python/tests", is_pinned=False)
+
+
+@nox.session(python=FOR_FRAMEWORKS, tags=["next"])
+@nox.parametrize("of", [frameworks, tools], ids=["frameworks", "tools"])
+def unpinned(session, of):
+    """A session with the newest release of each library."""
+    of(session, is_pinned=False)
