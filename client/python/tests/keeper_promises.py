@@ -25,6 +25,7 @@ class Promises:
         self._renewing_since_ns = None  # Of the renewal that is under way.
         self._answered_ns = 0  # When the last grant came, or the last renewal ended.
         self._has_failed = False  # That was a renewal without an outcome.
+        self._is_retry_due = False  # The last renewal had no outcome, whatever was granted since.
         self._last_event = None
 
     # --- what happens to the program ---
@@ -78,6 +79,7 @@ class Promises:
     def renewed(self, has_failed):
         self._renewing_since_ns = None
         self._answered_ns, self._has_failed = self._runtime.now_ns, has_failed
+        self._is_retry_due = has_failed
 
     # --- the checks ---
 
@@ -123,7 +125,7 @@ class Promises:
                 "a failed renewal is not retried soon" if self._has_failed else "a renewal is late")
         if is_in_jeopardy and not history.listening:
             assert self._last_event is EventKind.JEOPARDY, "a lease's jeopardy is not told"
-        if not (self._has_failed or self._cluster.watch or history.prompt or history.delayed):
+        if not (self._is_retry_due or self._cluster.watch or history.prompt or history.delayed):
             assert self._cluster.ms_left(self._key) is not None, (
                 "the watch has shown the end of a lease, and the keeper does nothing")
 

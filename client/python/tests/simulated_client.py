@@ -100,6 +100,11 @@ class SimulatedClient(BaseClient):
         self.passes += 1
         ended = self.runtime.mailbox()
         for job in jobs:
+            for item in job.request.items:
+                assert item.if_token, "a worker writes a lease without its token"
+                if job.request.method == "renew":
+                    deadline_ns = None if job.request.reestablish else job.deadline_ns
+                    self.history.promises[item.key].renewing(deadline_ns)
             self.runtime.start(self.run_job(job, on_ended, ended))
         for _ in jobs:
             await ended.get()
@@ -108,10 +113,6 @@ class SimulatedClient(BaseClient):
     async def run_job(self, job, on_ended, ended):
         request, history = job.request, self.history
         verb = Verb.REESTABLISH if request.reestablish else Verb(request.method)
-        for item in request.items:
-            assert item.if_token, "a worker writes a lease without its token"
-            if verb is not Verb.RELEASE:
-                history.promises[item.key].renewing(job.deadline_ns if verb is Verb.RENEW else None)
         outcomes = await self.send(verb, request.items, request.ttl_ms or 0)
         if verb is not Verb.RELEASE:
             for outcome in outcomes:
