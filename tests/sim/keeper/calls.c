@@ -171,8 +171,13 @@ void pipeline_run(struct tenure_client *client, const struct pipeline_call *call
     for (size_t i = 0; i < count; i++) {
         bool renews = calls[i].method == PROTO_METHOD_RENEW;
         send_call(&flights[i], renews ? OP_KIND_RENEW : OP_KIND_RELEASE, &calls[i].call);
-        for (size_t k = 0; renews && k < calls[i].call.item_count; k++) {
-            promises_on_renewal(promises, &calls[i], &calls[i].call.items[k]);
+        for (size_t k = 0; k < calls[i].call.item_count; k++) {
+            const struct tenure_item *item = &calls[i].call.items[k];
+            history_require(history, item->has_if_token && item->if_token != 0,
+                            key_number(slice_text(item->key)), "the renewer names no token");
+            if (renews) {
+                promises_on_renewal(promises, &calls[i], item);
+            }
         }
     }
     threads_yield();

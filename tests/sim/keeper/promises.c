@@ -173,7 +173,6 @@ void promises_on_renewal(struct promises *promises, const struct pipeline_call *
     struct knowledge *known = &promises->keys[key];
     bool is_held = holds(promises, key);
     REQUIRE(known->is_wanted, "a lease is renewed after the program has let go");
-    REQUIRE(item->has_if_token, "a renewal names no token");
     if (call->call.reestablish) {
         bool is_described = is_text(item->meta, item->meta_len, OUR_META) &&
                             is_text(item->identity, item->identity_len, OUR_IDENTITY) &&
