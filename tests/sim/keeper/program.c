@@ -18,7 +18,7 @@ void program_init(struct program *program, struct history *history, struct servi
 {
     *program = (struct program){.history = history};
     threads_init(history);
-    const struct tenure_options client = {.socket = "unused", .owner = OUR_OWNER};
+    const struct tenure_options client = {.socket = "never-connected.sock", .owner = OUR_OWNER};
     const struct tenure_keeper_options keeper = {.on_event = on_event, .ctx = program};
     CHECK(client_create_with(io_system(), &client, &program->client, NULL) == TENURE_ERROR_NONE);
     CHECK(tenure_keeper_create(program->client, &keeper, &program->keeper, NULL) ==
